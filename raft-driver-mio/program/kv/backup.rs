@@ -9,6 +9,7 @@ use std::process::ExitCode;
 use tempfile::{NamedTempFile, TempPath};
 
 use super::client::{Client, Target};
+use super::expiries::Expiries;
 use super::fencing;
 use super::format::{Entry, Reader, Summary};
 use crate::ask::{self, Failure, NO};
@@ -53,7 +54,8 @@ pub(crate) struct BackupArgs {
 /// interrupted, run it again.
 #[derive(Debug, clap::Args)]
 #[command(after_help = "\
-Keys keep their original expiry time. If that has passed, the key is removed.
+Keys keep their original expiry time. If that has passed by the member's clock,
+the key is removed, and a warning counts such keys.
 
 The command first raises the term and the fencing tokens above those of the lost
 cluster, based on this host's clock. This forces an election, which restarts the
@@ -251,12 +253,14 @@ fn write(client: &mut Client, mut file: &File) -> Result<u64, Failure> {
     file.rewind().map_err(failed)?;
     let mut reader = Reader::new(BufReader::new(file));
     let (mut keys, mut acknowledged) = (0, 0);
+    let mut expiries = Expiries::ask(client)?;
     while let Some(entry) = reader.entry().map_err(failed)? {
         let (key, value) = (entry.key.as_ref(), entry.value.as_ref());
         match entry.expires.map(|time| time.to_string()) {
             Some(time) => client.send(&[b"SET", key, value, b"PXAT", time.as_bytes()]),
             None => client.send(&[b"SET", key, value]),
         }
+        entry.expires.into_iter().for_each(|it| expiries.count(it));
         keys += 1;
         if client.unsent.len() >= BATCH_BYTES {
             (acknowledged..keys).try_for_each(|_| client.response().map(drop))?;
@@ -264,5 +268,8 @@ fn write(client: &mut Client, mut file: &File) -> Result<u64, Failure> {
         }
     }
     (acknowledged..keys).try_for_each(|_| client.response().map(drop))?;
+    if let Some(warning) = expiries.warning() {
+        crate::output::print_error("restore", warning);
+    }
     Ok(keys)
 }

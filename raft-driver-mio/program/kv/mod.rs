@@ -2,6 +2,7 @@
 
 pub(crate) mod backup;
 mod client;
+mod expiries;
 mod fencing;
 mod format;
 mod socket;

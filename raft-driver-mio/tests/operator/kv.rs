@@ -129,6 +129,18 @@ fn a_restored_store_is_the_one_of_the_backup() {
 }
 
 #[test]
+fn a_restore_says_that_keys_had_expired() {
+    let (hosts, _node, at) = one();
+    let lines = "{\"key\":\"a\",\"value\":\"1\",\"expires\":1000}\n\
+                 {\"key\":\"b\",\"value\":\"2\",\"expires\":7000000000000}\n";
+    let (file, crc32) = (hosts.path("backup"), crc32fast::hash(lines.as_bytes()));
+    fs::write(&file, format!("{lines}{{\"keys\":2,\"crc32\":{crc32}}}\n")).expect("a file");
+    let (status, text) = run(&["restore", "--same-cluster", &file, &at]);
+    assert!(status == 0 && text.contains("1 of 2 keys"), "{text}");
+    assert!(!text.contains("differs"), "{text}");
+}
+
+#[test]
 fn a_damaged_backup_changes_nothing() {
     let (hosts, _node, at) = one();
     let file = hosts.path("backup");
