@@ -26,8 +26,9 @@ const RENEW_SESSION_AFTER: Duration = Duration::from_secs(1_800);
 /// For how long new commands are rejected after a report of a full disk.
 const FULL_DISK_BACKOFF: Duration = Duration::from_secs(1);
 
-/// The assumed minimum bandwidth, in bytes per second. A large command is not retried before a link this slow could have carried it.
-const MIN_BYTES_PER_SECOND: usize = 256 << 10;
+/// The assumed minimum bandwidth, in bytes per second. A large command is not retried before a link this slow could have carried it. It is
+/// a little less than the 1 Mbit/s per follower that the transport supports.
+const MIN_BYTES_PER_SECOND: usize = 96 << 10;
 
 /// The maximum number of times that the retry timeout doubles.
 const MAX_DOUBLINGS: u32 = 5;
