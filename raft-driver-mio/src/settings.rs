@@ -92,8 +92,8 @@ pub struct Settings {
     /// Whether a leader transfers leadership to a more [preferred](Settings::prefer) voter, once that voter has responded continuously for
     /// ten election timeouts. Each failed transfer doubles this period, up to an hour.
     pub take_back: bool,
-    /// Whether a leader stays in office although its disk or its state machine is much slower than those of its followers. By default it
-    /// transfers leadership after a few seconds. A leader whose disk hangs is always replaced.
+    /// Whether a leader stays in office although its disk, its state machine or its link is much slower than those of its followers. By
+    /// default it transfers leadership after a few seconds. A leader whose disk hangs is always replaced.
     pub keep_slow_leader: bool,
     /// The last entry of the application's own log, if it replicates one by other means.
     pub last_log: LogPosition,
@@ -266,6 +266,7 @@ impl Settings {
         };
         member.alone = self.alone;
         member.keep_slow_leader = self.keep_slow_leader;
+        member.prefer.clone_from(&self.prefer);
         member.take_back = if self.take_back {
             self.prefer.clone()
         } else {

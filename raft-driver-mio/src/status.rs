@@ -103,6 +103,9 @@ pub struct Status {
     /// Progress requires a majority.
     #[serde(default)]
     pub voters_reachable: usize,
+    /// An election timeout that would work, while the round trips between the voters are too long for the leader's lease.
+    #[serde(default)]
+    pub needed_election_timeout_seconds: Option<f64>,
     /// How often the node has learned of a new leader.
     #[serde(default)]
     pub leader_changes: u64,
@@ -156,6 +159,7 @@ impl Default for Status {
             loop_seconds: Timings::default(),
             voters: 0,
             voters_reachable: 0,
+            needed_election_timeout_seconds: None,
             leader_changes: 0,
             elections: Elections::default(),
             program: None,

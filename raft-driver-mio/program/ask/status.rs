@@ -9,7 +9,7 @@ use raft_driver_mio::duration;
 use raft_driver_mio::{Cause, LogStatus, PeerStatus, ProgramEnd, ProgramStatus, Status};
 
 use super::survey::Survey;
-use super::{Failure, NO, NO_LEADER, Target, overview};
+use super::{Failure, NO, NO_LEADER, Target, overview, verdict};
 
 /// The reasons for which healthy clusters drop datagrams too, for example during a restart or a membership change. Only JSON shows them.
 const NORMAL_DROPS: [&str; 16] = [
@@ -141,6 +141,9 @@ fn describe(status: &Status) -> String {
         if let Some(cause) = log.cannot_commit {
             text += &format!("  cannot commit: {cause}: {}\n", cause.remedy());
         }
+    }
+    if let Some(sentence) = verdict::slow_links(status) {
+        text += &format!("  {sentence}\n");
     }
     let dropped = status.dropped.iter();
     for (reason, count) in dropped.filter(|(it, _)| !NORMAL_DROPS.contains(&it.as_str())) {

@@ -53,6 +53,14 @@ pub(super) fn problem(survey: &Survey, id: NodeId) -> Option<Problem> {
     }
 }
 
+/// A sentence with the remedy, if the links are too slow for the lease.
+pub(super) fn slow_links(status: &Status) -> Option<String> {
+    let seconds = status.needed_election_timeout_seconds?;
+    Some(format!(
+        "the links are too slow for the leader's lease (set --election-timeout {seconds}s on all nodes)"
+    ))
+}
+
 pub(super) fn of(survey: &Survey) -> String {
     match &survey.status.log {
         Some(log) if log.removed => "unknown: this node was removed from the cluster".to_owned(),
@@ -86,6 +94,7 @@ impl Voters<'_> {
     fn problems(&self) -> Vec<String> {
         let describe = |id| Some(format!("node {id} {}", problem(self.survey, id)?));
         let mut problems: Vec<_> = self.survey.ids().filter_map(describe).collect();
+        problems.extend(slow_links(&self.survey.status));
         let Some(log) = &self.survey.status.log else {
             return problems;
         };
@@ -119,7 +128,11 @@ impl Voters<'_> {
             return match self.silent_leader() {
                 _ if responding < majority => no_majority,
                 Some(id) => format!("unknown: the leader, node {id}, does not respond"),
-                None => format!("unavailable, no leader: {responding} of {all} voters respond"),
+                None => {
+                    let cause = slow_links(status).map(|it| format!(", but {it}"));
+                    let cause = cause.unwrap_or_default();
+                    format!("unavailable, no leader: {responding} of {all} voters respond{cause}")
+                }
             };
         };
         let problems = self.problems().join("; ");

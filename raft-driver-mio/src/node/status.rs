@@ -70,6 +70,7 @@ pub(super) fn of(member: &Member, network: &Network, started: Instant, turns: Ti
         loop_seconds: turns,
         voters: state.membership().voters().count(),
         voters_reachable: usize::from(votes) + heard.count(),
+        needed_election_timeout_seconds: stats.needed_election_timeout.map(|it| it.as_secs_f64()),
         leader_changes: stats.leader_changes,
         elections: stats.elections,
         log: stats.log,

@@ -48,6 +48,8 @@ markers! {
     ElectionBacksOff,
     SlowDiskTransfers,
     SlowStateMachineTransfers,
+    SlowLinkTransfers,
+    LinksTooSlowForLease,
     // Membership changes.
     LeaderAskedToRemoveItself,
     RemovalWaitsForFollowers,

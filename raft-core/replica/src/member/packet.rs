@@ -27,7 +27,8 @@ pub enum Channel {
 pub enum Packet {
     /// A message of the core without entries.
     Message(Message),
-    /// Such a message with a header that names the cluster, and perhaps a trailer, in at most [`MAX_DATAGRAM`](Packet::MAX_DATAGRAM) bytes.
+    /// A header that names the cluster, followed by such a message and perhaps a trailer, or by a probe that measures the round trip. It has
+    /// at most [`MAX_DATAGRAM`](Packet::MAX_DATAGRAM) bytes.
     Datagram(Bytes),
     /// A handshake, in at most [`MAX_HELLO`](Packet::MAX_HELLO) bytes and usually in under 400.
     #[doc(alias = "handshake")]

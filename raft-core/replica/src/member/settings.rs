@@ -36,10 +36,13 @@ pub struct Settings {
     pub check_address: fn(&str) -> Result<(), String>,
     /// Whether a member without peers may become a cluster of one, if its state file is too old to name the voters.
     pub alone: bool,
+    /// The preferred leaders, most preferred first. While its lease works, a leader behind a slow link does not transfer leadership to a
+    /// less preferred voter. The order of campaigns is set by [`Options::turn`](raft_core::Options::turn).
+    pub prefer: Vec<NodeId>,
     /// A leader transfers leadership to a voter that comes before it in this list, once that voter responds steadily.
     pub take_back: Vec<NodeId>,
-    /// Whether a leader stays in office although its disk or its state machine is much slower than those of its followers. By default it
-    /// transfers leadership. A leader whose disk hangs is always replaced.
+    /// Whether a leader stays in office although its disk, its state machine or its link is much slower than those of its followers. By
+    /// default it transfers leadership. A leader whose disk hangs is always replaced.
     pub keep_slow_leader: bool,
     /// How long the driver may take to stop its work before a requested leadership transfer. `None` if it has no work to stop.
     pub stop_timeout: Option<Duration>,
@@ -85,6 +88,7 @@ impl Settings {
             auto_scale: None,
             check_address: |_| Ok(()),
             alone: false,
+            prefer: Vec::new(),
             take_back: Vec::new(),
             keep_slow_leader: false,
             stop_timeout: None,

@@ -115,6 +115,16 @@ fn a_missing_voter_or_a_second_cluster_is_not_healthy() {
 }
 
 #[test]
+fn links_that_are_too_slow_for_the_lease_are_not_healthy() {
+    let expected = "degraded, tolerates 1 failure: the links are too slow for the leader's lease (set --election-timeout 1.1s on all nodes)";
+    assert_verdict(
+        3,
+        |it| it.status.needed_election_timeout_seconds = Some(1.1),
+        expected,
+    );
+}
+
+#[test]
 fn a_voter_with_any_problem_does_not_count() {
     let changes: [(fn(&mut Survey), _); 7] = [
         (|it| silence(it, &[3]), "does not respond"),

@@ -13,6 +13,7 @@ use raft_core::{LogPosition, NodeId, wire};
 use super::header::Header;
 use super::recovery::Recovery;
 use crate::files::disk_identity::DiskIdentity;
+use crate::member::leadership::distance::probe::Probe;
 use crate::member::membership::incarnations::Incarnations;
 use crate::member::packet::Packet;
 
@@ -175,7 +176,7 @@ impl Gate {
         self.peers.get(&id).copied().unwrap_or_default()
     }
 
-    pub(super) fn uses_headers(&self, id: NodeId) -> bool {
+    pub(crate) fn uses_headers(&self, id: NodeId) -> bool {
         self.cluster_id.is_some() || self.known_disks.contains(&id)
     }
 
@@ -186,7 +187,10 @@ impl Gate {
         let peer = self.peer(to);
         let names_process = matches!(
             (&packet, peer.checked),
-            (Packet::Message(_), Checked::Process(_))
+            (
+                Packet::Message(_) | Packet::Datagram(_),
+                Checked::Process(_)
+            )
         );
         let header = Header {
             cluster_id,
@@ -200,6 +204,7 @@ impl Gate {
                     .before(wire::encode(&message, &mut [0; wire::MAX_LEN]))
                     .into(),
             ),
+            Packet::Datagram(probe) => Packet::Datagram(header.before(&probe).into()),
             Packet::Frame(mut parts) => {
                 match parts.first_mut().filter(|first| first.len() <= MAX_COPIED) {
                     Some(first) => *first = header.before(first).into(),
@@ -256,6 +261,7 @@ impl Gate {
         }
         match packet {
             Packet::Datagram(_) if peer.checked != Checked::of(header.process) => Err(UNCHECKED),
+            Packet::Datagram(ref bytes) if bytes.first() == Some(&Probe::MARK) => Ok(packet),
             Packet::Datagram(bytes) => match wire::decode(&bytes) {
                 // A member that lags follows a replacement that leads, but must not count its responses as those of the previous disk.
                 Ok(message) if message.kind().is_request() || header.from == peer.logged => {

@@ -53,6 +53,9 @@ pub(crate) struct Latencies {
     recent_wait: (Duration, Duration),
     /// When the entries of a hung sync began to wait. The verdict stands until that sync ends, because a silent leader learns nothing.
     hung_since: Option<Duration>,
+    /// The round trip to a majority, if it is too long for a lease. Without an allowance for it, a busy leader would give up each transfer
+    /// before its successor could acknowledge the last entries.
+    slow_link: Duration,
 }
 
 /// The time from sending entries to a follower until it acknowledges them. One message at a time is measured.
@@ -98,6 +101,10 @@ impl Latencies {
 
     pub(crate) fn set_progress(&mut self, at: Duration) {
         self.progress_at = at;
+    }
+
+    pub(crate) fn set_slow_link(&mut self, round_trip: Duration) {
+        self.slow_link = round_trip;
     }
 
     pub(crate) fn leadership_lost(&mut self) {
@@ -218,8 +225,9 @@ impl Context {
         if wait > earlier || self.since(seen_at) > MIN_STALL_TIMEOUTS * self.election_timeout() {
             self.latencies.recent_wait = (self.now, wait);
         }
-        let sync_time =
-            self.latencies.recent_wait.1 + SYNCS_PER_ACKNOWLEDGEMENT * self.expected_sync();
+        let sync_time = self.latencies.recent_wait.1
+            + self.latencies.slow_link
+            + SYNCS_PER_ACKNOWLEDGEMENT * self.expected_sync();
         self.node.allow_for_slow_disks(sync_time, stall_timeout);
         if wait > stall_timeout {
             self.latencies.hung_since = since;

@@ -1,11 +1,14 @@
 //! When each peer last sent a message, and how it responds to this leader's heartbeats.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
 
 use raft_core::{Membership, Message, NodeId, Round, Term};
 
 use crate::member::status::timings::Timings;
+
+/// How many rounds back a response can be timed. A round trip may span many heartbeat intervals.
+const MAX_ROUNDS: usize = 1_024;
 
 /// The responses of a peer. Times are readings of the driver's clock.
 #[derive(Clone, Copy, Debug, Default)]
@@ -19,7 +22,7 @@ pub struct Contact {
     pub round_trips: Timings,
     /// Whether it has reported to this leader that it would not campaign.
     pub(crate) is_unwilling: bool,
-    /// An estimate of the latest round-trip time. Unlike `round_trips`, it also covers times above the heartbeat interval.
+    /// The latest of them.
     round_trip: Duration,
     /// The latest round whose response was timed.
     timed: Option<(Term, Round)>,
@@ -28,10 +31,10 @@ pub struct Contact {
 #[derive(Debug, Default)]
 pub(crate) struct Contacts {
     by_id: BTreeMap<NodeId, Contact>,
-    /// The latest round of our heartbeats, and when it began.
-    round: Option<(Term, Round, Duration)>,
-    /// The time between the two latest rounds.
-    interval: Duration,
+    /// The latest round of our heartbeats.
+    round: Option<(Term, Round)>,
+    /// When that round began, followed by the earlier ones of its term.
+    began: VecDeque<Duration>,
 }
 
 impl Contacts {
@@ -45,9 +48,15 @@ impl Contacts {
     }
 
     pub(crate) fn round_began(&mut self, term: Term, round: Round, now: Duration) {
-        if let Some((_, _, began)) = self.round.replace((term, round, now)) {
-            self.interval = now.saturating_sub(began);
+        if self
+            .round
+            .replace((term, round))
+            .is_some_and(|it| it.0 != term)
+        {
+            self.began.clear();
         }
+        self.began.truncate(MAX_ROUNDS - 1);
+        self.began.push_front(now);
     }
 
     /// Called when a leadership begins, because responses to an earlier one are outdated.
@@ -61,29 +70,32 @@ impl Contacts {
         self.by_id.retain(|id, _| members.slot_of(*id).is_some());
     }
 
-    /// Records a message that the core has accepted. Only the first response to the latest round is timed.
-    pub(crate) fn note(&mut self, from: NodeId, message: &Message, now: Duration) {
+    /// Records a message that the core has accepted. Returns the round-trip time if it is the first response to a heartbeat.
+    pub(crate) fn note(
+        &mut self,
+        from: NodeId,
+        message: &Message,
+        now: Duration,
+    ) -> Option<Duration> {
         let contact = self.by_id.entry(from).or_default();
         contact.heard = now;
-        if let (Message::HeartbeatResponse(response), Some((term, round, began))) =
-            (message, self.round)
-            && response.success
-            && response.term == term
-        {
-            contact.acknowledged = Some(now);
-            contact.is_unwilling = !response.can_campaign;
-            let later_rounds =
-                u32::try_from(round.0.saturating_sub(response.round.0)).unwrap_or(u32::MAX);
-            contact.round_trip = self
-                .interval
-                .saturating_mul(later_rounds)
-                .saturating_add(now.saturating_sub(began));
-            if response.round == round
-                && contact.timed.replace((term, round)) != Some((term, round))
-            {
-                contact.round_trips.add(now.saturating_sub(began));
-            }
+        let (Message::HeartbeatResponse(response), Some((term, round))) = (message, self.round)
+        else {
+            return None;
+        };
+        if !response.success || response.term != term {
+            return None;
         }
+        contact.acknowledged = Some(now);
+        contact.is_unwilling = !response.can_campaign;
+        if contact.timed >= Some((term, response.round)) {
+            return None;
+        }
+        let later_rounds = usize::try_from(round.0.checked_sub(response.round.0)?).ok()?;
+        contact.round_trip = now.saturating_sub(*self.began.get(later_rounds)?);
+        contact.round_trips.add(contact.round_trip);
+        contact.timed = Some((term, response.round));
+        Some(contact.round_trip)
     }
 }
 
@@ -94,16 +106,17 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_the_first_response_to_the_latest_heartbeat_is_timed() {
+    fn the_first_response_to_each_heartbeat_is_timed() {
         let (mut contacts, at) = (Contacts::default(), Duration::from_millis);
-        contacts.round_began(Term(7), Round(3), at(0));
+        contacts.round_began(Term(7), Round(2), at(0));
+        contacts.round_began(Term(7), Round(3), at(2));
         // The term, round, success and time of a response; then how many were timed, and when the last valid one arrived.
         for (term, round, success, time, count, last_ack) in [
             (6, 3, true, 2, 0, None),
             (7, 3, false, 3, 0, None),
-            (7, 2, true, 4, 0, Some(4)),
-            (7, 3, true, 5, 1, Some(5)),
-            (7, 3, true, 6, 1, Some(6)),
+            (7, 2, true, 4, 1, Some(4)),
+            (7, 3, true, 5, 2, Some(5)),
+            (7, 3, true, 6, 2, Some(6)),
         ] {
             let response = HeartbeatResponse {
                 term: Term(term),
@@ -119,5 +132,7 @@ mod tests {
                 (count, last_ack.map(at))
             );
         }
+        let timings = contacts.get(NodeId(2)).expect("a peer").round_trips;
+        assert_eq!((timings.max, timings.last), (0.004, 0.003));
     }
 }

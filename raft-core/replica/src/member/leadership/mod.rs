@@ -9,12 +9,14 @@
 //! Otherwise it waits for the time that [`takeover`] computes.
 //!
 //! [`contacts`] records how peers respond, [`preferred`] returns leadership to a preferred voter, [`slow`] moves it away from a slow
-//! leader, and [`candidacy`] gives slow voters time to respond.
+//! leader, [`distance`] and [`slow_link`] tell whether its link is the cause, and [`candidacy`] gives slow voters time to respond.
 
 pub(super) mod candidacy;
 pub(super) mod contacts;
+pub(super) mod distance;
 mod preferred;
 pub(super) mod slow;
+mod slow_link;
 pub(super) mod takeover;
 
 use std::time::Duration;
@@ -26,11 +28,13 @@ use tracing::info;
 
 use super::admin::{Reply, Token, TransferError, Work};
 use super::context::Context;
+use super::markers::Marker;
 use super::settings::Settings;
 use super::status::names::LogName;
 use super::status::view::Tenure;
 use candidacy::Candidacy;
 use contacts::Contacts;
+use distance::Distances;
 use preferred::PreferredLeaders;
 use slow::{Fitness, Reason, SlowLeader};
 use takeover::takeover_wait;
@@ -44,6 +48,7 @@ pub(crate) struct LeadershipState {
     pub(crate) tenure: Option<Tenure>,
     pub(crate) lost: Option<(Term, LostReason)>,
     pub(crate) contacts: Contacts,
+    pub(crate) distances: Distances,
     pub(crate) candidacy: Candidacy,
     preferred: PreferredLeaders,
     slow: SlowLeader,
@@ -87,6 +92,7 @@ impl LeadershipState {
             tenure: None,
             lost: None,
             contacts: Contacts::default(),
+            distances: Distances::new(config),
             preferred: PreferredLeaders::new(
                 config.id(),
                 &settings.take_back,
@@ -103,7 +109,9 @@ impl LeadershipState {
 
     /// Records a message that the core has accepted.
     pub(crate) fn note(&mut self, from: NodeId, message: &Message, now: Duration) {
-        self.contacts.note(from, message, now);
+        if let Some(round_trip) = self.contacts.note(from, message, now) {
+            self.distances.measured(from, now, round_trip);
+        }
         self.preferred.note(from, message, now);
     }
 
@@ -138,6 +146,7 @@ impl LeadershipState {
                 self.contacts.round_began(term, round, cx.now)
             }
             Leadership::Confirmed { term, .. } => {
+                self.distances.lease_renewed(cx);
                 if let Some(tenure) = self.tenure.as_mut().filter(|tenure| !tenure.confirmed) {
                     tenure.confirmed = true;
                     let lease = cx.settings.config.lease().unwrap_or_default().as_secs_f64();
@@ -146,6 +155,7 @@ impl LeadershipState {
             }
             Leadership::Lost { term, reason } => {
                 self.tenure = None;
+                self.distances.leadership_lost();
                 self.requested = None;
                 self.lost = Some((term, reason));
                 if reason != LostReason::Transfer {
@@ -291,16 +301,25 @@ impl LeadershipState {
         self.tenure.is_some() && cx.leads() && !is_ending
     }
 
-    /// Transfers leadership if this leader's state machine is stuck, or if a preferred voter is ready. Called once per election
-    /// timeout. `fitness` is `None` without a log.
+    /// Transfers leadership if this leader's state machine is stuck or its link is slow, or if a preferred voter is ready. Called once
+    /// per election timeout. `fitness` is `None` without a log.
     pub(crate) fn tick(&mut self, cx: &mut Context, fitness: Option<&impl Fitness>) {
         self.contacts.retain_members(cx.state().membership());
+        self.measure_links(cx);
         if let Some(fitness) = fitness.filter(|_| self.is_settled(cx))
             && let Some(reason) = self.slow.tick(cx, fitness)
         {
             self.give_way(cx, fitness, reason);
         }
-        let is_fit = |id| fitness.is_none_or(|it| !slow::is_unfit(cx, it, id, &self.contacts));
+        if let Some(fitness) = fitness.filter(|_| self.is_settled(cx))
+            && let Some(reason) = self.slow.compare_links(cx, &self.distances)
+        {
+            self.give_way(cx, fitness, reason);
+        }
+        let is_fit = |id| {
+            fitness.is_none_or(|it| !slow::is_unfit(cx, it, id, &self.contacts))
+                && slow_link::may_take_back(cx, &self.distances, id)
+        };
         if let Some(term) = cx
             .node
             .lease()
@@ -316,6 +335,26 @@ impl LeadershipState {
         }
     }
 
+    /// Probes the links while a decision or the status depends on them.
+    fn measure_links(&mut self, cx: &mut Context) {
+        self.distances.retain_members(cx);
+        let is_needed = match cx.leads() {
+            true => {
+                slow_link::is_distant(cx, &self.distances) || self.preferred.has_candidate(cx.now)
+            }
+            false => cx.known_leader().is_none(),
+        };
+        if is_needed {
+            self.distances.probe(cx);
+        }
+        let own = self.distances.report_of(cx, cx.id);
+        let distance = own.filter(|it| it.loses_lease).map(|it| it.distance);
+        if distance.is_some() {
+            cx.mark(Marker::LinksTooSlowForLease);
+        }
+        cx.latencies.set_slow_link(distance.unwrap_or_default());
+    }
+
     /// Transfers leadership if this leader's syncs have been slow for long enough.
     pub(crate) fn log_synced(&mut self, cx: &mut Context, fitness: &impl Fitness, took: Duration) {
         if self.is_settled(cx)
@@ -326,7 +365,7 @@ impl LeadershipState {
     }
 
     fn give_way(&mut self, cx: &mut Context, fitness: &impl Fitness, reason: Reason) {
-        if let Some(to) = self.slow.successor(cx, fitness, reason)
+        if let Some(to) = self.slow.successor(cx, fitness, &self.distances, reason)
             && self.transfer(cx, Some(to)).is_ok()
         {
             self.slow.transfer_began(cx, to, reason);

@@ -85,6 +85,12 @@ impl PreferredLeaders {
             .for_each(|voter| voter.steady = None);
     }
 
+    /// Whether a preferred voter is responding, and so may soon be the successor.
+    pub(crate) fn has_candidate(&self, now: Duration) -> bool {
+        let mut responses = self.preferred.iter().filter_map(|voter| voter.steady);
+        responses.any(|(_, last)| now.saturating_sub(last) <= self.election_timeout)
+    }
+
     /// The most preferred voter that has responded steadily for long enough, and `is_fit`. Call this only while the node leads.
     pub(crate) fn successor(
         &mut self,

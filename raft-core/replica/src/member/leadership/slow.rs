@@ -1,7 +1,8 @@
 //! Decides when a leader that is much slower than its followers transfers leadership.
 //!
 //! A leader reports a commit only after its own sync, and proposes nothing while too many entries wait for its state machine. So its
-//! slow disk or its stuck state machine delays the clients of all members, although a healthy majority exists.
+//! slow disk or its stuck state machine delays the clients of all members, although a healthy majority exists. So does its
+//! [slow link](super::slow_link).
 //!
 //! A transfer interrupts the leader's work, so it needs evidence that it will help: the slowness must last for seconds, and the
 //! followers must have shown that they are much faster. If the slowness comes with the leadership itself, each member waits twice as
@@ -14,6 +15,8 @@ use raft_core::NodeId;
 use tracing::warn;
 
 use super::contacts::Contacts;
+use super::distance::Distances;
+use super::slow_link;
 use crate::member::context::Context;
 use crate::member::markers::Marker;
 
@@ -31,10 +34,12 @@ const STREAK_GAP_TIMEOUTS: u32 = 60;
 const MIN_BEHIND_TIME: Duration = Duration::from_secs(2);
 /// For how long a follower must have kept up to count as faster. Among equally slow state machines, each catches up now and then.
 const MIN_CAUGHT_UP_TIME: Duration = Duration::from_secs(10);
+/// For how many survey periods a voter must have been closer to a majority. The leader's own distance is already a minimum over three.
+const MIN_CLOSER_PERIODS: u32 = 2;
 /// The bounds of the pause between two transfers by one member.
 const MIN_PAUSE: Duration = Duration::from_secs(10);
 const MAX_PAUSE: Duration = Duration::from_secs(3_600);
-/// A leader that syncs quickly after this time in office is not slowed down by its role, so its pause ends.
+/// A leader that is still fast after this time in office is not slowed down by its role, so its pause ends.
 const HEALTHY_TENURE: Duration = Duration::from_secs(10);
 
 /// What a leader knows about the state machines and disks of the members.
@@ -50,6 +55,7 @@ pub(crate) trait Fitness {
 pub(super) enum Reason {
     Disk,
     StateMachine,
+    Link,
 }
 
 #[derive(Debug, Default)]
@@ -59,10 +65,14 @@ pub(crate) struct SlowLeader {
     behind_since: Option<Duration>,
     /// The followers whose state machines have been behind lately, and when they last were.
     lagging: BTreeMap<NodeId, Duration>,
+    /// The voters that would lead better because of their links: since when, and their latest distance.
+    closer: BTreeMap<NodeId, (Duration, Duration)>,
     /// Since when this leader has shown no sign of slowness.
     healthy_since: Duration,
     /// When this member last transferred leadership for slowness, and how long it waits from then.
     pause: Option<(Duration, Duration)>,
+    /// Why it did so.
+    last_reason: Option<Reason>,
 }
 
 /// A period in which most syncs of the leader were slow.
@@ -108,6 +118,7 @@ impl SlowLeader {
     pub(super) fn leadership_gained(&mut self, now: Duration) {
         self.streak = None;
         self.behind_since = None;
+        self.closer.clear();
         self.healthy_since = now;
     }
 
@@ -159,11 +170,33 @@ impl SlowLeader {
             .then_some(Reason::StateMachine)
     }
 
+    /// Compares the leader's links with those of the other voters. Called once per election timeout.
+    pub(super) fn compare_links(&mut self, cx: &Context, distances: &Distances) -> Option<Reason> {
+        let closer = |id| {
+            let distance = slow_link::better_distance(cx, distances, id)?;
+            let since = self.closer.get(&id).map_or(cx.now, |(since, _)| *since);
+            Some((id, (since, distance)))
+        };
+        let others = cx.state().membership().voters().filter(|id| *id != cx.id);
+        self.closer = others.filter_map(closer).collect();
+        if !self.closer.is_empty() {
+            self.healthy_since = cx.now;
+            return Some(Reason::Link);
+        }
+        // An idle leader shows nothing about its disk, but its heartbeats do show that its link has recovered.
+        if self.last_reason == Some(Reason::Link) && cx.since(self.healthy_since) >= HEALTHY_TENURE
+        {
+            self.pause = None;
+        }
+        None
+    }
+
     /// The fastest voter that does not share the leader's problem, unless the previous transfer is too recent.
     pub(super) fn successor(
         &self,
         cx: &Context,
         fitness: &impl Fitness,
+        distances: &Distances,
         reason: Reason,
     ) -> Option<NodeId> {
         if cx.settings.keep_slow_leader
@@ -172,7 +205,7 @@ impl SlowLeader {
             return None;
         }
         let keeps_up = |id| match (reason, fitness.is_caught_up(cx, id)) {
-            (Reason::Disk, is_caught_up) => is_caught_up != Some(false),
+            (Reason::Disk | Reason::Link, is_caught_up) => is_caught_up != Some(false),
             (Reason::StateMachine, is_caught_up) => {
                 is_caught_up == Some(true) && !self.lagging.contains_key(&id)
             }
@@ -182,6 +215,13 @@ impl SlowLeader {
             is_willing && cx.is_in_touch(*id) && fitness.has_space(*id) && keeps_up(*id)
         };
         let voters = cx.state().membership().voters().filter(is_fit);
+        if reason == Reason::Link {
+            let distance = |id| {
+                let (since, distance) = *self.closer.get(&id)?;
+                (cx.since(since) >= MIN_CLOSER_PERIODS * distances.period).then_some((distance, id))
+            };
+            return voters.filter_map(distance).min().map(|(_, id)| id);
+        }
         let latency = |id| cx.latency_of(id).unwrap_or(Duration::MAX);
         let fastest = voters.min_by_key(|id| latency(*id))?;
         let others = cx.latency_without_leader(|id| cx.latency_of(id));
@@ -194,6 +234,7 @@ impl SlowLeader {
             .pause
             .map_or(MIN_PAUSE, |(_, pause)| MAX_PAUSE.min(2 * pause));
         self.pause = Some((cx.now, pause));
+        self.last_reason = Some(reason);
         let (marker, reason) = match reason {
             Reason::Disk => (
                 Marker::SlowDiskTransfers,
@@ -202,6 +243,10 @@ impl SlowLeader {
             Reason::StateMachine => (
                 Marker::SlowStateMachineTransfers,
                 "its state machine does not keep up with the log",
+            ),
+            Reason::Link => (
+                Marker::SlowLinkTransfers,
+                "its round trip to a majority is much longer than that of another voter",
             ),
         };
         cx.mark(marker);

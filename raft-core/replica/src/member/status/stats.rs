@@ -1,5 +1,7 @@
 //! The statistics of a member.
 
+use std::time::Duration;
+
 use raft_core::{LogIndex, NodeId};
 use serde::{Deserialize, Serialize};
 
@@ -25,6 +27,8 @@ pub struct Stats {
     pub leader_changes: u64,
     /// How long the writes of the state file took.
     pub sync_seconds: Timings,
+    /// An election timeout that would work, while the round trips between the voters are too long for the leader's lease.
+    pub needed_election_timeout: Option<Duration>,
     /// `None` for a member without a log.
     pub log: Option<LogStatus>,
 }

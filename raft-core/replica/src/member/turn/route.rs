@@ -104,8 +104,8 @@ impl Member {
                 cx.mark(Marker::ElectionHeldBack);
             }
             Packet::Message(message) => self.receive_message(from, message, trailer),
-            // The gate has turned every valid datagram into a message.
-            Packet::Datagram(_) => {}
+            // The gate has turned every other valid datagram into a message.
+            Packet::Datagram(probe) => self.leadership.distances.receive(cx, from, &probe),
             Packet::Frame(parts) => {
                 route_frame(cx, replication, &mut self.leadership, from, &parts)
             }

@@ -1,0 +1,190 @@
+//! Measures each voter's *distance*: the round trip in which it reaches a majority. A leader needs that long to commit an entry or to
+//! renew its lease.
+//!
+//! A leader knows its own distance from its heartbeats. Followers exchange no such messages, so they must [probe] each other. They do
+//! that only while the leader surveys them, or while there is no leader, so a healthy cluster on fast links sends no probes.
+//!
+//! [`slow_link`](super::slow_link) decides what follows from the distances. Safety depends on none of them.
+
+pub(super) mod lease;
+pub(crate) mod probe;
+mod window;
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use raft_core::{Config, NodeId};
+
+use crate::member::context::Context;
+use lease::{Headroom, headroom, suitable_timeout};
+use probe::{Kind, Probe, Report};
+use window::Window;
+
+/// The time between two surveys is the *period*: this many election timeouts, and at least [`MIN_PERIOD`].
+const PERIOD_TIMEOUTS: u32 = 2;
+const MIN_PERIOD: Duration = Duration::from_secs(1);
+/// For how many periods a report or a gap in the lease counts.
+const REPORT_PERIODS: u32 = 3;
+/// A peer gets no probes after this many election timeouts of silence. While it runs, it sends a handshake at least in every five.
+const SILENCE_TIMEOUTS: u32 = 5;
+
+#[derive(Debug)]
+pub(crate) struct Distances {
+    pub(super) period: Duration,
+    peers: BTreeMap<NodeId, Peer>,
+    probed_at: Option<Duration>,
+    /// When this leader's lease ends, and when it was last renewed too late.
+    lease_end: Option<Duration>,
+    gap_at: Option<Duration>,
+}
+
+#[derive(Debug, Default)]
+struct Peer {
+    round_trips: Window,
+    /// When its latest probe arrived, and the report in it.
+    latest: Option<(Duration, Option<Report>)>,
+}
+
+impl Distances {
+    pub(super) fn new(config: &Config) -> Distances {
+        Distances {
+            period: MIN_PERIOD.max(PERIOD_TIMEOUTS * config.election_timeout()),
+            peers: BTreeMap::new(),
+            probed_at: None,
+            lease_end: None,
+            gap_at: None,
+        }
+    }
+
+    pub(super) fn measured(&mut self, id: NodeId, now: Duration, round_trip: Duration) {
+        let peer = self.peers.entry(id).or_default();
+        peer.round_trips.add(now, self.period, round_trip);
+    }
+
+    pub(super) fn retain_members(&mut self, cx: &Context) {
+        self.peers.retain(|id, _| cx.votes(*id).is_some());
+    }
+
+    pub(super) fn leadership_lost(&mut self) {
+        (self.lease_end, self.gap_at) = (None, None);
+    }
+
+    pub(super) fn lease_renewed(&mut self, cx: &Context) {
+        let previous = std::mem::replace(&mut self.lease_end, cx.node.lease().ends());
+        if previous.is_some_and(|end| end <= cx.now) {
+            self.gap_at = Some(cx.now);
+        }
+    }
+
+    /// The shortest recent round trip to a peer.
+    pub(super) fn round_trip(&self, cx: &Context, id: NodeId) -> Option<Duration> {
+        let peer = self.peers.get(&id)?;
+        peer.round_trips.shortest(cx.now, self.period)
+    }
+
+    fn is_recent(&self, cx: &Context, at: Duration) -> bool {
+        cx.since(at) <= REPORT_PERIODS * self.period
+    }
+
+    /// The distance of this member or of another voter. `None` if too few voters have responded to it lately.
+    pub(super) fn report_of(&self, cx: &Context, id: NodeId) -> Option<Report> {
+        if id != cx.id {
+            let (at, report) = self.peers.get(&id)?.latest?;
+            return report.filter(|_| self.is_recent(cx, at));
+        }
+        let members = cx.state().membership();
+        let round_trip = |id| match id == cx.id {
+            true => Some(Duration::ZERO),
+            false => self.round_trip(cx, id),
+        };
+        let mut round_trips: Vec<_> = members.voters().filter_map(round_trip).collect();
+        round_trips.sort_unstable();
+        let distance = *round_trips.get(members.majority() - 1)?;
+        let loses_lease = match headroom(&cx.settings.config, distance) {
+            Headroom::None => true,
+            Headroom::Tight => self.gap_at.is_some_and(|at| self.is_recent(cx, at)),
+            Headroom::Fair | Headroom::Ample => false,
+        };
+        Some(Report {
+            distance,
+            loses_lease,
+        })
+    }
+
+    /// An election timeout that would work, if the links are too slow for the leader's lease. With still slower links, no leader stays
+    /// long enough to report that, and the voter with the best links counts.
+    pub(crate) fn needed_timeout(&self, cx: &Context) -> Option<Duration> {
+        let of_best_voter = || {
+            let members = cx.state().membership();
+            let reports = members.voters().filter_map(|id| self.report_of(cx, id));
+            let reports: Vec<_> = reports.collect();
+            let best = reports.iter().min_by_key(|it| it.distance).copied();
+            best.filter(|_| reports.len() >= members.majority())
+        };
+        let of_leader = cx.known_leader().and_then(|id| self.report_of(cx, id));
+        let report = of_leader
+            .or_else(of_best_voter)
+            .filter(|it| it.loses_lease)?;
+        suitable_timeout(&cx.settings.config, report.distance)
+    }
+
+    /// Probes the other members, once per period at most. A leader thereby surveys them.
+    pub(super) fn probe(&mut self, cx: &mut Context) {
+        self.probe_unless_done_within(cx, self.period);
+    }
+
+    fn probe_unless_done_within(&mut self, cx: &mut Context, pause: Duration) {
+        if cx.votes(cx.id) != Some(true) || self.probed_at.is_some_and(|at| cx.since(at) < pause) {
+            return;
+        }
+        self.probed_at = Some(cx.now);
+        let probe = Probe {
+            kind: if cx.leads() {
+                Kind::Survey
+            } else {
+                Kind::Request
+            },
+            sent_at: cx.now,
+            report: self.report_of(cx, cx.id),
+        };
+        // A read replica needs only the leader's report, for its status.
+        let is_needed = |id: &NodeId| cx.leads() || cx.votes(*id) == Some(true);
+        let peers = cx.state().membership().peers_of(cx.id).filter(is_needed);
+        let peers: Vec<_> = peers.filter(|id| !self.is_silent(cx, *id)).collect();
+        peers.into_iter().for_each(|id| probe.send(cx, id));
+    }
+
+    /// Datagrams for a host that is switched off wait in the send buffer, where they take the space of heartbeats.
+    fn is_silent(&self, cx: &Context, id: NodeId) -> bool {
+        let handshake = cx.handshakes.get(&id).map(|(_, at)| *at);
+        let probe = self.peers.get(&id).and_then(|it| Some(it.latest?.0));
+        let heard = handshake.max(probe);
+        heard.is_none_or(|at| cx.since(at) > SILENCE_TIMEOUTS * cx.election_timeout())
+    }
+
+    pub(crate) fn receive(&mut self, cx: &mut Context, from: NodeId, bytes: &[u8]) {
+        let Some(probe) = Probe::decode(bytes) else {
+            return cx.count_drop("malformed");
+        };
+        if cx.votes(from).is_none() {
+            return;
+        }
+        self.peers.entry(from).or_default().latest = Some((cx.now, probe.report));
+        if probe.kind == Kind::Response {
+            if let Some(round_trip) = cx.now.checked_sub(probe.sent_at) {
+                self.measured(from, cx.now, round_trip);
+            }
+            return;
+        }
+        let response = Probe {
+            kind: Kind::Response,
+            sent_at: probe.sent_at,
+            report: self.report_of(cx, cx.id),
+        };
+        response.send(cx, from);
+        // With jitter, two surveys may arrive less than a period apart.
+        if probe.kind == Kind::Survey && cx.state().leader() == Some(from) {
+            self.probe_unless_done_within(cx, self.period / 2);
+        }
+    }
+}

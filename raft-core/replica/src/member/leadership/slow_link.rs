@@ -1,0 +1,61 @@
+//! Decides which voters would lead better than a leader behind a slow link, from their [distances](super::distance).
+//!
+//! Such a leader stays in office, because its heartbeats still arrive. But every write waits for its link, and its lease may end before a
+//! majority has confirmed it.
+//!
+//! These rules never undo a transfer to a preferred voter: that voter gets the leadership only if its lease will work, and keeps it for as
+//! long as it does.
+
+use std::time::Duration;
+
+use raft_core::NodeId;
+
+use super::distance::Distances;
+use super::distance::lease::{Headroom, headroom};
+use crate::member::context::Context;
+
+/// A voter is far closer to a majority if the leader's distance is this many times its own, and this much more.
+const FAR_FACTOR: u32 = 4;
+const FAR_MARGIN: Duration = Duration::from_millis(100);
+/// Distances that differ by at most this fraction count as equal.
+const TOLERANCE_DIVISOR: u32 = 8;
+
+/// Whether this leader's links are slow enough that another voter might be better. Only then is a survey worth its traffic.
+pub(super) fn is_distant(cx: &Context, distances: &Distances) -> bool {
+    let own = distances.report_of(cx, cx.id);
+    own.is_some_and(|it| it.loses_lease || it.distance > FAR_MARGIN)
+}
+
+/// Whether the operator prefers this leader to that voter.
+fn is_preferred_to(cx: &Context, id: NodeId) -> bool {
+    [&cx.settings.prefer, &cx.settings.take_back]
+        .iter()
+        .any(|list| list.iter().find(|it| [cx.id, id].contains(it)) == Some(&cx.id))
+}
+
+/// The distance of a voter, if it is so much shorter than this leader's that a transfer is worth the interruption.
+pub(super) fn better_distance(cx: &Context, distances: &Distances, id: NodeId) -> Option<Duration> {
+    let own = distances.report_of(cx, cx.id)?;
+    let other = distances.report_of(cx, id)?.distance;
+    let is_far_closer = own.distance.saturating_sub(FAR_MARGIN) / FAR_FACTOR > other;
+    let is_better = match own.loses_lease {
+        true => is_far_closer || headroom(&cx.settings.config, other) == Headroom::Ample,
+        false => is_far_closer && !is_preferred_to(cx, id),
+    };
+    is_better.then_some(other)
+}
+
+/// Whether the links of a preferred voter are good enough for it to take the leadership back: its lease would work with ease, or would
+/// work and be no worse than this leader's. A voter that cannot report its distance is judged by its link to this leader.
+pub(super) fn may_take_back(cx: &Context, distances: &Distances, id: NodeId) -> bool {
+    let reported = distances.report_of(cx, id).map(|it| it.distance);
+    let Some(other) = reported.or_else(|| distances.round_trip(cx, id)) else {
+        return false;
+    };
+    match headroom(&cx.settings.config, other) {
+        Headroom::Ample => true,
+        Headroom::Fair | Headroom::Tight => (distances.report_of(cx, cx.id))
+            .is_some_and(|own| other <= own.distance + own.distance / TOLERANCE_DIVISOR),
+        Headroom::None => false,
+    }
+}
