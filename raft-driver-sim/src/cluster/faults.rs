@@ -182,6 +182,16 @@ impl Hosts<'_> {
         }
     }
 
+    /// Delays all packets to and from a node by this much more, until [`heal`](Self::heal) is called. For a link between two such nodes,
+    /// the later call counts.
+    pub fn set_link_delay(&mut self, node: NodeId, delay: Duration) {
+        for peer in self.node_ids() {
+            let (a, b) = (node.0 as usize, peer.0 as usize);
+            self.wires.network.set_extra_delay(a, b, delay);
+            self.wires.network.set_extra_delay(b, a, delay);
+        }
+    }
+
     /// Sets the network conditions: `responses` for Raft responses, and `requests` for all other packets.
     pub fn set_conditions(&mut self, requests: Conditions, responses: Conditions) {
         self.wires.network.requests = requests;
@@ -200,6 +210,7 @@ impl Hosts<'_> {
         host.cpu_quota = None;
         host.largest_packet = usize::MAX;
         host.dir.end_faults();
+        self.set_link_delay(node, Duration::ZERO);
         for peer in self.node_ids() {
             self.set_cut(node, peer, false);
             self.set_cut(peer, node, false);

@@ -22,6 +22,8 @@ pub(crate) struct Network {
 struct Link {
     is_cut: bool,
     conditions: Option<Conditions>,
+    /// Added to every delay that the conditions choose.
+    extra_delay: Duration,
 }
 
 /// The delays of the copies that arrive: none, one or two.
@@ -64,6 +66,10 @@ impl Network {
         self.link(from, to).conditions = conditions;
     }
 
+    pub(crate) fn set_extra_delay(&mut self, from: usize, to: usize, delay: Duration) {
+        self.link(from, to).extra_delay = delay;
+    }
+
     /// Chooses the delay of data on an ordered stream. A lost packet is retransmitted, which adds one round trip.
     pub(crate) fn stream_delay(&mut self, from: usize, to: usize) -> Duration {
         let conditions = self.link(from, to).conditions.unwrap_or(self.requests);
@@ -74,7 +80,8 @@ impl Network {
         };
         let least = nanos(conditions.delay_min);
         let most = nanos(conditions.delay_max);
-        Duration::from_nanos(self.random.between(least, most)) * trips
+        let delay = Duration::from_nanos(self.random.between(least, most));
+        (delay + self.link(from, to).extra_delay) * trips
     }
 
     /// Chooses the delays of the copies of a message when it is sent. Cutting the link later does not affect messages in flight.
@@ -99,7 +106,10 @@ impl Network {
     pub(crate) fn datagram_copies(&mut self, from: usize, to: usize) -> (Copies, Duration) {
         let link = *self.link(from, to);
         let conditions = link.conditions.unwrap_or(self.requests);
-        (self.draw(link, conditions), conditions.delay_max)
+        (
+            self.draw(link, conditions),
+            conditions.delay_max + link.extra_delay,
+        )
     }
 
     #[inline]
@@ -108,10 +118,10 @@ impl Network {
             return [None, None];
         }
         let second = self.random.chance(conditions.duplication);
-        let first = draw_delay(&conditions, &mut self.random);
+        let first = draw_delay(&conditions, &mut self.random) + link.extra_delay;
         [
             Some(first),
-            second.then(|| draw_delay(&conditions, &mut self.random)),
+            second.then(|| draw_delay(&conditions, &mut self.random) + link.extra_delay),
         ]
     }
 }

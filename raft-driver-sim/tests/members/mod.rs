@@ -14,6 +14,7 @@ mod quotas;
 mod readiness;
 mod restored;
 mod slow;
+mod slow_links;
 mod stops;
 mod transfers;
 

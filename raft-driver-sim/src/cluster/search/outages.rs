@@ -25,6 +25,8 @@ pub(super) enum Outage {
     Stalled(NodeId, Lane),
     /// Each sync of these nodes takes longer than an election timeout.
     SlowDisks(Nodes),
+    /// The round trips of this node are too long for a lease.
+    SlowLink(NodeId),
     /// The node has restarted with a new IP address, and its name still resolves to the old one.
     Moved(NodeId),
 }
@@ -86,6 +88,7 @@ impl Outages {
                     hosts.host_mut(node).sync_time = lasts.then_some(T * 11 / 10..=T * 12 / 10);
                 }
             }
+            Outage::SlowLink(node) => hosts.set_link_delay(node, T * 2 / 5 * u32::from(lasts)),
             Outage::Split(_) => {
                 for from in hosts.node_ids() {
                     for to in hosts.node_ids() {

@@ -8,7 +8,9 @@ use raft_core::NodeId;
 use raft_replica::member::Lane;
 
 use super::fault::Nodes;
-use super::outages::Outage::{self, Down, Full, Moved, Paused, SlowDisks, Split, Stalled};
+use super::outages::Outage::{
+    self, Down, Full, Moved, Paused, SlowDisks, SlowLink, Split, Stalled,
+};
 use crate::cluster::setup::{Setup, Uplinks};
 use Step::{
     Add, AddLearner, Begin, Burst, CloneHost, Compact, CompactNow, CopyDirectory, DeleteDatabase,
@@ -324,6 +326,13 @@ pub(super) const SCENARIOS: &[Scenario] = &[
             Write(B, SMALL),
         ],
         steps: &[Write(B, SMALL), Write(A, SMALL)],
+        ..RUNNING
+    },
+    // The last probes and the transfer happen during the writes.
+    Scenario {
+        name: "slow-link",
+        before: &[Lead(A), Write(B, SMALL), Begin(SlowLink(A)), Wait(14)],
+        steps: &[Write(B, SMALL), Write(A, SMALL), Write(B, SMALL)],
         ..RUNNING
     },
     Scenario {

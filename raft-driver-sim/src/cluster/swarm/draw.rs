@@ -22,7 +22,7 @@ use crate::cluster::host::LANES;
 const ROUNDS: usize = 6;
 const BRIEF_ROUNDS: usize = 2;
 /// The number of kinds that [`Draw::fault`] knows.
-const FAULT_KINDS: u64 = 32;
+const FAULT_KINDS: u64 = 33;
 /// More file calls than `recover` makes.
 const RECOVER_CALLS: u64 = 40;
 
@@ -241,6 +241,7 @@ impl<'r, 'a> Draw<'r, 'a> {
             28 => Fault::InodesUsedUp(dice.pick(&[0, 0, 1, 2])),
             29 => Fault::Compact,
             30 => Fault::PacketLimit(ENTRY_OVERHEAD + dice.below(2 * plan.value())),
+            31 => long_round_trips(dice),
             _ => {
                 let [lost, copies, late] = [(); 3].map(|()| dice.below(25) as u32);
                 return Step::Network(Network::BadNetwork(lost, copies, late));
@@ -424,6 +425,8 @@ impl<'r, 'a> Draw<'r, 'a> {
             }
             2 => Check::SlowLeader(Slowness::Disk(self.dice.pick(&[60, 100, 180, 400]))),
             3 => Check::SlowLeader(Slowness::StuckStateMachine),
+            4 => Check::SlowLeader(Slowness::Link(self.dice.pick(&[50, 70, 120]))),
+            5 => Check::SlowLinks(self.dice.pick(&[70, 120])),
             _ => return Ok(()),
         };
         self.run.perform(Step::Expect(check))
@@ -488,6 +491,12 @@ impl<'r, 'a> Draw<'r, 'a> {
             load, periods, percent, idle,
         )))
     }
+}
+
+fn long_round_trips(dice: &mut Dice) -> Fault {
+    let percent = dice.pick(&[30, 50, 70, 120, 250]);
+    let of_one = Fault::LongRoundTrips(percent);
+    dice.pick(&[of_one, of_one, Fault::LongRoundTripsOfAll(percent)])
 }
 
 fn slow_syncs(dice: &mut Dice) -> Syncs {

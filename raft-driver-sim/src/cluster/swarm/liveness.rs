@@ -80,6 +80,10 @@ impl Run<'_> {
                 self.complete_change(None)?;
                 self.expect_normal_latency(slowness)
             }
+            Check::SlowLinks(percent) => {
+                self.complete_change(None)?;
+                self.expect_report_of_slow_links(percent)
+            }
             Check::MovedPod(node) => {
                 self.complete_change(None)?;
                 self.phase = Phase::Faults;

@@ -26,6 +26,7 @@ mod old_copies;
 mod operator;
 mod perform;
 mod plan;
+mod round_trips;
 mod run;
 mod scaling;
 mod script;

@@ -4,6 +4,7 @@ use core::fmt::Debug;
 
 use super::operator::Change;
 use super::plan::Disks;
+use super::round_trips::{DISTANT_PERCENT, LEASELESS_PERCENT, MAX_ROUND_TRIP_PERCENT};
 use super::run::{Phase, Run};
 use super::slow::MAX_SYNC_PERCENT;
 use super::step::{Check, DatabaseFault, OtherHosts, Slowness, Step, Syncs, Target};
@@ -136,6 +137,13 @@ impl Run<'_> {
             Check::FreeSpace => minority.slow.is_empty(),
             Check::SlowDisks(Syncs::About(percent) | Syncs::UpTo(percent), _) => {
                 percent <= MAX_SYNC_PERCENT
+            }
+            // A preferred leader stays while its lease works.
+            Check::SlowLeader(Slowness::Link(percent)) if !self.plan.prefers_node_0 => {
+                (DISTANT_PERCENT..=MAX_ROUND_TRIP_PERCENT).contains(&percent)
+            }
+            Check::SlowLeader(Slowness::Link(percent)) | Check::SlowLinks(percent) => {
+                (LEASELESS_PERCENT..=MAX_ROUND_TRIP_PERCENT).contains(&percent)
             }
             // Small disks may refuse the writes that fill the leader's backlog.
             Check::SlowLeader(slowness) => {

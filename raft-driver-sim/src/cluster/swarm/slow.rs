@@ -139,6 +139,10 @@ impl Run<'_> {
                 self.slow_down(&[leader], Syncs::About(percent));
                 0
             }
+            Slowness::Link(percent) => {
+                self.lengthen_round_trips(&[leader], percent);
+                0
+            }
             Slowness::StuckStateMachine => {
                 self.cluster.set_stalled(leader, Lane::Apply, true);
                 2 * self.plan.limits().uncommitted as u64
@@ -214,6 +218,7 @@ impl Run<'_> {
         for &node in nodes {
             self.cluster.host_mut(node).end_slow_syncs(now);
             self.cluster.set_stalled(node, Lane::Apply, false);
+            self.cluster.set_link_delay(node, Duration::ZERO);
         }
         self.minority.received = None;
         self.phase = Phase::Recovering;

@@ -137,6 +137,9 @@ pub(super) enum Fault {
     SlowLane(Lane),
     SlowSyncs(Syncs),
     SlowSyncsOfAll(Syncs),
+    /// The round trips grow by this percentage of the election timeout.
+    LongRoundTrips(u32),
+    LongRoundTripsOfAll(u32),
     /// The process runs for a quarter of each period of this length.
     Starve(Duration),
     /// Another process takes all but this many bytes of free space.
@@ -176,6 +179,8 @@ pub(super) enum Slowness {
     /// Each sync takes about this percentage of the election timeout.
     Disk(u32),
     StuckStateMachine,
+    /// Its round trips grow by this percentage of the election timeout.
+    Link(u32),
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -269,6 +274,8 @@ pub(super) enum Check {
     SlowDisks(Syncs, Load),
     /// While only the leader is slow, the latency on a follower returns to normal, and stays so.
     SlowLeader(Slowness),
+    /// While all round trips are longer by this percentage of the election timeout, the leader stays, and the status names a timeout.
+    SlowLinks(u32),
     /// This node restarts in order at a new address, and finds the leader before its name resolves there.
     MovedPod(NodeId),
 }

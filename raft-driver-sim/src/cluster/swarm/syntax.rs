@@ -139,6 +139,8 @@ syntax! {
         (Fault::SlowLane(lane)) = ["slow-lane" lane],
         (Fault::SlowSyncs(syncs)) = ["slow-syncs" syncs],
         (Fault::SlowSyncsOfAll(syncs)) = ["and-all-others" "slow-syncs" syncs],
+        (Fault::LongRoundTrips(percent)) = ["round-trips" "percent-of-timeout" percent],
+        (Fault::LongRoundTripsOfAll(percent)) = ["and-all-others" "round-trips" "percent-of-timeout" percent],
         (Fault::Starve(period)) = ["starve" "period" period],
         (Fault::DiskFull(bytes)) = ["disk-full" "leaving" bytes],
         (Fault::QuotaUsedUp(bytes)) = ["quota-used-up" "leaving" bytes],
@@ -194,6 +196,7 @@ syntax! {
         (Check::Compaction(node)) = ["compaction" "on" node],
         (Check::SlowDisks(syncs, load)) = ["progress" "with-slow-syncs" syncs "load" load],
         (Check::SlowLeader(slowness)) = ["normal-latency" "with-leader" slowness],
+        (Check::SlowLinks(percent)) = ["needed-timeout" "with-round-trips" "percent-of-timeout" percent],
         (Check::MovedPod(node)) = ["moved-pod" node],
     }
     Syncs {
@@ -202,6 +205,7 @@ syntax! {
     }
     Slowness {
         (Slowness::Disk(percent)) = ["slow-syncs" "percent-of-timeout" percent],
+        (Slowness::Link(percent)) = ["round-trips" "percent-of-timeout" percent],
         (Slowness::StuckStateMachine) = ["stuck-state-machine"],
     }
     Transfer {

@@ -6,6 +6,7 @@ mod corruption;
 mod health;
 mod log;
 mod order;
+mod probes;
 mod progress;
 mod startup;
 mod verify;
@@ -70,6 +71,8 @@ struct Hosts {
     without_entries: BTreeSet<u64>,
     /// As among members of 0.1.0, the cluster then gets no cluster id.
     drops_handshakes: bool,
+    /// The handshakes to and from this host are those of 0.1.2.
+    older: Option<NodeId>,
 }
 
 impl Hosts {
@@ -234,7 +237,14 @@ impl Hosts {
         }
     }
 
-    fn deliver(&mut self, from: NodeId, to: NodeId, packet: Packet) {
+    fn deliver(&mut self, from: NodeId, to: NodeId, mut packet: Packet) {
+        if let Packet::Hello(bytes) = &mut packet
+            && [Some(from), Some(to)].contains(&self.older)
+        {
+            let mut handshake = identity::handshake::Handshake::decode(bytes).unwrap();
+            handshake.process = None;
+            *bytes = handshake.encode();
+        }
         let knows = |host: &Host, id| host.peers.iter().any(|peer| peer.id == id);
         let has_request = |it: &[u8]| it.windows(8).any(|name| name == b"answered");
         let is_dropped = self.without_entries.contains(&to.0)

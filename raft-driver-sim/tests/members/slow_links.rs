@@ -1,0 +1,257 @@
+//! Long round trips, with the default timeouts: a leader behind a slow link, and clusters whose links are all slow.
+
+use std::time::Duration;
+
+use raft_core::NodeId;
+use raft_driver_sim::cluster::{Crash, Ledger, Setup, Write};
+use raft_replica::member::{Admin, Settings};
+
+use super::helpers::{
+    Nodes, T, TIMEOUT, VOTERS, bootstrap, bootstrap_with, leader, lease_term, others, run_until,
+    stats, write,
+};
+
+const SECOND: Duration = Duration::from_secs(1);
+const MINUTE: Duration = Duration::from_secs(60);
+/// The time within which the table of degraded conditions promises another leader.
+const REPLACEMENT: Duration = Duration::from_secs(10);
+const FIRST: NodeId = VOTERS[0];
+
+/// A cluster that `FIRST` leads.
+fn led_by_first(configure: impl Fn(&mut Settings)) -> Nodes {
+    let mut cluster = bootstrap_with(configure);
+    lead(&mut cluster, FIRST);
+    cluster
+}
+
+fn lead(cluster: &mut Nodes, node: NodeId) {
+    let (current, _) = leader(cluster);
+    cluster.run_for(2 * SECOND).unwrap();
+    cluster.admin(current, Admin::Transfer(Some(node)));
+    run_until(cluster, |it| lease_term(it, node).is_some());
+    cluster.run_for(2 * SECOND).unwrap();
+}
+
+fn set_round_trip(cluster: &mut Nodes, nodes: &[NodeId], millis: u64) {
+    for &node in nodes {
+        cluster.set_link_delay(node, Duration::from_millis(millis) / 2);
+    }
+}
+
+#[track_caller]
+fn expect_no_election(cluster: &mut Nodes, time: Duration) {
+    let before = cluster.leaders().len();
+    cluster.run_for(time).unwrap();
+    assert_eq!(cluster.leaders().len(), before);
+}
+
+/// Returns a successor that has kept its lease for a minute.
+#[track_caller]
+fn expect_successor(cluster: &mut Nodes, slow: NodeId) -> NodeId {
+    cluster.run_for(REPLACEMENT).unwrap();
+    let (successor, term) = leader(cluster);
+    assert_ne!(successor, slow);
+    let has_gap = |it: &mut Nodes| lease_term(it, successor) != Some(term);
+    assert!(!cluster.run_until(MINUTE, has_gap).unwrap());
+    successor
+}
+
+fn needed_timeouts(cluster: &Nodes) -> [Option<Duration>; 3] {
+    VOTERS.map(|id| stats(cluster, id).needed_election_timeout)
+}
+
+#[test]
+fn a_leader_behind_a_slow_link_is_replaced() {
+    for millis in [200, 390, 700] {
+        let mut cluster = led_by_first(|_| {});
+        set_round_trip(&mut cluster, &[FIRST], millis);
+        let successor = expect_successor(&mut cluster, FIRST);
+        let began = cluster.now();
+        write(&mut cluster, successor);
+        assert!(cluster.now().since(began) < T / 10, "{millis} ms");
+        assert_eq!(needed_timeouts(&cluster), [None; 3]);
+    }
+}
+
+#[test]
+#[cfg(feature = "wire")]
+fn the_real_transport_carries_the_probes() {
+    let mut setup = Setup::default();
+    setup.wire = true;
+    let mut cluster = bootstrap(&setup);
+    lead(&mut cluster, FIRST);
+    set_round_trip(&mut cluster, &[FIRST], 390);
+    expect_successor(&mut cluster, FIRST);
+}
+
+/// The successor's acknowledgement of the last entry takes longer than an election timeout.
+#[test]
+fn a_busy_leader_waits_for_its_distant_successor() {
+    let mut cluster = led_by_first(|_| {});
+    set_round_trip(&mut cluster, &[FIRST], 700);
+    for _ in 0..200 {
+        cluster.propose(FIRST, &Write::pad(10)).unwrap();
+        cluster.run_for(REPLACEMENT / 200).unwrap();
+    }
+    assert_ne!(leader(&mut cluster).0, FIRST);
+}
+
+#[test]
+fn the_successor_is_close_to_a_majority_and_willing() {
+    let mut setup = Setup::default();
+    setup.founders = 5;
+    let mut cluster = Ledger::cluster(&setup, 1).unwrap();
+    lead(&mut cluster, FIRST);
+    set_round_trip(&mut cluster, &[FIRST, NodeId(1)], 390);
+    for paused in [2, 4] {
+        cluster.admin(NodeId(paused), Admin::SetPaused(true));
+    }
+    assert_eq!(expect_successor(&mut cluster, FIRST), NodeId(3));
+}
+
+#[test]
+fn a_leader_without_a_lease_needs_no_far_closer_successor() {
+    let mut cluster = led_by_first(|_| {});
+    set_round_trip(&mut cluster, &VOTERS, 150);
+    set_round_trip(&mut cluster, &[FIRST], 390);
+    expect_successor(&mut cluster, FIRST);
+}
+
+#[test]
+fn a_leader_stays_unless_a_transfer_helps_much() {
+    for (all, own) in [(0, 80), (60, 250), (200, 200), (390, 390)] {
+        let mut cluster = led_by_first(|_| {});
+        set_round_trip(&mut cluster, &VOTERS, all);
+        set_round_trip(&mut cluster, &[FIRST], own);
+        expect_no_election(&mut cluster, MINUTE);
+    }
+    // Every majority needs the slow link.
+    let mut cluster = led_by_first(|_| {});
+    set_round_trip(&mut cluster, &[FIRST], 390);
+    cluster.crash(VOTERS[2], Crash::Kill);
+    expect_no_election(&mut cluster, MINUTE);
+}
+
+#[test]
+fn a_queue_that_drains_now_and_then_is_not_a_slow_link() {
+    for (slow, fast) in [(2 * SECOND, T / 5), (4 * SECOND, SECOND)] {
+        let mut cluster = led_by_first(|_| {});
+        for _ in 0..10 {
+            set_round_trip(&mut cluster, &[FIRST], 250);
+            expect_no_election(&mut cluster, slow);
+            set_round_trip(&mut cluster, &[FIRST], 0);
+            expect_no_election(&mut cluster, fast);
+        }
+    }
+}
+
+#[test]
+fn a_leader_that_is_told_to_stay_reports_its_link() {
+    let mut cluster = led_by_first(|it| it.keep_slow_leader = true);
+    set_round_trip(&mut cluster, &[FIRST], 390);
+    expect_no_election(&mut cluster, MINUTE);
+    assert!(needed_timeouts(&cluster).iter().all(Option::is_some));
+}
+
+#[test]
+fn a_preferred_leader_stays_while_its_lease_works() {
+    let mut cluster = led_by_first(|it| it.prefer = vec![FIRST]);
+    set_round_trip(&mut cluster, &[FIRST], 300);
+    expect_no_election(&mut cluster, MINUTE);
+    set_round_trip(&mut cluster, &[FIRST], 390);
+    expect_successor(&mut cluster, FIRST);
+
+    // The list does not protect a leader from the voters before it.
+    let mut cluster = led_by_first(|it| it.prefer = vec![VOTERS[2], FIRST, VOTERS[1]]);
+    set_round_trip(&mut cluster, &[FIRST], 300);
+    assert_eq!(expect_successor(&mut cluster, FIRST), VOTERS[2]);
+}
+
+#[test]
+fn a_preferred_voter_gets_the_leadership_back_when_its_link_has_recovered() {
+    let mut cluster = led_by_first(|it| it.take_back = vec![FIRST]);
+    for recovered in [0, 200] {
+        set_round_trip(&mut cluster, &[FIRST], 390);
+        expect_successor(&mut cluster, FIRST);
+        set_round_trip(&mut cluster, &[FIRST], 330);
+        expect_no_election(&mut cluster, MINUTE);
+        set_round_trip(&mut cluster, &[FIRST], recovered);
+        run_until(&mut cluster, |it| lease_term(it, FIRST).is_some());
+        expect_no_election(&mut cluster, MINUTE);
+    }
+}
+
+/// For example, the child process of `raft exec` fills the uplink of whichever node leads.
+#[test]
+fn transfers_become_rare_if_the_slow_link_follows_the_leadership() {
+    let mut cluster = led_by_first(|_| {});
+    let counts = [(); 2].map(|()| {
+        let before = cluster.leaders().len();
+        for _ in 0..600 {
+            if let Some(slow) = cluster.leader() {
+                set_round_trip(&mut cluster, &others(slow), 0);
+                set_round_trip(&mut cluster, &[slow], 200);
+            }
+            cluster.run_for(SECOND).unwrap();
+        }
+        cluster.leaders().len() - before
+    });
+    assert!(counts[0] > 6 && counts[1] <= 4, "{counts:?}");
+}
+
+#[test]
+fn the_status_names_a_timeout_that_works() {
+    // The longest round trip leaves no leader in office.
+    for millis in [390, 700, 1_200] {
+        let mut cluster = led_by_first(|_| {});
+        set_round_trip(&mut cluster, &VOTERS, millis);
+        cluster.run_for(TIMEOUT).unwrap();
+        let needed = needed_timeouts(&cluster).map(|it| it.expect("a timeout"));
+        set_round_trip(&mut cluster, &VOTERS, 0);
+        cluster.run_for(REPLACEMENT).unwrap();
+        assert_eq!(needed_timeouts(&cluster), [None; 3]);
+
+        let mut setup = Setup::default();
+        setup.options.election_timeout = needed[0];
+        let mut cluster = bootstrap(&setup);
+        let (node, term) = leader(&mut cluster);
+        set_round_trip(&mut cluster, &VOTERS, millis);
+        let has_gap = |it: &mut Nodes| lease_term(it, node) != Some(term);
+        assert!(!cluster.run_until(MINUTE, has_gap).unwrap(), "{millis} ms");
+        assert_eq!(needed_timeouts(&cluster), [None; 3]);
+    }
+}
+
+#[test]
+fn round_trips_longer_than_a_heartbeat_are_measured() {
+    let mut cluster = led_by_first(|_| {});
+    set_round_trip(&mut cluster, &VOTERS, 120);
+    cluster.run_for(SECOND).unwrap();
+    let member = cluster.member(FIRST).unwrap().member();
+    let last = member.contact(VOTERS[1]).unwrap().round_trips.last;
+    assert!((0.12..0.14).contains(&last), "{last}");
+}
+
+#[test]
+fn followers_probe_rarely_and_only_peers_that_respond() {
+    let requests_in_a_minute = |millis, down: &[NodeId]| {
+        let mut setup = Setup::default();
+        setup.founders = 5;
+        let mut cluster = Ledger::cluster(&setup, 1).unwrap();
+        lead(&mut cluster, FIRST);
+        set_round_trip(&mut cluster, &[0, 1, 2, 3, 4].map(NodeId), millis);
+        down.iter().for_each(|id| cluster.crash(*id, Crash::Kill));
+        cluster.run_for(REPLACEMENT).unwrap();
+        let before = cluster.counts(NodeId(1)).requests;
+        cluster.run_for(MINUTE).unwrap();
+        cluster.counts(NodeId(1)).requests - before
+    };
+    // Each second, one request and one response for each running peer.
+    for (down, peers) in [(&[][..], 4), (&[NodeId(3), NodeId(4)], 2)] {
+        let probes = requests_in_a_minute(150, down) - requests_in_a_minute(0, down);
+        assert!(
+            probes.abs_diff(2 * 60 * peers) <= 20,
+            "{probes} with {peers}"
+        );
+    }
+}
