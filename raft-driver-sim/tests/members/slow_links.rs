@@ -84,6 +84,19 @@ fn the_real_transport_carries_the_probes() {
     expect_successor(&mut cluster, FIRST);
 }
 
+#[test]
+#[cfg(feature = "wire")]
+fn streams_connect_over_any_round_trip_that_the_timeout_suits() {
+    let mut setup = Setup::default();
+    setup.wire = true;
+    setup.options.election_timeout = 8 * SECOND;
+    setup.options.heartbeat_interval = SECOND;
+    let mut cluster = Ledger::cluster(&setup, 1).unwrap();
+    set_round_trip(&mut cluster, &VOTERS, 2_500);
+    let result = cluster.call(FIRST, &Write::pad(10), 3 * MINUTE);
+    assert!(result.unwrap().is_ok());
+}
+
 /// The successor's acknowledgement of the last entry takes longer than an election timeout.
 #[test]
 fn a_busy_leader_waits_for_its_distant_successor() {

@@ -18,7 +18,9 @@ use super::keys::StreamKeys;
 const LOSS_ROUND_TRIPS: f32 = 2.0;
 /// One for frames, one for a bulk transfer.
 const MAX_STREAMS: u32 = 2;
-const IDLE_TIMEOUT: Duration = Duration::from_secs(10);
+/// A connection ends after this much silence, or after this many election timeouts if that is longer, so that it outlasts a round trip.
+const MIN_IDLE_TIMEOUT: Duration = Duration::from_secs(10);
+const IDLE_TIMEOUTS: u32 = 4;
 /// The assumed round-trip time of a new connection. A lost Initial packet is retransmitted after three times this value.
 const INITIAL_RTT: Duration = Duration::from_millis(100);
 /// Idle connections are kept alive, so that the first entry after a pause does not wait for a TLS handshake.
@@ -72,6 +74,7 @@ fn receiver(tuning: Tuning) -> TransportConfig {
 /// The parameters that all connections share.
 fn limits(tuning: Tuning) -> TransportConfig {
     let mut limits = TransportConfig::default();
+    let idle_timeout = MIN_IDLE_TIMEOUT.max(IDLE_TIMEOUTS * tuning.election_timeout);
     limits
         .max_concurrent_bidi_streams(VarInt::from_u32(0))
         .max_concurrent_uni_streams(VarInt::from_u32(MAX_STREAMS))
@@ -79,7 +82,7 @@ fn limits(tuning: Tuning) -> TransportConfig {
         .stream_receive_window(VarInt::from_u32(tuning.window))
         .receive_window(VarInt::from_u32(tuning.window))
         .initial_rtt(INITIAL_RTT)
-        .max_idle_timeout(IdleTimeout::try_from(IDLE_TIMEOUT).ok());
+        .max_idle_timeout(IdleTimeout::try_from(idle_timeout).ok());
     limits
 }
 

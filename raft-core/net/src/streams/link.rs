@@ -10,8 +10,10 @@ use super::inbox::{Arrived, Inbox, Malformed};
 use super::outbox::Outbox;
 use crate::transport::{BootId, Challenge};
 
-/// A connection attempt is abandoned after this time, so that the next attempt can present a newer challenge.
-const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(2);
+/// A connection attempt is abandoned after this time, so that the next attempt can present a newer challenge. On distant links, it gets
+/// this many election timeouts, which outlast any round trip with which a leader stays in office.
+const MIN_HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(2);
+const HANDSHAKE_TIMEOUTS: u32 = 2;
 
 /// One process of a peer at one address. Its connections are closed when any of these fields changes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -35,7 +37,7 @@ pub(super) struct Link {
     pub(super) may_send: bool,
     /// The connection's next timeout, cached while `may_send` is false.
     timer: Option<Instant>,
-    began: Instant,
+    handshake_deadline: Instant,
     /// For an outgoing connection, the challenge that its Initial packet presents.
     presented_challenge: Option<Challenge>,
 }
@@ -62,6 +64,7 @@ impl Link {
         (handle, connection): (ConnectionHandle, Connection),
         side: Side,
         now: Instant,
+        election_timeout: Duration,
     ) -> Link {
         Link {
             remote,
@@ -71,7 +74,8 @@ impl Link {
             is_connected: false,
             may_send: true,
             timer: None,
-            began: now,
+            handshake_deadline: now
+                + MIN_HANDSHAKE_TIMEOUT.max(HANDSHAKE_TIMEOUTS * election_timeout),
             presented_challenge: None,
         }
     }
@@ -196,11 +200,11 @@ impl Link {
     }
 
     pub(super) fn is_overdue(&self, now: Instant) -> bool {
-        !self.is_connected && now >= self.began + HANDSHAKE_TIMEOUT
+        !self.is_connected && now >= self.handshake_deadline
     }
 
     pub(super) fn deadline(&mut self) -> Option<Instant> {
-        let handshake = (!self.is_connected).then_some(self.began + HANDSHAKE_TIMEOUT);
+        let handshake = (!self.is_connected).then_some(self.handshake_deadline);
         let timer = match self.may_send {
             true => self.connection.poll_timeout(),
             false => self.timer,

@@ -196,7 +196,8 @@ impl Streams {
             inbox: Inbox::default(),
             is_readable: false,
         };
-        self.links.push(Link::new(remote, connection, side, now));
+        let link = Link::new(remote, connection, side, now, self.tuning.election_timeout);
+        self.links.push(link);
         self.process_events(now, self.links.len() - 1);
         Outcome::Delivered
     }
@@ -217,7 +218,7 @@ impl Streams {
             .connect(now, config, PLACEHOLDER_ADDRESS, "raft")
         {
             let side = Side::Sends(Outbox::new());
-            let link = Link::new(to, connection, side, now);
+            let link = Link::new(to, connection, side, now, self.tuning.election_timeout);
             self.links.push(link.presenting(token.challenge));
         }
     }
