@@ -76,12 +76,25 @@ impl Settings {
         let initial_members = Membership::new(&member.founders())?;
         let identity = Identity::new(&settings.cluster, config.id(), initial_members);
         let parse = |(id, address): (&NodeId, &String)| Some((*id, address.parse().ok()?));
-        let window = u32::try_from(settings.limits.backlog / 2).unwrap_or(u32::MAX);
         Ok(Settings {
-            receive_window: window.clamp(MIN_RECEIVE_WINDOW, MAX_RECEIVE_WINDOW),
+            receive_window: receive_window(settings.limits.backlog),
             timing: TimingDigest::new(config, takeover_wait(config, settings.kill_delay)),
             peers: settings.peers.iter().filter_map(parse).collect(),
             ..Settings::new(identity, config, listen, epoch)
         })
+    }
+}
+
+fn receive_window(backlog: usize) -> u32 {
+    let window = u32::try_from(backlog / 2).unwrap_or(u32::MAX);
+    window.clamp(MIN_RECEIVE_WINDOW, MAX_RECEIVE_WINDOW)
+}
+
+#[cfg(test)]
+mod tests {
+    #[test]
+    fn the_receive_window_shrinks_with_the_queues_of_the_member() {
+        let windows = [1, 8, 16, 1_024].map(|mib| super::receive_window(mib << 20) >> 20);
+        assert_eq!(windows, [2, 4, 8, 8]);
     }
 }
