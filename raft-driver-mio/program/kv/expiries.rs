@@ -62,9 +62,14 @@ impl Expiries {
         let end_of_year_9999 = Duration::from_secs(253_402_300_799);
         let time =
             humantime::format_rfc3339_seconds(UNIX_EPOCH + self.member.min(end_of_year_9999));
+        let deleted = match expired {
+            0 => String::new(),
+            _ => format!(
+                "{expired} of {expiring} keys with an expiry had expired, and were deleted: "
+            ),
+        };
         Some(format!(
-            "{expired} of {expiring} keys with an expiry had expired, and were not restored. The member's clock showed {time}{skew}: if \
-             that time is wrong, correct it and restore again"
+            "{deleted}the member's clock showed {time}{skew}: if that time is wrong, correct it and restore again"
         ))
     }
 }
@@ -92,7 +97,7 @@ mod tests {
         );
         let behind = warning(2_800, Some(13_600));
         assert!(
-            behind.starts_with("0 of 1 ") && behind.contains("by 7200 s"),
+            behind.starts_with("the member's clock") && behind.contains("by 7200 s"),
             "{behind}"
         );
     }
