@@ -36,7 +36,7 @@ pub enum StartError {
     #[error("{0}")]
     Restore(RestoreError),
     /// This address cannot be bound.
-    #[error("listen: {0} cannot be bound: {1}: use an address of this host and a free port")]
+    #[error("listen: {0} cannot be bound: {1}: {remedy}", remedy = bind_remedy(.0))]
     Bind(SocketAddr, io::Error),
     /// The control socket cannot be created in this data directory.
     #[error(
@@ -159,5 +159,29 @@ impl From<Failure> for NodeError {
             Failure::Apply(error) => NodeError::Apply(error),
             other => NodeError::State(io::Error::other(other)),
         }
+    }
+}
+
+fn bind_remedy(address: &SocketAddr) -> &'static str {
+    match address {
+        SocketAddr::V6(it) if it.ip().is_unicast_link_local() && it.scope_id() == 0 => {
+            "a link-local address needs its interface, as in [fe80::1%eth0]:7400"
+        }
+        _ => "use an address of this host and a free port",
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_a_link_local_address_without_an_interface_is_told_to_name_one() {
+        let names_interface =
+            |it: &str| bind_remedy(&it.parse().expect("an address")).contains("interface");
+        assert_eq!(
+            ["[fe80::1]:1", "[fe80::1%2]:1", "[::1]:1"].map(names_interface),
+            [true, false, false]
+        );
     }
 }
