@@ -57,7 +57,7 @@ pub(super) fn problem(survey: &Survey, id: NodeId) -> Option<Problem> {
 pub(super) fn slow_links(status: &Status) -> Option<String> {
     let seconds = status.needed_election_timeout_seconds?;
     Some(format!(
-        "the links are too slow for the leader's lease (set --election-timeout {seconds}s on all nodes)"
+        "the links are too slow for the leader's lease (stop all nodes, and start them with --election-timeout {seconds}s)"
     ))
 }
 

@@ -116,7 +116,7 @@ fn a_missing_voter_or_a_second_cluster_is_not_healthy() {
 
 #[test]
 fn links_that_are_too_slow_for_the_lease_are_not_healthy() {
-    let expected = "degraded, tolerates 1 failure: the links are too slow for the leader's lease (set --election-timeout 1.1s on all nodes)";
+    let expected = "degraded, tolerates 1 failure: the links are too slow for the leader's lease (stop all nodes, and start them with --election-timeout 1.1s)";
     assert_verdict(
         3,
         |it| it.status.needed_election_timeout_seconds = Some(1.1),
