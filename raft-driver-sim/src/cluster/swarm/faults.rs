@@ -56,12 +56,7 @@ impl Run<'_> {
                 cluster.crash_at(node, Moment::InJob(lane, calls), Crash::Kill);
                 return self.cut_power_after_restart(node, time);
             }
-            Fault::PowerCutOfAll => {
-                for node in self.operator.members() {
-                    self.cluster.crash(node, self.dice.pick(&CRASHES[1..]));
-                    self.start(node);
-                }
-            }
+            Fault::PowerCutOfAll => self.cut_power_of_all(),
             Fault::Restart(crash) => {
                 cluster.crash(node, crash);
                 self.start(node);
@@ -150,6 +145,13 @@ impl Run<'_> {
             .with_duplication(Chance::percent(copies))
             .with_stragglers(Chance::percent(late), 3 * self.plan.timeout());
         self.cluster.set_conditions(network, network);
+    }
+
+    fn cut_power_of_all(&mut self) {
+        for node in self.operator.members() {
+            self.cluster.crash(node, self.dice.pick(&CRASHES[1..]));
+            self.start(node);
+        }
     }
 
     fn cut_power_after_restart(&mut self, node: NodeId, time: Duration) -> Result<(), Failure> {
