@@ -100,13 +100,15 @@ fn streams_connect_over_any_round_trip_that_the_timeout_suits() {
 /// The successor's acknowledgement of the last entry takes longer than an election timeout.
 #[test]
 fn a_busy_leader_waits_for_its_distant_successor() {
-    let mut cluster = led_by_first(|_| {});
-    set_round_trip(&mut cluster, &[FIRST], 700);
-    for _ in 0..200 {
-        cluster.propose(FIRST, &Write::pad(10)).unwrap();
-        cluster.run_for(REPLACEMENT / 200).unwrap();
+    for millis in [600, 700, 800] {
+        let mut cluster = led_by_first(|_| {});
+        set_round_trip(&mut cluster, &[FIRST], millis);
+        for node in VOTERS.into_iter().cycle().take(200) {
+            cluster.propose(node, &Write::pad(10)).unwrap();
+            cluster.run_for(REPLACEMENT / 200).unwrap();
+        }
+        assert_ne!(cluster.leader(), Some(FIRST), "{millis} ms");
     }
-    assert_ne!(leader(&mut cluster).0, FIRST);
 }
 
 #[test]
