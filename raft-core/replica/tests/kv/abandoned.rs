@@ -70,3 +70,31 @@ fn short_elections_drop_nothing() {
     heal(&mut server);
     assert_eq!(server.output(0), ":1\r\n");
 }
+
+#[test]
+fn the_close_is_found_behind_a_long_pipeline() {
+    let mut server = Server::new(false);
+    server.send(&[&"INCR a\nGET a\n".repeat(200_000)]);
+    assert!(server.has_unread(0));
+    cut_off(&mut server);
+    server.pass(SECOND);
+    // TCP delivers the close only now.
+    assert!(!server.has_unread(0));
+    close(&mut server, 0);
+    server.pass(2 * SECOND);
+    assert!(!server.is_open(0));
+    heal(&mut server);
+    server.send(&["EXISTS a"]);
+    assert_eq!(server.output(1), ":0\r\n");
+}
+
+#[test]
+fn with_a_leader_all_commands_run_although_their_replies_cannot_be_sent() {
+    let mut server = Server::new(false);
+    server.send(&[&"INCR a\n".repeat(10_000)]);
+    server.refuse_replies(0);
+    heal(&mut server);
+    assert!(!server.is_open(0));
+    server.send(&["INCR a"]);
+    assert_eq!(server.output(1), ":10001\r\n");
+}

@@ -16,14 +16,16 @@ type Answer = Result<Vec<Reply>, CommandError>;
 
 pub(super) const SECOND: Duration = Duration::from_secs(1);
 
-/// The bytes to the service, and from it.
 #[derive(Clone, Default)]
-pub(super) struct Socket(Rc<RefCell<(VecDeque<u8>, Vec<u8>)>>);
+pub(super) struct Socket(Rc<RefCell<Pipes>>);
+
+/// The bytes to the service, those from it, and whether the client has closed its end.
+type Pipes = (VecDeque<u8>, Vec<u8>, bool);
 
 impl Read for Socket {
     fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
         let length = self.0.borrow_mut().0.read(buffer)?;
-        (length > 0)
+        (length > 0 || self.0.borrow().2)
             .then_some(length)
             .ok_or(ErrorKind::WouldBlock.into())
     }
@@ -31,7 +33,10 @@ impl Read for Socket {
 
 impl Write for Socket {
     fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
-        self.0.borrow_mut().1.write(bytes)
+        match &mut *self.0.borrow_mut() {
+            (_, output, false) => output.write(bytes),
+            (_, _, true) => Err(ErrorKind::BrokenPipe.into()),
+        }
     }
 
     fn flush(&mut self) -> io::Result<()> {
@@ -176,6 +181,15 @@ impl Server {
         }
         self.now = end;
         turns - 1
+    }
+
+    pub(super) fn has_unread(&self, id: usize) -> bool {
+        !self.sockets[&id].0.borrow().0.is_empty()
+    }
+
+    /// Closes a client's end in both directions.
+    pub(super) fn refuse_replies(&mut self, id: usize) {
+        self.sockets[&id].0.borrow_mut().2 = true;
     }
 
     pub(super) fn is_open(&self, id: usize) -> bool {

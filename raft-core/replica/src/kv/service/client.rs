@@ -107,6 +107,23 @@ impl<S: Read + Write> Client<S> {
         before == Presence::Stranded && self.presence == Presence::Stranded
     }
 
+    /// Whether the end of a waiting client's input may be hidden behind bytes that have not been read.
+    pub(super) fn may_hide_end(&self) -> bool {
+        self.is_waiting && self.has_input && self.presence == Presence::Open
+    }
+
+    /// Reads until the socket is empty, or this client has `allowance` more bytes of input.
+    pub(super) fn look_for_end(&mut self, buffer: &mut [u8], mut allowance: usize) {
+        while self.may_hide_end() && allowance >= buffer.len() {
+            match self.receive(buffer) {
+                Ok(length @ 1..) => allowance -= length,
+                Err(error) if error.kind() == ErrorKind::WouldBlock => self.has_input = false,
+                Err(error) if error.kind() == ErrorKind::Interrupted => {}
+                Ok(0) | Err(_) => self.notice(true, true),
+            }
+        }
+    }
+
     /// The cluster has responded, so an election that follows gets a full sweep interval again.
     fn resume(&mut self) {
         self.is_waiting = false;
@@ -315,6 +332,16 @@ impl<S: Read + Write> Client<S> {
                 Ok(0) => return Err(ErrorKind::WriteZero.into()),
                 Ok(count) => self.connection.sent(count),
                 Err(error) if error.kind() == ErrorKind::WouldBlock => return Ok(false),
+                // The client wants no replies, but the commands that have arrived must still run.
+                Err(error)
+                    if matches!(
+                        error.kind(),
+                        ErrorKind::BrokenPipe | ErrorKind::ConnectionReset
+                    ) =>
+                {
+                    self.connection.sent(self.connection.output().len());
+                    self.notice(true, true);
+                }
                 Err(error) if error.kind() == ErrorKind::Interrupted => {}
                 Err(error) => return Err(error),
             }

@@ -282,6 +282,12 @@ impl<H: Host, S: Read + Write> Service<H, S> {
         self.load.memory -= client.memory;
         self.watchers.fast_forward(&mut client.connection);
         let served = client.serve(host, turn, &mut self.buffer, self.load.memory);
+        if client.may_hide_end() && !host.has_leader() {
+            // This must leave enough memory for the others, or it would get clients evicted.
+            let allowance = self.settings.limits.clients / 2;
+            let used = self.load.memory + client.connection.memory();
+            client.look_for_end(&mut self.buffer, allowance.saturating_sub(used));
+        }
         client.register(id, &mut self.watchers, self.started);
         self.load.memory += client.memory;
         let is_closing = self.closes_at.is_some();
@@ -388,6 +394,9 @@ impl<H: Host, S: Read + Write> Service<H, S> {
         }
         if !has_leader {
             self.writes.expire_batches_of_gone_clients();
+            let unread = self.clients.iter().filter(|(_, it)| it.may_hide_end());
+            let unread: Vec<_> = unread.map(|(id, _)| *id).collect();
+            unread.into_iter().for_each(|id| self.enqueue(id));
         }
     }
 
