@@ -129,3 +129,25 @@ fn a_member_that_lags_behind_the_compacted_log_gets_a_snapshot() {
     cluster.start(lagging);
     assert_eq!(read(&mut cluster, lagging), 14);
 }
+
+#[test]
+#[cfg(feature = "wire")]
+fn a_follower_that_has_lost_its_leader_does_not_keep_an_abandoned_command_for_it() {
+    for timeouts in [0, 6, 24] {
+        let mut setup = Setup::default();
+        setup.wire = true;
+        let mut cluster = bootstrap(&setup);
+        let (leader, _) = leader(&mut cluster);
+        let [follower, _] = others(leader);
+        let count = write(&mut cluster, follower);
+        cluster.partition(&[follower]);
+        cluster.run_for(timeouts * T).unwrap();
+        let tickets = [(); 2].map(|()| cluster.propose(follower, &Write::pad(10)).unwrap());
+        cluster.run_for(3 * T).unwrap();
+        let member = cluster.member_mut(follower).unwrap();
+        member.abandon(tickets[0]).unwrap_err();
+        cluster.partition(&[]);
+        run_until(&mut cluster, |it| it.next_answer(follower).is_some());
+        assert_eq!(read(&mut cluster, leader), count + 1, "{timeouts}");
+    }
+}

@@ -38,8 +38,18 @@ pub(crate) struct Requests {
     checks: RequestChecks,
     proposed: Proposed,
     pub(super) breaks: Breaks<usize>,
+    forwarding: Forwarding,
     /// What the caller was last told about the leader.
     pipelines: Option<bool>,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Forwarding {
+    Idle,
+    /// The link to this leader may hold requests.
+    To(NodeId),
+    /// Requests were dropped while the leader was presumed lost.
+    Interrupted,
 }
 
 /// Whether a leader knows [sequence numbers](crate::sequence).
@@ -59,6 +69,7 @@ impl Requests {
             checks,
             proposed: Proposed::default(),
             breaks: Breaks::default(),
+            forwarding: Forwarding::Idle,
             pipelines: None,
         }
     }
@@ -127,6 +138,13 @@ impl Requests {
             // The clients retry with the next leader.
             return self.clear();
         };
+        if cx.known_leader().is_none() {
+            return self.interrupt(cx, links, leader);
+        }
+        if self.forwarding == Forwarding::Interrupted {
+            self.forwarding = Forwarding::Idle;
+            cx.notify(Notice::Caller(News::Repeat));
+        }
         while !self.waiting.is_empty()
             && self.breaks.may_send()
             && links.request_credit(cx, leader, Channel::Ordered)
@@ -139,8 +157,21 @@ impl Requests {
                 _ => None,
             };
             self.breaks.awaited = self.breaks.awaited.max(Some(request.bytes.len()));
+            self.forwarding = Forwarding::To(leader);
             links.send_frame(cx, leader, &Frame::Request(request.bytes, sequence));
         }
+    }
+
+    /// Holds no requests for a leader that is presumed lost. They would run whenever it returns, even if their clients have given up.
+    fn interrupt(&mut self, cx: &mut Context, links: &mut Links, leader: NodeId) {
+        let has_sent = self.forwarding == Forwarding::To(leader);
+        if has_sent {
+            links.reset(cx, leader);
+        }
+        if has_sent || !self.waiting.is_empty() {
+            self.forwarding = Forwarding::Interrupted;
+        }
+        self.clear();
     }
 
     /// Proposes as many waiting requests as the limits and the disk allow.
