@@ -126,10 +126,39 @@ fn the_successor_is_close_to_a_majority_and_willing() {
 
 #[test]
 fn a_leader_without_a_lease_needs_no_far_closer_successor() {
-    let mut cluster = led_by_first(|_| {});
-    set_round_trip(&mut cluster, &VOTERS, 150);
+    for others in [150, 240, 300] {
+        let mut cluster = led_by_first(|_| {});
+        set_round_trip(&mut cluster, &VOTERS, others);
+        set_round_trip(&mut cluster, &[FIRST], 390);
+        expect_successor(&mut cluster, FIRST);
+    }
+}
+
+#[test]
+fn the_successor_is_the_most_preferred_of_the_close_voters() {
+    let mut cluster = led_by_first(|it| it.prefer = vec![FIRST, VOTERS[2], VOTERS[1]]);
+    set_round_trip(&mut cluster, &[VOTERS[2]], 20);
     set_round_trip(&mut cluster, &[FIRST], 390);
-    expect_successor(&mut cluster, FIRST);
+    assert_eq!(expect_successor(&mut cluster, FIRST), VOTERS[2]);
+}
+
+#[test]
+fn a_leader_with_a_thin_link_waits_until_its_successor_has_the_backlog() {
+    let mut cluster = led_by_first(|_| {});
+    set_round_trip(&mut cluster, &[FIRST], 400);
+    cluster.set_bandwidth(FIRST, 250_000);
+    let (end, mut pending) = (cluster.now() + REPLACEMENT + 4 * SECOND, 0);
+    while cluster.now() < end {
+        while pending < 8 {
+            cluster.propose(FIRST, &Write::pad(100_000)).unwrap();
+            pending += 1;
+        }
+        cluster.run_for(T / 10).unwrap();
+        while cluster.next_answer(FIRST).is_some() {
+            pending -= 1;
+        }
+    }
+    assert_ne!(cluster.leader(), Some(FIRST));
 }
 
 #[test]

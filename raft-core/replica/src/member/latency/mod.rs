@@ -53,7 +53,7 @@ pub(crate) struct Latencies {
     recent_wait: (Duration, Duration),
     /// When the entries of a hung sync began to wait. The verdict stands until that sync ends, because a silent leader learns nothing.
     hung_since: Option<Duration>,
-    /// The round trip to a majority, if it is too long for a lease. Without an allowance for it, a busy leader would give up each transfer
+    /// How long a slow link delays the acknowledgement of entries. Without an allowance for it, a busy leader would give up each transfer
     /// before its successor could acknowledge the last entries.
     slow_link: Duration,
 }
@@ -103,8 +103,8 @@ impl Latencies {
         self.progress_at = at;
     }
 
-    pub(crate) fn set_slow_link(&mut self, round_trip: Duration) {
-        self.slow_link = round_trip;
+    pub(crate) fn set_slow_link(&mut self, delay: Duration) {
+        self.slow_link = delay;
     }
 
     pub(crate) fn leadership_lost(&mut self) {

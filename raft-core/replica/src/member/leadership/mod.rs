@@ -348,11 +348,11 @@ impl LeadershipState {
             self.distances.probe(cx);
         }
         let own = self.distances.report_of(cx, cx.id);
-        let distance = own.filter(|it| it.loses_lease).map(|it| it.distance);
-        if distance.is_some() {
+        if own.is_some_and(|it| it.loses_lease) {
             cx.mark(Marker::LinksTooSlowForLease);
         }
-        cx.latencies.set_slow_link(distance.unwrap_or_default());
+        let allowance = slow_link::catch_up_time(cx, &self.distances);
+        cx.latencies.set_slow_link(allowance);
     }
 
     /// Transfers leadership if this leader's syncs have been slow for long enough.

@@ -218,9 +218,10 @@ impl SlowLeader {
         if reason == Reason::Link {
             let distance = |id| {
                 let (since, distance) = *self.closer.get(&id)?;
-                (cx.since(since) >= MIN_CLOSER_PERIODS * distances.period).then_some((distance, id))
+                let has_lasted = cx.since(since) >= MIN_CLOSER_PERIODS * distances.period;
+                has_lasted.then_some((slow_link::rank(cx, id), distance, id))
             };
-            return voters.filter_map(distance).min().map(|(_, id)| id);
+            return voters.filter_map(distance).min().map(|(.., id)| id);
         }
         let latency = |id| cx.latency_of(id).unwrap_or(Duration::MAX);
         let fastest = voters.min_by_key(|id| latency(*id))?;

@@ -19,11 +19,29 @@ const FAR_FACTOR: u32 = 4;
 const FAR_MARGIN: Duration = Duration::from_millis(100);
 /// Distances that differ by at most this fraction count as equal.
 const TOLERANCE_DIVISOR: u32 = 8;
+/// For how many election timeouts a transfer waits until the entries that have piled up in front of the link have reached the successor.
+const BACKLOG_TIMEOUTS: u32 = 20;
 
 /// Whether this leader's links are slow enough that another voter might be better. Only then is a survey worth its traffic.
 pub(super) fn is_distant(cx: &Context, distances: &Distances) -> bool {
     let own = distances.report_of(cx, cx.id);
     own.is_some_and(|it| it.loses_lease || it.distance > FAR_MARGIN)
+}
+
+/// How long a successor may need to receive the last entries over this leader's link, beyond the usual allowance.
+pub(super) fn catch_up_time(cx: &Context, distances: &Distances) -> Duration {
+    let mut voters = cx.state().membership().voters();
+    if cx.leads() && voters.any(|id| better_distance(cx, distances, id).is_some()) {
+        return BACKLOG_TIMEOUTS * cx.election_timeout();
+    }
+    let own = distances.report_of(cx, cx.id).filter(|it| it.loses_lease);
+    own.map_or(Duration::ZERO, |it| it.distance)
+}
+
+/// Orders successors by the operator's preference, so that `--take-back` does not cause a second transfer.
+pub(super) fn rank(cx: &Context, id: NodeId) -> usize {
+    let mut preferred = cx.settings.prefer.iter().chain(&cx.settings.take_back);
+    preferred.position(|it| *it == id).unwrap_or(usize::MAX)
 }
 
 /// Whether the operator prefers this leader to that voter.
@@ -38,8 +56,9 @@ pub(super) fn better_distance(cx: &Context, distances: &Distances, id: NodeId) -
     let own = distances.report_of(cx, cx.id)?;
     let other = distances.report_of(cx, id)?.distance;
     let is_far_closer = own.distance.saturating_sub(FAR_MARGIN) / FAR_FACTOR > other;
+    let has_lease = headroom(&cx.settings.config, other) != Headroom::None;
     let is_better = match own.loses_lease {
-        true => is_far_closer || headroom(&cx.settings.config, other) == Headroom::Ample,
+        true => is_far_closer || has_lease && other + other / TOLERANCE_DIVISOR < own.distance,
         false => is_far_closer && !is_preferred_to(cx, id),
     };
     is_better.then_some(other)
