@@ -276,7 +276,7 @@ impl Datagrams {
             if peer.has_detour() {
                 peer.heard(source, silence_timeout, now);
             }
-            peer.while_silent = Default::default();
+            peer.record_stale(now);
             self.transport.expire_challenges(from);
             self.drops.count("stale");
             self.send_challenge(now, from);

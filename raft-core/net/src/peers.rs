@@ -308,6 +308,12 @@ impl Peer {
         None
     }
 
+    /// Records a stale frame, which shows that its sender runs but has not received this node's challenge.
+    pub(crate) fn record_stale(&mut self, now: Duration) {
+        self.while_silent = Default::default();
+        self.search.doubt_result(now);
+    }
+
     /// A peer that has sent no handshake may run version 0.1.0, which accepts streams only from the address that it sends to. To match
     /// that, send to the source of the peer's datagrams, provided that its name resolves to that address.
     pub(crate) fn use_source_for_old_release(&mut self, silence_timeout: Duration, now: Duration) {

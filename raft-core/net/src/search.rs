@@ -87,6 +87,14 @@ impl AddressSearch {
         is_new
     }
 
+    /// Lets the unexpected source count as new again after a while. The first lookup may have hit a cache, and while the previous host
+    /// responds, nothing else causes another.
+    pub(crate) fn doubt_result(&mut self, now: Duration) {
+        if self.began.is_some_and(|at| now >= at + MAX_LOOKUP_DELAY) {
+            self.unexpected_source = None;
+        }
+    }
+
     pub(crate) fn try_address(&mut self, now: Duration, address: SocketAddr) -> SocketAddr {
         self.tried.insert((address, now)).0
     }

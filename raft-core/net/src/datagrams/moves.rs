@@ -20,8 +20,7 @@ impl Datagrams {
         let Some(peer) = self.peers.get_mut(from) else {
             return;
         };
-        // Its host is evidently switched on.
-        peer.while_silent = Default::default();
+        peer.record_stale(now);
         self.lookups.extend(peer.hint(source, silence_timeout, now));
         let series = peer
             .is_elsewhere(source)

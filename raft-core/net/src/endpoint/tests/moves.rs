@@ -241,3 +241,20 @@ fn two_peers_that_have_both_moved_find_each_other_through_a_third() {
         assert!(nodes.iter().all(|node| hears(node, T, time)), "{index}");
     }
 }
+
+#[test]
+fn the_name_is_resolved_again_while_a_replaced_host_responds_beside_its_successor() {
+    let mut pair = at(&[v4(1)], &[v4(2)]);
+    chat(&mut pair, 20);
+    let (_, stale) = pair.a.sent[0].clone();
+    for (names, expected) in [(v4(1), v4(1)), (v4(7), v4(7))] {
+        pair.b.names = Some(vec![names]);
+        let mut destinations = Vec::new();
+        for _ in 0..8 {
+            pair.b.receive(pair.now, &stale, v4(7));
+            chat(&mut pair, 1);
+            destinations.push(destination(&pair.b));
+        }
+        assert!(destinations.contains(&Some(expected)));
+    }
+}
