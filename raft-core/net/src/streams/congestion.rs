@@ -30,12 +30,18 @@ const PEAKS_PER_TIMEOUT: u32 = 5;
 const DRAIN_PERIOD_TIMEOUTS: u32 = 4;
 const DRAINS_PER_TIMEOUT: u32 = 2;
 const DRAIN_SHARE: f64 = 2.0 / 3.0;
-/// An unused window is halved once in this many election timeouts. Each connection may have had the whole uplink when it grew.
+/// On a link that it can fill, a connection's window is at most this many times the bytes of its latest round trip.
+const MAX_UNUSED_FACTOR: u64 = 2;
+/// On other links, an unused window is halved once in this many election timeouts.
 const UNUSED_TIMEOUTS: u32 = 2;
 /// Windows in bytes. They do not grow with jumbo frames, which would make the smallest windows fill a thin uplink.
 const INITIAL_WINDOW: u64 = 10 * PACKET;
 const MIN_WINDOW: u64 = 3 * PACKET;
 const PACKET: u64 = 1_452;
+/// After a pause, a few jumbo frames would wait for a delayed acknowledgement. So a connection may then send this many packets, if the link
+/// has shown that it carries them in this time.
+const MAX_IDLE_PACKETS: u64 = 10;
+const IDLE_BURST: Duration = ACK_DELAY.saturating_mul(2);
 /// This is added in each round trip, which lets a new connection gain on an established one.
 const INCREASE: u64 = 2 * PACKET;
 /// CUBIC's window stops growing at this multiple of the delay window.
@@ -68,6 +74,8 @@ struct DelayWindow {
     tuning: Tuning,
     mtu: u64,
     limit: u64,
+    /// `limit` does not fall below this while the connection has little to send.
+    idle_limit: u64,
     base: Duration,
     least_base: Duration,
     /// How much longer than `base` the latest round trip was.
@@ -75,6 +83,8 @@ struct DelayWindow {
     /// The acknowledgements of the last [`span`](Self::span), and their sum.
     recent: VecDeque<(Instant, u64)>,
     delivered: u64,
+    /// Whether the connection has ever met a queue.
+    has_filled_link: bool,
     /// When at least half of `limit` was last needed.
     used_at: Instant,
     drain: Option<Drain>,
@@ -97,11 +107,13 @@ impl DelayWindow {
             tuning,
             mtu: mtu.into(),
             limit: INITIAL_WINDOW,
+            idle_limit: INITIAL_WINDOW,
             base: Duration::MAX,
             least_base: Duration::MAX,
             queue: Duration::ZERO,
             recent: VecDeque::new(),
             delivered: 0,
+            has_filled_link: false,
             used_at: now,
             drain: None,
             period: tuning.epoch,
@@ -137,8 +149,12 @@ impl DelayWindow {
             Some((at, sum)) if now < *at + RESOLUTION => *sum += bytes,
             _ => self.recent.push_back((now, bytes)),
         }
+        self.expire(now);
+    }
+
+    fn expire(&mut self, now: Instant) {
         while let Some(&(at, sum)) = self.recent.front()
-            && at + self.span() <= now
+            && self.span() <= now - at
         {
             self.delivered -= sum;
             self.recent.pop_front();
@@ -159,6 +175,11 @@ impl DelayWindow {
         self.least_base = self.least_base.min(round_trip);
         self.queue = round_trip - self.base;
         self.record(now, bytes);
+        let burst = bytes as f64 * IDLE_BURST.div_duration_f64(round_trip.max(RESOLUTION));
+        self.idle_limit = self
+            .idle_limit
+            .max((burst as u64).min(MAX_IDLE_PACKETS * self.mtu));
+        self.has_filled_link |= self.queue > self.target();
         if self.drains(now, sent, round_trip) {
             return;
         }
@@ -173,7 +194,7 @@ impl DelayWindow {
             self.limit = wanted.min(self.limit + bytes);
         } else if self.queue > self.target() {
             // Shrinking by `bytes` already stops the sender. A connection that sends little did not cause the queue.
-            let least = if is_idle { INITIAL_WINDOW } else { MIN_WINDOW };
+            let least = if is_idle { self.idle_limit } else { MIN_WINDOW };
             let stopped = self.limit.min(in_flight).saturating_sub(bytes);
             self.limit = self.limit.min(stopped.max(wanted).max(least));
         }
@@ -212,10 +233,17 @@ impl DelayWindow {
         true
     }
 
+    /// A window may have grown while the other connections were idle. If all then sent at once, each would add a round trip to the queue.
     fn shrink_if_unused(&mut self, now: Instant) {
+        self.expire(now);
+        if self.has_filled_link {
+            self.limit = self
+                .limit
+                .min(self.idle_limit.max(MAX_UNUSED_FACTOR * self.delivered));
+        }
         let period = self.tuning.election_timeout * UNUSED_TIMEOUTS;
-        while self.limit > INITIAL_WINDOW && now >= self.used_at + period {
-            self.limit = INITIAL_WINDOW.max(self.limit / 2);
+        while self.limit > self.idle_limit && now >= self.used_at + period {
+            self.limit = self.idle_limit.max(self.limit / 2);
             self.used_at += period;
         }
     }

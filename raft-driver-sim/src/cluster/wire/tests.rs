@@ -134,6 +134,32 @@ fn windows_that_have_each_filled_the_uplink_cost_no_lease_together() {
 }
 
 #[test]
+fn bursts_cost_no_lease_although_the_followers_finish_in_turn() {
+    for (members, round_trip, mbit) in [(5, 150, 8), (3, 170, 4)] {
+        let mut led = Led::new(&setup(members, round_trip, mbit));
+        for _ in 0..8 {
+            led.write(1, 375_000);
+            led.pass(ms(700));
+        }
+    }
+}
+
+#[test]
+fn on_a_fast_link_a_write_after_a_pause_waits_for_no_acknowledgement() {
+    let mut led = Led::new(&Setup {
+        uplinks: Uplinks::Separate,
+        bandwidth: 1_000 * MBIT,
+        ..setup(3, 2, 0)
+    });
+    for _ in 0..5 {
+        led.write(1, VALUE / 2);
+    }
+    led.pass(20 * SECOND);
+    let (large, small) = (led.write(1, VALUE / 2), led.write(1, 10));
+    assert!(large < small + ms(5), "{large:?}, {small:?}");
+}
+
+#[test]
 fn reordering_does_not_slow_writes_down() {
     for round_trip in [4, 100] {
         let took = [false, true].map(|reorders| {
