@@ -8,8 +8,9 @@ use crate::time::Time;
 
 /// The headers of IP and UDP, in bytes.
 const HEADER_BYTES: usize = 28;
-/// Only the links within a data centre carry jumbo frames.
-const UPLINK_MTU: usize = 1_500;
+/// Larger datagrams pass only separate links of at least this many bytes per second. On a thin link, one would fill the router's queue.
+const MTU: usize = 1_500;
+const JUMBO_BANDWIDTH: u64 = 1_250_000;
 /// A router drops a datagram that would wait for longer than this many election timeouts, or this fraction of one.
 const DEEP_QUEUE_TIMEOUTS: u32 = 2;
 const SHORT_QUEUES_PER_TIMEOUT: u32 = 8;
@@ -42,7 +43,10 @@ impl Links {
     fn departure(&mut self, wires: &Wires, from: usize, to: usize, bytes: usize) -> Option<Time> {
         let timeout = self.setup.options.election_timeout;
         let (free_at, max_wait, takes) = match self.setup.uplinks {
-            Uplinks::Shared(_) if bytes > UPLINK_MTU => return None,
+            Uplinks::Shared(_) if bytes > MTU => return None,
+            Uplinks::Separate if bytes > MTU && self.setup.bandwidth < JUMBO_BANDWIDTH => {
+                return None;
+            }
             Uplinks::Shared(bandwidth) if wires.bandwidths[from][to] >= self.setup.bandwidth => (
                 &mut self.uplinks[from],
                 timeout * DEEP_QUEUE_TIMEOUTS,
