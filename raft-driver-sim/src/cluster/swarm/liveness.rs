@@ -309,8 +309,9 @@ impl Run<'_> {
         let before = received(self);
         for period in 0..periods {
             if period == periods / 4 && !self.plan.prefers_node_0 {
-                let bandwidth =
-                    self.plan.rate() * 10 * u64::from(percent) / timeout.as_millis() as u64;
+                let bytes =
+                    self.plan.rate() * u64::from(percent) / 100 + self.plan.transport_overhead();
+                let bandwidth = bytes * 1_000 / timeout.as_millis() as u64;
                 for &node in &slow {
                     let bandwidth = bandwidth + self.traffic_caused_by_strays(node);
                     self.cluster.set_bandwidth(node, bandwidth.max(1));

@@ -22,6 +22,8 @@ pub(super) const TWINS: usize = 2;
 const STRAYS: usize = 3;
 /// The log limit on small disks. Their reserve must hold a few entries and votes.
 const SMALL_DISK_LOG: u64 = 1 << 15;
+/// A heartbeat and an empty `AppendEntries` on the real transport, with all headers.
+const ROUND_BYTES: u64 = 256;
 /// Half of Linux's default, because a run has few hosts, and sends few heartbeats.
 const SEND_BUFFER: usize = 104 << 10;
 
@@ -360,6 +362,11 @@ impl Plan {
             false => self.link(),
         };
         (link * self.large_write_timeouts).min(largest)
+    }
+
+    /// The bytes per election timeout that the real transport sends to a follower even without entries.
+    pub(super) fn transport_overhead(&self) -> u64 {
+        u64::from(self.real_transport) * u64::from(self.heartbeats_per_timeout) * ROUND_BYTES
     }
 
     /// The bytes that busy clients write in an election timeout. Every link and disk can carry them.
