@@ -1,20 +1,24 @@
 //! SQLite as a replicated [`Database`]. One connection applies the commands, and queries run on
 //! other connections, which see only committed batches.
 
+mod errors;
+mod foreign_keys;
+mod functions;
+pub mod legacy;
+mod listener;
+mod rules;
 mod sql;
 
-use std::fs::{self, File};
 use std::hash::{DefaultHasher, Hash, Hasher};
-use std::io::{self, BufReader, ErrorKind, Read};
-use std::path::{Path, PathBuf};
-use std::sync::{Arc, Mutex};
-use std::{collections::BTreeMap, thread, time::Duration};
+use std::io::{self, BufReader, ErrorKind::StorageFull, Read};
+use std::{collections::BTreeMap, fs, fs::File, path::Path, path::PathBuf};
+use std::{sync::Arc, sync::Mutex, thread, time::Duration};
 
 use raft_driver_mio::raft_replica::{At, Database, WriteImage};
-use rusqlite::{Connection, Error, ErrorCode, Row, ffi};
+use rusqlite::{Connection, Row};
 
-pub use sql::{Command, Output};
-use sql::{Session, first_word, select, to_json};
+use crate::{errors::answer, errors::failure, sql::Session, sql::select, sql::to_json};
+pub use crate::{listener::Listener, sql::Command, sql::Output};
 
 /// In WAL mode, `synchronous = NORMAL` does not sync a commit, but a power cut corrupts nothing.
 /// `auto_vacuum` lets deletions relieve a full disk.
@@ -38,9 +42,11 @@ pub struct Sqlite {
     writer: Mutex<Session>,
     readers: Arc<Mutex<Vec<Session>>>,
     wal: File,
+    /// For checkpoints and the progress, which must work when no more files can be opened.
+    spare: Arc<Mutex<Connection>>,
     checkpointer: thread::JoinHandle<()>,
     /// The commands of the open transaction, and how many of them precede its latest savepoint.
-    batch: Vec<Command>,
+    batch: Vec<(Command, At)>,
     saved: usize,
 }
 
@@ -50,9 +56,10 @@ pub struct Reader(Session, Arc<Mutex<Vec<Session>>>);
 impl Reader {
     /// Runs read-only statements on one consistent state.
     pub fn query(self, command: &Command) -> io::Result<Answer> {
-        execute(&self.0.db, "BEGIN")?;
-        let answer = answer(self.0.run(command))?;
-        execute(&self.0.db, "COMMIT")?;
+        // Some pragmas do not notice a new schema by themselves.
+        script(&self.0.db, "BEGIN; SELECT 1 FROM sqlite_schema LIMIT 0")?;
+        let answer = answer(self.0.run(command, None))?;
+        script(&self.0.db, "COMMIT")?;
         self.1.lock().unwrap().push(self.0);
         Ok(answer)
     }
@@ -68,17 +75,20 @@ impl Sqlite {
         let path = dir.join(format!("{}.sqlite", newest.unwrap_or(0)));
         let writer = Session::open(&path, true).map_err(failure)?;
         script(&writer.db, SETUP)?;
+        let spare = Session::open(&path, false).map_err(failure)?.db;
         File::open(dir)?.sync_all()?;
-        remove_others(&path)?;
-        Ok(Sqlite {
+        let sqlite = Sqlite {
             wal: File::open(path.with_extension("sqlite-wal"))?,
+            spare: Arc::new(Mutex::new(spare)),
             path,
             writer: Mutex::new(writer),
             readers: Arc::default(),
             checkpointer: thread::spawn(|| ()),
             batch: Vec::new(),
             saved: 0,
-        })
+        };
+        // This comes last, because an import that fails returns to the previous file.
+        remove_others(&sqlite.path).map(|()| sqlite)
     }
 
     /// Takes a connection from the pool, or opens one.
@@ -97,8 +107,10 @@ impl Sqlite {
     fn begin(&mut self) -> io::Result<&Session> {
         let writer = self.writer.get_mut().unwrap();
         if writer.db.is_autocommit() {
-            execute(&writer.db, "SAVEPOINT saved")?;
+            script(&writer.db, "SAVEPOINT saved")?;
             self.saved = 0;
+            // This sets `errno` to `NotFound`, which `answer` relies on.
+            let _ = fs::metadata("");
         }
         Ok(writer)
     }
@@ -106,14 +118,14 @@ impl Sqlite {
     /// Undoes a failed command, by repeating those after the latest savepoint. That is cheaper than
     /// a savepoint for each, and also works if the error has ended the transaction.
     fn undo(&mut self) -> io::Result<()> {
-        execute(&self.begin()?.db, "ROLLBACK TO saved")?;
+        script(&self.begin()?.db, "ROLLBACK TO saved")?;
         let writer = self.writer.get_mut().unwrap();
         writer.db.flush_prepared_statement_cache();
-        for command in &self.batch[self.saved..] {
-            writer.run(command).map_err(failure)?;
+        for (command, at) in &self.batch[self.saved..] {
+            write(writer, command, at).map_err(failure)?;
         }
         self.saved = self.batch.len();
-        execute(&writer.db, "SAVEPOINT saved")
+        script(&writer.db, "SAVEPOINT saved")
     }
 
     /// Moves the WAL into the file. A thread does most of that, so that commits need not wait. But
@@ -122,17 +134,14 @@ impl Sqlite {
         if !self.checkpointer.is_finished() {
             return Ok(());
         }
-        match script(&self.writer.get_mut().unwrap().db, CHECKPOINT) {
-            Err(error) if error.kind() != ErrorKind::StorageFull => return Err(error),
-            // On a full disk, the commits stay in the WAL.
-            _ => {}
-        }
-        let db = self.pin()?;
-        execute(&db, "COMMIT")?;
+        let error = script(&self.writer.get_mut().unwrap().db, CHECKPOINT).err();
+        // On a full disk, the commits stay in the WAL.
+        (error.filter(|it| it.kind() != StorageFull)).map_or(Ok(()), Err)?;
+        let spare = Arc::clone(&self.spare);
         self.checkpointer = thread::spawn(move || {
             thread::sleep(CHECKPOINT_INTERVAL);
             // The writer repeats what fails here.
-            let _ = script(&db, CHECKPOINT);
+            let _ = script(&spare.lock().unwrap(), CHECKPOINT);
         });
         Ok(())
     }
@@ -142,10 +151,12 @@ impl Database for Sqlite {
     type Command = Command;
     type Answer = Answer;
 
-    fn apply(&mut self, command: Command, _: &At) -> io::Result<Answer> {
-        let answer = answer(self.begin()?.run(&command))?;
+    const VERSION: u32 = 2;
+
+    fn apply(&mut self, command: Command, at: &At) -> io::Result<Answer> {
+        let answer = answer(write(self.begin()?, &command, at))?;
         match answer {
-            Ok(_) => self.batch.push(command),
+            Ok(_) => self.batch.push((command, *at)),
             Err(_) => self.undo()?,
         }
         Ok(answer)
@@ -156,7 +167,7 @@ impl Database for Sqlite {
         for (key, record) in progress {
             store(db, *key as i64, record.as_ref()).map_err(failure)?;
         }
-        execute(db, "COMMIT")?;
+        script(db, "COMMIT")?;
         self.batch.clear();
         // The batch is committed, so the member must not retry it as it would for a full disk.
         self.checkpoint().map_err(io::Error::other)
@@ -166,7 +177,7 @@ impl Database for Sqlite {
         self.batch.clear();
         let db = &self.begin()?.db;
         db.flush_prepared_statement_cache();
-        execute(db, "ROLLBACK")
+        script(db, "ROLLBACK")
     }
 
     fn sync(&mut self) -> io::Result<()> {
@@ -176,7 +187,8 @@ impl Database for Sqlite {
 
     fn progress(&self) -> io::Result<Progress> {
         let record = |row: &Row| Ok((row.get::<_, i64>(0)? as u64, row.get(1)?));
-        let records = select(&self.pin()?, "SELECT * FROM raft_progress", record);
+        let db = self.spare.lock().unwrap();
+        let records = select(&db, "SELECT * FROM raft_progress", record);
         records.map(Progress::from_iter).map_err(failure)
     }
 
@@ -184,10 +196,8 @@ impl Database for Sqlite {
     fn export(&self) -> io::Result<WriteImage> {
         let db = self.pin()?;
         Ok(Box::new(move |to| {
-            let statement = db.prepare("SELECT data FROM sqlite_dbpage");
-            let mut statement = statement.map_err(failure)?;
-            let pages = statement.query_map([], |it| it.get::<_, Vec<u8>>(0));
-            let mut pages = pages.map_err(failure)?;
+            let mut all = (db.prepare("SELECT data FROM sqlite_dbpage")).map_err(failure)?;
+            let mut pages = (all.query_map([], |it| it.get::<_, Vec<u8>>(0))).map_err(failure)?;
             pages.try_for_each(|page| to.write_all(&page.map_err(failure)?))
         }))
     }
@@ -196,17 +206,32 @@ impl Database for Sqlite {
         let next = number(&self.path).unwrap_or(0) + 1;
         let new = self.path.with_file_name(format!("{next}.import"));
         let imported = write_import(&new, export, progress).map(|it| *self = it);
-        imported.or_else(|error| remove_others(&self.path).and(Err(error)))
+        let imported = imported.or_else(|error| remove_others(&self.path).and(Err(error)));
+        imported.map_err(|error| io::Error::new(errors::kind(&error), error))
     }
 
     fn fingerprint(&self) -> io::Result<Option<u64>> {
         hash_rows(&self.pin()?).map(Some).map_err(failure)
     }
 
-    fn shrinks(command: &Command) -> bool {
-        let mut words = command.sql.iter().map(|it| first_word(&it.0, true));
-        words.all(|it| matches!(it, Ok("delete" | "drop")))
+    fn needs(command: &Command) -> u32 {
+        1 + u32::from(command.unix_millis.is_some())
     }
+
+    fn shrinks(command: &Command) -> bool {
+        command.sql.iter().all(|(sql, _)| {
+            let sql = sql.replace("/*", "\n--").replace("*/", "\n");
+            let mut lines = sql.lines().map(|it| it.trim().to_ascii_lowercase());
+            let first = lines.find(|it| !it.is_empty() && !it.starts_with("--"));
+            first.is_none_or(|it| it.starts_with("delete") || it.starts_with("drop"))
+        })
+    }
+}
+
+fn write(writer: &Session, command: &Command, at: &At) -> rusqlite::Result<Output> {
+    let run = || writer.run(command, Some(at.seed));
+    let run = || legacy::run(writer, command, at).unwrap_or_else(run);
+    run()
 }
 
 /// The file gets its final name only when it is complete and durable.
@@ -227,10 +252,9 @@ fn write_import(path: &Path, export: &mut dyn Read, progress: &Progress) -> io::
 }
 
 fn store(db: &Connection, key: i64, record: Option<&Vec<u8>>) -> rusqlite::Result<usize> {
-    let sql = match record {
-        Some(_) => "INSERT INTO raft_progress VALUES(?1, ?2) ON CONFLICT DO UPDATE SET value = ?2",
-        None => "DELETE FROM raft_progress WHERE key = ?1 AND ?2 IS NULL",
-    };
+    let put = "INSERT INTO raft_progress VALUES(?1, ?2) ON CONFLICT DO UPDATE SET value = ?2";
+    let delete = "DELETE FROM raft_progress WHERE key = ?1 AND ?2 IS NULL";
+    let sql = if record.is_some() { put } else { delete };
     db.prepare_cached(sql)?.execute((key, record))
 }
 
@@ -240,9 +264,8 @@ fn hash_rows(db: &Connection) -> rusqlite::Result<u64> {
     let tables = r#"SELECT format('SELECT * FROM "%w"', name) FROM sqlite_schema
         WHERE type = 'table' AND name != 'raft_progress'"#;
     for sql in select(db, tables, |row| row.get::<_, String>(0))? {
-        for row in db.prepare(&sql)?.query_map([], to_json)? {
-            row?.hash(&mut hasher);
-        }
+        let mut rows = db.prepare(&sql)?;
+        (rows.query_map([], to_json)?).try_for_each(|row| row.map(|it| it.hash(&mut hasher)))?;
     }
     Ok(hasher.finish())
 }
@@ -262,30 +285,7 @@ fn remove_others(path: &Path) -> io::Result<()> {
     others.into_iter().try_for_each(fs::remove_file)
 }
 
-fn execute(db: &Connection, sql: &str) -> io::Result<()> {
-    let changes = db.prepare_cached(sql).and_then(|mut it| it.execute([]));
-    changes.map(drop).map_err(failure)
-}
-
+/// This bypasses the cache of statements, in which a client could find `COMMIT` already authorized.
 fn script(db: &Connection, sql: &str) -> io::Result<()> {
     db.execute_batch(sql).map_err(failure)
-}
-
-/// Separates the errors that every member gets from the failures of this host.
-fn answer(result: rusqlite::Result<Output>) -> io::Result<Answer> {
-    use ErrorCode::*;
-    match result.as_ref().err().and_then(Error::sqlite_error_code) {
-        None | Some(Unknown | ConstraintViolation | TypeMismatch | TooBig) => {}
-        Some(AuthorizationForStatementDenied | OperationInterrupted) => {}
-        Some(_) => return result.map(Ok).map_err(failure),
-    }
-    Ok(result.map_err(|error| error.to_string()))
-}
-
-fn failure(error: Error) -> io::Error {
-    let kind = match error.sqlite_error().map(|it| it.extended_code) {
-        Some(ffi::SQLITE_FULL | ffi::SQLITE_IOERR_SHMSIZE) => ErrorKind::StorageFull,
-        _ => ErrorKind::Other,
-    };
-    io::Error::new(kind, error)
 }

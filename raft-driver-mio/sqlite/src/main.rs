@@ -5,7 +5,8 @@ use std::{env, error::Error, io, net::SocketAddr, path::PathBuf, time::Duration}
 
 use axum::{Json, Router, extract::State, http::StatusCode, routing::get, routing::post};
 use raft_driver_mio::{Replicated, Settings, raft_core::NodeId, raft_replica::OnDisk, replicate};
-use raft_sqlite::{Answer, Command, Sqlite};
+use raft_sqlite::legacy;
+use raft_sqlite::{Answer, Command, Listener, Output, Sqlite};
 use serde_json::{Value, json};
 use tokio::task::{JoinSet, spawn_blocking};
 use tokio::{net::TcpListener, sync::Semaphore, time::timeout};
@@ -16,7 +17,6 @@ const TIMEOUT: Duration = Duration::from_secs(30);
 static READERS: Semaphore = Semaphore::const_new(8);
 
 type Node = State<Replicated<OnDisk<Sqlite>>>;
-type Statements = Json<Vec<(String, Vec<Value>)>>;
 type Response = Result<Json<Value>, (StatusCode, String)>;
 
 fn unavailable(error: impl ToString) -> (StatusCode, String) {
@@ -24,18 +24,21 @@ fn unavailable(error: impl ToString) -> (StatusCode, String) {
 }
 
 fn respond(answer: Answer) -> Response {
-    let (changes, rows) = answer.map_err(|it| (StatusCode::BAD_REQUEST, it))?;
-    Ok(Json(json!({ "changes": changes, "rows": rows })))
+    let Output(changes, rows, columns) = answer.map_err(|it| (StatusCode::BAD_REQUEST, it))?;
+    let body = json!({ "changes": changes, "columns": columns, "rows": rows });
+    Ok(Json(body))
 }
 
-async fn execute(State(db): Node, Json(sql): Statements) -> Response {
-    let mut proposal = db.proposal(Command::new(sql)).in_any_order();
+async fn execute(State(db): Node, Json(sql): Json<Vec<(String, Vec<Value>)>>) -> Response {
+    let command = Command::new(sql);
+    let command = legacy::adapt(&db, command).await.map_err(unavailable)?;
+    let mut proposal = db.proposal(command).in_any_order();
     let result = timeout(TIMEOUT, &mut proposal).await;
     let answer = result.unwrap_or_else(|_| proposal.abandon());
     respond(answer.map_err(unavailable)?)
 }
 
-async fn query(State(db): Node, Json(sql): Statements) -> Response {
+async fn query(State(db): Node, Json(sql): Json<Vec<(String, Vec<Value>)>>) -> Response {
     let permit = READERS.acquire().await;
     let answer = spawn_blocking(move || {
         let _permit = permit;
@@ -47,11 +50,9 @@ async fn query(State(db): Node, Json(sql): Statements) -> Response {
 }
 
 async fn serve(id: u16) -> Result<(), Box<dyn Error + Send + Sync>> {
-    let host = env::var("SQLITE_HOST")
-        .unwrap_or("127.0.0.1".into())
-        .parse()?;
+    let host = (env::var("SQLITE_HOST").unwrap_or("127.0.0.1".into())).parse()?;
     let address = |id: u16| SocketAddr::new(host, 7500 + id);
-    let listener = TcpListener::bind(address(id)).await?;
+    let listener = Listener(TcpListener::bind(address(id)).await?);
     let dir = PathBuf::from(format!("sqlite-{id}"));
     let mut settings = Settings::new("sqlite", NodeId(id.into()), address(id), dir.join("raft"));
     let peer = |id: u16| (NodeId(id.into()), address(id).into());

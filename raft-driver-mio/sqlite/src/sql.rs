@@ -1,35 +1,17 @@
-//! Runs the SQL of clients. Every member must compute the same result, so a write is refused if it
-//! could depend on the host.
+//! Runs the SQL of clients on one connection, and converts between JSON and SQLite's values.
 
-use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
-use std::{path::Path, sync::Arc};
+use std::{path::Path, sync::Arc, sync::Mutex, sync::MutexGuard, time::UNIX_EPOCH};
 
-use rusqlite::config::DbConfig;
-use rusqlite::functions::{Context, FunctionFlags};
-use rusqlite::hooks::{AuthAction, AuthContext, Authorization};
+use rusqlite::config::DbConfig::{SQLITE_DBCONFIG_DQS_DDL, SQLITE_DBCONFIG_ENABLE_FKEY};
+use rusqlite::hooks::{AuthContext, Authorization::Allow, Authorization::Deny};
 use rusqlite::types::{ToSqlOutput, ValueRef::*};
-use rusqlite::{Connection, Error, Result, Row, StatementStatus, params_from_iter};
+use rusqlite::{Connection, Result, Row, Statement, StatementStatus, params_from_iter};
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
-/// These statements cannot control a transaction, change a setting or open a file.
-const ALLOWED: &str = "insert select update delete with values replace create drop alter";
-/// SQL cannot name a table or a function without spelling it out.
-const RESERVED: &str = "raft_progress dbpage pragma load_extension fts3_";
-/// The first two describe the file, whose layout differs between members. A deferred constraint
-/// would fail the commit of the whole batch, and an exhausted counter looks like a full disk.
-const RESERVED_IN_WRITES: &str = "sqlite_ dbstat initially autoincrement";
-/// The date functions count as deterministic, but some arguments read the clock or the time zone.
-const IMPURE: &str = "SELECT name, narg FROM pragma_function_list
-    WHERE type = 's' AND NOT flags & 0x800 -- SQLITE_DETERMINISTIC
-    OR name IN ('date', 'time', 'datetime', 'julianday', 'unixepoch', 'strftime', 'timediff')";
-/// SQLite calls this for `ALTER TABLE ADD CHECK`, which it tests with the original impure functions.
-const ADD_CHECK: &str = "sqlite_add_constraint";
-/// These names mean something else without such a column. Adding or removing one would change the
-/// condition of an index, and a later write would find that index corrupt on every member.
-const AMBIGUOUS_COLUMN: &str = "SELECT 1 FROM sqlite_schema t, pragma_table_xinfo(
-    iif(t.type = 'table', t.name, '')) c
-    WHERE lower(c.name) IN ('rowid', 'oid', '_rowid_', 'true', 'false')";
+use crate::{errors::refuse, foreign_keys as keys, functions, rules};
+
+const LAST_ROWID: &str = "the largest rowid is reserved, because later ones would be random";
 /// The step limit does not cover compiling, which can take quadratic time.
 const MAX_SQL: usize = 64 << 10;
 const MAX_RESULT: usize = 1 << 20;
@@ -40,125 +22,163 @@ pub struct Command {
     pub sql: Vec<(String, Vec<Value>)>,
     /// Ends a runaway statement. Unlike a timeout, it does so on all members or on none.
     pub max_steps: i32,
+    /// The proposer's clock, for the date functions. `At::time` is no date: it starts at zero, and
+    /// stands still while there is no leader.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub unix_millis: Option<u64>,
 }
 
 impl Command {
     pub fn new(sql: Vec<(String, Vec<Value>)>) -> Command {
-        let max_steps = i32::MAX;
-        Command { sql, max_steps }
+        Command {
+            sql,
+            max_steps: i32::MAX,
+            unix_millis: UNIX_EPOCH.elapsed().ok().map(|it| it.as_millis() as u64),
+        }
     }
 }
 
-/// How many rows the statements have changed, and the rows that they have returned.
-pub type Output = (u64, Vec<Value>);
+/// How many rows the statements have changed, the rows that they have returned, and the column
+/// names of the last statement that has any. It is a tuple because the progress stores it as one.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+pub struct Output(
+    pub u64,
+    pub Vec<Value>,
+    #[serde(default, skip_serializing_if = "Vec::is_empty")] pub Vec<String>,
+);
 
 pub(crate) struct Session {
     pub(crate) db: Connection,
-    writes: bool,
-    has_last_rowid: Arc<AtomicBool>,
+    state: Arc<Mutex<State>>,
+}
+
+/// What a session shares with the callbacks of its connection.
+#[derive(Default)]
+pub(crate) struct State {
+    /// Decides whether an action is allowed. The example's own statements run without one.
+    pub(crate) rule: Option<fn(&mut State, AuthContext) -> bool>,
+    /// What the current command uses in place of the host's random numbers and clock. A query has
+    /// no seed.
+    pub(crate) seed: Option<u64>,
+    pub(crate) now: Option<u64>,
+    /// What the callbacks have found out about the current statement.
+    pub(crate) refusal: Option<&'static str>,
+    pub(crate) changes_schema: bool,
+    pub(crate) dropped: Option<String>,
+    /// Whether a key may be deferred. It stays true, because a `DROP` may be rolled back.
+    pub(crate) may_defer: bool,
 }
 
 impl Session {
     pub(crate) fn open(path: &Path, writes: bool) -> Result<Session> {
-        let (db, has_last_rowid) = (Connection::open(path)?, Arc::<AtomicBool>::default());
-        db.authorizer(Some(|it: AuthContext| {
-            match (it.action, it.database_name) {
-                // Temporary tables would be lost in a restart.
-                (AuthAction::Insert { .. }, Some("temp")) => Authorization::Deny,
-                (AuthAction::CreateVtable { .. }, _) => Authorization::Deny,
-                (
-                    AuthAction::Function {
-                        function_name: ADD_CHECK,
-                    },
-                    _,
-                ) => Authorization::Deny,
-                _ => Authorization::Allow,
-            }
+        let (db, state) = (Connection::open(path)?, Arc::<Mutex<State>>::default());
+        let (for_authorizer, for_hook) = (state.clone(), state.clone());
+        db.authorizer(Some(move |action: AuthContext| {
+            let state = &mut for_authorizer.lock().unwrap();
+            let is_allowed = state.rule.is_none_or(|allows| allows(state, action));
+            if is_allowed { Allow } else { Deny }
         }))?;
-        // A "string" in an index would be ambiguous too, if a column of that name were added.
-        db.set_db_config(DbConfig::SQLITE_DBCONFIG_DQS_DDL, false)?;
-        // The authorizer does not see the functions in a column's default, so replace them.
-        let impure: Vec<(String, i32)> = select(&db, IMPURE, |row| row.try_into())?;
-        for (name, arity) in impure.into_iter().filter(|_| writes) {
-            let reason = format!("{name}() is not deterministic: pass its value as a parameter");
-            let fail = move |_: &Context| refuse::<u8>(&reason);
-            db.create_scalar_function(&*name, arity, FunctionFlags::SQLITE_UTF8, fail)?;
-        }
-        let flag = Arc::clone(&has_last_rowid);
         db.update_hook(Some(move |_, _: &str, _: &str, rowid| {
-            flag.fetch_or(rowid == i64::MAX, Relaxed);
+            (rowid == i64::MAX).then(|| for_hook.lock().unwrap().refusal = Some(LAST_ROWID));
         }))?;
-        Ok(Session {
-            db,
-            writes,
-            has_last_rowid,
-        })
+        // A "string" in an index would change its meaning if a column of that name were added.
+        db.set_db_config(SQLITE_DBCONFIG_DQS_DDL, false)?;
+        if writes {
+            functions::replace(&db, &state)?;
+            db.execute_batch(keys::SETUP)?;
+        }
+        // This query also opens the WAL, which is impossible once an import has deleted it.
+        state.lock().unwrap().may_defer = db.prepare(keys::MAY_DEFER)?.exists([])? && writes;
+        Ok(Session { db, state })
+    }
+
+    pub(crate) fn state(&self) -> MutexGuard<'_, State> {
+        self.state.lock().unwrap()
     }
 
     /// After an error, the caller must undo the changes.
-    pub(crate) fn run(&self, command: &Command) -> Result<Output> {
-        let (before, mut rows, mut size) = (self.db.total_changes(), Vec::new(), 0);
+    pub(crate) fn run(&self, command: &Command, seed: Option<u64>) -> Result<Output> {
+        let (mut output, mut size, mut has_skipped_keys) = (Output::default(), 0, false);
+        self.state().rule = Some(rules::allows);
+        self.state().seed = seed;
+        self.state().now = command.unix_millis;
         self.db.progress_handler(command.max_steps, Some(|| true))?;
         let result = command.sql.iter().try_for_each(|(sql, values)| {
-            let is_schema = matches!(first_word(sql, self.writes)?, "create" | "drop" | "alter");
-            if is_schema {
-                // An outdated statement would fail with another message than a new one.
-                self.db.flush_prepared_statement_cache();
-            }
-            let mut statement = self.db.prepare_cached(sql)?;
-            if !self.writes && !statement.readonly() {
-                return refuse("a query must not write");
-            }
-            statement.reset_status(StatementStatus::VmStep);
-            for row in statement.query_map(params_from_iter(values.iter().map(to_sql)), small)? {
-                rows.push(row?);
-                size += rows[rows.len() - 1].to_string().len();
-                if size > MAX_RESULT {
-                    return refuse("the result is larger than 1 MiB: request fewer rows");
-                }
-            }
-            // SQLite numbers columns of the same name up to 4, and then at random.
-            let numbered = r#"SELECT 1 FROM sqlite_schema WHERE sql LIKE '%:4"%'"#;
-            if is_schema && self.db.prepare(numbered)?.exists([])? {
-                return refuse("five columns have the same name: rename them with AS");
-            }
-            if is_schema && self.db.prepare(AMBIGUOUS_COLUMN)?.exists([])? {
-                return refuse("a column is named rowid, oid, _rowid_, true or false: rename it");
-            }
-            Ok(())
+            let before = self.db.total_changes();
+            let result = self.statement(sql, |it| collect(it, values, &mut output, &mut size));
+            // `changes` leaves out triggers and cascades, but only some statements reset it.
+            output.0 += self.db.changes().min(self.db.total_changes() - before);
+            has_skipped_keys |= !self.db.db_config(SQLITE_DBCONFIG_ENABLE_FKEY)?;
+            self.db.set_db_config(SQLITE_DBCONFIG_ENABLE_FKEY, true)?;
+            self.state().refusal.take().map_or(result, refuse)
         });
         self.db.progress_handler(0, None::<fn() -> bool>)?;
-        if self.has_last_rowid.swap(false, Relaxed) {
-            return refuse("the largest rowid is reserved, because later ones would be random");
+        self.state().rule = None;
+        match result {
+            Ok(()) if has_skipped_keys => keys::check_all(&self.db).map(|()| output),
+            Ok(()) if self.state().may_defer => keys::check_deferred(&self.db).map(|()| output),
+            _ => result.map(|()| output),
         }
-        result.map(|()| (self.db.total_changes() - before, rows))
     }
+
+    /// Compiles a statement, and checks the rules before and after `run`.
+    fn statement(&self, sql: &str, run: impl FnOnce(&mut Statement) -> Result<()>) -> Result<()> {
+        let (db, writes) = (&self.db, self.state().seed.is_some());
+        if sql.len() > MAX_SQL {
+            return refuse("a statement is longer than 64 KiB: pass its values as parameters");
+        }
+        self.state().changes_schema = false;
+        self.state().dropped = None;
+        let mut statement = db.prepare_cached(sql)?;
+        rules::check_names(db, sql, writes)?;
+        let dropped = self.state().dropped.take();
+        let names: usize = statement.column_names().iter().map(|it| it.len()).sum();
+        match (statement.readonly(), statement.column_count()) {
+            _ if writes && statement.is_explain() != 0 => return refuse("send EXPLAIN to /query"),
+            _ if names > MAX_RESULT => return refuse("the column names exceed 1 MiB: use AS"),
+            (false, _) if !writes => return refuse("a query must not write"),
+            // Only a comment, for example.
+            (true, 0) => return Ok(()),
+            _ => {}
+        }
+        // With foreign keys, `DROP TABLE` would first delete the rows that refer to the table.
+        if dropped.is_some() && db.prepare(keys::IS_PARENT)?.exists([dropped])? {
+            db.set_db_config(SQLITE_DBCONFIG_ENABLE_FKEY, false)?;
+        }
+        run(&mut statement)?;
+        if self.state().changes_schema {
+            // The authorizer does not see a cached statement, and an outdated one has other errors.
+            statement.discard();
+            db.flush_prepared_statement_cache();
+            self.state().may_defer |= db.prepare(keys::MAY_DEFER)?.exists([])?;
+            rules::check(db, rules::CHECK_SCHEMA)?;
+        }
+        Ok(())
+    }
+}
+
+/// Runs a statement, and adds its rows to those of the earlier ones, which have `size` bytes.
+fn collect(it: &mut Statement, values: &[Value], to: &mut Output, size: &mut usize) -> Result<()> {
+    it.reset_status(StatementStatus::VmStep);
+    for row in it.query_map(params_from_iter(values.iter().map(to_sql)), small)? {
+        to.1.push(row?);
+        *size += to.1[to.1.len() - 1].to_string().len();
+        if *size > MAX_RESULT {
+            return refuse("the result is larger than 1 MiB: request fewer rows");
+        }
+    }
+    // Only now, because running a cached statement compiles it again if the schema has changed.
+    if it.column_count() > 0 {
+        to.2 = it.column_names().into_iter().map(String::from).collect();
+    }
+    Ok(())
 }
 
 pub(crate) fn select<T>(db: &Connection, sql: &str, map: fn(&Row) -> Result<T>) -> Result<Vec<T>> {
     db.prepare(sql)?.query_map([], map)?.collect()
 }
 
-fn refuse<T>(reason: &str) -> Result<T> {
-    Err(Error::UserFunctionError(reason.into()))
-}
-
-/// Checks the text of a statement. rusqlite refuses a second statement after it.
-pub(crate) fn first_word(sql: &str, writes: bool) -> Result<&'static str> {
-    if sql.len() > MAX_SQL {
-        return refuse("a statement is longer than 64 KiB: pass its values as parameters");
-    }
-    let sql = sql.trim_start().to_ascii_lowercase();
-    let in_writes = RESERVED_IN_WRITES.split(' ').filter(|_| writes);
-    let mut reserved = RESERVED.split(' ').chain(in_writes);
-    if let Some(word) = reserved.find(|word| sql.contains(word)) {
-        return refuse(&format!("`{word}` is not allowed, except in a parameter"));
-    }
-    let word = ALLOWED.split(' ').find(|word| sql.starts_with(word));
-    word.map_or_else(|| refuse(&format!("SQL must begin with: {ALLOWED}")), Ok)
-}
-
-fn to_sql(value: &Value) -> ToSqlOutput<'_> {
+pub(crate) fn to_sql(value: &Value) -> ToSqlOutput<'_> {
     match value {
         Value::Null => ToSqlOutput::Borrowed(Null),
         Value::Bool(it) => (*it).into(),
@@ -170,7 +190,7 @@ fn to_sql(value: &Value) -> ToSqlOutput<'_> {
 }
 
 /// Checks the size first, because a blob takes 32 times as much memory as JSON values.
-fn small(row: &Row) -> Result<Value> {
+pub(crate) fn small(row: &Row) -> Result<Value> {
     let size = |index| row.get_ref_unwrap(index).as_bytes().map_or(0, <[u8]>::len);
     match (0..row.as_ref().column_count()).map(size).sum::<usize>() {
         0..=MAX_RESULT => to_json(row),

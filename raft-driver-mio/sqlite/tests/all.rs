@@ -1,5 +1,10 @@
 //! All tests form one binary, which saves build time.
 
 mod cluster;
+mod django;
+mod foreign_keys;
 mod kills;
+mod ordinary;
+mod shortages;
 mod sql;
+mod upgrade;

@@ -30,7 +30,7 @@ pub fn until<T>(mut attempt: impl FnMut() -> Option<T>) -> T {
 }
 
 #[derive(Clone, Copy)]
-pub struct Client(Ipv4Addr);
+pub struct Client(pub Ipv4Addr);
 
 impl Client {
     /// Returns the status code and the body. Without a `body`, this is a GET.
@@ -56,7 +56,7 @@ impl Client {
     }
 
     #[track_caller]
-    fn retry(self, id: u16, path: &str, body: &str) -> Value {
+    pub fn retry(self, id: u16, path: &str, body: &str) -> Value {
         let (code, body) = until(|| self.call(id, path, body).ok().filter(|it| it.0 != 503));
         assert_eq!(code, 200, "{body}");
         serde_json::from_str(&body).unwrap()
@@ -129,9 +129,14 @@ impl Cluster {
     /// Starts a node, or with the id 0 all three in one process. If `SQLITE_TEST_CGROUPS` names a
     /// directory, the node runs in the cgroup `ID` there.
     pub fn start(&mut self, id: u16) {
+        self.start_with(id, Command::new(&self.program));
+    }
+
+    /// Starts a node with another program or environment.
+    pub fn start_with(&mut self, id: u16, mut command: Command) {
         let log = self.root.path().join(format!("{id}.log"));
         let log = File::options().create(true).append(true).open(log).unwrap();
-        let process = Command::new(&self.program)
+        let process = command
             .args((id != 0).then(|| id.to_string()))
             .env("SQLITE_HOST", self.client.0.to_string())
             .current_dir(&self.root)

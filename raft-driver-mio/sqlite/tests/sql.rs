@@ -8,7 +8,7 @@ use raft_driver_mio::raft_core::{LogIndex, NodeId, Term};
 use raft_driver_mio::raft_replica::{At, Database, OnDisk};
 use raft_driver_mio::{Replicated, Settings, replicate, restore};
 use raft_driver_sim::{Random, check_database};
-use raft_sqlite::{Answer, Command, Sqlite};
+use raft_sqlite::{Answer, Command, Output, Sqlite};
 use serde_json::{Value, json};
 use tempfile::TempDir;
 
@@ -19,15 +19,18 @@ const SCHEMA: [&str; 5] = [
     "CREATE TRIGGER IF NOT EXISTS audit AFTER INSERT ON t BEGIN INSERT INTO log(v) VALUES(new.v); END",
     "CREATE TRIGGER IF NOT EXISTS veto AFTER INSERT ON t WHEN new.v = 13 BEGIN SELECT RAISE(ROLLBACK, 'unlucky'); END",
 ];
+/// 2024-02-29 12:34:56.789 in UTC.
+const NOW: u64 = 1_709_210_096_789;
 const ENDLESS: &str = "WITH RECURSIVE n(i) AS (SELECT 1 UNION ALL SELECT i + 1 FROM n)";
 
-fn command(statements: &[&str]) -> Command {
+pub fn command(statements: &[&str]) -> Command {
     Command {
         sql: statements
             .iter()
             .map(|it| (it.to_string(), vec![]))
             .collect(),
         max_steps: 20_000,
+        unix_millis: Some(NOW),
     }
 }
 
@@ -39,40 +42,51 @@ impl Default for Place {
     }
 }
 
-struct Db(Sqlite, Place);
+/// A database, and the `At` of its next command.
+pub struct Db(pub Sqlite, Place, pub At);
 
 impl Db {
-    fn new() -> Db {
+    pub fn empty() -> Db {
         let place = Place::default();
-        let mut db = Db(Sqlite::open(place.0.path()).unwrap(), place);
+        let at = At {
+            index: LogIndex(1),
+            term: Term(1),
+            time: Duration::ZERO,
+            seed: 0,
+            version: Sqlite::VERSION,
+        };
+        Db(Sqlite::open(place.0.path()).unwrap(), place, at)
+    }
+
+    pub fn new() -> Db {
+        let mut db = Db::empty();
         db.apply(&SCHEMA).unwrap();
         db.commit();
         db
     }
 
-    fn run(&mut self, command: Command) -> Answer {
-        let (index, term, time) = (LogIndex(1), Term(1), Duration::ZERO);
-        let at = At {
-            index,
-            term,
-            time,
-            seed: 0,
-            version: 1,
-        };
+    pub fn restart(self) -> Db {
+        let Db(sqlite, place, at) = self;
+        drop(sqlite);
+        Db(Sqlite::open(place.0.path()).unwrap(), place, at)
+    }
+
+    pub fn run(&mut self, command: Command) -> Answer {
+        self.2.seed += 1;
         self.0
-            .apply(command, &at)
+            .apply(command, &self.2)
             .expect("a client must not cause a failure of the host")
     }
 
-    fn apply(&mut self, statements: &[&str]) -> Answer {
+    pub fn apply(&mut self, statements: &[&str]) -> Answer {
         self.run(command(statements))
     }
 
-    fn commit(&mut self) {
+    pub fn commit(&mut self) {
         self.0.commit(&[(1, Some(vec![1]))].into()).unwrap();
     }
 
-    fn query(&self, sql: &str) -> Result<Value, String> {
+    pub fn query(&self, sql: &str) -> Result<Value, String> {
         let answer = self.0.reader().unwrap().query(&command(&[sql]));
         answer.unwrap().map(|it| it.1.into())
     }
@@ -80,7 +94,7 @@ impl Db {
 
 /// Each command fails with this text in its error. The batch around it is as if it had never run.
 #[track_caller]
-fn assert_refused(reason: &str, commands: &[&[&str]]) {
+pub fn assert_refused(reason: &str, commands: &[&[&str]]) {
     let (mut db, mut untouched) = (Db::new(), Db::new());
     for statements in commands {
         let before = db.query("SELECT * FROM t");
@@ -126,10 +140,12 @@ fn a_client_cannot_end_the_transaction() {
         "RELEASE command",
         "/* select */ COMMIT",
         "; COMMIT",
-        "",
+        "SELECT 1; COMMIT",
+        "ROLLBACK TO saved",
+        "SAVEPOINT saved",
     ];
-    assert_refused_everywhere("must begin", &statements);
-    assert_refused_everywhere("Multiple statements", &["SELECT 1; COMMIT"]);
+    assert_refused_everywhere("one transaction", &statements);
+    assert_refused_everywhere("Multiple statements", &["SELECT 1; SELECT 2"]);
     assert_refused("unlucky", &[&["INSERT INTO t(v) VALUES(1), (13)"]]);
     assert_refused(
         "UNIQUE",
@@ -137,11 +153,6 @@ fn a_client_cannot_end_the_transaction() {
             &["INSERT INTO strict(k) VALUES(1), (1)"],
             &["INSERT OR ROLLBACK INTO t VALUES(0, 0), (0, 0)"],
         ],
-    );
-    // It would fail the commit.
-    assert_refused(
-        "`initially`",
-        &[&["CREATE TABLE c(k REFERENCES t DEFERRABLE INITIALLY DEFERRED)"]],
     );
 }
 
@@ -163,9 +174,17 @@ fn a_failed_command_leaves_no_change() {
 #[test]
 fn a_client_cannot_touch_the_progress() {
     assert_refused_everywhere(
-        "is not allowed",
+        "reserved",
         &[
             "DELETE FROM raft_progress",
+            "DELETE FROM raft_progress WHERE key = ?1 AND ?2 IS NULL",
+            "DROP TABLE IF EXISTS raft_progress",
+            "DROP TABLE IF EXISTS raft_progress_probe",
+            "UPDATE raft_progress_probe SET k = 1 WHERE k = 1",
+            "CREATE INDEX i ON raft_progress(value)",
+            "CREATE VIEW v AS SELECT 1 FROM t NATURAL JOIN raft_progress",
+            "CREATE TABLE child(k REFERENCES raft_progress)",
+            "INSERT INTO t SELECT * FROM raft_progress",
             "SELECT * FROM main.\"RAFT_progress\"",
             "SELECT key FROM (SELECT 1 AS key) NATURAL JOIN [raft_progress]",
             "ALTER TABLE raft_progress RENAME TO other",
@@ -184,35 +203,28 @@ fn a_client_cannot_reach_other_files() {
         format!("ATTACH '{file}' AS other"),
         format!("VACUUM INTO '{file}'"),
     );
-    assert_refused_everywhere("must begin", &[&attach, &vacuum]);
-    assert_refused_everywhere("Multiple statements", &[&format!("SELECT 1; {attach}")]);
+    assert_refused_everywhere("VACUUM", &[&vacuum]);
     assert_refused_everywhere(
-        "`load_extension`",
-        &[&format!("SELECT load_extension('{file}')")],
+        "other files",
+        &[
+            &attach,
+            &format!("ATTACH '' || '{file}' AS other"),
+            &format!("SELECT 1; {attach}"),
+            &format!("SELECT load_extension('{file}')"),
+            "SELECT fts3_tokenizer('simple')",
+            "CREATE VIRTUAL TABLE v USING fts5(a)",
+        ],
     );
-    assert_refused_everywhere("`fts3_`", &["SELECT fts3_tokenizer('simple')"]);
-    assert_refused_everywhere("not authorized", &["CREATE VIRTUAL TABLE v USING fts5(a)"]);
     assert_eq!(other.0.path().read_dir().unwrap().count(), 0);
 }
 
 #[test]
-fn a_write_cannot_call_a_non_deterministic_function() {
+fn a_write_cannot_call_a_function_that_describes_the_host() {
     for call in [
-        "random()",
-        "randomblob(4)",
         "changes()",
         "total_changes()",
         "last_insert_rowid()",
-        "CURRENT_TIMESTAMP",
-        "CURRENT_DATE",
-        "CURRENT_TIME",
-        "date()",
-        "time('now')",
-        "datetime('2020-01-01', 'localtime')",
-        "julianday('n' || 'ow')",
-        "unixepoch('subsec')",
-        "strftime('%s')",
-        "timediff('2020-01-01', 'now')",
+        "sqlite_version()",
     ] {
         let select = format!("SELECT {call}");
         let default = format!("CREATE TABLE d(a DEFAULT ({call}))");
@@ -225,25 +237,26 @@ fn a_write_cannot_call_a_non_deterministic_function() {
 #[test]
 fn the_state_of_a_connection_or_a_file_is_out_of_reach() {
     assert_refused_everywhere(
-        "`pragma`",
+        "PRAGMA is not allowed",
         &[
             "PRAGMA foreign_keys = OFF",
             "SELECT 1; PRAGMA foreign_keys = OFF",
+            "EXPLAIN PRAGMA foreign_keys = OFF",
             "SELECT * FROM pragma_database_list",
         ],
     );
+    assert_refused("PRAGMA is not allowed", &[&["PRAGMA table_list"]]);
+    assert_refused("reserved", &[&["SELECT count(*) FROM dbstat"]]);
+    assert_refused("/query", &[&["EXPLAIN SELECT * FROM t"]]);
     assert_refused(
-        "is not allowed",
-        &[
-            &["SELECT sqlite_version()"],
-            &["SELECT rootpage FROM sqlite_schema"],
-            &["SELECT count(*) FROM dbstat"],
-        ],
+        "rename it",
+        &[&["ALTER TABLE log RENAME TO Pragma_foreign_key_check"]],
     );
-    assert_refused_everywhere("must begin", &["EXPLAIN SELECT * FROM t", "ANALYZE"]);
     assert_refused_everywhere(
-        "not authorized",
+        "only one connection",
         &[
+            "ANALYZE",
+            "ANALYZE sqlite_schema",
             "CREATE TEMP TABLE x(a)",
             "CREATE TABLE temp.x(a)",
             "CREATE TEMP VIEW x AS SELECT 1",
@@ -263,10 +276,6 @@ fn sqlite_makes_no_random_choice() {
         ],
     );
     assert_refused(
-        "`autoincrement`",
-        &[&["CREATE TABLE a(k INTEGER PRIMARY KEY AUTOINCREMENT)"]],
-    );
-    assert_refused(
         "same name",
         &[&["CREATE TABLE d AS SELECT 1 a, 1 a, 1 a, 1 a, 1 a, 1 a"]],
     );
@@ -275,7 +284,7 @@ fn sqlite_makes_no_random_choice() {
 #[test]
 fn a_new_check_constraint_is_not_tested_with_the_original_functions() {
     assert_refused(
-        "not authorized",
+        "rebuild the table",
         &[
             &["ALTER TABLE t ADD CHECK(random() > 0)"],
             &["ALTER TABLE t ADD CONSTRAINT c CHECK(unixepoch() > 0)"],
@@ -318,6 +327,10 @@ fn statements_have_limits() {
     assert_refused_everywhere("too big", &["SELECT length(zeroblob(2e9))"]);
     let rows = "SELECT hex(zeroblob(300000)) FROM (VALUES(1), (2))";
     assert_refused_everywhere("the result is larger", &[rows]);
+    assert_refused_everywhere("too big", &["SELECT length(randomblob(2e9))"]);
+    let (name, stars) = ("x".repeat(60_000), ["*"; 20].join(","));
+    let wide = format!("SELECT {stars} FROM (SELECT 1 AS {name})");
+    assert_refused_everywhere("column names", &[&wide]);
     // As JSON values, these bytes would take 32 times as much memory.
     assert_refused_everywhere("a row is larger", &["SELECT zeroblob(2000000)"]);
 }
@@ -332,9 +345,7 @@ fn a_restart_changes_no_result() {
         .unwrap();
     db.commit();
     let warm = db.apply(&["SELECT v FROM log"]).unwrap_err();
-    let Db(sqlite, place) = db;
-    drop(sqlite);
-    let mut db = Db(Sqlite::open(place.0.path()).unwrap(), place);
+    let mut db = db.restart();
     assert_eq!(db.apply(&["SELECT v FROM log"]).unwrap_err(), warm);
 }
 
@@ -358,7 +369,7 @@ fn several_failures_in_a_batch_keep_its_other_commands() {
         ]);
     }
     let output = db.apply(&["DELETE FROM t WHERE k = 2 RETURNING k"]);
-    assert_eq!(output, Ok((1, vec![json!([2])])));
+    assert_eq!(output, Ok(Output(1, vec![json!([2])], vec!["k".into()])));
     db.commit();
     assert_eq!(db.query("SELECT k FROM t"), Ok(json!([[1], [3], [5]])));
     assert_eq!(db.query("SELECT sum(v) FROM log"), Ok(json!([[4]])));
@@ -460,14 +471,19 @@ fn it_keeps_the_rules_of_a_database() {
     let open = |place: &mut Place| Sqlite::open(place.0.path()).unwrap();
     let generate = |random: &mut Random| {
         let (k, v) = (random.below(20), random.below(20));
-        let sql = match random.below(8) {
+        let sql = match random.below(12) {
             0 => format!("INSERT INTO strict VALUES({v}, {k})"),
             1 => format!("DELETE FROM t WHERE k = {k} RETURNING v"),
             2 => format!("DELETE FROM log WHERE rowid % 4 = 0 OR v = {v}"),
             3 => "DROP TABLE strict".into(),
+            4 => "INSERT INTO log VALUES(random()), (CURRENT_TIMESTAMP) RETURNING v".into(),
+            5 => format!("INSERT INTO later(parent) VALUES({k}) RETURNING id"),
+            6 => "DROP TABLE t".into(),
             _ => format!("INSERT INTO t VALUES({k}, {v}) ON CONFLICT DO UPDATE SET v = v + 1"),
         };
-        command(&[&SCHEMA[..], &[&sql]].concat())
+        let later = "CREATE TABLE IF NOT EXISTS later(id INTEGER PRIMARY KEY AUTOINCREMENT,
+            parent REFERENCES t DEFERRABLE INITIALLY DEFERRED)";
+        command(&[&SCHEMA[..], &[later, &sql]].concat())
     };
     let seeds = std::env::var("SQLITE_TEST_SEEDS").map_or(1, |it| it.parse().unwrap());
     check_database(open, generate, 0..seeds).unwrap();
