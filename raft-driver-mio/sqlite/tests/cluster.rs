@@ -85,6 +85,12 @@ impl Client {
         })
     }
 
+    /// Waits until a node writes with the rules of version 2. A new cluster begins at version 1.
+    pub fn await_version_2(self, id: u16) {
+        let call = || self.call(id, "/execute", r#"[["SELECT date()", []]]"#);
+        until(|| call().ok().filter(|it| it.0 == 200));
+    }
+
     /// Grows the table `ballast` to this size. Each row repeats a letter that depends on its id.
     pub fn fill(self, megabytes: usize) {
         const PER_REQUEST: usize = 1_000_000 / ROW;

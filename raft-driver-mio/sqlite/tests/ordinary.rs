@@ -185,6 +185,7 @@ fn floats_and_the_time_are_equal_on_all_nodes() {
     let mut cluster = Cluster::new(env!("CARGO_BIN_EXE_raft-sqlite"));
     let client = cluster.client;
     cluster.start(0);
+    NODES.into_iter().for_each(|id| client.await_version_2(id));
     let create = "CREATE TABLE IF NOT EXISTS f(id INTEGER PRIMARY KEY AUTOINCREMENT, x,
         at DEFAULT (unixepoch()), dice DEFAULT (random()))";
     let before = UNIX_EPOCH.elapsed().unwrap().as_secs();

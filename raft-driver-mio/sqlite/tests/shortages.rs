@@ -40,7 +40,7 @@ fn a_node_waits_while_its_disk_or_its_quota_is_full() {
     // A small write fails in `commit`, and one that is larger than SQLite's cache in `apply`.
     let cases = [Errno::NOSPC, Errno::DQUOT].map(|error| [(error, 1), (error, 5_000_000)]);
     for (key, (error, size)) in cases.concat().into_iter().enumerate() {
-        let insert = format!("REPLACE INTO t VALUES({key}, randomblob(1) || zeroblob({size}))");
+        let insert = format!("REPLACE INTO t VALUES({key}, zeroblob({size}))");
         fs::write(root.join("errno"), error.raw_os_error().to_string()).unwrap();
         thread::scope(|scope| {
             scope.spawn(|| client.sql(2, "/execute", &insert));

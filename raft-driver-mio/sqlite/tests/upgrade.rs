@@ -230,6 +230,7 @@ fn the_program_takes_over_the_files_and_the_peers_of_the_old_one() {
     write_everywhere("two new nodes");
     cluster.kill(2);
     cluster.start(2);
+    client.await_version_2(2);
     client.sql(2, "/execute", NEW_SQL);
     assert_equal();
 }
