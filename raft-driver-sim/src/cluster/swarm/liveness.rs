@@ -274,7 +274,7 @@ impl Run<'_> {
         let leaders = self.cluster.leaders().len();
         self.lease_holder = self
             .leader()
-            .filter(|_| self.plan.real_transport && !self.plan.prefers_node_0);
+            .filter(|_| self.plan.delivers_heartbeats() && !self.plan.prefers_node_0);
         // A small disk may refuse a large write.
         if self.plan.large_write() > 0 && self.plan.disks == Disks::Ample {
             self.call(

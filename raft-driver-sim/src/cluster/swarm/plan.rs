@@ -364,6 +364,12 @@ impl Plan {
         (link * self.large_write_timeouts).min(largest)
     }
 
+    /// Whether the real transport loses no heartbeat under load. A large write overflows a short queue, as any loss-based sender must, and
+    /// with four or five heartbeats per election timeout, two losses end the lease.
+    pub(super) fn delivers_heartbeats(&self) -> bool {
+        self.real_transport && (self.shares_uplinks || self.large_write() == 0)
+    }
+
     /// The bytes per election timeout that the real transport sends to a follower even without entries.
     pub(super) fn transport_overhead(&self) -> u64 {
         u64::from(self.real_transport) * u64::from(self.heartbeats_per_timeout) * ROUND_BYTES
