@@ -55,6 +55,12 @@ fn a_follower_whose_disk_a_snapshot_has_filled_asks_for_a_smaller_one() {
 }
 
 #[test]
+fn an_export_that_a_full_member_asks_for_makes_way_for_a_newer_one() {
+    let swarm = Swarm::from_script(include_str!("scripts/export-for-a-full-disk.toml"));
+    swarm.unwrap().run(None).1.unwrap();
+}
+
+#[test]
 fn deletions_from_a_slow_log_do_not_hold_up_its_writes() {
     let swarm = Swarm::from_script(include_str!("scripts/deletions-on-slow-disks.toml"));
     swarm.unwrap().run(None).1.unwrap();

@@ -66,6 +66,9 @@ impl Exports {
         self.is_requested = false;
         if has_succeeded {
             self.kept_until = cx.now + CLAIM_TIMEOUTS * cx.election_timeout();
+        } else {
+            // The previous export may take the space that was missing, and a member that cannot store it would ask for it for ever.
+            self.withdraw();
         }
         self.retry_at = (!has_succeeded).then(|| cx.now + RETRY_DELAY.max(took));
     }
