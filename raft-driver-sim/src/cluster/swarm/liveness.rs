@@ -323,7 +323,13 @@ impl Run<'_> {
         }
         self.avoided.clear();
         let count = received(self) - before;
-        if count > MAX_SNAPSHOTS_PER_LEADER && percent > 100 && self.plan.has_even_load() {
+        // A leader keeps no entries for a node that was removed.
+        let is_member = slow.iter().all(|id| self.operator.members().contains(id));
+        if count > MAX_SNAPSHOTS_PER_LEADER
+            && percent > 100
+            && is_member
+            && self.plan.has_even_load()
+        {
             let text = format!(
                 "node {} has received {count} snapshots over a link that carries the load",
                 slow[0]
