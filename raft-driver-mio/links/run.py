@@ -187,6 +187,8 @@ def catch_up(
         with closing(cluster.client(leader)) as client:
             for n in range(values):
                 client.put(b"%d" % n, VALUE)
+        # The status may be a moment older than the last reply.
+        wait_until("the leader reports the backlog", lambda: cluster.last_index(leader) >= first + values)
         last = cluster.last_index(leader)
         network.set(link, isolated=follower)
         sleep(max(0.5, reconnect_at - monotonic()))
