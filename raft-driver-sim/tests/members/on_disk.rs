@@ -18,7 +18,7 @@ use raft_replica::{
     At, CommandError, Database, OnDisk, Refusal, Replica, StateMachine, Storage, WriteImage,
 };
 
-use super::helpers::{TIMEOUT, VOTERS, others};
+use super::helpers::{T, TIMEOUT, VOTERS, others};
 
 const A: NodeId = NodeId(0);
 const B: NodeId = NodeId(1);
@@ -454,6 +454,26 @@ fn a_member_without_its_database_does_not_lead_but_counts_towards_the_majority()
     test.restart_with(C, Tables::default());
     test.hosts.run_for(TIMEOUT).unwrap();
     assert_eq!(test.hosts.leader(), None);
+}
+
+#[test]
+fn a_member_without_its_database_ignores_a_late_transfer() {
+    let mut test = Test::with_rows(3);
+    let leader = test.hosts.leader().unwrap();
+    let [follower, other] = others(leader);
+    for node in [leader, other] {
+        test.hosts.set_stalled(node, Lane::Image, true);
+    }
+    test.restart_with(follower, Tables::default());
+    test.hosts.run_for(4 * T).unwrap();
+    test.hosts.partition(&[other]);
+    let term = test.hosts.view(follower).unwrap().term;
+    // The request arrives when the follower has long been without a leader, and would stand in.
+    test.hosts.set_link_delay(leader, 10 * T);
+    let transfer = raft_replica::member::Admin::Transfer(Some(follower));
+    test.hosts.admin(leader, transfer);
+    test.hosts.run_for(12 * T).unwrap();
+    assert_eq!(test.hosts.view(follower).unwrap().term, term);
 }
 
 #[test]

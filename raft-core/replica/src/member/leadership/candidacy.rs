@@ -50,12 +50,16 @@ impl Candidacy {
         }
     }
 
-    /// Whether a candidate drops this message, which its sender repeats. A pre-vote that it granted now would let a rival depose it in
+    /// Whether this member drops a message, which its sender repeats. A pre-vote that a candidate granted now would let a rival depose it in
     /// the moment that it wins. A refusal would make that voter write the new term first, and its vote only afterwards.
     pub(crate) fn ignores(&self, cx: &Context, message: &Message) -> bool {
-        matches!(message, Message::RequestPreVote(_))
-            && matches!(cx.state().role(), Role::Candidate(_))
-            && cx.now < self.votes_due
+        match message {
+            Message::RequestPreVote(_) => {
+                matches!(cx.state().role(), Role::Candidate(_)) && cx.now < self.votes_due
+            }
+            Message::TimeoutNow(_) => must_not_stand_in(cx),
+            _ => false,
+        }
     }
 }
 
@@ -71,9 +75,14 @@ pub(crate) fn wait_for_overdue_sync(cx: &mut Context) {
     }
 }
 
-/// Keeps a member without its database from campaigning. It is paused, but would stand in if no other voter were elected.
+/// A member without its database is paused, but if no other voter is elected, it would campaign or accept a late transfer.
+fn must_not_stand_in(cx: &Context) -> bool {
+    cx.database.is_missing() && cx.state().stands_in()
+}
+
+/// Keeps such a member from campaigning.
 pub(crate) fn wait_for_database(cx: &mut Context) {
-    if cx.database.is_missing() && cx.state().stands_in() {
+    if must_not_stand_in(cx) {
         postpone_election(cx, cx.settings.config.heartbeat_interval());
     }
 }
