@@ -186,7 +186,9 @@ fn a_clone_never_takes_over_the_link_of_a_live_peer() {
             assert!(hears(&pair.a, T * 3, pair.now));
         }
         assert!(pair.b.sent.iter().all(|(to, _)| *to == v4(1)));
-        assert_eq!((pair.b.packets.len(), pair.b.lookups.len()), (1, 2));
+        assert_eq!(pair.b.packets.len(), 1);
+        // The clone causes one lookup at once, and at most another two seconds later.
+        assert!((2..=3).contains(&pair.b.lookups.len()));
         assert_eq!(pair.a.events, []);
     }
 }
