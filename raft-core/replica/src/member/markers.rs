@@ -33,6 +33,7 @@ markers! {
     // Databases.
     ExportDeleted,
     ExportFailed,
+    CommitLearnedForExport,
     DatabaseRestored,
     DatabaseOutOfSpace,
     // Full disks.

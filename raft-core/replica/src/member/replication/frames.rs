@@ -66,6 +66,8 @@ pub(crate) enum Note {
     ExportPending,
     /// The peer offers one, and names its own term.
     HaveExport { position: LogPosition, term: Term },
+    /// Precedes [`Note::NeedExport`] from 0.1.3 on: this entry was committed in this term or an earlier one.
+    CommittedBy { position: LogPosition, term: Term },
     /// Tells a former voter that it has been removed.
     #[serde(skip)]
     Removed,

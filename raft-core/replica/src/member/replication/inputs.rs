@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use raft_core::{AppendEntries, AppendResult, LogPosition, Message, NodeId};
+use raft_core::{AppendEntries, AppendResult, LogPosition, Message, NodeId, Term};
 
 use super::recent::Chunk;
 use super::{Replication, send_queues};
@@ -16,12 +16,30 @@ use crate::member::leadership::LeadershipState;
 use crate::member::markers::Marker;
 use crate::member::packet::LinkEvent;
 use crate::member::plausibility::accepts_term;
+use crate::member::snapshot::missing;
 use crate::request::Submission;
 
 impl Replication {
+    fn can_export(&self, cx: &Context) -> bool {
+        !cx.is_joining() && !cx.database.is_missing() && self.snapshots.has_state()
+    }
+
+    /// A member whose database is missing has named the entry that an export must include.
+    pub(crate) fn learn_commit(
+        &self,
+        cx: &mut Context,
+        from: NodeId,
+        entry: LogPosition,
+        term: Term,
+    ) {
+        if self.can_export(cx) && accepts_term(cx, from, term) {
+            missing::learn_commit(cx, entry, term);
+        }
+    }
+
     /// Responds to a member whose database is missing.
     pub(crate) fn offer_export(&mut self, cx: &mut Context, to: NodeId, at_least: LogPosition) {
-        if cx.is_joining() || cx.database.is_missing() || !self.snapshots.has_state() {
+        if !self.can_export(cx) {
             return;
         }
         if self.applier.given().index >= at_least.index {

@@ -4,15 +4,17 @@
 //! keep all others from being elected. So it asks every member in turn, not only the leader:
 //!
 //! 1. It sends `NeedExport` in each election timeout. A peer that can help responds with `ExportPending`, and later with `HaveExport`.
+//!    After a crash, that peer may not know that the entry is committed, and there may be no leader to tell it. So `CommittedBy` does.
 //! 2. It accepts an export whose last entry is in its log, and [downloads](super::receive) it.
 //! 3. It imports the export, and applies the later entries from its log.
 //!
 //! If it lags so far that it needs the leader's snapshot anyway, that ends the search too.
 
-use raft_core::{LogPosition, NodeId};
+use raft_core::{Event, LogPosition, NodeId, Term};
 
 use crate::member::context::{Context, DatabaseState};
 use crate::member::identity::handshake::Level;
+use crate::member::markers::Marker;
 use crate::member::replication::frames::Note;
 use crate::member::replication::links::Links;
 
@@ -45,6 +47,23 @@ pub(super) fn restores_database(cx: &Context, export: LogPosition) -> bool {
         && holds(cx, export)
 }
 
+/// Commits the entries up to the checkpoint of a peer whose term is `term`, if the log has them.
+pub(crate) fn learn_commit(cx: &mut Context, position: LogPosition, term: Term) {
+    if position.index <= cx.state().commit() || !holds(cx, position) {
+        return;
+    }
+    cx.mark(Marker::CommitLearnedForExport);
+    // A leader of an earlier term may not have these entries, and must not be allowed to replace them.
+    cx.node.raise_term(term);
+    if cx.leads() {
+        cx.node.learn_commit(position);
+    } else if let Some(members) = cx.state().members_at(position.index).cloned() {
+        // The core only commits a snapshot whose last entry is in its log.
+        let members = Box::new(members);
+        cx.step(Event::SnapshotReceived { position, members });
+    }
+}
+
 impl ExportSearch {
     /// Call this in each election timeout without a download.
     pub(super) fn ask(&mut self, cx: &mut Context, links: &mut Links, at_least: LogPosition) {
@@ -69,6 +88,10 @@ impl ExportSearch {
         if let Some(peer) = self.peer {
             self.requests += 1;
             self.unanswered += 1;
+            if cx.peer_has(peer, Level::PROCESS) == Some(true) {
+                let (position, term) = (at_least, cx.state().current_term());
+                links.send_note(cx, peer, Note::CommittedBy { position, term });
+            }
             links.send_note(cx, peer, Note::NeedExport { at_least });
         }
     }

@@ -327,6 +327,7 @@ fn route_note(
         Note::NeedExport { at_least } => replication.offer_export(cx, from, at_least),
         Note::ExportPending => snapshots.search.responded(from),
         Note::HaveExport { position, term } => snapshots.export_offered(cx, from, position, term),
+        Note::CommittedBy { position, term } => replication.learn_commit(cx, from, position, term),
         Note::Committed(position) => _ = cx.node.learn_commit(position),
 
         Note::Full => space.leader_is_full(cx, links, from),
