@@ -19,7 +19,8 @@ use crate::{At, StateMachine, Storage, WriteImage};
 /// twice. The progress consists of opaque records, whose keys are at most `i64::MAX`. Keep them in a table of their own.
 ///
 /// An error of the kind [`StorageFull`](io::ErrorKind::StorageFull) or [`QuotaExceeded`](io::ErrorKind::QuotaExceeded) makes the member
-/// report a full disk, and try again. Any other error stops this member, and its next start repeats the work.
+/// report a full disk, and try again. Any other error stops this member, and its next start repeats the work. Only an
+/// [export](Database::export) can fail without that.
 ///
 /// Test an implementation with `raft_driver_sim::check_database`.
 #[allow(clippy::missing_errors_doc, reason = "described above")]
@@ -54,7 +55,9 @@ pub trait Database {
     fn progress(&self) -> io::Result<BTreeMap<u64, Vec<u8>>>;
 
     /// Pins the committed state, and returns a function that writes it on another thread. Later commits must not change what it writes.
-    /// The progress need not be included. An error of the function fails only that export.
+    /// The progress need not be included. An error of this method or of the function fails only that transfer or backup.
+    ///
+    /// Write the data as you read it: a function that writes nothing for 15 seconds may be reported as hanging.
     fn export(&self) -> io::Result<WriteImage>;
 
     /// Replaces all contents by an export, and all progress records by `progress`. It need not sync.
@@ -78,7 +81,8 @@ pub trait Database {
         None
     }
 
-    /// The size of the contents in bytes, if that is cheap to compute. A lost disk is not replaced by one that is smaller than this.
+    /// The size of the database's files in bytes, if that is cheap to compute. It lets a member warn before an export no longer fits on
+    /// its disk. Without it, a leader also writes an additional export to tell whether a replacement disk is large enough.
     fn size_hint(&self) -> Option<u64> {
         None
     }

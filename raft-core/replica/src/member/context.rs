@@ -17,7 +17,7 @@ use super::identity::gate::Gate;
 use super::identity::handshake::{Handshakes, Level};
 use super::identity::moves::Moves;
 use super::io::{Notice, Output};
-use super::jobs::{Job, Task};
+use super::jobs::{ImageTask, Job, Task};
 use super::latency::Latencies;
 use super::markers::Marker;
 use super::packet::Packet;
@@ -58,6 +58,8 @@ pub(crate) struct Context {
     pub(crate) committed_terms: CommittedTerms,
     pub(crate) latencies: Latencies,
     pub(crate) database: DatabaseState,
+    /// What the handshakes say about this member's exports.
+    pub(crate) cannot_export: bool,
     pub(crate) outputs: VecDeque<Output>,
     /// A bit for each [`Marker`] that this process has reached.
     pub(crate) markers: Cell<u64>,
@@ -77,6 +79,7 @@ impl Context {
             committed_terms: CommittedTerms::default(),
             latencies: Latencies::default(),
             database: DatabaseState::None,
+            cannot_export: false,
             outputs: VecDeque::new(),
             markers: Cell::default(),
         }
@@ -199,6 +202,14 @@ impl Context {
 
     pub(crate) fn run(&mut self, task: Task) {
         self.outputs.push_back(Output::Run(Job(task)));
+    }
+
+    /// Runs a task that must not wait behind the export of a database, which may hang.
+    pub(crate) fn change_files(&mut self, task: ImageTask) {
+        self.run(match self.uses_database() {
+            true => Task::BesideExport(task),
+            false => Task::Image(task),
+        });
     }
 
     pub(crate) fn notify(&mut self, notice: Notice) {

@@ -33,6 +33,8 @@ markers! {
     // Databases.
     ExportDeleted,
     ExportFailed,
+    ExportHangs,
+    BlockedExporterTransfers,
     CommitLearnedForExport,
     DatabaseRestored,
     DatabaseOutOfSpace,

@@ -41,8 +41,8 @@ pub struct Settings {
     pub prefer: Vec<NodeId>,
     /// A leader transfers leadership to a voter that comes before it in this list, once that voter responds steadily.
     pub take_back: Vec<NodeId>,
-    /// Whether a leader stays in office although its disk, its state machine or its link is much slower than those of its followers. By
-    /// default it transfers leadership. A leader whose disk hangs is always replaced.
+    /// Whether a leader stays in office although its disk, its state machine or its link is much slower than those of its followers, or
+    /// although it cannot export its database. By default it transfers leadership. A leader whose disk hangs is always replaced.
     pub keep_slow_leader: bool,
     /// How long the driver may take to stop its work before a requested leadership transfer. `None` if it has no work to stop.
     pub stop_timeout: Option<Duration>,

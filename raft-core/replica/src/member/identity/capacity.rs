@@ -12,6 +12,8 @@ const MEASURE_INTERVAL: Duration = Duration::from_secs(1);
 pub(crate) struct Capacity {
     /// Zero until it is measured.
     bytes: u64,
+    /// What the data directory alone could hold.
+    directory: u64,
     /// `Duration::MAX` while a job runs.
     next_measurement: Duration,
 }
@@ -31,8 +33,22 @@ impl Capacity {
         }
     }
 
-    pub(crate) fn measured(&mut self, cx: &Context, bytes: u64) {
-        self.bytes = bytes;
+    pub(crate) fn measured(&mut self, cx: &mut Context, directory: u64) {
+        self.directory = directory;
+        match cx.uses_database() {
+            true => cx.run(Task::MeasureDatabase),
+            false => self.database_measured(cx, None),
+        }
+    }
+
+    /// The leader expects one disk for an export, the database and the reserve. A database that reports its free space may have a disk
+    /// of its own, so that the directory needs space for only one of the two copies. But it may also share a quota with the directory.
+    pub(crate) fn database_measured(&mut self, cx: &Context, free: Option<u64>) {
+        let export = self
+            .directory
+            .saturating_sub(cx.settings.limits.reserve().whole());
+        let both = self.directory.saturating_add(export);
+        self.bytes = free.map_or(self.directory, |free| free.min(both));
         self.next_measurement = cx.now + MEASURE_INTERVAL;
     }
 }

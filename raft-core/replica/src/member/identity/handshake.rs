@@ -70,6 +70,8 @@ pub(crate) struct Process {
     pub(crate) foreign_peer: Option<NodeId>,
     /// Its [wall clock](crate::member::status::clocks).
     pub(crate) unix_millis: Option<u64>,
+    /// Whether it could not export its database. This is only for the status.
+    pub(crate) cannot_export: bool,
 }
 
 /// The evidence for detecting old copies and lost writes. It follows the other fields. A handshake that has it ends with its

@@ -87,6 +87,7 @@ impl Admission {
             survivor: self.survivors.heard,
             foreign_peer: self.warnings.foreign_peer(cx),
             unix_millis: cx.clocks.unix_millis(cx.now),
+            cannot_export: cx.cannot_export,
         };
         let local = local_node(cx, &self.disk_identity);
         self.announcer.send(cx, &local, directory, history, process)

@@ -184,24 +184,26 @@ impl<S: Storage> Machine<S> {
         Ok(true)
     }
 
-    /// A lack of space fails only this snapshot.
+    /// A lack of space fails only this snapshot. Any error of an export fails only that export, because it changes nothing, and because
+    /// each member that is asked next may have the same one.
     fn take_snapshot(&mut self, kind: Kind) -> Result<Finished, Failure> {
+        let failing = |error: io::Error| -> WriteImage { Box::new(|_| Err(error)) };
         let is_current = self.backlog.is_empty() && self.replica.has_contents();
-        let image = match is_current && has_fitted(self.replica.sync())? {
-            false => Err(io::ErrorKind::StorageFull.into()),
-            true if kind == Kind::Checkpoint => {
-                return Ok(Finished::ImageTaken(empty_image(), |_| Ok(())));
+        let checkpoint = match is_current && has_fitted(self.replica.sync())? {
+            false => failing(io::ErrorKind::StorageFull.into()),
+            true if kind == Kind::Checkpoint => empty_image(),
+            true => {
+                let export = self.replica.image().unwrap_or_else(failing);
+                return Ok(Finished::ExportPinned(export, |image| {
+                    Replica::<S>::check_image(image)
+                }));
             }
-            true => self.replica.image(),
         };
-        let image: WriteImage = match image {
-            Ok(image) => image,
-            Err(error) if is_full(&error) => Box::new(|_| Err(error)),
-            Err(error) => return Err(Failure::State(error)),
-        };
-        Ok(Finished::ImageTaken(image, |image| {
-            Replica::<S>::check_image(image)
-        }))
+        Ok(Finished::ImageTaken(checkpoint, |_| Ok(())))
+    }
+
+    pub(super) fn free_space(&self) -> Option<u64> {
+        self.replica.state().database()?.free_space()
     }
 
     /// Writes the disk id into the database of an initial member, which has just called [`bind`](Self::bind).

@@ -94,9 +94,11 @@ impl Disk {
             (Task::MeasureCapacity { cluster_id }, _) => {
                 Finished::Capacity(aside::capacity(&*self.snapshots.0, cluster_id).unwrap_or(0))
             }
-            (Task::Image(task), _) => self.change_snapshots(task),
+            (Task::Image(task) | Task::BesideExport(task), _) => self.change_snapshots(task),
             (Task::Transfer(attempt, task), _) => self.transfer(attempt, task),
-            (Task::Persist(..) | Task::Apply(_), _) => return Done::wrong_lane(),
+            (Task::Persist(..) | Task::Apply(_) | Task::MeasureDatabase, _) => {
+                return Done::wrong_lane();
+            }
         })
     }
 
@@ -215,6 +217,10 @@ impl Disk {
                 } else {
                     self.reserve.elections()
                 };
+                let finished = match snapshot.kind {
+                    Kind::Export => Finished::ExportWritten,
+                    Kind::Image | Kind::Checkpoint => Finished::SnapshotWritten,
+                };
                 let written = catch_unwind(AssertUnwindSafe(|| {
                     self.snapshots.write(snapshot, image, check, floor)
                 }));
@@ -224,7 +230,7 @@ impl Disk {
                         "the state machine panicked",
                     ))
                 };
-                return Finished::SnapshotWritten(written.unwrap_or_else(panicked));
+                return finished(written.unwrap_or_else(panicked));
             }
             // After an error, the files stay until the next snapshot.
             ImageTask::Prune {

@@ -151,6 +151,10 @@ impl<S: Storage> Machine<S> {
                 };
                 return (Done(result.unwrap_or_else(Finished::Failed)), outcomes);
             }
+            Task::MeasureDatabase => {
+                let result = self.guarded(|it| Ok(Finished::DatabaseSpace(it.free_space())));
+                return (Done(result.unwrap_or_else(Finished::Failed)), outcomes);
+            }
             _ => return (Done::wrong_lane(), outcomes),
         };
         let (task, next) = match self.stop_signal.is_raised() {
@@ -320,11 +324,7 @@ impl<S: Storage> Machine<S> {
             least_term: self.replica.least_term(),
             size: self.replica.state().size_hint(),
             database_free: match self.backlog.is_empty() {
-                true => self
-                    .replica
-                    .state()
-                    .database()
-                    .and_then(|it| it.free_space()),
+                true => self.free_space(),
                 false => Some(0),
             },
             version,

@@ -34,9 +34,10 @@ pub enum Lane {
     Log,
     /// Uses the state machine. [`Machine`](super::Machine) runs this lane, and [`Disk`](super::Disk) all others.
     Apply,
-    /// Writes and removes snapshots.
+    /// Writes and removes snapshots. For a [`Database`](crate::Database) it only writes exports, so that nothing waits behind them.
     Image,
-    /// Reads and writes snapshots that travel between members, and the counters by which members detect an old copy.
+    /// Reads and writes snapshots that travel between members, and the counters by which members detect an old copy. For a
+    /// [`Database`](crate::Database) it also writes checkpoints, and removes files.
     Transfer,
 }
 
@@ -51,6 +52,8 @@ pub(crate) enum Task {
     MeasureCapacity {
         cluster_id: u64,
     },
+    /// Asks a database for its free space.
+    MeasureDatabase,
     Log {
         task: LogTask,
         measure_free_space: bool,
@@ -59,6 +62,8 @@ pub(crate) enum Task {
     },
     Apply(ApplyTask),
     Image(ImageTask),
+    /// The same in [`Lane::Transfer`].
+    BesideExport(ImageTask),
     /// The number identifies the attempt.
     Transfer(u64, TransferTask),
 }
@@ -118,6 +123,7 @@ pub(crate) struct ReadResult {
 
 pub(crate) enum ApplyTask {
     Entries(Committed),
+    /// A database is synced and pinned for an export.
     TakeImage,
     /// Syncs a database, and returns an empty image.
     Checkpoint,
@@ -190,9 +196,12 @@ impl Job {
             Task::Renew(Renew::Drain(lane)) => lane,
             Task::Renew(Renew::Bind(_)) => Lane::Apply,
             Task::Log { .. } | Task::Renew(_) => Lane::Log,
-            Task::Apply(_) => Lane::Apply,
+            Task::Apply(_) | Task::MeasureDatabase => Lane::Apply,
             Task::Image(_) => Lane::Image,
-            Task::Transfer(..) | Task::Record(_) | Task::MeasureCapacity { .. } => Lane::Transfer,
+            Task::Transfer(..)
+            | Task::BesideExport(_)
+            | Task::Record(_)
+            | Task::MeasureCapacity { .. } => Lane::Transfer,
         }
     }
 }
@@ -211,10 +220,13 @@ pub(crate) enum Finished {
     Recorded(Option<DiskRecord>),
     /// Zero if it could not be measured.
     Capacity(u64),
+    DatabaseSpace(Option<u64>),
     Log(LogResult),
     Applied(Applied),
     ImageTaken(WriteImage, CheckImage),
     SnapshotWritten(io::Result<Snapshot>),
+    ExportPinned(WriteImage, CheckImage),
+    ExportWritten(io::Result<Snapshot>),
     SnapshotRead(u64, io::Result<Bytes>),
     SnapshotVerified(LogPosition, Result<(), StoreError>),
     Pruned,

@@ -316,8 +316,10 @@ impl LeadershipState {
         {
             self.give_way(cx, fitness, reason);
         }
+        // The preferred voter may have left because it cannot export, and its return would end the transfer each time.
         let is_fit = |id| {
-            fitness.is_none_or(|it| !slow::is_unfit(cx, it, id, &self.contacts))
+            fitness
+                .is_none_or(|it| !it.is_exporting() && !slow::is_unfit(cx, it, id, &self.contacts))
                 && slow_link::may_take_back(cx, &self.distances, id)
         };
         if let Some(term) = cx

@@ -47,6 +47,8 @@ pub(crate) trait Fitness {
     /// Whether a member's state machine keeps up with the commits. `None` if that is unknown.
     fn is_caught_up(&self, cx: &Context, id: NodeId) -> Option<bool>;
     fn has_space(&self, id: NodeId) -> bool;
+    /// Whether the leader is writing or sending an export of its database.
+    fn is_exporting(&self) -> bool;
     /// The size of the entries that wait for the leader's state machine.
     fn backlog(&self) -> usize;
 }

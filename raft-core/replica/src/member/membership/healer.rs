@@ -218,7 +218,7 @@ impl Healer {
         let fits = compaction.fits_into(cx, capacity);
         if fits == Some(false) && self.too_small.insert(id, request.disk) != Some(request.disk) {
             cx.mark(Marker::ReplacementTooSmall);
-            let remedy = "mount the volume of that node, or give it space for the state twice";
+            let remedy = "mount the volume of that node, or give it free space for the state twice";
             warn!(
                 event = "replacement_too_small",
                 node = cx.id.0,

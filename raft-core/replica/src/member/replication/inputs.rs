@@ -187,9 +187,7 @@ impl Replication {
                     cx.mark(Marker::DatabaseOutOfSpace);
                 }
                 self.applier.finished(applied);
-                self.snapshots
-                    .compaction
-                    .set_state_size(applied.size.unwrap_or(0));
+                self.snapshots.compaction.set_state_size(applied.size);
                 self.requests.cluster_time(cx, &self.applier);
             }
             finished => self.snapshots.job_finished(

@@ -17,6 +17,10 @@ impl Fitness for Replication {
         !self.space.peers.is_full(id)
     }
 
+    fn is_exporting(&self) -> bool {
+        self.snapshots.is_exporting()
+    }
+
     fn backlog(&self) -> usize {
         self.applier.backlog()
     }
@@ -113,7 +117,9 @@ impl Replication {
     }
 
     pub(crate) fn status(&self, cx: &Context) -> LogStatus {
+        let exports = self.snapshots.compaction.exports.as_ref();
         let status = LogStatus {
+            cannot_export: exports.and_then(|it| it.status(cx)),
             last: cx.state().last_log().index,
             commit: cx.state().commit(),
             applied: self.applier.applied().through,

@@ -180,7 +180,7 @@ impl Log {
         // The snapshot may replace later entries of an earlier term.
         state_writer.log_may_end(cx, snapshot.position);
         let former = self.entries.reset(snapshot.position);
-        cx.run(Task::Image(ImageTask::Free(former)));
+        cx.change_files(ImageTask::Free(former));
         self.is_installing = true;
         self.tasks.push_back(LogTask::Install(
             snapshot.position,
@@ -359,7 +359,7 @@ impl Log {
         let probed = self.is_probing.then(|| cx.since(began));
         self.probe.job_finished(cx, result.has_quota, probed);
         if !result.removed.is_empty() {
-            cx.run(Task::Image(ImageTask::Close(result.removed)));
+            cx.change_files(ImageTask::Close(result.removed));
         }
         self.written_since += result.bytes.saturating_sub(self.bytes);
         self.bytes = result.bytes;

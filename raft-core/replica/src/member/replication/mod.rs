@@ -341,7 +341,7 @@ impl Replication {
     }
 
     /// The periodic work, once in each election timeout.
-    pub(crate) fn tick(&mut self, cx: &mut Context) {
+    pub(crate) fn tick(&mut self, cx: &mut Context, leadership: &mut LeadershipState) {
         let is_peer = |id| self.directory.of_peer(id).is_some();
         self.links.tick(is_peer);
         self.send_queues.retain(is_peer);
@@ -354,6 +354,9 @@ impl Replication {
         cx.adapt_timeouts();
         self.space.peers.tick(cx);
         self.snapshots.tick(cx, &mut self.links, &self.space);
+        if let Some(exports) = &mut self.snapshots.compaction.exports {
+            exports.transfer_leadership_if_blocked(cx, leadership, &self.space);
+        }
         self.directory.tick(cx, &mut self.links);
         if !self.is_removed() {
             let accepts_streams = self.accepts_streams(cx);

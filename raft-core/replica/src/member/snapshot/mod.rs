@@ -4,13 +4,13 @@
 //! |---|---|
 //! | [`compaction`] | when this member takes a snapshot |
 //! | [`on_demand`] | when a request to compact the log has ended |
-//! | [`exports`] | how long a snapshot with the data of a database is kept |
+//! | [`exports`] | when a snapshot with the data of a database is written, whether it fits, and how long it is kept |
 //! | [`missing`] | which member is asked for it when a database is lost |
 //! | [`retention`] | which entries are deleted afterwards |
 //! | [`pruning`] | which older snapshots are deleted |
 //! | [`send`], [`receive`] | how a snapshot gets from the leader to a follower |
 //!
-//! This file connects them, and measures their files for the [disk-space policy](super::space). The invariants are:
+//! This file connects them, and [`measure`] measures their files for the [disk-space policy](super::space). The invariants are:
 //!
 //! - No entry is deleted before a snapshot that covers it is durable.
 //! - A received snapshot is verified and durable before the core hears of it.
@@ -19,6 +19,7 @@
 
 pub(super) mod compaction;
 mod exports;
+mod measure;
 pub(super) mod missing;
 pub(super) mod on_demand;
 mod pruning;
@@ -38,7 +39,7 @@ use super::replication::frames::Note;
 use super::replication::links::Links;
 use super::replication::log::Log;
 use super::space::Space;
-use super::space::policy::{Cleanup, Level, Role, Usage};
+use super::space::policy::{Level, Role};
 use super::space::probe::SnapshotSpace;
 use crate::files::StoreError;
 use crate::files::snapshots::Snapshot;
@@ -63,7 +64,7 @@ pub(crate) struct Snapshots {
     demands: Demands,
     retention: Retention,
     pruning: Pruning,
-    /// The latest reliable measurement of [`Usage::capacity`].
+    /// The latest reliable measurement of [`Usage::capacity`](super::space::policy::Usage::capacity).
     capacity: Option<u64>,
     /// The highest commit index in a leader's messages, including those that were dropped for lack of space.
     leader_commit: LogIndex,
@@ -82,7 +83,7 @@ impl Snapshots {
             receiver: Receiver::new(newest.clone()),
             ..Snapshots::default()
         };
-        snapshots.compaction.set_state_size(state_size.unwrap_or(0));
+        snapshots.compaction.set_state_size(state_size);
         if let Some(snapshot) = newest {
             snapshots.installed(snapshot);
         }
@@ -212,6 +213,9 @@ impl Snapshots {
     /// The core asks for a snapshot only if the leader has deleted the entries. This covers the followers that cannot use them.
     pub(crate) fn tick(&mut self, cx: &mut Context, links: &mut Links, space: &Space) {
         self.receiver.expire(cx);
+        if let Some(exports) = &mut self.compaction.exports {
+            exports.tick(cx);
+        }
         if let DatabaseState::Missing { needs } = cx.database
             && self.receiver.may_begin(cx)
         {
@@ -250,6 +254,12 @@ impl Snapshots {
     ) {
         match finished {
             Finished::ImageTaken(image, check) => self.compaction.image_taken(cx, image, check),
+            Finished::ExportPinned(image, check) => self.compaction.export_pinned(cx, image, check),
+            Finished::ExportWritten(written) => {
+                log.measure_again();
+                self.pruning.run_again();
+                self.compaction.export_written(cx, written);
+            }
             Finished::SnapshotWritten(written) => {
                 log.measure_again();
                 // Also after a failure, whose cause may be a file that could not be deleted earlier.
@@ -299,27 +309,10 @@ impl Snapshots {
         }
     }
 
-    /// Whether a snapshot is being written or downloaded.
-    fn is_storing(&self) -> bool {
-        self.compaction.is_writing() || self.receiver.is_downloading()
-    }
-
-    pub(crate) fn space(&self, cx: &Context) -> SnapshotSpace {
-        if self.is_storing() {
-            SnapshotSpace::InUse
-        } else if self.compaction.has_export_just_failed(cx) {
-            SnapshotSpace::Missing
-        } else {
-            SnapshotSpace::Unused
-        }
-    }
-
-    /// Whether no job changes the snapshot files, so that the free space is known.
-    fn is_settled(&self, log: &Log) -> bool {
-        !self.compaction.is_writing()
-            && !self.pruning.is_running()
-            && !self.receiver.is_deleting()
-            && log.is_measured()
+    /// Whether an export is being written or sent.
+    pub(crate) fn is_exporting(&self) -> bool {
+        let exports = self.compaction.exports.as_ref();
+        exports.is_some_and(|it| it.is_advancing() || self.sender.is_sending())
     }
 
     /// Starts to delete the snapshots that nobody uses. Call this before [`usage`](Self::usage).
@@ -330,51 +323,11 @@ impl Snapshots {
                     .pinned()
                     .chain(applier.loading().iter().copied())
             };
-            let export = self.compaction.keep_export(cx, in_use());
-            self.pruning.serve(cx, newest, in_use().chain(export));
-        }
-    }
-
-    /// Measures the files.
-    pub(crate) fn usage(&mut self, cx: &Context, log: &Log) -> Usage {
-        let (snapshot, unsynced) = (self.compaction.length(), log.unsynced() as u64);
-        let is_settled = self.is_settled(log);
-        let measured = log.free().saturating_add(unsynced + log.bytes() + snapshot);
-        if is_settled {
-            self.capacity = Some(measured);
-        } else if self.compaction.is_writing() {
-            // The disk may shrink during a long snapshot, or show its quota. The partial file explains only this much of a loss.
-            let at_most = measured.saturating_add(snapshot + self.compaction.growth());
-            self.capacity = self.capacity.map(|known| known.min(at_most));
-        }
-        let keeps_files = self.retention.keeps_any()
-            || self.pruning.keeps_older_snapshot()
-            || self.compaction.holds_export();
-        let awaits_probe = log.is_quota_outdated(cx) && !self.is_storing();
-        let cleanup = if self.compaction.has_failed() || log.is_blocked() {
-            Cleanup::Failed
-        } else if is_settled && !keeps_files && !awaits_probe {
-            Cleanup::Done
-        } else {
-            Cleanup::Pending
-        };
-        Usage {
-            reserve: cx.settings.limits.reserve(),
-            capacity: self.capacity.unwrap_or(u64::MAX),
-            free: log.free(),
-            log: log.bytes(),
-            // The policy keeps twice this much free. For a database, that is a margin for its own overhead.
-            snapshot: match cx.uses_database() {
-                true => cx.settings.limits.reserve().whole() / 2,
-                false => snapshot,
-            },
-            growth: self.compaction.growth(),
-            unsynced,
-            waiting: 0,
-            cleanup,
-            has_overflowed: log.is_blocked()
-                || self.receiver.is_out_of_space()
-                || !self.has_state(),
+            if let Some(exports) = &mut self.compaction.exports {
+                exports.release_unless_used(cx, in_use());
+            }
+            let exports = self.compaction.kept_exports();
+            self.pruning.serve(cx, newest, in_use().chain(exports));
         }
     }
 
@@ -388,6 +341,7 @@ impl Snapshots {
         directory: &Directory,
     ) {
         self.compaction.watch_state_size(cx, space);
+        self.watch_export_size(cx, log, applier);
         if space.level() >= Level::Compact || self.space(cx) == SnapshotSpace::Missing {
             self.pruning.delete_aside(cx);
         }
@@ -398,7 +352,12 @@ impl Snapshots {
             let counts = |id: &NodeId| {
                 space.level() < Level::Throttle || !directory.is_read_replica(cx, *id)
             };
-            self.sender.follower_positions(cx, counts)
+            let mut positions = self.sender.follower_positions(cx, counts);
+            // The member that waits for an export is not known to need these entries until it has been offered that export.
+            let exports = self.compaction.kept_exports();
+            let exports = exports.filter(|_| space.level() < Level::Throttle);
+            positions.extend(exports.map(|it| it.index));
+            positions
         };
         self.retention
             .trim(cx, log, space.level() >= Level::Compact, followers);

@@ -6,7 +6,7 @@ use std::time::Duration;
 use raft_core::{LogPosition, Membership};
 
 use crate::member::context::Context;
-use crate::member::jobs::{ImageTask, Task};
+use crate::member::jobs::ImageTask;
 
 /// Each member uses at most one snapshot.
 const MAX_CORRUPT: usize = Membership::MAX_MEMBERS;
@@ -34,8 +34,8 @@ impl Pruning {
         self.is_running
     }
 
-    pub(super) fn keeps_older_snapshot(&self) -> bool {
-        !self.kept.in_use.is_empty()
+    pub(super) fn keeps_older_snapshot(&self, except: Option<LogPosition>) -> bool {
+        self.kept.in_use.iter().any(|it| Some(*it) != except)
     }
 
     pub(super) fn mark_corrupt(&mut self, position: LogPosition) {
@@ -57,11 +57,11 @@ impl Pruning {
         let in_use = in_use.filter(|it| it.index < newest.index).collect();
         let kept = Kept { newest, in_use };
         if kept != self.kept && !self.is_running {
-            cx.run(Task::Image(ImageTask::Prune {
+            cx.change_files(ImageTask::Prune {
                 newest,
                 in_use: kept.in_use.clone(),
                 corrupt: self.corrupt.clone(),
-            }));
+            });
             self.kept = kept;
             self.is_running = true;
         }
@@ -71,7 +71,7 @@ impl Pruning {
     pub(super) fn delete_aside(&mut self, cx: &mut Context) {
         let is_due = self.next_aside <= cx.now;
         if let Some(cluster_id) = cx.gate.cluster_id().filter(|_| is_due) {
-            cx.run(Task::Image(ImageTask::DeleteAside { cluster_id }));
+            cx.change_files(ImageTask::DeleteAside { cluster_id });
             self.next_aside = cx.now + ASIDE_INTERVAL;
         }
     }

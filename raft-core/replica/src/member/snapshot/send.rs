@@ -69,6 +69,11 @@ impl Sender {
         self.uploads.values().map(|upload| upload.position)
     }
 
+    pub(super) fn is_sending(&self) -> bool {
+        let mut uploads = self.uploads.values();
+        uploads.any(|it| matches!(it.state, State::Sending { .. }))
+    }
+
     /// The last entry that each follower that `counts` has, or will have with its snapshot.
     pub(super) fn follower_positions(
         &self,

@@ -22,6 +22,8 @@ const STALL_TIMEOUTS: u32 = 8;
 const MIN_STALL_TIME: Duration = Duration::from_secs(4);
 /// For how many election timeouts the leader's diagnosis stays valid. The leader repeats it in each.
 const REPORT_TIMEOUTS: u32 = 3;
+/// The same for what a handshake says. Peers repeat it in every fourth.
+const HANDSHAKE_LIFETIME_TIMEOUTS: u32 = 12;
 
 /// Durations grow with each tick, not with the clock, so that a process that was suspended raises no alarm.
 #[derive(Default)]
@@ -45,6 +47,13 @@ fn is_term_committed(cx: &Context) -> bool {
     let (state, commit) = (cx.state(), cx.state().commit());
     commit > LogIndex(0)
         && state.log().and_then(|log| log.term_at(commit)) == Some(state.current_term())
+}
+
+fn peer_cannot_export(cx: &Context, id: NodeId) -> bool {
+    cx.handshakes.get(&id).is_some_and(|(handshake, at)| {
+        let is_recent = cx.since(*at) < HANDSHAKE_LIFETIME_TIMEOUTS * cx.election_timeout();
+        is_recent && (handshake.process.as_ref()).is_some_and(|it| it.cannot_export)
+    })
 }
 
 impl Health {
@@ -205,6 +214,10 @@ impl Health {
                 lacks: None,
                 caught_up: None,
                 trouble: self.trouble(cx, space, id),
+                cannot_export: match id == cx.id {
+                    true => status.cannot_export.is_some(),
+                    false => peer_cannot_export(cx, id),
+                },
             };
             self.lag.complete(cx, status.applied, &mut member);
             status.members.push(member);

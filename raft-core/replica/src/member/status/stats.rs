@@ -83,6 +83,8 @@ pub struct LogStatus {
     pub other_cluster: Option<NodeId>,
     /// Why commands that are given to this node are not committed.
     pub cannot_commit: Option<Cause>,
+    /// Why this node could not export its [`Database`](crate::Database) for another member, as a sentence with the remedy.
+    pub cannot_export: Option<String>,
     /// Whether this node knows that an entry of the present term is committed.
     pub term_committed: bool,
     /// Whether this node is stopping. It finishes the commands that it has accepted, and refuses new ones.
@@ -135,4 +137,7 @@ pub struct MemberStatus {
     /// Why it accepts no entries, as far as this node knows. The others may commit without it.
     #[serde(default)]
     pub trouble: Option<Cause>,
+    /// Whether it has recently said that it [could not export its database](LogStatus::cannot_export).
+    #[serde(default)]
+    pub cannot_export: bool,
 }

@@ -184,6 +184,9 @@ impl Member {
                 log.admission.job_found_no_space(cx, task)
             }
             (Finished::Capacity(bytes), Some(log)) => log.admission.capacity.measured(cx, bytes),
+            (Finished::DatabaseSpace(free), Some(log)) => {
+                log.admission.capacity.database_measured(cx, free)
+            }
             // The job belongs to a log that the member has given up.
             _ if !is_admitted => {}
             (Finished::Received(_, Err(error @ StoreError::LostVoter(..))), Some(log)) => {

@@ -80,7 +80,7 @@ impl Member {
         if phase == Phase::Running {
             self.needs_serving = true;
             if let Some(log) = &mut self.log {
-                log.replication.tick(cx);
+                log.replication.tick(cx, &mut self.leadership);
             }
             let replication = self.log.as_ref().map(|log| &log.replication);
             self.leadership.tick(cx, replication);

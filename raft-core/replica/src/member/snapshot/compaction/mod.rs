@@ -1,24 +1,20 @@
-//! Writes snapshots of this member's own state, one at a time, and tracks the newest one. [`triggers`] decides when.
+//! Writes snapshots of this member's own state, one at a time, and tracks the newest one. [`triggers`] decides when, and
+//! [`attempts`] has the steps.
 
+mod attempts;
 mod triggers;
 
-use std::io;
 use std::time::Duration;
 
 use raft_core::{LogIndex, LogPosition};
-use tracing::{info, warn};
+use tracing::warn;
 
 use super::exports::Exports;
 use crate::files::StoreError;
-use crate::files::snapshots::{CheckImage, Kind, Snapshot};
-use crate::image::empty_image;
+use crate::files::snapshots::{Kind, Snapshot};
 use crate::member::context::Context;
-use crate::member::jobs::{ApplyTask, ImageTask, Task};
 use crate::member::markers::Marker;
-use crate::member::membership::directory::Directory;
 use crate::member::space::Space;
-use crate::storage::WriteImage;
-use triggers::Reason;
 
 #[derive(Default)]
 pub(crate) struct Compaction {
@@ -36,7 +32,7 @@ pub(crate) struct Compaction {
     state_size: StateSize,
     previous: Timing,
     /// `None` unless the state machine is a database.
-    exports: Option<Exports>,
+    pub(crate) exports: Option<Exports>,
 }
 
 #[derive(Default)]
@@ -59,7 +55,7 @@ enum Condition {
 }
 
 /// A snapshot that is being written.
-pub(super) struct Attempt {
+pub(crate) struct Attempt {
     pub(super) snapshot: Snapshot,
     /// The size of the entries between it and the previous one.
     pub(super) covers: u64,
@@ -114,11 +110,13 @@ impl Compaction {
     pub(super) fn cannot_export(&self) -> bool {
         self.exports
             .as_ref()
-            .map_or(self.has_failed(), Exports::has_failed)
+            .map_or(self.has_failed(), Exports::is_unlikely)
     }
 
     pub(super) fn has_export_just_failed(&self, cx: &Context) -> bool {
-        self.exports.as_ref().is_some_and(|it| it.is_pausing(cx))
+        self.exports
+            .as_ref()
+            .is_some_and(|it| it.has_just_overflowed(cx))
     }
 
     /// Whether the newest snapshot of a database has its data.
@@ -127,15 +125,9 @@ impl Compaction {
         self.exports.is_some() && newest.is_some_and(|it| it.kind != Kind::Checkpoint)
     }
 
-    /// Returns the export of a database if it must stay on disk.
-    pub(super) fn keep_export(
-        &mut self,
-        cx: &Context,
-        in_use: impl Iterator<Item = LogPosition>,
-    ) -> Option<LogPosition> {
-        let exports = self.exports.as_mut()?;
-        exports.release_unless_used(cx, in_use);
-        Some(exports.current()?.position)
+    /// The exports of a database that must stay on disk.
+    pub(super) fn kept_exports(&self) -> impl Iterator<Item = LogPosition> {
+        self.exports.iter().flat_map(Exports::positions)
     }
 
     /// The unit in which entries are [kept](super::retention) for followers. A follower must be able to import an export and catch up
@@ -143,7 +135,7 @@ impl Compaction {
     pub(super) fn retained_interval(&self, cx: &Context) -> u64 {
         let limits = cx.settings.limits;
         match &self.exports {
-            Some(exports) => limits.log.max(exports.size().saturating_mul(2)),
+            Some(exports) => limits.log.max(exports.length().saturating_mul(2)),
             None => limits.log_after(self.length()),
         }
     }
@@ -169,8 +161,10 @@ impl Compaction {
         self.growth
     }
 
+    /// An export that hangs does not count, because nothing may wait for it.
     pub(super) fn is_writing(&self) -> bool {
         matches!(self.state, State::Writing(_))
+            || self.exports.as_ref().is_some_and(Exports::is_advancing)
     }
 
     /// Whether the latest attempt that has ended was a failure.
@@ -191,11 +185,17 @@ impl Compaction {
 
     pub(super) fn committed(&mut self, bytes: usize) {
         self.growth += bytes as u64;
+        if let Some(exports) = &mut self.exports {
+            exports.size.committed(bytes as u64);
+        }
     }
 
-    pub(crate) fn set_state_size(&mut self, size: u64) {
-        self.state_size.now = size;
-        self.state_size.peak = self.state_size.peak.max(size);
+    pub(crate) fn set_state_size(&mut self, hint: Option<u64>) {
+        self.state_size.now = hint.unwrap_or(0);
+        self.state_size.peak = self.state_size.peak.max(self.state_size.now);
+        if let Some(exports) = &mut self.exports {
+            exports.size.set_hint(hint);
+        }
     }
 
     /// Notices that the state has shrunk by a quarter. A smaller snapshot is then worth writing if the snapshot and the log take more
@@ -217,12 +217,8 @@ impl Compaction {
 
     /// Whether a disk could hold the state. `None` if only a new snapshot can tell, which is then requested.
     pub(crate) fn fits_into(&mut self, cx: &Context, capacity: u64) -> Option<bool> {
-        if self.exports.is_some() {
-            let needed = self
-                .state_size
-                .now
-                .saturating_add(cx.settings.limits.reserve().whole());
-            return Some(needed <= capacity);
+        if let Some(exports) = &mut self.exports {
+            return exports.fits_into(cx, capacity);
         }
         let fits = |size| cx.settings.limits.reserve().could_hold(capacity, size);
         let may_speculate = self.may_speculate(cx);
@@ -302,134 +298,6 @@ impl Compaction {
         match &mut self.state {
             State::Writing(attempt) => attempt.is_retry = false,
             state => *state = State::Idle,
-        }
-    }
-
-    /// Asks the state machine for an image as of `position`, the last entry that it was given.
-    pub(super) fn begin_if_due(
-        &mut self,
-        cx: &mut Context,
-        space: &Space,
-        directory: &Directory,
-        position: LogPosition,
-    ) {
-        let reason = self
-            .due(cx, space)
-            .filter(|it| self.can_begin(cx, position, *it));
-        self.is_requested = false;
-        let Some(reason) = reason else {
-            return;
-        };
-        let Some(members) = cx.state().members_at(position.index).cloned() else {
-            return;
-        };
-        let kind = match (&mut self.exports, reason) {
-            (None, _) | (_, Reason::Discarding) => Kind::Image,
-            (Some(_), Reason::FollowerRequest) => Kind::Export,
-            (Some(exports), _) => {
-                match reason {
-                    // A follower that has no space for it may have enough for a new one.
-                    Reason::Shrunk => exports.withdraw(),
-                    Reason::ExportUnused => cx.mark(Marker::ExportDeleted),
-                    _ => {}
-                }
-                Kind::Checkpoint
-            }
-        };
-        self.state = State::Writing(Attempt {
-            snapshot: Snapshot {
-                position,
-                members,
-                directory: directory.store(),
-                length: 0,
-                awaits: self.awaits(),
-                kind,
-            },
-            covers: self.growth,
-            frees_space: false,
-            state_size: 0,
-            began: cx.now,
-            is_retry: self.has_failed(),
-        });
-        if reason == Reason::Discarding {
-            self.image_taken(cx, empty_image(), |_| Ok(()));
-        } else if kind == Kind::Checkpoint {
-            cx.run(Task::Apply(ApplyTask::Checkpoint));
-        } else {
-            cx.run(Task::Apply(ApplyTask::TakeImage));
-        }
-    }
-
-    pub(super) fn image_taken(&mut self, cx: &mut Context, image: WriteImage, check: CheckImage) {
-        if let State::Writing(attempt) = &mut self.state {
-            attempt.frees_space = self.state_size.shrunk_at.is_some();
-            attempt.state_size = self.state_size.now;
-            let snapshot = attempt.snapshot.clone();
-            cx.run(Task::Image(ImageTask::Write(snapshot, image, check)));
-        }
-    }
-
-    /// Returns the attempt if it has produced the newest snapshot.
-    pub(super) fn written(
-        &mut self,
-        cx: &Context,
-        written: io::Result<Snapshot>,
-    ) -> Option<Attempt> {
-        let State::Writing(attempt) = std::mem::take(&mut self.state) else {
-            return None;
-        };
-        if let (Some(exports), Kind::Export) = (&mut self.exports, attempt.snapshot.kind) {
-            let is_first_failure = !exports.has_failed();
-            exports.attempt_ended(cx, written.is_ok(), cx.since(attempt.began));
-            // Only its transfer fails. Checkpoints still compact the log.
-            if let Err(error) = &written {
-                cx.mark(Marker::ExportFailed);
-                if is_first_failure {
-                    let remedy =
-                        "free space for a copy of the database; another member waits for it";
-                    warn!(event = "export_failed", node = cx.id.0, %error, remedy);
-                }
-                return None;
-            }
-        }
-        self.previous = Timing {
-            ended: cx.now,
-            took: cx.since(attempt.began),
-        };
-        let snapshot = written
-            .inspect_err(|error| self.failed(cx, &attempt, error))
-            .ok()?;
-        let LogPosition { term, index } = snapshot.position;
-        info!(
-            event = "snapshot_written",
-            node = cx.id.0,
-            index = index.0,
-            term = term.0,
-            bytes = snapshot.length
-        );
-        self.state_size.peak = attempt.state_size.max(self.state_size.now);
-        self.state_size.shrunk_at = None;
-        // The member may have installed a later snapshot from the leader in the meantime.
-        if self.position().is_some_and(|newest| newest.index > index) {
-            cx.mark(Marker::OwnSnapshotOvertaken);
-            return None;
-        }
-        self.adopt(snapshot, self.growth.saturating_sub(attempt.covers));
-        Some(attempt)
-    }
-
-    fn failed(&mut self, cx: &Context, attempt: &Attempt, error: &io::Error) {
-        cx.mark(Marker::SnapshotWriteFailed);
-        self.state = State::Failed;
-        self.demanded = LogIndex(0);
-        if !attempt.is_retry {
-            let remedy = match error.kind() {
-                io::ErrorKind::InvalidData => {
-                    "fix the type of the state so that it can be serialized; the log grows until a snapshot is written"
-                }
-                _ => "free some disk space; the log grows until a snapshot is written",
-            };
-            warn!(event = "snapshot_failed", node = cx.id.0, %error, remedy);
         }
     }
 }

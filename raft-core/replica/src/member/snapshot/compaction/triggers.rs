@@ -109,7 +109,10 @@ impl Compaction {
         let has_state =
             !cx.is_joining() && !self.newest.as_ref().is_some_and(Snapshot::is_placeholder);
         let changes_kind = match reason {
-            Reason::FollowerRequest => self.exports.is_some() && self.sendable().is_none(),
+            Reason::FollowerRequest => {
+                let is_outdated = |it: &Snapshot| it.position.index < position.index;
+                self.exports.is_some() && self.sendable().is_none_or(is_outdated)
+            }
             _ => reason == Reason::ExportUnused,
         };
         let is_later = self

@@ -1,0 +1,171 @@
+//! The steps of writing one snapshot: the state machine takes an image, a job writes it, and the result becomes the newest snapshot.
+
+use std::io;
+
+use raft_core::{LogIndex, LogPosition};
+use tracing::{info, warn};
+
+use super::triggers::Reason;
+use super::{Attempt, Compaction, State, Timing};
+use crate::files::snapshots::{CheckImage, Kind, Snapshot};
+use crate::image::empty_image;
+use crate::member::context::Context;
+use crate::member::jobs::{ApplyTask, ImageTask, Task};
+use crate::member::markers::Marker;
+use crate::member::membership::directory::Directory;
+use crate::member::space::Space;
+use crate::storage::WriteImage;
+
+impl Compaction {
+    /// Asks the state machine for an image as of `position`, the last entry that it was given.
+    pub(crate) fn begin_if_due(
+        &mut self,
+        cx: &mut Context,
+        space: &Space,
+        directory: &Directory,
+        position: LogPosition,
+    ) {
+        let reason = self
+            .due(cx, space)
+            .filter(|it| self.can_begin(cx, position, *it));
+        self.is_requested = false;
+        let Some(reason) = reason else {
+            return;
+        };
+        let Some(members) = cx.state().members_at(position.index).cloned() else {
+            return;
+        };
+        let kind = match (&mut self.exports, reason) {
+            (None, _) | (_, Reason::Discarding) => Kind::Image,
+            (Some(exports), _) => {
+                match reason {
+                    // A follower that has no space for it may have enough for a new one.
+                    Reason::Shrunk => exports.withdraw(),
+                    Reason::ExportUnused => cx.mark(Marker::ExportDeleted),
+                    _ => {}
+                }
+                Kind::Checkpoint
+            }
+        };
+        let snapshot = Snapshot {
+            position,
+            members,
+            directory: directory.store(),
+            length: 0,
+            awaits: self.awaits(),
+            kind,
+        };
+        let task = match (&mut self.exports, reason) {
+            (Some(exports), Reason::FollowerRequest) => {
+                let kind = Kind::Export;
+                exports.begin(
+                    cx,
+                    Snapshot {
+                        kind,
+                        ..snapshot.clone()
+                    },
+                );
+                ApplyTask::TakeImage
+            }
+            (Some(_), _) => ApplyTask::Checkpoint,
+            (None, _) => ApplyTask::TakeImage,
+        };
+        self.state = State::Writing(Attempt {
+            snapshot,
+            covers: self.growth,
+            frees_space: false,
+            state_size: 0,
+            began: cx.now,
+            is_retry: self.has_failed(),
+        });
+        if reason == Reason::Discarding {
+            self.image_taken(cx, empty_image(), |_| Ok(()));
+        } else {
+            cx.run(Task::Apply(task));
+        }
+    }
+
+    pub(crate) fn image_taken(&mut self, cx: &mut Context, image: WriteImage, check: CheckImage) {
+        if let State::Writing(attempt) = &mut self.state {
+            attempt.frees_space = self.state_size.shrunk_at.is_some();
+            attempt.state_size = self.state_size.now;
+            let snapshot = attempt.snapshot.clone();
+            cx.change_files(ImageTask::Write(snapshot, image, check));
+        }
+    }
+
+    /// The database is synced, so the checkpoint of the export can be written.
+    pub(crate) fn export_pinned(&mut self, cx: &mut Context, image: WriteImage, check: CheckImage) {
+        if let Some(exports) = &mut self.exports {
+            exports.pinned(image, check);
+            self.image_taken(cx, empty_image(), |_| Ok(()));
+        }
+    }
+
+    pub(crate) fn export_written(&mut self, cx: &Context, written: io::Result<Snapshot>) {
+        match (&mut self.exports, written) {
+            (Some(exports), Ok(export)) => {
+                exports.written(cx, &export);
+                // It has replaced the file of its checkpoint.
+                if self.position() == Some(export.position) {
+                    self.newest = Some(export);
+                }
+            }
+            (Some(exports), Err(error)) => exports.fail(cx, &error),
+            (None, _) => {}
+        }
+    }
+
+    /// Returns the attempt if it has produced the newest snapshot.
+    pub(crate) fn written(
+        &mut self,
+        cx: &mut Context,
+        written: io::Result<Snapshot>,
+    ) -> Option<Attempt> {
+        let State::Writing(attempt) = std::mem::take(&mut self.state) else {
+            return None;
+        };
+        if let Some(exports) = &mut self.exports {
+            exports.checkpoint_ended(cx, written.as_ref().err());
+        }
+        self.previous = Timing {
+            ended: cx.now,
+            took: cx.since(attempt.began),
+        };
+        let snapshot = written
+            .inspect_err(|error| self.failed(cx, &attempt, error))
+            .ok()?;
+        let LogPosition { term, index } = snapshot.position;
+        info!(
+            event = "snapshot_written",
+            node = cx.id.0,
+            index = index.0,
+            term = term.0,
+            bytes = snapshot.length
+        );
+        self.state_size.peak = attempt.state_size.max(self.state_size.now);
+        self.state_size.shrunk_at = None;
+        // The member may have installed a later snapshot from the leader in the meantime.
+        if self.position().is_some_and(|newest| newest.index > index) {
+            cx.mark(Marker::OwnSnapshotOvertaken);
+            return None;
+        }
+        self.adopt(snapshot, self.growth.saturating_sub(attempt.covers));
+        Some(attempt)
+    }
+
+    fn failed(&mut self, cx: &Context, attempt: &Attempt, error: &io::Error) {
+        cx.mark(Marker::SnapshotWriteFailed);
+        self.state = State::Failed;
+        self.demanded = LogIndex(0);
+        if !attempt.is_retry {
+            let remedy = match error.kind() {
+                io::ErrorKind::InvalidData => {
+                    "fix the type of the state so that it can be serialized; the log grows until a snapshot is written"
+                }
+                _ => "free some disk space; the log grows until a snapshot is written",
+            };
+            warn!(event = "snapshot_failed", node = cx.id.0, %error, remedy);
+        }
+    }
+}

@@ -1,0 +1,270 @@
+//! Writes the exports of a database, and decides how long they stay on disk.
+//!
+//! A database is its own snapshot, so its member normally writes only *checkpoints*: snapshots without data. An *export* is a snapshot
+//! with the data, written because another member has asked for it, or received from one. All members that need it share it. When none
+//! does, a checkpoint replaces it.
+//!
+//! Writing an export runs the application's code, which may fail or never return. So nothing else waits for it: it has
+//! [`Lane::Image`](crate::member::Lane::Image) to itself, and checkpoints continue beside it. Each export begins with a checkpoint of the
+//! same entry, whose file it replaces in the end. Later checkpoints therefore have other file names, and cannot overwrite it.
+//!
+//! [`size`] tells whether an export would fit on a disk, and [`blocked`] replaces a leader that cannot export.
+
+mod blocked;
+mod size;
+mod writing;
+
+use std::io;
+use std::time::Duration;
+
+use raft_core::{LogIndex, LogPosition};
+use tracing::{info, warn};
+
+use crate::files::is_full;
+use crate::files::snapshots::{CheckImage, Snapshot};
+use crate::member::context::Context;
+use crate::member::markers::Marker;
+use crate::storage::WriteImage;
+use blocked::Blocked;
+use size::Size;
+use writing::Writing;
+
+/// For how many election timeouts a new export waits for the member that has asked for it to ask again.
+const CLAIM_TIMEOUTS: u32 = 3;
+/// The pause after a failed export is at least this, and at least its duration. It fills the disk for a moment.
+const RETRY_DELAY: Duration = Duration::from_secs(1);
+/// After this many errors in a row, the next attempt is not expected to succeed.
+const MAX_ERRORS: u32 = 3;
+/// While entries are committed, the size of an export counts as current for this many election timeouts, and this many times its duration.
+const CURRENT_SIZE_FACTOR: u32 = 10;
+
+#[derive(Default)]
+pub(crate) struct Exports {
+    /// The export that is offered to other members.
+    current: Option<Snapshot>,
+    kept_until: Duration,
+    is_requested: bool,
+    /// Until when the latest request shows that a member is waiting.
+    awaited_until: Duration,
+    writing: Option<Writing>,
+    /// Set while the latest attempt was a failure.
+    failed: Option<Failed>,
+    measured: Option<Measured>,
+    pub(super) size: Size,
+    blocked: Blocked,
+}
+
+struct Failed {
+    retry_at: Duration,
+    /// How many attempts in a row have failed for another reason than a lack of space.
+    errors: u32,
+    reason: String,
+}
+
+/// The latest export that this member has written.
+struct Measured {
+    index: LogIndex,
+    length: u64,
+    current_until: Duration,
+}
+
+impl Exports {
+    pub(super) fn current(&self) -> Option<&Snapshot> {
+        self.current.as_ref()
+    }
+
+    /// The export that is being written.
+    pub(super) fn unfinished(&self) -> Option<LogPosition> {
+        self.writing.as_ref().map(Writing::position)
+    }
+
+    /// The exports whose files must stay, and whose receivers need the entries after them.
+    pub(super) fn positions(&self) -> impl Iterator<Item = LogPosition> + use<> {
+        let current = self.current().map(|it| it.position);
+        current.into_iter().chain(self.unfinished())
+    }
+
+    /// The size of the latest export, or of the one that is being written as far as that is known.
+    pub(super) fn length(&self) -> u64 {
+        match &self.writing {
+            Some(writing) => writing.bytes().max(self.size.estimate()),
+            None => self.size.latest(),
+        }
+    }
+
+    /// Whether an export is being written, and can be expected to end.
+    pub(super) fn is_advancing(&self) -> bool {
+        self.writing.is_some() && !self.hangs()
+    }
+
+    fn hangs(&self) -> bool {
+        self.writing.as_ref().is_some_and(Writing::hangs)
+    }
+
+    /// Whether a member that needs an export should ask another peer.
+    pub(super) fn is_unlikely(&self) -> bool {
+        self.failed.is_some() || self.hangs()
+    }
+
+    /// Whether an attempt has found no space a moment ago.
+    pub(super) fn has_just_overflowed(&self, cx: &Context) -> bool {
+        let failed = self.failed.as_ref();
+        failed.is_some_and(|it| it.errors == 0 && cx.now < it.retry_at)
+    }
+
+    /// The latest error, while attempts keep failing.
+    fn lasting_error(&self, cx: &Context) -> Option<&str> {
+        let failed = self.failed.as_ref().filter(|it| it.errors >= MAX_ERRORS)?;
+        let is_recent = cx.since(failed.retry_at) < CLAIM_TIMEOUTS * cx.election_timeout();
+        (is_recent || self.writing.is_some()).then_some(&failed.reason)
+    }
+
+    /// Why this member could not serve another one, for the operator.
+    pub(crate) fn status(&self, cx: &Context) -> Option<String> {
+        if self.hangs() {
+            Some("an export hangs (find the cause, and restart the node)".to_owned())
+        } else if let Some(error) = self.lasting_error(cx) {
+            Some(format!("its exports fail ({error})"))
+        } else {
+            let megabytes = self.size.shortfall()?.div_ceil(1_000_000);
+            Some(format!(
+                "an export needs about {megabytes} MB more space (free it, or enlarge the disk)"
+            ))
+        }
+    }
+
+    /// The request outlasts a checkpoint in progress. Under load there may always be one.
+    pub(super) fn request(&mut self, cx: &Context) {
+        self.awaited_until = cx.now + CLAIM_TIMEOUTS * cx.election_timeout();
+        let is_pausing = self.failed.as_ref().is_some_and(|it| cx.now < it.retry_at);
+        self.is_requested |= !is_pausing && self.writing.is_none();
+    }
+
+    pub(super) fn is_requested(&self) -> bool {
+        self.is_requested
+    }
+
+    /// Whether an empty disk could receive and import the database. `None` if only a new export can tell, which is then requested.
+    pub(super) fn fits_into(&mut self, cx: &Context, capacity: u64) -> Option<bool> {
+        let is_current =
+            |it: &&Measured| it.index == cx.state().commit() || cx.now < it.current_until;
+        let length = self.measured.as_ref().filter(is_current);
+        let fits = self
+            .size
+            .fits_into(cx, capacity, length.map(|it| it.length));
+        if fits.is_none() {
+            self.request(cx);
+        }
+        fits
+    }
+
+    /// The checkpoint of this export has begun.
+    pub(super) fn begin(&mut self, cx: &Context, export: Snapshot) {
+        self.is_requested = false;
+        self.writing = Some(Writing::new(cx, export));
+    }
+
+    pub(super) fn pinned(&mut self, image: WriteImage, check: CheckImage) {
+        if let Some(writing) = &mut self.writing {
+            writing.pinned(image, check);
+        }
+    }
+
+    /// Continues or fails the export that has waited for a checkpoint.
+    pub(super) fn checkpoint_ended(&mut self, cx: &mut Context, error: Option<&io::Error>) {
+        match (self.writing.as_mut().filter(|it| !it.is_running()), error) {
+            (Some(writing), None) => writing.run(cx),
+            (Some(_), Some(error)) => self.fail(cx, error),
+            (None, _) => {}
+        }
+    }
+
+    pub(super) fn written(&mut self, cx: &Context, export: &Snapshot) {
+        let Some(writing) = self.writing.take() else {
+            return;
+        };
+        let (LogPosition { term, index }, bytes) = (export.position, export.length);
+        let (node, took) = (cx.id.0, writing.duration(cx));
+        info!(
+            event = "snapshot_written",
+            node,
+            index = index.0,
+            term = term.0,
+            bytes
+        );
+        if !writing.has_hung() {
+            self.blocked = Blocked::default();
+        }
+        self.failed = None;
+        self.measured = Some(Measured {
+            index,
+            length: bytes,
+            current_until: cx.now + CURRENT_SIZE_FACTOR * took.max(cx.election_timeout()),
+        });
+        self.kept_until = cx.now + CLAIM_TIMEOUTS * cx.election_timeout();
+        // The member may have received a later one in the meantime.
+        if self.current().is_none_or(|it| it.position.index <= index) {
+            self.add(export);
+        }
+    }
+
+    /// Only the transfer fails. Checkpoints still compact the log.
+    pub(super) fn fail(&mut self, cx: &Context, error: &io::Error) {
+        let Some(writing) = self.writing.take() else {
+            return;
+        };
+        cx.mark(Marker::ExportFailed);
+        let earlier = self.failed.as_ref().map(|it| it.errors);
+        let (errors, remedy) = match is_full(error) {
+            true => (
+                0,
+                "free space for a copy of the database; another member waits for it",
+            ),
+            false => (
+                earlier.unwrap_or(0).saturating_add(1),
+                "fix the cause; another member waits for a copy of the database",
+            ),
+        };
+        if earlier.is_none() || errors == 1 {
+            warn!(event = "export_failed", node = cx.id.0, %error, remedy);
+        }
+        self.size.is_at_least(writing.bytes());
+        // The previous export may take the space that was missing, and a member that cannot store it would ask for it for ever.
+        self.withdraw();
+        self.failed = Some(Failed {
+            retry_at: cx.now + RETRY_DELAY.max(writing.duration(cx)),
+            errors,
+            reason: error.to_string(),
+        });
+    }
+
+    pub(super) fn tick(&mut self, cx: &mut Context) {
+        if let Some(writing) = &mut self.writing {
+            writing.tick(cx);
+        }
+        let is_blocked = self.hangs() || self.lasting_error(cx).is_some();
+        self.blocked
+            .tick(cx, is_blocked && cx.now < self.awaited_until);
+        cx.cannot_export = is_blocked || self.size.shortfall().is_some();
+    }
+
+    pub(super) fn add(&mut self, export: &Snapshot) {
+        self.size.measured(export.length);
+        self.current = Some(export.clone());
+    }
+
+    /// Stops offering the export.
+    pub(super) fn withdraw(&mut self) {
+        self.current = None;
+    }
+
+    pub(super) fn release_unless_used(
+        &mut self,
+        cx: &Context,
+        mut in_use: impl Iterator<Item = LogPosition>,
+    ) {
+        let is_due = self.kept_until <= cx.now;
+        self.current
+            .take_if(|export| is_due && in_use.all(|it| it != export.position));
+    }
+}
