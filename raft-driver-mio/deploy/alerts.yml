@@ -65,6 +65,11 @@ groups:
         expr: min by (cluster, node) (raft_log_has_room) < 1
         labels: {severity: warning}
         annotations: {summary: A disk has no space for more entries.}
+      - alert: RaftCannotExport
+        expr: max by (cluster, node) (raft_log_cannot_export) == 1
+        for: 5m
+        labels: {severity: warning}
+        annotations: {summary: A node could not copy its database for a member that needs it. `raft status` names the cause.}
       - alert: RaftStoreNearlyFull
         expr: max by (cluster) (raft_kv_memory_bytes / raft_kv_memory_limit_bytes) > 0.9
         for: 1m

@@ -126,6 +126,9 @@ fn render(node: &Handle, status: Option<&Status>, hook_failures: Option<u64>) ->
         let is_stuck = !status["log"]["cannot_commit"].is_null();
         let help = "Whether commands sent to this node cannot be committed.";
         text.value("log_cannot_commit", help, is_stuck);
+        let cannot_export = !status["log"]["cannot_export"].is_null();
+        let help = "Whether this node could not export its database for another member.";
+        text.value("log_cannot_export", help, cannot_export);
         let votes = samples(&status["log"], "member", "votes");
         let learners = votes.iter().filter(|(_, votes)| **votes == false).count();
         let help = "Number of members without a vote: read replicas, and nodes that are joining.";

@@ -167,6 +167,19 @@ tests:
           - {labels: '{alertname="RaftSecondCluster",cluster="a",severity="critical"}', value: 1}
       - {expr: 'ALERTS{alertstate="firing"}', eval_time: 11m, exp_samples: []}
 
+  - name: one node has no space for an export until its disk is enlarged, and another one only briefly
+    interval: 1m
+    input_series:
+      - {series: 'raft_is_leader{cluster="a",node="1"}', values: 1x20}
+      - {series: 'raft_log_cannot_export{cluster="a",node="1"}', values: 0x4 1x2 0x12}
+      - {series: 'raft_log_cannot_export{cluster="a",node="2"}', values: 1x9 0x10}
+    promql_expr_test:
+      - expr: 'group by (alertname, node, severity) (ALERTS{alertstate="firing"})'
+        eval_time: 7m
+        exp_samples:
+          - {labels: '{alertname="RaftCannotExport",node="2",severity="warning"}', value: 1}
+      - {expr: 'ALERTS{alertstate="firing"}', eval_time: 11m, exp_samples: []}
+
   - name: all other alerts
     interval: 1m
     input_series:

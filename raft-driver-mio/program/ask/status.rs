@@ -141,6 +141,9 @@ fn describe(status: &Status) -> String {
         if let Some(cause) = log.cannot_commit {
             text += &format!("  cannot commit: {cause}: {}\n", cause.remedy());
         }
+        if let Some(sentence) = &log.cannot_export {
+            text += &format!("  cannot export its database: {sentence}\n");
+        }
     }
     if let Some(sentence) = verdict::slow_links(status) {
         text += &format!("  {sentence}\n");

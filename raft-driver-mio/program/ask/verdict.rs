@@ -109,6 +109,16 @@ impl Voters<'_> {
                 Some(_) => {}
             }
         }
+        for id in log
+            .members
+            .iter()
+            .filter(|it| it.cannot_export)
+            .map(|it| it.id)
+        {
+            problems.push(format!(
+                "node {id} cannot export its database (its own status says why)"
+            ));
+        }
         let second = |id| {
             format!(
                 "node {id} belongs to a second cluster (choose one, and empty the nodes of the other)"

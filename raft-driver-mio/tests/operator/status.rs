@@ -69,7 +69,10 @@ fn assert_log(log: &Value) {
             ("bool", "has_room removed stopping term_committed"),
             ("object", "sync_seconds"),
             ("array", "members lost refused_joins missing"),
-            ("null", "waits_for cannot_commit other_cluster"),
+            (
+                "null",
+                "waits_for cannot_commit cannot_export other_cluster",
+            ),
         ],
     );
     assert_timings(&log["sync_seconds"]);
@@ -78,7 +81,7 @@ fn assert_log(log: &Value) {
         member,
         &[
             ("number", "id lacks"),
-            ("bool", "votes learner extra caught_up"),
+            ("bool", "votes learner extra caught_up cannot_export"),
             ("null", "trouble"),
             ("string", "address"),
         ],
