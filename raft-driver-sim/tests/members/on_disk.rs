@@ -1,6 +1,9 @@
 //! The rules for a `Database`, each with the failure that it prevents. The database here has initial rows, and is not on the simulated disk.
 
+mod exports;
+mod lost;
 mod read_replicas;
+mod space;
 mod switch;
 
 use std::cell::RefCell;
@@ -13,7 +16,7 @@ use std::time::Duration;
 use raft_core::{LogIndex, NodeId};
 use raft_driver_sim::cluster::{Cluster, Crash, Setup, SimDir};
 use raft_driver_sim::{Random, Stream, check_database};
-use raft_replica::member::{Lane, Start, open_with_backup, recover};
+use raft_replica::member::{Admin, Lane, Reply, Start, open_with_backup, recover};
 use raft_replica::{
     At, CommandError, Database, OnDisk, Refusal, Replica, StateMachine, Storage, WriteImage,
 };
@@ -44,6 +47,13 @@ enum Mistake {
     UsesAddress,
 }
 
+/// Which part of an export fails.
+#[derive(Clone, Copy, Debug, PartialEq)]
+enum ExportError {
+    Pin,
+    Write,
+}
+
 #[derive(Default)]
 struct Files {
     committed: Arc<Mutex<Tables>>,
@@ -51,6 +61,9 @@ struct Files {
     commit_error: Option<ErrorKind>,
     free_space: Option<u64>,
     exports: usize,
+    export_error: Option<ExportError>,
+    /// The size that the database reports.
+    size_hint: Option<u64>,
     mistake: Option<Mistake>,
 }
 
@@ -140,6 +153,12 @@ impl Database for List {
 
     fn export(&self) -> io::Result<WriteImage> {
         self.place.0.borrow_mut().exports += 1;
+        let error = io::Error::other("the export has failed");
+        match self.place.0.borrow().export_error {
+            Some(ExportError::Pin) => return Err(error),
+            Some(ExportError::Write) => return Ok(Box::new(|_| Err(error))),
+            None => {}
+        }
         let tables = match self.makes(Mistake::Unpinned) {
             true => Arc::clone(&self.place.0.borrow().committed),
             false => Arc::new(Mutex::new(self.place.get())),
@@ -172,6 +191,10 @@ impl Database for List {
         self.place.0.borrow().free_space
     }
 
+    fn size_hint(&self) -> Option<u64> {
+        self.place.0.borrow().size_hint
+    }
+
     fn shrinks(row: &u8) -> bool {
         *row == POP
     }
@@ -202,7 +225,10 @@ struct Test {
 
 impl Test {
     fn new(seed: u64) -> Test {
-        let places = initial_places();
+        Test::on(initial_places(), seed)
+    }
+
+    fn on(places: [Place; 3], seed: u64) -> Test {
         let own = places.clone();
         let open = move |node: NodeId| OnDisk::new(own[node.0 as usize].open());
         let mut hosts = Cluster::new(&setup(), seed, open, None).unwrap();
@@ -240,6 +266,26 @@ impl Test {
             self.place(node).get().rows,
             [vec![INITIAL_ROW], vec![7; count]].concat()
         );
+    }
+
+    #[track_caller]
+    fn compact(&mut self, node: NodeId) {
+        let token = self.hosts.admin(node, Admin::Compact);
+        let is_done =
+            |it: &mut Cluster<'_, _>| matches!(it.reply(token), Some(Reply::Compacted(Ok(_))));
+        assert!(self.hosts.run_until(TIMEOUT, is_done).unwrap());
+    }
+
+    /// Restarts a follower that needs an export.
+    fn leave_behind(&mut self, follower: NodeId) {
+        let leader = self.hosts.leader().unwrap();
+        self.hosts.crash(follower, Crash::Kill);
+        self.insert(leader, 1);
+        for node in others(follower) {
+            self.hosts.read(node, TIMEOUT).unwrap();
+            self.compact(node);
+        }
+        self.hosts.start(follower);
     }
 
     fn cut_power(&mut self, node: NodeId) {
@@ -470,7 +516,7 @@ fn a_member_without_its_database_ignores_a_late_transfer() {
     let term = test.hosts.view(follower).unwrap().term;
     // The request arrives when the follower has long been without a leader, and would stand in.
     test.hosts.set_link_delay(leader, 10 * T);
-    let transfer = raft_replica::member::Admin::Transfer(Some(follower));
+    let transfer = Admin::Transfer(Some(follower));
     test.hosts.admin(leader, transfer);
     test.hosts.run_for(12 * T).unwrap();
     assert_eq!(test.hosts.view(follower).unwrap().term, term);

@@ -1,0 +1,89 @@
+//! Exports that hang or fail.
+
+use super::*;
+
+/// Longer than an export may be silent, and than the first leadership transfer takes after that.
+const STALL: Duration = Duration::from_secs(25);
+
+/// Returns the leader, and the follower that waits for its export.
+fn with_hanging_export(test: &mut Test) -> (NodeId, NodeId) {
+    let leader = test.hosts.leader().unwrap();
+    let [follower, _] = others(leader);
+    test.leave_behind(follower);
+    test.hosts.set_stalled(leader, Lane::Image, true);
+    test.hosts.run_for(4 * T).unwrap();
+    assert_eq!(test.exports(), 1);
+    (leader, follower)
+}
+
+#[test]
+fn checkpoints_continue_beside_an_export_that_hangs() {
+    let mut test = Test::with_rows(3);
+    let (leader, _) = with_hanging_export(&mut test);
+    test.compact(leader);
+    test.insert(leader, 20 * MANY);
+    test.hosts.run_for(SETTLE).unwrap();
+    assert!(test.status(leader).bytes < 6 * setup().limits.log);
+}
+
+#[test]
+fn an_export_that_hangs_is_reported_and_another_member_serves_the_follower() {
+    let mut test = Test::with_rows(3);
+    let (leader, follower) = with_hanging_export(&mut test);
+    assert_eq!(test.status(leader).cannot_export, None);
+    test.hosts.run_for(STALL).unwrap();
+    test.expect_rows(follower, 4);
+    assert!(test.status(leader).cannot_export.unwrap().contains("hangs"));
+    test.hosts.heal(leader);
+    test.hosts.run_for(TIMEOUT).unwrap();
+    assert_eq!(test.status(leader).cannot_export, None);
+    assert!(!test.has_snapshot_with_data(leader));
+}
+
+#[test]
+fn a_slow_export_is_still_used_after_later_checkpoints() {
+    let mut test = Test::with_rows(3);
+    let (leader, follower) = with_hanging_export(&mut test);
+    let before = test.status(leader).snapshot;
+    test.insert(leader, MANY);
+    test.hosts.run_for(SETTLE).unwrap();
+    assert!(test.status(leader).snapshot > before);
+    test.hosts.heal(leader);
+    test.expect_rows(follower, 4 + MANY);
+    assert_eq!(test.exports(), 1);
+}
+
+#[test]
+fn an_error_of_an_export_fails_only_that_transfer_or_backup() {
+    for error in [ExportError::Pin, ExportError::Write] {
+        let mut test = Test::with_rows(3);
+        let leader = test.hosts.leader().unwrap();
+        let [follower, _] = others(leader);
+        test.place(leader).0.borrow_mut().export_error = Some(error);
+        let backup = test.hosts.member_mut(leader).unwrap().image();
+        assert!(backup.and_then(|write| write(&mut Vec::new())).is_err());
+        test.leave_behind(follower);
+        test.expect_rows(follower, 4);
+        test.expect_rows(leader, 4);
+    }
+}
+
+#[test]
+fn leaders_that_all_cannot_export_transfer_leadership_ever_more_rarely() {
+    let mut test = Test::with_rows(3);
+    let set_error = |test: &Test, error| {
+        for place in &test.places {
+            place.0.borrow_mut().export_error = error;
+        }
+    };
+    set_error(&test, Some(ExportError::Pin));
+    let [follower, other] = others(test.hosts.leader().unwrap());
+    test.leave_behind(follower);
+    test.hosts.run_for(Duration::from_secs(300)).unwrap();
+    assert!((3..12).contains(&test.hosts.leaders().len()));
+    let status = test.status(test.hosts.leader().unwrap());
+    assert!(status.cannot_export.unwrap().contains("has failed"));
+    test.insert(other, 1);
+    set_error(&test, None);
+    test.expect_rows(follower, 5);
+}

@@ -1,0 +1,102 @@
+//! Disks that are too small to import or to export a database.
+
+use super::*;
+
+const SIZE: u64 = 60_000;
+
+/// A cluster whose databases have [`SIZE`] bytes.
+fn with_hint(size_hint: Option<u64>) -> Test {
+    let places = initial_places();
+    for place in &places {
+        place.replace(Tables {
+            rows: vec![INITIAL_ROW; SIZE as usize],
+            ..Tables::default()
+        });
+        place.0.borrow_mut().size_hint = size_hint;
+    }
+    let mut test = Test::on(places, 1);
+    test.insert(A, 1);
+    test.hosts.run_for(SETTLE).unwrap();
+    test
+}
+
+/// Replaces a follower by an empty node. `limit` leaves it this much space, which is at first too little.
+#[track_caller]
+fn expect_admission_only_with_space(mut test: Test, limit: impl Fn(&Test, NodeId, u64)) {
+    let [node, _] = others(test.hosts.leader().unwrap());
+    test.hosts.wipe(node);
+    limit(&test, node, SIZE * 8 / 5);
+    test.restart_with(node, Tables::default());
+    test.hosts.run_for(TIMEOUT).unwrap();
+    assert_eq!(test.hosts.member(node).unwrap().member().identity(), None);
+    limit(&test, node, 2 * SIZE + 3 * setup().limits.log);
+    test.hosts.read(node, TIMEOUT).unwrap();
+}
+
+/// The last hint is that of a database that compresses its files.
+#[test]
+fn an_intact_disk_is_not_removed_for_one_that_cannot_import_the_database() {
+    for hint in [Some(SIZE), None, Some(SIZE * 2 / 3)] {
+        expect_admission_only_with_space(with_hint(hint), |test, node, bytes| {
+            test.hosts.disk(node).set_capacity(bytes)
+        });
+    }
+}
+
+#[test]
+fn the_free_space_that_the_database_of_a_replacement_reports_counts_too() {
+    expect_admission_only_with_space(with_hint(Some(SIZE)), |test, node, bytes| {
+        test.place(node).0.borrow_mut().free_space = Some(bytes)
+    });
+}
+
+fn warns_with(test: &mut Test, node: NodeId, capacity: u64) -> bool {
+    test.hosts.disk(node).set_capacity(capacity);
+    test.hosts.run_for(2 * SETTLE).unwrap();
+    let status = test.status(node);
+    assert!(status.has_room);
+    let seen = &test.status(others(node)[1]).members[node.0 as usize];
+    assert_eq!(seen.cannot_export, status.cannot_export.is_some());
+    status.cannot_export.is_some_and(|it| it.contains("space"))
+}
+
+#[test]
+fn a_member_warns_while_an_export_would_not_fit() {
+    let mut test = with_hint(Some(SIZE));
+    for node in VOTERS {
+        assert!(!warns_with(&mut test, node, 2 * SIZE));
+        assert!(warns_with(&mut test, node, SIZE));
+        assert!(!warns_with(&mut test, node, 2 * SIZE));
+    }
+    assert_eq!(test.exports(), 0);
+}
+
+#[test]
+fn without_a_hint_the_latest_export_tells_the_size_even_if_it_has_failed() {
+    for capacity in [2 * SIZE, SIZE] {
+        let mut test = with_hint(None);
+        let leader = test.hosts.leader().unwrap();
+        let [follower, _] = others(leader);
+        assert!(!warns_with(&mut test, leader, capacity));
+        test.leave_behind(follower);
+        test.hosts.run_for(SETTLE).unwrap();
+        test.hosts.crash(follower, Crash::Kill);
+        test.hosts.run_for(TIMEOUT).unwrap();
+        assert!(warns_with(&mut test, leader, SIZE));
+        assert!(!warns_with(&mut test, leader, 2 * SIZE));
+    }
+}
+
+#[test]
+fn without_a_hint_the_space_that_commands_have_taken_tells_the_size() {
+    let mut test = Test::new(1);
+    assert!(!warns_with(&mut test, A, SIZE));
+    // These overwrite data, as far as the disk shows.
+    test.insert(A, 20 * MANY);
+    assert!(!warns_with(&mut test, A, SIZE));
+    assert!(warns_with(&mut test, A, SIZE / 2));
+    // Here only another process can have taken the space.
+    let mut idle = Test::with_rows(1);
+    assert!(!warns_with(&mut idle, A, SIZE));
+    assert!(!warns_with(&mut idle, A, SIZE / 2));
+}
