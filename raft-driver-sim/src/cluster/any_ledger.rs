@@ -19,21 +19,29 @@ pub(super) enum AnyLedger {
     Database(Box<OnDisk<SimDatabase>>),
 }
 
+#[derive(Clone, Copy)]
+pub(super) enum Kind {
+    InMemory,
+    Database { has_size_hint: bool },
+}
+
 impl AnyLedger {
-    pub(super) fn open(dir: &SimDir, is_database: bool) -> AnyLedger {
-        match is_database {
-            true => AnyLedger::Database(Box::new(OnDisk::new(SimDatabase::open(dir)))),
-            false => AnyLedger::InMemory(Ledger::default()),
+    pub(super) fn open(dir: &SimDir, kind: Kind) -> AnyLedger {
+        match kind {
+            Kind::InMemory => AnyLedger::InMemory(Ledger::default()),
+            Kind::Database { has_size_hint } => {
+                AnyLedger::Database(Box::new(OnDisk::new(SimDatabase::open(dir, has_size_hint))))
+            }
         }
     }
 
     pub(super) fn cluster<'a>(
         setup: &Setup,
         seed: u64,
-        is_database: impl Fn(NodeId) -> bool + 'a,
+        kind: impl Fn(NodeId) -> Kind + 'a,
         observer: Option<&'a mut dyn Observer>,
     ) -> Result<Cluster<'a, AnyLedger>, ConfigError> {
-        let open = move |_, id, dir: &SimDir| AnyLedger::open(dir, is_database(id));
+        let open = move |_, id, dir: &SimDir| AnyLedger::open(dir, kind(id));
         let mut cluster = Cluster::on_disks(setup, seed, Box::new(open), observer)?;
         cluster.compare_by(|replica| Ok(replica.state().ledger().digest()));
         Ok(cluster)
@@ -64,13 +72,19 @@ impl StateMachine for AnyLedger {
     }
 
     fn size_hint(&self) -> Option<u64> {
-        self.ledger().size_hint()
+        match self {
+            AnyLedger::InMemory(ledger) => ledger.size_hint(),
+            AnyLedger::Database(database) => database.size_hint(),
+        }
     }
 }
 
 impl Storage for AnyLedger {
     fn image(&self) -> io::Result<WriteImage> {
-        self.ledger().image()
+        match self {
+            AnyLedger::InMemory(ledger) => ledger.image(),
+            AnyLedger::Database(database) => database.image(),
+        }
     }
 
     fn restore(&mut self, image: &mut dyn Read) -> io::Result<()> {

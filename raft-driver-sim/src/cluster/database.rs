@@ -29,6 +29,13 @@ enum Commit {
     Replace(Contents),
 }
 
+/// The part of an export that returns an error.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum ExportError {
+    Pin,
+    Write,
+}
+
 /// What a database has written.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Stored {
@@ -107,16 +114,18 @@ pub(super) struct SimDatabase {
     /// The ledger with the current batch, and the commands of that batch.
     working: Ledger,
     batch: Vec<(Write, At)>,
+    has_size_hint: bool,
 }
 
 impl SimDatabase {
-    pub(super) fn open(dir: &SimDir) -> SimDatabase {
+    pub(super) fn open(dir: &SimDir, has_size_hint: bool) -> SimDatabase {
         let committed = dir.with_database(|it| it.committed());
         let database = SimDatabase {
             dir: dir.clone(),
             working: committed.ledger.clone(),
             committed,
             batch: Vec::new(),
+            has_size_hint,
         };
         // The contents may have been replaced. An error shows again at the next write.
         let _ = database.resize(database.working.bytes());
@@ -186,7 +195,12 @@ impl Database for SimDatabase {
     }
 
     fn export(&self) -> io::Result<WriteImage> {
-        self.ledger().image()
+        let error = io::Error::other("the simulated export fails");
+        match self.dir.export_error() {
+            None => self.ledger().image(),
+            Some(ExportError::Pin) => Err(error),
+            Some(ExportError::Write) => Ok(Box::new(|to| to.write_all(&[0]).and(Err(error)))),
+        }
     }
 
     /// A crash in the middle leaves a database without progress.
@@ -219,7 +233,7 @@ impl Database for SimDatabase {
     }
 
     fn size_hint(&self) -> Option<u64> {
-        self.ledger().size_hint()
+        self.ledger().size_hint().filter(|_| self.has_size_hint)
     }
 
     fn shrinks(command: &Write) -> bool {

@@ -8,7 +8,7 @@ use std::io::{self, ErrorKind};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use super::content::Content;
-use super::database::Stored;
+use super::database::{ExportError, Stored};
 use crate::random::Random;
 
 /// The simulated disk of a member. Clones refer to the same disk.
@@ -41,6 +41,7 @@ struct Volume {
     fatal_call: Option<u64>,
     has_injected_error: bool,
     database: Stored,
+    export_error: Option<ExportError>,
     random: Random,
 }
 
@@ -205,6 +206,7 @@ impl SimDir {
             fatal_call: None,
             has_injected_error: false,
             database: Stored::default(),
+            export_error: None,
             random,
         })))
     }
@@ -230,6 +232,15 @@ impl SimDir {
     /// The contents of the [simulated database](super::database) on this disk.
     pub(super) fn with_database<T>(&self, work: impl FnOnce(&mut Stored) -> T) -> T {
         work(&mut self.volume().database)
+    }
+
+    /// Makes the exports of that database fail, until the faults end.
+    pub(super) fn fail_exports(&self, error: ExportError) {
+        self.volume().export_error = Some(error);
+    }
+
+    pub(super) fn export_error(&self) -> Option<ExportError> {
+        self.volume().export_error
     }
 
     pub(super) fn is_unlimited(&self) -> bool {
@@ -308,6 +319,7 @@ impl SimDir {
         volume.quota = u64::MAX;
         volume.inodes = u64::MAX;
         volume.failing_call = None;
+        volume.export_error = None;
     }
 
     /// Flips a bit in a file whose name begins with `prefix`, and returns the name. The last write to a log segment is never chosen,

@@ -194,7 +194,7 @@ impl Search {
             write
         };
         self.search(&Subject {
-            initial: &|dir| AnyLedger::open(dir, self.scenario.has_database),
+            initial: &|dir| AnyLedger::open(dir, self.scenario.kind()),
             commands: &command,
             digest: Some(|it| it.ledger().digest()),
         })

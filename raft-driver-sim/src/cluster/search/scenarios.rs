@@ -11,6 +11,7 @@ use super::fault::Nodes;
 use super::outages::Outage::{
     self, Down, Full, Moved, Paused, SlowDisks, SlowLink, Split, Stalled,
 };
+use crate::cluster::any_ledger::Kind;
 use crate::cluster::setup::{Setup, Uplinks};
 use Step::{
     Add, AddLearner, Begin, Burst, CloneHost, Compact, CompactNow, CopyDirectory, DeleteDatabase,
@@ -421,6 +422,40 @@ pub(super) const SCENARIOS: &[Scenario] = &[
         steps: &[DeleteDatabase(B), End(Down(C)), Wait(8), Write(C, SMALL)],
         ..ON_DATABASES
     },
+    // The same, but the only other database is behind the checkpoint, and its node does not know that those entries are committed.
+    Scenario {
+        name: "database-behind",
+        before: &[
+            Lead(A),
+            Write(A, SMALL),
+            Settle,
+            Begin(Down(B)),
+            Begin(Stalled(C, Lane::Apply)),
+            Write(A, SMALL),
+            Begin(Down(C)),
+            End(Stalled(C, Lane::Apply)),
+            CompactNow(A),
+            Submit(A, SMALL),
+            Wait(1),
+        ],
+        steps: &[DeleteDatabase(A), End(Down(C)), Wait(8), Write(C, SMALL)],
+        ..ON_DATABASES
+    },
+    // Later checkpoints overtake the export.
+    Scenario {
+        name: "database-slow-export",
+        before: &[
+            Lead(A),
+            Write(A, SMALL),
+            Begin(Down(C)),
+            Compact(LARGE),
+            Begin(Stalled(A, Lane::Image)),
+            End(Down(C)),
+            Wait(2),
+        ],
+        steps: &[Write(A, LARGE), End(Stalled(A, Lane::Image)), Settle],
+        ..ON_DATABASES
+    },
     Scenario {
         name: "database-full",
         has_database: true,
@@ -455,6 +490,15 @@ pub(super) const SCENARIOS: &[Scenario] = &[
 ];
 
 impl Scenario {
+    pub(super) fn kind(&self) -> Kind {
+        match self.has_database {
+            true => Kind::Database {
+                has_size_hint: true,
+            },
+            false => Kind::InMemory,
+        }
+    }
+
     pub(super) fn setup(&self) -> Setup {
         let mut setup = Setup {
             founders: self.nodes.0,

@@ -68,7 +68,7 @@ impl Run<'_> {
         self.start_beside(node, &replacement)
     }
 
-    fn put_database(&self, node: NodeId, stored: Stored) {
+    pub(super) fn put_database(&self, node: NodeId, stored: Stored) {
         self.cluster.disk(node).with_database(|it| *it = stored);
     }
 
@@ -89,6 +89,24 @@ impl Run<'_> {
         self.put_database(node, Stored::deleted());
         self.start(node);
         Ok(())
+    }
+
+    /// A replacement disk is admitted only if it can import a database beside the one that it has.
+    pub(super) fn delete_former_databases(&mut self) {
+        for node in self.operator.members() {
+            let member = self.cluster.member(node);
+            let is_large =
+                member.is_some_and(|it| it.machine().replica().state().ledger().bytes() > 0);
+            let is_waiting = member.is_some_and(|it| it.member().identity().is_none());
+            if self.plan.has_database(node)
+                && self.victims.contains(&node)
+                && is_large
+                && is_waiting
+            {
+                self.cluster.crash(node, Crash::Kill);
+                self.put_database(node, Stored::deleted());
+            }
+        }
     }
 
     /// A database that takes more than half of its disk cannot be exported. If the member that waits for it is needed for a deletion,

@@ -9,13 +9,14 @@ use raft_core::NodeId;
 use raft_replica::member::{Lane, Work};
 
 use super::dice::Dice;
-use super::plan::{Disks, ENTRY_OVERHEAD};
+use super::plan::{Disks, ENTRY_OVERHEAD, State};
 use super::run::{CRASHES, Phase, Run};
 use super::step::{
     Check, DatabaseFault, Fault, File, HostFault, Lasting, Load, Loss, Network, OtherHosts,
     Slowness, Step, Stopping, Syncs, Target, Transfer,
 };
 use crate::cluster::Failure;
+use crate::cluster::database::ExportError;
 use crate::cluster::host::LANES;
 
 /// The number of fault phases before the last one, in a full run and in a brief one.
@@ -162,6 +163,13 @@ impl<'r, 'a> Draw<'r, 'a> {
             if self.run.plan.has_database(node) && self.dice.one_in(8) {
                 self.database_fault(node, other)?;
             }
+            if self.run.plan.has_database(node) && self.dice.one_in(8) {
+                let fault = self
+                    .export_error()
+                    .map_or(Fault::ExportHang, Fault::ExportError);
+                let target = self.dice.pick(&[Target::Leader, Target::Node(node)]);
+                self.run.perform(Step::Fault(target, fault))?;
+            }
             if self.run.plan.scales && self.dice.one_in(4) {
                 self.scale()?;
             }
@@ -269,6 +277,23 @@ impl<'r, 'a> Draw<'r, 'a> {
             DatabaseFault::WipeDirectory(other),
         ]);
         self.run.perform(Step::Database(node, fault))
+    }
+
+    /// `None` stands for a hang.
+    fn export_error(&mut self) -> Option<ExportError> {
+        let errors = [ExportError::Pin, ExportError::Write].map(Some);
+        self.dice.pick(&[errors, [None; 2]].concat())
+    }
+
+    fn exports(&mut self) -> Result<(), Failure> {
+        let node = self.dice.pick(&self.run.healthy());
+        let check = match self.dice.below(4) {
+            0 => Check::BlockedExport(node, self.export_error()),
+            1 => Check::LastDatabase(node),
+            2 => Check::SmallReplacement(node),
+            _ => Check::ExportWarnings,
+        };
+        self.run.perform(Step::Expect(check))
     }
 
     /// Restores a copy if it can, or else takes one of this node. So some copies are only a moment old, and others many phases.
@@ -413,6 +438,9 @@ impl<'r, 'a> Draw<'r, 'a> {
         if self.run.plan.has_names && self.dice.one_in(2) {
             let node = self.dice.pick(&self.run.healthy());
             self.run.perform(Step::Expect(Check::MovedPod(node)))?;
+        }
+        if self.run.plan.state != State::InMemory {
+            self.exports()?;
         }
         Ok(())
     }

@@ -3,7 +3,7 @@
 use core::time::Duration;
 
 use raft_core::NodeId;
-use raft_replica::member::Admin;
+use raft_replica::member::{Admin, Lane};
 
 use super::plan::Plan;
 use super::run::{CRASHES, Run};
@@ -32,6 +32,7 @@ impl Run<'_> {
                 }
                 // A node cannot begin without space for its first files.
                 Fault::QuotaUsedUp(_) | Fault::InodesUsedUp(_) => self.applied(node).0 > 0,
+                Fault::ExportError(_) | Fault::ExportHang => self.plan.has_database(node),
                 Fault::Drift(percent) => percent > 0,
                 _ => true,
             }
@@ -85,6 +86,8 @@ impl Run<'_> {
             Fault::QuotaUsedUp(bytes) => cluster.disk(node).use_up_quota(bytes),
             Fault::InodesUsedUp(count) => cluster.disk(node).use_up_inodes(count),
             Fault::DiskError(calls) => cluster.disk(node).fail_after(calls),
+            Fault::ExportError(error) => cluster.disk(node).fail_exports(error),
+            Fault::ExportHang => cluster.set_stalled(node, Lane::Image, true),
             Fault::SnapshotDamage => self.corrupt(node, File::Snapshot),
             Fault::FileDamage(file) => self.corrupt(node, file),
             Fault::HandOver(Transfer::Requested, to) => {

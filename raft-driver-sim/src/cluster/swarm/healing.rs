@@ -222,6 +222,7 @@ impl Run<'_> {
             {
                 // While a client retries a write that fits on no disk, leadership changes too often for any leader to replace a disk.
                 self.forget_commands()?;
+                self.delete_former_databases();
                 if self.plan.disks == Disks::TooSmall {
                     self.make_space(timeouts > INTERVENTION_TIMEOUTS);
                 }

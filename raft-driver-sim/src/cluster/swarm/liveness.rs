@@ -71,7 +71,7 @@ impl Run<'_> {
                 self.complete_change(None)?;
                 self.expect_free_space()
             }
-            Check::Compaction(node) => self.expect_compaction(node),
+            Check::Compaction(node) => self.settle().and_then(|()| self.expect_compaction(node)),
             Check::SlowDisks(syncs, load) => {
                 self.complete_change(None)?;
                 self.expect_progress_on_slow_disks(syncs, load)
@@ -89,10 +89,14 @@ impl Run<'_> {
                 self.phase = Phase::Faults;
                 self.expect_moved_pod(node)
             }
+            Check::BlockedExport(node, error) => self.expect_snapshot_from_successor(node, error),
+            Check::LastDatabase(node) => self.expect_leader_with_last_database(node),
+            Check::SmallReplacement(node) => self.expect_no_eviction(node),
+            Check::ExportWarnings => self.expect_export_warnings(),
         }
     }
 
-    fn elect(&mut self) -> Result<(), Failure> {
+    pub(super) fn elect(&mut self) -> Result<(), Failure> {
         self.wait(Promise::Elects, 0, &mut |it| {
             it.leader()
                 .is_none()
@@ -167,7 +171,7 @@ impl Run<'_> {
     }
 
     /// Runs one command through any healthy member, without other load.
-    fn call(&mut self, write: &Write, name: &str) -> Result<(), Failure> {
+    pub(super) fn call(&mut self, write: &Write, name: &str) -> Result<(), Failure> {
         self.set_load(Load::None);
         self.forget_commands()?;
         let healthy = self.healthy();
@@ -200,7 +204,7 @@ impl Run<'_> {
     }
 
     /// Repeats the pending membership change at the `preferred` node, or else at another healthy one.
-    fn complete_change(&mut self, preferred: Option<NodeId>) -> Result<(), Failure> {
+    pub(super) fn complete_change(&mut self, preferred: Option<NodeId>) -> Result<(), Failure> {
         if self.operator.change.is_none() {
             return Ok(());
         }
@@ -340,8 +344,7 @@ impl Run<'_> {
     }
 
     /// A request to compact the log gets a reply. It succeeds unless the disk is small, and then no applied entry is left.
-    fn expect_compaction(&mut self, node: NodeId) -> Result<(), Failure> {
-        self.settle()?;
+    pub(super) fn expect_compaction(&mut self, node: NodeId) -> Result<(), Failure> {
         let (applied, mut reply) = (self.applied(node), None);
         let token = self.cluster.admin(node, Admin::Compact);
         self.wait(Promise::FreesSpace, RESPONSE_TIMEOUTS, &mut |it| {

@@ -15,6 +15,7 @@ mod databases;
 mod dice;
 mod disaster;
 mod draw;
+mod exports;
 mod faults;
 mod healing;
 mod hosts;
@@ -119,8 +120,9 @@ impl Swarm {
     fn with_dice(seed: u64, choices: Option<&[u8]>) -> Self {
         let mut dice = Dice::new(seed, choices);
         let (mut plan, steps) = (Plan::draw(&mut dice), Vec::new());
-        // With dice of its own, this choice leaves the runs of all other seeds as they are.
+        // With dice of their own, these choices leave the runs of all other seeds as they are.
         plan.draw_scaling(&mut Dice::new(seed ^ 1 << 62, choices));
+        plan.hides_size = Dice::new(seed ^ 1 << 58, choices).one_in(3);
         Swarm {
             script: Script { seed, plan, steps },
             dice: Some(dice),

@@ -157,7 +157,13 @@ impl Run<'_> {
                     && self.healthy().contains(&node)
                     && !self.is_extra(node)
             }
-            Check::CatchUp(_) | Check::Responses | Check::StableLeader(..) => true,
+            Check::BlockedExport(node, _)
+            | Check::LastDatabase(node)
+            | Check::SmallReplacement(node) => self.may_check_exports(node, check),
+            Check::CatchUp(_)
+            | Check::Responses
+            | Check::StableLeader(..)
+            | Check::ExportWarnings => true,
         }
     }
 

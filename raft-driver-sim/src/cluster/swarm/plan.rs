@@ -8,6 +8,7 @@ use serde::{Deserialize, Serialize};
 
 use super::dice::Dice;
 use crate::cluster::SimDir;
+use crate::cluster::any_ledger::Kind;
 use crate::cluster::setup::{Setup, Uplinks};
 use crate::settings::Conditions;
 
@@ -40,11 +41,13 @@ pub(super) struct Plan {
     pub(super) scales: bool,
     pub(super) healing: Healing,
     pub(super) state: State,
+    /// Whether the databases do not tell their size.
+    pub(super) hides_size: bool,
     pub(super) disks: Disks,
     /// The only node that has such a disk, if the others have ample ones.
     pub(super) small_disk_on: Option<u64>,
     /// Whether the size of such a disk is a quota, which the reported free space does not show.
-    has_quota: bool,
+    pub(super) has_quota: bool,
     /// Whether leaders transfer leadership to node 0.
     pub(super) prefers_node_0: bool,
     /// The next six settings need this one.
@@ -117,6 +120,7 @@ impl Default for Plan {
             scales: false,
             healing: Healing::Off,
             state: State::InMemory,
+            hides_size: false,
             disks: Disks::Ample,
             small_disk_on: None,
             has_quota: false,
@@ -164,6 +168,7 @@ impl Plan {
             scales: false,
             healing: dice.pick(&[healing, Healing::Off, Healing::Off]),
             state: dice.pick(&[InMemory, InMemory, InMemory, Database, Database, Mixed]),
+            hides_size: false,
             disks,
             small_disk_on: None,
             has_quota: false,
@@ -325,6 +330,14 @@ impl Plan {
 
     pub(super) fn has_database(&self, node: NodeId) -> bool {
         self.state == State::Database || self.state == State::Mixed && node.0.is_multiple_of(2)
+    }
+
+    pub(super) fn kind(&self, node: NodeId) -> Kind {
+        let has_size_hint = !self.hides_size;
+        match self.has_database(node) {
+            true => Kind::Database { has_size_hint },
+            false => Kind::InMemory,
+        }
     }
 
     pub(super) fn heals(&self) -> bool {

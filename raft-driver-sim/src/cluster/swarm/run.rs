@@ -83,8 +83,8 @@ impl<'a> Run<'a> {
     pub(super) fn new(script: &Script, observer: Option<&'a mut dyn Observer>) -> Self {
         let (plan, seed) = (script.plan.clone(), script.seed);
         let kinds = plan.clone();
-        let is_database = move |id| kinds.has_database(id);
-        let mut cluster = AnyLedger::cluster(&plan.setup(), seed, is_database, observer)
+        let kind = move |id| kinds.kind(id);
+        let mut cluster = AnyLedger::cluster(&plan.setup(), seed, kind, observer)
             .expect("every valid plan has a valid setup");
         for node in cluster.node_ids() {
             cluster.set_drops_hellos(node, plan.healing == Healing::AfterUpgrade);

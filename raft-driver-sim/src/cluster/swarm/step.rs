@@ -9,6 +9,7 @@ use raft_core::NodeId;
 use raft_replica::member::{Lane, Work};
 
 use crate::cluster::Crash;
+use crate::cluster::database::ExportError;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Step {
@@ -149,6 +150,8 @@ pub(super) enum Fault {
     InodesUsedUp(u64),
     /// After this many file calls.
     DiskError(u64),
+    ExportError(ExportError),
+    ExportHang,
     SnapshotDamage,
     FileDamage(File),
     HandOver(Transfer, Option<NodeId>),
@@ -278,4 +281,12 @@ pub(super) enum Check {
     SlowLinks(u32),
     /// This node restarts in order at a new address, and finds the leader before its name resolves there.
     MovedPod(NodeId),
+    /// This follower catches up although the leader's exports fail, or else hang.
+    BlockedExport(NodeId, Option<ExportError>),
+    /// The leader loses its database, and gets a copy from this follower, which has just lost power. The third voter is down.
+    LastDatabase(NodeId),
+    /// This follower keeps its vote while its host runs on an empty disk that is too small for an import.
+    SmallReplacement(NodeId),
+    /// The members warn if an export would not fit on their disks, and not if these are unlimited.
+    ExportWarnings,
 }

@@ -10,6 +10,7 @@ use super::step::{
     Slowness, Step, Stopping, Syncs, Target, Transfer,
 };
 use crate::cluster::Crash;
+use crate::cluster::database::ExportError;
 use crate::scenario::Span;
 
 /// The longest duration in a step. It keeps an edited file from overflowing the clock.
@@ -146,6 +147,8 @@ syntax! {
         (Fault::QuotaUsedUp(bytes)) = ["quota-used-up" "leaving" bytes],
         (Fault::InodesUsedUp(count)) = ["inodes-used-up" "leaving" count],
         (Fault::DiskError(calls)) = ["disk-error" "after-calls" calls],
+        (Fault::ExportError(error)) = ["exports" error],
+        (Fault::ExportHang) = ["exports" "hang"],
         (Fault::SnapshotDamage) = ["corrupt" "snapshot"],
         (Fault::FileDamage(file)) = ["corrupt" file],
         (Fault::HandOver(kind, Some(to))) = [kind "to" to],
@@ -198,6 +201,15 @@ syntax! {
         (Check::SlowLeader(slowness)) = ["normal-latency" "with-leader" slowness],
         (Check::SlowLinks(percent)) = ["needed-timeout" "with-round-trips" "percent-of-timeout" percent],
         (Check::MovedPod(node)) = ["moved-pod" node],
+        (Check::BlockedExport(node, Some(error))) = ["snapshot-for" node "while-exports" error],
+        (Check::BlockedExport(node, None)) = ["snapshot-for" node "while-exports" "hang"],
+        (Check::LastDatabase(node)) = ["leader" "with-last-database" "on" node],
+        (Check::SmallReplacement(node)) = ["no-eviction" "by-small-disk" "of" node],
+        (Check::ExportWarnings) = ["export-warnings"],
+    }
+    ExportError {
+        (ExportError::Pin) = ["fail-to-pin"],
+        (ExportError::Write) = ["fail-to-write"],
     }
     Syncs {
         (Syncs::About(percent)) = ["percent-of-timeout" "about" percent],
