@@ -394,6 +394,9 @@ impl Run<'_> {
         let reserve = self.plan.limits().segment() / 8 + 512;
         let bound =
             2 * self.plan.limits().segment() + reserve + self.empty_snapshot() + 4 * ENTRY_OVERHEAD;
+        // Without a hint, a member cannot tell that the state has shrunk. So it keeps the usual entries until its next checkpoint.
+        let unnoticed = self.plan.hides_size && self.plan.state != State::InMemory;
+        let bound = bound + u64::from(unnoticed) * self.plan.limits().log;
         let used = self
             .healthy()
             .into_iter()
