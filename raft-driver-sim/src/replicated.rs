@@ -12,7 +12,7 @@ use raft_replica::member::Lane;
 use raft_replica::{CommandError, Refusal, Replica, Storage, Ticket};
 
 use crate::cluster::{
-    AppliedCommands, Cluster, Crash, Hosts, Moment, Promise, Setup, encode_result, hash, image_of,
+    AppliedCommands, Cluster, Crash, Moment, Promise, Setup, encode_result, hash, image_of,
 };
 use crate::random::{Chance, Random, Stream};
 use crate::time::Time;
@@ -81,8 +81,13 @@ pub fn check<S: Storage + Clone>(
     command: impl Fn(&mut Random) -> S::Command,
     seeds: Range<u64>,
 ) -> Result<(), CheckFailure> {
-    let open = |(): &mut ()| initial.clone();
-    check_by(Comparison::Image, open, command, seeds)
+    let plan = Plan {
+        comparison: Comparison::Image,
+        open: &|(): &mut ()| initial.clone(),
+        command: &command,
+        inject: crash_or_disconnect,
+    };
+    check_by(&plan, seeds)
 }
 
 /// Like [`check`], for a state machine that stores its state on disk.
@@ -102,7 +107,22 @@ pub fn check_on_disk<D: Default, S: Storage>(
     command: impl Fn(&mut Random) -> S::Command,
     seeds: Range<u64>,
 ) -> Result<(), CheckFailure> {
-    check_by(Comparison::Fingerprint, open, command, seeds)
+    let plan = Plan {
+        comparison: Comparison::Fingerprint,
+        open: &open,
+        command: &command,
+        inject: crash_or_disconnect,
+    };
+    check_by(&plan, seeds)
+}
+
+/// What the runs of one check have in common.
+struct Plan<'a, D, S: Storage> {
+    comparison: Comparison,
+    open: &'a dyn Fn(&mut D) -> S,
+    command: &'a dyn Fn(&mut Random) -> S::Command,
+    /// Injects the faults of one turn, given its number and the node that has got its command.
+    inject: fn(&mut Cluster<'_, S>, u32, NodeId, &mut Random),
 }
 
 /// How states are compared.
@@ -137,17 +157,15 @@ impl Comparison {
 }
 
 fn check_by<D: Default, S: Storage>(
-    comparison: Comparison,
-    open: impl Fn(&mut D) -> S,
-    command: impl Fn(&mut Random) -> S::Command,
+    plan: &Plan<'_, D, S>,
     seeds: Range<u64>,
 ) -> Result<(), CheckFailure> {
     for seed in seeds {
-        let Err((explanation, end)) = run(comparison, &open, &command, seed, None) else {
+        let Err((explanation, end)) = run(plan, seed, None) else {
             continue;
         };
         let mut recorder = Recorder::default();
-        let again = run(comparison, &open, &command, seed, Some(&mut recorder));
+        let again = run(plan, seed, Some(&mut recorder));
         // A state machine that draws random numbers may fail in another way, or not at all.
         let (explanation, end) = again.err().unwrap_or((explanation, end));
         let mut recording = recorder.finish(setup(seed).header(seed), end);
@@ -204,12 +222,11 @@ fn setup(seed: u64) -> Setup {
 }
 
 fn run<D: Default, S: Storage>(
-    comparison: Comparison,
-    open: &dyn Fn(&mut D) -> S,
-    command: &dyn Fn(&mut Random) -> S::Command,
+    plan: &Plan<'_, D, S>,
     seed: u64,
     observer: Option<&mut dyn Observer>,
 ) -> Result<(), (String, Time)> {
+    let (comparison, open) = (plan.comparison, plan.open);
     let (mut disks, mut seen) = (BTreeMap::<NodeId, D>::new(), BTreeSet::new());
     let start = |node| open(disks.entry(node).or_default());
     let mut cluster =
@@ -223,13 +240,13 @@ fn run<D: Default, S: Storage>(
         }
         Ok(digest)
     });
-    let result = drive(&mut cluster, command, Random::new(seed, Stream::Script));
+    let result = drive(&mut cluster, plan, Random::new(seed, Stream::Script));
     result.map_err(|explanation| (explanation, cluster.now()))
 }
 
-fn drive<S: Storage>(
+fn drive<D, S: Storage>(
     cluster: &mut Cluster<'_, S>,
-    command: &dyn Fn(&mut Random) -> S::Command,
+    plan: &Plan<'_, D, S>,
     mut random: Random,
 ) -> Result<(), String> {
     let (mut history, nodes) = (History::default(), cluster.node_ids().count() as u64);
@@ -240,15 +257,15 @@ fn drive<S: Storage>(
         }
         let node = NodeId(random.below(nodes));
         if turn < TURNS {
-            match cluster.propose(node, &command(&mut random)) {
+            match cluster.propose(node, &(plan.command)(&mut random)) {
                 Ok(ticket) => {
                     let began = history.applied.results().len();
                     history.waiting.insert((node, ticket), began);
                 }
-                Err(Refusal::Stopped | Refusal::Busy) => {}
+                Err(Refusal::Stopped | Refusal::Busy | Refusal::Full) => {}
                 Err(refusal) => return Err(CommandError::Refused(refusal).to_string()),
             }
-            inject_fault(cluster, node, &mut random);
+            (plan.inject)(cluster, turn, node, &mut random);
         } else if history.waiting.is_empty() {
             return cluster
                 .run_for(FINAL_SAVE_WAIT)
@@ -265,7 +282,12 @@ fn drive<S: Storage>(
     Err(format!("{} commands got no result", history.waiting.len()))
 }
 
-fn inject_fault(hosts: &mut Hosts<'_>, node: NodeId, random: &mut Random) {
+fn crash_or_disconnect<S: Storage>(
+    hosts: &mut Cluster<'_, S>,
+    _turn: u32,
+    node: NodeId,
+    random: &mut Random,
+) {
     let crash = [Crash::Kill, Crash::PowerCut, Crash::TornPowerCut][random.below(3) as usize];
     let calls = random.below(6);
     match random.below(60) {

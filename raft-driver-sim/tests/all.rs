@@ -1,5 +1,6 @@
 //! The integration tests of the library are in one binary, so that they are linked once and run in parallel. `binary/` tests `raft-sim`.
 
+mod check_database;
 mod election_times;
 mod explore;
 mod kv;
