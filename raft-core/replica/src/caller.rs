@@ -113,7 +113,7 @@ impl<S: StateMachine> Caller<S> {
             session,
             member,
             retry_timeout,
-            window: Window::new(nonce),
+            window: Window::new(nonce, replica.is_database()),
             pipelines: false,
             retry_timer: None,
             doublings: 0,

@@ -63,6 +63,7 @@ struct Running<S: StateMachine> {
     node: Requests,
     orders: Receiver<Order>,
     is_running: bool,
+    is_database: bool,
 }
 
 pub(super) fn open<S>(
@@ -81,6 +82,7 @@ where
     let thread = spawn("raft-state", move || {
         let unix = std::time::UNIX_EPOCH.elapsed().unwrap_or_default();
         let image = backup.as_mut().map(|it| (it as &mut dyn Read, unix));
+        let is_database = state.database().is_some();
         let rng = Box::new(UnwrapErr(SysRng));
         let parts = match member::open_with_backup(settings, dir, state, image, rng, Duration::ZERO)
         {
@@ -103,6 +105,7 @@ where
             node,
             orders,
             is_running: true,
+            is_database,
         };
         while running.is_running
             && let Ok(order) = running.orders.recv()
@@ -180,6 +183,7 @@ impl<S: Storage> SharedState<S> {
 impl<S: Storage> Running<S> {
     fn execute(&mut self, order: Order) {
         match order {
+            Order::Run(jobs) if self.is_database => self.run_merged(jobs),
             Order::Run(jobs) => jobs.into_iter().for_each(|job| self.run(job)),
             Order::Notify(News::Removed) => self.shared.stop(Refusal::Removed),
             Order::Notify(News::Rejoining) => {
@@ -199,6 +203,28 @@ impl<S: Storage> Running<S> {
                 self.shared.stop(Refusal::Stopped);
             }
         }
+    }
+
+    /// Also runs the jobs that have queued up behind these, in as few batches as possible, because each one costs a database a commit.
+    fn run_merged(&mut self, mut jobs: Vec<Job>) {
+        let next_order = self.orders.try_iter().find_map(|order| match order {
+            Order::Run(more) => {
+                jobs.extend(more);
+                None
+            }
+            other => Some(other),
+        });
+        let last = jobs
+            .into_iter()
+            .reduce(|mut job, next| match job.merge(next) {
+                Some(next) => {
+                    self.run(job);
+                    next
+                }
+                None => job,
+            });
+        last.into_iter().for_each(|job| self.run(job));
+        next_order.into_iter().for_each(|order| self.execute(order));
     }
 
     fn execute_batch(&mut self) -> bool {

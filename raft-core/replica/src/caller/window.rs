@@ -17,6 +17,8 @@ pub(super) struct Window {
     in_flight: Vec<InFlight>,
     /// The number of the latest request that has one.
     number: u64,
+    /// Whether [`MIN_SHARE_OF_PENDING`] also applies to commands in any order. For a database, each request may cost a commit too.
+    is_for_database: bool,
 }
 
 #[derive(Clone)]
@@ -27,10 +29,11 @@ struct InFlight {
 
 impl Window {
     /// `nonce` must be random.
-    pub(super) fn new(nonce: u64) -> Window {
+    pub(super) fn new(nonce: u64, is_for_database: bool) -> Window {
         Window {
             in_flight: Vec::new(),
             number: nonce,
+            is_for_database,
         }
     }
 
@@ -51,7 +54,8 @@ impl Window {
         // Without that check, a request would overtake an earlier one that is lost.
         let must_wait = ordered.is_some_and(|it| !pipelines || !it.is_numbered);
         let (follows, (pending, unsent)) = (ordered.is_some(), session.counts());
-        let is_small = follows && unsent * MIN_SHARE_OF_PENDING < pending;
+        let needs_share = follows || self.is_for_database && !self.in_flight.is_empty();
+        let is_small = needs_share && unsent * MIN_SHARE_OF_PENDING < pending;
         if must_wait || is_small || self.in_flight.len() >= MAX_IN_FLIGHT {
             return None;
         }

@@ -131,6 +131,9 @@ pub(crate) enum ApplyTask {
     Save,
 }
 
+/// The most bytes of entries in a [merged](Job::merge) job. A batch delays its first result, and must fit on the disk as a whole.
+const MAX_MERGED_BYTES: usize = 512 << 10;
+
 /// Committed entries.
 #[derive(Default)]
 pub(crate) struct Committed {
@@ -143,6 +146,12 @@ pub(crate) struct Committed {
     pub(crate) is_awaited: bool,
     /// See [`Job::is_urgent`].
     pub(crate) may_wait: bool,
+}
+
+impl Committed {
+    fn bytes(&self) -> usize {
+        self.entries.iter().map(|(_, entry)| entry.len()).sum()
+    }
 }
 
 pub(crate) enum ImageTask {
@@ -187,6 +196,26 @@ impl Job {
     /// milliseconds.
     pub fn is_urgent(&self) -> bool {
         !matches!(&self.0, Task::Apply(ApplyTask::Entries(committed)) if committed.may_wait)
+    }
+
+    /// Adds the entries of the lane's next job to this one, so that a database commits both at once. Returns that job if it must run on
+    /// its own. For use by drivers.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn merge(&mut self, mut next: Job) -> Option<Job> {
+        match (&mut self.0, &mut next.0) {
+            (Task::Apply(ApplyTask::Entries(first)), Task::Apply(ApplyTask::Entries(second)))
+                if first.bytes() + second.bytes() <= MAX_MERGED_BYTES =>
+            {
+                first.entries.append(&mut second.entries);
+                first.through = first.through.max(second.through);
+                first.members = second.members.take().or(first.members.take());
+                first.is_awaited |= second.is_awaited;
+                first.may_wait &= second.may_wait;
+                None
+            }
+            _ => Some(next),
+        }
     }
 
     /// The lane in which the job runs.

@@ -1,5 +1,6 @@
 //! Members on a perfect network, whose jobs a test can hold back one lane at a time. Random faults are the simulator's part.
 
+mod batches;
 mod batching;
 mod clocks;
 mod corruption;
