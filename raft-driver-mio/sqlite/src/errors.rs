@@ -15,7 +15,8 @@ pub(crate) fn refuse<T>(reason: &str) -> rusqlite::Result<T> {
 /// Separates the errors that every member gets from those of this host.
 pub(crate) fn answer(result: rusqlite::Result<crate::Output>) -> io::Result<crate::Answer> {
     // SQLite reports an exhausted counter as a full disk, on which all members would wait forever.
-    // Only a real one changes `errno`, which is `NotFound` at the start of a batch.
+    // Only a real one changes `errno`, which is `NotFound` at the start of a batch. If another
+    // call has changed it, this member only retries the batch, so the result is the same on all.
     let has_no_cause = || io::Error::last_os_error().kind() == ErrorKind::NotFound;
     match result.as_ref().err().and_then(Error::sqlite_error_code) {
         None | Some(Unknown | ConstraintViolation | TypeMismatch | TooBig) => {}

@@ -30,6 +30,8 @@ const SETUP: &str = "
 const CHECKPOINT: &str = "PRAGMA wal_checkpoint(PASSIVE)";
 /// SQLite's automatic checkpoints would run inside a commit.
 const CHECKPOINT_INTERVAL: Duration = Duration::from_millis(200);
+/// Each pass moves what was committed during the previous one, so less is left for the writer.
+const CHECKPOINT_PASSES: usize = 3;
 
 /// The result of a command, or why SQLite has rejected it.
 pub type Answer = Result<Output, String>;
@@ -141,7 +143,7 @@ impl Sqlite {
         self.checkpointer = thread::spawn(move || {
             thread::sleep(CHECKPOINT_INTERVAL);
             // The writer repeats what fails here.
-            let _ = script(&spare.lock().unwrap(), CHECKPOINT);
+            (0..CHECKPOINT_PASSES).for_each(|_| _ = script(&spare.lock().unwrap(), CHECKPOINT));
         });
         Ok(())
     }
@@ -164,9 +166,7 @@ impl Database for Sqlite {
 
     fn commit(&mut self, progress: &BTreeMap<u64, Option<Vec<u8>>>) -> io::Result<()> {
         let db = &self.begin()?.db;
-        for (key, record) in progress {
-            store(db, *key as i64, record.as_ref()).map_err(failure)?;
-        }
+        (progress.iter()).try_for_each(|(key, record)| store(db, *key, record.as_ref()))?;
         script(db, "COMMIT")?;
         self.batch.clear();
         // The batch is committed, so the member must not retry it as it would for a full disk.
@@ -240,9 +240,7 @@ fn write_import(path: &Path, export: &mut dyn Read, progress: &Progress) -> io::
     io::copy(&mut export, &mut File::create(path)?)?;
     let db = Connection::open(path).map_err(failure)?;
     script(&db, "BEGIN; DELETE FROM raft_progress")?;
-    for (key, record) in progress {
-        store(&db, *key as i64, Some(record)).map_err(failure)?;
-    }
+    (progress.iter()).try_for_each(|(key, record)| store(&db, *key, Some(record)))?;
     // Unlike closing, this reports a failure to move the WAL into the file.
     script(&db, "COMMIT; PRAGMA wal_checkpoint(TRUNCATE)")?;
     drop(db);
@@ -251,11 +249,12 @@ fn write_import(path: &Path, export: &mut dyn Read, progress: &Progress) -> io::
     Sqlite::open(&path.with_file_name(""))
 }
 
-fn store(db: &Connection, key: i64, record: Option<&Vec<u8>>) -> rusqlite::Result<usize> {
+fn store(db: &Connection, key: u64, record: Option<&Vec<u8>>) -> io::Result<()> {
     let put = "INSERT INTO raft_progress VALUES(?1, ?2) ON CONFLICT DO UPDATE SET value = ?2";
     let delete = "DELETE FROM raft_progress WHERE key = ?1 AND ?2 IS NULL";
     let sql = if record.is_some() { put } else { delete };
-    db.prepare_cached(sql)?.execute((key, record))
+    let stored = (db.prepare_cached(sql)).and_then(|mut it| it.execute((key as i64, record)));
+    stored.map(drop).map_err(failure)
 }
 
 fn hash_rows(db: &Connection) -> rusqlite::Result<u64> {

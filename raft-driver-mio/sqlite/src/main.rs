@@ -59,15 +59,14 @@ async fn serve(id: u16) -> Result<(), Box<dyn Error + Send + Sync>> {
     settings.peers = (1..=3).map(peer).collect();
     settings.auto = true;
     let db = replicate(settings, OnDisk::new(Sqlite::open(&dir.join("db"))?))?;
-    let stopped = db.stopped();
     let routes = Router::new()
         .route("/execute", post(execute))
         .route("/query", post(query))
         .route("/status", get(async |db: Node| Json(db.latest())))
-        .with_state(db);
+        .with_state(db.clone());
     println!("node {id} listens on http://{}", address(id));
     tokio::spawn(axum::serve(listener, routes).into_future());
-    Ok(stopped.await?)
+    Ok(db.stopped().await?)
 }
 
 #[tokio::main]

@@ -47,9 +47,7 @@ pub(crate) fn allows(state: &mut State, it: AuthContext) -> bool {
         Transaction { .. } | Savepoint { .. } => Some(TRANSACTION),
         Pragma { pragma_name, .. } if lists(PRAGMAS, pragma_name) => None,
         Pragma { pragma_name, .. } if lists(QUERY_PRAGMAS, pragma_name) && is_query => None,
-        Pragma { .. } => {
-            Some("this PRAGMA is not allowed: leave it out, or send a check to /query")
-        }
+        Pragma { .. } => Some("this PRAGMA is not allowed: omit it, or send a check to /query"),
         // SQLite would test the new constraint with the original `random()` and clock.
         Function { function_name: it } if lists("sqlite_add_constraint", it) => Some(ADD_CHECK),
         Function { function_name: it } if lists("load_extension fts3_tokenizer", it) => Some(LOCAL),
