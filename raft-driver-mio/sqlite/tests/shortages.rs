@@ -1,16 +1,19 @@
 //! A node outlasts a full disk, a quota and a lack of file descriptors.
 #![cfg(target_os = "linux")]
 
-use std::io::{Read, Write};
-use std::net::TcpStream;
-use std::{fs, process::Command, thread, time::Duration};
+use std::{collections::BTreeMap, collections::BTreeSet, io::Read, net::TcpStream, path::Path};
+use std::{env, fs, process::Command, thread, time::Duration};
 
+use raft_driver_mio::raft_core::{LogIndex, Term};
+use raft_driver_mio::raft_replica::{At, Database};
+use raft_sqlite::Sqlite;
 use rustix::io::Errno;
-use rustix::process::{Pid, Resource, Rlimit, getrlimit, prlimit};
+use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 use serde_json::json;
 use tempfile::TempDir;
 
-use crate::cluster::{Cluster, until};
+use crate::cluster::{Cluster, size, until};
+use crate::sql::command;
 
 const PROGRAM: &str = env!("CARGO_BIN_EXE_raft-sqlite");
 const CREATE: &str = "CREATE TABLE IF NOT EXISTS t(k PRIMARY KEY, v)";
@@ -53,56 +56,81 @@ fn a_node_waits_while_its_disk_or_its_quota_is_full() {
     cluster.kill(1);
 }
 
+/// A vote, a new log segment and a snapshot each create a file, and the node would stop if it could not.
 #[test]
-fn clients_cannot_use_up_the_file_descriptors() {
+fn a_node_votes_and_compacts_while_clients_hold_all_the_descriptors_they_can() {
     const LIMIT: usize = 128;
-    let mut command = Command::new("sh");
-    command.args([
-        "-c",
-        &format!(r#"ulimit -Sn {LIMIT} && exec "$0" "$1""#),
-        PROGRAM,
-    ]);
-    let mut cluster = cluster(command);
+    let mut cluster = cluster(Command::new(PROGRAM));
     let client = cluster.client;
+    // This makes another node the leader.
+    cluster.kill(1);
+    client.sql(2, "/execute", CREATE);
+    let mut command = Command::new("sh");
+    let script = format!(r#"ulimit -Sn {LIMIT} && exec "$0" "$1""#);
+    command.args(["-c", &script, PROGRAM]);
+    cluster.start_with(1, command);
+    let leader = client.healthy_leader();
+
     let connect = |_| TcpStream::connect((client.0, 7501)).unwrap();
     let idle: Vec<_> = (0..LIMIT).map(connect).collect();
     let mut response = String::new();
     (&idle[LIMIT - 1]).read_to_string(&mut response).unwrap();
     assert!(response.contains("503") && response.contains("too many connections"));
-    client.sql(2, "/execute", "REPLACE INTO t VALUES(1, 1)");
+
+    // From here on, every majority needs node 1.
+    let (killed, other) = if leader == 2 { (2, 3) } else { (3, 2) };
+    cluster.kill(killed);
+    let list = |folder| {
+        let files = fs::read_dir(cluster.path(1, folder)).unwrap();
+        let files = files.map(|it| it.unwrap().path());
+        files
+            .filter(|it| it.extension() != Some("tmp".as_ref()))
+            .collect::<BTreeSet<_>>()
+    };
+    let (segments, snapshots) = (list("raft/log"), list("raft/snapshots"));
+    let write = json!([["REPLACE INTO t VALUES(1, ?)", ["x".repeat(1 << 20)]]]).to_string();
+    while list("raft/log") == segments || list("raft/snapshots") == snapshots {
+        client.retry(other, "/execute", &write);
+    }
     drop(idle);
     assert_eq!(client.sql(1, "/query", COUNT), json!([[1]]));
     cluster.kill(1);
 }
 
+/// The limit applies to a whole process, so this test runs itself in another one.
 #[test]
-fn a_node_without_file_descriptors_still_commits() {
-    let mut command = Command::new("sh");
-    command.args(["-c", r#"echo $$ >pid && exec "$0" "$1""#, PROGRAM]);
-    let mut cluster = cluster(command);
-    let client = cluster.client;
-    let pid = fs::read_to_string(cluster.path(1, "../pid")).unwrap();
-    let pid = Pid::from_raw(pid.trim().parse().unwrap());
-    let streams = [(); 4].map(|()| TcpStream::connect((client.0, 7501)).unwrap());
-    // The node accepts connections in order, so it then has those above.
-    client.sql(1, "/execute", CREATE);
-    let usual = getrlimit(Resource::Nofile);
-    let current = Some(0);
-    prlimit(pid, Resource::Nofile, Rlimit { current, ..usual }).unwrap();
-    for mut stream in streams {
-        // Give a checkpoint the time to become due.
-        thread::sleep(Duration::from_millis(150));
-        let body = r#"[["REPLACE INTO t VALUES(1, 1)", []]]"#;
-        let headers = format!(
-            "content-type: application/json\r\ncontent-length: {}",
-            body.len()
-        );
-        write!(stream, "POST /execute HTTP/1.0\r\n{headers}\r\n\r\n{body}").unwrap();
-        let mut response = String::new();
-        stream.read_to_string(&mut response).unwrap();
-        assert!(response.starts_with("HTTP/1.0 200"), "{response}");
-    }
-    prlimit(pid, Resource::Nofile, usual).unwrap();
-    assert_eq!(client.sql(1, "/query", COUNT), json!([[1]]));
-    cluster.kill(1);
+fn the_database_commits_and_checkpoints_without_file_descriptors() {
+    let Some(dir) = env::var_os("SQLITE_TEST_CHILD_DIR") else {
+        let (dir, test) = (TempDir::new().unwrap(), thread::current());
+        let mut child = Command::new(env::current_exe().unwrap());
+        child.args(["--exact", test.name().unwrap()]);
+        let output = child.env("SQLITE_TEST_CHILD_DIR", dir.path()).output();
+        let output = String::from_utf8(output.unwrap().stdout).unwrap();
+        return assert!(output.contains(" 1 passed"), "{output}");
+    };
+    let mut db = Sqlite::open(dir.as_ref()).unwrap();
+    let none = Rlimit {
+        current: Some(0),
+        ..getrlimit(Resource::Nofile)
+    };
+    setrlimit(Resource::Nofile, none).unwrap();
+    let at = At {
+        index: LogIndex(1),
+        term: Term(1),
+        time: Duration::ZERO,
+        seed: 0,
+        version: Sqlite::VERSION,
+    };
+    let insert = command(&[CREATE, "INSERT INTO t(v) VALUES(zeroblob(30000))"]);
+    let progress = BTreeMap::from([(0, Some(vec![1]))]);
+    // Only a checkpoint makes this file grow.
+    let file = Path::new(&dir).join("0.sqlite");
+    until(|| {
+        db.apply(insert.clone(), &at).unwrap().unwrap();
+        db.commit(&progress).unwrap();
+        (size(&file) > 100_000).then_some(())
+    });
+    db.rollback().unwrap();
+    db.sync().unwrap();
+    assert_eq!(db.progress().unwrap().len(), 1);
 }
