@@ -86,36 +86,3 @@ fn change_owner(path: &Path, user: Uid, group: Gid) -> io::Result<()> {
     }
     Ok(())
 }
-
-#[cfg(test)]
-mod tests {
-    use std::fs;
-    use std::os::unix::fs::{chown, symlink};
-
-    use super::*;
-
-    const USER: u32 = 65_532;
-
-    #[test]
-    fn a_link_does_not_make_root_give_away_its_own_files() {
-        let root = tempfile::tempdir().unwrap();
-        let [data, own] = ["data", "own"].map(|name| root.path().join(name));
-        for folder in [&data, &own] {
-            fs::create_dir(folder).unwrap();
-            fs::write(folder.join("file"), "").unwrap();
-        }
-        if !may_use_all_files() || chown(&data, Some(USER), Some(USER)).is_err() {
-            return eprintln!("skipped: this test needs root");
-        }
-        symlink(&own, data.join("folder")).unwrap();
-        symlink(own.join("file"), data.join("soft")).unwrap();
-        let owner = Owner::of(&data.join("state"));
-        owner.give(&data.join("folder/file"));
-        owner.give(&data.join("soft"));
-        fs::hard_link(own.join("file"), data.join("hard")).unwrap();
-        owner.give(&data.join("hard"));
-        owner.give(&data.join("file"));
-        let user_of = |folder: &Path| folder.join("file").metadata().unwrap().uid();
-        assert_eq!([user_of(&data), user_of(&own)], [USER, 0]);
-    }
-}

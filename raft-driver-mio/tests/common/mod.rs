@@ -5,6 +5,8 @@ pub(crate) mod cluster;
 #[cfg(feature = "cli")]
 pub(crate) mod hosts;
 pub(crate) mod lines;
+#[path = "../../../raft-core/tests/skip.rs"]
+pub(crate) mod skip;
 
 use std::net::{Ipv4Addr, UdpSocket};
 use std::sync::atomic::{AtomicBool, Ordering};

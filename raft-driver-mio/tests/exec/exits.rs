@@ -11,6 +11,7 @@ use raft_driver_mio::control::Request;
 use serde_json::Value;
 
 use crate::common::hosts::{Hosts, Process, raft};
+use crate::common::skip::skip;
 use crate::common::wait_until;
 
 /// With `--once`, a lease that expires on a busy machine ends the member, so these members get a long one.
@@ -118,8 +119,7 @@ fn a_proc_of_another_pid_namespace_is_refused() {
         .status()
         .is_ok_and(|status| status.success())
     {
-        eprintln!("left out: no PID namespace can be made here");
-        return;
+        return skip("namespaces");
     }
     let hosts = Hosts::new(1);
     let member = hosts.exec(1, &[]);

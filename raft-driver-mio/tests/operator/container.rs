@@ -10,6 +10,7 @@ use rustix::process::{Pid, Signal, geteuid, kill_process};
 
 use super::QUICK;
 use crate::common::hosts::{Hosts, Node, raft, said};
+use crate::common::skip::skip;
 use crate::common::wait_until;
 
 /// Runs a script and then the member, as process 1 of new namespaces. `None` if this machine allows none.
@@ -24,7 +25,7 @@ fn contained(hosts: &Hosts, script: &str, member: &Command) -> Option<Node> {
         .output()
         .is_ok_and(|it| it.status.success())
     {
-        eprintln!("skipped: this machine allows no namespaces");
+        skip("namespaces");
         return None;
     }
     let mut command = unshare();

@@ -7,6 +7,7 @@ use rustix::process::Signal;
 
 use super::QUICK;
 use crate::common::hosts::{Hosts, Lines, Node, Process, said};
+use crate::common::skip::skip;
 
 const RAFT: &str = env!("CARGO_BIN_EXE_raft");
 
@@ -54,7 +55,7 @@ impl Network {
 #[test]
 fn link_local_addresses_may_name_their_interface() {
     let Some(network) = Network::new() else {
-        return eprintln!("skipped: this machine allows no namespaces");
+        return skip("network namespaces");
     };
     for id in [1, 2] {
         network.run("ip", &format!("address add fe80::{id}/64 dev lo nodad"));
@@ -74,7 +75,7 @@ fn link_local_addresses_may_name_their_interface() {
 #[test]
 fn a_node_waits_for_its_addresses_and_interfaces() {
     let Some(network) = Network::new() else {
-        return eprintln!("skipped: this machine allows no namespaces");
+        return skip("network namespaces");
     };
     let words = "node --alone --listen=[fe80::1%late0]:7400 --http=192.0.2.1:7402 --http-public";
     let node = network.start(1, words);
@@ -95,7 +96,7 @@ fn a_node_waits_for_its_addresses_and_interfaces() {
 #[test]
 fn a_missing_address_delays_neither_a_stop_nor_an_error() {
     let Some(network) = Network::new() else {
-        return eprintln!("skipped: this machine allows no namespaces");
+        return skip("network namespaces");
     };
     let mut node = network.start(1, "node --alone --listen=192.0.2.1:7400");
     node.line(&["waiting_for_address"]);

@@ -6,6 +6,7 @@ use std::net::TcpStream;
 use std::process::Command;
 
 use crate::common::hosts::{Hosts, Node, leader};
+use crate::common::skip::skip;
 use crate::common::wait_until;
 
 /// Makes the root of the control groups show a limit of 128 MiB, in both versions. The real groups stay as they are.
@@ -24,7 +25,7 @@ fn limited() -> Command {
 fn roomy_members_stop_at_the_capacity_of_a_small_one_even_while_it_is_down() {
     let probe = limited().arg("true").output();
     if !probe.is_ok_and(|it| it.status.success()) {
-        return eprintln!("skipped: this machine allows no namespaces");
+        return skip("namespaces");
     }
     let hosts = Hosts::steady(3);
     let kv = format!("--kv={}", hosts.address(1));

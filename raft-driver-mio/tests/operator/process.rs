@@ -9,6 +9,7 @@ use rustix::process::{Pid, Signal, kill_process};
 
 use super::QUICK;
 use crate::common::hosts::{Hosts, Lines, Process, said};
+use crate::common::skip::skip;
 use crate::common::wait_until;
 
 const RAFT: &str = env!("CARGO_BIN_EXE_raft");
@@ -21,7 +22,11 @@ fn as_process_1() -> Option<Command> {
         command
     };
     let output = unshare().arg("true").output();
-    output.is_ok_and(|it| it.status.success()).then(unshare)
+    if !output.is_ok_and(|it| it.status.success()) {
+        skip("namespaces");
+        return None;
+    }
+    Some(unshare())
 }
 
 fn child_of(parent: Pid) -> Option<Pid> {
@@ -53,7 +58,7 @@ fn a_signal_ends_any_command_that_is_process_1() {
     ] {
         for signal in [Signal::TERM, Signal::HUP] {
             let Some(mut command) = as_process_1() else {
-                return eprintln!("skipped: this machine allows no namespaces");
+                return;
             };
             command.arg(RAFT).args(words).current_dir(&hosts.dir);
             let mut process = Process(command.stdout(Stdio::piped()).spawn().expect("unshare"));
@@ -96,7 +101,7 @@ fn children_inherit_the_operators_setting_for_huge_pages() {
             read()
         };
         let Some(expected) = setting(&Command::new(&script)) else {
-            return eprintln!("skipped: this machine has no Perl");
+            return skip("perl");
         };
         let [exec, hook] = [Hosts::new(1), Hosts::new(1)];
         let mut commands = [exec.member("exec", 1, &[]), hook.member("node", 1, &[])];

@@ -8,6 +8,7 @@ use std::process::Command;
 
 use super::QUICK;
 use crate::common::hosts::{Hosts, Node, raft, said};
+use crate::common::skip::skip;
 
 const SERVICE: u32 = 65_532;
 const AS_SERVICE: &str = "--reuid=65532 --regid=65532 --clear-groups";
@@ -31,7 +32,7 @@ impl Host {
         };
         let given = chown(host.home(), Some(SERVICE), Some(SERVICE));
         if given.is_err() || !works(AS_SERVICE) || !works(POWERLESS) {
-            eprintln!("skipped: this test needs root and setpriv");
+            skip("root");
             return None;
         }
         Some(host)
@@ -165,4 +166,24 @@ fn a_fence_that_root_has_used_still_admits_the_service() {
     chown(host.home().join("fence.lock"), Some(0), Some(0)).expect("a file");
     set_mode(&host.home().join("fence.lock"), 0o644);
     fence(AS_SERVICE, 3);
+}
+
+#[test]
+fn a_link_does_not_make_root_give_away_its_own_files() {
+    let Some(host) = Host::new() else { return };
+    let (data, own) = (host.home(), host.0.dir.path().join("own"));
+    fs::create_dir(&own).expect("a directory");
+    for folder in [&data, &own] {
+        fs::write(folder.join("file"), "").expect("a file");
+    }
+    symlink(&own, data.join("folder")).expect("a link");
+    symlink(own.join("file"), data.join("soft")).expect("a link");
+    let owner = raft_files::Owner::of(&data.join("state"));
+    owner.give(&data.join("folder/file"));
+    owner.give(&data.join("soft"));
+    fs::hard_link(own.join("file"), data.join("hard")).expect("a link");
+    owner.give(&data.join("hard"));
+    owner.give(&data.join("file"));
+    let user_of = |folder: &Path| folder.join("file").metadata().expect("a file").uid();
+    assert_eq!([user_of(&data), user_of(&own)], [SERVICE, 0]);
 }

@@ -19,6 +19,7 @@ use rustls::{ClientConfig, ClientConnection, RootCertStore, StreamOwned};
 
 use crate::common::PATIENCE;
 use crate::common::hosts::{Hosts, Node, raft, said};
+use crate::common::skip::skip;
 
 /// Writes NAME.crt and NAME.key for the address of a node.
 fn certify(hosts: &Hosts, name: &str, id: u64) {
@@ -93,7 +94,7 @@ fn clients_use_the_store_over_tls() {
     ];
     match Command::new("redis-cli").args(words).output() {
         Ok(output) => assert_eq!(output.stdout, b"kept\n", "{output:?}"),
-        Err(_) => eprintln!("skipped: redis-cli is missing"),
+        Err(_) => skip("redis-cli"),
     }
 }
 

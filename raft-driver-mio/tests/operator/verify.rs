@@ -11,6 +11,7 @@ use rustix::process::Signal;
 
 use super::QUICK;
 use crate::common::hosts::{Hosts, Node, raft, said};
+use crate::common::skip::skip;
 
 /// A node with two keys, and the option with the address of its store.
 fn one() -> (Hosts, Node, String) {
@@ -163,7 +164,7 @@ fn a_directory_on_a_read_only_mount_is_verified() {
         output.ok().and_then(|output| output.status.code())
     };
     if on_mount(&["true"]) != Some(0) {
-        return eprintln!("skipped: this machine allows no namespaces");
+        return skip("namespaces");
     }
     let words = [env!("CARGO_BIN_EXE_raft"), "verify", &hosts.path(1)];
     assert_eq!(on_mount(&words), Some(75));

@@ -1,7 +1,10 @@
 //! The same commands get the same replies from this store and from Redis. Requires `redis-server`.
 
+#[path = "../../../tests/skip.rs"]
+mod skip;
+
 use std::cell::RefCell;
-use std::io::{self, BufRead, BufReader, Write};
+use std::io::{BufRead, BufReader, Write};
 use std::os::unix::net::UnixStream;
 use std::path::PathBuf;
 use std::process::{Child, Command, Stdio};
@@ -29,12 +32,8 @@ impl Redis {
             .spawn();
         match process {
             Ok(process) => Some(Redis { process, socket }),
-            Err(error) => {
-                // Bypass the test harness, which hides the output of passing tests.
-                let _ = writeln!(
-                    io::stderr(),
-                    "SKIPPED: redis-server does not start: {error}"
-                );
+            Err(_) => {
+                skip::skip("redis-server");
                 None
             }
         }
