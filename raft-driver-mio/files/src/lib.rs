@@ -322,7 +322,7 @@ fn is_file(path: &Path) -> Result<bool, StoreError> {
     }
 }
 
-/// The syncs of files and directories are tested at the system call level, in `tests/exec/hung.rs` of raft-driver-mio.
+/// The syncs of files and directories are tested at the system call level, in `tests/operator/syncs.rs` and `tests/exec/hung.rs` of raft-driver-mio.
 #[cfg(test)]
 mod tests {
     use super::*;

@@ -3,12 +3,12 @@
 use std::fs;
 use std::io::{ErrorKind, Read, Write};
 use std::net::TcpStream;
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 use std::sync::mpsc::channel;
 use std::thread;
 use std::time::Duration;
 
-use nix::libc::{SYS_fdatasync, SYS_fsync, SYS_pwrite64, SYS_write};
+use nix::libc::{SYS_fdatasync, SYS_pwrite64, SYS_write};
 use nix::sys::ptrace;
 use nix::sys::wait::{WaitPidFlag, WaitStatus, waitpid};
 use nix::unistd::Pid as NixPid;
@@ -255,33 +255,6 @@ fn the_data_directory_stays_locked_until_the_log_is_closed() {
     assert!(calls.any(|call| call == SYS_fdatasync));
     drop(disk);
     assert_eq!(member.wait(), Some(0));
-}
-
-/// The log will be truncated up to the snapshot, so the snapshot's directory entry must survive a crash.
-#[test]
-fn the_snapshot_directory_is_synced_before_the_node_is_notified() {
-    let hosts = Hosts::new(1);
-    let member = hosts.start(1, &["--kv=127.0.0.1:0"]);
-    let mut client = client_of(&member);
-    let image = Stopped::new(member.pid(), "raft-image");
-    // A snapshot is due after 32 MiB.
-    let writer = thread::spawn(move || {
-        let value = "v".repeat(1 << 20);
-        let set = format!("*3\r\n$3\r\nSET\r\n$3\r\nkey\r\n$1048576\r\n{value}\r\n");
-        for _ in 0..33 {
-            client.write_all(set.as_bytes()).expect("sent");
-            expect_ok(&mut client);
-        }
-    });
-    let has_name = |directory: &Path| {
-        let mut files = fs::read_dir(directory).expect("snapshots").flatten();
-        files.any(|file| file.path().extension().is_none())
-    };
-    let mut syncs = image.calls().filter(|(call, _)| *call == SYS_fsync);
-    assert!(syncs.any(|(_, file)| file.ends_with("snapshots") && has_name(&file)));
-    drop(syncs);
-    drop(image);
-    writer.join().expect("all answers");
 }
 
 #[test]

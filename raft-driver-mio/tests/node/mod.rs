@@ -26,6 +26,6 @@ mod refusals;
 mod reload;
 mod replays;
 #[cfg(feature = "replication")]
-mod replicated;
+pub(crate) mod replicated;
 mod status;
 mod trace;

@@ -17,6 +17,7 @@ mod metrics;
 mod process;
 mod root;
 mod status;
+mod syncs;
 mod systemd;
 mod tls;
 mod tokens;

@@ -29,7 +29,7 @@ fn as_process_1() -> Option<Command> {
     Some(unshare())
 }
 
-fn child_of(parent: Pid) -> Option<Pid> {
+pub(super) fn child_of(parent: Pid) -> Option<Pid> {
     let children = fs::read_to_string(format!("/proc/{parent}/task/{parent}/children")).ok()?;
     Pid::from_raw(children.trim().parse().ok()?)
 }
