@@ -2,21 +2,85 @@
 //!
 //! The fuzz target `backup` includes this file, so it must not depend on the rest of the binary.
 
+use std::fmt;
 use std::io::{self, BufRead, Read, Write};
 
 use crc32fast::Hasher;
-use serde::{Deserialize, Serialize};
+use serde::de::{Error, SeqAccess, Visitor};
+use serde::{Deserialize, Deserializer, Serialize};
 
 /// A log entry holds up to 5 MiB, and JSON needs up to six bytes to encode one.
 const MAX_LINE: usize = 32 << 20;
+/// The last line has only four numbers.
+const MAX_SUMMARY: usize = 1 << 10;
 
 /// A byte string in JSON.
-#[derive(Debug, PartialEq, Serialize, Deserialize)]
+#[derive(Debug, PartialEq, Serialize)]
 #[serde(untagged)]
 pub(crate) enum Text {
     Text(String),
     /// Bytes that are not valid UTF-8.
     Numbers(Vec<u8>),
+}
+
+/// A derived implementation would first buffer each number of an array, in 32 bytes.
+impl<'de> Deserialize<'de> for Text {
+    fn deserialize<D: Deserializer<'de>>(input: D) -> Result<Text, D::Error> {
+        input.deserialize_any(TextVisitor)
+    }
+}
+
+struct TextVisitor;
+
+impl<'de> Visitor<'de> for TextVisitor {
+    type Value = Text;
+
+    fn expecting(&self, f: &mut fmt::Formatter) -> fmt::Result {
+        f.write_str("a string or an array of bytes")
+    }
+
+    fn visit_str<E>(self, text: &str) -> Result<Text, E> {
+        Ok(Text::Text(text.to_owned()))
+    }
+
+    fn visit_seq<A: SeqAccess<'de>>(self, mut numbers: A) -> Result<Text, A::Error> {
+        let mut bytes = Vec::new();
+        while let Some(Number(number)) = numbers.next_element()? {
+            bytes.push(number.try_into().map_err(A::Error::custom)?);
+        }
+        Ok(Text::Numbers(bytes))
+    }
+}
+
+/// A `u64` whose error does not quote a string that it finds instead. With escapes, that could take six times the size of the line.
+struct Number(u64);
+
+impl<'de> Deserialize<'de> for Number {
+    fn deserialize<D: Deserializer<'de>>(input: D) -> Result<Number, D::Error> {
+        input.deserialize_any(NumberVisitor)
+    }
+}
+
+struct NumberVisitor;
+
+impl Visitor<'_> for NumberVisitor {
+    type Value = Number;
+
+    fn expecting(&self, f: &mut fmt::Formatter) -> fmt::Result {
+        f.write_str("a number")
+    }
+
+    fn visit_u64<E>(self, number: u64) -> Result<Number, E> {
+        Ok(Number(number))
+    }
+
+    fn visit_str<E: Error>(self, _: &str) -> Result<Number, E> {
+        Err(E::custom("expected a number"))
+    }
+}
+
+fn optional_number<'de, D: Deserializer<'de>>(input: D) -> Result<Option<u64>, D::Error> {
+    Ok(Option::deserialize(input)?.map(|Number(number)| number))
 }
 
 impl From<&[u8]> for Text {
@@ -42,6 +106,7 @@ pub(crate) struct Entry {
     pub(crate) key: Text,
     pub(crate) value: Text,
     #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[serde(deserialize_with = "optional_number")]
     pub(crate) expires: Option<u64>,
 }
 
@@ -114,23 +179,28 @@ impl<R: BufRead> Reader<R> {
         let Some(line) = self.line()? else {
             return Err(self.damaged("the checksum is missing"));
         };
-        if let Ok(entry) = serde_json::from_slice(&line) {
+        // The checks before each parse keep it from quoting a long string in its error.
+        if !line.starts_with(b"\"")
+            && let Ok(entry) = serde_json::from_slice(&line)
+        {
             self.seen.add(&line);
             return Ok(Some(entry));
         }
-        let problem = match serde_json::from_slice::<Summary>(&line) {
-            Ok(summary) if summary != self.seen.with_term(summary.term) => {
+        let start = &line[..line.len().min(MAX_SUMMARY)];
+        let summary = serde_json::from_slice::<Summary>(start).ok();
+        let problem = match summary.filter(|_| start == line) {
+            Some(summary) if summary != self.seen.with_term(summary.term) => {
                 "the checksum does not match"
             }
-            Ok(_) if self.line()?.is_some() => "text follows the checksum",
-            Ok(summary) => {
+            Some(_) if self.line()?.is_some() => "text follows the checksum",
+            Some(summary) => {
                 self.term = summary.term;
                 return Ok(None);
             }
-            Err(_) if str::from_utf8(&line).is_err() => {
+            None if str::from_utf8(&line).is_err() => {
                 "not UTF-8; decompress the file, or save it as UTF-8"
             }
-            Err(_) => "expected a key with a value",
+            None => "expected a key with a value",
         };
         Err(self.damaged(problem))
     }
@@ -148,12 +218,13 @@ impl<R: BufRead> Reader<R> {
                 MAX_LINE => return Err(self.damaged("it is longer than 32 MiB")),
                 _ => {}
             }
-            let text = line
-                .strip_prefix("\u{feff}".as_bytes())
-                .unwrap_or(&line)
-                .trim_ascii();
-            if !text.is_empty() {
-                return Ok(Some(text.to_vec()));
+            let text = line.strip_prefix("\u{feff}".as_bytes()).unwrap_or(&line);
+            let start = line.len() - text.trim_ascii_start().len();
+            // Trim in place, because a copy would double the memory.
+            line.drain(..start);
+            line.truncate(line.trim_ascii_end().len());
+            if !line.is_empty() {
+                return Ok(Some(line));
             }
         }
     }

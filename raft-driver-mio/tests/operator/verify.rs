@@ -199,3 +199,31 @@ fn a_node_starts_after_a_torn_write_but_not_after_damage_as_verify_says() {
     node.line(&["kv_ready"]);
     assert_eq!(said(&mut raft(["kv", "get", "b", &kv])).1, "kept\n");
 }
+
+#[test]
+#[cfg(target_os = "linux")]
+fn a_long_line_is_refused_under_a_memory_cap() {
+    let hosts = Hosts::new(1);
+    let (numbers, escapes) = ("1,".repeat(5 << 20), "\x7f".repeat(30 << 20));
+    for line in [
+        format!(r#"{{"key":"a","value":[{numbers}1]}}"#),
+        format!(r#"{{"key":"a","value":["{escapes}"]}}"#),
+        format!(r#"{{"key":"a","value":"b","expires":"{escapes}"}}"#),
+        format!(r#"{{"keys":"{escapes}"}}"#),
+        format!(r#""{escapes}""#),
+    ] {
+        fs::write(hosts.path("backup"), &line).expect("a file");
+        let mut capped = Command::new("sh");
+        capped.args([
+            "-c",
+            r#"ulimit -c 0; ulimit -d 262144; exec "$0" verify "$1""#,
+        ]);
+        let (status, _, error) =
+            said(capped.args([env!("CARGO_BIN_EXE_raft"), &hosts.path("backup")]));
+        assert!(
+            status == Some(1) && error.contains("corrupt"),
+            "{}: {error}",
+            &line[..30]
+        );
+    }
+}
