@@ -39,7 +39,7 @@ pub(crate) fn run(args: Args) -> ExitCode {
 
 fn reload(args: &Args) -> Result<u8, Failure> {
     let response = match client::ask(&args.target.state_dir()?, &Request::Reload) {
-        Err(AskError::Refused(error)) if error.starts_with("invalid request") => {
+        Err(AskError::Refused(error)) if error.contains("unknown variant `reload`") => {
             let error = "the node still runs a release before 0.1.2: restart it, or send it SIGHUP";
             return Err(Failure::new(error.to_owned(), NO));
         }
