@@ -18,7 +18,7 @@ const MAX_FILE_LEN: u64 = 16 * 1024;
 /// # Key files
 ///
 /// A key file is a text file with one `ID:KEY` per line. `ID` is a decimal number from 0 to 255, and `KEY` is 32 random bytes, written as
-/// 64 hexadecimal digits. Blank lines and lines that start with `#` are ignored. A file holds 1 to [`Keyring::MAX_KEYS`] keys with distinct
+/// 64 hexadecimal digits. Blank lines are ignored, and `#` starts a comment. A file holds 1 to [`Keyring::MAX_KEYS`] keys with distinct
 /// ids.
 ///
 /// The file must be accessible only to its owner (mode 0600 or stricter). If root owns it, its group may also read it (0640), as is usual

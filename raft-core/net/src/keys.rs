@@ -38,9 +38,11 @@ impl Keyring {
     pub fn parse(text: &str) -> Result<Keyring, String> {
         let mut keys: Vec<ClusterKey> = Vec::with_capacity(Self::MAX_KEYS);
         for (index, line) in text.lines().enumerate() {
-            // A byte order mark can start any line, because key rotation concatenates files.
-            let line = line.trim_start_matches('\u{feff}').trim();
-            if line.is_empty() || line.starts_with('#') {
+            // Key rotation concatenates files. So a byte order mark can start any line, and if a file lacks its final line break, the
+            // next one's comment follows a key.
+            let line = line.split('#').next().unwrap_or_default();
+            let line = line.trim_matches(|it: char| it == '\u{feff}' || it.is_whitespace());
+            if line.is_empty() {
                 continue;
             }
             let in_line = |problem: String| format!("line {}: {problem}", index + 1);
@@ -112,6 +114,9 @@ fn parse_line(line: &str) -> Result<ClusterKey, String> {
     let id = id.trim().parse();
     let id = id.map_err(|_| "no key id precedes the colon; use a number from 0 to 255")?;
     let digits = digits.trim();
+    if digits.len() > 2 * KEY_LEN && digits.contains(':') {
+        return Err("it has more than one colon; put each key on its own line".to_owned());
+    }
     if digits.len() != 2 * KEY_LEN {
         return Err(format!(
             "the key is {} characters long; it must be 64 hexadecimal digits",
