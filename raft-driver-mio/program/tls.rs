@@ -37,7 +37,7 @@ pub(crate) fn client(authorities: &Path) -> Result<Arc<ClientConfig>, String> {
 }
 
 fn read(option: &str, path: &Path) -> Result<Zeroizing<String>, String> {
-    let text = file::read(&path::expand(option, path)?).map(Zeroizing::new);
+    let text = file::read_pem(&path::expand(option, path)?).map(Zeroizing::new);
     text.map_err(|error| {
         wrong(
             option,

@@ -17,7 +17,7 @@ pub(super) struct Quota {
 impl Quota {
     /// `None` if there is no limit, or if the control groups are not visible.
     pub(super) fn find() -> Option<Quota> {
-        let read = |path| fs::read_to_string(path).ok();
+        let read = |path| crate::input::file::read_proc(path).ok();
         Quota::find_in(&read("/proc/self/cgroup")?, &read("/proc/self/mountinfo")?)
     }
 

@@ -124,7 +124,7 @@ fn children_among_all() -> io::Result<Vec<Pid>> {
 
 /// The parent of a process, or `None` if the process has exited or belongs to another user.
 fn parent(pid: Pid) -> io::Result<Option<Pid>> {
-    let stat = match fs::read_to_string(format!("/proc/{pid}/stat")) {
+    let stat = match crate::input::file::read_proc(format!("/proc/{pid}/stat")) {
         Ok(stat) => stat,
         Err(error) if error.kind() == ErrorKind::NotFound => return Ok(None),
         // With `hidepid=1` (systemd's ProtectProc=noaccess), /proc lists other users' processes but denies access to them. Skipping those

@@ -9,11 +9,13 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Mutex, PoisonError};
 
 use rustix::fs::OFlags;
+use zeroize::Zeroizing;
 
 const MAX_LENGTH: usize = 1 << 20;
+const BYTE_ORDER_MARK: &[u8] = "\u{feff}".as_bytes();
 
 /// Caches the content of pipes, which can be read only once, because a process parses its options several times.
-static PIPES: Mutex<BTreeMap<PathBuf, String>> = Mutex::new(BTreeMap::new());
+static PIPES: Mutex<BTreeMap<PathBuf, Vec<u8>>> = Mutex::new(BTreeMap::new());
 
 static REFUSES_NEW_PIPES: AtomicBool = AtomicBool::new(false);
 
@@ -38,9 +40,28 @@ fn open(path: &Path) -> io::Result<File> {
 
 /// Reads a file or a pipe as text, and removes any byte order mark.
 pub(crate) fn read(path: &Path) -> io::Result<String> {
+    String::from_utf8(read_bytes(path)?).map_err(|_| not_utf8())
+}
+
+/// Like [`read`], but accepts any encoding that extends ASCII. OpenSSL writes names in Latin-1 between the sections of a PEM file.
+pub(crate) fn read_pem(path: &Path) -> io::Result<String> {
+    let bytes = Zeroizing::new(read_bytes(path)?);
+    let text = String::from_utf8_lossy(&bytes);
+    match text.contains("-----BEGIN ") || str::from_utf8(&bytes).is_ok() {
+        true => Ok(text.into_owned()),
+        false => Err(not_utf8()),
+    }
+}
+
+fn not_utf8() -> io::Error {
+    io::Error::other("the file is not valid UTF-8: save it as UTF-8")
+}
+
+/// Like [`read`], for any content.
+pub(crate) fn read_bytes(path: &Path) -> io::Result<Vec<u8>> {
     let mut pipes = PIPES.lock().unwrap_or_else(PoisonError::into_inner);
-    if let Some(text) = pipes.get(path) {
-        return Ok(text.clone());
+    if let Some(bytes) = pipes.get(path) {
+        return Ok(bytes.clone());
     }
     let (file, mut bytes) = (open(path)?, Vec::new());
     (&file)
@@ -49,11 +70,16 @@ pub(crate) fn read(path: &Path) -> io::Result<String> {
     if bytes.len() > MAX_LENGTH {
         return Err(io::Error::other("the file is longer than 1 MiB"));
     }
-    let text = String::from_utf8(bytes)
-        .map_err(|_| io::Error::other("the file is not valid UTF-8: save it as UTF-8"))?;
-    let text = text.trim_start_matches('\u{feff}').to_owned();
-    if !file.metadata()?.is_file() {
-        pipes.insert(path.to_owned(), text.clone());
+    while bytes.starts_with(BYTE_ORDER_MARK) {
+        bytes.drain(..BYTE_ORDER_MARK.len());
     }
-    Ok(text)
+    if !file.metadata()?.is_file() {
+        pipes.insert(path.to_owned(), bytes.clone());
+    }
+    Ok(bytes)
+}
+
+/// Reads a file in `/proc`. It may show any name of a mount or a process, and those need not be UTF-8.
+pub(crate) fn read_proc(path: impl AsRef<Path>) -> io::Result<String> {
+    Ok(String::from_utf8_lossy(&std::fs::read(path)?).into_owned())
 }

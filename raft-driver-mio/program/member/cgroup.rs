@@ -8,7 +8,7 @@ const UNLIMITED: u64 = 1 << 62;
 
 /// The memory that this process may use, in bytes. `None` if there is no limit, or if the control groups are not visible.
 pub(super) fn memory_limit() -> Option<u64> {
-    let read = |path| fs::read_to_string(path).ok();
+    let read = |path| crate::input::file::read_proc(path).ok();
     memory_limit_in(&read("/proc/self/cgroup")?, &read("/proc/self/mountinfo")?)
 }
 

@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::io::{self, ErrorKind};
 use std::net::SocketAddr;
+use std::ops::RangeInclusive;
 use std::time::SystemTime;
 
 use raft_core::NodeId;
@@ -39,7 +40,13 @@ impl Access {
 
     /// The earliest date at which a certificate in the chain expires, or `None` without TLS.
     pub fn certificate_expiry(&self) -> Option<SystemTime> {
-        self.tls.as_ref()?.expiry
+        self.validity().iter().flatten().map(|it| *it.end()).min()
+    }
+
+    /// For the `raft` binary, which checks the dates of each certificate in the [chain](Access::chain) at a reload.
+    #[doc(hidden)]
+    pub fn validity(&self) -> &[Option<RangeInclusive<SystemTime>>] {
+        self.tls.as_ref().map_or(&[], |tls| &tls.validity)
     }
 
     /// For the `raft` binary, which compares chains at a reload.

@@ -9,9 +9,11 @@ use crate::common::hosts::{Hosts, Node, leader};
 use crate::common::skip::skip;
 use crate::common::wait_until;
 
-/// Makes the root of the control groups show a limit of 128 MiB, in both versions. The real groups stay as they are.
+/// Makes the root of the control groups show a limit of 128 MiB, in both versions. The real groups stay as they are. An unrelated
+/// mount has a name that is not UTF-8.
 const SHOW_LIMIT: &str = "mount -t tmpfs none /sys/fs/cgroup; mkdir /sys/fs/cgroup/memory
 echo 134217728 | tee /sys/fs/cgroup/memory.max >/sys/fs/cgroup/memory/memory.limit_in_bytes
+odd=$(printf '/sys/fs/cgroup/\\374'); mkdir $odd; mount -t tmpfs none $odd
 exec \"$@\"";
 
 /// A command that runs its arguments in a mount namespace with that limit.

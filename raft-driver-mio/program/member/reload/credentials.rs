@@ -28,7 +28,7 @@ impl Credentials {
         let configuration = var_os("CONFIGURATION_DIRECTORY").unwrap_or_default();
         let text = |path: &Path| {
             path.is_file()
-                .then(|| file::read(path).ok().map(Zeroizing::new))?
+                .then(|| file::read_bytes(path).ok().map(Zeroizing::new))?
         };
         let copies = directory.read_dir().into_iter().flatten().flatten();
         let originals = copies.filter_map(|copy| {

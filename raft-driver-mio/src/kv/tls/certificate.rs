@@ -1,13 +1,15 @@
 //! Reads the store's certificate chain and its key. A chain is read completely or refused: with a certificate missing, the server would
 //! start without a complaint, and no client would trust it.
 
+use std::ops::RangeInclusive;
 use std::sync::Arc;
-use std::time::{Duration, SystemTime};
+use std::time::{SystemTime, UNIX_EPOCH};
 
-use rustls::client::verify_server_cert_signed_by_trust_anchor;
-use rustls::pki_types::{CertificateDer, PrivateKeyDer, UnixTime, pem::PemObject};
-use rustls::server::ParsedCertificate;
-use rustls::{CertificateError, Error, RootCertStore, ServerConfig};
+use rustls::pki_types::{CertificateDer, PrivateKeyDer, pem::PemObject};
+use rustls::{Error, RootCertStore, ServerConfig};
+use x509_cert::certificate::{CertificateInner, Raw};
+use x509_cert::der::Decode;
+use zeroize::Zeroizing;
 
 const BEGIN: &str = "-----BEGIN CERTIFICATE-----";
 const END: &str = "-----END CERTIFICATE-----";
@@ -31,14 +33,16 @@ pub(in crate::kv) struct Certificate {
     pub(super) server: Arc<ServerConfig>,
     /// In DER format.
     pub(in crate::kv) chain: Vec<Vec<u8>>,
-    /// The earliest expiry date in the chain.
-    pub(in crate::kv) expiry: Option<SystemTime>,
+    /// When each of them is valid, if its dates can be read.
+    pub(in crate::kv) validity: Vec<Option<RangeInclusive<SystemTime>>>,
 }
 
 impl Certificate {
     #[allow(deprecated, reason = "ring is not post-quantum, but QUIC needs it")]
     pub(in crate::kv) fn read(chain: &str, key: &str) -> Result<Certificate, String> {
+        reject_other_formats(chain)?;
         let chain = read_certificates(chain)?;
+        let key = Zeroizing::new(key.replace("-----BEGIN ", "\n-----BEGIN "));
         // The parser's error may quote the key.
         let key = PrivateKeyDer::from_pem_slice(key.as_bytes());
         let key = key.or(Err(
@@ -62,7 +66,7 @@ impl Certificate {
             })?;
         Ok(Certificate {
             server: Arc::new(server),
-            expiry: chain.iter().filter_map(expiry).min(),
+            validity: chain.iter().map(validity).collect(),
             chain: chain.iter().map(|it| it.to_vec()).collect(),
         })
     }
@@ -78,11 +82,29 @@ fn key_problem(key: &PrivateKeyDer) -> &'static str {
     }
 }
 
+/// The lines of `pem` without those that are commented out.
+fn lines(pem: &str) -> impl Iterator<Item = &str> {
+    pem.split_inclusive('\n')
+        .filter(|line| !line.trim_start().starts_with('#'))
+}
+
+/// A section such as `TRUSTED CERTIFICATE` cannot be sent to clients, and skipping it would leave a gap in the chain.
+fn reject_other_formats(chain: &str) -> Result<(), String> {
+    let sections = lines(chain).flat_map(|line| line.split("-----BEGIN ").skip(1));
+    let mut labels = sections.filter_map(|section| section.split('-').next());
+    match labels.find(|label| label.ends_with(" CERTIFICATE")) {
+        Some(label) => Err(format!(
+            "a {label} cannot be a part of the chain: convert it with `openssl x509 -in FILE`"
+        )),
+        None => Ok(()),
+    }
+}
+
 /// Reads every certificate in `pem`. Other sections and comments are skipped.
 pub(in crate::kv) fn read_certificates(pem: &str) -> Result<Vec<CertificateDer<'static>>, String> {
     // The parser silently skips a section whose marker does not begin a line. That happens when `cat` joins files that have a byte order
     // mark or lack the final line break.
-    let pem = pem.replace(BEGIN, &format!("\n{BEGIN}"));
+    let pem = String::from_iter(lines(pem)).replace(BEGIN, &format!("\n{BEGIN}"));
     let pem = pem.replace(END, &format!("\n{END}\n"));
     let corrupt = |number: usize| {
         format!(
@@ -101,8 +123,12 @@ pub(in crate::kv) fn read_certificates(pem: &str) -> Result<Vec<CertificateDer<'
         );
     }
     let is_marker = |line: &&str| {
-        line.contains("CERTIFICATE-")
-            || line.contains("-BEGIN CERTIFICATE") && !line.contains("REQUEST")
+        let parts = [
+            "-BEGIN CERTIFICATE",
+            "BEGIN CERTIFICATE-",
+            "END CERTIFICATE-",
+        ];
+        parts.iter().any(|part| line.contains(part)) && !line.contains("REQUEST")
     };
     let markers = pem.lines().filter(is_marker).count();
     let last_line = pem.rsplit(['\n', '\u{feff}']).next().unwrap_or_default();
@@ -116,17 +142,10 @@ pub(in crate::kv) fn read_certificates(pem: &str) -> Result<Vec<CertificateDer<'
     }
 }
 
-/// rustls reveals the date only in an error, so this verifies the certificate at the end of time.
-fn expiry(certificate: &CertificateDer) -> Option<SystemTime> {
-    let certificate = ParsedCertificate::try_from(certificate).ok()?;
-    let (roots, never) = (
-        RootCertStore::empty(),
-        UnixTime::since_unix_epoch(Duration::MAX),
-    );
-    match verify_server_cert_signed_by_trust_anchor(&certificate, &roots, &[], never, &[]) {
-        Err(Error::InvalidCertificate(CertificateError::ExpiredContext { not_after, .. })) => {
-            SystemTime::UNIX_EPOCH.checked_add(Duration::from_secs(not_after.as_secs()))
-        }
-        _ => None,
-    }
+fn validity(certificate: &CertificateDer) -> Option<RangeInclusive<SystemTime>> {
+    let certificate = CertificateInner::<Raw>::from_der(certificate).ok()?;
+    let dates = certificate.tbs_certificate().validity();
+    let [first, last] =
+        [dates.not_before, dates.not_after].map(|it| UNIX_EPOCH + it.to_unix_duration());
+    Some(first..=last)
 }
