@@ -1,8 +1,10 @@
-//! Warns before the store's certificate expires.
+//! Warns before the store's certificate expires, and keeps one that clients would reject from replacing it.
 
+use std::fmt;
 use std::time::{Duration, SystemTime};
 
 use raft_core::NodeId;
+use raft_driver_mio::kv::Access;
 use tracing::{error, warn};
 
 const DAY: Duration = Duration::from_secs(24 * 3600);
@@ -59,6 +61,55 @@ impl Reminder {
         self.last = Some(((expiry, stage), now));
         Some(stage)
     }
+}
+
+/// A certificate that clients would reject, with its position in the chain.
+pub(super) enum Unusable {
+    Expired(usize, SystemTime),
+    NotYetValid(usize, SystemTime),
+}
+
+impl Unusable {
+    pub(super) fn valid_from(&self) -> Option<SystemTime> {
+        match self {
+            Unusable::Expired(..) => None,
+            Unusable::NotYetValid(_, from) => Some(*from),
+        }
+    }
+}
+
+impl fmt::Display for Unusable {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Unusable::Expired(number, at) => write!(
+                f,
+                "certificate {number} expired at {}: renew it, or check this host's clock",
+                date(*at)
+            ),
+            Unusable::NotYetValid(number, at) => write!(
+                f,
+                "certificate {number} is not valid before {}: wait until the node loads it then, or check this host's clock",
+                date(*at)
+            ),
+        }
+    }
+}
+
+/// Checks the dates of the certificates that `new` adds. One that is already in use makes nothing worse, and must not block a renewal.
+pub(super) fn check_renewal(old: &Access, new: &Access, now: SystemTime) -> Result<(), Unusable> {
+    for (number, (certificate, validity)) in (1..).zip(new.chain().iter().zip(new.validity())) {
+        match validity {
+            _ if old.chain().contains(certificate) => {}
+            Some(dates) if *dates.end() < now => {
+                return Err(Unusable::Expired(number, *dates.end()));
+            }
+            Some(dates) if now < *dates.start() => {
+                return Err(Unusable::NotYetValid(number, *dates.start()));
+            }
+            _ => {}
+        }
+    }
+    Ok(())
 }
 
 pub(super) fn date(time: SystemTime) -> String {

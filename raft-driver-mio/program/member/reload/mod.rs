@@ -38,10 +38,6 @@ pub(super) use secret::Values;
 /// How often the files are read. Notifications alone would miss network file systems, and links further up the path.
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
 
-/// How long a requested reload waits for a process that is writing one of the files.
-const WRITER_TIMEOUT: Duration = Duration::from_secs(2);
-const WRITER_POLL_INTERVAL: Duration = Duration::from_millis(20);
-
 /// What a reload may change, as it is now in use.
 pub(super) struct Reloader {
     node: Handle,
@@ -64,16 +60,16 @@ impl Reloader {
         peers: &[Peer],
         values: Values,
     ) -> Result<Reloader, String> {
-        let (credentials, mut writers) = (Credentials::of_service(), Writers::default());
+        let credentials = Credentials::of_service();
         Ok(Reloader {
             peers: other_nodes(peers, node.id()),
-            secrets: Secret::all(options, &credentials, &mut writers)?,
+            secrets: Secret::all(options, &credentials)?,
             node,
             server,
             raw_options,
             values,
             credentials,
-            writers,
+            writers: Writers::default(),
             reminder: Reminder::default(),
         })
     }
@@ -106,8 +102,9 @@ impl Reloader {
     /// Applies each secret whose files have changed and settled.
     fn poll(&mut self, now: Duration) {
         let mut secrets = std::mem::take(&mut self.secrets);
+        let clocks = (now, SystemTime::now());
         for secret in &mut secrets {
-            let Some(values) = secret.poll(now, &self.values, &mut self.writers) else {
+            let Some(values) = secret.poll(clocks, &self.values, &mut self.writers) else {
                 continue;
             };
             match values.and_then(|values| self.apply(values)) {
@@ -152,15 +149,6 @@ impl Reloader {
     }
 
     fn try_reload(&mut self) -> Result<Vec<&'static str>, String> {
-        let deadline = Instant::now() + WRITER_TIMEOUT;
-        while self
-            .secrets
-            .iter()
-            .any(|it| it.is_being_written(&mut self.writers))
-            && Instant::now() < deadline
-        {
-            thread::sleep(WRITER_POLL_INTERVAL);
-        }
         let (options, raw_options) = config::read::<Options>(None)?;
         check_reloadable(&self.raw_options, &raw_options)?;
         let settings = options.settings()?;
@@ -172,9 +160,10 @@ impl Reloader {
         }
         let mut values = self.values.clone();
         values.access.addresses = options.store.access(options.kv.as_ref())?.addresses;
-        let secrets = Secret::all(&options, &self.credentials, &mut self.writers)?;
-        for secret in &secrets {
-            secret.read_now(&mut values, &mut self.writers)?;
+        let mut secrets = Secret::all(&options, &self.credentials)?;
+        // The operator says that the files are complete, so they need not settle.
+        for secret in &mut secrets {
+            values = secret.read(&values, SystemTime::now())?;
         }
         // Replace the addresses first, because the node may reject them.
         let replaced = self.node.replace_addresses(settings.peers.clone());

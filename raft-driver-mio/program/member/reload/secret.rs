@@ -1,15 +1,18 @@
 //! The files of one secret: the keys, the password, or the certificate with its private key.
 
+#[cfg(all(test, target_os = "linux"))]
+mod tests;
+
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
-use std::time::Duration;
+use std::time::{Duration, SystemTime};
 
 use raft_driver_mio::Keyring;
 use raft_driver_mio::kv::Access;
 
 use super::credentials::Credentials;
-use super::expiry::date;
-use super::settle::{Sample, Settle, Shape, truncation};
+use super::expiry::{check_renewal, date};
+use super::settle::{Sample, Settle};
 use super::writers::Writers;
 use crate::input::{file, path};
 use crate::member::options::Options;
@@ -45,14 +48,6 @@ impl Values {
         let expiry = self.access.certificate_expiry();
         let certificate = expiry.map(|at| format!("certificate: valid until {}", date(at)));
         keys.into_iter().chain(certificate).collect()
-    }
-
-    fn shape(&self, files: &Files) -> Shape<'_> {
-        match files {
-            Files::Keys(_) => Shape::Keys(self.keys.iter().flat_map(Keyring::ids).collect()),
-            Files::Password(_) => Shape::Password(self.access.password.as_deref().unwrap_or("")),
-            Files::Certificate(_) => Shape::Chain(self.access.chain().len()),
-        }
     }
 }
 
@@ -93,15 +88,7 @@ impl Files {
         ))
     }
 
-    /// `samples` are the files as they were just now.
-    fn read(&self, samples: &[Sample], values: &mut Values) -> Result<(), String> {
-        let mut files = self.paths().iter().zip(samples);
-        if let Some((path, _)) = files.find(|(_, file)| file.is_being_written) {
-            return Err(format!(
-                "{}: a process is still writing this file: wait until it has closed it, or touch the file if none has it open",
-                path.display()
-            ));
-        }
+    fn read(&self, values: &mut Values) -> Result<(), String> {
         match self {
             Files::Keys([path]) => values.keys = Some(keys::read(path)?),
             Files::Password([path]) => values.access.password = Some(store::read_password(path)?),
@@ -114,12 +101,11 @@ impl Files {
 fn sample(path: &Path, writers: &mut Writers) -> Sample {
     // Opening a pipe could block, and would take its content.
     let metadata = path.metadata().ok().filter(|it| it.is_file());
-    let text = metadata.as_ref().and_then(|_| file::read(path).ok());
+    let content = metadata.as_ref().and_then(|_| file::read_bytes(path).ok());
     Sample {
-        identity: metadata.as_ref().map(|it| (it.dev(), it.ino())),
         changed: metadata.map_or((0, 0), |it| (it.ctime(), it.ctime_nsec())),
-        text: text.unwrap_or_default().into(),
-        // Ask last, so that the answer covers all writes that the text shows.
+        content: content.unwrap_or_default().into(),
+        // Ask last, so that the answer covers all writes that the content shows.
         is_being_written: writers.is_writing(path),
     }
 }
@@ -128,18 +114,14 @@ pub(super) struct Secret {
     files: Files,
     /// Why the node cannot see changes to one of the files, if it is a credential.
     stale_credential: Option<String>,
-    /// The files from which the value in use was read.
-    in_use: Vec<Sample>,
     settle: Settle,
+    /// When to read the files again, if they hold a certificate that is not valid yet.
+    retry_at: Option<SystemTime>,
 }
 
 impl Secret {
     /// The secrets that `options` name.
-    pub(super) fn all(
-        options: &Options,
-        credentials: &Credentials,
-        writers: &mut Writers,
-    ) -> Result<Vec<Secret>, String> {
+    pub(super) fn all(options: &Options, credentials: &Credentials) -> Result<Vec<Secret>, String> {
         let find = |option, path: &Option<PathBuf>| {
             let path = path.as_ref().map(|path| path::expand(option, path));
             Ok::<_, String>(path.transpose()?.map(|path| credentials.original(path)))
@@ -153,23 +135,22 @@ impl Secret {
             all.extend(password.map(|path| Files::Password([path])));
             all.extend(chain.zip(key).map(|pair| Files::Certificate(pair.into())));
         }
-        let secret = |files: Files| Secret {
+        Ok(all
+            .into_iter()
+            .map(|files| Secret::new(files, credentials))
+            .collect())
+    }
+
+    fn new(files: Files, credentials: &Credentials) -> Secret {
+        Secret {
             stale_credential: files
                 .paths()
                 .iter()
                 .find_map(|path| credentials.stale(path)),
-            in_use: files.sample(writers),
             settle: Settle::default(),
+            retry_at: None,
             files,
-        };
-        Ok(all.into_iter().map(secret).collect())
-    }
-
-    pub(super) fn is_being_written(&self, writers: &mut Writers) -> bool {
-        self.files
-            .paths()
-            .iter()
-            .any(|path| writers.is_writing(path))
+        }
     }
 
     /// Why a reload cannot see what the operator has changed.
@@ -179,51 +160,45 @@ impl Secret {
             .or_else(|| self.stale_credential.clone())
     }
 
-    /// Reads the files of a new `Secret` on request. The operator says that they are complete, so they need not settle.
-    pub(super) fn read_now(
-        &self,
-        values: &mut Values,
-        writers: &mut Writers,
-    ) -> Result<(), String> {
-        self.files.read(&self.in_use, values)?;
-        let mut files = self.files.paths().iter().zip(&self.in_use);
-        match files.find(|(path, before)| sample(path, writers) != **before) {
-            Some((path, _)) => Err(format!(
-                "{}: the file changed while it was read: reload again when it is complete",
-                path.display()
-            )),
-            None => Ok(()),
+    /// Returns `old` with the secret that the files hold now, or why they are refused.
+    pub(super) fn read(&mut self, old: &Values, wall_clock: SystemTime) -> Result<Values, String> {
+        let mut new = old.clone();
+        self.files.read(&mut new)?;
+        if let Files::Certificate([chain, _]) = &self.files
+            && let Err(unusable) = check_renewal(&old.access, &new.access, wall_clock)
+        {
+            self.retry_at = unusable.valid_from();
+            return Err(format!("kv-tls-cert-file: {}: {unusable}", chain.display()));
         }
+        Ok(new)
     }
 
-    /// Once for each settled state of the files, returns `old` with their secret, or why they are refused.
+    /// [Reads](Secret::read) each state of the files once, when it has settled and no process is writing them.
     pub(super) fn poll(
         &mut self,
-        now: Duration,
+        (now, wall_clock): (Duration, SystemTime),
         old: &Values,
         writers: &mut Writers,
     ) -> Option<Result<Values, String>> {
+        if self.retry_at.take_if(|at| *at <= wall_clock).is_some() {
+            self.settle = Settle::default();
+        }
         let samples = self.files.sample(writers);
         if !self.settle.has_settled(now, &samples) {
             return None;
         }
-        let mut new = old.clone();
-        let read = self.files.read(&samples, &mut new);
+        let mut files = self.files.paths().iter().zip(&samples);
+        if let Some((path, _)) = files.find(|(_, file)| file.is_being_written) {
+            return Some(Err(format!(
+                "{}: a process is still writing this file: wait until it has closed it, or run raft reload if it is complete",
+                path.display()
+            )));
+        }
+        let new = self.read(old, wall_clock);
         if self.files.sample(writers) != samples {
             self.settle = Settle::default();
             return None;
         }
-        if let Some(error) = read.err().or_else(|| self.files.stale_mount()) {
-            return Some(Err(error));
-        }
-        let before = (self.in_use.first()?, old.shape(&self.files));
-        if let Some(sign) = truncation(before, (samples.first()?, new.shape(&self.files))) {
-            return Some(Err(format!(
-                "{}: the file looks half-written, because {sign}: write it again, or run raft reload if it is complete",
-                self.files.paths().first()?.display()
-            )));
-        }
-        self.in_use = samples;
-        Some(Ok(new))
+        Some(new.and_then(|new| self.files.stale_mount().map_or(Ok(new), Err)))
     }
 }

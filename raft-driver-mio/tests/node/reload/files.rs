@@ -98,37 +98,34 @@ fn secrets_follow_a_swapped_link() {
 }
 
 #[test]
-fn files_that_were_cut_short_change_nothing_until_they_are_complete() {
-    let (hosts, node) = start_node(&[1, 2]);
-    write(&hosts, "key", &keys(&[2]));
+fn an_invalid_file_holds_up_no_other_and_a_change_can_be_undone() {
+    let (hosts, node) = start_node(&[1]);
+    write(&hosts, "password", "");
+    // As `cat` joins a file without its final line break to one from `raft keygen`.
+    write(
+        &hosts,
+        "key",
+        &format!("{}# raft key file\n{}", keys(&[1]).trim_end(), keys(&[2])),
+    );
+    node.line(&["event=reload_failed", "is empty"]);
+    node.line(&["event=keys_replaced", "opens=1,2"]);
+    assert!(accepts(&hosts, "first"));
     write(&hosts, "password", "sec");
-    node.line(&[
-        "event=reload_failed",
-        "lacks the key that this node encrypts with",
-    ]);
-    node.line(&["event=reload_failed", "lost its final line break"]);
-    assert!(accepts(&hosts, "first") && !accepts(&hosts, "sec"));
-    // The password does not hold up the keys.
-    write(&hosts, "key", &keys(&[2, 1]));
-    let replaced = node.line(&["event=keys_replaced"]);
-    assert!(replaced.ends_with("seals_with=2 opens=2,1"), "{replaced}");
-    // The operator may insist.
-    assert_eq!(reload(&hosts).1.lines().next(), Some("changed: password"));
+    write(&hosts, "key", &keys(&[1]));
+    node.line(&["event=reloaded", "changed=password"]);
+    assert!(node.line(&["event=keys_replaced"]).ends_with("opens=1"));
     assert!(accepts(&hosts, "sec"));
 }
 
 #[test]
-fn a_stalled_writer_changes_nothing_until_it_closes_the_file() {
+fn a_stalled_writer_changes_nothing_until_it_closes_the_file_or_the_operator_reloads() {
     let (hosts, node) = start_node(&[2, 1]);
     // Its first line alone is a valid step of a rotation.
     let mut file = File::create(hosts.path("key")).expect("a file");
     file.write_all(keys(&[2]).as_bytes()).expect("written");
     node.line(&["event=reload_failed", "trigger=file", "still writing"]);
-    let (status, text) = reload(&hosts);
-    assert!(
-        status == Some(1) && text.contains("still writing"),
-        "{text}"
-    );
+    assert_eq!(reload(&hosts).1.lines().next(), Some("changed: keys"));
+    assert!(node.line(&["event=keys_replaced"]).ends_with("opens=2"));
     file.write_all(keys(&[1, 3]).as_bytes()).expect("written");
     drop(file);
     let replaced = node.line(&["event=keys_replaced"]);
@@ -178,8 +175,9 @@ fn a_reload_reports_exactly_what_changed() {
     let same = "nothing changed: the node was up to date\nkeys: encrypts with 1, accepts 1\n";
     assert_eq!(reload(&hosts), (Some(0), same.to_owned()));
 
-    // The password changes only in a reload that succeeds. Without its line break, it does not change by itself.
-    write(&hosts, "password", "second");
+    // The password changes only in a reload that succeeds. While its file is open, it does not change by itself.
+    let mut password = File::create(hosts.path("password")).expect("a file");
+    password.write_all(b"second").expect("written");
     write(&hosts, "key", "1:short\n");
     let (status, text) = reload(&hosts);
     assert!(status == Some(1) && text.contains("line 1"), "{text}");

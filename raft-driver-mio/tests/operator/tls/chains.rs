@@ -1,7 +1,7 @@
 //! Certificate chains, key types and expiry dates.
 
 use std::fs;
-use std::time::{Duration, UNIX_EPOCH};
+use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use raft_driver_mio::kv::Access;
 
@@ -72,6 +72,10 @@ fn a_chain_is_read_completely_or_refused() {
         windows(&own) + &windows(&middle),
         own.trim_end().to_owned() + middle.trim_end(),
         format!(
+            "{own}# ----INTERMEDIATE CERTIFICATE----\n{middle}# {}",
+            own.replace('\n', "\n# ")
+        ),
+        format!(
             "{key}subject=own\n{own}# middle\n{}",
             middle.replace('\n', "\n  ")
         ),
@@ -94,7 +98,7 @@ fn a_chain_is_read_completely_or_refused() {
         );
     }
     let relabelled = own.clone() + &middle.replace("CERTIFICATE", "TRUSTED CERTIFICATE");
-    assert!(length(&relabelled, &key).is_err_and(|it| it.starts_with("only 1 of")));
+    assert!(length(&relabelled, &key).is_err_and(|it| it.starts_with("a TRUSTED CERTIFICATE")));
     assert!(length(&(middle + &own), &key).is_err_and(|it| it.contains("does not match")));
 }
 
@@ -145,14 +149,17 @@ fn a_node_serves_a_whole_chain_warns_of_its_expiry_and_follows_a_renewal() {
     // A client reads all of its authorities too.
     certify(&hosts, "new", 1);
     let [root, new] = ["root.crt", "new.crt"].map(|name| read(&hosts, name));
-    write(&hosts, "both", &format!("{new}\u{feff}{root}"));
+    let trusted = openssl(&hosts, "x509 -in middle.crt -addtrust serverAuth");
+    let both = format!("{new}\u{feff}{root}{trusted}");
+    fs::write(
+        hosts.path("both"),
+        [b"Z\xfcrich\n", both.as_bytes()].concat(),
+    )
+    .expect("a file");
     check(&hosts, "both", "kv del a", 0, "");
     write(&hosts, "cut", &format!("{root}{}", &new[..100]));
     check(&hosts, "cut", "kv del a", 78, "certificate 2 is incomplete");
 
-    write(&hosts, "own.crt", &own);
-    node.line(&["event=reload_failed", "fewer certificates"]);
-    check(&hosts, "root.crt", "kv del a", 0, "");
     fs::rename(hosts.path("new.crt"), hosts.path("own.crt")).expect("a file");
     node.line(&["event=reload_failed", "does not match"]);
     check(&hosts, "root.crt", "kv del a", 0, "");
@@ -160,4 +167,58 @@ fn a_node_serves_a_whole_chain_warns_of_its_expiry_and_follows_a_renewal() {
     node.line(&["event=reloaded", "trigger=file changed=certificate"]);
     check(&hosts, "own.crt", "kv del a", 0, "");
     assert_eq!(exported_expiry(&hosts), expiry(&hosts, "own.crt"));
+}
+
+/// Creates NAME.crt for own.key. It is valid between these times, and has an extension that rustls does not know.
+fn issue_between(hosts: &Hosts, name: &str, times: [SystemTime; 2]) -> String {
+    let config = "[ca]\ndefault_ca=own\n[own]\ndatabase=index\nrand_serial=yes\nnew_certs_dir=.\ndefault_md=sha256\npolicy=any\n\
+                  x509_extensions=more\n[any]\ncommonName=supplied\n[more]\npolicyConstraints=critical,inhibitPolicyMapping:0\n";
+    fs::write(hosts.path("ca.cnf"), config).expect("a file");
+    fs::write(hosts.path("index"), "").expect("a file");
+    let [from, until] = times.map(|it| {
+        humantime::format_rfc3339_seconds(it)
+            .to_string()
+            .replace(['-', 'T', ':'], "")
+    });
+    openssl(
+        hosts,
+        &format!("req -new -key own.key -subj /CN={name} -out request"),
+    );
+    let signer = "ca -batch -notext -config ca.cnf -selfsign -keyfile own.key -in request";
+    openssl(
+        hosts,
+        &format!("{signer} -startdate {from} -enddate {until} -out {name}.crt"),
+    );
+    read(hosts, &format!("{name}.crt"))
+}
+
+#[test]
+fn a_certificate_is_loaded_only_between_its_dates() {
+    const HOUR: Duration = Duration::from_secs(3600);
+    let (hosts, node) = super::start();
+    let (own, now) = (read(&hosts, "own.crt"), SystemTime::now());
+    let append = |name, times| {
+        let chain = own.clone() + &issue_between(&hosts, name, times);
+        fs::write(hosts.path("own.crt"), chain).expect("a file");
+    };
+    for (times, problem) in [
+        ([now - 2 * HOUR, now - HOUR], "certificate 2 expired at"),
+        (
+            [now + HOUR, now + 2 * HOUR],
+            "certificate 2 is not valid before",
+        ),
+    ] {
+        append("unusable", times);
+        node.line(&["event=reload_failed", "trigger=file", problem]);
+        let (status, _, error) = hosts.ask(1, &["reload"]);
+        assert!(status == Some(1) && error.contains(problem), "{error}");
+        assert_eq!(exported_expiry(&hosts), expiry(&hosts, "own.crt"));
+    }
+    // The node usually reads this one too early. It must then come back to it.
+    append(
+        "soon",
+        [SystemTime::now() + Duration::from_secs(5), now + HOUR],
+    );
+    node.line(&["event=reloaded", "changed=certificate"]);
+    assert_eq!(exported_expiry(&hosts), expiry(&hosts, "soon.crt"));
 }
