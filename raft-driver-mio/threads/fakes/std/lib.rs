@@ -1,0 +1,9 @@
+//! The standard library with shuttle's threads, locks, channels and atomics. The scheduler may switch threads at each of their operations.
+
+pub use shuttle::thread;
+pub use std::*;
+
+pub mod sync {
+    pub use shuttle::sync::*;
+    pub use std::sync::OnceLock;
+}
