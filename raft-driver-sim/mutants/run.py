@@ -1,12 +1,12 @@
 #!/usr/bin/env python3
-"""Plants known bugs in a copy of the core, the member and the transport, and runs the layers of checks on it that must notice them.
+"""Plants known bugs in a copy of the core, the member, the transport and the driver, and runs the layers of checks on it that must notice them.
 
 usage: run.py [NAME [LAYER]]   NAME is a bug of bugs.toml, or "none" for the core without a bug, which must pass.
                                Default: "none" and all bugs, each with the layers that bugs.toml names for it.
        run.py --check          only check that all bugs can still be planted
        run.py --list           list bugs and layers
 
-One build, in target/mutants, holds all bugs. The variable RAFT_BUG chooses one when a test runs.
+One build, in target/mutants, holds all bugs. The variable PLANTED_BUG chooses one when a test runs.
 A test that takes five minutes counts as a failure.
 Exit status: 0 every bug is found by each of its layers; 1 a layer misses a bug, or fails without one;
 2 a bug cannot be planted, or the changed core does not compile.
@@ -24,12 +24,13 @@ WORK = Path(os.environ.get("CARGO_TARGET_DIR", ROOT / "target")).resolve() / "mu
 SOURCE, BUILD = WORK / "source", WORK / "build"
 NONE = "none"
 # For each file of bugs, how many layers must notice each one.
-FILES = {"bugs.toml": 2, "member.toml": 1}
+FILES = {"bugs.toml": 2, "member.toml": 1, "driver.toml": 1}
 BUGS = {bug["name"]: bug | {"least": least} for file, least in FILES.items() for bug in tomllib.loads((HERE / file).read_text())["bug"]}
 
 CORE = ["-p", "raft-core-tests"]
 REPLICA = ["-p", "raft-replica-tests"]
 SIM = ["-p", "raft-driver-sim-tests"]
+DRIVER = ["-p", "raft-driver-mio"]
 FUZZ = ["--manifest-path", "fuzz/Cargo.toml", "--no-default-features", "--test", "replay"]
 # The arguments of `cargo test`, before and after `--`.
 LAYERS = {
@@ -47,6 +48,11 @@ LAYERS = {
     "simulated-member": (SIM + ["--test", "all"], ["members::"]),
     "simulated-links": (SIM + ["--test", "unit"], ["wire::"]),
     "searched-member": (SIM + ["--test", "all"], ["search::"]),
+    "threads": (["--manifest-path", "raft-driver-mio/threads/Cargo.toml"], []),
+    "system-calls": (DRIVER + ["--test", "all"], ["syncs::"]),
+    "reload": (DRIVER + ["--test", "all"], ["reload::"]),
+    "reload-model": (DRIVER + ["--bin", "raft"], ["reload::secret::"]),
+    "exec": (DRIVER + ["--test", "all"], ["exec::faults::"]),
     "figure2": (FUZZ, ["figure2"]),
     "fuzz": (FUZZ, ["--skip", "figure2"]),
 }
@@ -54,7 +60,7 @@ PLANTED = """
 extern crate std as planted_std;
 pub(crate) fn planted(name: &str) -> bool {
     static BUG: planted_std::sync::OnceLock<Option<planted_std::string::String>> = planted_std::sync::OnceLock::new();
-    BUG.get_or_init(|| planted_std::env::var("RAFT_BUG").ok()).as_deref() == Some(name)
+    BUG.get_or_init(|| planted_std::env::var("PLANTED_BUG").ok()).as_deref() == Some(name)
 }
 """
 
@@ -68,6 +74,7 @@ def plant():
     """Returns the changed files."""
     core = ROOT / "raft-core" / "src"
     roots = [core / "lib.rs", *(ROOT / "raft-core" / name / "src" / "lib.rs" for name in ["replica", "net"])]
+    roots += [ROOT / "raft-driver-mio" / name for name in ["src/lib.rs", "files/src/lib.rs", "program/main.rs"]]
     changed = {root: root.read_text() + PLANTED for root in roots}
     for name, bug in BUGS.items():
         if len(bug["layers"]) < bug["least"] or not set(bug["layers"]) <= set(LAYERS):
@@ -105,7 +112,7 @@ def test(layer, bug=None, build_only=False):
     command = ["cargo", "test", "--locked", *build] + (["--no-run"] if build_only else ["--", *run])
     env = dict(os.environ, CARGO_TARGET_DIR=str(BUILD))
     if bug:
-        env["RAFT_BUG"] = bug
+        env["PLANTED_BUG"] = bug
     if build_only:
         done = subprocess.run(command, cwd=SOURCE, env=env, capture_output=True, text=True)
         if done.returncode != 0:
