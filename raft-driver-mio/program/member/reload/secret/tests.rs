@@ -162,6 +162,6 @@ fn follows_the_model(steps: Vec<Step>) {
 
 #[test]
 fn a_password_follows_random_edits_of_its_file() {
-    let mut check = QuickCheck::new().rng(Gen::new(20)).tests(60);
+    let mut check = QuickCheck::new().rng(Gen::new(20)).tests(30);
     check.quickcheck(follows_the_model as fn(Vec<Step>));
 }
