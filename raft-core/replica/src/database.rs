@@ -8,7 +8,7 @@ use std::time::Duration;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
-use crate::{At, StateMachine, Storage, WriteImage};
+use crate::{At, Fingerprinter, StateMachine, Storage, WriteImage};
 
 /// A transactional database that serves as its own snapshot. Wrap it in [`OnDisk`] to replicate it.
 ///
@@ -70,8 +70,18 @@ pub trait Database {
         progress: &BTreeMap<u64, Vec<u8>>,
     ) -> io::Result<()>;
 
-    /// A hash of the committed contents without the progress. The initial members compare it when they bootstrap, unless it is `None`.
+    /// A hash of the committed contents without the progress. The initial members compare it when they bootstrap, unless it is `None`. The
+    /// default uses [`pin_fingerprint`](Database::pin_fingerprint).
     fn fingerprint(&self) -> io::Result<Option<u64>> {
+        self.pin_fingerprint()?.map(|hash| hash()).transpose()
+    }
+
+    /// Pins the committed state as [`export`](Database::export) does, and returns a function that hashes it on another thread. Running
+    /// members [compare](crate::member::Admin::Compare) these hashes. With `None`, this member is not compared.
+    ///
+    /// Equal contents must have equal hashes, so leave out the progress and the layout of the files. An error of this method or of the
+    /// function fails only that comparison.
+    fn pin_fingerprint(&self) -> io::Result<Option<Fingerprinter>> {
         Ok(None)
     }
 
@@ -161,6 +171,10 @@ impl<D: Database> Storage for OnDisk<D> {
 
     fn fingerprint(&self) -> io::Result<Option<u64>> {
         self.0.fingerprint()
+    }
+
+    fn pin_fingerprint(&self) -> io::Result<Option<Fingerprinter>> {
+        self.0.pin_fingerprint()
     }
 
     fn database(&self) -> Option<&dyn Transactions<D::Command, D::Answer>> {

@@ -27,7 +27,8 @@
 //!
 //! `apply` must be deterministic, or the members diverge. It must not read a clock, a file or a random generator; [`At`] provides a
 //! time and a random seed from the log instead. It must not depend on the iteration order of a `HashMap` either. Test this with
-//! `raft_driver_sim::check`, which runs your state machine in a simulated cluster under faults.
+//! `raft_driver_sim::check`, which runs your state machine in a simulated cluster under faults. Running members also
+//! [compare](member::Admin::Compare) their states.
 //!
 //! # From a command to its result
 //!
@@ -165,4 +166,4 @@ pub use request::Prepared;
 pub use session::Session;
 pub use stamp::{Clock, Stamp};
 pub use state_machine::{At, StateMachine};
-pub use storage::{Storage, WriteImage};
+pub use storage::{Fingerprinter, Storage, WriteImage};

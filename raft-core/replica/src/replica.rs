@@ -107,6 +107,11 @@ impl<S: Storage> Replica<S> {
         }
     }
 
+    /// Whether the state machine keeps its state in its own files.
+    pub(crate) fn is_on_disk(&self) -> bool {
+        self.durability != Durability::InMemory
+    }
+
     /// Whether the state includes any entry.
     pub(crate) fn is_used(&self) -> bool {
         self.position().index > LogIndex(0)

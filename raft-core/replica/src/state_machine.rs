@@ -8,6 +8,7 @@ use serde::Serialize;
 use serde::de::DeserializeOwned;
 
 use crate::image::WriteImage;
+use crate::storage::Fingerprinter;
 
 /// The replicated state, and the commands that change it. See the [crate documentation](crate) for an example.
 pub trait StateMachine {
@@ -69,6 +70,7 @@ pub trait StateMachine {
 #[derive(Debug)]
 pub struct Images<S> {
     pub(crate) take: fn(&S) -> WriteImage,
+    pub(crate) pin: fn(&S) -> Fingerprinter,
     /// `read` and `check` may consume input beyond the end of the state.
     pub(crate) read: fn(&mut dyn Read) -> io::Result<S>,
     pub(crate) check: fn(&mut dyn Read) -> io::Result<()>,

@@ -10,6 +10,9 @@ use crate::database::Transactions;
 pub use crate::image::WriteImage;
 use crate::value::{self, ByteCounts};
 
+/// A function that hashes a pinned state. It runs on another thread while the state machine continues to apply commands.
+pub type Fingerprinter = Box<dyn FnOnce() -> io::Result<u64> + Send>;
+
 /// Snapshots and persistence for a [`StateMachine`], as required by a [`Replica`](crate::Replica).
 ///
 /// This is implemented automatically for in-memory state machines that are `Clone` and have serde's traits. Implement it yourself for a
@@ -58,6 +61,16 @@ pub trait Storage: StateMachine {
         let mut counts = ByteCounts::default();
         self.image()?(&mut counts)?;
         Ok(Some(counts.0))
+    }
+
+    /// See [`Database::pin_fingerprint`](crate::Database::pin_fingerprint). Like [`image`](Storage::image), it is called only when all
+    /// commands have been saved. A state in memory hashes a clone.
+    ///
+    /// # Errors
+    ///
+    /// Any error from the underlying storage.
+    fn pin_fingerprint(&self) -> io::Result<Option<Fingerprinter>> {
+        Ok(None)
     }
 
     /// Makes the state durable, atomically with the replica's opaque `progress`: after a crash, either both are stored or neither is.
@@ -119,5 +132,13 @@ where
 
     fn fingerprint(&self) -> io::Result<Option<u64>> {
         value::fingerprint(self).map(Some)
+    }
+
+    fn pin_fingerprint(&self) -> io::Result<Option<Fingerprinter>> {
+        if let Some(images) = S::images() {
+            return Ok(Some((images.pin)(self)));
+        }
+        let state = self.clone();
+        Ok(Some(Box::new(move || value::fingerprint(&state))))
     }
 }

@@ -55,6 +55,18 @@ pub trait File: Debug + Send + Sync {
     }
 }
 
+/// Replaces a file at the top of the directory. After an error, stable storage holds the old or the new content.
+pub(super) fn replace(dir: &dyn Dir, temporary: &str, name: &str, bytes: &[u8]) -> io::Result<()> {
+    let replace = || {
+        let file = dir.create(temporary)?;
+        file.write_at(0, bytes)?;
+        file.sync()?;
+        dir.rename(temporary, name)?;
+        dir.sync("")
+    };
+    replace().inspect_err(|_| drop(dir.remove(temporary)))
+}
+
 /// The names in a folder, with the folder's name.
 pub(super) fn paths(dir: &dyn Dir, folder: &str) -> io::Result<Vec<String>> {
     let names = dir.list(folder)?.into_iter();

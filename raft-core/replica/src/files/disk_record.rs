@@ -9,7 +9,7 @@ use std::io::{self, ErrorKind};
 use raft_core::{LogIndex, LogPosition, NodeId, Term};
 use serde::{Deserialize, Serialize};
 
-use super::dir::{Dir, read_part};
+use super::dir::{Dir, read_part, replace};
 use super::disk_identity::DiskId;
 use super::error::StoreError;
 
@@ -91,14 +91,7 @@ impl DiskRecord {
 
     /// After an error, stable storage holds the old or the new record.
     pub(crate) fn write(&self, dir: &dyn Dir) -> io::Result<()> {
-        let replace = || {
-            let file = dir.create(TEMPORARY)?;
-            file.write_at(0, &self.encode())?;
-            file.sync()?;
-            dir.rename(TEMPORARY, NAME)?;
-            dir.sync("")
-        };
-        replace().inspect_err(|_| drop(dir.remove(TEMPORARY)))
+        replace(dir, TEMPORARY, NAME, &self.encode())
     }
 
     fn encode(&self) -> Vec<u8> {

@@ -7,6 +7,8 @@ use std::time::Duration;
 use raft_core::{LogIndex, LogPosition, NodeId, TransferRefusal};
 use serde::{Deserialize, Serialize};
 
+use super::comparison::result::{CompareError, Comparison};
+
 /// The driver's number for a read or a request. The reply repeats it.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Token(pub u64);
@@ -53,6 +55,9 @@ pub enum Admin {
         /// The member's monotonic clock at the same moment.
         at: Duration,
     },
+    /// Have all members hash their states after the same entry, and compare the results. The reply is [`Reply::Compared`]. A difference
+    /// is also reported in the [status](super::LogStatus::differing) of every member, and changes nothing else.
+    Compare,
 }
 
 /// The reply to an [`Admin`] request.
@@ -67,6 +72,8 @@ pub enum Reply {
     Transfer(Result<NodeId, TransferError>),
     /// The last entry that was deleted from the log.
     Compacted(Result<LogIndex, CompactError>),
+    /// The result of a comparison that began after the request.
+    Compared(Result<Comparison, CompareError>),
 }
 
 /// A membership change, named by its goal. Repeat the request until it is [done](Step::Done).

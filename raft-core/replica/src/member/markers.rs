@@ -38,6 +38,8 @@ markers! {
     CommitLearnedForExport,
     DatabaseRestored,
     DatabaseOutOfSpace,
+    // Comparisons.
+    ComparisonRepeated,
     // Full disks.
     LogWriteRetried,
     QuotaFound,

@@ -18,6 +18,7 @@
 //! covers it. So it is safe whichever threads run the lanes, and however long they take. It logs through `tracing`.
 
 mod admin;
+mod comparison;
 mod context;
 mod error;
 mod identity;
@@ -44,6 +45,7 @@ mod tests;
 mod turn;
 
 pub use admin::{Admin, CompactError, MemberChange, Reply, Step, Token, TransferError, Work};
+pub use comparison::result::{CompareError, Compared, ComparedMember, Comparison};
 pub use error::{Failure, OpenError};
 pub use identity::recovery::Recovery;
 pub use inline::Inline;
@@ -56,7 +58,7 @@ pub use leadership::contacts::Contact;
 pub use leadership::takeover::{kill_budget, takeover_wait};
 pub use packet::{Channel, LinkEvent, LinkOrder, Packet, Peer};
 pub use replication::pending_reads::PendingReads;
-pub use settings::{Limits, Settings, Start};
+pub use settings::{CompareSchedule, Limits, Settings, Start};
 pub use startup::files::Opening;
 pub use startup::raise_term::raise_term;
 pub use startup::recover::{Survivor, recover};

@@ -52,8 +52,33 @@ pub struct Settings {
     pub last_log: LogPosition,
     /// Whether each event and action of the core becomes a [`Notice::Trace`](super::Notice::Trace).
     pub trace: bool,
+    /// When this member asks for a [comparison](super::Admin::Compare) by itself.
+    pub compare: CompareSchedule,
     /// The sizes of the log and of all queues.
     pub limits: Limits,
+}
+
+/// When a member has the states of all members compared. A comparison that any member asks for includes all of them.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum CompareSchedule {
+    /// Every hour for a state in memory. Never for a state on disk, because a comparison reads all its data.
+    #[default]
+    Default,
+    /// Ten seconds after the member's start, or as soon as it has caught up, and then at this interval.
+    Every(Duration),
+    /// Only on request.
+    Never,
+}
+
+impl CompareSchedule {
+    pub(crate) fn interval(self, is_on_disk: bool) -> Option<Duration> {
+        match self {
+            CompareSchedule::Default if !is_on_disk => Some(Duration::from_secs(3_600)),
+            CompareSchedule::Every(interval) => Some(interval),
+            CompareSchedule::Default | CompareSchedule::Never => None,
+        }
+    }
 }
 
 /// How a member starts.
@@ -95,6 +120,7 @@ impl Settings {
             kill_delay: Duration::ZERO,
             last_log: LogPosition::default(),
             trace: false,
+            compare: CompareSchedule::Default,
             limits: Limits::default(),
         }
     }

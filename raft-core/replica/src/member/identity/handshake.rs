@@ -26,7 +26,7 @@ impl Level {
     pub(crate) const HANDSHAKES: Level = Level(1);
     /// 0.1.2 adds the [`History`], trailers, pipelining, exports, read replicas and extra nodes.
     pub(crate) const HISTORY: Level = Level(2);
-    /// 0.1.3 adds probes and the [`Process`], which it names in headers. From this level on, a handshake states its level.
+    /// 0.1.3 adds probes, comparisons and the [`Process`], which it names in headers. From this level on, a handshake states its level.
     pub(crate) const PROCESS: Level = Level(3);
 }
 

@@ -69,6 +69,7 @@ impl<S: Storage> Machine<S> {
         match task {
             ApplyTask::TakeImage => return self.take_snapshot(Kind::Export),
             ApplyTask::Checkpoint => return self.take_snapshot(Kind::Checkpoint),
+            ApplyTask::Pin { round, index } => return self.pin(round, index),
             ApplyTask::Save if self.stop_signal.is_raised() => {
                 has_fitted(self.replica.sync())?;
                 return Ok(Finished::Nothing);

@@ -10,12 +10,12 @@ use tracing::warn;
 use crate::files::quota::QuotaDir;
 use crate::files::segments::{SegmentFiles, explain};
 use crate::files::snapshots::{self, Incoming, Kind, Snapshots};
-use crate::files::{StateFile, StoreError, aside, is_full};
+use crate::files::{Dir, StateFile, StoreError, aside, differences, is_full};
 use crate::log::DiskLog;
 use crate::member::error::Failure;
 use crate::member::jobs::{
-    Done, Finished, ImageTask, Job, Lane, LogResult, LogTask, ReadResult, Received, Renew, Task,
-    TransferTask,
+    ComparisonResult, Done, Finished, ImageTask, Job, Lane, LogResult, LogTask, ReadResult,
+    Received, Renew, Task, TransferTask,
 };
 use crate::member::space::policy::Reserve;
 use crate::member::startup::log_files::UnopenedLog;
@@ -86,10 +86,14 @@ impl Disk {
                     Finished::Failed(Failure::Log(error))
                 }),
             (Task::Record(record), _) => {
-                let (dir, floor) = (&*self.snapshots.0, self.reserve.elections());
-                let is_written =
-                    dir.free().is_ok_and(|free| free > floor) && record.write(dir).is_ok();
+                let is_written = self.write_small_file(|dir| record.write(dir));
                 Finished::Recorded(is_written.then_some(record))
+            }
+            (Task::StoreDifferences(members), _) => {
+                match self.write_small_file(|dir| differences::write(dir, &members)) {
+                    true => Finished::Nothing,
+                    false => Finished::Comparison(ComparisonResult::NotStored),
+                }
             }
             (Task::MeasureCapacity { cluster_id }, _) => {
                 Finished::Capacity(aside::capacity(&*self.snapshots.0, cluster_id).unwrap_or(0))
@@ -100,6 +104,12 @@ impl Disk {
                 return Done::wrong_lane();
             }
         })
+    }
+
+    /// Returns whether the file was written. It must not take the space that elections need.
+    fn write_small_file(&self, write: impl FnOnce(&dyn Dir) -> io::Result<()>) -> bool {
+        let (dir, floor) = (&*self.snapshots.0, self.reserve.elections());
+        dir.free().is_ok_and(|free| free > floor) && write(dir).is_ok()
     }
 
     fn renew(&mut self, task: &Renew) -> io::Result<()> {
@@ -247,6 +257,9 @@ impl Disk {
                     warn!(event = "aside_deleted", path = %dir.path("aside").display(), files, remedy = "none: the cluster has this data, and the node needs the space");
                     return Finished::AsideDeleted;
                 }
+            }
+            ImageTask::Fingerprint(round, hash) => {
+                return Finished::Comparison(ComparisonResult::Hashed(round, hash()));
             }
             ImageTask::Free(entries) => drop(entries),
             ImageTask::Close(files) => drop(files),

@@ -26,7 +26,7 @@ use crate::{
 
 /// The state machine of a member. It runs the jobs of [`Lane::Apply`](crate::member::Lane::Apply).
 pub struct Machine<S: StateMachine> {
-    id: NodeId,
+    pub(super) id: NodeId,
     pub(crate) replica: Replica<S>,
     pub(super) snapshots: Snapshots,
     /// The last entry of the latest job, and the members as of it.
@@ -246,6 +246,7 @@ impl<S: Storage> Machine<S> {
                 outcomes.is_reloaded = true;
                 Finished::Applied(self.progress())
             }
+            ApplyTask::Pin { round, index } => self.pin(round, index)?,
             ApplyTask::Save => self
                 .replica
                 .save()
@@ -322,6 +323,7 @@ impl<S: Storage> Machine<S> {
             through: self.through,
             time: self.replica.time(),
             least_term: self.replica.least_term(),
+            is_on_disk: self.replica.is_on_disk(),
             size: self.replica.state().size_hint(),
             database_free: match self.backlog.is_empty() {
                 true => self.free_space(),

@@ -6,16 +6,18 @@
 
 mod database;
 pub(super) mod disk;
+mod fingerprint;
 pub(super) mod machine;
 pub(super) mod state_writer;
 
-use std::collections::VecDeque;
+use std::collections::{BTreeSet, VecDeque};
 use std::time::Duration;
 use std::{fmt, io};
 
 use bytes::Bytes;
 use raft_core::{Entry, HardState, LogIndex, LogPosition, Membership, NodeId, Term};
 
+use super::comparison::message::Response;
 use super::error::Failure;
 use super::settings::Settings;
 use crate::files::disk_identity::DiskIdentity;
@@ -34,7 +36,8 @@ pub enum Lane {
     Log,
     /// Uses the state machine. [`Machine`](super::Machine) runs this lane, and [`Disk`](super::Disk) all others.
     Apply,
-    /// Writes and removes snapshots. For a [`Database`](crate::Database) it only writes exports, so that nothing waits behind them.
+    /// Writes and removes snapshots, and hashes the state for a comparison. For a [`Database`](crate::Database) it only writes exports and
+    /// hashes, so that no checkpoint waits behind them.
     Image,
     /// Reads and writes snapshots that travel between members, and the counters by which members detect an old copy. For a
     /// [`Database`](crate::Database) it also writes checkpoints, and removes files.
@@ -48,6 +51,7 @@ pub(crate) enum Task {
     Persist(HardState, LogPosition, Option<Box<DiskIdentity>>),
     Renew(Renew),
     Record(DiskRecord),
+    StoreDifferences(BTreeSet<NodeId>),
     /// Measures what the directory could hold as a replacement disk in this cluster.
     MeasureCapacity {
         cluster_id: u64,
@@ -128,6 +132,11 @@ pub(crate) enum ApplyTask {
     /// Syncs a database, and returns an empty image.
     Checkpoint,
     Load(Snapshot),
+    /// Pins the state for a round of a comparison. This entry is the last one that the state machine was given.
+    Pin {
+        round: u64,
+        index: LogIndex,
+    },
     Save,
 }
 
@@ -166,6 +175,8 @@ pub(crate) enum ImageTask {
     DeleteAside {
         cluster_id: u64,
     },
+    /// The number is the round of a comparison.
+    Fingerprint(u64, fingerprint::Hash),
     /// Frees memory. With millions of entries, that would delay a heartbeat.
     Free(VecDeque<Entry<Bytes>>),
     /// Closes removed files of the log, so that no write waits until their blocks are free.
@@ -230,6 +241,7 @@ impl Job {
             Task::Transfer(..)
             | Task::BesideExport(_)
             | Task::Record(_)
+            | Task::StoreDifferences(_)
             | Task::MeasureCapacity { .. } => Lane::Transfer,
         }
     }
@@ -262,6 +274,15 @@ pub(crate) enum Finished {
     AsideDeleted,
     DownloadDeleted,
     Received(u64, Result<Received, StoreError>),
+    Comparison(ComparisonResult),
+}
+
+/// The numbers are rounds.
+pub(crate) enum ComparisonResult {
+    Pinned(u64, fingerprint::Hash),
+    Hashed(u64, Response),
+    /// The file with the differing members could not be written.
+    NotStored,
 }
 
 pub(crate) struct LogResult {
@@ -294,6 +315,8 @@ pub(crate) struct Applied {
     pub(crate) database_free: Option<u64>,
     /// The lowest term that a restored backup allows.
     pub(crate) least_term: Term,
+    /// Whether the state machine keeps its state in its own files.
+    pub(crate) is_on_disk: bool,
     pub(crate) is_awaited: bool,
 }
 

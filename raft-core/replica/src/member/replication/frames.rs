@@ -7,6 +7,7 @@ use raft_core::{AppendEntries, LogIndex, LogPosition, NodeId, Term};
 use serde::{Deserialize, Serialize};
 
 use crate::member::admin::Step;
+use crate::member::comparison;
 use crate::member::context::Contents;
 use crate::member::membership::goal::Goal;
 use crate::member::status::cause::Cause;
@@ -68,6 +69,8 @@ pub(crate) enum Note {
     HaveExport { position: LogPosition, term: Term },
     /// Precedes [`Note::NeedExport`] from 0.1.3 on: this entry was committed in this term or an earlier one.
     CommittedBy { position: LogPosition, term: Term },
+    /// A step of a comparison. No release before 0.1.3 gets this note.
+    Comparison(comparison::message::Message),
     /// Tells a former voter that it has been removed.
     #[serde(skip)]
     Removed,

@@ -20,7 +20,7 @@ use crate::member::snapshot::missing;
 use crate::request::Submission;
 
 impl Replication {
-    fn can_export(&self, cx: &Context) -> bool {
+    pub(super) fn has_state(&self, cx: &Context) -> bool {
         !cx.is_joining() && !cx.database.is_missing() && self.snapshots.has_state()
     }
 
@@ -32,14 +32,14 @@ impl Replication {
         entry: LogPosition,
         term: Term,
     ) {
-        if self.can_export(cx) && accepts_term(cx, from, term) {
+        if self.has_state(cx) && accepts_term(cx, from, term) {
             missing::learn_commit(cx, entry, term);
         }
     }
 
     /// Responds to a member whose database is missing.
     pub(crate) fn offer_export(&mut self, cx: &mut Context, to: NodeId, at_least: LogPosition) {
-        if !self.can_export(cx) {
+        if !self.has_state(cx) {
             return;
         }
         if self.applier.given().index >= at_least.index {
@@ -190,6 +190,7 @@ impl Replication {
                 self.snapshots.compaction.set_state_size(applied.size);
                 self.requests.cluster_time(cx, &self.applier);
             }
+            Finished::Comparison(result) => self.comparisons.job_finished(cx, result),
             finished => self.snapshots.job_finished(
                 cx,
                 &mut self.log,

@@ -118,7 +118,7 @@ impl Replication {
 
     pub(crate) fn status(&self, cx: &Context) -> LogStatus {
         let exports = self.snapshots.compaction.exports.as_ref();
-        let status = LogStatus {
+        let mut status = LogStatus {
             cannot_export: exports.and_then(|it| it.status(cx)),
             last: cx.state().last_log().index,
             commit: cx.state().commit(),
@@ -135,6 +135,7 @@ impl Replication {
             removed: self.is_removed(),
             ..LogStatus::default()
         };
+        self.comparisons.complete(cx, &mut status);
         self.health
             .complete(cx, &self.space, &self.directory, status)
     }

@@ -9,6 +9,7 @@
 //! | the leader sends it to each follower, as fast as the link allows | [`batching`], [`send_queues`], [`links`], [`frames`] |
 //! | a link that keeps breaking is retried slowly, and reported | [`breaks`] |
 //! | once committed, it goes to the state machine | [`replay`], [`applier`] |
+//! | the state is pinned after one entry, for a comparison | [`comparing`] |
 //! | a linearizable read waits for the entries before it | [`reads`], [`pending_reads`] |
 //!
 //! The invariants are that the core hears of a sync only after the entries are durable, that the state machine gets only committed
@@ -19,6 +20,7 @@ pub(super) mod applier;
 mod batch_delay;
 mod batching;
 mod breaks;
+mod comparing;
 pub(super) mod frames;
 mod inputs;
 mod inspect;
@@ -34,11 +36,13 @@ mod send_queues;
 use std::time::Duration;
 
 use raft_core::{
-    Action, AppendEntries, Leadership, LogAction, LogIndex, Message, Next, NodeId, Term,
+    Action, AppendEntries, Leadership, LogAction, LogIndex, LogPosition, Message, Next, NodeId,
+    Term,
 };
 use tracing::{info, warn};
 
 use super::admin::{CompactError, Step};
+use super::comparison::Comparisons;
 use super::context::{Contents, Context, DatabaseState};
 use super::error::Failure;
 use super::io::{News, Notice};
@@ -84,6 +88,7 @@ pub(crate) struct Replication {
     pub(super) directory: Directory,
     pub(super) changes: Changes,
     pub(super) health: Health,
+    pub(super) comparisons: Comparisons,
     /// The leader to which the pending requests and reads were sent.
     leader: Option<(Term, NodeId)>,
     served_at: Duration,
@@ -125,6 +130,7 @@ impl Replication {
             directory,
             changes: Changes::default(),
             health: Health::default(),
+            comparisons: Comparisons::new(stored.differing, seed),
             leader: None,
             served_at: Duration::ZERO,
         }
@@ -134,6 +140,7 @@ impl Replication {
     pub(crate) fn start_over(&mut self, cx: &mut Context, empty: LogContents, seed: u64) {
         self.snapshots.refuse_demands(cx, CompactError::NoState);
         let former = std::mem::replace(self, Replication::new(cx, empty, seed));
+        self.comparisons.succeed(cx, former.comparisons);
         if let Some(token) = former.reads.latest() {
             self.reads.add(token);
         }
@@ -200,6 +207,7 @@ impl Replication {
                 self.send_queues.clear(cx, &mut self.links);
                 self.snapshots.sender.leadership_lost();
                 self.directory.leadership_ended();
+                self.comparisons.leadership_lost();
                 self.batching = Batching::default();
                 cx.latencies.leadership_lost();
             }
@@ -211,17 +219,22 @@ impl Replication {
     /// Gives the state machine the committed entries that are in memory.
     fn apply(&mut self, cx: &mut Context) {
         while let Some(through) = self.replay.next(cx, &mut self.log, &self.applier) {
-            let after = self.applier.given().index;
-            let bytes = self.applier.commit(cx, &self.log, through);
-            self.log.release(cx, through.index);
-            // After an import, a database gets entries a second time.
-            if !self.directory.is_committed(through.index) {
-                self.directory.commit(through.index);
-            }
-            self.snapshots.committed(cx, after, bytes);
-            if through.term == cx.state().current_term() {
-                self.requests.committed(bytes);
-            }
+            self.give_compared_entries(cx, through);
+            self.give(cx, through);
+        }
+    }
+
+    fn give(&mut self, cx: &mut Context, through: LogPosition) {
+        let after = self.applier.given().index;
+        let bytes = self.applier.commit(cx, &self.log, through);
+        self.log.release(cx, through.index);
+        // After an import, a database gets entries a second time.
+        if !self.directory.is_committed(through.index) {
+            self.directory.commit(through.index);
+        }
+        self.snapshots.committed(cx, after, bytes);
+        if through.term == cx.state().current_term() {
+            self.requests.committed(bytes);
         }
     }
 
@@ -267,6 +280,7 @@ impl Replication {
         self.follow_leader(cx);
         self.restore_database(cx);
         self.apply(cx);
+        self.serve_comparisons(cx);
         let time = self.requests.cluster_time(cx, &self.applier);
         self.alarm.serve(cx, self.applier.applied().alarm, time);
         for (to, message) in self.batching.serve(cx) {
@@ -287,7 +301,7 @@ impl Replication {
             &self.applier,
             &self.directory,
         );
-        if !self.replay.is_under_way() {
+        if !self.replay.is_under_way() && !self.holds_copy_for_comparison(cx) {
             self.snapshots
                 .compact(cx, &self.space, &self.directory, self.applier.given());
         }
@@ -363,6 +377,7 @@ impl Replication {
             self.health
                 .tick(cx, &mut self.links, &self.space, accepts_streams);
         }
+        self.tick_comparisons(cx);
         cx.notify(Notice::Caller(News::Tick));
     }
 
@@ -427,6 +442,7 @@ impl Replication {
 
     pub(crate) fn stop(&mut self, cx: &mut Context) {
         self.snapshots.refuse_demands(cx, CompactError::Stopped);
+        self.comparisons.stop(cx);
         self.log.stop(cx);
         cx.run(Task::Apply(ApplyTask::Save));
     }

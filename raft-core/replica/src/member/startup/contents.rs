@@ -1,9 +1,10 @@
 //! What a start has read from the data directory.
 
+use std::collections::BTreeSet;
 use std::path::PathBuf;
 
 use bytes::Bytes;
-use raft_core::{HardState, LogError, LogIndex, LogPosition, Membership, StoredLog};
+use raft_core::{HardState, LogError, LogIndex, LogPosition, Membership, NodeId, StoredLog};
 
 use crate::files::disk_identity::DiskIdentity;
 use crate::files::disk_record::DiskRecord;
@@ -11,6 +12,7 @@ use crate::files::snapshots::Snapshot;
 use crate::log::Outline;
 use crate::member::context::DatabaseState;
 use crate::member::jobs::Applied;
+use crate::{Replica, Storage};
 
 pub(crate) struct DiskContents {
     pub(crate) state: HardState,
@@ -35,6 +37,8 @@ pub(crate) struct LogContents {
     /// Whether the database has yet to import the snapshot.
     pub(crate) needs_import: bool,
     pub(crate) free: u64,
+    /// The members whose states were found to differ.
+    pub(crate) differing: BTreeSet<NodeId>,
     pub(crate) checks: RequestChecks,
 }
 
@@ -49,6 +53,7 @@ impl LogContents {
                 DatabaseState::Present | DatabaseState::Missing { .. } => DatabaseState::Present,
             },
             needs_import: false,
+            differing: BTreeSet::new(),
             commit: LogPosition::default(),
             applied: Applied {
                 through: LogIndex(0),
@@ -65,6 +70,15 @@ impl LogContents {
 pub(crate) struct RequestChecks {
     pub(crate) can_read: fn(&[u8]) -> bool,
     pub(crate) shrinks: fn(&[u8]) -> bool,
+}
+
+impl RequestChecks {
+    pub(crate) fn of<S: Storage>() -> RequestChecks {
+        RequestChecks {
+            can_read: Replica::<S>::can_read,
+            shrinks: crate::request::shrinks::<S>,
+        }
+    }
 }
 
 /// The log as the core sees it.

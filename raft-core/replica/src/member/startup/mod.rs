@@ -44,7 +44,7 @@ use super::settings::{Settings, Start};
 use super::turn::Member;
 use crate::files::disk_record::DiskRecord;
 use crate::files::snapshots::{Kind, Snapshot, Snapshots};
-use crate::files::{Dir, StoreError, founding, log_end, segments};
+use crate::files::{Dir, StoreError, differences, founding, log_end, segments};
 use crate::log::Outline;
 use crate::{Caller, Replica, StateMachine, Storage};
 use contents::{DiskContents, LogContents, RequestChecks};
@@ -149,10 +149,8 @@ pub fn open_with_backup<S: Storage>(
         snapshot,
         applied: machine.progress(),
         free,
-        checks: RequestChecks {
-            can_read: Replica::<S>::can_read,
-            shrinks: crate::request::shrinks::<S>,
-        },
+        differing: differences::read(&*dir),
+        checks: RequestChecks::of::<S>(),
     };
     let member = Member::restore(
         settings,

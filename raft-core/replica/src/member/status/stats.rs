@@ -7,6 +7,7 @@ use serde::{Deserialize, Serialize};
 
 use super::cause::Cause;
 use super::timings::Timings;
+use crate::member::comparison::result::Comparison;
 
 /// A lag of this many entries is normal, because some are always in flight.
 pub(super) const FEW_ENTRIES: u64 = 100;
@@ -89,6 +90,11 @@ pub struct LogStatus {
     pub term_committed: bool,
     /// Whether this node is stopping. It finishes the commands that it has accepted, and refuses new ones.
     pub stopping: bool,
+    /// The members whose states [differ](crate::member::Admin::Compare). Each stays listed, also after a restart of this node, until a
+    /// comparison finds it equal to a majority of the voters.
+    pub differing: Vec<NodeId>,
+    /// The latest comparison that this process has learned of.
+    pub comparison: Option<Comparison>,
 }
 
 impl LogStatus {

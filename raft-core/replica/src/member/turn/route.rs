@@ -8,6 +8,8 @@ use super::drain::Drain;
 use super::{Member, Phase};
 use crate::files::StoreError;
 use crate::member::admin::{Admin, CompactError, Reply, Step, Token};
+use crate::member::comparison::requester;
+use crate::member::comparison::result::CompareError;
 use crate::member::context::Context;
 use crate::member::error::Failure;
 use crate::member::identity::{Route, gate};
@@ -241,6 +243,11 @@ impl Member {
                 Some(log) => log.replication.snapshots.demand(cx, token),
                 None => on_demand::reply(cx, token, Err(CompactError::NoState)),
             },
+            Admin::Compare => match self.log.as_mut() {
+                Some(log) if is_admitted => log.replication.comparisons.demand(cx, token),
+                Some(_) => requester::reply(cx, token, Err(CompareError::NoLeader)),
+                None => requester::reply(cx, token, Err(CompareError::NoLog)),
+            },
             Admin::Drained => self.drain = Drain::Finished,
             Admin::Abort => {
                 leadership.end_now();
@@ -337,6 +344,7 @@ fn route_note(
         Note::HasSpace => space.transfer_leadership(cx, leadership, from),
         Note::FollowerIsFull => space.peers.follower_is_full(cx, from),
         Note::CannotCommit(cause) => replication.health.leader_reported(cx, from, cause),
+        Note::Comparison(message) => replication.comparisons.receive(cx, from, message),
 
         Note::Change(change) => replication.change_members_for(cx, leadership, from, change, 0),
         Note::ChangeAt(change, age) => {

@@ -162,7 +162,7 @@ impl Compaction {
     }
 
     /// An export that hangs does not count, because nothing may wait for it.
-    pub(super) fn is_writing(&self) -> bool {
+    pub(crate) fn is_writing(&self) -> bool {
         matches!(self.state, State::Writing(_))
             || self.exports.as_ref().is_some_and(Exports::is_advancing)
     }

@@ -1,0 +1,258 @@
+//! The leader's part of a comparison: it chooses the entry, collects the fingerprints, and tells all members the result.
+//!
+//! The entry is the last one of its log. No member can have applied a later one, and the request precedes all later entries on each
+//! stream. So a comparison needs no entry of its own, and also works while the disks are full.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::mem::take;
+use std::time::Duration;
+
+use raft_core::{LogIndex, NodeId};
+
+use super::message::{Message, Outbox, Response};
+use super::result::{Compared, Comparison};
+use crate::member::context::Context;
+use crate::member::identity::handshake::Level;
+use crate::member::markers::Marker;
+
+/// How often a comparison is attempted while some member is [busy](Compared::Busy).
+const MAX_ATTEMPTS: u32 = 5;
+/// The least number of election timeouts between two attempts. The pause also lasts as long as the attempt did, because the snapshot
+/// that made a member busy takes about as long as a fingerprint.
+const PAUSE_TIMEOUTS: u32 = 4;
+/// How many election timeouts the leader waits for a member that is not in touch. A new leader has heard from nobody yet.
+const SILENT_TIMEOUTS: u32 = 2;
+/// Once most members have responded, the others get three times as long, and this many election timeouts.
+const LATE_TIMEOUTS: u32 = 60;
+
+/// The request of each member that a comparison serves.
+type Tickets = BTreeMap<NodeId, u64>;
+
+#[derive(Default)]
+pub(super) struct Coordinator {
+    /// The requests for the next comparison.
+    wanted: Tickets,
+    running: Option<Running>,
+    latest: Option<Published>,
+}
+
+struct Running {
+    tickets: Tickets,
+    attempts: u32,
+    /// The result of the earlier attempt that had the most fingerprints.
+    best: Option<Comparison>,
+    stage: Stage,
+}
+
+enum Stage {
+    Pausing { until: Duration },
+    Collecting(Round),
+}
+
+struct Round {
+    number: u64,
+    index: LogIndex,
+    began: Duration,
+    responses: BTreeMap<NodeId, Response>,
+    /// When the latest response arrived.
+    progressed: Duration,
+}
+
+struct Published {
+    round: u64,
+    comparison: Comparison,
+    tickets: Tickets,
+    received_by: BTreeSet<NodeId>,
+}
+
+fn supports(cx: &Context, id: NodeId) -> bool {
+    id == cx.id || cx.peer_has(id, Level::PROCESS) == Some(true)
+}
+
+/// The members from which the leader can expect a response.
+fn reachable(cx: &Context) -> impl Iterator<Item = NodeId> {
+    let members = cx.state().membership().iter();
+    members.filter(|id| *id == cx.id || supports(cx, *id) && cx.is_in_touch(*id))
+}
+
+/// A member without a handshake is only down, unless the cluster has no cluster id. Then it may run 0.1.0, which sends none.
+fn old_member(cx: &Context) -> Option<NodeId> {
+    let is_old = |id: &NodeId| match cx.peer_has(*id, Level::PROCESS) {
+        Some(is_new) => !is_new,
+        None => cx.gate.cluster_id().is_none(),
+    };
+    cx.state().membership().peers_of(cx.id).find(is_old)
+}
+
+impl Round {
+    fn ask(&self, members: impl Iterator<Item = NodeId>, outbox: &mut Outbox) {
+        let (round, index) = (self.number, self.index);
+        let missing = members.filter(|id| !self.responses.contains_key(id));
+        outbox.extend(missing.map(|id| (id, Message::Pin { round, index })));
+    }
+
+    fn has_ended(&self, cx: &Context) -> bool {
+        let has_responded = |id: &NodeId| self.responses.contains_key(id);
+        if cx.state().membership().iter().all(|id| has_responded(&id)) {
+            return true;
+        }
+        let timeout = cx.election_timeout();
+        let (expected, responded) = (
+            reachable(cx).count(),
+            reachable(cx).filter(has_responded).count(),
+        );
+        if responded == expected {
+            return cx.since(self.began) >= SILENT_TIMEOUTS * timeout;
+        }
+        let patience = 3 * self.progressed.saturating_sub(self.began) + LATE_TIMEOUTS * timeout;
+        2 * responded >= expected && cx.since(self.progressed) >= patience
+    }
+
+    fn result(&self, cx: &Context) -> Comparison {
+        let response = |id| self.responses.get(&id).copied();
+        let members = cx.state().membership().iter();
+        let all = members.map(|id| (id, response(id).unwrap_or(Err(Compared::Silent))));
+        Comparison::of(self.index, &all.collect())
+    }
+}
+
+impl Published {
+    fn send_to(&self, id: NodeId, outbox: &mut Outbox) {
+        let message = Message::Result {
+            round: self.round,
+            ticket: self.tickets.get(&id).copied(),
+            comparison: self.comparison.clone(),
+        };
+        outbox.push((id, message));
+    }
+
+    fn send(&self, cx: &Context, outbox: &mut Outbox) {
+        for id in reachable(cx).filter(|id| !self.received_by.contains(id)) {
+            self.send_to(id, outbox);
+        }
+    }
+}
+
+impl Coordinator {
+    pub(super) fn request(&mut self, cx: &Context, from: NodeId, ticket: u64, outbox: &mut Outbox) {
+        let has_ticket = |tickets: &Tickets| tickets.get(&from) == Some(&ticket);
+        if cx.votes(from).is_none() {
+            return;
+        }
+        if let Some(latest) = self.latest.as_ref().filter(|it| has_ticket(&it.tickets)) {
+            return latest.send_to(from, outbox);
+        }
+        if !self.running.iter().any(|it| has_ticket(&it.tickets)) {
+            self.wanted.insert(from, ticket);
+        }
+        // No member reaches an entry that cannot be committed. Without this message, the requester gives up.
+        if (self.round()).is_none_or(|it| it.index <= cx.state().commit()) {
+            outbox.push((from, Message::Pending));
+        }
+    }
+
+    fn round(&self) -> Option<&Round> {
+        match &self.running.as_ref()?.stage {
+            Stage::Collecting(round) => Some(round),
+            Stage::Pausing { .. } => None,
+        }
+    }
+
+    pub(super) fn pinned(&mut self, cx: &Context, from: NodeId, number: u64, response: Response) {
+        if let Some(running) = &mut self.running
+            && let Stage::Collecting(round) = &mut running.stage
+            && round.number == number
+            && !round.responses.contains_key(&from)
+        {
+            round.responses.insert(from, response);
+            round.progressed = cx.now;
+        }
+    }
+
+    pub(super) fn received(&mut self, cx: &Context, from: NodeId, round: u64) {
+        if let Some(latest) = self.latest.as_mut().filter(|it| it.round == round) {
+            latest.received_by.retain(|id| cx.votes(*id).is_some());
+            latest.received_by.insert(from);
+        }
+    }
+
+    /// Repeats the messages that have no response.
+    pub(super) fn tick(&self, cx: &Context, outbox: &mut Outbox) {
+        if let Some(round) = self.round() {
+            round.ask(reachable(cx), outbox);
+        }
+        if let Some(latest) = &self.latest {
+            latest.send(cx, outbox);
+        }
+    }
+
+    /// Begins and ends attempts. `last_round` is the number of this process's latest one.
+    pub(super) fn serve(&mut self, cx: &Context, last_round: &mut u64, outbox: &mut Outbox) {
+        self.end_attempt(cx, outbox);
+        if self.running.is_none() && !self.wanted.is_empty() {
+            self.begin(cx, outbox);
+        }
+        if let Some(running) = &mut self.running
+            && matches!(running.stage, Stage::Pausing { until } if until <= cx.now)
+        {
+            *last_round = last_round.wrapping_add(1);
+            let round = Round {
+                number: *last_round,
+                index: cx.state().last_log().index,
+                began: cx.now,
+                responses: BTreeMap::new(),
+                progressed: cx.now,
+            };
+            let members = cx.state().membership().iter();
+            round.ask(members.filter(|id| supports(cx, *id)), outbox);
+            running.attempts += 1;
+            running.stage = Stage::Collecting(round);
+        }
+    }
+
+    fn begin(&mut self, cx: &Context, outbox: &mut Outbox) {
+        let tickets = take(&mut self.wanted);
+        if let Some(old) = old_member(cx) {
+            let refuse = |(id, ticket)| (id, Message::Refused { ticket, old });
+            return outbox.extend(tickets.into_iter().map(refuse));
+        }
+        self.running = Some(Running {
+            tickets,
+            attempts: 0,
+            best: None,
+            stage: Stage::Pausing { until: cx.now },
+        });
+    }
+
+    fn end_attempt(&mut self, cx: &Context, outbox: &mut Outbox) {
+        let Some(round) = self.round().filter(|it| it.has_ended(cx)) else {
+            return;
+        };
+        let (number, took, result) = (round.number, cx.since(round.began), round.result(cx));
+        let Some(running) = self.running.take() else {
+            return;
+        };
+        let is_busy = result.with(Compared::Busy).next().is_some();
+        let comparison = match running.best {
+            Some(best) if best.fingerprints() > result.fingerprints() => best,
+            _ => result,
+        };
+        if is_busy && running.attempts < MAX_ATTEMPTS {
+            cx.mark(Marker::ComparisonRepeated);
+            let until = cx.now + took.max(PAUSE_TIMEOUTS * cx.election_timeout());
+            self.running = Some(Running {
+                best: Some(comparison),
+                stage: Stage::Pausing { until },
+                ..running
+            });
+            return;
+        }
+        let published = self.latest.insert(Published {
+            round: number,
+            comparison,
+            tickets: running.tickets,
+            received_by: BTreeSet::new(),
+        });
+        published.send(cx, outbox);
+    }
+}

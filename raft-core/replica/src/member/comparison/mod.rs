@@ -1,0 +1,170 @@
+//! Finds members whose states have diverged, usually because `apply` is not deterministic.
+//!
+//! | step | module |
+//! |---|---|
+//! | any member asks the leader, for a client or on schedule | [`requester`] |
+//! | the leader chooses an entry, and collects the fingerprints | [`coordinator`] |
+//! | each member hashes its state as of that entry | [`participant`] |
+//! | each member learns which ones differ, and remembers it | [`result`], [`report`] |
+//!
+//! The invariant is that only states after the same entry, and of the same version, are compared. No decision of the member depends on a
+//! result, because an upgrade that adds a field can change a fingerprint.
+
+mod coordinator;
+pub(super) mod message;
+mod participant;
+mod report;
+pub(super) mod requester;
+pub(super) mod result;
+
+use std::collections::BTreeSet;
+use std::mem::take;
+use std::time::Duration;
+
+use raft_core::{LogIndex, NodeId};
+
+use super::admin::Token;
+use super::context::Context;
+use super::jobs::{ComparisonResult, ImageTask, Task};
+use super::random::Random;
+use super::replication::frames::Note;
+use super::replication::links::Links;
+use super::status::stats::LogStatus;
+use coordinator::Coordinator;
+use message::{Message, Outbox};
+use participant::Participant;
+use report::Report;
+use requester::Requester;
+use result::{CompareError, Compared};
+
+pub(crate) struct Comparisons {
+    requester: Requester,
+    /// It is empty unless this member leads.
+    coordinator: Coordinator,
+    last_round: u64,
+    participant: Participant,
+    report: Report,
+    outbox: Outbox,
+}
+
+impl Comparisons {
+    pub(crate) fn new(differing: BTreeSet<NodeId>, seed: u64) -> Comparisons {
+        let mut random = Random::new(!seed);
+        Comparisons {
+            requester: Requester::new(random.next()),
+            coordinator: Coordinator::default(),
+            last_round: random.next(),
+            participant: Participant::default(),
+            report: Report::new(differing),
+            outbox: Outbox::new(),
+        }
+    }
+
+    /// Takes over the report, when the member starts over as a new disk.
+    pub(crate) fn succeed(&mut self, cx: &mut Context, mut former: Comparisons) {
+        former.requester.refuse_all(cx, CompareError::NoLeader);
+        self.report = former.report;
+    }
+
+    pub(crate) fn stop(&mut self, cx: &mut Context) {
+        self.requester.refuse_all(cx, CompareError::Stopped);
+    }
+
+    pub(crate) fn leadership_lost(&mut self) {
+        self.coordinator = Coordinator::default();
+    }
+
+    pub(crate) fn demand(&mut self, cx: &mut Context, token: Token) {
+        self.requester.demand(cx, token, &mut self.outbox);
+    }
+
+    pub(crate) fn receive(&mut self, cx: &mut Context, from: NodeId, message: Message) {
+        let (is_from_leader, outbox) = (cx.state().leader() == Some(from), &mut self.outbox);
+        match message {
+            Message::Request { ticket } if cx.leads() => {
+                self.coordinator.request(cx, from, ticket, outbox);
+            }
+            Message::Pending => self.requester.pending(cx),
+            Message::Refused { ticket, old } => self.requester.refused(cx, ticket, old, outbox),
+            Message::Pin { round, index } => self.participant.pin(from, round, index, outbox),
+            Message::Pinned { round, response } => {
+                self.coordinator.pinned(cx, from, round, response);
+            }
+            // The result of a former leader could undo a later one.
+            Message::Result {
+                round,
+                ticket,
+                comparison,
+            } if is_from_leader => {
+                outbox.push((from, Message::Received { round }));
+                self.report.compared(cx, round, &comparison);
+                let is_included = self.participant.has_taken_part(round);
+                self.requester
+                    .compared(cx, (ticket, is_included), &comparison, outbox);
+            }
+            Message::Received { round } => self.coordinator.received(cx, from, round),
+            Message::Request { .. } | Message::Result { .. } => {}
+        }
+    }
+
+    /// The entry after which the state machine must be pinned. Call [`follow`](Self::follow) before it is given a later one.
+    pub(crate) fn awaited(&self) -> Option<LogIndex> {
+        self.participant.awaited()
+    }
+
+    /// `given` is the last entry that the state machine was given. `obstacle` is why it must not be pinned now.
+    pub(crate) fn follow(&mut self, cx: &mut Context, given: LogIndex, obstacle: Option<Compared>) {
+        self.participant
+            .follow(cx, given, obstacle, &mut self.outbox);
+    }
+
+    /// Whether a pinned state is waiting to be hashed.
+    pub(crate) fn is_hashing(&self) -> bool {
+        self.participant.is_hashing()
+    }
+
+    pub(crate) fn job_finished(&mut self, cx: &mut Context, result: ComparisonResult) {
+        match result {
+            ComparisonResult::Pinned(round, hash) => {
+                cx.run(Task::Image(ImageTask::Fingerprint(round, hash)));
+            }
+            ComparisonResult::Hashed(round, response) => {
+                self.participant.finish(round, response, &mut self.outbox);
+            }
+            ComparisonResult::NotStored => self.report.store_failed(),
+        }
+    }
+
+    /// Called once per election timeout. `interval` is `None` unless this member is ready for a scheduled comparison.
+    pub(crate) fn tick(&mut self, cx: &mut Context, interval: Option<Duration>) {
+        // The comparison that is under way will do.
+        let is_idle = self.awaited().is_none() && !self.is_hashing();
+        self.requester
+            .tick(cx, interval.filter(|_| is_idle), &mut self.outbox);
+        self.coordinator.tick(cx, &mut self.outbox);
+        self.report.store(cx);
+    }
+
+    /// Sends the waiting messages. Those for this member are delivered at once, so call [`follow`](Self::follow) afterwards.
+    pub(crate) fn serve(&mut self, cx: &mut Context, links: &mut Links) {
+        loop {
+            if cx.leads() {
+                self.coordinator
+                    .serve(cx, &mut self.last_round, &mut self.outbox);
+            }
+            if self.outbox.is_empty() {
+                return;
+            }
+            for (to, message) in take(&mut self.outbox) {
+                match to == cx.id {
+                    true => self.receive(cx, to, message),
+                    false => links.send_note(cx, to, Note::Comparison(message)),
+                }
+            }
+        }
+    }
+
+    pub(crate) fn complete(&self, cx: &Context, status: &mut LogStatus) {
+        self.report.complete(cx, status);
+    }
+}

@@ -1,0 +1,187 @@
+//! Asks the leader for a comparison, on behalf of this member's clients or of its schedule.
+//!
+//! A client gets the result of a comparison that began after its request, because it may have just repaired a member. Every request gets
+//! exactly one reply.
+
+use std::mem::take;
+use std::time::Duration;
+
+use raft_core::NodeId;
+
+use super::message::{Message, Outbox};
+use super::result::{CompareError, Comparison};
+use crate::member::admin::{Reply, Token};
+use crate::member::context::Context;
+use crate::member::identity::handshake::Level;
+use crate::member::io::Notice;
+
+/// The most requests of clients that wait at a time.
+const MAX_WAITING: usize = 64;
+/// After this many election timeouts without a sign that a leader is working on it, a request fails.
+const SILENCE_TIMEOUTS: u32 = 60;
+/// The time from a member's start to its first comparison. A wrong binary or a damaged state usually comes with a start.
+const FIRST_DELAY: Duration = Duration::from_secs(10);
+
+pub(super) struct Requester {
+    asked: Option<Asked>,
+    /// The clients that have arrived since.
+    queued: Vec<Token>,
+    last_ticket: u64,
+    /// When the delay began. `None` before the first tick.
+    since: Option<Duration>,
+    /// The time until the next scheduled comparison, unless the interval is shorter. It doubles while this member is left out of them, and
+    /// is `None` once it has been included.
+    delay: Option<Duration>,
+}
+
+struct Asked {
+    ticket: u64,
+    /// Empty if the schedule has asked.
+    clients: Vec<Token>,
+    heard: Duration,
+}
+
+pub(crate) fn reply(cx: &mut Context, token: Token, result: Result<Comparison, CompareError>) {
+    cx.notify(Notice::Reply(token, Reply::Compared(result)));
+}
+
+impl Requester {
+    pub(super) fn new(random: u64) -> Requester {
+        Requester {
+            asked: None,
+            queued: Vec::new(),
+            last_ticket: random,
+            since: None,
+            delay: Some(FIRST_DELAY),
+        }
+    }
+
+    pub(super) fn demand(&mut self, cx: &mut Context, token: Token, outbox: &mut Outbox) {
+        let asked = self.asked.as_ref().map_or(0, |it| it.clients.len());
+        if asked + self.queued.len() >= MAX_WAITING {
+            return reply(cx, token, Err(CompareError::Busy));
+        }
+        self.queued.push(token);
+        if asked == 0 {
+            self.ask(cx, outbox);
+        }
+    }
+
+    fn ask(&mut self, cx: &mut Context, outbox: &mut Outbox) {
+        self.last_ticket = self.last_ticket.wrapping_add(1);
+        self.asked = Some(Asked {
+            ticket: self.last_ticket,
+            clients: take(&mut self.queued),
+            heard: cx.now,
+        });
+        self.send(cx, outbox);
+    }
+
+    fn send(&mut self, cx: &mut Context, outbox: &mut Outbox) {
+        let Some(&Asked { ticket, heard, .. }) = self.asked.as_ref() else {
+            return;
+        };
+        let has_timed_out = cx.since(heard) >= SILENCE_TIMEOUTS * cx.election_timeout();
+        let supports = |id| {
+            (id == cx.id)
+                .then_some(true)
+                .or(cx.peer_has(id, Level::PROCESS))
+        };
+        let error = match cx.known_leader().map(|id| (id, supports(id))) {
+            Some((leader, Some(false))) => CompareError::OldMember(leader),
+            Some((leader, None)) if has_timed_out => CompareError::OldMember(leader),
+            _ if has_timed_out => CompareError::NoLeader,
+            Some((leader, Some(true))) => {
+                return outbox.push((leader, Message::Request { ticket }));
+            }
+            Some((_, None)) | None => return,
+        };
+        self.fail(cx, error, outbox);
+    }
+
+    /// `interval` is `None` unless the schedule may ask now.
+    pub(super) fn tick(
+        &mut self,
+        cx: &mut Context,
+        interval: Option<Duration>,
+        outbox: &mut Outbox,
+    ) {
+        let waited = cx.since(*self.since.get_or_insert(cx.now));
+        if self.asked.is_some() {
+            self.send(cx, outbox);
+        } else if interval.is_some_and(|it| waited >= it.min(self.delay.unwrap_or(it))) {
+            self.ask(cx, outbox);
+        }
+    }
+
+    pub(super) fn pending(&mut self, cx: &Context) {
+        if let Some(asked) = &mut self.asked {
+            asked.heard = cx.now;
+        }
+    }
+
+    pub(super) fn refused(
+        &mut self,
+        cx: &mut Context,
+        ticket: u64,
+        old: NodeId,
+        outbox: &mut Outbox,
+    ) {
+        if self.asked.as_ref().is_some_and(|it| it.ticket == ticket) {
+            self.fail(cx, CompareError::OldMember(old), outbox);
+        }
+    }
+
+    /// Sees every result, also one that another member has asked for. `is_included` says whether it has this process's fingerprint.
+    pub(super) fn compared(
+        &mut self,
+        cx: &mut Context,
+        (ticket, is_included): (Option<u64>, bool),
+        comparison: &Comparison,
+        outbox: &mut Outbox,
+    ) {
+        let is_own = self
+            .asked
+            .as_ref()
+            .is_some_and(|it| Some(it.ticket) == ticket);
+        if is_included {
+            (self.since, self.delay) = (Some(cx.now), None);
+        } else if is_own {
+            self.back_off(cx);
+        }
+        if is_own {
+            self.finish(cx, &Ok(comparison.clone()), outbox);
+        }
+    }
+
+    fn back_off(&mut self, cx: &Context) {
+        self.since = Some(cx.now);
+        self.delay = Some(self.delay.map_or(FIRST_DELAY, |it| it.saturating_mul(2)));
+    }
+
+    fn fail(&mut self, cx: &mut Context, error: CompareError, outbox: &mut Outbox) {
+        self.back_off(cx);
+        self.finish(cx, &Err(error), outbox);
+    }
+
+    fn finish(
+        &mut self,
+        cx: &mut Context,
+        result: &Result<Comparison, CompareError>,
+        outbox: &mut Outbox,
+    ) {
+        for token in self.asked.take().into_iter().flat_map(|it| it.clients) {
+            reply(cx, token, result.clone());
+        }
+        if !self.queued.is_empty() {
+            self.ask(cx, outbox);
+        }
+    }
+
+    pub(super) fn refuse_all(&mut self, cx: &mut Context, error: CompareError) {
+        let asked = self.asked.take().into_iter().flat_map(|it| it.clients);
+        for token in asked.chain(take(&mut self.queued)) {
+            reply(cx, token, Err(error));
+        }
+    }
+}

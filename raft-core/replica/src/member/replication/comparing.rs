@@ -1,0 +1,57 @@
+//! Connects [comparisons](crate::member::comparison) to the log: the state machine is pinned exactly after the chosen entry.
+
+use raft_core::LogPosition;
+
+use super::Replication;
+use crate::member::comparison::result::Compared;
+use crate::member::context::Context;
+
+impl Replication {
+    /// Splits the entries up to `through` if a comparison needs the state in between, and gives the state machine the first part.
+    pub(super) fn give_compared_entries(&mut self, cx: &mut Context, through: LogPosition) {
+        let Some(index) = self.comparisons.awaited() else {
+            return;
+        };
+        if self.applier.given().index < index
+            && index < through.index
+            && let Some(term) = self.log.entries().entry(index).map(|it| it.term)
+        {
+            self.give(cx, LogPosition { term, index });
+        }
+        self.pin_if_reached(cx);
+    }
+
+    fn pin_if_reached(&mut self, cx: &mut Context) {
+        if self.comparisons.awaited().is_none() {
+            return;
+        }
+        let obstacle = match self.has_state(cx) {
+            true => (self.snapshots.compaction.is_writing()).then_some(Compared::Busy),
+            false => Some(Compared::NoState),
+        };
+        self.comparisons
+            .follow(cx, self.applier.given().index, obstacle);
+    }
+
+    pub(super) fn serve_comparisons(&mut self, cx: &mut Context) {
+        self.comparisons.serve(cx, &mut self.links);
+        self.pin_if_reached(cx);
+        self.comparisons.serve(cx, &mut self.links);
+    }
+
+    /// Whether a snapshot must wait, because the memory may not hold a third copy of the state. A checkpoint copies nothing.
+    pub(super) fn holds_copy_for_comparison(&self, cx: &Context) -> bool {
+        self.comparisons.is_hashing() && !cx.uses_database()
+    }
+
+    pub(super) fn tick_comparisons(&mut self, cx: &mut Context) {
+        let applied = self.applier.applied();
+        let is_ready = self.has_state(cx)
+            && !self.is_removed()
+            && !self.replay.is_under_way()
+            && cx.known_leader().is_some()
+            && self.health.lag.is_caught_up(cx, cx.id, applied.through) != Some(false);
+        let interval = cx.settings.compare.interval(applied.is_on_disk);
+        self.comparisons.tick(cx, interval.filter(|_| is_ready));
+    }
+}
