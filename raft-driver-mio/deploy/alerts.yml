@@ -36,6 +36,11 @@ groups:
         for: 1m
         labels: {severity: critical}
         annotations: {summary: A member hears a second cluster of the same name. `raft members` names one of its nodes.}
+      - alert: RaftReplicasDiffer
+        expr: max by (cluster) (raft_differing_members) > 0
+        for: 1m
+        labels: {severity: critical}
+        annotations: {summary: Members hold different states. `raft compare` names them.}
       - alert: RaftVoterMissing
         # Healing removes the voter first, so RaftVoterDown does not count it. Only the leader's view is certain to be current.
         expr: max by (cluster) (raft_missing_voters and raft_is_leader == 1) > 0

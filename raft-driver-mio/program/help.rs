@@ -14,7 +14,7 @@ const GROUPS: [(&str, &str); 7] = [
     ),
     (
         "Use and protect the data",
-        "kv backup restore verify recover",
+        "kv backup restore verify compare recover",
     ),
     ("Get help", "man completions"),
 ];

@@ -29,7 +29,7 @@ mod verify;
 use std::io::IsTerminal;
 use std::process::ExitCode;
 
-use ask::{leader, members, status, transfer, watch};
+use ask::{compare, leader, members, status, transfer, watch};
 use clap::{CommandFactory, FromArgMatches, Parser, Subcommand};
 use definition::{command, parser};
 use reaper::Group;
@@ -76,6 +76,7 @@ enum Command {
     Backup(kv::backup::BackupArgs),
     Restore(kv::backup::RestoreArgs),
     Verify(verify::Args),
+    Compare(compare::Args),
     Demo(demo::Args),
     Man(man::ManArgs),
     Completions(man::CompletionsArgs),
@@ -143,6 +144,7 @@ fn run(subcommand: Command) -> ExitCode {
         Command::Backup(args) => kv::backup::backup(args),
         Command::Restore(args) => kv::backup::restore(args),
         Command::Verify(args) => verify::run(args),
+        Command::Compare(args) => compare::run(args),
         Command::Demo(args) => demo::run(args),
         Command::Man(args) => man::man(args, command()),
         Command::Completions(args) => man::completions(args, command()),

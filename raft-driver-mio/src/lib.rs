@@ -185,7 +185,10 @@ pub use raft_replica::member::{
     Work, kill_budget, takeover_wait,
 };
 #[cfg(feature = "replication")]
-pub use raft_replica::member::{CompactError, MemberChange, Step, Survivor};
+pub use raft_replica::member::{
+    CompactError, CompareError, CompareSchedule, Compared, ComparedMember, Comparison,
+    MemberChange, Step, Survivor,
+};
 #[cfg(feature = "replication")]
 pub use replicate::{BackupError, MAX_COMMAND, Proposal, Replicated, recover, replicate, restore};
 pub use settings::{MAX_CLUSTER_NAME, Settings};

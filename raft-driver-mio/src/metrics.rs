@@ -136,6 +136,9 @@ fn render(node: &Handle, status: Option<&Status>, hook_failures: Option<u64>) ->
         let missing = status["log"]["missing"].as_array().map_or(0, Vec::len);
         let help = "Number of permanent voters that have lost their vote with their disk.";
         text.value("missing_voters", help, missing);
+        let differing = status["log"]["differing"].as_array().map_or(0, Vec::len);
+        let help = "Number of members whose states were found to differ.";
+        text.value("differing_members", help, differing);
         let help = "Whether this node or a peer hears a second cluster of the same name.";
         text.value(
             "other_cluster",

@@ -74,6 +74,9 @@ pub struct Settings {
     /// default is 16 MiB. Reduce it if the process has little memory.
     #[cfg(feature = "replication")]
     pub max_queued: usize,
+    /// When the node has the states of all members [compared](crate::Replicated::compare) by itself.
+    #[cfg(feature = "replication")]
+    pub compare: member::CompareSchedule,
     /// Whether the node has a log. If so, the log determines the membership.
     pub(crate) has_log: bool,
     /// Whether to replace the stored voters with this node and its [`peers`](Settings::peers). Set it for one start only. Stop all nodes
@@ -142,6 +145,8 @@ impl Settings {
             max_log: 32 << 20,
             #[cfg(feature = "replication")]
             max_queued: member::Limits::default().backlog,
+            #[cfg(feature = "replication")]
+            compare: member::CompareSchedule::Default,
             has_log: false,
             replace_voters: false,
             keys: None,
@@ -279,6 +284,7 @@ impl Settings {
         #[cfg(feature = "replication")]
         {
             member.limits.log = self.max_log;
+            member.compare = self.compare;
             member.auto_scale = self.auto_scale;
             member.limits.backlog = self.max_queued.max(member.limits.packet);
             member.limits.uncommitted = member.limits.backlog.saturating_mul(4);

@@ -180,6 +180,18 @@ tests:
           - {labels: '{alertname="RaftCannotExport",node="2",severity="warning"}', value: 1}
       - {expr: 'ALERTS{alertstate="firing"}', eval_time: 11m, exp_samples: []}
 
+  - name: a member differs, until it is repaired
+    interval: 1m
+    input_series:
+      - {series: 'raft_is_leader{cluster="a",node="1"}', values: 1x20}
+      - {series: 'raft_differing_members{cluster="a",node="1"}', values: 0x4 1x4 0x10}
+    promql_expr_test:
+      - expr: 'group by (alertname, cluster, severity) (ALERTS{alertstate="firing"})'
+        eval_time: 6m
+        exp_samples:
+          - {labels: '{alertname="RaftReplicasDiffer",cluster="a",severity="critical"}', value: 1}
+      - {expr: 'ALERTS{alertstate="firing"}', eval_time: 11m, exp_samples: []}
+
   - name: all other alerts
     interval: 1m
     input_series:

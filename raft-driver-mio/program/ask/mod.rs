@@ -1,6 +1,7 @@
 //! Subcommands that talk to a running node over its control socket.
 
 mod changes;
+pub(crate) mod compare;
 pub(crate) mod leader;
 pub(crate) mod members;
 mod overview;

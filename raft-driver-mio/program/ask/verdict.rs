@@ -61,6 +61,14 @@ pub(super) fn slow_links(status: &Status) -> Option<String> {
     ))
 }
 
+pub(super) fn describe_differing(ids: &[NodeId]) -> String {
+    let ids: Vec<_> = ids.iter().map(NodeId::to_string).collect();
+    match &ids[..] {
+        [id] => format!("the state of node {id} differs"),
+        ids => format!("the states of nodes {} differ", ids.join(", ")),
+    }
+}
+
 pub(super) fn of(survey: &Survey) -> String {
     match &survey.status.log {
         Some(log) if log.removed => "unknown: this node was removed from the cluster".to_owned(),
@@ -125,6 +133,12 @@ impl Voters<'_> {
             )
         };
         problems.extend(log.other_cluster.map(second));
+        if !log.differing.is_empty() {
+            problems.push(format!(
+                "{} (see raft compare)",
+                describe_differing(&log.differing)
+            ));
+        }
         problems
     }
 

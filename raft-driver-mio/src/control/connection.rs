@@ -29,7 +29,7 @@ pub(super) struct Client {
 #[derive(Debug)]
 enum State {
     Requesting,
-    /// Another thread will send the response. Later requests wait, so that the responses stay in order.
+    /// The response follows later. Later requests wait, so that the responses stay in order.
     Waiting(Receiver<String>),
     /// With the last status that was sent.
     Watching(Option<Box<Status>>),

@@ -87,6 +87,9 @@ pub enum Request {
     /// Makes the `raft` binary reload its secrets and addresses. The response lists what has `changed`, and what is now `in_use`. A node
     /// that another program embeds rejects this request.
     Reload,
+    /// Compares the states of all members. The response follows when that has finished, and has the
+    /// [`comparison`](raft_replica::member::Comparison).
+    Compare,
 }
 
 /// The response to a request.
@@ -94,7 +97,7 @@ pub enum Request {
 pub(crate) enum Response {
     /// A single line.
     Line(String),
-    /// A single line, which another thread will send.
+    /// A single line, which follows later.
     Later(Receiver<String>),
     /// The current status, and each change from now on.
     Watch,

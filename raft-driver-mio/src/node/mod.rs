@@ -11,7 +11,7 @@ mod status;
 use std::collections::BTreeMap;
 
 use std::sync::Arc;
-use std::sync::mpsc::{Receiver, SyncSender};
+use std::sync::mpsc::{Receiver, SyncSender, sync_channel};
 use std::time::{Duration, UNIX_EPOCH};
 
 use mio::{Events, Registry};
@@ -73,6 +73,8 @@ pub(crate) struct LoopState {
     reply: Option<Reply>,
     /// The handles that are waiting for a deferred reply.
     waiting: BTreeMap<Token, SyncSender<Reply>>,
+    /// The same for clients of the control socket.
+    waiting_clients: BTreeMap<Token, SyncSender<String>>,
     /// Where reload requests from the control socket go.
     reloader: Option<SyncSender<ReloadRequest>>,
     end: Option<Result<(), NodeError>>,
@@ -293,6 +295,7 @@ impl Driver {
             Ok(Request::Status) => return Response::Line(self.status().to_line()),
             Ok(Request::Watch) => return Response::Watch,
             Ok(Request::Reload) => return request_reload(self.turn.reloader.as_ref()),
+            Ok(Request::Compare) => return self.respond_with_reply(Admin::Compare),
             Ok(Request::Transfer { to }) => return self.respond_with_reply(Admin::Transfer(to)),
             #[cfg(feature = "replication")]
             Ok(Request::ChangeMembers { change }) => {
@@ -313,7 +316,21 @@ impl Driver {
     }
 
     fn respond_with_reply(&mut self, request: Admin) -> Response {
-        Response::Line(match self.ask(request) {
+        let may_be_deferred = request == Admin::Compare;
+        match self.ask(request) {
+            None if may_be_deferred => {
+                let (client, response) = sync_channel(1);
+                self.turn
+                    .waiting_clients
+                    .insert(self.turn.last_token, client);
+                Response::Later(response)
+            }
+            reply => Response::Line(self.response_to(reply)),
+        }
+    }
+
+    fn response_to(&self, reply: Option<Reply>) -> String {
+        match reply {
             Some(Reply::Step(step)) => json!({ "ok": true, "step": step }).to_string(),
             Some(Reply::Transfer(Ok(to)) | Reply::TransferPending(to)) => {
                 let (term, stopping) =
@@ -325,8 +342,10 @@ impl Driver {
                 error_response(&format!("{error} (see raft resume)"))
             }
             Some(Reply::Transfer(Err(error))) => error_response(&error.to_string()),
+            Some(Reply::Compared(Ok(it))) => json!({ "ok": true, "comparison": it }).to_string(),
+            Some(Reply::Compared(Err(error))) => error_response(&error.to_string()),
             _ => error_response(&Stopped.to_string()),
-        })
+        }
     }
 
     /// Executes the member's outputs in order, until it has to wait.
@@ -370,6 +389,13 @@ impl Driver {
 
     fn notify(&mut self, notice: Notice) {
         match notice {
+            Notice::Reply(token, reply) if self.turn.waiting_clients.contains_key(&token) => {
+                let response = self.response_to(Some(reply));
+                if let Some(client) = self.turn.waiting_clients.remove(&token) {
+                    // The client may have left.
+                    let _ = client.try_send(response);
+                }
+            }
             Notice::Reply(token, reply) => match self.turn.waiting.remove(&token) {
                 Some(handle) => _ = handle.try_send(reply),
                 None if token == self.turn.last_token => self.turn.reply = Some(reply),

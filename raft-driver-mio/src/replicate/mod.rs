@@ -18,7 +18,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use raft_core::LogIndex;
-use raft_replica::member::{Admin, CompactError, Machine, Reply};
+use raft_replica::member::{Admin, CompactError, CompareError, Comparison, Machine, Reply};
 use raft_replica::{CommandError, Prepared, Refusal, Replica, StateMachine, Storage, Ticket};
 
 use crate::command::{Command, Turn};
@@ -234,6 +234,23 @@ impl<S: Storage> Replicated<S> {
         match self.node.ask(|reply| Command::Admin(Admin::Compact, reply)) {
             Ok(Reply::Compacted(result)) => result,
             _ => Err(CompactError::Stopped),
+        }
+    }
+
+    /// Compares the states of all members after the same entry. [`Comparison::differing`] names those that differ, and so does the
+    /// [status](crate::LogStatus::differing) of every member from then on. A difference changes nothing else.
+    ///
+    /// This blocks while each member hashes a clone of its state, or a [pinned view](raft_replica::Database::pin_fingerprint) of its
+    /// database. Commands continue meanwhile. Comparisons also run [by themselves](Settings::compare).
+    ///
+    /// # Errors
+    ///
+    /// [`CompareError`] names the cause. A member that cannot take part is no error, and is listed with its reason.
+    #[doc(alias = "consistency_check", alias = "divergence")]
+    pub fn compare(&self) -> Result<Comparison, CompareError> {
+        match self.node.ask(|reply| Command::Admin(Admin::Compare, reply)) {
+            Ok(Reply::Compared(result)) => result,
+            _ => Err(CompareError::Stopped),
         }
     }
 

@@ -121,6 +121,12 @@ fn a_node_that_cannot_export_its_database_is_not_healthy() {
 }
 
 #[test]
+fn a_differing_state_degrades_the_cluster() {
+    let expected = "degraded, tolerates 1 failure: the state of node 2 differs (see raft compare)";
+    assert_verdict(3, |it| log(it).differing = vec![NodeId(2)], expected);
+}
+
+#[test]
 fn links_that_are_too_slow_for_the_lease_are_not_healthy() {
     let expected = "degraded, tolerates 1 failure: the links are too slow for the leader's lease (stop all nodes, and start them with --election-timeout 1.1s)";
     assert_verdict(

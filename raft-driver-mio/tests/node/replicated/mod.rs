@@ -1,6 +1,7 @@
 //! Commands and reads in a healthy cluster.
 
 mod backup;
+mod comparison;
 mod initial_state;
 mod slow;
 

@@ -1,0 +1,62 @@
+//! A member whose `apply` differs is named by the library, the binary and the metrics.
+
+use raft_driver_mio::raft_core::NodeId;
+
+use super::*;
+use crate::common::hosts::{raft, said};
+
+#[derive(Clone, Serialize, Deserialize)]
+struct Sum {
+    value: u64,
+    /// It stands for an edit of the binary.
+    #[serde(skip)]
+    bonus: u64,
+}
+
+impl StateMachine for Sum {
+    type Command = u64;
+    type Answer = ();
+
+    fn apply(&mut self, by: u64, _: &At) {
+        self.value += by + self.bonus;
+    }
+}
+
+#[test]
+fn a_member_that_differs_is_named_and_keeps_running() {
+    let cluster = Cluster::bind(3, "127.0.0.1").expect("the loopback");
+    let start = |(member, bonus): (&Member, u64)| {
+        when_free(|| {
+            let mut settings = member.settings(true);
+            settings.control_socket = true;
+            replicate(settings, Sum { value: 0, bonus })
+        })
+    };
+    let members: Vec<_> = cluster.members.iter().zip([0, 0, 10]).map(start).collect();
+    let run = |command: &str| {
+        let dir = &cluster.members[0].state_dir;
+        said(raft([command, "--state-dir"]).arg(dir))
+    };
+    // A member that has not been heard from yet is left out.
+    wait_until("all are equal", || run("compare").0 == Some(0));
+
+    members[0].propose(10).expect("a result");
+    let odd: NodeId = members[2].id();
+    wait_until("it differs", || {
+        members[1].compare().is_ok_and(|it| it.differing() == [odd])
+    });
+    let sentence = format!("the state of node {odd} differs");
+    wait_until("the binary names it", || {
+        let (code, output, _) = run("compare");
+        code == Some(1) && output.contains(&sentence)
+    });
+    wait_until("the verdict names it", || {
+        run("members").1.contains(&sentence)
+    });
+    let is_raised =
+        |line: &str| line.starts_with("raft_differing_members{") && line.ends_with(" 1");
+    wait_until("the metric shows it", || {
+        members[2].metrics().lines().any(is_raised)
+    });
+    assert_eq!(members[2].read(|sum| sum.value), Ok(20));
+}
