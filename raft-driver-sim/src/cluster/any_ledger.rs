@@ -4,7 +4,7 @@
 use std::io::{self, Read};
 
 use raft_core::{ConfigError, NodeId};
-use raft_replica::{At, OnDisk, StateMachine, Storage, Transactions, WriteImage};
+use raft_replica::{At, Fingerprinter, OnDisk, StateMachine, Storage, Transactions, WriteImage};
 
 use super::database::SimDatabase;
 use super::dir::SimDir;
@@ -15,7 +15,7 @@ use crate::world::Observer;
 
 #[derive(Debug)]
 pub(super) enum AnyLedger {
-    InMemory(Ledger),
+    InMemory(Ledger, NodeId),
     Database(Box<OnDisk<SimDatabase>>),
 }
 
@@ -26,11 +26,12 @@ pub(super) enum Kind {
 }
 
 impl AnyLedger {
-    pub(super) fn open(dir: &SimDir, kind: Kind) -> AnyLedger {
+    pub(super) fn open(dir: &SimDir, node: NodeId, kind: Kind) -> AnyLedger {
         match kind {
-            Kind::InMemory => AnyLedger::InMemory(Ledger::default()),
+            Kind::InMemory => AnyLedger::InMemory(Ledger::default(), node),
             Kind::Database { has_size_hint } => {
-                AnyLedger::Database(Box::new(OnDisk::new(SimDatabase::open(dir, has_size_hint))))
+                let database = SimDatabase::open(dir, node, has_size_hint);
+                AnyLedger::Database(Box::new(OnDisk::new(database)))
             }
         }
     }
@@ -41,7 +42,7 @@ impl AnyLedger {
         kind: impl Fn(NodeId) -> Kind + 'a,
         observer: Option<&'a mut dyn Observer>,
     ) -> Result<Cluster<'a, AnyLedger>, ConfigError> {
-        let open = move |_, id, dir: &SimDir| AnyLedger::open(dir, kind(id));
+        let open = move |_, id, dir: &SimDir| AnyLedger::open(dir, id, kind(id));
         let mut cluster = Cluster::on_disks(setup, seed, Box::new(open), observer)?;
         cluster.compare_by(|replica| Ok(replica.state().ledger().digest()));
         Ok(cluster)
@@ -50,7 +51,7 @@ impl AnyLedger {
     /// What a reader sees.
     pub(super) fn ledger(&self) -> &Ledger {
         match self {
-            AnyLedger::InMemory(ledger) => ledger,
+            AnyLedger::InMemory(ledger, _) => ledger,
             AnyLedger::Database(database) => database.ledger(),
         }
     }
@@ -62,7 +63,7 @@ impl StateMachine for AnyLedger {
 
     fn apply(&mut self, command: Write, at: &At) -> Receipt {
         match self {
-            AnyLedger::InMemory(ledger) => ledger.apply(command, at),
+            AnyLedger::InMemory(ledger, node) => ledger.apply(command.on(*node), at),
             AnyLedger::Database(database) => database.apply(command, at),
         }
     }
@@ -73,7 +74,7 @@ impl StateMachine for AnyLedger {
 
     fn size_hint(&self) -> Option<u64> {
         match self {
-            AnyLedger::InMemory(ledger) => ledger.size_hint(),
+            AnyLedger::InMemory(ledger, _) => ledger.size_hint(),
             AnyLedger::Database(database) => database.size_hint(),
         }
     }
@@ -82,14 +83,14 @@ impl StateMachine for AnyLedger {
 impl Storage for AnyLedger {
     fn image(&self) -> io::Result<WriteImage> {
         match self {
-            AnyLedger::InMemory(ledger) => ledger.image(),
+            AnyLedger::InMemory(ledger, _) => ledger.image(),
             AnyLedger::Database(database) => database.image(),
         }
     }
 
     fn restore(&mut self, image: &mut dyn Read) -> io::Result<()> {
         match self {
-            AnyLedger::InMemory(ledger) => ledger.restore(image),
+            AnyLedger::InMemory(ledger, _) => ledger.restore(image),
             AnyLedger::Database(database) => database.restore(image),
         }
     }
@@ -102,16 +103,20 @@ impl Storage for AnyLedger {
         self.ledger().fingerprint()
     }
 
+    fn pin_fingerprint(&self) -> io::Result<Option<Fingerprinter>> {
+        super::divergence::pin_fingerprint(self.ledger())
+    }
+
     fn database(&self) -> Option<&dyn Transactions<Write, Receipt>> {
         match self {
-            AnyLedger::InMemory(_) => None,
+            AnyLedger::InMemory(..) => None,
             AnyLedger::Database(database) => database.database(),
         }
     }
 
     fn database_mut(&mut self) -> Option<&mut dyn Transactions<Write, Receipt>> {
         match self {
-            AnyLedger::InMemory(_) => None,
+            AnyLedger::InMemory(..) => None,
             AnyLedger::Database(database) => database.database_mut(),
         }
     }

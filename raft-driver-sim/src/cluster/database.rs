@@ -6,6 +6,7 @@
 use std::collections::BTreeMap;
 use std::io::{self, Read};
 
+use raft_core::NodeId;
 use raft_replica::files::{Dir, File};
 use raft_replica::{At, Database, StateMachine, Storage, WriteImage};
 
@@ -109,6 +110,7 @@ impl Stored {
 #[derive(Debug)]
 pub(super) struct SimDatabase {
     dir: SimDir,
+    node: NodeId,
     /// What readers see.
     committed: Contents,
     /// The ledger with the current batch, and the commands of that batch.
@@ -118,10 +120,11 @@ pub(super) struct SimDatabase {
 }
 
 impl SimDatabase {
-    pub(super) fn open(dir: &SimDir, has_size_hint: bool) -> SimDatabase {
+    pub(super) fn open(dir: &SimDir, node: NodeId, has_size_hint: bool) -> SimDatabase {
         let committed = dir.with_database(|it| it.committed());
         let database = SimDatabase {
             dir: dir.clone(),
+            node,
             working: committed.ledger.clone(),
             committed,
             batch: Vec::new(),
@@ -159,6 +162,7 @@ impl Database for SimDatabase {
     type Answer = Receipt;
 
     fn apply(&mut self, command: Write, at: &At) -> io::Result<Receipt> {
+        let command = command.on(self.node);
         self.batch.push((command.clone(), *at));
         let receipt = self.working.apply(command, at);
         self.resize(self.working.bytes())?;

@@ -60,6 +60,8 @@ pub enum Promise {
     StopsPredecessor,
     /// On steady links without foreign traffic, the cluster's own traffic never costs the leader its lease.
     KeepsLease,
+    /// Members report states that differ, until they are equal again, and never report equal ones.
+    ReportsDivergence,
 }
 
 /// A violated invariant.

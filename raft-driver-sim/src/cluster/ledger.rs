@@ -2,12 +2,15 @@
 
 use std::collections::BTreeMap;
 
-use raft_core::ConfigError;
+use raft_core::{ConfigError, NodeId};
 use raft_replica::{At, StateMachine};
 use serde::{Deserialize, Serialize};
 
 use super::members::{Cluster, hash};
 use super::setup::Setup;
+
+/// The key under which a [divergence](super::divergence) is planted.
+const DIVERGENT_KEY: u64 = u64::MAX;
 
 /// A map of values, with a count and a hash of all applied commands.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -26,6 +29,8 @@ enum Effect {
     Put(u64, String),
     Pad(String),
     Clear,
+    Diverge(NodeId),
+    Converge,
 }
 
 /// The result of a [`Ledger`] command.
@@ -51,6 +56,26 @@ impl Write {
     pub fn clear() -> Write {
         Write(0, Effect::Clear)
     }
+
+    /// Stores another value on this node than on all others. It has the same size, so the digests stay equal.
+    pub(super) fn diverge(node: NodeId) -> Write {
+        Write(0, Effect::Diverge(node))
+    }
+
+    /// Removes that value.
+    pub(super) fn converge() -> Write {
+        Write(0, Effect::Converge)
+    }
+
+    /// The command as this node applies it.
+    pub(super) fn on(self, node: NodeId) -> Write {
+        match self.1 {
+            Effect::Diverge(target) if target == node => {
+                Write(self.0, Effect::Put(DIVERGENT_KEY, "x".to_owned()))
+            }
+            _ => self,
+        }
+    }
 }
 
 impl Ledger {
@@ -72,6 +97,11 @@ impl Ledger {
     /// Makes this ledger differ from all that commands can produce.
     pub(super) fn tamper(&mut self) {
         self.chain = hash(&self.chain);
+    }
+
+    /// The value that [`Write::diverge`] has stored.
+    pub(super) fn divergence(&self) -> Option<&String> {
+        self.values.get(&DIVERGENT_KEY)
     }
 
     /// How many commands have been applied.
@@ -102,6 +132,8 @@ impl StateMachine for Ledger {
             Effect::Put(key, value) => _ = self.values.insert(key, value),
             Effect::Pad(_) => {}
             Effect::Clear => self.values.clear(),
+            Effect::Diverge(_) => _ = self.values.insert(DIVERGENT_KEY, "v".to_owned()),
+            Effect::Converge => _ = self.values.remove(&DIVERGENT_KEY),
         }
         self.count += 1;
         self.chain = hash(&[self.chain, id, at.seed, at.time.as_nanos() as u64]);

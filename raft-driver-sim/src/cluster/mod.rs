@@ -35,6 +35,7 @@ mod checks;
 mod content;
 mod database;
 mod dir;
+mod divergence;
 mod failure;
 mod faults;
 mod health;

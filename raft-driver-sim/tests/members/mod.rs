@@ -1,6 +1,7 @@
 //! Complete members keep their invariants under random faults.
 
 mod compaction;
+mod comparisons;
 mod database;
 mod dir;
 mod healing;

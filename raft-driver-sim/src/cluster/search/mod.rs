@@ -194,7 +194,7 @@ impl Search {
             write
         };
         self.search(&Subject {
-            initial: &|dir| AnyLedger::open(dir, self.scenario.kind()),
+            initial: &|dir| AnyLedger::open(dir, raft_core::NodeId(0), self.scenario.kind()),
             commands: &command,
             digest: Some(|it| it.ledger().digest()),
         })

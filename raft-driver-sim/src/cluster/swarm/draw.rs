@@ -170,6 +170,7 @@ impl<'r, 'a> Draw<'r, 'a> {
                 let target = self.dice.pick(&[Target::Leader, Target::Node(node)]);
                 self.run.perform(Step::Fault(target, fault))?;
             }
+            self.compare(other)?;
             if self.run.plan.scales && self.dice.one_in(4) {
                 self.scale()?;
             }
@@ -183,6 +184,16 @@ impl<'r, 'a> Draw<'r, 'a> {
             self.run.perform(Step::Wait(self.dice.up_to(pause)))?;
         }
         Ok(())
+    }
+
+    /// The next fault then hits the comparison.
+    fn compare(&mut self, node: NodeId) -> Result<(), Failure> {
+        let fault = match self.dice.below(40) {
+            0 => Fault::Diverge,
+            1..6 => Fault::Compare,
+            _ => return Ok(()),
+        };
+        self.run.perform(Step::Fault(Target::Node(node), fault))
     }
 
     /// Stalls a member's snapshot write while it falls behind and installs the leader's snapshot. Independent faults almost never produce
@@ -433,6 +444,10 @@ impl<'r, 'a> Draw<'r, 'a> {
         if self.dice.one_in(4) {
             let node = self.dice.pick(&self.run.healthy());
             self.run.perform(Step::Expect(Check::Compaction(node)))?;
+        }
+        if self.dice.one_in(4) {
+            let node = self.dice.pick(&self.run.healthy());
+            self.run.perform(Step::Expect(Check::Divergence(node)))?;
         }
         self.slow_machines()?;
         if self.run.plan.has_names && self.dice.one_in(2) {

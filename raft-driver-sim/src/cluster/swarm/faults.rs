@@ -104,6 +104,8 @@ impl Run<'_> {
             Fault::LargeWrite => self.clients.write(cluster, node, large_write(&self.plan)),
             Fault::DeleteAll => self.clients.write(cluster, node, Write::clear()),
             Fault::Compact => _ = cluster.admin(node, Admin::Compact),
+            Fault::Compare => _ = cluster.admin(node, Admin::Compare),
+            Fault::Diverge => self.clients.write(cluster, node, Write::diverge(node)),
             Fault::PacketLimit(bytes) => cluster.limit_packets(node, bytes as usize),
             Fault::ClientsLeave => self.clients.abandon(cluster, node)?,
             Fault::Pipeline(is_mixed) => self.pipeline(node, is_mixed)?,

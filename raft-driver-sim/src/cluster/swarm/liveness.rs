@@ -72,6 +72,7 @@ impl Run<'_> {
                 self.expect_free_space()
             }
             Check::Compaction(node) => self.settle().and_then(|()| self.expect_compaction(node)),
+            Check::Divergence(node) => self.expect_report_of_divergence(node),
             Check::SlowDisks(syncs, load) => {
                 self.complete_change(None)?;
                 self.expect_progress_on_slow_disks(syncs, load)

@@ -11,6 +11,7 @@
 //! ```
 
 mod clients;
+mod comparisons;
 mod databases;
 mod dice;
 mod disaster;

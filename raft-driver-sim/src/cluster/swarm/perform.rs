@@ -2,6 +2,8 @@
 
 use core::fmt::Debug;
 
+use raft_core::NodeId;
+
 use super::operator::Change;
 use super::plan::Disks;
 use super::round_trips::{DISTANT_PERCENT, LEASELESS_PERCENT, MAX_ROUND_TRIP_PERCENT};
@@ -134,6 +136,15 @@ impl Run<'_> {
                 operator.removed.contains(&node) && !minority.faulty.contains(&node)
             }
             Check::Compaction(node) => self.healthy().contains(&node),
+            // A comparison needs two members that support it, and the commands need space.
+            Check::Divergence(node) => {
+                let is_old = |id: &NodeId| self.cluster.host(*id).drops_handshakes;
+                self.healthy().contains(&node)
+                    && self.healthy().len() > 1
+                    && operator.change.is_none()
+                    && self.plan.disks == Disks::Ample
+                    && !self.machines().iter().any(is_old)
+            }
             Check::FreeSpace => minority.slow.is_empty(),
             Check::SlowDisks(Syncs::About(percent) | Syncs::UpTo(percent), _) => {
                 percent <= MAX_SYNC_PERCENT

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 
 use raft_core::NodeId;
-use raft_replica::member::Admin;
+use raft_replica::member::{Admin, CompareSchedule};
 
 use super::clients::Clients;
 use super::databases::Databases;
@@ -25,6 +25,9 @@ use crate::cluster::placement::Placement;
 use crate::cluster::{Cluster, Crash, Failure, Promise, Write};
 use crate::time::Time;
 use crate::world::Observer;
+
+/// The interval between scheduled comparisons, in election timeouts.
+const COMPARE_TIMEOUTS: u32 = 50;
 
 pub(super) const CRASHES: [Crash; 3] = [Crash::Kill, Crash::PowerCut, Crash::TornPowerCut];
 
@@ -76,6 +79,7 @@ pub(super) struct Run<'a> {
     next_command: Time,
     /// The count of commands when the bounds were checked.
     checked: u64,
+    pub(super) reports_checked: Time,
     pub(super) faults: BTreeMap<String, u64>,
 }
 
@@ -89,6 +93,11 @@ impl<'a> Run<'a> {
         for node in cluster.node_ids() {
             cluster.set_drops_hellos(node, plan.healing == Healing::AfterUpgrade);
             plan.limit(cluster.disk(node), node);
+            if node.0 == 1 {
+                // The other nodes keep the default, as during a rollout.
+                let interval = plan.timeout() * COMPARE_TIMEOUTS;
+                cluster.settings_mut(node).compare = CompareSchedule::Every(interval);
+            }
             cluster
                 .settings_mut(node)
                 .take_back
@@ -122,6 +131,7 @@ impl<'a> Run<'a> {
             load_dice: Dice::new(!seed, None),
             next_command: Time::default(),
             checked: 0,
+            reports_checked: Time::default(),
             faults: BTreeMap::new(),
         }
     }
@@ -243,6 +253,7 @@ impl<'a> Run<'a> {
                 self.check_bounds()?;
                 self.check_missing_voters()?;
             }
+            self.check_reports()?;
             if until == end {
                 return Ok(());
             }

@@ -163,6 +163,10 @@ pub(super) enum Fault {
     ClientsLeave,
     /// The application asks the member to compact its log.
     Compact,
+    /// The operator asks for a comparison.
+    Compare,
+    /// A command that has another effect on this node than on the others.
+    Diverge,
     /// Commands in separate requests that are in flight together. The first is large and the last is a deletion, if this is true.
     Pipeline(bool),
 }
@@ -289,4 +293,6 @@ pub(super) enum Check {
     SmallReplacement(NodeId),
     /// The members warn if an export would not fit on their disks, and not if these are unlimited.
     ExportWarnings,
+    /// This member diverges, and is reported until it is equal again.
+    Divergence(NodeId),
 }

@@ -161,6 +161,8 @@ syntax! {
         (Fault::ClientsLeave) = ["clients-leave"],
         (Fault::PacketLimit(bytes)) = ["packet-limit" bytes],
         (Fault::Compact) = ["compact"],
+        (Fault::Compare) = ["compare"],
+        (Fault::Diverge) = ["diverge"],
         (Fault::Pipeline(false)) = ["pipeline"],
         (Fault::Pipeline(true)) = ["mixed-pipeline"],
     }
@@ -205,6 +207,7 @@ syntax! {
         (Check::BlockedExport(node, None)) = ["snapshot-for" node "while-exports" "hang"],
         (Check::LastDatabase(node)) = ["leader" "with-last-database" "on" node],
         (Check::SmallReplacement(node)) = ["no-eviction" "by-small-disk" "of" node],
+        (Check::Divergence(node)) = ["report" "of-diverging" node],
         (Check::ExportWarnings) = ["export-warnings"],
     }
     ExportError {

@@ -1,0 +1,36 @@
+//! A planted divergence, and the check that members report no other.
+//!
+//! [`Write::diverge`](super::Write::diverge) stores another value on one machine than on the rest, like an `apply` that was edited there.
+//! Snapshots can spread that value, so the checks cannot know who has it. But every ledger knows whether such a command is in effect, and
+//! puts that into the lowest bit of its fingerprint. A difference between fingerprints without this bit is a false report.
+
+use std::io;
+
+use raft_core::NodeId;
+use raft_replica::member::{Compared, LogStatus};
+use raft_replica::{Fingerprinter, Storage};
+
+use super::ledger::Ledger;
+
+pub(super) fn pin_fingerprint(ledger: &Ledger) -> io::Result<Option<Fingerprinter>> {
+    let may_differ = u64::from(ledger.divergence().is_some());
+    let with_bit =
+        |hash: Fingerprinter| -> Fingerprinter { Box::new(move || Ok(hash()? << 1 | may_differ)) };
+    Ok(ledger.pin_fingerprint()?.map(with_bit))
+}
+
+pub(super) fn check_report(node: NodeId, log: &LogStatus) -> Result<(), String> {
+    let Some(comparison) = &log.comparison else {
+        return Ok(());
+    };
+    for member in &comparison.members {
+        if member.result == Compared::Differs && member.fingerprint.is_none_or(|it| it & 1 == 0) {
+            return Err(format!("node {node} has a false report: {comparison:?}"));
+        }
+        let is_member = log.members.iter().any(|it| it.id == member.id);
+        if member.result == Compared::Differs && is_member && !log.differing.contains(&member.id) {
+            return Err(format!("node {node} does not report {comparison:?}"));
+        }
+    }
+    Ok(())
+}

@@ -1,0 +1,127 @@
+//! Plants a divergence, which every healthy member must report until it is repaired.
+
+use std::collections::BTreeSet;
+
+use raft_core::NodeId;
+use raft_replica::member::{Admin, Compared, Comparison, Reply};
+
+use super::run::Run;
+use super::step::Load;
+use crate::cluster::divergence::check_report;
+use crate::cluster::{Failure, Promise, Write};
+
+/// Time limits in election timeouts. A comparison may wait behind another one, and each waits for a slow member, in several attempts.
+const WRITE_TIMEOUTS: u32 = 40;
+const COMPARISON_TIMEOUTS: u32 = 400;
+
+impl Run<'_> {
+    /// A status is expensive, so this looks at one in each election timeout.
+    pub(super) fn check_reports(&mut self) -> Result<(), Failure> {
+        let now = self.cluster.now();
+        let has_one_history = !self.cluster.waived.contains(&Promise::EqualStates);
+        if now.since(self.reports_checked) < self.plan.timeout() || !has_one_history {
+            return Ok(());
+        }
+        self.reports_checked = now;
+        for node in self.machines() {
+            let log = self
+                .cluster
+                .member(node)
+                .and_then(|it| it.member().stats().log);
+            let checked = log.map_or(Ok(()), |log| check_report(node, &log));
+            checked.map_err(|text| self.cluster.broken(Promise::ReportsDivergence, text))?;
+        }
+        Ok(())
+    }
+
+    pub(super) fn expect_report_of_divergence(&mut self, node: NodeId) -> Result<(), Failure> {
+        self.set_load(Load::Light(4));
+        self.apply_everywhere(node, &Write::diverge(node), true)?;
+        let comparison = self.compare_healthy(node)?;
+        let value = |id| {
+            Some(
+                self.cluster
+                    .member(id)?
+                    .machine()
+                    .replica()
+                    .state()
+                    .ledger()
+                    .divergence(),
+            )
+        };
+        let values: BTreeSet<_> = self.healthy().into_iter().filter_map(value).collect();
+        // A snapshot may have spread one value to all.
+        if values.len() > 1 {
+            let differing = comparison.differing();
+            if differing.is_empty() {
+                let text = format!("the planted divergence is missed: {comparison:?}");
+                return Err(self.cluster.broken(Promise::ReportsDivergence, text));
+            }
+            self.expect_reports(&|reported| differing.iter().all(|id| reported.contains(id)))?;
+        }
+        self.apply_everywhere(node, &Write::converge(), false)?;
+        self.compare_healthy(node)?;
+        let healthy = self.healthy();
+        self.expect_reports(&|reported| healthy.iter().all(|id| !reported.contains(id)))
+    }
+
+    fn apply_everywhere(
+        &mut self,
+        node: NodeId,
+        write: &Write,
+        diverges: bool,
+    ) -> Result<(), Failure> {
+        self.forget_commands()?;
+        self.wait(Promise::Answers, WRITE_TIMEOUTS, &mut |it| {
+            let is_pending = |id: &NodeId| {
+                let state = it
+                    .cluster
+                    .member(*id)
+                    .map(|it| it.machine().replica().state());
+                state.is_none_or(|it| it.ledger().divergence().is_some() != diverges)
+            };
+            let pending = it.healthy().into_iter().find(is_pending);
+            match it.has_responded(node, write) {
+                true => pending.map(|id| format!("node {id} has not applied {write:?}")),
+                false => Some(format!("node {node} does not complete {write:?}")),
+            }
+        })
+    }
+
+    /// Asks until a comparison includes all healthy members. One of them may be busy with snapshots in all attempts.
+    fn compare_healthy(&mut self, node: NodeId) -> Result<Comparison, Failure> {
+        let (mut token, mut latest) = (self.cluster.admin(node, Admin::Compare), None);
+        self.wait(Promise::ReportsDivergence, COMPARISON_TIMEOUTS, &mut |it| {
+            if let Some(Reply::Compared(result)) = it.cluster.reply(token) {
+                let is_compared = |id: &NodeId| {
+                    let mut members = result.iter().flat_map(|it| &it.members);
+                    members.any(|it| {
+                        it.id == *id && matches!(it.result, Compared::Equal | Compared::Differs)
+                    })
+                };
+                let is_complete = it.healthy().iter().all(is_compared);
+                latest = Some(result);
+                if is_complete {
+                    return None;
+                }
+                token = it.cluster.admin(node, Admin::Compare);
+            }
+            Some(format!(
+                "node {node} gets no comparison of all healthy members, but {latest:?}"
+            ))
+        })?;
+        Ok(latest
+            .and_then(Result::ok)
+            .expect("the wait ends only with a comparison"))
+    }
+
+    fn expect_reports(&mut self, is_right: &dyn Fn(&[NodeId]) -> bool) -> Result<(), Failure> {
+        self.wait(Promise::ReportsDivergence, WRITE_TIMEOUTS, &mut |it| {
+            it.healthy().into_iter().find_map(|id| {
+                let log = it.cluster.member(id)?.member().stats().log?;
+                (!is_right(&log.differing))
+                    .then(|| format!("node {id} reports {:?} as differing", log.differing))
+            })
+        })
+    }
+}

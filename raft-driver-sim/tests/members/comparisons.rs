@@ -1,0 +1,275 @@
+//! Members compare their states, report a difference, and change nothing because of it.
+
+use std::cell::Cell;
+use std::io::{self, Read};
+use std::rc::Rc;
+use std::time::Duration;
+
+use raft_core::NodeId;
+use raft_driver_sim::cluster::{Cluster, Crash, Promise, Setup};
+use raft_replica::member::{
+    Admin, CompareError, CompareSchedule, Compared, Comparison, Lane, LogStatus, Reply, Token,
+};
+use raft_replica::{At, Fingerprinter, StateMachine, Storage, WriteImage};
+
+use super::helpers::{T, TIMEOUT, VOTERS, others};
+
+const HOUR: Duration = Duration::from_secs(3_600);
+
+/// How the binary on one host behaves.
+#[derive(Clone, Copy, Default, PartialEq)]
+enum Build {
+    #[default]
+    Right,
+    /// Its `apply` adds twice as much.
+    Edited,
+    WithoutPin,
+    Panicking,
+}
+
+struct Sum(u64, Rc<Cell<Build>>);
+
+impl StateMachine for Sum {
+    type Command = u64;
+    type Answer = ();
+
+    fn apply(&mut self, by: u64, _: &At) {
+        self.0 += if self.1.get() == Build::Edited {
+            2 * by
+        } else {
+            by
+        };
+    }
+}
+
+impl Storage for Sum {
+    fn image(&self) -> io::Result<WriteImage> {
+        let bytes = self.0.to_le_bytes();
+        Ok(Box::new(move |to| to.write_all(&bytes)))
+    }
+
+    fn restore(&mut self, image: &mut dyn Read) -> io::Result<()> {
+        let mut bytes = [0; 8];
+        image.read_exact(&mut bytes)?;
+        self.0 = u64::from_le_bytes(bytes);
+        Ok(())
+    }
+
+    fn pin_fingerprint(&self) -> io::Result<Option<Fingerprinter>> {
+        let sum = self.0;
+        Ok(match self.1.get() {
+            Build::WithoutPin => None,
+            Build::Panicking => Some(Box::new(|| panic!("planted"))),
+            Build::Right | Build::Edited => Some(Box::new(move || Ok(sum))),
+        })
+    }
+}
+
+struct Sums {
+    cluster: Cluster<'static, Sum>,
+    builds: [Rc<Cell<Build>>; 3],
+}
+
+impl Sums {
+    /// Each member holds 10.
+    fn new() -> Sums {
+        let builds: [Rc<Cell<Build>>; 3] = Default::default();
+        let hosts = builds.clone();
+        let open = move |id: NodeId| Sum(0, hosts[id.0 as usize].clone());
+        let mut cluster = Cluster::new(&Setup::default(), 1, open, None).unwrap();
+        cluster.waive(Promise::EqualStates);
+        cluster.call(VOTERS[0], &10, TIMEOUT).unwrap().unwrap();
+        cluster.run_for(4 * T).unwrap();
+        Sums { cluster, builds }
+    }
+
+    fn restart(&mut self, node: NodeId, build: Build) {
+        self.cluster.crash(node, Crash::PowerCut);
+        self.builds[node.0 as usize].set(build);
+        self.cluster.start(node);
+    }
+
+    fn reply(&mut self, token: Token) -> Result<Comparison, CompareError> {
+        let mut reply = None;
+        let has_reply = |it: &mut Cluster<'_, Sum>| {
+            reply = it.reply(token);
+            reply.is_some()
+        };
+        self.cluster.run_until(200 * T, has_reply).unwrap();
+        match reply {
+            Some(Reply::Compared(result)) => result,
+            other => panic!("{other:?}"),
+        }
+    }
+
+    fn compare(&mut self, node: NodeId) -> Vec<Compared> {
+        let token = self.cluster.admin(node, Admin::Compare);
+        let members = self.reply(token).unwrap().members;
+        self.cluster.run_for(2 * T).unwrap();
+        members.iter().map(|it| it.result).collect()
+    }
+
+    fn log(&self, node: NodeId) -> LogStatus {
+        let member = self.cluster.member(node).unwrap().member();
+        member.stats().log.unwrap()
+    }
+
+    fn reports(&self) -> [Vec<NodeId>; 3] {
+        VOTERS.map(|node| self.log(node).differing)
+    }
+
+    /// The leader first.
+    fn roles(&mut self) -> [NodeId; 3] {
+        let leader = self.cluster.elect(TIMEOUT).unwrap();
+        let followers = others(leader);
+        [leader, followers[0], followers[1]]
+    }
+}
+
+#[test]
+fn an_edited_apply_is_reported_soon_after_the_start_and_stops_nothing() {
+    let mut sums = Sums::new();
+    sums.cluster.run_for(40 * T).unwrap();
+    assert!(sums.log(VOTERS[0]).comparison.unwrap().is_equal());
+    sums.restart(VOTERS[2], Build::Edited);
+    sums.cluster.run_for(30 * T).unwrap();
+    assert_eq!(sums.reports(), [[VOTERS[2]]; 3]);
+    let read = |node| sums.cluster.read(node, TIMEOUT).unwrap().0;
+    assert_eq!(VOTERS.map(read), [10, 10, 20]);
+}
+
+#[test]
+fn a_difference_that_arises_later_is_found_within_an_hour() {
+    let mut sums = Sums::new();
+    sums.cluster.run_for(40 * T).unwrap();
+    sums.builds[1].set(Build::Edited);
+    sums.cluster.call(VOTERS[0], &1, TIMEOUT).unwrap().unwrap();
+    sums.cluster.run_for(HOUR / 2).unwrap();
+    assert_eq!(sums.reports(), [[]; 3]);
+    sums.cluster.run_for(HOUR / 2).unwrap();
+    assert_eq!(sums.reports(), [[VOTERS[1]]; 3]);
+}
+
+#[test]
+fn only_an_equal_comparison_with_the_differing_member_clears_the_report() {
+    use Compared::{Differs, Equal, Silent};
+
+    let mut sums = Sums::new();
+    for node in VOTERS {
+        sums.cluster.settings_mut(node).compare = CompareSchedule::Never;
+    }
+    sums.restart(VOTERS[2], Build::Edited);
+    sums.cluster.run_for(10 * T).unwrap();
+    assert_eq!(sums.compare(VOTERS[2]), [Equal, Equal, Differs]);
+
+    sums.cluster.crash(VOTERS[2], Crash::Kill);
+    assert_eq!(sums.compare(VOTERS[0]), [Equal, Equal, Silent]);
+    VOTERS
+        .into_iter()
+        .for_each(|node| sums.restart(node, Build::Right));
+    sums.cluster.run_for(60 * T).unwrap();
+    assert_eq!(sums.reports(), [[VOTERS[2]]; 3]);
+
+    assert_eq!(sums.compare(VOTERS[1]), [Equal; 3]);
+    VOTERS
+        .into_iter()
+        .for_each(|node| sums.restart(node, Build::Right));
+    assert_eq!(sums.reports(), [[]; 3]);
+}
+
+#[test]
+fn members_pin_the_same_entry_while_commands_arrive_in_batches() {
+    let mut sums = Sums::new();
+    let [leader, slow, asking] = sums.roles();
+    sums.cluster.set_job_time(slow, Lane::Log, T / 8..=T / 4);
+    for _ in 0..10 {
+        sums.cluster.propose(leader, &1).unwrap();
+        let token = sums.cluster.admin(asking, Admin::Compare);
+        for _ in 0..50 {
+            sums.cluster.propose(leader, &1).unwrap();
+            sums.cluster.run_for(T / 500).unwrap();
+        }
+        let began = sums.cluster.now();
+        assert!(sums.reply(token).unwrap().is_equal());
+        assert!(
+            sums.cluster.now().since(began) < 2 * T,
+            "one attempt is enough"
+        );
+    }
+}
+
+#[test]
+fn writes_continue_while_a_hash_hangs_and_the_others_are_compared() {
+    let mut sums = Sums::new();
+    let [leader, ..] = sums.roles();
+    sums.cluster.set_stalled(leader, Lane::Image, true);
+    let token = sums.cluster.admin(leader, Admin::Compare);
+    sums.cluster.run_for(T).unwrap();
+    sums.cluster.call(leader, &1, T).unwrap().unwrap();
+    for member in sums.reply(token).unwrap().members {
+        let is_leader = member.id == leader;
+        assert_eq!(
+            member.result,
+            if is_leader {
+                Compared::Silent
+            } else {
+                Compared::Equal
+            }
+        );
+    }
+}
+
+#[test]
+fn a_member_that_is_writing_a_snapshot_is_compared_afterwards() {
+    let mut sums = Sums::new();
+    let [leader, busy, _] = sums.roles();
+    sums.cluster.set_job_time(busy, Lane::Image, 3 * T..=3 * T);
+    sums.cluster.admin(busy, Admin::Compact);
+    sums.cluster.run_for(T / 10).unwrap();
+    assert_eq!(sums.compare(leader), [Compared::Equal; 3]);
+    let (names, bits) = sums.cluster.member(leader).unwrap().member().markers();
+    let bit = names.iter().position(|it| *it == "ComparisonRepeated");
+    assert_eq!(bits >> bit.unwrap() & 1, 1);
+}
+
+#[test]
+fn a_member_that_cannot_hash_is_not_compared_and_keeps_running() {
+    use Compared::{Alone, Failed, Unsupported};
+
+    let mut sums = Sums::new();
+    sums.builds[1].set(Build::WithoutPin);
+    sums.builds[2].set(Build::Panicking);
+    assert_eq!(sums.compare(VOTERS[0]), [Alone, Unsupported, Failed]);
+    sums.cluster.call(VOTERS[2], &1, TIMEOUT).unwrap().unwrap();
+    assert_eq!(sums.reports(), [[]; 3]);
+}
+
+#[test]
+fn a_request_survives_its_leader_and_fails_without_one() {
+    let mut sums = Sums::new();
+    let [leader, asking, third] = sums.roles();
+    let token = sums.cluster.admin(asking, Admin::Compare);
+    sums.cluster.crash(leader, Crash::Kill);
+    assert!(sums.reply(token).unwrap().differing().is_empty());
+    sums.cluster.crash(third, Crash::Kill);
+    sums.cluster.run_for(4 * T).unwrap();
+    let token = sums.cluster.admin(asking, Admin::Compare);
+    assert_eq!(sums.reply(token), Err(CompareError::NoLeader));
+}
+
+#[test]
+fn no_comparison_begins_until_all_members_support_it() {
+    let open = |_| Sum(0, Rc::default());
+    let mut cluster = Cluster::new(&Setup::default(), 1, open, None).unwrap();
+    cluster.set_drops_hellos(VOTERS[2], true);
+    cluster.admin(VOTERS[2], Admin::SetPaused(true));
+    cluster.call(VOTERS[0], &10, TIMEOUT).unwrap().unwrap();
+    let builds = Default::default();
+    let mut sums = Sums { cluster, builds };
+    let token = sums.cluster.admin(VOTERS[0], Admin::Compare);
+    assert_eq!(sums.reply(token), Err(CompareError::OldMember(VOTERS[2])));
+    sums.cluster.set_drops_hellos(VOTERS[2], false);
+    sums.restart(VOTERS[2], Build::Right);
+    sums.cluster.run_for(40 * T).unwrap();
+    assert!(sums.log(VOTERS[0]).comparison.unwrap().is_equal());
+}
