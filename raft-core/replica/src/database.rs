@@ -16,7 +16,7 @@ use crate::{At, Fingerprinter, StateMachine, Storage, WriteImage};
 /// database. It copies the data only for a backup, or for another member that needs it.
 ///
 /// Each commit also stores the member's *progress*: its position in the log, and the sessions that keep a retried command from running
-/// twice. The progress consists of opaque records, whose keys are at most `i64::MAX`. Keep them in a table of their own.
+/// twice. The progress consists of opaque records, whose keys are at most `i64::MAX` and whose values have at most 257 KiB. Keep them in a table of their own.
 ///
 /// An error of the kind [`StorageFull`](io::ErrorKind::StorageFull) or [`QuotaExceeded`](io::ErrorKind::QuotaExceeded) makes the member
 /// report a full disk, and try again. Any other error stops this member, and its next start repeats the work. Only an

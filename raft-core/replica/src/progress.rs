@@ -49,6 +49,9 @@ pub(crate) struct Progress<A> {
     /// For a database: the sessions that have changed or ended since its latest commit.
     #[serde(skip, default = "Option::default")]
     pub(crate) changed: Option<BTreeSet<SessionId>>,
+    /// For a database: the keys of the stored [parts](records) of large sessions.
+    #[serde(skip)]
+    pub(crate) parts: BTreeMap<u64, SessionId>,
 }
 
 /// One session, with the cached results that its client may still ask for.
@@ -84,6 +87,7 @@ impl<A: Serialize + for<'a> Deserialize<'a>> Progress<A> {
             disk: None,
             through: None,
             changed: None,
+            parts: BTreeMap::new(),
         }
     }
 

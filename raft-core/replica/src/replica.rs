@@ -20,6 +20,9 @@ use crate::progress::Progress;
 use crate::request::Request;
 use crate::storage::{Storage, WriteImage};
 
+/// The most bytes of a session in one progress record, unless a member has smaller packets.
+const MAX_RECORD_PART: usize = 256 << 10;
+
 /// A state machine together with its replicated metadata, called the *progress*: the last applied entry, the cluster's time and version,
 /// and the client sessions.
 #[derive(Debug)]
@@ -32,6 +35,8 @@ pub struct Replica<S: StateMachine> {
     disk: Option<u64>,
     /// The last entry that a database has committed, with or without a request.
     through: LogPosition,
+    /// The most bytes of a session that a database gets in one record.
+    pub(crate) record_part: usize,
 }
 
 /// Whether the state machine's own files contain everything that has been applied.
@@ -72,6 +77,7 @@ impl<S: Storage> Replica<S> {
             stopped: None,
             durability,
             through: LogPosition::default(),
+            record_part: MAX_RECORD_PART,
         };
         if replica.is_database() {
             replica.read_records()?;

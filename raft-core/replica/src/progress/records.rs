@@ -2,6 +2,9 @@
 //! and a commit writes only those that have changed.
 //!
 //! The record [`HEAD`] is a [`Progress`] without sessions. It has them only if a [`Storage`](crate::Storage) implementation saved it.
+//!
+//! Databases limit the size of a value, and a commit that fails on all members would stop the cluster for good. So a large session has no
+//! record under its id, but several *parts* under ascending keys from [`FIRST_PART`] on. Each begins with the session's id.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
@@ -16,6 +19,16 @@ use crate::{StateMachine, value};
 
 /// The other keys are session ids. Those are log indexes, which begin at 1.
 const HEAD: u64 = 0;
+/// No log index is this large.
+const FIRST_PART: u64 = 1 << 62;
+
+/// The records that a commit changes.
+type Changes = BTreeMap<u64, Option<Vec<u8>>>;
+
+fn split_part(record: &[u8]) -> Option<(SessionId, &[u8])> {
+    let (id, bytes) = record.split_first_chunk()?;
+    Some((SessionId(LogIndex(u64::from_be_bytes(*id))), bytes))
+}
 
 /// Serializes a value, and verifies that the next start can read it.
 fn record<T: Serialize + DeserializeOwned>(value: &T) -> io::Result<Vec<u8>> {
@@ -60,6 +73,11 @@ impl<A: Clone + Serialize + DeserializeOwned> Progress<A> {
         };
         let mut progress = Self::read::<S>(&*head)?;
         progress.track_all_sessions();
+        for (key, record) in records.split_off(&FIRST_PART) {
+            let (id, bytes) = split_part(&record).ok_or(io::ErrorKind::InvalidData)?;
+            records.entry(id.0.0).or_default().extend_from_slice(bytes);
+            progress.parts.insert(key, id);
+        }
         for (key, session) in records {
             let id = SessionId(LogIndex(key));
             progress.sessions.insert(id, value::read(&*session)?);
@@ -72,29 +90,54 @@ impl<A: Clone + Serialize + DeserializeOwned> Progress<A> {
         self.changed = Some(self.sessions.keys().copied().collect());
     }
 
-    /// The head, and the records of the changed sessions.
+    /// The head, and the records of the changed sessions, with at most `part` bytes of a session in each.
     pub(crate) fn changed_records(
         &self,
         through: LogPosition,
         disk: Option<u64>,
-    ) -> io::Result<BTreeMap<u64, Option<Vec<u8>>>> {
+        part: usize,
+    ) -> io::Result<Changes> {
         let head = Progress::<A> {
             known: self.known.clone(),
             sessions: BTreeMap::new(),
             changed: None,
+            parts: BTreeMap::new(),
             through: Some(through),
             disk,
             ..*self
         };
         let mut records = BTreeMap::from([(HEAD, Some(record(&head)?))]);
+        let mut keys = self
+            .parts
+            .keys()
+            .next_back()
+            .map_or(FIRST_PART, |last| last + 1)..;
         for id in self.changed.iter().flatten() {
+            let outdated = self.parts.iter().filter(|(_, owner)| *owner == id);
+            records.extend(outdated.map(|(key, _)| (*key, None)));
             let session = self.sessions.get(id).map(SessionState::to_record);
-            records.insert(id.0.0, session.transpose()?);
+            let mut session = session.transpose()?;
+            if let Some(large) = session.take_if(|it| it.len() > part) {
+                let with_id = |bytes| Some([&id.0.0.to_be_bytes()[..], bytes].concat());
+                let parts = large.chunks(part).map(with_id);
+                records.extend(parts.zip(&mut keys).map(|(record, key)| (key, record)));
+            }
+            records.insert(id.0.0, session);
         }
         Ok(records)
     }
 
-    pub(crate) fn records_stored(&mut self) {
+    /// Call this with the records that were stored, and with `None` for those that were deleted.
+    pub(crate) fn records_stored<'a>(
+        &mut self,
+        records: impl Iterator<Item = (u64, Option<&'a Vec<u8>>)>,
+    ) {
+        for (key, record) in records.filter(|(key, _)| *key >= FIRST_PART) {
+            match record.and_then(|it| split_part(it)) {
+                Some((id, _)) => self.parts.insert(key, id),
+                None => self.parts.remove(&key),
+            };
+        }
         self.changed = Some(BTreeSet::new());
     }
 }
@@ -120,10 +163,50 @@ mod tests {
         SessionId(LogIndex(index))
     }
 
-    fn commit(progress: &mut Progress<Answer>) -> BTreeMap<u64, Option<Vec<u8>>> {
-        let records = progress.changed_records(progress.applied, None).unwrap();
-        progress.records_stored();
+    const PART: usize = 200;
+
+    fn commit(progress: &mut Progress<Answer>) -> Changes {
+        let records = progress.changed_records(progress.applied, None, PART);
+        let records = records.unwrap();
+        progress.records_stored(records.iter().map(|(key, it)| (*key, it.as_ref())));
         records
+    }
+
+    #[test]
+    fn sessions_of_any_size_read_back_from_bounded_records_and_leave_none_behind() {
+        fn holds(steps: Vec<(bool, u8, bool)>) {
+            let (mut progress, mut stored) = (Progress::new(), BTreeMap::new());
+            progress.track_all_sessions();
+            let ids = [1, 2].map(|index| open_session(&mut progress, index));
+            let releases = [(false, 0, false), (true, 0, false)];
+            for (step, (is_second, results, restarts)) in
+                (0..).zip([&steps, &releases[..]].concat())
+            {
+                let first = step * 256;
+                let session = progress.touch_session(ids[usize::from(is_second)], first);
+                let answers = &mut session.unwrap().answers;
+                (first..first + u64::from(results)).for_each(|it| answers.insert(it, Answer::Fine));
+                for (key, record) in commit(&mut progress) {
+                    assert!(i64::try_from(key).is_ok());
+                    match record {
+                        Some(record) => stored.insert(key, record),
+                        None => stored.remove(&key),
+                    };
+                }
+                assert!(stored.values().all(|it| it.len() <= PART + 8));
+                let read = Progress::<Answer>::from_records::<Text>(stored.clone());
+                let mut read = read.unwrap().unwrap();
+                read.through = None;
+                assert_eq!(read.write().unwrap(), progress.write().unwrap());
+                if restarts {
+                    progress = read;
+                }
+            }
+            assert!(stored.into_keys().eq(0..=2));
+        }
+        quickcheck::QuickCheck::new()
+            .tests(10)
+            .quickcheck(holds as fn(_));
     }
 
     #[test]

@@ -2,6 +2,7 @@
 //!
 //! Between batches, the progress in memory equals the one that the database has committed.
 
+use std::collections::BTreeMap;
 use std::io::{self, Read};
 
 use raft_core::LogPosition;
@@ -55,9 +56,12 @@ impl<S: Storage> Replica<S> {
     /// Commits the entries that were applied, and records that the log has no other request up to `through`.
     pub(crate) fn commit(&mut self, through: LogPosition) -> io::Result<()> {
         let through = through.max(self.position());
-        let records = self.progress.changed_records(through, self.disk)?;
+        let records = self
+            .progress
+            .changed_records(through, self.disk, self.record_part)?;
         database(&mut self.state)?.commit(&records)?;
-        self.progress.records_stored();
+        self.progress
+            .records_stored(records.iter().map(|(key, it)| (*key, it.as_ref())));
         self.through = through;
         self.durability = Durability::Saved;
         Ok(())
@@ -81,10 +85,12 @@ impl<S: Storage> Replica<S> {
         let mut progress = Progress::read::<S>(&mut chunks)?;
         progress.track_all_sessions();
         let through = through.max(progress.applied);
-        let records = progress.changed_records(through, self.disk)?.into_iter();
-        let records = records.filter_map(|(key, it)| Some((key, it?))).collect();
+        let records = progress
+            .changed_records(through, self.disk, self.record_part)?
+            .into_iter();
+        let records: BTreeMap<_, _> = records.filter_map(|(key, it)| Some((key, it?))).collect();
         database(&mut self.state)?.import(&mut chunks, &records)?;
-        progress.records_stored();
+        progress.records_stored(records.iter().map(|(key, it)| (*key, Some(it))));
         self.progress = progress;
         self.through = through;
         self.stopped = None;

@@ -100,11 +100,9 @@ pub fn open_with_backup<S: Storage>(
     now: Duration,
 ) -> Result<Parts<S>, OpenError> {
     let id = settings.config.id();
-    let mut machine = Machine::new(
-        id,
-        Replica::open(state).map_err(OpenError::State)?,
-        Snapshots(Arc::clone(&dir)),
-    );
+    let mut replica = Replica::open(state).map_err(OpenError::State)?;
+    replica.record_part = settings.limits.packet.clamp(1, replica.record_part);
+    let mut machine = Machine::new(id, replica, Snapshots(Arc::clone(&dir)));
     let Stored {
         files,
         record,
