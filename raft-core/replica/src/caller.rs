@@ -1,5 +1,6 @@
 //! The policy on top of a [`Session`]: when a member's commands are sent, retried and rejected.
 
+mod results;
 mod window;
 
 use std::time::Duration;
@@ -128,6 +129,12 @@ impl<S: StateMachine> Caller<S> {
             stop_reason: None,
             intake: Intake::Open,
         }
+    }
+
+    /// Sets the total size of the results for which commands may be in flight.
+    pub(crate) fn with_result_budget(mut self, bytes: usize) -> Self {
+        self.window.results.budget = bytes;
+        self
     }
 
     /// Whether less than 16 MiB of commands are pending. Otherwise, apply backpressure: submit a command only if its client blocks on the
@@ -296,6 +303,7 @@ impl<S: StateMachine> Caller<S> {
             self.predecessors = None;
         }
         if !tickets.is_empty() {
+            self.window.results_arrived(&self.session, &tickets);
             self.has_cached_results = true;
             self.doublings = 0;
         }

@@ -28,6 +28,26 @@ pub(crate) fn encode(value: &impl Serialize) -> Vec<u8> {
     bytes
 }
 
+/// The length of a value's encoding, as far as it can be encoded.
+pub(crate) fn encoded_length(value: &impl Serialize) -> usize {
+    struct Counter(usize);
+
+    impl Write for Counter {
+        fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
+            self.0 += bytes.len();
+            Ok(bytes.len())
+        }
+
+        fn flush(&mut self) -> io::Result<()> {
+            Ok(())
+        }
+    }
+
+    let mut counter = Counter(0);
+    let _ = encode_to(&mut counter, value);
+    counter.0
+}
+
 /// Decodes one value, and leaves the bytes after it unread.
 pub(crate) fn decode<T: DeserializeOwned>(from: impl Read) -> io::Result<T> {
     rmp_serde::from_read(from).map_err(|error| io::Error::new(io::ErrorKind::InvalidData, error))

@@ -71,6 +71,9 @@
 //! The members cache a session's latest results, in memory and in snapshots. A `Caller` releases them when it becomes idle or its
 //! member restarts. Any session expires after an idle hour.
 //!
+//! A `Caller` also sends only as many commands at a time as have 16 MiB of results, judged by the latest ones. A burst begins with at most
+//! 256 commands, and can grow fourfold in each round trip. A single result has no limit, so keep it to a few MiB.
+//!
 //! # Images
 //!
 //! An *image* is the content of a snapshot: the serialized state machine and its sessions. [`Replica::image`] returns quickly, and the

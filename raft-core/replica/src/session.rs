@@ -8,6 +8,7 @@ use std::mem::take;
 use raft_core::NodeId;
 
 use crate::StateMachine;
+use crate::encoding::encoded_length;
 use crate::error::{CommandError, Refusal};
 use crate::numbered::Numbered;
 use crate::outcome::{Outcome, SessionId, Ticket};
@@ -115,6 +116,11 @@ impl<S: StateMachine> Session<S> {
         (self.waiting.len(), self.unsent.len())
     }
 
+    /// The size of a result that has not been collected yet, in bytes.
+    pub(crate) fn result_size(&self, ticket: Ticket) -> Option<usize> {
+        Some(encoded_length(self.results.get(ticket.0)?.as_ref().ok()?))
+    }
+
     /// The total size of the pending commands, in bytes. The driver should limit it.
     pub fn waiting_bytes(&self) -> usize {
         self.bytes
@@ -160,13 +166,14 @@ impl<S: StateMachine> Session<S> {
     /// The first request only opens the session, because a command can be retried safely only in a session that caches its result. A
     /// command that needs a newer version is held back until all members support it.
     pub fn request(&mut self) -> Option<Vec<u8>> {
-        self.next_request().map(|(request, _)| request)
+        self.next_request(usize::MAX).map(|(request, _)| request)
     }
 
-    pub(crate) fn next_request(&mut self) -> Option<(Vec<u8>, Sent)> {
+    /// The request has at most `limit` commands.
+    pub(crate) fn next_request(&mut self, limit: usize) -> Option<(Vec<u8>, Sent)> {
         let (from, sent, is_due) = match self.id {
             Some(id) => {
-                let sent = self.take_unsent();
+                let sent = self.take_unsent(limit);
                 let asks_for_version = take(&mut self.asks_for_version) && !self.unsent.is_empty();
                 let is_due = take(&mut self.wants_empty_request)
                     || asks_for_version
@@ -201,7 +208,7 @@ impl<S: StateMachine> Session<S> {
     }
 
     /// Takes the oldest unsent commands that the active version allows, as many as fit into one request.
-    fn take_unsent(&mut self) -> Sent {
+    fn take_unsent(&mut self, limit: usize) -> Sent {
         let mut sent = Sent::default();
         let mut size = 0;
         for (number, ()) in self.unsent.iter() {
@@ -210,7 +217,7 @@ impl<S: StateMachine> Session<S> {
                 continue;
             };
             size += waiting.command.size();
-            if size > MAX_REQUEST_BYTES && !sent.numbers.is_empty() {
+            if size > MAX_REQUEST_BYTES && !sent.numbers.is_empty() || sent.numbers.len() == limit {
                 break;
             }
             waiting.may_have_run = true;

@@ -1,9 +1,10 @@
 //! A caller's requests in flight: how many there may be, and how they are [numbered](crate::sequence) to keep their order.
 
-use crate::StateMachine;
+use super::results::ResultLimit;
 use crate::request::Submission;
 use crate::sequence::Sequence;
 use crate::session::{Sent, Session};
+use crate::{StateMachine, Ticket};
 
 /// The maximum number of requests in flight. While the window is full, new commands are batched into the next request.
 const MAX_IN_FLIGHT: usize = 4;
@@ -19,6 +20,7 @@ pub(super) struct Window {
     number: u64,
     /// Whether [`MIN_SHARE_OF_PENDING`] also applies to commands in any order. For a database, each request may cost a commit too.
     is_for_database: bool,
+    pub(super) results: ResultLimit,
 }
 
 #[derive(Clone)]
@@ -34,6 +36,7 @@ impl Window {
             in_flight: Vec::new(),
             number: nonce,
             is_for_database,
+            results: ResultLimit::default(),
         }
     }
 
@@ -54,12 +57,15 @@ impl Window {
         // Without that check, a request would overtake an earlier one that is lost.
         let must_wait = ordered.is_some_and(|it| !pipelines || !it.is_numbered);
         let (follows, (pending, unsent)) = (ordered.is_some(), session.counts());
+        let (flying, limit) = (pending - unsent, self.results.commands());
+        let room = limit.saturating_sub(flying);
         let needs_share = follows || self.is_for_database && !self.in_flight.is_empty();
-        let is_small = needs_share && unsent * MIN_SHARE_OF_PENDING < pending;
+        let is_small = needs_share && unsent.min(room) * MIN_SHARE_OF_PENDING < pending.min(limit);
         if must_wait || is_small || self.in_flight.len() >= MAX_IN_FLIGHT {
             return None;
         }
-        let (bytes, sent) = session.next_request()?;
+        let (bytes, sent) = session.next_request(room)?;
+        self.results.sent(pending - session.counts().1);
         let is_numbered = pipelines && !sent.is_empty() && (follows || sent.keeps_order);
         self.number = self.number.wrapping_add(is_numbered.into());
         let number = self.number;
@@ -70,6 +76,15 @@ impl Window {
         };
         self.in_flight.push(InFlight { sent, is_numbered });
         Some(submission)
+    }
+
+    pub(super) fn results_arrived<S: StateMachine>(
+        &mut self,
+        session: &Session<S>,
+        tickets: &[Ticket],
+    ) {
+        let sizes = tickets.iter().filter_map(|it| session.result_size(*it));
+        self.results.received(sizes, session.oldest().is_none());
     }
 
     /// Call this after a command was abandoned. Returns whether that has emptied a numbered request while others are in flight.

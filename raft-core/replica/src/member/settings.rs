@@ -136,8 +136,8 @@ pub struct Limits {
     pub log: u64,
     /// The size of the entries in one packet, unless a single entry is larger, and of one chunk of a snapshot. The default is 256 KiB.
     pub packet: usize,
-    /// The size of each of these queues: unread packets, requests, entries that wait for the disk or the state machine, and received
-    /// chunks of a snapshot. The default is 16 MiB.
+    /// The size of each of these queues: unread packets, requests, entries that wait for the disk or the state machine, received
+    /// chunks of a snapshot, and the expected results of commands in flight. The default is 16 MiB.
     pub backlog: usize,
     /// The size of a leader's entries that are not committed, or not applied. The default is 64 MiB.
     pub uncommitted: usize,

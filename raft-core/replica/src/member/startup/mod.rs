@@ -122,7 +122,8 @@ pub fn open_with_backup<S: Storage>(
         rng.next_u64(),
         RETRY_TIMEOUTS * settings.config.election_timeout(),
         now,
-    );
+    )
+    .with_result_budget(settings.limits.backlog);
     let free = dir
         .free()
         .map_err(StoreError::io("measure", &dir.path("")))?;
