@@ -3,6 +3,7 @@
 //!
 //! A command that has ever been sent is never reported as rejected, because a copy of its request may still be committed.
 
+use std::collections::BTreeMap;
 use std::mem::take;
 
 use raft_core::NodeId;
@@ -43,6 +44,10 @@ pub struct Session<S: StateMachine> {
     /// The cluster's active version.
     version: u32,
     next: u64,
+    /// The highest number below which a request has acknowledged all results.
+    released: u64,
+    /// The tickets of the pending commands that were [held back](Session::acknowledge), by the numbers that they are sent with.
+    renumbered: BTreeMap<u64, u64>,
     waiting: Numbered<Waiting<S>>,
     /// The commands in `waiting` that have not been sent since the last [`Session::repeat`].
     unsent: Numbered<()>,
@@ -56,6 +61,8 @@ struct Waiting<S> {
     command: Prepared<S>,
     /// Whether the command has ever been sent.
     may_have_run: bool,
+    /// The number that it is sent with. Usually that is its ticket.
+    number: u64,
 }
 
 /// The commands of a request that is in flight.
@@ -88,6 +95,8 @@ impl<S: StateMachine> Session<S> {
             significant: SignificantFields::default(),
             version: 1,
             next: 1,
+            released: 0,
+            renumbered: BTreeMap::new(),
             waiting: Numbered::new(),
             unsent: Numbered::new(),
             bytes: 0,
@@ -154,6 +163,7 @@ impl<S: StateMachine> Session<S> {
         let waiting = Waiting {
             command,
             may_have_run: false,
+            number,
         };
         self.waiting.insert(number, waiting);
         self.unsent.insert(number, ());
@@ -194,17 +204,35 @@ impl<S: StateMachine> Session<S> {
         if !is_due {
             return None;
         }
-        let bytes =
-            |number: &u64| Some((*number, &*self.waiting.get(*number)?.command.written.bytes));
+        let answered = self.acknowledge();
+        let bytes = |ticket: &u64| {
+            let waiting = self.waiting.get(*ticket)?;
+            Some((waiting.number, &*waiting.command.written.bytes))
+        };
         let commands: Vec<_> = sent.numbers.iter().filter_map(bytes).collect();
         let significant = self.significant.names.iter().map(ToString::to_string);
         let request = Request {
             from,
-            answered: self.oldest().map_or(self.next, |oldest| oldest.0),
+            answered,
             strict: (!commands.is_empty()).then(|| significant.collect()),
             commands: Vec::new(),
         };
         Some((request.with_commands(&commands), sent))
+    }
+
+    /// The number below which the members may drop all results, and skip all commands.
+    ///
+    /// A command can wait days for a version, and the members must not keep all later results for that long. So it does not count until it
+    /// is sent, and then gets a new number if necessary.
+    fn acknowledge(&mut self) -> u64 {
+        let counts =
+            |it: &Waiting<S>| it.command.needs <= self.version && it.number >= self.released;
+        let mut waiting = self.waiting.iter();
+        let oldest = waiting.find(|(ticket, it)| *ticket == it.number && counts(it));
+        let numbers = oldest.map(|it| it.0).into_iter();
+        let numbers = numbers.chain(self.renumbered.keys().next().copied());
+        self.released = numbers.min().unwrap_or(self.next);
+        self.released
     }
 
     /// Takes the oldest unsent commands that the active version allows, as many as fit into one request.
@@ -219,6 +247,11 @@ impl<S: StateMachine> Session<S> {
             size += waiting.command.size();
             if size > MAX_REQUEST_BYTES && !sent.numbers.is_empty() || sent.numbers.len() == limit {
                 break;
+            }
+            if waiting.number < self.released {
+                waiting.number = self.next;
+                self.renumbered.insert(self.next, number);
+                self.next += 1;
             }
             waiting.may_have_run = true;
             sent.keeps_order |= waiting.command.keeps_order;
@@ -300,9 +333,10 @@ impl<S: StateMachine> Session<S> {
                     number,
                     answer,
                 } if self.id == Some(*session) => {
-                    if self.forget(*number) {
-                        self.results.insert(*number, Ok(answer.clone()));
-                        completed.push(Ticket(*number));
+                    let ticket = *self.renumbered.get(number).unwrap_or(number);
+                    if self.forget(ticket) {
+                        self.results.insert(ticket, Ok(answer.clone()));
+                        completed.push(Ticket(ticket));
                     }
                 }
                 Outcome::Forgotten { session } if self.id == Some(*session) => {
@@ -349,6 +383,9 @@ impl<S: StateMachine> Session<S> {
         let waiting = self.waiting.remove(number);
         self.bytes -= waiting.as_ref().map_or(0, |waiting| waiting.command.size());
         self.unsent.remove(number);
+        if let Some(waiting) = &waiting {
+            self.renumbered.remove(&waiting.number);
+        }
         waiting.is_some()
     }
 

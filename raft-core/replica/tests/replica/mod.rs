@@ -351,6 +351,35 @@ fn upgrade(old: &Replica<Old>) -> Replica<New> {
 }
 
 #[test]
+fn a_command_that_waits_for_a_version_keeps_no_later_results_cached_and_runs_once() {
+    let (mut log, mut session) = (Log::<New>::new(), Session::<New>::new(None, 7));
+    let held = session.submit(NewCommand::Rename("held".to_owned()));
+    let mut sizes = Vec::new();
+    for _ in 0..20 {
+        session.submit(NewCommand::Push(1));
+        log.run(&mut session, at(0));
+        sizes.push(log.replica.fingerprint().unwrap().0.len());
+    }
+    assert_eq!(sizes[1], sizes[19]);
+    session.submit(NewCommand::Push(1));
+    let upgrade = Stamp {
+        version: 2,
+        ..at(0)
+    };
+    log.commit(
+        &upgrade.entry(&session.request().unwrap()),
+        &mut [&mut session],
+    );
+    // The first result is lost, and another command runs before the retry.
+    log.commit(&upgrade.entry(&session.request().unwrap()), &mut []);
+    session.submit(NewCommand::Push(1));
+    log.run(&mut session, upgrade);
+    session.repeat();
+    log.run(&mut session, upgrade);
+    assert_eq!(session.answer(held), Some(Ok(21)));
+}
+
+#[test]
 fn members_are_upgraded_one_after_another_and_then_run_new_commands() {
     let members = [0, 1].map(NodeId);
     let (mut first, mut second) = (Log::<Old>::new(), Log::<Old>::new());
