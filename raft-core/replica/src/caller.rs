@@ -108,7 +108,7 @@ impl<S: StateMachine> Caller<S> {
         S: Storage,
     {
         let mut session = Session::new(Some(member), nonce);
-        session.initial_fingerprint = replica.initial_fingerprint();
+        session.initial_state = replica.initial_state();
         session.know(replica.version());
         Caller {
             session,
@@ -278,7 +278,7 @@ impl<S: StateMachine> Caller<S> {
         S: Storage,
     {
         self.session.know(replica.version());
-        self.session.initial_fingerprint = replica.initial_fingerprint();
+        self.session.initial_state = replica.initial_state();
         let can_upgrade = replica.known_to(members) > replica.version();
         if can_upgrade != self.can_upgrade {
             self.can_upgrade = can_upgrade;

@@ -17,7 +17,7 @@ use crate::error::ApplyError;
 use crate::fencing::term_after_loss;
 use crate::image::{ChunkReader, ChunkWriter};
 use crate::progress::Progress;
-use crate::request::Request;
+use crate::request::{InitialState, Request};
 use crate::storage::{Storage, WriteImage};
 
 /// The most bytes of a session in one progress record, unless a member has smaller packets.
@@ -180,8 +180,11 @@ impl<S: Storage> Replica<S> {
             .max(self.state.least_term())
     }
 
-    pub(crate) fn initial_fingerprint(&self) -> Option<u64> {
-        self.progress.founded
+    pub(crate) fn initial_state(&self) -> InitialState {
+        InitialState {
+            fingerprint: self.progress.founded,
+            is_restored: self.progress.least_term.is_some(),
+        }
     }
 
     pub(crate) fn agreed(&self) -> &Progress<S::Answer> {

@@ -47,7 +47,18 @@ pub(crate) enum Sender {
         /// The fingerprint of that member's initial state.
         #[serde(default, skip_serializing_if = "Option::is_none")]
         founded: Option<u64>,
+        /// Whether that state is from a backup. Releases before 0.1.3 neither write nor read this.
+        #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+        restored: bool,
     },
+}
+
+/// What a member announces about the state with which it has bootstrapped.
+#[derive(Clone, Copy, Debug, Default)]
+pub(crate) struct InitialState {
+    /// A restored state always has one, because it covers the backup's position.
+    pub(crate) fingerprint: Option<u64>,
+    pub(crate) is_restored: bool,
 }
 
 impl Request<()> {

@@ -13,7 +13,7 @@ use crate::encoding::encoded_length;
 use crate::error::{CommandError, Refusal};
 use crate::numbered::Numbered;
 use crate::outcome::{Outcome, SessionId, Ticket};
-use crate::request::{Prepared, Request, Sender};
+use crate::request::{InitialState, Prepared, Request, Sender};
 use crate::value::SignificantFields;
 
 /// How many uncollected results a session keeps for clients that have stopped waiting.
@@ -38,8 +38,7 @@ pub struct Session<S: StateMachine> {
     asks_for_version: bool,
     /// Whether to send a request even without commands, to activate a new version or to acknowledge results.
     pub(crate) wants_empty_request: bool,
-    /// The fingerprint of the member's initial state.
-    pub(crate) initial_fingerprint: Option<u64>,
+    pub(crate) initial_state: InitialState,
     significant: SignificantFields,
     /// The cluster's active version.
     version: u32,
@@ -91,7 +90,7 @@ impl<S: StateMachine> Session<S> {
             needs_open: true,
             asks_for_version: false,
             wants_empty_request: false,
-            initial_fingerprint: None,
+            initial_state: InitialState::default(),
             significant: SignificantFields::default(),
             version: 1,
             next: 1,
@@ -195,7 +194,8 @@ impl<S: StateMachine> Session<S> {
                     nonce: self.nonce,
                     member: self.member,
                     version: S::VERSION,
-                    founded: self.initial_fingerprint,
+                    founded: self.initial_state.fingerprint,
+                    restored: self.initial_state.is_restored,
                 };
                 self.asks_for_version = false;
                 (from, Sent::default(), take(&mut self.needs_open))

@@ -50,10 +50,11 @@ impl<S: Storage> Replica<S> {
         let mut outcomes = Vec::new();
         if let Sender::New {
             member: Some(member),
-            founded: Some(theirs),
+            founded,
+            restored,
             ..
         } = request.from
-            && self.initial_fingerprint().is_some_and(|own| own != theirs)
+            && self.began_otherwise(founded, restored)
         {
             if !self.has_begun() {
                 return Err(ApplyError::FoundersDiffer { member });
@@ -92,6 +93,18 @@ impl<S: Storage> Replica<S> {
             }
         }
         Ok(outcomes)
+    }
+
+    /// Whether this replica's initial state differs from the one that another member announces.
+    fn began_otherwise(&self, fingerprint: Option<u64>, is_restored: bool) -> bool {
+        let own = self.initial_state();
+        match (own.fingerprint, fingerprint) {
+            (Some(own), Some(theirs)) => own != theirs,
+            // A snapshot of an older release may have dropped both facts.
+            _ if self.has_begun() => false,
+            (Some(_), None) => own.is_restored,
+            (None, _) => is_restored,
+        }
     }
 
     fn read_entry(
