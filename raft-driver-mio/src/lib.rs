@@ -190,7 +190,9 @@ pub use raft_replica::member::{
     MemberChange, Step, Survivor,
 };
 #[cfg(feature = "replication")]
-pub use replicate::{BackupError, MAX_COMMAND, Proposal, Replicated, recover, replicate, restore};
+pub use replicate::{
+    BackupError, MAX_COMMAND, Proposal, Replicated, recover, replicate, restore, salvage,
+};
 pub use settings::{MAX_CLUSTER_NAME, Settings};
 pub use start::start;
 pub use status::{Leadership, Lost, PeerStatus, ProgramEnd, ProgramStatus, STATUS_SCHEMA, Status};

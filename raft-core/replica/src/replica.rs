@@ -267,6 +267,23 @@ impl<S: Storage> Replica<S> {
         }))
     }
 
+    /// Takes a backup from the files of an on-disk state machine alone, for a cluster that has lost all its data directories. Returns the
+    /// image and its last entry. It changes nothing, and [`open_with_backup`](crate::member::open_with_backup) bootstraps from it.
+    ///
+    /// # Errors
+    ///
+    /// The state machine has never been replicated, or any error from its storage.
+    pub fn salvage(&mut self) -> io::Result<(WriteImage, LogIndex)> {
+        if self.durability != Durability::Saved {
+            return Err(io::Error::other(
+                "the state has no progress, so it holds no data of a cluster: open the database of another member",
+            ));
+        }
+        // A new cluster has no use for them, and a result that cannot be serialized would prevent the image.
+        self.progress.sessions.clear();
+        Ok((self.image()?, self.position().index))
+    }
+
     /// Replaces the state and the progress with those of an image. An on-disk state machine is then [saved](Replica::save).
     ///
     /// # Errors

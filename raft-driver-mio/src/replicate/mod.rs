@@ -33,7 +33,7 @@ use promise::wait;
 pub use backup::BackupError;
 pub(crate) use machine::SharedLoop;
 pub use proposal::Proposal;
-pub use recover::recover;
+pub use recover::{recover, salvage};
 
 /// The largest command, in bytes.
 pub const MAX_COMMAND: usize = raft_replica::MAX_COMMAND;

@@ -4,10 +4,13 @@ use std::path::Path;
 use std::time::UNIX_EPOCH;
 
 use getrandom::SysRng;
+use raft_core::LogIndex;
 use raft_files::StateDir;
 use raft_replica::member::{self, Survivor};
+use raft_replica::{Replica, Storage};
 use rand_core::UnwrapErr;
 
+use super::backup::{self, BackupError};
 use crate::error::StartError;
 
 /// Makes a stopped member the only voter, after its cluster has permanently lost its majority. Returns whether `confirm` agreed. If it did
@@ -15,7 +18,7 @@ use crate::error::StartError;
 ///
 /// Restart the member afterwards. Other nodes can then join it under new ids. The removed members must never run again with their old data,
 /// because together they could still elect a leader. The term [jumps ahead](raft_replica::term_after_loss), so that no fencing token is
-/// issued twice.
+/// issued twice. If no data directory is left, but a database is, see [`salvage`].
 ///
 /// # Errors
 ///
@@ -32,4 +35,25 @@ pub fn recover(
         unix,
         confirm,
     )?)
+}
+
+/// Writes a backup from the database of a stopped member alone, for a cluster that has lost all its data directories. Pass the file to
+/// [`restore`](crate::restore), with a new data directory and a new database on each member. The old database is not changed.
+///
+/// Returns the last entry that the database has. Of several databases, use the one with the highest index. Even that one may lack the
+/// latest acknowledged commands, so prefer [`recover`] if any data directory is left.
+///
+/// # Errors
+///
+/// The database has never been replicated or cannot be read, or the file cannot be written.
+pub fn salvage<S: Storage>(state: S, path: impl AsRef<Path>) -> Result<LogIndex, BackupError> {
+    let path = path.as_ref();
+    let write = || {
+        // The image may need the database to stay open.
+        let mut replica = Replica::open(state)?;
+        let (image, index) = replica.salvage()?;
+        backup::write(path, image, |image| Replica::<S>::check_image(image))?;
+        Ok(index)
+    };
+    write().map_err(|error| BackupError::Write(path.to_owned(), error))
 }

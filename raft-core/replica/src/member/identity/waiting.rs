@@ -33,6 +33,8 @@ pub(super) enum Reason {
     ReplicaNotAdded(NodeId),
     NoClusterId,
     NoLeader,
+    /// The same, for a member whose state machine is a database.
+    NoLeaderForDatabase,
     /// The node with data, and the one that has heard it.
     Survivor(NodeId, NodeId),
     OtherPeerList(NodeId),
@@ -60,6 +62,11 @@ impl fmt::Display for Reason {
             Reason::NoLeader => f.write_str(
                 "this node has no usable data, and there is no leader to admit it: start a majority of the previous voters, or see \
                  raft recover. If the cluster has never run, empty the damaged directories",
+            ),
+            Reason::NoLeaderForDatabase => f.write_str(
+                "this node has no usable data directory, and there is no leader to admit it: start a majority of the previous voters, \
+                 or recover a member that has its directory. If only the databases are left, write a backup from the newest one with \
+                 `salvage`, and `restore` it",
             ),
             Reason::Survivor(id, witness) => write!(f, "node {id} has data, so the empty nodes start no new cluster: start a majority of the \
                  previous voters, run raft recover on a node with data, or, to start empty, stop or empty the nodes with data and restart node {witness}"),
@@ -137,7 +144,10 @@ pub(super) fn reason(
     if own.status == DiskStatus::Lost
         || find(&|it| it.disk_identity.status != DiskStatus::Empty).is_some()
     {
-        return Some(Reason::NoLeader);
+        return Some(match cx.uses_database() {
+            true => Reason::NoLeaderForDatabase,
+            false => Reason::NoLeader,
+        });
     }
     // A node that is not listed, such as a read replica, has no say in the bootstrap.
     let configured = configured_ids(&cx.settings)?;
