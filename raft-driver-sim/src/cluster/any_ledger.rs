@@ -13,6 +13,9 @@ use super::members::Cluster;
 use super::setup::Setup;
 use crate::world::Observer;
 
+/// A progress record holds a part of a session, of at most a packet, or the rest of the progress, which is shorter than this.
+const RECORD_OVERHEAD: usize = 256;
+
 #[derive(Debug)]
 pub(super) enum AnyLedger {
     InMemory(Ledger, NodeId),
@@ -42,7 +45,15 @@ impl AnyLedger {
         kind: impl Fn(NodeId) -> Kind + 'a,
         observer: Option<&'a mut dyn Observer>,
     ) -> Result<Cluster<'a, AnyLedger>, ConfigError> {
-        let open = move |_, id, dir: &SimDir| AnyLedger::open(dir, id, kind(id));
+        let max_record = setup.limits.packet + RECORD_OVERHEAD;
+        let open = move |_, id, dir: &SimDir| {
+            let Kind::Database { has_size_hint } = kind(id) else {
+                return AnyLedger::open(dir, id, Kind::InMemory);
+            };
+            let mut database = SimDatabase::open(dir, id, has_size_hint);
+            database.max_record = max_record;
+            AnyLedger::Database(Box::new(OnDisk::new(database)))
+        };
         let mut cluster = Cluster::on_disks(setup, seed, Box::new(open), observer)?;
         cluster.compare_by(|replica| Ok(replica.state().ledger().digest()));
         Ok(cluster)
@@ -100,7 +111,10 @@ impl Storage for AnyLedger {
     }
 
     fn fingerprint(&self) -> io::Result<Option<u64>> {
-        self.ledger().fingerprint()
+        match self {
+            AnyLedger::InMemory(ledger, _) => ledger.fingerprint(),
+            AnyLedger::Database(database) => Storage::fingerprint(&**database),
+        }
     }
 
     fn pin_fingerprint(&self) -> io::Result<Option<Fingerprinter>> {

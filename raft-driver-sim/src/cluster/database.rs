@@ -111,6 +111,9 @@ impl Stored {
 pub(super) struct SimDatabase {
     dir: SimDir,
     node: NodeId,
+    pub(super) has_fingerprint: bool,
+    /// A commit with a longer progress record fails.
+    pub(super) max_record: usize,
     /// What readers see.
     committed: Contents,
     /// The ledger with the current batch, and the commands of that batch.
@@ -125,6 +128,8 @@ impl SimDatabase {
         let database = SimDatabase {
             dir: dir.clone(),
             node,
+            has_fingerprint: true,
+            max_record: usize::MAX,
             working: committed.ledger.clone(),
             committed,
             batch: Vec::new(),
@@ -170,6 +175,13 @@ impl Database for SimDatabase {
     }
 
     fn commit(&mut self, progress: &Changes) -> io::Result<()> {
+        if progress
+            .values()
+            .flatten()
+            .any(|it| it.len() > self.max_record)
+        {
+            return Err(io::Error::other("a progress record is too long"));
+        }
         self.resize(self.working.bytes())?;
         let commit = Commit::Batch(std::mem::take(&mut self.batch), progress.clone());
         self.committed.redo(commit.clone());
@@ -229,7 +241,7 @@ impl Database for SimDatabase {
     }
 
     fn fingerprint(&self) -> io::Result<Option<u64>> {
-        Storage::fingerprint(self.ledger())
+        Ok(Storage::fingerprint(self.ledger())?.filter(|_| self.has_fingerprint))
     }
 
     fn free_space(&self) -> Option<u64> {

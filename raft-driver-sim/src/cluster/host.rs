@@ -99,6 +99,8 @@ pub(super) struct CpuQuota {
 pub(super) struct Host {
     pub(super) settings: Settings,
     pub(super) dir: SimDir,
+    /// The next start restores this image.
+    pub(super) backup: Option<Vec<u8>>,
     pub(super) clock: Clock,
     pub(super) counts: Counts,
     pub(super) scheduled_crash: Option<(Moment, Crash)>,
@@ -140,6 +142,7 @@ impl Host {
             settings,
             dir: SimDir::new(Random::new(!seed, stream)),
             clock: Clock::new(LocalTime::from_nanos(random.below(1 << 40))),
+            backup: None,
             counts: Counts::default(),
             scheduled_crash: None,
             view: None,

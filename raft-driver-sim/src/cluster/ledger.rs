@@ -31,6 +31,8 @@ enum Effect {
     Clear,
     Diverge(NodeId),
     Converge,
+    /// Returns a result of this size.
+    Fetch(usize),
 }
 
 /// The result of a [`Ledger`] command.
@@ -39,6 +41,38 @@ pub struct Receipt {
     pub(super) id: u64,
     /// How many commands have been applied, including this one.
     pub count: u64,
+    #[serde(default, skip_serializing_if = "Padding::is_empty")]
+    padding: Padding,
+}
+
+/// This many bytes when it is serialized.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(from = "String", into = "String")]
+struct Padding(usize);
+
+impl Padding {
+    fn is_empty(&self) -> bool {
+        self.0 == 0
+    }
+}
+
+impl From<String> for Padding {
+    fn from(text: String) -> Padding {
+        Padding(text.len())
+    }
+}
+
+impl From<Padding> for String {
+    fn from(padding: Padding) -> String {
+        "r".repeat(padding.0)
+    }
+}
+
+impl Receipt {
+    pub(super) fn new(id: u64, count: u64) -> Receipt {
+        let padding = Padding::default();
+        Receipt { id, count, padding }
+    }
 }
 
 impl Write {
@@ -55,6 +89,11 @@ impl Write {
     /// Deletes all values.
     pub fn clear() -> Write {
         Write(0, Effect::Clear)
+    }
+
+    /// Stores nothing, and has a result of this size.
+    pub(super) fn fetch(bytes: usize) -> Write {
+        Write(0, Effect::Fetch(bytes))
     }
 
     /// Stores another value on this node than on all others. It has the same size, so the digests stay equal.
@@ -128,7 +167,9 @@ impl StateMachine for Ledger {
     }
 
     fn apply(&mut self, Write(id, effect): Write, at: &At) -> Receipt {
+        let mut padding = Padding::default();
         match effect {
+            Effect::Fetch(bytes) => padding.0 = bytes,
             Effect::Put(key, value) => _ = self.values.insert(key, value),
             Effect::Pad(_) => {}
             Effect::Clear => self.values.clear(),
@@ -140,6 +181,7 @@ impl StateMachine for Ledger {
         Receipt {
             id,
             count: self.count,
+            padding,
         }
     }
 }

@@ -3,11 +3,13 @@
 use core::ops::{Deref, DerefMut};
 use core::time::Duration;
 use std::hash::{DefaultHasher, Hash, Hasher};
+use std::io::Read;
 use std::sync::Arc;
 
 use raft_core::{ConfigError, NodeId};
 use raft_replica::member::{
     Admin, Disk, Inline, Input, Job, Lane, Member, MemberChange, Output, Reply, Step, Token,
+    open_with_backup,
 };
 use raft_replica::{CommandError, Outcome, Refusal, Replica, Storage, Ticket};
 
@@ -133,17 +135,16 @@ impl<'a, S: Storage> Cluster<'a, S> {
             self.host(node).settings.clone(),
             Arc::new(self.disk(node).clone()),
         );
-        let mut opened = None;
+        let (backup, mut opened) = (self.host_mut(node).backup.take(), None);
         let survives = self.hosts.survives(node, None, &mut || {
             let state = (self.open)(node, settings.config.id(), &dir);
             let random = Box::new(random.clone());
-            opened = Some(Inline::open(
-                settings.clone(),
-                dir.clone(),
-                state,
-                random,
-                now,
-            ));
+            let mut image = backup.as_deref();
+            let image = image
+                .as_mut()
+                .map(|it| (it as &mut dyn Read, Duration::ZERO));
+            let parts = open_with_backup(settings.clone(), dir.clone(), state, image, random, now);
+            opened = Some(parts.and_then(Inline::new));
         });
         match opened.filter(|_| survives) {
             Some(Ok(mut member)) => {

@@ -62,6 +62,22 @@ fn an_export_that_a_full_member_asks_for_makes_way_for_a_newer_one() {
 }
 
 #[test]
+fn a_cluster_is_restored_from_one_database_and_no_member_runs_without_the_backup() {
+    for restoring in ["restore-all", "restore-all-but 0", "restore-all-but 2"] {
+        let script = include_str!("scripts/salvage.toml").replace("restore-all-but 2", restoring);
+        let (totals, result) = Swarm::from_script(&script).unwrap().run(None);
+        result.unwrap();
+        assert_eq!(totals.faults["Salvage"], 1);
+    }
+}
+
+#[test]
+fn large_results_fit_into_the_records_of_a_database() {
+    let swarm = Swarm::from_script(include_str!("scripts/large-results.toml"));
+    swarm.unwrap().run(None).1.unwrap();
+}
+
+#[test]
 fn deletions_from_a_slow_log_do_not_hold_up_its_writes() {
     let swarm = Swarm::from_script(include_str!("scripts/deletions-on-slow-disks.toml"));
     swarm.unwrap().run(None).1.unwrap();

@@ -196,7 +196,7 @@ impl Clients {
         Ok(())
     }
 
-    fn ran(&mut self, Receipt { id, count }: Receipt) -> Result<(), Broken> {
+    fn ran(&mut self, Receipt { id, count, .. }: Receipt) -> Result<(), Broken> {
         let command = &mut self.commands[id as usize];
         self.count = self.count.max(count);
         if *command.ran_as.get_or_insert(count) != count {
@@ -217,7 +217,7 @@ impl Clients {
     }
 
     /// A command that ends without a result may run late, so only the others are checked.
-    fn check_order(&self, Receipt { id, count }: Receipt) -> Result<(), Broken> {
+    fn check_order(&self, Receipt { id, count, .. }: Receipt) -> Result<(), Broken> {
         let command = &self.commands[id as usize];
         let has_overtaken = |it: &Command| {
             it.process == command.process && it.ran_as.is_some_and(|theirs| theirs < count)
@@ -252,7 +252,7 @@ impl Clients {
                 command.is_refused = true;
                 command
                     .ran_as
-                    .map_or(Ok(()), |count| self.ran(Receipt { id, count }))
+                    .map_or(Ok(()), |count| self.ran(Receipt::new(id, count)))
             }
             Err(CommandError::Unknown(_)) => Ok(()),
         }

@@ -13,7 +13,7 @@ use super::plan::{Disks, ENTRY_OVERHEAD, State};
 use super::run::{CRASHES, Phase, Run};
 use super::step::{
     Check, DatabaseFault, Fault, File, HostFault, Lasting, Load, Loss, Network, OtherHosts,
-    Slowness, Step, Stopping, Syncs, Target, Transfer,
+    Restoring, Slowness, Step, Stopping, Syncs, Target, Transfer,
 };
 use crate::cluster::Failure;
 use crate::cluster::database::ExportError;
@@ -69,7 +69,13 @@ impl<'r, 'a> Draw<'r, 'a> {
         self.run.perform(Step::RiskMajority)?;
         self.fault_phase()?;
         self.recover()?;
-        self.run.perform(Step::Expect(Check::Responses))
+        self.run.perform(Step::Expect(Check::Responses))?;
+        let (node, other) = (
+            self.dice.pick(&self.run.machines()),
+            NodeId(self.dice.below(3)),
+        );
+        let restoring = self.dice.pick(&[Restoring::All, Restoring::AllBut(other)]);
+        self.run.perform(Step::Salvage(node, restoring))
     }
 
     fn recover(&mut self) -> Result<(), Failure> {
@@ -170,7 +176,7 @@ impl<'r, 'a> Draw<'r, 'a> {
                 let target = self.dice.pick(&[Target::Leader, Target::Node(node)]);
                 self.run.perform(Step::Fault(target, fault))?;
             }
-            self.compare(other)?;
+            self.request(other)?;
             if self.run.plan.scales && self.dice.one_in(4) {
                 self.scale()?;
             }
@@ -186,11 +192,12 @@ impl<'r, 'a> Draw<'r, 'a> {
         Ok(())
     }
 
-    /// The next fault then hits the comparison.
-    fn compare(&mut self, node: NodeId) -> Result<(), Failure> {
+    /// Something that the application or the operator does, and that the next fault then hits.
+    fn request(&mut self, node: NodeId) -> Result<(), Failure> {
         let fault = match self.dice.below(40) {
             0 => Fault::Diverge,
-            1..6 => Fault::Compare,
+            1 => Fault::LargeResults,
+            2..7 => Fault::Compare,
             _ => return Ok(()),
         };
         self.run.perform(Step::Fault(Target::Node(node), fault))

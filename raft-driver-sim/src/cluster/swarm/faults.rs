@@ -5,7 +5,7 @@ use core::time::Duration;
 use raft_core::NodeId;
 use raft_replica::member::{Admin, Lane};
 
-use super::plan::Plan;
+use super::plan::{Disks, MAX_PENDING_COMMANDS, Plan};
 use super::run::{CRASHES, Run};
 use super::step::{Fault, File, Network, Transfer};
 use super::stops::Stop;
@@ -34,6 +34,8 @@ impl Run<'_> {
                 Fault::QuotaUsedUp(_) | Fault::InodesUsedUp(_) => self.applied(node).0 > 0,
                 Fault::ExportError(_) | Fault::ExportHang => self.plan.has_database(node),
                 Fault::Drift(percent) => percent > 0,
+                // Small disks are sized for the state alone.
+                Fault::LargeResults => self.plan.disks == Disks::Ample,
                 _ => true,
             }
     }
@@ -102,6 +104,7 @@ impl Run<'_> {
             }
             Fault::NoCampaigns => _ = cluster.admin(node, Admin::SetPaused(true)),
             Fault::LargeWrite => self.clients.write(cluster, node, large_write(&self.plan)),
+            Fault::LargeResults => self.fetch_large_results(node),
             Fault::DeleteAll => self.clients.write(cluster, node, Write::clear()),
             Fault::Compact => _ = cluster.admin(node, Admin::Compact),
             Fault::Compare => _ = cluster.admin(node, Admin::Compare),
@@ -111,6 +114,15 @@ impl Run<'_> {
             Fault::Pipeline(is_mixed) => self.pipeline(node, is_mixed)?,
         }
         Ok(())
+    }
+
+    fn fetch_large_results(&mut self, node: NodeId) {
+        let size = self.plan.limits().packet / 2 + 100;
+        for _ in 0..MAX_PENDING_COMMANDS {
+            self.large_results += size as u64;
+            self.clients
+                .write(&mut self.cluster, node, Write::fetch(size));
+        }
     }
 
     /// A full disk or a full queue drops some commands of a mixed pipeline, and would accept the later ones.

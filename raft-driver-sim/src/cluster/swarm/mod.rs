@@ -30,6 +30,7 @@ mod perform;
 mod plan;
 mod round_trips;
 mod run;
+mod salvage;
 mod scaling;
 mod script;
 mod shrink;

@@ -69,6 +69,7 @@ impl Run<'_> {
             Step::Lasting(node, fault) => self.inject_lasting(node, fault)?,
             Step::Expect(check) => self.check(check)?,
             Step::Recover(calls, others) => self.recover(calls, others)?,
+            Step::Salvage(node, restoring) => self.salvage(node, restoring)?,
         }
         Ok(())
     }
@@ -123,6 +124,7 @@ impl Run<'_> {
             }
             Step::Expect(check) => is_live && self.may_check(check),
             Step::EndFaults => is_live,
+            Step::Salvage(node, _) => self.phase == Phase::Recovered && self.may_salvage(node),
             // Nothing heals before all members have recorded each other's disks.
             Step::Recover(..) => !self.plan.heals() || !self.disks.is_empty(),
         }
@@ -224,6 +226,7 @@ impl Run<'_> {
             | Step::ShortenLists(_)
             | Step::Rebuild(_)
             | Step::Recover(..)
+            | Step::Salvage(..)
             | Step::ScaleUp(_)
             | Step::ScaleDown(..) => &step,
             _ => return,

@@ -69,6 +69,8 @@ pub(super) struct Run<'a> {
     /// The disk id of each voter when the cluster was last complete.
     pub(super) disks: BTreeMap<NodeId, u64>,
     pub(super) healed: u64,
+    /// The size of all large results so far. Those of a process that has died stay in the snapshots.
+    pub(super) large_results: u64,
     /// The leader that must keep its lease for now.
     pub(super) lease_holder: Option<NodeId>,
     /// The names of the member's rare branches, and a bit for each one that any member has taken.
@@ -125,6 +127,7 @@ impl<'a> Run<'a> {
             databases: Databases::default(),
             disks: BTreeMap::new(),
             healed: 0,
+            large_results: 0,
             lease_holder: None,
             markers: (&[], 0),
             load: Load::None,
@@ -287,7 +290,7 @@ impl<'a> Run<'a> {
             .node_ids()
             .map(|id| self.cluster.counts(id).starts)
             .sum();
-        1_024 + 150 * u64::from(starts)
+        1_024 + 150 * u64::from(starts) + self.large_results
     }
 
     fn check_bounds(&self) -> Result<(), Failure> {

@@ -63,6 +63,15 @@ pub(super) enum Step {
     Expect(Check),
     /// Cuts the power of all machines, and runs `recover` on the longest log. Its first attempt dies after this many file calls.
     Recover(u64, OtherHosts),
+    /// A new cluster is bootstrapped from the database of this node alone, which ends the run.
+    Salvage(NodeId, Restoring),
+}
+
+/// The initial members of the new cluster that get the backup.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Restoring {
+    All,
+    AllBut(NodeId),
 }
 
 /// What becomes of the hosts beside the survivor of a recovery.
@@ -159,6 +168,8 @@ pub(super) enum Fault {
     ShutDown(Option<Work>),
     NoCampaigns,
     LargeWrite,
+    /// Small commands whose results exceed a progress record.
+    LargeResults,
     DeleteAll,
     ClientsLeave,
     /// The application asks the member to compact its log.

@@ -7,7 +7,7 @@ use raft_replica::member::{Lane, Work};
 
 use super::step::{
     Check, DatabaseFault, Fault, File, HostFault, Lasting, Load, Loss, Network, OtherHosts,
-    Slowness, Step, Stopping, Syncs, Target, Transfer,
+    Restoring, Slowness, Step, Stopping, Syncs, Target, Transfer,
 };
 use crate::cluster::Crash;
 use crate::cluster::database::ExportError;
@@ -96,6 +96,11 @@ syntax! {
         (Step::Lasting(node, fault)) = ["node" node "stays" fault],
         (Step::Expect(check)) = ["expect" check],
         (Step::Recover(calls, others)) = ["recover" "crash-after-calls" calls others],
+        (Step::Salvage(node, restoring)) = ["salvage" node restoring],
+    }
+    Restoring {
+        (Restoring::AllBut(node)) = ["restore-all-but" node],
+        (Restoring::All) = ["restore-all"],
     }
     OtherHosts {
         (OtherHosts::Unreachable) = ["beside" "unreachable-site"],
@@ -157,6 +162,7 @@ syntax! {
         (Fault::ShutDown(None)) = ["abort"],
         (Fault::NoCampaigns) = ["no-campaigns"],
         (Fault::LargeWrite) = ["large-write"],
+        (Fault::LargeResults) = ["large-results"],
         (Fault::DeleteAll) = ["delete-all"],
         (Fault::ClientsLeave) = ["clients-leave"],
         (Fault::PacketLimit(bytes)) = ["packet-limit" bytes],
