@@ -9,7 +9,7 @@ use std::io::{self, ErrorKind, Read};
 
 use raft_core::NodeId;
 use raft_replica::member::Admin;
-use raft_replica::{At, Database, OnDisk, WriteImage};
+use raft_replica::{At, Database, Fingerprinter, OnDisk, WriteImage};
 
 use crate::cluster::Cluster;
 use crate::random::{Chance, Random};
@@ -111,6 +111,10 @@ impl<D: Database> Database for Faulty<D> {
 
     fn fingerprint(&self) -> io::Result<Option<u64>> {
         self.database.fingerprint()
+    }
+
+    fn pin_fingerprint(&self) -> io::Result<Option<Fingerprinter>> {
+        self.database.pin_fingerprint()
     }
 
     fn free_space(&self) -> Option<u64> {

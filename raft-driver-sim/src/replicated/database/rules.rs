@@ -20,8 +20,8 @@ const BATCHES: u64 = 6;
 const BATCH: u64 = 16;
 /// The coarsest clock that the check notices.
 const CLOCK_TICK: Duration = Duration::from_secs(1);
-/// The key of a record that only the first commit writes. It does not fit into 32 bits.
-const LASTING_KEY: u64 = 1 << 40;
+/// The key of a record that only the first commit writes. It fits into neither 32 bits nor a float.
+const LASTING_KEY: u64 = (1 << 62) + 1;
 
 const ATOMIC: &str = "after a crash the contents do not match the progress: a batch and its progress must be in one transaction";
 
@@ -300,8 +300,11 @@ impl<'a, P: Default, D: Database> Rules<'a, P, D> {
     fn exports_are_pinned(&self) -> io::Result<()> {
         let (mut place, mut other_place, batch) = (P::default(), P::default(), &self.batches[1]);
         let mut database = self.with_batches(&mut place, 1)?;
-        let pinned = database.export()?;
+        let (pinned, hash) = (database.export()?, database.pin_fingerprint()?);
+        let expected = database.pin_fingerprint()?.map(|it| it()).transpose()?;
         batch.repeat(&mut database, "an unfinished export changes later commands")?;
+        let rule = "a hash has changes that were committed after `pin_fingerprint` returned: it must pin the state";
+        ensure(hash.map(|it| it()).transpose()? == expected, rule)?;
         let mut other = (self.open)(&mut other_place);
         import(&mut other, &written(pinned)?, &batch.before.1)?;
         let rule = "an export has changes that were committed after `export` returned: it must pin the state";
