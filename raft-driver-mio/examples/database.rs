@@ -17,7 +17,7 @@ use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::path::{Path, PathBuf};
 
 use raft_driver_mio::raft_core::NodeId;
-use raft_driver_mio::raft_replica::{At, Database, OnDisk, WriteImage};
+use raft_driver_mio::raft_replica::{At, Database, Fingerprinter, OnDisk, WriteImage};
 use raft_driver_mio::{Settings, replicate};
 use redb::{Durability, ReadableDatabase, ReadableTable, TableDefinition, WriteTransaction};
 use serde::Deserializer;
@@ -148,15 +148,16 @@ impl Database for Visits {
         })
     }
 
-    fn fingerprint(&self) -> io::Result<Option<u64>> {
-        attempt(|| {
+    fn pin_fingerprint(&self) -> io::Result<Option<Fingerprinter>> {
+        let visits = attempt(|| Ok(self.database.begin_read()?.open_table(VISITS)?))?;
+        Ok(Some(Box::new(move || {
             let mut hasher = DefaultHasher::new();
-            for row in self.database.begin_read()?.open_table(VISITS)?.iter()? {
-                let (page, count) = row?;
+            for row in visits.iter().map_err(io::Error::other)? {
+                let (page, count) = row.map_err(io::Error::other)?;
                 (page.value(), count.value()).hash(&mut hasher);
             }
-            Ok(Some(hasher.finish()))
-        })
+            Ok(hasher.finish())
+        })))
     }
 }
 

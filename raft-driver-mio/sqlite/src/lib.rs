@@ -14,7 +14,7 @@ use std::io::{self, BufReader, ErrorKind::StorageFull, Read};
 use std::{collections::BTreeMap, fs, fs::File, path::Path, path::PathBuf};
 use std::{sync::Arc, sync::Mutex, thread, time::Duration};
 
-use raft_driver_mio::raft_replica::{At, Database, WriteImage};
+use raft_driver_mio::raft_replica::{At, Database, Fingerprinter, WriteImage};
 use rusqlite::{Connection, Row};
 
 use crate::{errors::answer, errors::failure, sql::Session, sql::select, sql::to_json};
@@ -210,8 +210,9 @@ impl Database for Sqlite {
         imported.map_err(|error| io::Error::new(errors::kind(&error), error))
     }
 
-    fn fingerprint(&self) -> io::Result<Option<u64>> {
-        hash_rows(&self.pin()?).map(Some).map_err(failure)
+    fn pin_fingerprint(&self) -> io::Result<Option<Fingerprinter>> {
+        let db = self.pin()?;
+        Ok(Some(Box::new(move || hash_rows(&db).map_err(failure))))
     }
 
     fn needs(command: &Command) -> u32 {
