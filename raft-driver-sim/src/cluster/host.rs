@@ -211,6 +211,13 @@ impl Host {
 
     pub(super) fn push_job(&mut self, job: Job, now: Time) {
         let lane = job.lane() as usize;
+        // A driver may merge waiting jobs, as the real one does for a database. Every second process does that here.
+        let merges = self.counts.starts.is_multiple_of(2) && self.jobs[lane].len() > 1;
+        let job = match self.jobs[lane].back_mut() {
+            Some(LaneItem::Job(waiting)) if merges => waiting.merge(job),
+            _ => Some(job),
+        };
+        let Some(job) = job else { return };
         self.jobs[lane].push_back(LaneItem::Job(job));
         if self.jobs[lane].len() == 1 {
             self.begin_job(lane, now);
