@@ -27,6 +27,18 @@ fn checkpoints_continue_beside_an_export_that_hangs() {
 }
 
 #[test]
+fn an_export_that_hangs_keeps_no_entries_in_the_log() {
+    let mut test = Test::with_rows(3);
+    let (leader, _) = with_hanging_export(&mut test);
+    let index = test.status(leader).snapshot;
+    test.hosts.run_for(STALL).unwrap();
+    test.insert(leader, MANY);
+    test.hosts.run_for(SETTLE).unwrap();
+    let state = test.hosts.member(leader).unwrap().member().state();
+    assert!(state.log().unwrap().base().index > index);
+}
+
+#[test]
 fn an_export_that_hangs_is_reported_and_another_member_serves_the_follower() {
     let mut test = Test::with_rows(3);
     let (leader, follower) = with_hanging_export(&mut test);

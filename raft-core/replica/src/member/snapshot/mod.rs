@@ -354,7 +354,7 @@ impl Snapshots {
             };
             let mut positions = self.sender.follower_positions(cx, counts);
             // The member that waits for an export is not known to need these entries until it has been offered that export.
-            let exports = self.compaction.kept_exports();
+            let exports = self.compaction.exports.iter().flat_map(|it| it.expected());
             let exports = exports.filter(|_| space.level() < Level::Throttle);
             positions.extend(exports.map(|it| it.index));
             positions

@@ -78,7 +78,16 @@ impl Exports {
         self.writing.as_ref().map(Writing::position)
     }
 
-    /// The exports whose files must stay, and whose receivers need the entries after them.
+    /// The exports whose receivers need the entries after them. One that hangs would keep several times the database's size in the log.
+    pub(super) fn expected(&self) -> impl Iterator<Item = LogPosition> + use<> {
+        let unfinished = self.unfinished().filter(|_| !self.hangs());
+        self.current()
+            .map(|it| it.position)
+            .into_iter()
+            .chain(unfinished)
+    }
+
+    /// The exports whose files must stay.
     pub(super) fn positions(&self) -> impl Iterator<Item = LogPosition> + use<> {
         let current = self.current().map(|it| it.position);
         current.into_iter().chain(self.unfinished())
