@@ -70,7 +70,7 @@ fn explain(error: AskError) -> Failure {
         }
         AskError::Refused(error) => Failure::new(error, INCOMPLETE),
         AskError::Silent { .. } => {
-            let error = "the comparison has not finished: look for its result in raft status --json, or pass a longer --timeout";
+            let error = "the comparison has not finished: check the cluster with raft members, or pass a longer --timeout";
             Failure::new(error.to_owned(), TIMED_OUT)
         }
         error => error.into(),

@@ -141,6 +141,10 @@ fn describe(status: &Status) -> String {
         if let Some(cause) = log.cannot_commit {
             text += &format!("  cannot commit: {cause}: {}\n", cause.remedy());
         }
+        if !log.differing.is_empty() {
+            let sentence = verdict::describe_differing(&log.differing);
+            text += &format!("  {sentence} (see raft compare)\n");
+        }
         if let Some(sentence) = &log.cannot_export {
             text += &format!("  cannot export its database: {sentence}\n");
         }

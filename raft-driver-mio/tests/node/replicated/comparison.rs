@@ -51,7 +51,9 @@ fn a_member_that_differs_is_named_and_keeps_running() {
         code == Some(1) && output.contains(&sentence)
     });
     wait_until("the verdict names it", || {
-        run("members").1.contains(&sentence)
+        ["members", "status"]
+            .into_iter()
+            .all(|it| run(it).1.contains(&sentence))
     });
     let is_raised =
         |line: &str| line.starts_with("raft_differing_members{") && line.ends_with(" 1");
