@@ -13,7 +13,7 @@ use crate::{At, Fingerprinter, StateMachine, Storage, WriteImage};
 /// A transactional database that serves as its own snapshot. Wrap it in [`OnDisk`] to replicate it.
 ///
 /// A member applies commands in batches, and commits each batch before it returns their results. To compact its log, it only syncs the
-/// database. It copies the data only for a backup, or for another member that needs it.
+/// database, which it also does ten seconds after a write. It copies the data only for a backup, or for another member that needs it.
 ///
 /// Each commit also stores the member's *progress*: its position in the log, and the sessions that keep a retried command from running
 /// twice. The progress consists of opaque records, whose keys are at most `i64::MAX` and whose values have at most 257 KiB. Keep them in a table of their own.

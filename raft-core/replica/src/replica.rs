@@ -272,11 +272,11 @@ impl<S: Storage> Replica<S> {
     ///
     /// # Errors
     ///
-    /// The state machine has never been replicated, or any error from its storage.
+    /// The state machine has stored no entry, or any error from its storage.
     pub fn salvage(&mut self) -> io::Result<(WriteImage, LogIndex)> {
-        if self.durability != Durability::Saved {
+        if !self.is_used() {
             return Err(io::Error::other(
-                "the state has no progress, so it holds no data of a cluster: open the database of another member",
+                "the state has stored no entry of a cluster: check the path, or open the database of another member",
             ));
         }
         // A new cluster has no use for them, and a result that cannot be serialized would prevent the image.

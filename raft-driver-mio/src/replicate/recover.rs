@@ -45,7 +45,7 @@ pub fn recover(
 ///
 /// # Errors
 ///
-/// The database has never been replicated or cannot be read, or the file cannot be written.
+/// The database has stored no entry or cannot be read, or the file cannot be written.
 pub fn salvage<S: Storage>(state: S, path: impl AsRef<Path>) -> Result<LogIndex, BackupError> {
     let path = path.as_ref();
     let write = || {

@@ -339,6 +339,22 @@ impl Test {
 }
 
 #[test]
+fn a_database_alone_has_every_command_that_is_more_than_ten_seconds_old() {
+    let mut test = Test::new(1);
+    let salvage = |test: &Test| {
+        let mut replica = Replica::open(OnDisk::new(test.place(A).open())).unwrap();
+        replica.salvage().map(|(_, index)| index)
+    };
+    assert!(salvage(&test).is_err(), "it has no entry yet");
+    test.insert(A, 3);
+    let applied = test.status(A).applied;
+    test.hosts.run_for(Duration::from_secs(11)).unwrap();
+    test.cut_power(A);
+    assert_eq!(test.place(A).get().rows.len(), 4);
+    assert!(salvage(&test).unwrap() >= applied);
+}
+
+#[test]
 fn the_log_is_compacted_without_a_copy_and_replays_what_a_power_cut_takes_back() {
     let mut test = Test::with_rows(MANY);
     assert_eq!(test.exports(), 0);

@@ -26,7 +26,8 @@ pub(crate) fn log_disk_lost(node: NodeId, error: &StoreError) {
         event = "disk_lost",
         node = node.0,
         error = error.cause(),
-        remedy = "none: the node rejoins as a replacement disk"
+        remedy =
+            "none if the other members have their data: the node rejoins as a replacement disk"
     );
 }
 

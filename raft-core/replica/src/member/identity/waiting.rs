@@ -65,8 +65,8 @@ impl fmt::Display for Reason {
             ),
             Reason::NoLeaderForDatabase => f.write_str(
                 "this node has no usable data directory, and there is no leader to admit it: start a majority of the previous voters, \
-                 or recover a member that has its directory. If only the databases are left, write a backup from the newest one with \
-                 `salvage`, and `restore` it",
+                 or recover a member that has its directory. If only the databases are left, use the library's `salvage` and \
+                 `restore`",
             ),
             Reason::Survivor(id, witness) => write!(f, "node {id} has data, so the empty nodes start no new cluster: start a majority of the \
                  previous voters, run raft recover on a node with data, or, to start empty, stop or empty the nodes with data and restart node {witness}"),

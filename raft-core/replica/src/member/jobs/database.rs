@@ -74,6 +74,10 @@ impl<S: Storage> Machine<S> {
                 has_fitted(self.replica.sync())?;
                 return Ok(Finished::Nothing);
             }
+            ApplyTask::Sync => {
+                has_fitted(self.replica.sync())?;
+                return Ok(Finished::Nothing);
+            }
             ApplyTask::Save => {}
             ApplyTask::Entries(batch) => {
                 is_awaited |= batch.is_awaited;

@@ -247,7 +247,7 @@ impl<S: Storage> Machine<S> {
                 Finished::Applied(self.progress())
             }
             ApplyTask::Pin { round, index } => self.pin(round, index)?,
-            ApplyTask::Save => self
+            ApplyTask::Save | ApplyTask::Sync => self
                 .replica
                 .save()
                 .map(|_| Finished::Nothing)

@@ -138,6 +138,8 @@ pub(crate) enum ApplyTask {
         index: LogIndex,
     },
     Save,
+    /// Makes the commits of a database durable.
+    Sync,
 }
 
 /// The most bytes of entries in a [merged](Job::merge) job. A batch delays its first result, and must fit on the disk as a whole.

@@ -13,6 +13,9 @@ use crate::member::membership::record::is_addresses;
 
 /// How often a state machine on disk makes its state durable. After a crash, it applies the entries since then again.
 const SAVE_INTERVAL: Duration = Duration::from_secs(1);
+/// How long the commits of a database stay unsynced at most. The log has their entries, so this only limits the replay after a crash, and
+/// what is lost together with all data directories.
+const SYNC_INTERVAL: Duration = Duration::from_secs(10);
 
 pub(crate) struct Applier {
     /// The last entry that the state machine has been given.
@@ -25,6 +28,7 @@ pub(crate) struct Applier {
     /// The snapshots that it has yet to load.
     loading: Vec<LogPosition>,
     unsaved_since: Option<Duration>,
+    unsynced_since: Option<Duration>,
     batch_delay: BatchDelay,
     /// Whether the driver may be holding back jobs until an urgent one follows.
     owes_urgent_job: bool,
@@ -39,6 +43,7 @@ impl Applier {
             members: None,
             loading: Vec::new(),
             unsaved_since: None,
+            unsynced_since: None,
             batch_delay: BatchDelay::default(),
             owes_urgent_job: false,
         }
@@ -94,6 +99,9 @@ impl Applier {
         self.backlog += bytes;
         self.given = self.given.max(through);
         self.unsaved_since.get_or_insert(cx.now);
+        if cx.uses_database() {
+            self.unsynced_since.get_or_insert(cx.now);
+        }
         let limits = cx.settings.limits;
         let is_awaited = self.backlog >= limits.backlog.min(limits.uncommitted) / 2;
         let may_wait = !is_awaited && !cx.leads() && self.deadline(cx.now).is_some();
@@ -160,6 +168,10 @@ impl Applier {
             .is_some()
         {
             cx.run(Task::Apply(ApplyTask::Save));
+        }
+        let is_due = |at: &mut Duration| cx.since(*at) >= SYNC_INTERVAL;
+        if self.unsynced_since.take_if(is_due).is_some() {
+            cx.run(Task::Apply(ApplyTask::Sync));
         }
     }
 }
