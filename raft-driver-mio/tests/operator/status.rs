@@ -62,16 +62,19 @@ fn assert_timings(value: &Value) {
 }
 
 fn assert_log(log: &Value) {
+    let mut log = log.clone();
+    // It is null until the first scheduled comparison.
+    log["comparison"] = Value::Null;
     assert_fields(
-        log,
+        &log,
         &[
             ("number", "last commit applied snapshot bytes refused"),
             ("bool", "has_room removed stopping term_committed"),
             ("object", "sync_seconds"),
-            ("array", "members lost refused_joins missing"),
+            ("array", "members lost refused_joins missing differing"),
             (
                 "null",
-                "waits_for cannot_commit cannot_export other_cluster",
+                "waits_for cannot_commit cannot_export other_cluster comparison",
             ),
         ],
     );
