@@ -1,5 +1,6 @@
 //! Disaster recovery for a cluster that has permanently lost its majority.
 
+use std::io;
 use std::path::Path;
 use std::time::UNIX_EPOCH;
 
@@ -45,10 +46,15 @@ pub fn recover(
 ///
 /// # Errors
 ///
-/// The database has stored no entry or cannot be read, or the file cannot be written.
+/// The database has stored no entry or cannot be read, or the file exists or cannot be written.
 pub fn salvage<S: Storage>(state: S, path: impl AsRef<Path>) -> Result<LogIndex, BackupError> {
     let path = path.as_ref();
     let write = || {
+        // A mistyped path could be the last copy of the database.
+        if path.symlink_metadata().is_ok() {
+            let error = "it already exists: choose a new path";
+            return Err(io::Error::new(io::ErrorKind::AlreadyExists, error));
+        }
         // The image may need the database to stay open.
         let mut replica = Replica::open(state)?;
         let (image, index) = replica.salvage()?;

@@ -135,3 +135,16 @@ fn each_cluster_from_one_backup_begins_above_the_terms_of_the_one_before() {
         });
     }
 }
+
+#[test]
+fn salvage_replaces_no_file_and_writes_no_backup_of_an_unused_state() {
+    let folder = tempfile::tempdir().expect("a folder");
+    let [existing, new] = ["database", "backup"].map(|name| folder.path().join(name));
+    fs::write(&existing, "rows").expect("a file");
+    for (path, cause) in [(&existing, "already exists"), (&new, "has stored no entry")] {
+        let error = raft_driver_mio::salvage(Visits::default(), path).expect_err("a refusal");
+        assert!(error.to_string().contains(cause), "{error}");
+    }
+    assert_eq!(fs::read(&existing).expect("a file"), b"rows");
+    assert!(!new.exists());
+}
