@@ -71,7 +71,8 @@ pub struct Settings {
     #[cfg(feature = "replication")]
     pub max_log: u64,
     /// The size in bytes of each queue of packets, requests and entries. A leader's uncommitted entries may use four times as much. The
-    /// default is 16 MiB. Reduce it if the process has little memory.
+    /// default is 16 MiB. Reduce it if the process has little memory. It also scales
+    /// [how many commands are in flight](raft_replica#from-a-command-to-its-result).
     #[cfg(feature = "replication")]
     pub max_queued: usize,
     /// When the node has the states of all members [compared](crate::Replicated::compare) by itself.

@@ -71,8 +71,9 @@
 //! The members cache a session's latest results, in memory and in snapshots. A `Caller` releases them when it becomes idle or its
 //! member restarts. Any session expires after an idle hour.
 //!
-//! A `Caller` also sends only as many commands at a time as have 16 MiB of results, judged by the latest ones. A burst begins with at most
-//! 256 commands, and can grow fourfold in each round trip. A single result has no limit, so keep it to a few MiB.
+//! A `Caller` also sends only as many commands at a time as have 16 MiB of results, judged by the latest ones. That prediction can be
+//! wrong, so it never sends more than 4,096, or 1,024 to a database, and only 256 at the start of a burst. All but the last number scale
+//! with [`Limits::backlog`](member::Limits::backlog). A single result has no limit, so keep results well below 1 MiB.
 //!
 //! # Images
 //!

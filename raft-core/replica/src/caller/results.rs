@@ -8,6 +8,10 @@
 const INITIAL_COMMANDS: usize = 256;
 /// The factor by which that number grows in each round trip.
 const GROWTH: usize = 4;
+/// However small the recent results were, each command in flight uses this much of the budget, in bytes. That limits the damage when they
+/// turn out larger. A database is slower than a state in memory, so it needs fewer commands in flight.
+const LEAST_SHARE: usize = 4 << 10;
+const LEAST_SHARE_IN_DATABASE: usize = 16 << 10;
 /// The default for the total size of the results in flight, in bytes.
 const DEFAULT_BUDGET: usize = 16 << 20;
 
@@ -35,8 +39,12 @@ impl Default for ResultLimit {
 
 impl ResultLimit {
     /// How many commands may be in flight. It is at least one.
-    pub(super) fn commands(&self) -> usize {
-        let earned = INITIAL_COMMANDS.max(GROWTH * self.proven);
+    pub(super) fn commands(&self, is_for_database: bool) -> usize {
+        let ceiling = match is_for_database {
+            true => self.budget / LEAST_SHARE_IN_DATABASE,
+            false => self.budget / LEAST_SHARE,
+        };
+        let earned = INITIAL_COMMANDS.max(ceiling.min(GROWTH * self.proven));
         (self.budget / self.size).clamp(1, earned)
     }
 
@@ -64,7 +72,7 @@ mod tests {
 
     /// Sends as many of these commands as allowed, and receives their results. Returns how many it has sent.
     fn round_trip(limit: &mut ResultLimit, pending: usize, size: usize) -> usize {
-        let sent = pending.min(limit.commands());
+        let sent = pending.min(limit.commands(true));
         limit.sent(sent);
         limit.received(std::iter::repeat_n(size, sent), sent == pending);
         sent
@@ -74,7 +82,7 @@ mod tests {
     fn the_limit_grows_with_small_results_and_shrinks_with_large_ones_or_without_load() {
         let mut limit = ResultLimit::default();
         let mut burst = |pending, size| round_trip(&mut limit, pending, size);
-        assert_eq!([(); 3].map(|()| burst(10_000, 10)), [256, 1_024, 4_096]);
+        assert_eq!([(); 3].map(|()| burst(10_000, 10)), [256, 1_024, 1_024]);
         assert_eq!([(); 3].map(|()| burst(1, 10)), [1; 3]);
         assert_eq!([(); 3].map(|()| burst(10_000, 1 << 20)), [256, 16, 16]);
         assert_eq!([(); 3].map(|()| burst(10_000, 1 << 30)), [16, 1, 1]);

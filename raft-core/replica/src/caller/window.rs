@@ -57,7 +57,10 @@ impl Window {
         // Without that check, a request would overtake an earlier one that is lost.
         let must_wait = ordered.is_some_and(|it| !pipelines || !it.is_numbered);
         let (follows, (pending, unsent)) = (ordered.is_some(), session.counts());
-        let (flying, limit) = (pending - unsent, self.results.commands());
+        let (flying, limit) = (
+            pending - unsent,
+            self.results.commands(self.is_for_database),
+        );
         let room = limit.saturating_sub(flying);
         let needs_share = follows || self.is_for_database && !self.in_flight.is_empty();
         let is_small = needs_share && unsent.min(room) * MIN_SHARE_OF_PENDING < pending.min(limit);
