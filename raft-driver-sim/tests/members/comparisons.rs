@@ -220,6 +220,18 @@ fn writes_continue_while_a_hash_hangs_and_the_others_are_compared() {
 }
 
 #[test]
+fn a_comparison_ends_although_most_hashes_hang() {
+    let mut sums = Sums::new();
+    let [leader, hanging, _] = sums.roles();
+    for node in [leader, hanging] {
+        sums.cluster.set_stalled(node, Lane::Image, true);
+    }
+    let token = sums.cluster.admin(leader, Admin::Compare);
+    sums.cluster.run_for(HOUR / 6).unwrap();
+    assert!(!sums.reply(token).unwrap().is_equal());
+}
+
+#[test]
 fn a_member_that_is_writing_a_snapshot_is_compared_afterwards() {
     let mut sums = Sums::new();
     let [leader, busy, _] = sums.roles();

@@ -24,6 +24,8 @@ const PAUSE_TIMEOUTS: u32 = 4;
 const SILENT_TIMEOUTS: u32 = 2;
 /// Once most members have responded, the others get three times as long, and this many election timeouts.
 const LATE_TIMEOUTS: u32 = 60;
+/// They get this many times as long if only a minority has responded, which may be fast because it has lost its data.
+const MINORITY_FACTOR: u32 = 20;
 
 /// The request of each member that a comparison serves.
 type Tickets = BTreeMap<NodeId, u64>;
@@ -105,7 +107,12 @@ impl Round {
             return cx.since(self.began) >= SILENT_TIMEOUTS * timeout;
         }
         let patience = 3 * self.progressed.saturating_sub(self.began) + LATE_TIMEOUTS * timeout;
-        2 * responded >= expected && cx.since(self.progressed) >= patience
+        let factor = if 2 * responded >= expected {
+            1
+        } else {
+            MINORITY_FACTOR
+        };
+        responded > 0 && cx.since(self.progressed) >= factor * patience
     }
 
     fn result(&self, cx: &Context) -> Comparison {
@@ -169,19 +176,20 @@ impl Coordinator {
         }
     }
 
-    pub(super) fn received(&mut self, cx: &Context, from: NodeId, round: u64) {
+    pub(super) fn received(&mut self, from: NodeId, round: u64) {
         if let Some(latest) = self.latest.as_mut().filter(|it| it.round == round) {
-            latest.received_by.retain(|id| cx.votes(*id).is_some());
             latest.received_by.insert(from);
         }
     }
 
     /// Repeats the messages that have no response.
-    pub(super) fn tick(&self, cx: &Context, outbox: &mut Outbox) {
+    pub(super) fn tick(&mut self, cx: &Context, outbox: &mut Outbox) {
         if let Some(round) = self.round() {
             round.ask(reachable(cx), outbox);
         }
-        if let Some(latest) = &self.latest {
+        if let Some(latest) = &mut self.latest {
+            // A node that returns has a new disk, and needs the result again.
+            latest.received_by.retain(|id| cx.votes(*id).is_some());
             latest.send(cx, outbox);
         }
     }

@@ -102,7 +102,7 @@ impl Comparisons {
                 self.requester
                     .compared(cx, (ticket, is_included), &comparison, outbox);
             }
-            Message::Received { round } => self.coordinator.received(cx, from, round),
+            Message::Received { round } => self.coordinator.received(from, round),
             Message::Request { .. } | Message::Result { .. } => {}
         }
     }

@@ -48,7 +48,7 @@ pub enum Compared {
     Unsupported,
     /// It has not responded, or has taken much longer than the others.
     Silent,
-    /// It was writing a snapshot, or had already passed the entry, in each of several attempts.
+    /// It was writing a snapshot or still hashing, or had already passed the entry, in each of several attempts.
     Busy,
     /// It is waiting for the cluster's state, or for space to apply entries.
     NoState,
@@ -64,7 +64,7 @@ impl fmt::Display for Compared {
             Compared::Alone => "not compared: no other member of its version has taken part",
             Compared::Unsupported => "not compared: it does not implement pin_fingerprint",
             Compared::Silent => "not compared: it has not responded in time",
-            Compared::Busy => "not compared: it was busy with a snapshot",
+            Compared::Busy => "not compared: it was busy with a snapshot or an earlier hash",
             Compared::NoState => "not compared: it is waiting for its state",
             Compared::Failed => "not compared: see fingerprint_failed in its log",
         })
