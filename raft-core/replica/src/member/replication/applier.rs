@@ -121,7 +121,10 @@ impl Applier {
     fn give(&mut self, cx: &mut Context, committed: Committed) {
         self.owes_urgent_job = committed.may_wait;
         if !committed.may_wait && !cx.leads() {
-            self.batch_delay.start(cx);
+            match cx.uses_database() {
+                true => self.batch_delay.start_for_database(cx),
+                false => self.batch_delay.start(cx),
+            }
         }
         cx.run(Task::Apply(ApplyTask::Entries(committed)));
     }

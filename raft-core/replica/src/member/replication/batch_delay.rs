@@ -6,6 +6,12 @@ use crate::member::context::Context;
 
 /// The longest delay. It is also at most a tenth of the heartbeat interval.
 const MAX_DELAY: Duration = Duration::from_millis(5);
+/// A follower's database waits this many times as long, because each batch costs it a commit of several pages.
+const DATABASE_FACTOR: u32 = 5;
+
+fn delay(cx: &Context) -> Duration {
+    MAX_DELAY.min(cx.settings.config.heartbeat_interval() / 10)
+}
 
 /// The delay for one receiver: a follower, or the local state machine.
 #[derive(Default)]
@@ -17,7 +23,12 @@ pub(super) struct BatchDelay {
 impl BatchDelay {
     /// Starts a delay. Call this when the receiver has just been brought up to date.
     pub(super) fn start(&mut self, cx: &Context) {
-        self.ends = cx.now + MAX_DELAY.min(cx.settings.config.heartbeat_interval() / 10);
+        self.ends = cx.now + delay(cx);
+    }
+
+    /// The same, if the receiver is a database.
+    pub(super) fn start_for_database(&mut self, cx: &Context) {
+        self.ends = cx.now + DATABASE_FACTOR * delay(cx);
     }
 
     /// Turns the delay off for a while, because a client at the receiver has begun a write or a read.
