@@ -6,7 +6,7 @@ use raft_core::NodeId;
 use raft_replica::member::{Admin, Cause, CompactError, Reply};
 
 use super::majority::MAX_SNAPSHOTS_PER_LEADER;
-use super::plan::{Disks, ENTRY_OVERHEAD, State};
+use super::plan::{Disks, ENTRY_OVERHEAD, MAX_PENDING_COMMANDS, State};
 use super::run::{Phase, Run};
 use super::step::{Check, Load};
 use crate::cluster::{Crash, Failure, Promise, Write};
@@ -395,9 +395,11 @@ impl Run<'_> {
         let reserve = self.plan.limits().segment() / 8 + 512;
         let bound =
             2 * self.plan.limits().segment() + reserve + self.empty_snapshot() + 4 * ENTRY_OVERHEAD;
-        // Without a hint, a member cannot tell that the state has shrunk. So it keeps the usual entries until its next checkpoint.
+        // Without a hint, a member cannot tell that the state has shrunk. So it keeps the usual entries until its next checkpoint, and the
+        // file that holds them may end with a request of large writes.
         let unnoticed = self.plan.hides_size && self.plan.state != State::InMemory;
-        let bound = bound + u64::from(unnoticed) * self.plan.limits().log;
+        let request = MAX_PENDING_COMMANDS as u64 * self.plan.large_write();
+        let bound = bound + u64::from(unnoticed) * (self.plan.limits().log + request);
         let used = self
             .healthy()
             .into_iter()
