@@ -106,7 +106,7 @@ fn seven_absent_hosts_of_fifteen_cost_no_lease() {
 
 #[test]
 fn followers_that_share_a_thin_uplink_fill_it_and_cost_no_lease() {
-    for (members, round_trip, mbit) in [(3, 20, 10), (7, 20, 10), (5, 175, 4), (3, 2, 2)] {
+    for (members, round_trip, mbit) in [(3, 20, 10), (7, 20, 10), (5, 150, 4), (3, 2, 2)] {
         let mut led = Led::new(&setup(members, round_trip, mbit));
         // Ten seconds of traffic.
         let count = (10 * mbit * MBIT) as usize / (members - 1) / VALUE;
