@@ -29,7 +29,7 @@ const SETUP: &str = "
     SELECT 1 FROM sqlite_dbpage LIMIT 0";
 const CHECKPOINT: &str = "PRAGMA wal_checkpoint(PASSIVE)";
 /// SQLite's automatic checkpoints would run inside a commit.
-const CHECKPOINT_INTERVAL: Duration = Duration::from_millis(200);
+const CHECKPOINT_INTERVAL: Duration = Duration::from_secs(1);
 /// Each pass moves what was committed during the previous one, so less is left for the writer.
 const CHECKPOINT_PASSES: usize = 3;
 
