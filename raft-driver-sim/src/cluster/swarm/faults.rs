@@ -17,6 +17,13 @@ fn large_write(plan: &Plan) -> Write {
     Write::pad(plan.large_write() as usize)
 }
 
+fn transfer(kind: Transfer, to: Option<NodeId>) -> Admin {
+    match kind {
+        Transfer::Requested => Admin::Transfer(to),
+        Transfer::Voluntary(work) => Admin::HandOver(to, work),
+    }
+}
+
 impl Run<'_> {
     pub(super) fn may_inject(&self, node: NodeId, fault: Fault) -> bool {
         let machines = self.machines();
@@ -92,12 +99,7 @@ impl Run<'_> {
             Fault::ExportHang => cluster.set_stalled(node, Lane::Image, true),
             Fault::SnapshotDamage => self.corrupt(node, File::Snapshot),
             Fault::FileDamage(file) => self.corrupt(node, file),
-            Fault::HandOver(Transfer::Requested, to) => {
-                _ = cluster.admin(node, Admin::Transfer(to))
-            }
-            Fault::HandOver(Transfer::Voluntary(work), to) => {
-                _ = cluster.admin(node, Admin::HandOver(to, work))
-            }
+            Fault::HandOver(kind, to) => _ = cluster.admin(node, transfer(kind, to)),
             Fault::ShutDown(work) => {
                 self.sites.stopped.insert(node);
                 Stop::request(self.clients.stop(cluster, node), cluster, node, work)

@@ -144,10 +144,7 @@ pub(super) fn reason(
     if own.status == DiskStatus::Lost
         || find(&|it| it.disk_identity.status != DiskStatus::Empty).is_some()
     {
-        return Some(match cx.uses_database() {
-            true => Reason::NoLeaderForDatabase,
-            false => Reason::NoLeader,
-        });
+        return Some(no_leader(cx));
     }
     // A node that is not listed, such as a read replica, has no say in the bootstrap.
     let configured = configured_ids(&cx.settings)?;
@@ -160,6 +157,13 @@ pub(super) fn reason(
     let is_silent = |id: &NodeId| *id != cx.id && recent.clone().all(|(sender, _)| sender != id);
     let silent = configured.iter().copied().find(is_silent);
     Some(silent.map_or(Reason::Bootstrapping, Reason::SilentPeer))
+}
+
+fn no_leader(cx: &Context) -> Reason {
+    match cx.uses_database() {
+        true => Reason::NoLeaderForDatabase,
+        false => Reason::NoLeader,
+    }
 }
 
 fn is_catching_up(cx: &Context, own: &DiskIdentity, directory: &Directory) -> bool {
