@@ -84,6 +84,10 @@ impl Run<'_> {
             self.expect_responses_within(2 * limit)?;
         }
         self.end_slowness(&healthy);
+        // A faulty node that had returned may have won that election, but the later checks assume a healthy leader.
+        if let Some(leader) = self.cluster.leader().filter(|id| !healthy.contains(id)) {
+            self.cluster.crash(leader, Crash::Kill);
+        }
         Ok(())
     }
 
