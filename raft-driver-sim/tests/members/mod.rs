@@ -72,6 +72,12 @@ fn a_cluster_is_restored_from_one_database_and_no_member_runs_without_the_backup
 }
 
 #[test]
+fn a_comparison_during_a_replay_skips_no_entry() {
+    let swarm = Swarm::from_script(include_str!("scripts/comparison-during-replay.toml"));
+    swarm.unwrap().run(None).1.unwrap();
+}
+
+#[test]
 fn large_results_fit_into_the_records_of_a_database() {
     let swarm = Swarm::from_script(include_str!("scripts/large-results.toml"));
     swarm.unwrap().run(None).1.unwrap();

@@ -221,13 +221,14 @@ impl Replication {
         while let Some(through) = self.replay.next(cx, &mut self.log, &self.applier) {
             self.give_compared_entries(cx, through);
             self.give(cx, through);
+            // Only now, because it drops the whole chunk that a replay has read.
+            self.log.release(cx, through.index);
         }
     }
 
     fn give(&mut self, cx: &mut Context, through: LogPosition) {
         let after = self.applier.given().index;
         let bytes = self.applier.commit(cx, &self.log, through);
-        self.log.release(cx, through.index);
         // After an import, a database gets entries a second time.
         if !self.directory.is_committed(through.index) {
             self.directory.commit(through.index);
