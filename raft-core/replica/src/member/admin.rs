@@ -7,7 +7,7 @@ use std::time::Duration;
 use raft_core::{LogIndex, LogPosition, NodeId, TransferRefusal};
 use serde::{Deserialize, Serialize};
 
-use super::comparison::result::{CompareError, Comparison};
+use super::wire::compared::{CompareError, Comparison};
 
 /// The driver's number for a read or a request. The reply repeats it.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]

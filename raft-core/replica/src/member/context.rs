@@ -14,15 +14,15 @@ use rand_core::Rng;
 
 use super::identity::divergence::CommittedTerms;
 use super::identity::gate::Gate;
-use super::identity::handshake::{Handshakes, Level};
 use super::identity::moves::Moves;
 use super::io::{Notice, Output};
 use super::jobs::{ImageTask, Job, Task};
 use super::latency::Latencies;
 use super::markers::Marker;
-use super::packet::Packet;
 use super::settings::Settings;
 use super::status::clocks::Clocks;
+use super::wire::handshake::{Handshakes, Level};
+use super::wire::packet::Packet;
 
 /// The commands of consecutive entries. A leader's initial entry and a membership change have none.
 pub(crate) type Contents = Vec<Option<Bytes>>;

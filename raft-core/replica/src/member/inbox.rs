@@ -4,7 +4,7 @@ use std::collections::VecDeque;
 
 use super::invariants::{MAX_RECOUNTED, Violation, ensure};
 use super::io::{Checked, Input};
-use super::packet::{Channel, LinkEvent};
+use super::wire::packet::{Channel, LinkEvent};
 
 /// How many datagrams wait at most, as in the buffer of a socket.
 const MAX_DATAGRAMS: usize = 1024;

@@ -5,17 +5,15 @@
 //! | any member asks the leader, for a client or on schedule | [`requester`] |
 //! | the leader chooses an entry, and collects the fingerprints | [`coordinator`] |
 //! | each member hashes its state as of that entry | [`participant`] |
-//! | each member learns which ones differ, and remembers it | [`result`], [`report`] |
+//! | each member learns which ones differ, and remembers it | [`result`](super::wire::compared), [`report`] |
 //!
 //! The invariant is that only states after the same entry, and of the same version, are compared. No decision of the member depends on a
 //! result, because an upgrade that adds a field can change a fingerprint.
 
 mod coordinator;
-pub(super) mod message;
 mod participant;
 mod report;
 pub(super) mod requester;
-pub(super) mod result;
 
 use std::collections::BTreeSet;
 use std::mem::take;
@@ -27,15 +25,15 @@ use super::admin::Token;
 use super::context::Context;
 use super::jobs::{ComparisonResult, ImageTask, Task};
 use super::random::Random;
-use super::replication::frames::Note;
 use super::replication::links::Links;
 use super::status::stats::LogStatus;
+use super::wire::compared::{CompareError, Compared};
+use super::wire::comparison::{Message, Outbox};
+use super::wire::frames::Note;
 use coordinator::Coordinator;
-use message::{Message, Outbox};
 use participant::Participant;
 use report::Report;
 use requester::Requester;
-use result::{CompareError, Compared};
 
 pub(crate) struct Comparisons {
     requester: Requester,

@@ -5,10 +5,10 @@
 
 use raft_core::{LogIndex, NodeId};
 
-use super::message::{Message, Outbox, Response};
-use super::result::Compared;
 use crate::member::context::Context;
 use crate::member::jobs::{ApplyTask, Task};
+use crate::member::wire::compared::Compared;
+use crate::member::wire::comparison::{Message, Outbox, Response};
 
 /// The round of the leader that asked last, and how far this member is with it.
 #[derive(Default)]

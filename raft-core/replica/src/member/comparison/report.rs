@@ -8,11 +8,11 @@ use std::collections::BTreeSet;
 use raft_core::NodeId;
 use tracing::{error, info};
 
-use super::result::Comparison;
 use crate::files::differences::MAX_MEMBERS;
 use crate::member::context::Context;
 use crate::member::jobs::Task;
 use crate::member::status::stats::LogStatus;
+use crate::member::wire::compared::Comparison;
 
 #[derive(Default)]
 pub(super) struct Report {

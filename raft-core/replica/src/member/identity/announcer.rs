@@ -8,13 +8,13 @@ use std::time::Duration;
 
 use raft_core::NodeId;
 
-use super::handshake::{Handshake, History, Process, configured_ids};
 use super::rules::LocalNode;
 use crate::files::disk_identity::DiskId;
 use crate::member::context::Context;
 use crate::member::membership::directory::Directory;
-use crate::member::packet::Packet;
 use crate::member::status::clocks;
+use crate::member::wire::handshake::{Handshake, History, Process, configured_ids};
+use crate::member::wire::packet::Packet;
 
 /// The time between periodic handshakes, in election timeouts. After a change of identity, the fast rate lasts equally long.
 pub(super) const HANDSHAKE_TIMEOUTS: u32 = 4;

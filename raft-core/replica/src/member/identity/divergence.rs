@@ -13,10 +13,10 @@
 use bytes::Bytes;
 use raft_core::{Entry, LogIndex, LogPosition, NodeId};
 
-use super::handshake::History;
 use crate::files::disk_record::TermStart;
 use crate::member::context::Context;
-use crate::member::membership::record::is_addresses;
+use crate::member::wire::handshake::History;
+use crate::member::wire::record::is_addresses;
 
 /// How often the core must report a conflict. A corrupt message can cause one report, but a leader with another history repeats it.
 const CONFIRMATIONS: u32 = 3;

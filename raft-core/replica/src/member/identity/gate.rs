@@ -10,12 +10,12 @@ use std::collections::{BTreeMap, BTreeSet};
 use bytes::Buf;
 use raft_core::{LogPosition, NodeId, wire};
 
-use super::header::Header;
-use super::recovery::Recovery;
 use crate::files::disk_identity::DiskIdentity;
-use crate::member::leadership::distance::probe::Probe;
-use crate::member::membership::incarnations::Incarnations;
-use crate::member::packet::Packet;
+use crate::member::wire::header::Header;
+use crate::member::wire::incarnations::Incarnations;
+use crate::member::wire::packet::Packet;
+use crate::member::wire::probe::Probe;
+use crate::member::wire::recovery::Recovery;
 
 /// Up to this size, a copy of a frame is cheaper than a further part.
 const MAX_COPIED: usize = 1 << 10;

@@ -4,7 +4,6 @@ use std::time::Duration;
 
 use raft_core::{LogIndex, NodeId};
 
-use super::handshake::{Handshake, History, Level, Process};
 use super::rules::{Decision, Unfit};
 use super::{Admission, divergence, local_node};
 use crate::member::context::Context;
@@ -12,6 +11,7 @@ use crate::member::jobs::state_writer::StateWriter;
 use crate::member::markers::Marker;
 use crate::member::membership::directory::Directory;
 use crate::member::membership::scaling::{self, Scaling};
+use crate::member::wire::handshake::{Handshake, History, Level, Process};
 
 impl Admission {
     /// Looks for an old copy at either end, and for replaced entries. Only two admitted members of one cluster can be compared.

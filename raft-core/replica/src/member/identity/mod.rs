@@ -14,7 +14,7 @@
 //! - The *bootstrap record* lists the first disk of each node id. Its hash is the *cluster id*.
 //! - The log holds an *incarnation* for each node id, which rises whenever that id moves to a new disk.
 //!
-//! Members exchange these facts in [handshakes](handshake). Every other packet has a [header] with the cluster id and the incarnations of
+//! Members exchange these facts in [handshakes](super::wire::handshake). Every other packet has a [header](super::wire::header) with the cluster id and the incarnations of
 //! both ends, and the [gate] drops it if it comes from another cluster or a replaced disk, or is addressed to another incarnation.
 //!
 //! A disk is *admitted* once the bootstrap record or a committed incarnation names it. Until then, its member takes no part in Raft, and
@@ -50,15 +50,12 @@ mod announcer;
 mod capacity;
 pub(super) mod divergence;
 pub(super) mod gate;
-pub(super) mod handshake;
-pub(super) mod header;
 mod history;
 pub(super) mod moves;
-pub(super) mod recovery;
 mod reset;
 mod restart;
 mod rollback;
-mod rules;
+pub(super) mod rules;
 mod survivors;
 #[cfg(test)]
 mod tests;
@@ -81,13 +78,13 @@ use super::membership::healer::{RejoinRequest, RejoinRequests};
 use super::membership::scaling;
 use super::random::Random;
 use super::settings::Start;
+use super::wire::handshake::{Handshake, configured_ids};
 use crate::files::StoreError;
 use crate::files::disk_identity::{DiskIdentity, DiskStatus};
 use crate::files::disk_record::DiskRecord;
 use announcer::Announcer;
 use capacity::Capacity;
 use divergence::{CommittedTerms, Conflicts};
-use handshake::{Handshake, configured_ids};
 use reset::DiskReset;
 use restart::RestartWait;
 use rollback::Rollback;

@@ -13,10 +13,10 @@ use raft_core::NodeId;
 use serde::{Deserialize, Serialize};
 
 use super::gate::Gate;
-use super::handshake::Handshake;
 use crate::member::context::Context;
 use crate::member::markers::Marker;
 use crate::member::membership::directory::Directory;
+use crate::member::wire::handshake::Handshake;
 
 /// For how long after its first handshake the successor may use a detour. This outlasts the usual DNS caches.
 const DETOUR_TIME: Duration = Duration::from_secs(120);

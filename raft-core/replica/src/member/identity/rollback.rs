@@ -8,11 +8,11 @@ use std::time::Duration;
 
 use raft_core::{HardState, LogPosition, NodeId};
 
-use super::handshake::Counter;
 use crate::files::disk_record::{DiskRecord, Sighting};
 use crate::member::context::Context;
 use crate::member::invariants::{Violation, ensure};
 use crate::member::jobs::Task;
+use crate::member::wire::handshake::Counter;
 
 /// The disk record is written at most this often.
 const RECORD_INTERVAL: Duration = Duration::from_secs(1);

@@ -4,27 +4,27 @@ use std::collections::BTreeSet;
 
 use raft_core::{LogPosition, Membership, NodeId};
 
-use super::handshake::{Handshake, Handshakes};
 use crate::files::ADDED_AGAIN;
 use crate::files::disk_identity::{BootstrapRecord, DiskId, DiskIdentity, DiskStatus};
-use crate::member::membership::incarnations::{Incarnations, Leaving, Origin};
+use crate::member::wire::handshake::{Handshake, Handshakes};
+use crate::member::wire::incarnations::{Incarnations, Leaving, Origin};
 
 /// The size limit of a provisional bootstrap record. Members that leave before there is a cluster id stay in it.
 const MAX_PROVISIONAL_DISKS: usize = 2 * Membership::MAX_MEMBERS;
 
 /// What the rules need to know about this member.
-pub(super) struct LocalNode<'a> {
-    pub(super) id: NodeId,
-    pub(super) disk_identity: &'a DiskIdentity,
+pub(crate) struct LocalNode<'a> {
+    pub(crate) id: NodeId,
+    pub(crate) disk_identity: &'a DiskIdentity,
     /// Whether it runs with `Start::Auto`.
-    pub(super) heals: bool,
-    pub(super) log: LocalLog,
-    pub(super) votes: bool,
+    pub(crate) heals: bool,
+    pub(crate) log: LocalLog,
+    pub(crate) votes: bool,
 }
 
 /// How much of a log this member has.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum LocalLog {
+pub(crate) enum LocalLog {
     /// It joins, and waits for a snapshot.
     Missing,
     /// The log names the initial members, and has no entries.
@@ -80,7 +80,7 @@ impl Unfit {
 
 impl LocalNode<'_> {
     /// Whether this member waits for a leader to record its disk id.
-    pub(super) fn asks_to_join(&self) -> bool {
+    pub(crate) fn asks_to_join(&self) -> bool {
         let own = self.disk_identity;
         !own.is_admitted() || own.cluster_id.is_none() && !self.votes
     }
@@ -254,7 +254,7 @@ impl LocalNode<'_> {
     }
 
     /// Whether the sender's cluster is a recovery of this member's.
-    pub(super) fn is_superseded(&self, from: NodeId, theirs: &DiskIdentity) -> bool {
+    pub(crate) fn is_superseded(&self, from: NodeId, theirs: &DiskIdentity) -> bool {
         let own = self.disk_identity;
         if theirs.former_cluster_ids.is_empty()
             || own.cluster_id == theirs.cluster_id

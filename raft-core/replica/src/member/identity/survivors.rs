@@ -10,9 +10,9 @@ use std::time::Duration;
 
 use raft_core::{LogIndex, NodeId};
 
-use super::handshake::{Handshake, configured_ids};
 use crate::files::disk_identity::DiskStatus;
 use crate::member::context::Context;
+use crate::member::wire::handshake::{Handshake, configured_ids};
 
 /// A transport calls a peer after at most six election timeouts of silence.
 const LISTEN_TIMEOUTS: u32 = 8;

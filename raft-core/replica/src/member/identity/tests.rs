@@ -2,14 +2,14 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::handshake::Handshakes;
-use super::handshake::{History, Level, Process};
 use super::moves::Moves;
-use super::recovery::Recovery;
 use super::*;
 use crate::files::disk_identity::DiskId;
 use crate::files::disk_record::{Sighting, TermStart};
 use crate::member::membership::scaling::{Obstacle, Scaling};
+use crate::member::wire::handshake::{Handshakes, History, Level, Process};
+use crate::member::wire::recovery::Recovery;
+use crate::member::wire::{handshake, header};
 
 struct Disk {
     id: NodeId,

@@ -8,14 +8,14 @@ use raft_core::NodeId;
 use tracing::{info, warn};
 
 use super::announcer::HANDSHAKE_TIMEOUTS;
-use super::handshake::{Handshake, configured_ids, is_majority};
 use super::rules::may_belong_to;
 use super::survivors::Survivors;
 use crate::files::disk_identity::{DiskIdentity, DiskStatus};
 use crate::member::context::Context;
 use crate::member::membership::directory::Directory;
-use crate::member::membership::incarnations::{Leaving, Origin};
 use crate::member::membership::scaling::{Obstacle, Scaling};
+use crate::member::wire::handshake::{Handshake, configured_ids, is_majority};
+use crate::member::wire::incarnations::{Leaving, Origin};
 
 const CHOOSE_CLUSTER: &str = "choose the cluster whose data you want to keep, and empty the data directories of the other one";
 

@@ -11,9 +11,9 @@ use tracing::warn;
 use super::machine::Machine;
 use super::{ComparisonResult, Finished};
 use crate::Storage;
-use crate::member::comparison::message::{Fingerprint, Response};
-use crate::member::comparison::result::Compared;
 use crate::member::error::Failure;
+use crate::member::wire::compared::Compared;
+use crate::member::wire::comparison::{Fingerprint, Response};
 
 /// Hashes a pinned state.
 pub(crate) type Hash = Box<dyn FnOnce() -> Response + Send>;

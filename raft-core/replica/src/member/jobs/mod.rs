@@ -17,9 +17,9 @@ use std::{fmt, io};
 use bytes::Bytes;
 use raft_core::{Entry, HardState, LogIndex, LogPosition, Membership, NodeId, Term};
 
-use super::comparison::message::Response;
 use super::error::Failure;
 use super::settings::Settings;
+use super::wire::comparison::Response;
 use crate::files::disk_identity::DiskIdentity;
 use crate::files::disk_record::DiskRecord;
 use crate::files::snapshots::{CheckImage, Snapshot};

@@ -8,11 +8,8 @@ use std::convert::identity;
 use raft_core::{Change, ChangeRefusal, Event, NodeId, ProposalRefusal};
 
 use super::directory::Directory;
-use super::goal::Goal;
-use super::incarnations::{Incarnation, Leaving, Origin, Purpose};
 use super::learners;
 use super::majorities::{self, Role};
-use super::record::Update;
 use super::scaling::Obstacle;
 use crate::files::disk_identity::DiskId;
 use crate::member::admin::{Step, TransferError};
@@ -20,10 +17,13 @@ use crate::member::context::Context;
 use crate::member::leadership::LeadershipState;
 use crate::member::leadership::contacts::Contacts;
 use crate::member::markers::Marker;
-use crate::member::packet::Channel;
-use crate::member::replication::frames::{Frame, Note};
 use crate::member::replication::links::Links;
 use crate::member::space::Space;
+use crate::member::wire::frames::{Frame, Note};
+use crate::member::wire::goal::Goal;
+use crate::member::wire::incarnations::{Incarnation, Leaving, Origin, Purpose};
+use crate::member::wire::packet::Channel;
+use crate::member::wire::record::Update;
 
 /// A follower's part: it forwards requests to the leader, and keeps the latest response.
 #[derive(Default)]

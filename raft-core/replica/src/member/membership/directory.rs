@@ -13,11 +13,11 @@ use std::collections::{BTreeSet, VecDeque};
 use bytes::Bytes;
 use raft_core::{LogIndex, LogPosition, Membership, NodeId};
 
-use super::incarnations::{Incarnation, Incarnations, Leaving, Origin, Purpose};
-use super::record::{Addresses, Record, Update, read};
 use crate::member::context::Context;
 use crate::member::invariants::{Violation, ensure};
-use crate::member::packet::Peer;
+use crate::member::wire::incarnations::{Incarnation, Incarnations, Leaving, Origin, Purpose};
+use crate::member::wire::packet::Peer;
+use crate::member::wire::record::{Addresses, Record, Update, read};
 
 #[derive(Default)]
 pub(crate) struct Directory {

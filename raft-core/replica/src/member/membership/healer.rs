@@ -16,7 +16,6 @@ use raft_core::{Change, Event, NodeId};
 use tracing::{info, warn};
 
 use super::directory::Directory;
-use super::incarnations::{Incarnation, Incarnations, Leaving, Origin, Purpose};
 use super::majorities::{self, Role};
 use super::scaling::{self, Obstacle};
 use crate::files::disk_identity::{DiskId, DiskIdentity};
@@ -25,6 +24,7 @@ use crate::member::leadership::contacts::Contacts;
 use crate::member::markers::Marker;
 use crate::member::snapshot::compaction::Compaction;
 use crate::member::space::Space;
+use crate::member::wire::incarnations::{Incarnation, Incarnations, Leaving, Origin, Purpose};
 
 /// How many election timeouts the previous disk must be silent before it is removed.
 const SILENT_TIMEOUTS: u32 = 10;

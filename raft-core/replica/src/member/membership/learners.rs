@@ -1,7 +1,7 @@
 //! Read replicas: members that stay learners until an operator promotes them.
 //!
 //! To the core, a read replica is an ordinary learner. What sets it apart from a node that is about to vote is a *mark* on its node id,
-//! which the log stores with the [incarnations](super::incarnations). So every later leader knows it, and it outlasts snapshots,
+//! which the log stores with the [incarnations](crate::member::wire::incarnations). So every later leader knows it, and it outlasts snapshots,
 //! replacement disks and recoveries. These invariants hold:
 //!
 //! - The mark is in the log before the node is a member, and leaves it before the node is a voter.
@@ -14,14 +14,14 @@ use raft_core::{Change, ChangeRefusal, NodeId};
 
 use super::changes::{self, not_proposed, refusal, start_change};
 use super::directory::Directory;
-use super::goal::Goal;
-use super::incarnations::{Leaving, Origin, Purpose};
 use super::majorities::Role;
 use crate::member::admin::Step;
 use crate::member::context::Context;
-use crate::member::identity::handshake::Level;
 use crate::member::leadership::contacts::Contacts;
 use crate::member::markers::Marker;
+use crate::member::wire::goal::Goal;
+use crate::member::wire::handshake::Level;
+use crate::member::wire::incarnations::{Leaving, Origin, Purpose};
 
 /// Fails unless a peer is known to run a release with read replicas. `responds` is whether any message has come from it.
 fn check_release(cx: &Context, id: NodeId, responds: bool) -> Result<(), Step> {

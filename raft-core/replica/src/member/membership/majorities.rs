@@ -14,7 +14,7 @@ use raft_core::NodeId;
 use super::directory::Directory;
 use super::scaling::Obstacle;
 use crate::member::context::Context;
-use crate::member::identity::handshake::configured_ids;
+use crate::member::wire::handshake::configured_ids;
 
 type Ids = BTreeSet<NodeId>;
 

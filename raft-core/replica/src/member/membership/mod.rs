@@ -4,9 +4,9 @@
 //! apart](super::identity) it needs its incarnation. Both must be the same on all members, so the leader writes them to the log as ordinary
 //! entries. The state machine never sees these entries.
 //!
-//! - [`directory`] follows them through appends, truncations and snapshots, and keeps the transport's list of peers. [`record`] and
-//!   [`incarnations`] define their content.
-//! - [`changes`] carries out an operator's `add` and `remove`. Each request names its [`goal`].
+//! - [`directory`] follows them through appends, truncations and snapshots, and keeps the transport's list of peers. [`record`](super::wire::record) and
+//!   [`incarnations`](super::wire::incarnations) define their content.
+//! - [`changes`] carries out an operator's `add` and `remove`. Each request names its [`goal`](super::wire::goal).
 //! - [`learners`] adds and promotes read replicas.
 //! - [`healer`] replaces a lost disk without an operator, and carries out the decisions of [`scaling`].
 //! - [`majorities`] decides for all of them whether a change would allow a second cluster.
@@ -20,10 +20,7 @@
 
 pub(super) mod changes;
 pub(super) mod directory;
-pub(super) mod goal;
 pub(super) mod healer;
-pub(super) mod incarnations;
 mod learners;
 mod majorities;
-pub(super) mod record;
 pub(super) mod scaling;

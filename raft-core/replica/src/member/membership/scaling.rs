@@ -4,7 +4,7 @@
 //! a voter and use up the tolerance for failures. With [`Settings::auto_scale`](crate::member::Settings::auto_scale), the leader makes these
 //! changes itself. They are ordinary additions and removals, so a wrong guess costs a transfer of the state, and never a write.
 //!
-//! The log marks such a member as an *extra node*, next to its [incarnation](super::incarnations). An extra node that has left looks like
+//! The log marks such a member as an *extra node*, next to its [incarnation](crate::member::wire::incarnations). An extra node that has left looks like
 //! any node id that waits for a replacement disk, so it returns through [self-healing](super::healer): as a new incarnation, whatever its
 //! volume holds. These invariants hold:
 //!
@@ -21,12 +21,12 @@ use serde::{Deserialize, Serialize};
 
 use super::directory::Directory;
 use super::healer::{RejoinRequest, Transition};
-use super::incarnations::{Incarnation, Leaving, Origin, Purpose};
 use super::majorities::{self, Role};
 use crate::member::context::Context;
-use crate::member::identity::handshake::{Handshake, Level};
 use crate::member::leadership::contacts::Contacts;
 use crate::member::settings::{Settings, Start};
+use crate::member::wire::handshake::{Handshake, Level};
+use crate::member::wire::incarnations::{Incarnation, Leaving, Origin, Purpose};
 
 /// The log remembers every node id that was ever a member. No new id joins by itself beyond this number.
 const MAX_KNOWN_IDS: usize = 1_024;

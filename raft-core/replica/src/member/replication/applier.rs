@@ -9,7 +9,7 @@ use super::log::Log;
 use crate::files::snapshots::Snapshot;
 use crate::member::context::Context;
 use crate::member::jobs::{Applied, ApplyTask, Committed, Task};
-use crate::member::membership::record::is_addresses;
+use crate::member::wire::record::is_addresses;
 
 /// How often a state machine on disk makes its state durable. After a crash, it applies the entries since then again.
 const SAVE_INTERVAL: Duration = Duration::from_secs(1);

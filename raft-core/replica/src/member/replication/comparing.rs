@@ -3,8 +3,8 @@
 use raft_core::LogPosition;
 
 use super::Replication;
-use crate::member::comparison::result::Compared;
 use crate::member::context::Context;
+use crate::member::wire::compared::Compared;
 
 impl Replication {
     /// Splits the entries up to `through` if a comparison needs the state in between, and gives the state machine the first part.

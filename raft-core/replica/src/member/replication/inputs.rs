@@ -14,9 +14,9 @@ use crate::member::jobs::state_writer::StateWriter;
 use crate::member::jobs::{Finished, ReadResult};
 use crate::member::leadership::LeadershipState;
 use crate::member::markers::Marker;
-use crate::member::packet::LinkEvent;
 use crate::member::plausibility::accepts_term;
 use crate::member::snapshot::missing;
+use crate::member::wire::packet::LinkEvent;
 use crate::request::Submission;
 
 impl Replication {

@@ -4,11 +4,11 @@ use std::collections::{BTreeMap, VecDeque};
 
 use raft_core::NodeId;
 
-use super::frames::{Frame, Note};
 use crate::member::context::Context;
-use crate::member::identity::header::Header;
 use crate::member::io::Output;
-use crate::member::packet::{Channel, LinkOrder, Packet};
+use crate::member::wire::frames::{Frame, Note};
+use crate::member::wire::header::Header;
+use crate::member::wire::packet::{Channel, LinkOrder, Packet};
 
 /// How many notes wait for a peer at most. The oldest is dropped: every request is retried.
 const MAX_NOTES: usize = 16;

@@ -6,7 +6,7 @@
 //! |---|---|
 //! | a follower forwards a request; the leader proposes it | [`requests`] |
 //! | the entry is kept in memory and written to disk | [`recent`], [`log`] |
-//! | the leader sends it to each follower, as fast as the link allows | [`batching`], [`send_queues`], [`links`], [`frames`] |
+//! | the leader sends it to each follower, as fast as the link allows | [`batching`], [`send_queues`], [`links`], [`frames`](super::wire::frames) |
 //! | a link that keeps breaking is retried slowly, and reported | [`breaks`] |
 //! | once committed, it goes to the state machine | [`replay`], [`applier`] |
 //! | the state is pinned after one entry, for a comparison | [`comparing`] |
@@ -21,7 +21,6 @@ mod batch_delay;
 mod batching;
 mod breaks;
 mod comparing;
-pub(super) mod frames;
 mod inputs;
 mod inspect;
 pub(super) mod links;
@@ -52,13 +51,13 @@ use super::leadership::LeadershipState;
 use super::markers::Marker;
 use super::membership::changes::{self, Changes};
 use super::membership::directory::Directory;
-use super::membership::goal::Goal;
 use super::membership::healer::{Healer, RejoinRequests};
 use super::snapshot::Snapshots;
 use super::space::Space;
 use super::space::policy::{Cleanup, Usage};
 use super::startup::contents::LogContents;
 use super::status::health::Health;
+use super::wire::goal::Goal;
 use crate::files::disk_identity::DiskIdentity;
 use crate::files::snapshots::Kind;
 use alarm::Alarm;

@@ -16,12 +16,12 @@ use raft_core::{
 };
 
 use super::breaks::Breaks;
-use super::frames::{Frame, MAX_ENTRIES};
 use super::links::Links;
 use super::log::Log;
 use super::recent::{Chunk, size};
 use crate::member::context::{Contents, Context};
-use crate::member::packet::{Channel, Packet};
+use crate::member::wire::frames::{Frame, MAX_ENTRIES};
+use crate::member::wire::packet::{Channel, Packet};
 
 /// How many messages may wait for a follower. Raft repairs the loss of further ones.
 const MAX_WAITING: usize = 64;

@@ -13,10 +13,10 @@
 use raft_core::{Event, LogPosition, NodeId, Term};
 
 use crate::member::context::{Context, DatabaseState};
-use crate::member::identity::handshake::Level;
 use crate::member::markers::Marker;
-use crate::member::replication::frames::Note;
 use crate::member::replication::links::Links;
+use crate::member::wire::frames::Note;
+use crate::member::wire::handshake::Level;
 
 /// After this many requests without a response, the next peer is asked.
 const MAX_UNANSWERED: u32 = 3;

@@ -12,9 +12,9 @@ use raft_core::{AppendResult, LogIndex, LogPosition, Membership, NodeId, SendMod
 use super::compaction::Compaction;
 use crate::member::context::Context;
 use crate::member::jobs::{Task, TransferTask};
-use crate::member::packet::{Channel, Packet};
-use crate::member::replication::frames::{Note, bulk_header};
 use crate::member::replication::links::Links;
+use crate::member::wire::frames::{Note, bulk_header};
+use crate::member::wire::packet::{Channel, Packet};
 
 /// How long a snapshot stays pinned for a follower that is silent.
 const PIN_TIMEOUT: Duration = Duration::from_secs(10);

@@ -33,9 +33,9 @@ use tracing::{info, warn};
 use super::context::Context;
 use super::leadership::LeadershipState;
 use super::markers::Marker;
-use super::replication::frames::Note;
 use super::replication::links::Links;
 use super::replication::log::Log;
+use super::wire::frames::Note;
 use peers::{FULL_NOTE_LIFETIME, Peers};
 use policy::{Decision, Level, Role, Usage};
 

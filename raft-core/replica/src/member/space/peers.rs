@@ -9,8 +9,8 @@ use raft_core::{LogIndex, NodeId};
 
 use crate::member::context::Context;
 use crate::member::io::{News, Notice};
-use crate::member::replication::frames::Note;
 use crate::member::replication::links::Links;
+use crate::member::wire::frames::Note;
 
 const FULL_NOTE_INTERVAL: Duration = Duration::from_millis(250);
 pub(super) const FULL_NOTE_LIFETIME: Duration = Duration::from_secs(2);

@@ -11,7 +11,7 @@ use crate::files::segments::{self, SegmentFiles, explain};
 use crate::files::snapshots::Snapshots;
 use crate::files::{Dir, StoreError, log_end};
 use crate::log::{Cut, Damage, DiskLog, Files, Outline, Repairs, is_zeros};
-use crate::member::membership::record::is_addresses;
+use crate::member::wire::record::is_addresses;
 
 /// A log that was read, and not changed.
 pub(crate) struct ReadLog(DiskLog<SegmentFiles>, Repairs);

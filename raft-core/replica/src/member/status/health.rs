@@ -6,16 +6,16 @@ use std::time::Duration;
 use raft_core::{LogIndex, NodeId};
 use tracing::{info, warn};
 
-use super::cause::Cause;
 use super::lag::Lag;
 use super::stats::{LogStatus, MemberStatus};
 use crate::member::context::Context;
 use crate::member::membership::directory::Directory;
 use crate::member::membership::scaling;
-use crate::member::packet::Channel;
-use crate::member::replication::frames::Note;
 use crate::member::replication::links::Links;
 use crate::member::space::Space;
+use crate::member::wire::cause::Cause;
+use crate::member::wire::frames::Note;
+use crate::member::wire::packet::Channel;
 
 /// A stall is reported after this many election timeouts, and not before [`MIN_STALL_TIME`].
 const STALL_TIMEOUTS: u32 = 8;

@@ -10,10 +10,10 @@ use std::time::Duration;
 use raft_core::{LogIndex, Message, NodeId, Role, Term};
 
 use super::stats::{FEW_ENTRIES, MemberStatus};
-use super::trailer::{FollowerReport, Trailer};
 use crate::member::context::Context;
-use crate::member::identity::handshake::Level;
-use crate::member::packet::Packet;
+use crate::member::wire::handshake::Level;
+use crate::member::wire::packet::Packet;
+use crate::member::wire::trailer::{FollowerReport, Trailer};
 
 /// The unit of the following limits is a *period*: this many heartbeat intervals, and at least [`MIN_PERIOD`].
 const PERIOD_HEARTBEATS: u32 = 5;

@@ -7,7 +7,6 @@
 //! Everything else is for operators: [`stats`], the log events in [`counters`], the diagnosis in [`health`], and each member's [`lag`].
 //! Safety depends on none of these. Their names appear in logs, metrics and JSON, and are stable.
 
-pub(super) mod cause;
 pub(super) mod clocks;
 pub(super) mod counters;
 pub(super) mod health;
@@ -16,5 +15,4 @@ pub(super) mod names;
 pub(super) mod publisher;
 pub(super) mod stats;
 pub(super) mod timings;
-pub(super) mod trailer;
 pub(super) mod view;

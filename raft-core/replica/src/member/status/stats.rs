@@ -5,9 +5,9 @@ use std::time::Duration;
 use raft_core::{LogIndex, NodeId};
 use serde::{Deserialize, Serialize};
 
-use super::cause::Cause;
 use super::timings::Timings;
-use crate::member::comparison::result::Comparison;
+use crate::member::wire::cause::Cause;
+use crate::member::wire::compared::Comparison;
 
 /// A lag of this many entries is normal, because some are always in flight.
 pub(super) const FEW_ENTRIES: u64 = 100;

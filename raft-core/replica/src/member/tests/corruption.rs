@@ -4,7 +4,7 @@ use raft_core::{AppendEntries, Entries, Heartbeat, LogPosition, Message, Round, 
 
 use super::*;
 use crate::files::MAX_TERM;
-use crate::member::identity::header::Header;
+use crate::member::wire::header::Header;
 
 fn heartbeat(term: Term) -> Vec<u8> {
     let (round, lease) = (Round(1), Duration::ZERO);

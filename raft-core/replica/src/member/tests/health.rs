@@ -178,8 +178,8 @@ fn members_without_handshakes_get_ready_without_trailers() {
 
 #[test]
 fn a_peer_with_the_handshake_of_an_older_release_gets_no_trailer_and_is_followed() {
-    use crate::member::identity::handshake::Handshake;
-    use crate::member::status::trailer::Trailer;
+    use crate::member::wire::handshake::Handshake;
+    use crate::member::wire::trailer::Trailer;
 
     let mut hosts = Hosts::bootstrap(&[1, 2, 3]);
     hosts.drops_handshakes = true;

@@ -242,7 +242,7 @@ impl Hosts {
         if let Packet::Hello(bytes) = &mut packet
             && [Some(from), Some(to)].contains(&self.older)
         {
-            let mut handshake = identity::handshake::Handshake::decode(bytes).unwrap();
+            let mut handshake = wire::handshake::Handshake::decode(bytes).unwrap();
             handshake.process = None;
             *bytes = handshake.encode();
         }

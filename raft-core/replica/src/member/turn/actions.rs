@@ -5,7 +5,7 @@ use raft_core::{Action, DropReason, Leadership, LogAction, Message, Next, Report
 
 use super::Member;
 use crate::member::context::Contents;
-use crate::member::packet::Packet;
+use crate::member::wire::packet::Packet;
 
 impl Member {
     pub(super) fn carry_out(&mut self, next: Next<Contents>) {

@@ -29,7 +29,6 @@ use super::jobs::state_writer::StateWriter;
 use super::jobs::{Done, Finished};
 use super::leadership::LeadershipState;
 use super::leadership::candidacy::wait_for_overdue_sync;
-use super::packet::{Channel, LinkOrder, Peer};
 use super::random::Random;
 use super::replication::Replication;
 use super::settings::Settings;
@@ -37,6 +36,7 @@ use super::startup::contents::{DiskContents, LogContents, stored};
 use super::status::counters::Counters;
 use super::status::publisher::Publisher;
 use super::status::view::Tenure;
+use super::wire::packet::{Channel, LinkOrder, Peer};
 use drain::Drain;
 
 /// Housekeeping has no timers of its own, and relies on a turn at least this often.

@@ -9,7 +9,6 @@ use super::{Member, Phase};
 use crate::files::StoreError;
 use crate::member::admin::{Admin, CompactError, Reply, Step, Token};
 use crate::member::comparison::requester;
-use crate::member::comparison::result::CompareError;
 use crate::member::context::Context;
 use crate::member::error::Failure;
 use crate::member::identity::{Route, gate};
@@ -17,14 +16,15 @@ use crate::member::io::{Checked, Input, Notice};
 use crate::member::jobs::{Done, Finished};
 use crate::member::leadership::LeadershipState;
 use crate::member::markers::Marker;
-use crate::member::membership::goal::Goal;
 use crate::member::membership::scaling;
-use crate::member::packet::{Channel, LinkEvent, Packet};
 use crate::member::plausibility::accepts_term;
 use crate::member::replication::Replication;
-use crate::member::replication::frames::{Frame, Note};
 use crate::member::snapshot::on_demand;
-use crate::member::status::trailer::Trailer;
+use crate::member::wire::compared::CompareError;
+use crate::member::wire::frames::{Frame, Note};
+use crate::member::wire::goal::Goal;
+use crate::member::wire::packet::{Channel, LinkEvent, Packet};
+use crate::member::wire::trailer::Trailer;
 use crate::request::Submission;
 
 impl Member {

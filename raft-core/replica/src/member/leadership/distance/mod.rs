@@ -1,13 +1,12 @@
 //! Measures each voter's *distance*: the round trip in which it reaches a majority. A leader needs that long to commit an entry or to
 //! renew its lease.
 //!
-//! A leader knows its own distance from its heartbeats. Followers exchange no such messages, so they must [probe] each other. They do
+//! A leader knows its own distance from its heartbeats. Followers exchange no such messages, so they must [probe](crate::member::wire::probe) each other. They do
 //! that only while the leader surveys them, or while there is no leader, so a healthy cluster on fast links sends no probes.
 //!
 //! [`slow_link`](super::slow_link) decides what follows from the distances. Safety depends on none of them.
 
 pub(super) mod lease;
-pub(crate) mod probe;
 mod window;
 
 use std::collections::BTreeMap;
@@ -16,8 +15,8 @@ use std::time::Duration;
 use raft_core::{Config, NodeId};
 
 use crate::member::context::Context;
+use crate::member::wire::probe::{Kind, Probe, Report};
 use lease::{Headroom, headroom, suitable_timeout};
-use probe::{Kind, Probe, Report};
 use window::Window;
 
 /// The time between two surveys is the *period*: this many election timeouts, and at least [`MIN_PERIOD`].

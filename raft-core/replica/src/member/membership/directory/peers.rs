@@ -9,11 +9,11 @@ use tracing::warn;
 use super::Directory;
 use crate::member::context::Context;
 use crate::member::io::{News, Notice, Output};
-use crate::member::membership::record::Addresses;
-use crate::member::packet::{LinkOrder, Peer};
-use crate::member::replication::frames::Note;
 use crate::member::replication::links::Links;
 use crate::member::settings::Start;
+use crate::member::wire::frames::Note;
+use crate::member::wire::packet::{LinkOrder, Peer};
+use crate::member::wire::record::Addresses;
 
 /// How many addresses a member keeps that are not in its log.
 const MAX_HINTS: usize = 2 * Membership::MAX_MEMBERS;

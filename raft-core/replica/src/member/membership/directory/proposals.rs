@@ -4,8 +4,8 @@ use raft_core::{LogIndex, LogPosition, NodeId, ProposalRefusal};
 
 use super::Directory;
 use crate::member::context::Context;
-use crate::member::membership::incarnations::{Incarnation, Incarnations, Purpose};
-use crate::member::membership::record::Update;
+use crate::member::wire::incarnations::{Incarnation, Incarnations, Purpose};
+use crate::member::wire::record::Update;
 
 impl Directory {
     pub(crate) fn leadership_ended(&mut self) {

@@ -24,9 +24,9 @@ pub(crate) struct Incarnations {
 /// The [`Purpose`] of the node ids that are not plain voters. The mark of a removed id has no effect.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Deserialize)]
 pub(crate) struct Marks {
-    /// See [`learners`](super::learners).
+    /// See [`learners`](crate::member::membership::learners).
     pub(crate) read_replicas: BTreeSet<NodeId>,
-    /// See [`scaling`](super::scaling).
+    /// See [`scaling`](crate::member::membership::scaling).
     pub(crate) extra_nodes: BTreeSet<NodeId>,
     /// 0.1.2 does not read this far.
     pub(crate) permanent: BTreeSet<NodeId>,

@@ -3,9 +3,9 @@
 use bytes::Bytes;
 use raft_core::{Message, NodeId, wire};
 
-use super::identity::recovery::Recovery;
-use super::status::cause::Cause;
-use super::status::trailer;
+use super::cause::Cause;
+use super::recovery::Recovery;
+use super::trailer;
 
 /// How a packet travels.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -21,8 +21,8 @@ pub enum Channel {
 /// Data for another member. A transport needs only [`channel`](Packet::channel), [`to_bytes`](Packet::to_bytes) and
 /// [`from_bytes`](Packet::from_bytes). New features of the member are new frames, so they change no transport.
 ///
-/// A transport must carry packets of up to [`Limits::largest_packet`](super::Limits::largest_packet) bytes. If it cannot, it must report
-/// the link as [broken](LinkEvent::Broken), and the status then says that [nothing commits](super::LogStatus::cannot_commit).
+/// A transport must carry packets of up to [`Limits::largest_packet`](crate::member::Limits::largest_packet) bytes. If it cannot, it must report
+/// the link as [broken](LinkEvent::Broken), and the status then says that [nothing commits](crate::member::LogStatus::cannot_commit).
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Packet {
     /// A message of the core without entries.
@@ -168,7 +168,7 @@ pub enum LinkEvent {
     /// election timeouts causes an election.
     Receiving,
     /// The peer's datagrams arrive, but the other channels do not work, for this reason. `None` ends that state. The event is
-    /// optional, and serves only the [status](super::LogStatus::cannot_commit).
+    /// optional, and serves only the [status](crate::member::LogStatus::cannot_commit).
     Blocked(Option<Cause>),
     /// A node that is not one of the peers has sent a packet. With an address, it has proved that it belongs to the cluster.
     Called(Option<String>),

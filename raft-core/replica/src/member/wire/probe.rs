@@ -7,22 +7,22 @@ use std::time::Duration;
 use raft_core::NodeId;
 use serde::{Deserialize, Serialize};
 
+use super::handshake::Level;
+use super::packet::Packet;
 use crate::member::context::Context;
-use crate::member::identity::handshake::Level;
-use crate::member::packet::Packet;
 
 /// The format is postcard, so the order of variants and fields is fixed. Later releases may append fields.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Probe {
-    pub(super) kind: Kind,
+    pub(crate) kind: Kind,
     /// When the request was sent, by the clock of its sender. The response repeats it.
-    pub(super) sent_at: Duration,
+    pub(crate) sent_at: Duration,
     /// `None` until the sender has measured a majority.
-    pub(super) report: Option<Report>,
+    pub(crate) report: Option<Report>,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub(super) enum Kind {
+pub(crate) enum Kind {
     Request,
     /// A request of the leader, which also asks the receiver to probe the other voters.
     Survey,
@@ -51,7 +51,7 @@ impl Probe {
     }
 
     /// Sends this probe, if the receiver can read it.
-    pub(super) fn send(self, cx: &mut Context, to: NodeId) {
+    pub(crate) fn send(self, cx: &mut Context, to: NodeId) {
         if cx.peer_has(to, Level::PROCESS) == Some(true) && cx.gate.uses_headers(to) {
             cx.send(to, Packet::Datagram(self.encode().into()));
         }
@@ -61,7 +61,7 @@ impl Probe {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::member::identity::header::Header;
+    use crate::member::wire::header::Header;
 
     fn probe(kind: Kind, time: Duration) -> Probe {
         let report = Report {

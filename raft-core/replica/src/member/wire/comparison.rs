@@ -5,7 +5,7 @@
 use raft_core::{LogIndex, NodeId};
 use serde::{Deserialize, Serialize};
 
-use super::result::{Compared, Comparison};
+use super::compared::{Compared, Comparison};
 
 /// A `ticket` identifies a member's request, and a `round` one attempt of the leader. Both begin at random values in each process.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
@@ -41,4 +41,4 @@ pub(crate) struct Fingerprint {
 }
 
 /// Messages that have yet to be sent. The receiver may be this member.
-pub(super) type Outbox = Vec<(NodeId, Message)>;
+pub(crate) type Outbox = Vec<(NodeId, Message)>;

@@ -9,8 +9,8 @@ use bytes::Bytes;
 use raft_core::NodeId;
 
 use super::handshake::Handshake;
-use super::rules::{LocalLog, LocalNode};
 use crate::files::disk_identity::{BootstrapRecord, DiskId, DiskIdentity, DiskStatus};
+use crate::member::identity::rules::{LocalLog, LocalNode};
 
 /// What a transport needs to stop the nodes of a cluster that was [recovered](crate::member::recover).
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -18,7 +18,7 @@ pub struct Recovery(Arc<(NodeId, DiskIdentity)>);
 
 impl Recovery {
     /// `None` unless this disk is a member of a recovered cluster.
-    pub(super) fn of(id: NodeId, own: &DiskIdentity) -> Option<Recovery> {
+    pub(crate) fn of(id: NodeId, own: &DiskIdentity) -> Option<Recovery> {
         (own.is_admitted() && !own.former_cluster_ids.is_empty())
             .then(|| Recovery(Arc::new((id, own.clone()))))
     }

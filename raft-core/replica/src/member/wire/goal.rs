@@ -5,7 +5,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::member::admin::MemberChange;
 
-/// A [`MemberChange`], or a change of a [read replica](super::learners). That public enum is closed, so it could not gain these variants.
+/// A [`MemberChange`], or a change of a [read replica](crate::member::membership::learners). That public enum is closed, so it could not gain these variants.
 ///
 /// Followers forward a goal in postcard, so the order of the variants is fixed.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -19,7 +19,7 @@ pub(crate) enum Goal {
 }
 
 impl Goal {
-    pub(super) fn id(&self) -> NodeId {
+    pub(crate) fn id(&self) -> NodeId {
         let (Goal::Add(id, _)
         | Goal::Remove(id)
         | Goal::Known(id)

@@ -6,7 +6,7 @@ use std::fmt;
 use raft_core::{LogIndex, NodeId};
 use serde::{Deserialize, Serialize};
 
-use super::message::{Fingerprint, Response};
+use super::comparison::{Fingerprint, Response};
 
 /// The result of comparing the states of all members after one entry.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -102,7 +102,7 @@ impl fmt::Debug for CompareError {
 }
 
 impl Comparison {
-    pub(super) fn of(index: LogIndex, responses: &BTreeMap<NodeId, Response>) -> Comparison {
+    pub(crate) fn of(index: LogIndex, responses: &BTreeMap<NodeId, Response>) -> Comparison {
         let count = |matches: &dyn Fn(Fingerprint) -> bool| {
             let all = responses.values().flatten();
             all.filter(|it| matches(**it)).count()
@@ -134,17 +134,17 @@ impl Comparison {
         self.members.iter().all(is_equal)
     }
 
-    pub(super) fn with(&self, result: Compared) -> impl Iterator<Item = &ComparedMember> {
+    pub(crate) fn with(&self, result: Compared) -> impl Iterator<Item = &ComparedMember> {
         self.members.iter().filter(move |it| it.result == result)
     }
 
-    pub(super) fn fingerprints(&self) -> usize {
+    pub(crate) fn fingerprints(&self) -> usize {
         self.members.iter().flat_map(|it| it.fingerprint).count()
     }
 
     /// The members that are equal to a majority of the voters. A smaller group proves nothing, because its members may share a wrong
     /// state.
-    pub(super) fn confirmed(&self, voters: &BTreeSet<NodeId>) -> BTreeSet<NodeId> {
+    pub(crate) fn confirmed(&self, voters: &BTreeSet<NodeId>) -> BTreeSet<NodeId> {
         let is_confirmed = |own: &&ComparedMember| {
             let equal = self.with(Compared::Equal);
             let equal = equal.filter(|it| it.version == own.version && voters.contains(&it.id));

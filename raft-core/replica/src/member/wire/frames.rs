@@ -6,11 +6,11 @@ use bytes::Bytes;
 use raft_core::{AppendEntries, LogIndex, LogPosition, NodeId, Term};
 use serde::{Deserialize, Serialize};
 
+use super::cause::Cause;
+use super::comparison;
+use super::goal::Goal;
 use crate::member::admin::Step;
-use crate::member::comparison;
 use crate::member::context::Contents;
-use crate::member::membership::goal::Goal;
-use crate::member::status::cause::Cause;
 use crate::sequence::Sequence;
 
 /// Up to this size, the parts of a frame are copied into one.
@@ -70,7 +70,7 @@ pub(crate) enum Note {
     /// Precedes [`Note::NeedExport`] from 0.1.3 on: this entry was committed in this term or an earlier one.
     CommittedBy { position: LogPosition, term: Term },
     /// A step of a comparison. No release before 0.1.3 gets this note.
-    Comparison(comparison::message::Message),
+    Comparison(comparison::Message),
     /// Tells a former voter that it has been removed.
     #[serde(skip)]
     Removed,

@@ -9,12 +9,12 @@ use bytes::Bytes;
 use raft_core::{LogIndex, LogPosition, NodeId, Term};
 use serde::{Deserialize, Serialize};
 
-use super::moves::Successor;
+use super::incarnations::Incarnation;
+use super::packet::Packet;
 use crate::files::disk_identity::{DiskId, DiskIdentity};
 use crate::files::disk_record::{Sighting, TermStart};
-use crate::member::membership::incarnations::Incarnation;
+use crate::member::identity::moves::Successor;
 use crate::member::membership::scaling::{Obstacle, Scaling};
-use crate::member::packet::Packet;
 use crate::member::settings::{Settings, Start};
 
 /// What a release understands. A new rule or message starts only when its receiver has the level for it.
@@ -59,12 +59,12 @@ pub(crate) struct Handshake {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Process {
     pub(crate) level: Level,
-    /// Whether this is its last handshake. See [`moves`](super::moves) for this field and the next two.
+    /// Whether this is its last handshake. See [`moves`](crate::member::identity::moves) for this field and the next two.
     pub(crate) is_stopping: bool,
     /// The previous process on its disk, if that has stopped in order.
     pub(crate) predecessor: Option<u64>,
     pub(crate) successors: Vec<Successor>,
-    /// The [survivor](super::survivors) that keeps it from a bootstrap.
+    /// The [survivor](crate::member::identity::survivors) that keeps it from a bootstrap.
     pub(crate) survivor: Option<NodeId>,
     /// A node of a second cluster that it has recently heard.
     pub(crate) foreign_peer: Option<NodeId>,
@@ -89,14 +89,14 @@ pub(crate) struct History {
     pub(crate) leads: Option<Term>,
     /// The starts of the sender's latest committed terms, in ascending order.
     pub(crate) term_starts: Vec<TermStart>,
-    /// The bytes that the sender's disk [could hold](super::capacity), while it is not admitted.
+    /// The bytes that the sender's disk [could hold](crate::member::identity::capacity), while it is not admitted.
     pub(crate) capacity: u64,
     pub(crate) scaling: Scaling,
     /// Why the receiver cannot join.
     pub(crate) obstacle: Option<Obstacle>,
 }
 
-/// The [counter](super::rollback) of an admitted member's disk.
+/// The [counter](crate::member::identity::rollback) of an admitted member's disk.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Counter {
     pub(crate) now: Sighting,
