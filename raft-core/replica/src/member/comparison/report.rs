@@ -11,7 +11,7 @@ use tracing::{error, info};
 use crate::files::differences::MAX_MEMBERS;
 use crate::member::context::Context;
 use crate::member::jobs::Task;
-use crate::member::status::stats::LogStatus;
+use crate::member::report::stats::LogStatus;
 use crate::member::wire::compared::Comparison;
 
 #[derive(Default)]

@@ -10,9 +10,8 @@ use raft_core::NodeId;
 
 use super::rules::LocalNode;
 use crate::files::disk_identity::DiskId;
-use crate::member::context::Context;
-use crate::member::membership::directory::Directory;
-use crate::member::status::clocks;
+use crate::member::context::{Context, clocks};
+use crate::member::directory::Directory;
 use crate::member::wire::handshake::{Handshake, History, Process, configured_ids};
 use crate::member::wire::packet::Packet;
 

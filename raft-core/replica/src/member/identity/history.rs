@@ -7,10 +7,10 @@ use raft_core::{LogIndex, NodeId};
 use super::rules::{Decision, Unfit};
 use super::{Admission, divergence, local_node};
 use crate::member::context::Context;
-use crate::member::jobs::state_writer::StateWriter;
+use crate::member::directory::Directory;
 use crate::member::markers::Marker;
-use crate::member::membership::directory::Directory;
 use crate::member::membership::scaling::{self, Scaling};
+use crate::member::state_writer::StateWriter;
 use crate::member::wire::handshake::{Handshake, History, Level, Process};
 
 impl Admission {

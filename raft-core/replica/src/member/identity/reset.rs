@@ -11,8 +11,8 @@ use tracing::warn;
 use crate::files::disk_identity::{DiskIdentity, DiskStatus};
 use crate::files::disk_record::DiskRecord;
 use crate::member::context::Context;
-use crate::member::jobs::state_writer::StateWriter;
 use crate::member::jobs::{Lane, Renew, Task};
+use crate::member::state_writer::StateWriter;
 
 /// The pause after a job has found no space.
 const RETRY_DELAY: Duration = Duration::from_secs(1);

@@ -2,10 +2,10 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::moves::Moves;
 use super::*;
 use crate::files::disk_identity::DiskId;
 use crate::files::disk_record::{Sighting, TermStart};
+use crate::member::context::moves::Moves;
 use crate::member::membership::scaling::{Obstacle, Scaling};
 use crate::member::wire::handshake::{Handshakes, History, Level, Process};
 use crate::member::wire::recovery::Recovery;

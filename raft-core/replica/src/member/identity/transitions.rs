@@ -15,11 +15,11 @@ use super::{Admission, NewCore, Pending, local_node};
 use crate::files::StoreError;
 use crate::files::disk_identity::{BootstrapRecord, DiskIdentity, DiskStatus};
 use crate::member::context::Context;
+use crate::member::directory::Directory;
 use crate::member::io::{News, Notice};
-use crate::member::jobs::state_writer::StateWriter;
 use crate::member::markers::Marker;
-use crate::member::membership::directory::Directory;
 use crate::member::settings::Start;
+use crate::member::state_writer::StateWriter;
 
 pub(crate) fn log_disk_lost(node: NodeId, error: &StoreError) {
     warn!(

@@ -12,7 +12,7 @@ use super::rules::may_belong_to;
 use super::survivors::Survivors;
 use crate::files::disk_identity::{DiskIdentity, DiskStatus};
 use crate::member::context::Context;
-use crate::member::membership::directory::Directory;
+use crate::member::directory::Directory;
 use crate::member::membership::scaling::{Obstacle, Scaling};
 use crate::member::wire::handshake::{Handshake, configured_ids, is_majority};
 use crate::member::wire::incarnations::{Leaving, Origin};

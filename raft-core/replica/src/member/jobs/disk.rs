@@ -7,6 +7,7 @@ use std::sync::Arc;
 use raft_core::LogPosition;
 use tracing::warn;
 
+use super::log_files::UnopenedLog;
 use crate::files::quota::QuotaDir;
 use crate::files::segments::{SegmentFiles, explain};
 use crate::files::snapshots::{self, Incoming, Kind, Snapshots};
@@ -18,7 +19,6 @@ use crate::member::jobs::{
     Received, Renew, Task, TransferTask,
 };
 use crate::member::space::policy::Reserve;
-use crate::member::startup::log_files::UnopenedLog;
 
 /// The files of a member. It runs the jobs of all lanes but [`Lane::Apply`].
 #[derive(Debug)]

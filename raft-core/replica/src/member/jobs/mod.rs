@@ -7,8 +7,9 @@
 mod database;
 pub(super) mod disk;
 mod fingerprint;
+pub(super) mod log_files;
 pub(super) mod machine;
-pub(super) mod state_writer;
+pub(super) mod read_log;
 
 use std::collections::{BTreeSet, VecDeque};
 use std::time::Duration;

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use raft_core::{Membership, Message, NodeId, Round, Term};
 
-use crate::member::status::timings::Timings;
+use crate::member::report::timings::Timings;
 
 /// How many rounds back a response can be timed. A round trip may span many heartbeat intervals.
 const MAX_ROUNDS: usize = 1_024;

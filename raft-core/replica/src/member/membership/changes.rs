@@ -7,17 +7,17 @@ use std::convert::identity;
 
 use raft_core::{Change, ChangeRefusal, Event, NodeId, ProposalRefusal};
 
-use super::directory::Directory;
 use super::learners;
 use super::majorities::{self, Role};
 use super::scaling::Obstacle;
 use crate::files::disk_identity::DiskId;
 use crate::member::admin::{Step, TransferError};
 use crate::member::context::Context;
+use crate::member::directory::Directory;
 use crate::member::leadership::LeadershipState;
 use crate::member::leadership::contacts::Contacts;
+use crate::member::links::Links;
 use crate::member::markers::Marker;
-use crate::member::replication::links::Links;
 use crate::member::space::Space;
 use crate::member::wire::frames::{Frame, Note};
 use crate::member::wire::goal::Goal;

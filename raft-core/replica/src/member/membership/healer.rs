@@ -15,11 +15,11 @@ use std::time::Duration;
 use raft_core::{Change, Event, NodeId};
 use tracing::{info, warn};
 
-use super::directory::Directory;
 use super::majorities::{self, Role};
 use super::scaling::{self, Obstacle};
 use crate::files::disk_identity::{DiskId, DiskIdentity};
 use crate::member::context::Context;
+use crate::member::directory::Directory;
 use crate::member::leadership::contacts::Contacts;
 use crate::member::markers::Marker;
 use crate::member::snapshot::compaction::Compaction;

@@ -4,7 +4,7 @@
 //! apart](super::identity) it needs its incarnation. Both must be the same on all members, so the leader writes them to the log as ordinary
 //! entries. The state machine never sees these entries.
 //!
-//! - [`directory`] follows them through appends, truncations and snapshots, and keeps the transport's list of peers. [`record`](super::wire::record) and
+//! - [`directory`](super::directory) follows them through appends, truncations and snapshots, and keeps the transport's list of peers. [`record`](super::wire::record) and
 //!   [`incarnations`](super::wire::incarnations) define their content.
 //! - [`changes`] carries out an operator's `add` and `remove`. Each request names its [`goal`](super::wire::goal).
 //! - [`learners`] adds and promotes read replicas.
@@ -19,7 +19,6 @@
 //! - An incarnation rises only while its node id is not a member, and no incarnation is used twice.
 
 pub(super) mod changes;
-pub(super) mod directory;
 pub(super) mod healer;
 mod learners;
 mod majorities;

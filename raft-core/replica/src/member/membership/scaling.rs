@@ -19,10 +19,10 @@ use std::time::Duration;
 use raft_core::{Change, Membership, NodeId};
 use serde::{Deserialize, Serialize};
 
-use super::directory::Directory;
 use super::healer::{RejoinRequest, Transition};
 use super::majorities::{self, Role};
 use crate::member::context::Context;
+use crate::member::directory::Directory;
 use crate::member::leadership::contacts::Contacts;
 use crate::member::settings::{Settings, Start};
 use crate::member::wire::handshake::{Handshake, Level};

@@ -10,12 +10,12 @@ use crate::files::StoreError;
 use crate::member::admin::Token;
 use crate::member::context::{Contents, Context};
 use crate::member::error::Failure;
-use crate::member::jobs::state_writer::StateWriter;
 use crate::member::jobs::{Finished, ReadResult};
 use crate::member::leadership::LeadershipState;
 use crate::member::markers::Marker;
 use crate::member::plausibility::accepts_term;
 use crate::member::snapshot::missing;
+use crate::member::state_writer::StateWriter;
 use crate::member::wire::packet::LinkEvent;
 use crate::request::Submission;
 

@@ -6,7 +6,7 @@ use super::Replication;
 use crate::member::context::Context;
 use crate::member::invariants::{Violation, ensure};
 use crate::member::leadership::slow::Fitness;
-use crate::member::status::stats::LogStatus;
+use crate::member::report::stats::LogStatus;
 
 impl Fitness for Replication {
     fn is_caught_up(&self, cx: &Context, id: NodeId) -> Option<bool> {

@@ -11,13 +11,13 @@ use super::recent::{Chunk, Recent};
 use crate::files::snapshots::Snapshot;
 use crate::log::Batch;
 use crate::member::context::{Contents, Context};
-use crate::member::jobs::state_writer::StateWriter;
 use crate::member::jobs::{ImageTask, LogResult, LogTask, ReadRequest, Task};
 use crate::member::markers::Marker;
+use crate::member::report::timings::Timings;
 use crate::member::space::Space;
 use crate::member::space::policy::Level;
 use crate::member::space::probe::{Probe, SnapshotSpace};
-use crate::member::status::timings::Timings;
+use crate::member::state_writer::StateWriter;
 
 /// How soon after a write the end of the log is recorded. That takes two syncs, so a slow disk waits for the time of this many.
 const RECORD_END_DELAY: Duration = Duration::from_secs(1);

@@ -6,7 +6,7 @@
 //! |---|---|
 //! | a follower forwards a request; the leader proposes it | [`requests`] |
 //! | the entry is kept in memory and written to disk | [`recent`], [`log`] |
-//! | the leader sends it to each follower, as fast as the link allows | [`batching`], [`send_queues`], [`links`], [`frames`](super::wire::frames) |
+//! | the leader sends it to each follower, as fast as the link allows | [`batching`], [`send_queues`], [`links`](super::links), [`frames`](super::wire::frames) |
 //! | a link that keeps breaking is retried slowly, and reported | [`breaks`] |
 //! | once committed, it goes to the state machine | [`replay`], [`applier`] |
 //! | the state is pinned after one entry, for a comparison | [`comparing`] |
@@ -23,7 +23,6 @@ mod breaks;
 mod comparing;
 mod inputs;
 mod inspect;
-pub(super) mod links;
 pub(super) mod log;
 pub(super) mod pending_reads;
 pub(super) mod reads;
@@ -43,19 +42,20 @@ use tracing::{info, warn};
 use super::admin::{CompactError, Step};
 use super::comparison::Comparisons;
 use super::context::{Contents, Context, DatabaseState};
+use super::directory::Directory;
 use super::error::Failure;
 use super::io::{News, Notice};
-use super::jobs::state_writer::StateWriter;
 use super::jobs::{ApplyTask, Task};
 use super::leadership::LeadershipState;
+use super::links::Links;
 use super::markers::Marker;
 use super::membership::changes::{self, Changes};
-use super::membership::directory::Directory;
 use super::membership::healer::{Healer, RejoinRequests};
 use super::snapshot::Snapshots;
 use super::space::Space;
 use super::space::policy::{Cleanup, Usage};
 use super::startup::contents::LogContents;
+use super::state_writer::StateWriter;
 use super::status::health::Health;
 use super::wire::goal::Goal;
 use crate::files::disk_identity::DiskIdentity;
@@ -63,7 +63,6 @@ use crate::files::snapshots::Kind;
 use alarm::Alarm;
 use applier::Applier;
 use batching::Batching;
-use links::Links;
 use log::Log;
 use reads::Reads;
 use replay::Replay;

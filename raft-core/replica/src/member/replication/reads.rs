@@ -7,10 +7,10 @@ use std::collections::{BTreeMap, VecDeque};
 
 use raft_core::{LogIndex, NodeId, Read};
 
-use super::links::Links;
 use crate::member::admin::Token;
 use crate::member::context::Context;
 use crate::member::io::Notice;
+use crate::member::links::Links;
 use crate::member::wire::frames::Note;
 
 /// How many retried requests may still get their response. On a slow link, a response takes longer than the retry interval.

@@ -7,11 +7,11 @@ use raft_core::NodeId;
 
 use super::applier::Applier;
 use super::breaks::Breaks;
-use super::links::Links;
 use super::log::Log;
 use crate::member::context::Context;
 use crate::member::invariants::{MAX_RECOUNTED, Violation, ensure};
 use crate::member::io::{News, Notice};
+use crate::member::links::Links;
 use crate::member::markers::Marker;
 use crate::member::random::Random;
 use crate::member::space::{Space, Verdict};

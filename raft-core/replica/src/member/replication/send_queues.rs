@@ -16,10 +16,10 @@ use raft_core::{
 };
 
 use super::breaks::Breaks;
-use super::links::Links;
 use super::log::Log;
 use super::recent::{Chunk, size};
 use crate::member::context::{Contents, Context};
+use crate::member::links::Links;
 use crate::member::wire::frames::{Frame, MAX_ENTRIES};
 use crate::member::wire::packet::{Channel, Packet};
 

@@ -13,8 +13,8 @@
 use raft_core::{Event, LogPosition, NodeId, Term};
 
 use crate::member::context::{Context, DatabaseState};
+use crate::member::links::Links;
 use crate::member::markers::Marker;
-use crate::member::replication::links::Links;
 use crate::member::wire::frames::Note;
 use crate::member::wire::handshake::Level;
 

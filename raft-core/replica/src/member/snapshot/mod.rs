@@ -30,12 +30,12 @@ pub(super) mod send;
 use raft_core::{AppendEntries, Event, LogIndex, LogPosition, NodeId, Term};
 
 use super::context::{Context, DatabaseState};
+use super::directory::Directory;
 use super::identity::divergence::may_accept_snapshot;
 use super::jobs::Finished;
-use super::membership::directory::Directory;
+use super::links::Links;
 use super::plausibility::accepts_term;
 use super::replication::applier::Applier;
-use super::replication::links::Links;
 use super::replication::log::Log;
 use super::space::Space;
 use super::space::policy::{Level, Role};

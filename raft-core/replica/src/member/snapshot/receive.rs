@@ -19,9 +19,9 @@ use crate::files::snapshots::Snapshot;
 use crate::member::context::Context;
 use crate::member::error::Failure;
 use crate::member::jobs::{Received, Task, TransferTask};
+use crate::member::links::Links;
 use crate::member::markers::Marker;
 use crate::member::plausibility::is_possible_snapshot;
-use crate::member::replication::links::Links;
 use crate::member::wire::frames::{Note, bulk_header};
 
 /// For how many election timeouts a sender may be silent. It doubles with each timeout in a row, because the link may just be slow.

@@ -12,7 +12,7 @@ use raft_core::{AppendResult, LogIndex, LogPosition, Membership, NodeId, SendMod
 use super::compaction::Compaction;
 use crate::member::context::Context;
 use crate::member::jobs::{Task, TransferTask};
-use crate::member::replication::links::Links;
+use crate::member::links::Links;
 use crate::member::wire::frames::{Note, bulk_header};
 use crate::member::wire::packet::{Channel, Packet};
 

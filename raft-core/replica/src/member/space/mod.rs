@@ -32,8 +32,8 @@ use tracing::{info, warn};
 
 use super::context::Context;
 use super::leadership::LeadershipState;
+use super::links::Links;
 use super::markers::Marker;
-use super::replication::links::Links;
 use super::replication::log::Log;
 use super::wire::frames::Note;
 use peers::{FULL_NOTE_LIFETIME, Peers};

@@ -9,7 +9,7 @@ use raft_core::{LogIndex, NodeId};
 
 use crate::member::context::Context;
 use crate::member::io::{News, Notice};
-use crate::member::replication::links::Links;
+use crate::member::links::Links;
 use crate::member::wire::frames::Note;
 
 const FULL_NOTE_INTERVAL: Duration = Duration::from_millis(250);

@@ -9,9 +9,7 @@ use raft_core::{HardState, LogPosition, Membership, NodeId};
 use rand_core::Rng;
 use tracing::warn;
 
-use super::log_files::UnopenedLog;
 use super::mode::{StartMode, lost_state, read_state_file};
-use super::read_log::ReadLog;
 use super::refusal::Refusal;
 use crate::files::disk_identity::DiskIdentity;
 use crate::files::disk_record::{self, DiskRecord};
@@ -22,6 +20,8 @@ use crate::files::{Dir, Identity, StateFile, StoreError, founding, is_full};
 use crate::log::Outline;
 use crate::member::error::OpenError;
 use crate::member::jobs::disk::Disk;
+use crate::member::jobs::log_files::UnopenedLog;
+use crate::member::jobs::read_log::ReadLog;
 use crate::member::settings::{Settings, Start};
 use crate::storage::WriteImage;
 

@@ -21,10 +21,8 @@
 pub(super) mod contents;
 mod database;
 pub(super) mod files;
-pub(super) mod log_files;
 mod mode;
 pub(super) mod raise_term;
-mod read_log;
 pub(super) mod recover;
 mod refusal;
 pub(super) mod verify;

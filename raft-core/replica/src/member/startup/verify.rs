@@ -13,7 +13,6 @@ use rand_core::Rng;
 
 use super::contents::stored;
 use super::files::Opening;
-use super::log_files::UnopenedLog;
 use super::mode::{check_status, identity};
 use super::refusal::Refusal;
 use crate::files::disk_identity::DiskStatus;
@@ -21,6 +20,7 @@ use crate::files::disk_record::{self, DiskRecord};
 use crate::files::snapshots::Snapshots;
 use crate::files::{Dir, StateFile, StoreError, founding, log_end, segments};
 use crate::member::error::OpenError;
+use crate::member::jobs::log_files::UnopenedLog;
 use crate::member::jobs::machine::Machine;
 use crate::member::settings::{Settings, Start};
 use crate::{Replica, Storage};

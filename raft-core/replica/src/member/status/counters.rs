@@ -5,9 +5,9 @@ use raft_core::{
 };
 use tracing::{debug, info, warn};
 
-use super::names::LogName;
-use super::stats::Elections;
 use crate::member::context::Context;
+use crate::member::report::names::LogName;
+use crate::member::report::stats::Elections;
 
 #[derive(Debug)]
 pub(crate) struct Counters {

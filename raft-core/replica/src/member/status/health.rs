@@ -7,11 +7,11 @@ use raft_core::{LogIndex, NodeId};
 use tracing::{info, warn};
 
 use super::lag::Lag;
-use super::stats::{LogStatus, MemberStatus};
 use crate::member::context::Context;
-use crate::member::membership::directory::Directory;
+use crate::member::directory::Directory;
+use crate::member::links::Links;
 use crate::member::membership::scaling;
-use crate::member::replication::links::Links;
+use crate::member::report::stats::{LogStatus, MemberStatus};
 use crate::member::space::Space;
 use crate::member::wire::cause::Cause;
 use crate::member::wire::frames::Note;

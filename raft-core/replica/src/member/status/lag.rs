@@ -9,8 +9,8 @@ use std::time::Duration;
 
 use raft_core::{LogIndex, Message, NodeId, Role, Term};
 
-use super::stats::{FEW_ENTRIES, MemberStatus};
 use crate::member::context::Context;
+use crate::member::report::stats::{FEW_ENTRIES, MemberStatus};
 use crate::member::wire::handshake::Level;
 use crate::member::wire::packet::Packet;
 use crate::member::wire::trailer::{FollowerReport, Trailer};

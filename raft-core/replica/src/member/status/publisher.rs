@@ -3,11 +3,11 @@
 use raft_core::{HardState, LogPosition};
 
 use super::counters::Counters;
-use super::view::View;
 use crate::member::context::Context;
 use crate::member::io::Output;
-use crate::member::jobs::state_writer::StateWriter;
 use crate::member::leadership::LeadershipState;
+use crate::member::report::view::View;
+use crate::member::state_writer::StateWriter;
 
 pub(crate) struct Publisher {
     view: View,

@@ -11,9 +11,9 @@ use crate::member::invariants::{Violation, ensure};
 use crate::member::leadership::contacts::Contact;
 use crate::member::markers;
 use crate::member::replication::Replication;
+use crate::member::report::stats::{LogStatus, Stats};
+use crate::member::report::view::View;
 use crate::member::settings::Settings;
-use crate::member::status::stats::{LogStatus, Stats};
-use crate::member::status::view::View;
 
 impl Member {
     /// Checks the invariants, which hold whenever [`next`](Member::next) has returned [`Wait`](crate::member::Output::Wait). Debug

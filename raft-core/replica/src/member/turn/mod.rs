@@ -25,17 +25,17 @@ use super::identity::{Admission, NewCore};
 use super::inbox::Inbox;
 use super::io::{Input, Output};
 use super::jobs::machine::StopSignal;
-use super::jobs::state_writer::StateWriter;
 use super::jobs::{Done, Finished};
 use super::leadership::LeadershipState;
 use super::leadership::candidacy::wait_for_overdue_sync;
 use super::random::Random;
 use super::replication::Replication;
+use super::report::view::Tenure;
 use super::settings::Settings;
 use super::startup::contents::{DiskContents, LogContents, stored};
+use super::state_writer::StateWriter;
 use super::status::counters::Counters;
 use super::status::publisher::Publisher;
-use super::status::view::Tenure;
 use super::wire::packet::{Channel, LinkOrder, Peer};
 use drain::Drain;
 
@@ -82,7 +82,7 @@ enum Phase {
     NotAdmitted,
     /// The log is being reset to follow a snapshot. The core's actions wait, because they may acknowledge that snapshot.
     Installing,
-    /// A sync of the log [hangs](super::latency). The member falls silent, so that another one becomes the leader.
+    /// A sync of the log [hangs](super::context::latency). The member falls silent, so that another one becomes the leader.
     Stalled,
     Running,
 }

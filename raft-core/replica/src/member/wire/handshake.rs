@@ -13,7 +13,7 @@ use super::incarnations::Incarnation;
 use super::packet::Packet;
 use crate::files::disk_identity::{DiskId, DiskIdentity};
 use crate::files::disk_record::{Sighting, TermStart};
-use crate::member::identity::moves::Successor;
+use crate::member::context::moves::Successor;
 use crate::member::membership::scaling::{Obstacle, Scaling};
 use crate::member::settings::{Settings, Start};
 
@@ -59,7 +59,7 @@ pub(crate) struct Handshake {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Process {
     pub(crate) level: Level,
-    /// Whether this is its last handshake. See [`moves`](crate::member::identity::moves) for this field and the next two.
+    /// Whether this is its last handshake. See [`moves`](crate::member::context::moves) for this field and the next two.
     pub(crate) is_stopping: bool,
     /// The previous process on its disk, if that has stopped in order.
     pub(crate) predecessor: Option<u64>,
@@ -68,7 +68,7 @@ pub(crate) struct Process {
     pub(crate) survivor: Option<NodeId>,
     /// A node of a second cluster that it has recently heard.
     pub(crate) foreign_peer: Option<NodeId>,
-    /// Its [wall clock](crate::member::status::clocks).
+    /// Its [wall clock](crate::member::context::clocks).
     pub(crate) unix_millis: Option<u64>,
     /// Whether it could not export its database. This is only for the status.
     pub(crate) cannot_export: bool,

@@ -10,9 +10,9 @@ use super::{Attempt, Compaction, State, Timing};
 use crate::files::snapshots::{CheckImage, Kind, Snapshot};
 use crate::image::empty_image;
 use crate::member::context::Context;
+use crate::member::directory::Directory;
 use crate::member::jobs::{ApplyTask, ImageTask, Task};
 use crate::member::markers::Marker;
-use crate::member::membership::directory::Directory;
 use crate::member::space::Space;
 use crate::storage::WriteImage;
 

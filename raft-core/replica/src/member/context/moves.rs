@@ -14,8 +14,8 @@ use serde::{Deserialize, Serialize};
 
 use super::gate::Gate;
 use crate::member::context::Context;
+use crate::member::directory::Directory;
 use crate::member::markers::Marker;
-use crate::member::membership::directory::Directory;
 use crate::member::wire::handshake::Handshake;
 
 /// For how long after its first handshake the successor may use a detour. This outlasts the usual DNS caches.
@@ -46,7 +46,7 @@ impl Moves {
     }
 
     /// Whether this handshake comes from the one process that may use a detour.
-    pub(super) fn is_successor(&self, from: NodeId, handshake: &Handshake) -> bool {
+    pub(crate) fn is_successor(&self, from: NodeId, handshake: &Handshake) -> bool {
         let predecessor = handshake.process.as_ref().and_then(|it| it.predecessor);
         handshake.disk_identity.is_admitted()
             && self.0.get(&from).is_some_and(|restart| match *restart {
@@ -62,12 +62,12 @@ impl Moves {
             if is_stopping && handshake.process_id() == Some(*process))
     }
 
-    pub(super) fn forget(&mut self, id: NodeId) {
+    pub(crate) fn forget(&mut self, id: NodeId) {
         self.0.remove(&id);
     }
 
     /// Sees each handshake of an admitted disk of this cluster.
-    pub(super) fn follow(&mut self, now: Duration, from: NodeId, handshake: &Handshake) {
+    pub(crate) fn follow(&mut self, now: Duration, from: NodeId, handshake: &Handshake) {
         let (Some(process), Some(sender)) = (handshake.process_id(), &handshake.process) else {
             return self.forget(from);
         };
@@ -103,7 +103,7 @@ impl Moves {
 
     /// Ends detours, and forgets nodes that are not peers. A stopped process is ignored once its last packets have had `delay` to arrive,
     /// because it may live on in a clone of its memory.
-    pub(super) fn expire(
+    pub(crate) fn expire(
         &mut self,
         now: Duration,
         delay: Duration,
@@ -121,7 +121,7 @@ impl Moves {
         });
     }
 
-    pub(super) fn successors(&self, now: Duration) -> Vec<Successor> {
+    pub(crate) fn successors(&self, now: Duration) -> Vec<Successor> {
         let successor = |(&id, restart): (&NodeId, &Restart)| match *restart {
             Restart::Stopped { .. } => None,
             Restart::Succeeded { process, until } => Some(Successor {
@@ -140,7 +140,7 @@ impl Moves {
 
 /// Whether a handshake that has come through a detour counts. If another host has sent it, that detour ends, and the successor may still
 /// get one.
-pub(super) fn admit(
+pub(crate) fn admit(
     cx: &mut Context,
     directory: &mut Directory,
     from: NodeId,

@@ -7,10 +7,10 @@ use std::time::Duration;
 use raft_core::trace::What;
 use raft_core::{HardState, LogPosition};
 
-use super::Task;
+use super::jobs::Task;
+use super::report::timings::Timings;
 use crate::files::disk_identity::DiskIdentity;
 use crate::member::context::Context;
-use crate::member::status::timings::Timings;
 
 pub(crate) struct StateWriter {
     state: HardState,

@@ -10,7 +10,7 @@ use crate::member::wire::cause::Cause;
 use crate::member::wire::compared::Comparison;
 
 /// A lag of this many entries is normal, because some are always in flight.
-pub(super) const FEW_ENTRIES: u64 = 100;
+pub(crate) const FEW_ENTRIES: u64 = 100;
 
 /// Counters and sizes of a member.
 #[derive(Clone, Debug, PartialEq)]

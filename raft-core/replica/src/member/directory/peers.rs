@@ -9,7 +9,7 @@ use tracing::warn;
 use super::Directory;
 use crate::member::context::Context;
 use crate::member::io::{News, Notice, Output};
-use crate::member::replication::links::Links;
+use crate::member::links::Links;
 use crate::member::settings::Start;
 use crate::member::wire::frames::Note;
 use crate::member::wire::packet::{LinkOrder, Peer};

@@ -10,7 +10,7 @@
 //! | follower, or a leader without such a majority | 20 T plus 8 of its usual syncs, because its silence rarely helps |
 //!
 //! A leader whose disk freezes beside healthy followers is thus replaced after 2 T. Safety depends on none of these times.
-//! [`slow`](super::leadership::slow) uses the same measurements to replace a leader that is slow but not hung.
+//! [`slow`](crate::member::leadership::slow) uses the same measurements to replace a leader that is slow but not hung.
 
 mod samples;
 
@@ -20,8 +20,8 @@ use std::time::Duration;
 use raft_core::{AppendResult, LogIndex, NodeId};
 use tracing::warn;
 
-use super::context::Context;
-use super::markers::Marker;
+use super::Context;
+use crate::member::markers::Marker;
 use samples::Samples;
 
 /// The shortest time after which a sync counts as hung, in election timeouts.

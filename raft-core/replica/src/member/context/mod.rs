@@ -1,5 +1,10 @@
 //! The core, the time and the outputs, which every part of a member uses.
 
+pub(super) mod clocks;
+pub(super) mod gate;
+pub(super) mod latency;
+pub(super) mod moves;
+
 use std::cell::Cell;
 use std::collections::VecDeque;
 use std::time::Duration;
@@ -13,16 +18,16 @@ use raft_core::{
 use rand_core::Rng;
 
 use super::identity::divergence::CommittedTerms;
-use super::identity::gate::Gate;
-use super::identity::moves::Moves;
 use super::io::{Notice, Output};
 use super::jobs::{ImageTask, Job, Task};
-use super::latency::Latencies;
 use super::markers::Marker;
 use super::settings::Settings;
-use super::status::clocks::Clocks;
 use super::wire::handshake::{Handshakes, Level};
 use super::wire::packet::Packet;
+use clocks::Clocks;
+use gate::Gate;
+use latency::Latencies;
+use moves::Moves;
 
 /// The commands of consecutive entries. A leader's initial entry and a membership change have none.
 pub(crate) type Contents = Vec<Option<Bytes>>;
