@@ -21,14 +21,14 @@ pub(crate) struct Breaks<T> {
 }
 
 impl<T: Ord + Default> Breaks<T> {
-    pub(super) fn progressed(&mut self, to: T) {
+    pub(crate) fn progressed(&mut self, to: T) {
         if self.awaited.as_ref().is_some_and(|awaited| *awaited <= to) {
             *self = Breaks::default();
         }
     }
 
     /// Returns whether the link has lost anything.
-    pub(super) fn link_broken(&mut self) -> bool {
+    pub(crate) fn link_broken(&mut self) -> bool {
         let has_lost = self.awaited.take().is_some();
         if has_lost {
             self.in_a_row = self.in_a_row.saturating_add(1);
@@ -38,7 +38,7 @@ impl<T: Ord + Default> Breaks<T> {
     }
 
     /// Called once per election timeout. Returns whether the status should report the breaks.
-    pub(super) fn tick(&mut self) -> bool {
+    pub(crate) fn tick(&mut self) -> bool {
         self.ticks_since_latest = self.ticks_since_latest.saturating_add(1);
         if self.ticks_since_latest > QUIET_TIMEOUTS {
             self.in_a_row = 0;

@@ -15,7 +15,7 @@ use crate::member::links::Links;
 use crate::member::markers::Marker;
 use crate::member::random::Random;
 use crate::member::space::{Space, Verdict};
-use crate::member::startup::contents::RequestChecks;
+use crate::member::turn::contents::RequestChecks;
 use crate::member::wire::frames::Frame;
 use crate::member::wire::handshake::Level;
 use crate::member::wire::packet::Channel;
@@ -37,7 +37,7 @@ pub(crate) struct Requests {
     random: Random,
     checks: RequestChecks,
     proposed: Proposed,
-    pub(super) breaks: Breaks<usize>,
+    pub(crate) breaks: Breaks<usize>,
     forwarding: Forwarding,
     /// What the caller was last told about the leader.
     pipelines: Option<bool>,
@@ -86,7 +86,7 @@ impl Requests {
         )
     }
 
-    pub(super) fn push(&mut self, cx: &Context, from: NodeId, request: Submission) {
+    pub(crate) fn push(&mut self, cx: &Context, from: NodeId, request: Submission) {
         // The client retries a request that is dropped here.
         if self.bytes < cx.settings.limits.backlog && !request.bytes.is_empty() {
             self.bytes += request.bytes.len();

@@ -18,7 +18,6 @@
 //! [`recover`] is the offline tool for a cluster that has lost its majority, and [`raise_term`] for one that was restored from copies.
 //! [`verify`] runs the first phase alone.
 
-pub(super) mod contents;
 mod database;
 pub(super) mod files;
 mod mode;
@@ -40,12 +39,12 @@ use super::identity::log_disk_lost;
 use super::jobs::machine::Machine;
 use super::settings::{Settings, Start};
 use super::turn::Member;
+use super::turn::contents::{DiskContents, LogContents, RequestChecks};
 use crate::files::disk_record::DiskRecord;
 use crate::files::snapshots::{Kind, Snapshot, Snapshots};
 use crate::files::{Dir, StoreError, differences, founding, log_end, segments};
 use crate::log::Outline;
 use crate::{Caller, Replica, StateMachine, Storage};
-use contents::{DiskContents, LogContents, RequestChecks};
 use files::{Opening, voters};
 use mode::{StartMode, check_status};
 use refusal::Refusal;

@@ -13,7 +13,6 @@ use raft_core::{
 };
 use rand_core::Rng;
 
-use super::contents::stored;
 use super::files::Opening;
 use super::refusal::Refusal;
 use crate::files::disk_record::{self, DiskRecord};
@@ -23,6 +22,7 @@ use crate::log::Batch;
 use crate::member::error::OpenError;
 use crate::member::jobs::disk::mark;
 use crate::member::settings::{Settings, Start};
+use crate::member::turn::contents::stored;
 
 /// A stopped member, as a recovery finds it.
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -11,7 +11,6 @@ use std::time::Duration;
 use raft_core::{Config, LogPosition, NodeId, Options, Raft, Term};
 use rand_core::Rng;
 
-use super::contents::stored;
 use super::files::Opening;
 use super::mode::{check_status, identity};
 use super::refusal::Refusal;
@@ -23,6 +22,7 @@ use crate::member::error::OpenError;
 use crate::member::jobs::log_files::UnopenedLog;
 use crate::member::jobs::machine::Machine;
 use crate::member::settings::{Settings, Start};
+use crate::member::turn::contents::stored;
 use crate::{Replica, Storage};
 
 /// A data directory from which a member can start.

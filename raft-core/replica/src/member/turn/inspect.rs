@@ -5,12 +5,12 @@ use std::fmt;
 use raft_core::{LogIndex, NodeId, State};
 
 use super::drain::Drain;
+use super::replication::Replication;
 use super::{Member, Phase, WithLog};
 use crate::files::MAX_TERM;
 use crate::member::invariants::{Violation, ensure};
 use crate::member::leadership::contacts::Contact;
 use crate::member::markers;
-use crate::member::replication::Replication;
 use crate::member::report::stats::{LogStatus, Stats};
 use crate::member::report::view::View;
 use crate::member::settings::Settings;

@@ -8,8 +8,10 @@
 //! core, and `inspect.rs` has the accessors and the invariants. `drain.rs` delays an orderly stop until the pending commands have finished.
 
 mod actions;
+pub(super) mod contents;
 mod drain;
 mod inspect;
+mod replication;
 mod route;
 mod steps;
 
@@ -29,15 +31,15 @@ use super::jobs::{Done, Finished};
 use super::leadership::LeadershipState;
 use super::leadership::candidacy::wait_for_overdue_sync;
 use super::random::Random;
-use super::replication::Replication;
 use super::report::view::Tenure;
 use super::settings::Settings;
-use super::startup::contents::{DiskContents, LogContents, stored};
 use super::state_writer::StateWriter;
 use super::status::counters::Counters;
 use super::status::publisher::Publisher;
 use super::wire::packet::{Channel, LinkOrder, Peer};
+use contents::{DiskContents, LogContents, stored};
 use drain::Drain;
+use replication::Replication;
 
 /// Housekeeping has no timers of its own, and relies on a turn at least this often.
 const LONGEST_WAIT: Duration = Duration::from_secs(1);

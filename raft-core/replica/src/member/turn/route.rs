@@ -5,6 +5,7 @@ use raft_core::{Action, Event, Message, NodeId, Report};
 use tracing::info;
 
 use super::drain::Drain;
+use super::replication::Replication;
 use super::{Member, Phase};
 use crate::files::StoreError;
 use crate::member::admin::{Admin, CompactError, Reply, Step, Token};
@@ -18,7 +19,6 @@ use crate::member::leadership::LeadershipState;
 use crate::member::markers::Marker;
 use crate::member::membership::scaling;
 use crate::member::plausibility::accepts_term;
-use crate::member::replication::Replication;
 use crate::member::snapshot::on_demand;
 use crate::member::wire::compared::CompareError;
 use crate::member::wire::frames::{Frame, Note};

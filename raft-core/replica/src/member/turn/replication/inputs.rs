@@ -4,8 +4,7 @@ use std::time::Duration;
 
 use raft_core::{AppendEntries, AppendResult, LogPosition, Message, NodeId, Term};
 
-use super::recent::Chunk;
-use super::{Replication, send_queues};
+use super::Replication;
 use crate::files::StoreError;
 use crate::member::admin::Token;
 use crate::member::context::{Contents, Context};
@@ -14,6 +13,8 @@ use crate::member::jobs::{Finished, ReadResult};
 use crate::member::leadership::LeadershipState;
 use crate::member::markers::Marker;
 use crate::member::plausibility::accepts_term;
+use crate::member::replication::recent::Chunk;
+use crate::member::replication::send_queues;
 use crate::member::snapshot::missing;
 use crate::member::state_writer::StateWriter;
 use crate::member::wire::packet::LinkEvent;

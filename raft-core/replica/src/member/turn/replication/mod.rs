@@ -1,0 +1,430 @@
+//! [`Replication`] owns the components that depend on the log, and decides the order in which they run.
+//!
+//! A component imports only those below it. Work that involves several, or a higher one, is connected here: [`inputs`] delivers what
+//! arrives, [`comparing`] pins the state for a comparison, and [`inspect`] has the accessors and the invariants.
+
+mod comparing;
+mod inputs;
+mod inspect;
+
+use std::time::Duration;
+
+use raft_core::{
+    Action, AppendEntries, Leadership, LogAction, LogIndex, LogPosition, Message, Next, NodeId,
+    Term,
+};
+use tracing::{info, warn};
+
+use super::contents::LogContents;
+use crate::files::disk_identity::DiskIdentity;
+use crate::files::snapshots::Kind;
+use crate::member::admin::{CompactError, Step};
+use crate::member::comparison::Comparisons;
+use crate::member::context::{Contents, Context, DatabaseState};
+use crate::member::directory::Directory;
+use crate::member::error::Failure;
+use crate::member::io::{News, Notice};
+use crate::member::jobs::{ApplyTask, Task};
+use crate::member::leadership::LeadershipState;
+use crate::member::links::Links;
+use crate::member::markers::Marker;
+use crate::member::membership::changes::{self, Changes};
+use crate::member::membership::healer::{Healer, RejoinRequests};
+use crate::member::replication::alarm::Alarm;
+use crate::member::replication::applier::Applier;
+use crate::member::replication::batching::Batching;
+use crate::member::replication::log::Log;
+use crate::member::replication::reads::Reads;
+use crate::member::replication::replay::Replay;
+use crate::member::replication::requests::Requests;
+use crate::member::replication::send_queues::SendQueues;
+use crate::member::snapshot::Snapshots;
+use crate::member::space::Space;
+use crate::member::space::policy::{Cleanup, Usage};
+use crate::member::state_writer::StateWriter;
+use crate::member::status::health::Health;
+use crate::member::wire::goal::Goal;
+
+/// The components that depend on the log. They are replaced together when the member starts over as a new disk.
+pub(crate) struct Replication {
+    log: Log,
+    send_queues: SendQueues,
+    batching: Batching,
+    alarm: Alarm,
+    applier: Applier,
+    replay: Replay,
+    requests: Requests,
+    healer: Healer,
+    pub(super) links: Links,
+    pub(super) reads: Reads,
+    pub(super) snapshots: Snapshots,
+    pub(super) space: Space,
+    pub(super) directory: Directory,
+    pub(super) changes: Changes,
+    pub(super) health: Health,
+    pub(super) comparisons: Comparisons,
+    /// The leader to which the pending requests and reads were sent.
+    leader: Option<(Term, NodeId)>,
+    served_at: Duration,
+}
+
+impl Replication {
+    pub(crate) fn new(cx: &mut Context, stored: LogContents, seed: u64) -> Replication {
+        cx.database = stored.database;
+        if cx.database.is_missing() {
+            let remedy = "none: the node fetches a copy from another member";
+            warn!(event = "database_missing", node = cx.id.0, remedy);
+        }
+        let snapshot = stored.snapshot.as_ref();
+        let given = snapshot.map_or(stored.entries.base(), |it| it.position);
+        let mut directory = Directory::default();
+        let addresses = snapshot.map_or(&[][..], |it| &it.directory);
+        directory.load(addresses, cx.state().members_at(LogIndex(0)));
+        directory.commit(given.index);
+        for (after, command) in stored.entries.commands(given.index) {
+            directory.write(after, [command]);
+        }
+        let mut applier = Applier::new(given, stored.applied);
+        if let Some(snapshot) = snapshot.filter(|_| stored.needs_import) {
+            applier.load(cx, snapshot);
+        }
+        Replication {
+            log: Log::new(stored.entries.last(), stored.commit, stored.free),
+            send_queues: SendQueues::default(),
+            batching: Batching::default(),
+            alarm: Alarm::default(),
+            applier,
+            replay: Replay::default(),
+            requests: Requests::new(stored.checks, seed),
+            healer: Healer::default(),
+            links: Links::default(),
+            reads: Reads::new(seed >> 1),
+            snapshots: Snapshots::new(cx, stored.snapshot, stored.applied.size),
+            space: Space::default(),
+            directory,
+            changes: Changes::default(),
+            health: Health::default(),
+            comparisons: Comparisons::new(stored.differing, seed),
+            leader: None,
+            served_at: Duration::ZERO,
+        }
+    }
+
+    /// Starts over with an empty log. Pending reads and known addresses are kept.
+    pub(crate) fn start_over(&mut self, cx: &mut Context, empty: LogContents, seed: u64) {
+        self.snapshots.refuse_demands(cx, CompactError::NoState);
+        let former = std::mem::replace(self, Replication::new(cx, empty, seed));
+        self.comparisons.succeed(cx, former.comparisons);
+        if let Some(token) = former.reads.latest() {
+            self.reads.add(token);
+        }
+        let peers = former.directory.peers().iter();
+        self.directory
+            .hint(peers.map(|peer| (peer.id, peer.address.clone())).collect());
+        self.directory.announce(cx);
+    }
+
+    /// Carries out the part of an action of the core that concerns the log.
+    pub(crate) fn carry_out(
+        &mut self,
+        cx: &mut Context,
+        next: Next<Contents>,
+        state_writer: &mut StateWriter,
+    ) -> Result<(), Failure> {
+        match next {
+            Next::Write(append, contents) => {
+                self.directory.write(append.after, &contents);
+                self.log.write(&append, contents);
+                self.directory.follow_members(cx);
+            }
+            Next::Sync => self.log.sync(cx, state_writer),
+            Next::CarryOut(Action::Send {
+                to,
+                message: Message::AppendEntries(message),
+            }) => self.send_entries(cx, to, message),
+            Next::CarryOut(Action::Log(LogAction::Commit { through })) => {
+                if self.snapshots.has_state() {
+                    self.log.commit = self.log.commit.max(through);
+                    self.replay.committed(through);
+                    self.apply(cx);
+                }
+            }
+            Next::CarryOut(Action::Log(LogAction::FetchSnapshot { from, at_least })) => {
+                self.snapshots
+                    .receiver
+                    .request(cx, &mut self.links, from, at_least);
+            }
+            Next::CarryOut(Action::Log(LogAction::InstallSnapshot { position })) => {
+                let snapshot = self.snapshots.receiver.take(position)?;
+                info!(
+                    event = "snapshot_installed",
+                    node = cx.id.0,
+                    index = position.index.0
+                );
+                self.log.install(cx, state_writer, &snapshot);
+                self.directory.load(&snapshot.directory, None);
+                self.directory.commit(position.index);
+                self.directory.follow_members(cx);
+                self.replay = Replay::default();
+                if cx.database.is_missing() && snapshot.kind != Kind::Checkpoint {
+                    cx.database = DatabaseState::Present;
+                }
+                self.applier.load(cx, &snapshot);
+                self.snapshots.installed(snapshot);
+            }
+            Next::CarryOut(Action::Leadership(Leadership::Gained { .. })) => {
+                self.healer.begin_to_lead(cx);
+                cx.node.tell_commits_on_request();
+                self.requests.leadership_gained(cx, &self.applier);
+            }
+            Next::CarryOut(Action::Leadership(Leadership::Lost { .. })) => {
+                self.send_queues.clear(cx, &mut self.links);
+                self.snapshots.sender.leadership_lost();
+                self.directory.leadership_ended();
+                self.comparisons.leadership_lost();
+                self.batching = Batching::default();
+                cx.latencies.leadership_lost();
+            }
+            Next::CarryOut(_) | Next::Wait(_) => {}
+        }
+        Ok(())
+    }
+
+    /// Gives the state machine the committed entries that are in memory.
+    fn apply(&mut self, cx: &mut Context) {
+        while let Some(through) = self.replay.next(cx, &mut self.log, &self.applier) {
+            self.give_compared_entries(cx, through);
+            self.give(cx, through);
+            // Only now, because it drops the whole chunk that a replay has read.
+            self.log.release(cx, through.index);
+        }
+    }
+
+    fn give(&mut self, cx: &mut Context, through: LogPosition) {
+        let after = self.applier.given().index;
+        let bytes = self.applier.commit(cx, &self.log, through);
+        // After an import, a database gets entries a second time.
+        if !self.directory.is_committed(through.index) {
+            self.directory.commit(through.index);
+        }
+        self.snapshots.committed(cx, after, bytes);
+        if through.term == cx.state().current_term() {
+            self.requests.committed(bytes);
+        }
+    }
+
+    /// Imports the export that was fetched for a missing database, once the member has passed its position. The log stays as it is.
+    fn restore_database(&mut self, cx: &mut Context) {
+        let given = self.applier.given();
+        if !self.replay.is_under_way()
+            && let Some(export) = self.snapshots.receiver.take_export(cx, given)
+        {
+            let (node, index) = (cx.id.0, export.position.index.0);
+            info!(event = "snapshot_installed", node, index);
+            cx.mark(Marker::DatabaseRestored);
+            cx.database = DatabaseState::Present;
+            self.applier.rewind(cx, &export);
+            self.snapshots.installed(export);
+            self.replay = Replay::default();
+            self.replay.committed(given);
+        }
+    }
+
+    fn send_entries(&mut self, cx: &mut Context, to: NodeId, message: AppendEntries) {
+        for message in self.batching.pass(cx, to, message).into_iter().flatten() {
+            self.send_queues
+                .send(cx, &mut self.links, &mut self.log, to, message);
+        }
+    }
+
+    /// When [`serve`](Self::serve) is due even without an input.
+    pub(crate) fn deadline(&self) -> Option<Duration> {
+        let deadlines = [
+            self.batching.deadline(self.served_at),
+            self.applier.deadline(self.served_at),
+            self.alarm.deadline(),
+        ];
+        deadlines.into_iter().flatten().min()
+    }
+
+    /// Continues all pending work. It runs after the inputs of a turn, so that their requests share one proposal.
+    pub(crate) fn serve(&mut self, cx: &mut Context) {
+        self.served_at = cx.now;
+        self.directory.follow_members(cx);
+        self.requests.announce_pipelining(cx);
+        self.follow_leader(cx);
+        self.restore_database(cx);
+        self.apply(cx);
+        self.serve_comparisons(cx);
+        let time = self.requests.cluster_time(cx, &self.applier);
+        self.alarm.serve(cx, self.applier.applied().alarm, time);
+        for (to, message) in self.batching.serve(cx) {
+            self.send_entries(cx, to, message);
+        }
+        self.reads.serve(cx, &mut self.links);
+        self.send_queues.serve(cx, &mut self.links, &mut self.log);
+        self.snapshots.sender.serve(cx, &mut self.links);
+        self.applier.serve(cx);
+
+        self.snapshots.prune(cx, &self.applier);
+        let usage = self.usage(cx);
+        self.space.update(cx, &mut self.links, usage);
+        self.snapshots.serve(
+            cx,
+            &mut self.log,
+            &self.space,
+            &self.applier,
+            &self.directory,
+        );
+        if !self.replay.is_under_way() && !self.holds_copy_for_comparison(cx) {
+            self.snapshots
+                .compact(cx, &self.space, &self.directory, self.applier.given());
+        }
+
+        match cx.leads() {
+            true => self
+                .requests
+                .propose(cx, &self.applier, &self.log, &mut self.space),
+            false => self.requests.forward(cx, &mut self.links),
+        }
+        self.health.lag.serve(cx);
+    }
+
+    fn usage(&mut self, cx: &Context) -> Usage {
+        let mut usage = self.snapshots.usage(cx, &self.log);
+        usage.growth += self.requests.uncommitted(cx) as u64;
+        if let Some(free) = self.applier.applied().database_free {
+            // An entry may take twice its size in a database.
+            let unapplied = 2 * (self.applier.backlog() + self.requests.uncommitted(cx)) as u64;
+            usage.limit_by_database(free.saturating_sub(unapplied));
+            usage.has_overflowed |= free == 0;
+        }
+        // The growth is unknown until the log is replayed.
+        if self.replay.is_under_way() && usage.cleanup == Cleanup::Done {
+            usage.cleanup = Cleanup::Pending;
+        }
+        usage
+    }
+
+    fn follow_leader(&mut self, cx: &mut Context) {
+        let leader = cx
+            .state()
+            .leader()
+            .map(|leader| (cx.state().current_term(), leader));
+        if leader.is_some() && leader != self.leader {
+            self.leader = leader;
+            self.requests.breaks = Default::default();
+            self.retry_requests(cx);
+            if cx.leads() {
+                self.directory.propose_if_changed(cx);
+            }
+        }
+    }
+
+    /// Repeats everything to which the leader has not responded.
+    fn retry_requests(&mut self, cx: &mut Context) {
+        self.requests.clear();
+        self.reads.retry();
+        self.snapshots.receiver.abandon();
+        cx.notify(Notice::Caller(News::Repeat));
+    }
+
+    /// The periodic work, once in each election timeout.
+    pub(crate) fn tick(&mut self, cx: &mut Context, leadership: &mut LeadershipState) {
+        let is_peer = |id| self.directory.of_peer(id).is_some();
+        self.links.tick(is_peer);
+        self.send_queues.retain(is_peer);
+        self.reads.tick();
+        self.health.breaking = self.send_queues.tick();
+        if self.requests.breaks.tick() {
+            self.health.breaking.extend(cx.state().leader());
+        }
+        cx.forget_silent_followers();
+        cx.adapt_timeouts();
+        self.space.peers.tick(cx);
+        self.snapshots.tick(cx, &mut self.links, &self.space);
+        if let Some(exports) = &mut self.snapshots.compaction.exports {
+            exports.transfer_leadership_if_blocked(cx, leadership, &self.space);
+        }
+        self.directory.tick(cx, &mut self.links);
+        if !self.is_removed() {
+            let accepts_streams = self.accepts_streams(cx);
+            self.health
+                .tick(cx, &mut self.links, &self.space, accepts_streams);
+        }
+        self.tick_comparisons(cx);
+        cx.notify(Notice::Caller(News::Tick));
+    }
+
+    /// Takes the next step of a membership change that an operator has requested on this node.
+    pub(crate) fn change_members(
+        &mut self,
+        cx: &mut Context,
+        leadership: &mut LeadershipState,
+        change: &Goal,
+    ) -> Step {
+        match cx.leads() {
+            true => changes::lead(cx, leadership, &mut self.directory, &self.space, change),
+            false => self
+                .changes
+                .ask(cx, &mut self.links, &self.directory, change),
+        }
+    }
+
+    /// Takes the next step of a membership change that a follower has forwarded.
+    pub(crate) fn change_members_for(
+        &mut self,
+        cx: &mut Context,
+        leadership: &mut LeadershipState,
+        follower: NodeId,
+        change: Goal,
+        age: u64,
+    ) {
+        if cx.leads() {
+            let response = changes::respond(
+                cx,
+                leadership,
+                &mut self.directory,
+                &self.space,
+                change,
+                age,
+            );
+            self.links.send_note(cx, follower, response);
+        }
+    }
+
+    pub(crate) fn heal(
+        &mut self,
+        cx: &mut Context,
+        leadership: &LeadershipState,
+        disk_identity: &DiskIdentity,
+        rejoin_requests: &RejoinRequests,
+    ) {
+        self.healer.serve(
+            cx,
+            &mut self.directory,
+            (&mut self.snapshots.compaction, &self.space),
+            &leadership.contacts,
+            disk_identity,
+            rejoin_requests,
+        );
+    }
+
+    pub(crate) fn start_log_job(&mut self, cx: &mut Context) {
+        let snapshots = self.snapshots.space(cx);
+        self.log.start_job(cx, &self.space, snapshots);
+    }
+
+    pub(crate) fn stop(&mut self, cx: &mut Context) {
+        self.snapshots.refuse_demands(cx, CompactError::Stopped);
+        self.comparisons.stop(cx);
+        self.log.stop(cx);
+        cx.run(Task::Apply(ApplyTask::Save));
+    }
+
+    /// Moves to the term that a restored backup requires. Returns whether the term has risen.
+    pub(crate) fn raise_term(&self, cx: &mut Context) -> bool {
+        let least = self.applier.applied().least_term;
+        least > cx.state().current_term() && !cx.node.raise_term(least).is_empty()
+    }
+}
