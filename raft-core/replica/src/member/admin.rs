@@ -8,6 +8,7 @@ use raft_core::{LogIndex, LogPosition, NodeId, TransferRefusal};
 use serde::{Deserialize, Serialize};
 
 use super::wire::compared::{CompareError, Comparison};
+use super::wire::goal::{Goal, Step};
 
 /// The driver's number for a read or a request. The reply repeats it.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
@@ -88,16 +89,14 @@ pub enum MemberChange {
     Known(NodeId),
 }
 
-/// The progress of a membership change.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(rename_all = "snake_case")]
-pub enum Step {
-    /// The change is complete, and stored on a majority.
-    Done,
-    /// The change is in progress. The text says what it waits for.
-    Waiting(String),
-    /// The change is not possible. The text says why.
-    Refused(String),
+impl From<MemberChange> for Goal {
+    fn from(change: MemberChange) -> Goal {
+        match change {
+            MemberChange::Add(id, address) => Goal::Add(id, address),
+            MemberChange::Remove(id) => Goal::Remove(id),
+            MemberChange::Known(id) => Goal::Known(id),
+        }
+    }
 }
 
 /// Whether the work that a driver did under its node's leadership has ended. The successor relies on this.

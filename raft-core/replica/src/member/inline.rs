@@ -7,7 +7,7 @@ use std::time::Duration;
 use raft_core::NodeId;
 use rand_core::Rng;
 
-use super::admin::{Admin, MemberChange, Reply, Step, Token};
+use super::admin::{Admin, MemberChange, Reply, Token};
 use super::error::OpenError;
 use super::io::{Input, News, Notice, Output};
 use super::jobs::disk::Disk;
@@ -17,6 +17,7 @@ use super::replication::pending_reads::PendingReads;
 use super::settings::Settings;
 use super::startup::{Parts, open};
 use super::turn::Member;
+use super::wire::goal::Step;
 use crate::files::Dir;
 use crate::numbered::Numbered;
 use crate::{Caller, CommandError, Prepared, Refusal, StateMachine, Storage, Ticket};

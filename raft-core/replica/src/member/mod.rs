@@ -47,7 +47,7 @@ mod tests;
 mod turn;
 mod wire;
 
-pub use admin::{Admin, CompactError, MemberChange, Reply, Step, Token, TransferError, Work};
+pub use admin::{Admin, CompactError, MemberChange, Reply, Token, TransferError, Work};
 pub use error::{Failure, OpenError};
 pub use inline::Inline;
 pub use invariants::Violation;
@@ -72,5 +72,6 @@ pub use startup::{Parts, open, open_with_backup, open_without_log};
 pub use turn::Member;
 pub use wire::cause::Cause;
 pub use wire::compared::{CompareError, Compared, ComparedMember, Comparison};
+pub use wire::goal::Step;
 pub use wire::packet::{Channel, LinkEvent, LinkOrder, Packet, Peer};
 pub use wire::recovery::Recovery;

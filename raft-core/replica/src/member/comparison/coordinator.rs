@@ -9,10 +9,11 @@ use std::time::Duration;
 
 use raft_core::{LogIndex, NodeId};
 
+use super::Outbox;
 use crate::member::context::Context;
 use crate::member::markers::Marker;
 use crate::member::wire::compared::{Compared, Comparison};
-use crate::member::wire::comparison::{Message, Outbox, Response};
+use crate::member::wire::comparison::{Message, Response};
 use crate::member::wire::handshake::Level;
 
 /// How often a comparison is attempted while some member is [busy](Compared::Busy).

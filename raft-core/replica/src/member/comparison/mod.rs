@@ -28,12 +28,15 @@ use super::links::Links;
 use super::random::Random;
 use super::report::stats::LogStatus;
 use super::wire::compared::{CompareError, Compared};
-use super::wire::comparison::{Message, Outbox};
+use super::wire::comparison::Message;
 use super::wire::frames::Note;
 use coordinator::Coordinator;
 use participant::Participant;
 use report::Report;
 use requester::Requester;
+
+/// Messages that have yet to be sent. The receiver may be this member.
+type Outbox = Vec<(NodeId, Message)>;
 
 pub(crate) struct Comparisons {
     requester: Requester,

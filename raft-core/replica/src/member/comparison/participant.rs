@@ -5,10 +5,11 @@
 
 use raft_core::{LogIndex, NodeId};
 
+use super::Outbox;
 use crate::member::context::Context;
 use crate::member::jobs::{ApplyTask, Task};
 use crate::member::wire::compared::Compared;
-use crate::member::wire::comparison::{Message, Outbox, Response};
+use crate::member::wire::comparison::{Message, Response};
 
 /// The round of the leader that asked last, and how far this member is with it.
 #[derive(Default)]

@@ -8,11 +8,12 @@ use std::time::Duration;
 
 use raft_core::NodeId;
 
+use super::Outbox;
 use crate::member::admin::{Reply, Token};
 use crate::member::context::Context;
 use crate::member::io::Notice;
 use crate::member::wire::compared::{CompareError, Comparison};
-use crate::member::wire::comparison::{Message, Outbox};
+use crate::member::wire::comparison::Message;
 use crate::member::wire::handshake::Level;
 
 /// The most requests of clients that wait at a time.

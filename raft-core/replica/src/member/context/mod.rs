@@ -9,7 +9,6 @@ use std::cell::Cell;
 use std::collections::VecDeque;
 use std::time::Duration;
 
-use bytes::Bytes;
 use raft_core::trace::What;
 use raft_core::{
     Action, Event, LogPosition, Message, Node, NodeId, Part, Progress, ProposalRefusal, Protocol,
@@ -22,15 +21,13 @@ use super::io::{Notice, Output};
 use super::jobs::{ImageTask, Job, Task};
 use super::markers::Marker;
 use super::settings::Settings;
+use super::wire::frames::Contents;
 use super::wire::handshake::{Handshakes, Level};
 use super::wire::packet::Packet;
 use clocks::Clocks;
 use gate::Gate;
 use latency::Latencies;
 use moves::Moves;
-
-/// The commands of consecutive entries. A leader's initial entry and a membership change have none.
-pub(crate) type Contents = Vec<Option<Bytes>>;
 
 pub(crate) type Core = Node<Box<dyn Rng + Send>, Duration, Contents>;
 

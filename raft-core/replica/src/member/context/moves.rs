@@ -10,26 +10,17 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use raft_core::NodeId;
-use serde::{Deserialize, Serialize};
 
 use super::gate::Gate;
 use crate::member::context::Context;
 use crate::member::directory::Directory;
 use crate::member::markers::Marker;
-use crate::member::wire::handshake::Handshake;
+use crate::member::wire::handshake::{Handshake, Successor};
 
 /// For how long after its first handshake the successor may use a detour. This outlasts the usual DNS caches.
 const DETOUR_TIME: Duration = Duration::from_secs(120);
 /// How many successors a handshake names.
 const MAX_NAMED: usize = 16;
-
-/// A successor that the sender of a handshake knows. The next pod of a rollout learns of it this way, because it was not there to see it.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) struct Successor {
-    id: NodeId,
-    process: u64,
-    remaining_seconds: u8,
-}
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Restart {

@@ -9,7 +9,7 @@ use super::{Admission, divergence, local_node};
 use crate::member::context::Context;
 use crate::member::directory::Directory;
 use crate::member::markers::Marker;
-use crate::member::membership::scaling::{self, Scaling};
+use crate::member::membership::scaling;
 use crate::member::state_writer::StateWriter;
 use crate::member::wire::handshake::{Handshake, History, Level, Process};
 
@@ -75,7 +75,7 @@ impl Admission {
                 leads: cx.leads().then(|| cx.state().current_term()),
                 term_starts: cx.committed_terms.starts().to_vec(),
                 capacity: self.capacity.bytes(),
-                scaling: Scaling::of(&cx.settings, self.disk_identity.is_admitted()),
+                scaling: scaling::part_of(&cx.settings, self.disk_identity.is_admitted()),
                 obstacle: scaling::obstacle(cx, directory, to),
             }
         };

@@ -53,7 +53,7 @@ mod history;
 mod reset;
 mod restart;
 mod rollback;
-pub(super) mod rules;
+mod rules;
 mod survivors;
 #[cfg(test)]
 mod tests;

@@ -8,23 +8,24 @@ use crate::files::ADDED_AGAIN;
 use crate::files::disk_identity::{BootstrapRecord, DiskId, DiskIdentity, DiskStatus};
 use crate::member::wire::handshake::{Handshake, Handshakes};
 use crate::member::wire::incarnations::{Incarnations, Leaving, Origin};
+use crate::member::wire::recovery;
 
 /// The size limit of a provisional bootstrap record. Members that leave before there is a cluster id stay in it.
 const MAX_PROVISIONAL_DISKS: usize = 2 * Membership::MAX_MEMBERS;
 
 /// What the rules need to know about this member.
-pub(crate) struct LocalNode<'a> {
-    pub(crate) id: NodeId,
-    pub(crate) disk_identity: &'a DiskIdentity,
+pub(super) struct LocalNode<'a> {
+    pub(super) id: NodeId,
+    pub(super) disk_identity: &'a DiskIdentity,
     /// Whether it runs with `Start::Auto`.
-    pub(crate) heals: bool,
-    pub(crate) log: LocalLog,
-    pub(crate) votes: bool,
+    pub(super) heals: bool,
+    pub(super) log: LocalLog,
+    pub(super) votes: bool,
 }
 
 /// How much of a log this member has.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum LocalLog {
+pub(super) enum LocalLog {
     /// It joins, and waits for a snapshot.
     Missing,
     /// The log names the initial members, and has no entries.
@@ -80,7 +81,7 @@ impl Unfit {
 
 impl LocalNode<'_> {
     /// Whether this member waits for a leader to record its disk id.
-    pub(crate) fn asks_to_join(&self) -> bool {
+    pub(super) fn asks_to_join(&self) -> bool {
         let own = self.disk_identity;
         !own.is_admitted() || own.cluster_id.is_none() && !self.votes
     }
@@ -254,25 +255,9 @@ impl LocalNode<'_> {
     }
 
     /// Whether the sender's cluster is a recovery of this member's.
-    pub(crate) fn is_superseded(&self, from: NodeId, theirs: &DiskIdentity) -> bool {
-        let own = self.disk_identity;
-        if theirs.former_cluster_ids.is_empty()
-            || own.cluster_id == theirs.cluster_id
-            || own
-                .former_cluster_ids
-                .contains(&theirs.effective_cluster_id())
-        {
-            return false;
-        }
-        // The survivor or this member may have had no cluster id at the time of the recovery.
-        let was_left_out = own.cluster_id.is_none()
-            && self.log == LocalLog::Entries
-            && theirs.bootstrap.disk(self.id) == Some(DiskId::NONE);
-        let knows_survivor = own.bootstrap.disk(from) == Some(theirs.disk_id());
-        own.cluster_id
-            .is_some_and(|id| theirs.former_cluster_ids.contains(&id))
-            || knows_survivor
-            || was_left_out
+    fn is_superseded(&self, from: NodeId, theirs: &DiskIdentity) -> bool {
+        let has_entries = self.log == LocalLog::Entries;
+        recovery::supersedes((from, theirs), (self.id, self.disk_identity), has_entries)
     }
 
     /// Notices that the cluster has ended this member's incarnation. A sender that knows only earlier incarnations lags, and is ignored.

@@ -6,8 +6,7 @@ use super::*;
 use crate::files::disk_identity::DiskId;
 use crate::files::disk_record::{Sighting, TermStart};
 use crate::member::context::moves::Moves;
-use crate::member::membership::scaling::{Obstacle, Scaling};
-use crate::member::wire::handshake::{Handshakes, History, Level, Process};
+use crate::member::wire::handshake::{Handshakes, History, Level, Obstacle, Process, Scaling};
 use crate::member::wire::recovery::Recovery;
 use crate::member::wire::{handshake, header};
 

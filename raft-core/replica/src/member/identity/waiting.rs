@@ -13,8 +13,8 @@ use super::survivors::Survivors;
 use crate::files::disk_identity::{DiskIdentity, DiskStatus};
 use crate::member::context::Context;
 use crate::member::directory::Directory;
-use crate::member::membership::scaling::{Obstacle, Scaling};
-use crate::member::wire::handshake::{Handshake, configured_ids, is_majority};
+use crate::member::membership::scaling;
+use crate::member::wire::handshake::{Handshake, Obstacle, Scaling, configured_ids, is_majority};
 use crate::member::wire::incarnations::{Leaving, Origin};
 
 const CHOOSE_CLUSTER: &str = "choose the cluster whose data you want to keep, and empty the data directories of the other one";
@@ -114,7 +114,7 @@ pub(super) fn reason(
         if obstacle.is_some() {
             return obstacle;
         }
-        let scales = matches!(Scaling::of(&cx.settings, false), Scaling::Joins(_));
+        let scales = matches!(scaling::part_of(&cx.settings, false), Scaling::Joins(_));
         let knows_this_id = |it: &Handshake| {
             it.incarnation
                 .is_some_and(|it| it.leaving != Some(Leaving::Removed))

@@ -16,7 +16,7 @@ use raft_core::{Change, Event, NodeId};
 use tracing::{info, warn};
 
 use super::majorities::{self, Role};
-use super::scaling::{self, Obstacle};
+use super::scaling::{self};
 use crate::files::disk_identity::{DiskId, DiskIdentity};
 use crate::member::context::Context;
 use crate::member::directory::Directory;
@@ -24,6 +24,7 @@ use crate::member::leadership::contacts::Contacts;
 use crate::member::markers::Marker;
 use crate::member::snapshot::compaction::Compaction;
 use crate::member::space::Space;
+use crate::member::wire::handshake::Obstacle;
 use crate::member::wire::incarnations::{Incarnation, Incarnations, Leaving, Origin, Purpose};
 
 /// How many election timeouts the previous disk must be silent before it is removed.

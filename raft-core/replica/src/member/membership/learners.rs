@@ -14,12 +14,11 @@ use raft_core::{Change, ChangeRefusal, NodeId};
 
 use super::changes::{self, not_proposed, refusal, start_change};
 use super::majorities::Role;
-use crate::member::admin::Step;
 use crate::member::context::Context;
 use crate::member::directory::Directory;
 use crate::member::leadership::contacts::Contacts;
 use crate::member::markers::Marker;
-use crate::member::wire::goal::Goal;
+use crate::member::wire::goal::{Goal, Step};
 use crate::member::wire::handshake::Level;
 use crate::member::wire::incarnations::{Leaving, Origin, Purpose};
 

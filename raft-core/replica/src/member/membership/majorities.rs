@@ -11,10 +11,9 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use raft_core::NodeId;
 
-use super::scaling::Obstacle;
 use crate::member::context::Context;
 use crate::member::directory::Directory;
-use crate::member::wire::handshake::configured_ids;
+use crate::member::wire::handshake::{Obstacle, configured_ids};
 
 type Ids = BTreeSet<NodeId>;
 

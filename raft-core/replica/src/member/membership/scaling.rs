@@ -17,7 +17,6 @@ use std::fmt;
 use std::time::Duration;
 
 use raft_core::{Change, Membership, NodeId};
-use serde::{Deserialize, Serialize};
 
 use super::healer::{RejoinRequest, Transition};
 use super::majorities::{self, Role};
@@ -25,7 +24,7 @@ use crate::member::context::Context;
 use crate::member::directory::Directory;
 use crate::member::leadership::contacts::Contacts;
 use crate::member::settings::{Settings, Start};
-use crate::member::wire::handshake::{Handshake, Level};
+use crate::member::wire::handshake::{Handshake, Level, Obstacle, Scaling};
 use crate::member::wire::incarnations::{Incarnation, Leaving, Origin, Purpose};
 
 /// The log remembers every node id that was ever a member. No new id joins by itself beyond this number.
@@ -33,41 +32,14 @@ const MAX_KNOWN_IDS: usize = 1_024;
 /// For how many election timeouts the status names a node after its latest request to join.
 const WAITING_TIMEOUTS: u32 = 8;
 
-/// A node's part in scaling, as its handshakes report it.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) enum Scaling {
-    Off,
-    On,
-    /// No cluster has admitted it yet, and it would join with this address.
-    Joins(String),
-}
-
-impl Scaling {
-    pub(crate) fn of(settings: &Settings, is_admitted: bool) -> Scaling {
-        let is_replica = settings.learners.contains(&settings.config.id());
-        match &settings.address {
-            _ if timeout(settings).is_none() || is_replica => Scaling::Off,
-            Some(address) if !is_admitted => Scaling::Joins(address.clone()),
-            _ => Scaling::On,
-        }
+/// What the handshakes of a node with these settings report.
+pub(crate) fn part_of(settings: &Settings, is_admitted: bool) -> Scaling {
+    let is_replica = settings.learners.contains(&settings.config.id());
+    match &settings.address {
+        _ if timeout(settings).is_none() || is_replica => Scaling::Off,
+        Some(address) if !is_admitted => Scaling::Joins(address.clone()),
+        _ => Scaling::On,
     }
-}
-
-/// Why a node that asks to join stays out. Handshakes carry it, so the order of the variants is fixed.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) enum Obstacle {
-    Removed,
-    /// This node, which asks or is asked, does not scale.
-    Off(NodeId),
-    /// The number of permanent voters.
-    NoPermanentMajority(u8),
-    ShortPeerList(NodeId),
-    OlderRelease(NodeId),
-    UnknownRelease(NodeId),
-    TooManyMembers,
-    TooManyIds,
-    /// The node has a place, but its next step [must wait](majorities).
-    TooFewRejoined,
 }
 
 impl fmt::Display for Obstacle {

@@ -10,7 +10,7 @@ use raft_core::{Append, LogIndex, LogPosition, Membership, NodeId};
 use super::recent::{Chunk, Recent};
 use crate::files::snapshots::Snapshot;
 use crate::log::Batch;
-use crate::member::context::{Contents, Context};
+use crate::member::context::Context;
 use crate::member::jobs::{ImageTask, LogResult, LogTask, ReadRequest, Task};
 use crate::member::markers::Marker;
 use crate::member::report::timings::Timings;
@@ -18,6 +18,7 @@ use crate::member::space::Space;
 use crate::member::space::policy::Level;
 use crate::member::space::probe::{Probe, SnapshotSpace};
 use crate::member::state_writer::StateWriter;
+use crate::member::wire::frames::Contents;
 
 /// How soon after a write the end of the log is recorded. That takes two syncs, so a slow disk waits for the time of this many.
 const RECORD_END_DELAY: Duration = Duration::from_secs(1);

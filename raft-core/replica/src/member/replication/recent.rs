@@ -5,8 +5,8 @@ use std::collections::VecDeque;
 use bytes::Bytes;
 use raft_core::{Append, Entry, LogIndex, LogPosition};
 
-use crate::member::context::Contents;
 use crate::member::invariants::{MAX_RECOUNTED, Violation, ensure};
+use crate::member::wire::frames::Contents;
 
 #[derive(Default)]
 pub(crate) struct Recent {

@@ -18,9 +18,9 @@ use raft_core::{
 use super::breaks::Breaks;
 use super::log::Log;
 use super::recent::{Chunk, size};
-use crate::member::context::{Contents, Context};
+use crate::member::context::Context;
 use crate::member::links::Links;
-use crate::member::wire::frames::{Frame, MAX_ENTRIES};
+use crate::member::wire::frames::{Contents, Frame, MAX_ENTRIES};
 use crate::member::wire::packet::{Channel, Packet};
 
 /// How many messages may wait for a follower. Raft repairs the loss of further ones.

@@ -10,6 +10,7 @@ use std::time::Duration;
 use raft_core::{LogIndex, Message, NodeId, Role, Term};
 
 use crate::member::context::Context;
+use crate::member::io::Output;
 use crate::member::report::stats::{FEW_ENTRIES, MemberStatus};
 use crate::member::wire::handshake::Level;
 use crate::member::wire::packet::Packet;
@@ -109,7 +110,7 @@ impl Lag {
             }
             _ => return cx.send(to, Packet::Message(message)),
         };
-        trailer.send(cx, to, message);
+        send_with(cx, to, message, trailer);
     }
 
     /// Also sees the messages that the core ignores: a heartbeat whose round came first on the stream, or any while a sync is stalled.
@@ -211,4 +212,13 @@ fn is_older_release(cx: &Context, peer: NodeId) -> bool {
 fn commit_from_stream(cx: &Context) -> Option<LogIndex> {
     let log = cx.state().log()?;
     (log.verified() > LogIndex(0)).then(|| log.leader_commit())
+}
+
+/// Sends a message, with this trailer if the receiver can read it.
+fn send_with(cx: &mut Context, to: NodeId, message: Message, trailer: Trailer) {
+    let mut packet = cx.gate.add_header(to, Packet::Message(message));
+    if cx.peer_has(to, Level::HISTORY) == Some(true) {
+        trailer.append_to(&mut packet);
+    }
+    cx.outputs.push_back(Output::Send { to, packet });
 }

@@ -39,6 +39,3 @@ pub(crate) struct Fingerprint {
     pub(crate) version: u32,
     pub(crate) hash: u64,
 }
-
-/// Messages that have yet to be sent. The receiver may be this member.
-pub(crate) type Outbox = Vec<(NodeId, Message)>;

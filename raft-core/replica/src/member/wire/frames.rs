@@ -8,9 +8,7 @@ use serde::{Deserialize, Serialize};
 
 use super::cause::Cause;
 use super::comparison;
-use super::goal::Goal;
-use crate::member::admin::Step;
-use crate::member::context::Contents;
+use super::goal::{Goal, Step};
 use crate::sequence::Sequence;
 
 /// Up to this size, the parts of a frame are copied into one.
@@ -18,6 +16,9 @@ const SMALL: usize = 16 << 10;
 
 /// The largest number of entries in a frame.
 pub(crate) const MAX_ENTRIES: usize = 4096;
+
+/// The commands of consecutive entries. A leader's initial entry and a membership change have none.
+pub(crate) type Contents = Vec<Option<Bytes>>;
 
 /// A frame of a stream.
 #[derive(Clone, Debug, PartialEq)]

@@ -1,11 +1,9 @@
-//! What an operator wants to become of a node id.
+//! What an operator wants to become of a node id, and how far that has come.
 
 use raft_core::NodeId;
 use serde::{Deserialize, Serialize};
 
-use crate::member::admin::MemberChange;
-
-/// A [`MemberChange`], or a change of a [read replica](crate::member::membership::learners). That public enum is closed, so it could not gain these variants.
+/// A [`MemberChange`](crate::member::MemberChange), or a change of a [read replica](crate::member::membership::learners). That public enum is closed, so it could not gain these variants.
 ///
 /// Followers forward a goal in postcard, so the order of the variants is fixed.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -29,12 +27,14 @@ impl Goal {
     }
 }
 
-impl From<MemberChange> for Goal {
-    fn from(change: MemberChange) -> Goal {
-        match change {
-            MemberChange::Add(id, address) => Goal::Add(id, address),
-            MemberChange::Remove(id) => Goal::Remove(id),
-            MemberChange::Known(id) => Goal::Known(id),
-        }
-    }
+/// The progress of a membership change.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum Step {
+    /// The change is complete, and stored on a majority.
+    Done,
+    /// The change is in progress. The text says what it waits for.
+    Waiting(String),
+    /// The change is not possible. The text says why.
+    Refused(String),
 }

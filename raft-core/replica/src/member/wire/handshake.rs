@@ -13,8 +13,6 @@ use super::incarnations::Incarnation;
 use super::packet::Packet;
 use crate::files::disk_identity::{DiskId, DiskIdentity};
 use crate::files::disk_record::{Sighting, TermStart};
-use crate::member::context::moves::Successor;
-use crate::member::membership::scaling::{Obstacle, Scaling};
 use crate::member::settings::{Settings, Start};
 
 /// What a release understands. A new rule or message starts only when its receiver has the level for it.
@@ -102,6 +100,40 @@ pub(crate) struct Counter {
     pub(crate) now: Sighting,
     /// Its value when the process started.
     pub(crate) started_at: u64,
+}
+
+/// A successor that the sender of a handshake knows. The next pod of a rollout learns of it this way, because it was not there to see it.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct Successor {
+    pub(crate) id: NodeId,
+    pub(crate) process: u64,
+    pub(crate) remaining_seconds: u8,
+}
+
+/// A node's part in scaling, as its handshakes report it.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) enum Scaling {
+    Off,
+    On,
+    /// No cluster has admitted it yet, and it would join with this address.
+    Joins(String),
+}
+
+/// Why a node that asks to join stays out. Handshakes carry it, so the order of the variants is fixed.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) enum Obstacle {
+    Removed,
+    /// This node, which asks or is asked, does not scale.
+    Off(NodeId),
+    /// The number of permanent voters.
+    NoPermanentMajority(u8),
+    ShortPeerList(NodeId),
+    OlderRelease(NodeId),
+    UnknownRelease(NodeId),
+    TooManyMembers,
+    TooManyIds,
+    /// The node has a place, but its next step [must wait](crate::member::membership::majorities).
+    TooFewRejoined,
 }
 
 /// The latest handshake of each peer, and when it arrived.

@@ -4,12 +4,7 @@
 
 use std::time::Duration;
 
-use raft_core::NodeId;
 use serde::{Deserialize, Serialize};
-
-use super::handshake::Level;
-use super::packet::Packet;
-use crate::member::context::Context;
 
 /// The format is postcard, so the order of variants and fields is fixed. Later releases may append fields.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -41,7 +36,7 @@ impl Probe {
     /// The first byte after the header. No message of the core begins with it.
     pub(crate) const MARK: u8 = 0x7f;
 
-    fn encode(self) -> Vec<u8> {
+    pub(crate) fn encode(self) -> Vec<u8> {
         // Only a sequence without a length cannot be written, and there is none.
         postcard::to_extend(&self, vec![Probe::MARK]).unwrap_or_default()
     }
@@ -49,19 +44,13 @@ impl Probe {
     pub(crate) fn decode(bytes: &[u8]) -> Option<Probe> {
         postcard::from_bytes(bytes.strip_prefix(&[Probe::MARK])?).ok()
     }
-
-    /// Sends this probe, if the receiver can read it.
-    pub(crate) fn send(self, cx: &mut Context, to: NodeId) {
-        if cx.peer_has(to, Level::PROCESS) == Some(true) && cx.gate.uses_headers(to) {
-            cx.send(to, Packet::Datagram(self.encode().into()));
-        }
-    }
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
     use crate::member::wire::header::Header;
+    use crate::member::wire::packet::Packet;
 
     fn probe(kind: Kind, time: Duration) -> Probe {
         let report = Report {

@@ -10,7 +10,6 @@ use raft_core::NodeId;
 
 use super::handshake::Handshake;
 use crate::files::disk_identity::{BootstrapRecord, DiskId, DiskIdentity, DiskStatus};
-use crate::member::identity::rules::{LocalLog, LocalNode};
 
 /// What a transport needs to stop the nodes of a cluster that was [recovered](crate::member::recover).
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -27,14 +26,7 @@ impl Recovery {
     /// makes its sender exit. It is no longer than the request. The request may be a replay from any address, so limit the rate.
     pub fn response(&self, from: NodeId, handshake: &[u8]) -> Option<Bytes> {
         let ((id, own), theirs) = (&*self.0, Handshake::decode(handshake)?.disk_identity);
-        let sender = LocalNode {
-            id: from,
-            disk_identity: &theirs,
-            heals: false,
-            log: LocalLog::Missing,
-            votes: false,
-        };
-        if theirs.status == DiskStatus::Empty || !sender.is_superseded(*id, own) {
+        if theirs.status == DiskStatus::Empty || !supersedes((*id, own), (from, &theirs), false) {
             return None;
         }
         // All releases with handshakes understand this.
@@ -56,4 +48,27 @@ impl Recovery {
         };
         Some(response.encode()).filter(|it| it.len() <= handshake.len())
     }
+}
+
+/// Whether the cluster of the first node is a recovery of that of the second. `old_has_entries` is about the log of the second.
+pub(crate) fn supersedes(
+    (new_id, new): (NodeId, &DiskIdentity),
+    (old_id, old): (NodeId, &DiskIdentity),
+    old_has_entries: bool,
+) -> bool {
+    if new.former_cluster_ids.is_empty()
+        || old.cluster_id == new.cluster_id
+        || old.former_cluster_ids.contains(&new.effective_cluster_id())
+    {
+        return false;
+    }
+    // The survivor or the old node may have had no cluster id at the time of the recovery.
+    let was_left_out = old.cluster_id.is_none()
+        && old_has_entries
+        && new.bootstrap.disk(old_id) == Some(DiskId::NONE);
+    let knows_survivor = old.bootstrap.disk(new_id) == Some(new.disk_id());
+    old.cluster_id
+        .is_some_and(|id| new.former_cluster_ids.contains(&id))
+        || knows_survivor
+        || was_left_out
 }

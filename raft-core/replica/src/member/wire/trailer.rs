@@ -5,14 +5,11 @@
 
 use std::time::Duration;
 
-use raft_core::{LogIndex, Message, NodeId};
+use raft_core::{LogIndex, Message};
 use serde::{Deserialize, Serialize};
 
-use super::handshake::Level;
 use super::header::Header;
 use super::packet::Packet;
-use crate::member::context::Context;
-use crate::member::io::Output;
 
 /// The format is postcard, so the order of variants and fields is fixed. Later releases may append fields.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -49,16 +46,7 @@ pub(crate) fn decode(datagram: &[u8]) -> Option<(Message, Option<(usize, Trailer
 }
 
 impl Trailer {
-    /// Sends a message, with this trailer if the receiver can read it.
-    pub(crate) fn send(self, cx: &mut Context, to: NodeId, message: Message) {
-        let mut packet = cx.gate.add_header(to, Packet::Message(message));
-        if cx.peer_has(to, Level::HISTORY) == Some(true) {
-            self.append_to(&mut packet);
-        }
-        cx.outputs.push_back(Output::Send { to, packet });
-    }
-
-    fn append_to(self, packet: &mut Packet) {
+    pub(crate) fn append_to(self, packet: &mut Packet) {
         if let Packet::Datagram(bytes) = packet
             && let Ok(longer) = postcard::to_extend(&self, Vec::from(bytes.clone()))
         {

@@ -15,6 +15,8 @@ use std::time::Duration;
 use raft_core::{Config, NodeId};
 
 use crate::member::context::Context;
+use crate::member::wire::handshake::Level;
+use crate::member::wire::packet::Packet;
 use crate::member::wire::probe::{Kind, Probe, Report};
 use lease::{Headroom, headroom, suitable_timeout};
 use window::Window;
@@ -150,7 +152,7 @@ impl Distances {
         let is_needed = |id: &NodeId| cx.leads() || cx.votes(*id) == Some(true);
         let peers = cx.state().membership().peers_of(cx.id).filter(is_needed);
         let peers: Vec<_> = peers.filter(|id| !self.is_silent(cx, *id)).collect();
-        peers.into_iter().for_each(|id| probe.send(cx, id));
+        peers.into_iter().for_each(|id| send(cx, id, probe));
     }
 
     /// Datagrams for a host that is switched off wait in the send buffer, where they take the space of heartbeats.
@@ -180,10 +182,17 @@ impl Distances {
             sent_at: probe.sent_at,
             report: self.report_of(cx, cx.id),
         };
-        response.send(cx, from);
+        send(cx, from, response);
         // With jitter, two surveys may arrive less than a period apart.
         if probe.kind == Kind::Survey && cx.state().leader() == Some(from) {
             self.probe_unless_done_within(cx, self.period / 2);
         }
+    }
+}
+
+/// Sends a probe, if the receiver can read it.
+fn send(cx: &mut Context, to: NodeId, probe: Probe) {
+    if cx.peer_has(to, Level::PROCESS) == Some(true) && cx.gate.uses_headers(to) {
+        cx.send(to, Packet::Datagram(probe.encode().into()));
     }
 }

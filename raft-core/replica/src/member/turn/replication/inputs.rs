@@ -7,7 +7,7 @@ use raft_core::{AppendEntries, AppendResult, LogPosition, Message, NodeId, Term}
 use super::Replication;
 use crate::files::StoreError;
 use crate::member::admin::Token;
-use crate::member::context::{Contents, Context};
+use crate::member::context::Context;
 use crate::member::error::Failure;
 use crate::member::jobs::{Finished, ReadResult};
 use crate::member::leadership::LeadershipState;
@@ -17,6 +17,7 @@ use crate::member::replication::recent::Chunk;
 use crate::member::replication::send_queues;
 use crate::member::snapshot::missing;
 use crate::member::state_writer::StateWriter;
+use crate::member::wire::frames::Contents;
 use crate::member::wire::packet::LinkEvent;
 use crate::request::Submission;
 

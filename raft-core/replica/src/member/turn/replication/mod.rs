@@ -18,9 +18,9 @@ use tracing::{info, warn};
 use super::contents::LogContents;
 use crate::files::disk_identity::DiskIdentity;
 use crate::files::snapshots::Kind;
-use crate::member::admin::{CompactError, Step};
+use crate::member::admin::CompactError;
 use crate::member::comparison::Comparisons;
-use crate::member::context::{Contents, Context, DatabaseState};
+use crate::member::context::{Context, DatabaseState};
 use crate::member::directory::Directory;
 use crate::member::error::Failure;
 use crate::member::io::{News, Notice};
@@ -43,7 +43,8 @@ use crate::member::space::Space;
 use crate::member::space::policy::{Cleanup, Usage};
 use crate::member::state_writer::StateWriter;
 use crate::member::status::health::Health;
-use crate::member::wire::goal::Goal;
+use crate::member::wire::frames::Contents;
+use crate::member::wire::goal::{Goal, Step};
 
 /// The components that depend on the log. They are replaced together when the member starts over as a new disk.
 pub(crate) struct Replication {
