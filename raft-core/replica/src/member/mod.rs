@@ -36,6 +36,7 @@ mod plausibility;
 mod random;
 mod replication;
 mod report;
+mod reserve;
 mod settings;
 mod snapshot;
 mod space;

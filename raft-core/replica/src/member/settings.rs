@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use raft_core::{Config, LogPosition, NodeId};
 
-use super::space::policy::Reserve;
+use super::reserve::Reserve;
 use crate::MAX_COMMAND;
 
 /// A bound on the headers around a packet's commands. The sizes of its entries take up to 20 KiB.

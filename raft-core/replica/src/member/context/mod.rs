@@ -1,6 +1,7 @@
 //! The core, the time and the outputs, which every part of a member uses.
 
 pub(super) mod clocks;
+pub(super) mod committed_terms;
 pub(super) mod gate;
 pub(super) mod latency;
 pub(super) mod moves;
@@ -16,7 +17,6 @@ use raft_core::{
 };
 use rand_core::Rng;
 
-use super::identity::divergence::CommittedTerms;
 use super::io::{Notice, Output};
 use super::jobs::{ImageTask, Job, Task};
 use super::markers::Marker;
@@ -25,6 +25,7 @@ use super::wire::frames::Contents;
 use super::wire::handshake::{Handshakes, Level};
 use super::wire::packet::Packet;
 use clocks::Clocks;
+use committed_terms::CommittedTerms;
 use gate::Gate;
 use latency::Latencies;
 use moves::Moves;

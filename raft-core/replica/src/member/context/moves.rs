@@ -13,7 +13,6 @@ use raft_core::NodeId;
 
 use super::gate::Gate;
 use crate::member::context::Context;
-use crate::member::directory::Directory;
 use crate::member::markers::Marker;
 use crate::member::wire::handshake::{Handshake, Successor};
 
@@ -133,9 +132,9 @@ impl Moves {
 /// get one.
 pub(crate) fn admit(
     cx: &mut Context,
-    directory: &mut Directory,
     from: NodeId,
     handshake: &Handshake,
+    tell_transport: impl FnOnce(&mut Context),
 ) -> bool {
     if cx.moves.is_successor(from, handshake) {
         cx.mark(Marker::DetourUsed);
@@ -145,7 +144,7 @@ pub(crate) fn admit(
         cx.mark(Marker::DetourRefused);
         cx.warn_of_drop("unconfigured_address", Some(from));
         let restart = cx.moves.0.remove_entry(&from);
-        directory.follow_moves(cx);
+        tell_transport(cx);
         cx.moves.0.extend(restart);
     }
     false

@@ -48,7 +48,7 @@
 
 mod announcer;
 mod capacity;
-pub(super) mod divergence;
+mod divergence;
 mod history;
 mod reset;
 mod restart;
@@ -65,6 +65,7 @@ use std::time::Duration;
 
 use raft_core::{LogIndex, LogPosition, Membership, NodeId};
 
+use super::context::committed_terms::CommittedTerms;
 use super::context::{Context, moves};
 use super::directory::Directory;
 use super::error::Failure;
@@ -82,7 +83,7 @@ use crate::files::disk_identity::{DiskIdentity, DiskStatus};
 use crate::files::disk_record::DiskRecord;
 use announcer::Announcer;
 use capacity::Capacity;
-use divergence::{CommittedTerms, Conflicts};
+use divergence::Conflicts;
 use reset::DiskReset;
 use restart::RestartWait;
 use rollback::Rollback;
@@ -291,7 +292,9 @@ impl Admission {
             return None;
         }
         self.wake();
-        if route == Route::Detour && !moves::admit(cx, directory, from, &handshake) {
+        if route == Route::Detour
+            && !moves::admit(cx, from, &handshake, |cx| directory.follow_moves(cx))
+        {
             return None;
         }
         let decision = self

@@ -6,7 +6,6 @@
 use raft_core::NodeId;
 use tracing::{info, warn};
 
-use super::divergence::CommittedTerms;
 use super::reset::DiskReset;
 use super::restart::RestartWait;
 use super::rollback::Rollback;
@@ -15,6 +14,7 @@ use super::{Admission, NewCore, Pending, local_node};
 use crate::files::StoreError;
 use crate::files::disk_identity::{BootstrapRecord, DiskIdentity, DiskStatus};
 use crate::member::context::Context;
+use crate::member::context::committed_terms::CommittedTerms;
 use crate::member::directory::Directory;
 use crate::member::io::{News, Notice};
 use crate::member::markers::Marker;

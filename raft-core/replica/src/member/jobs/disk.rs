@@ -18,7 +18,7 @@ use crate::member::jobs::{
     ComparisonResult, Done, Finished, ImageTask, Job, Lane, LogResult, LogTask, ReadResult,
     Received, Renew, Task, TransferTask,
 };
-use crate::member::space::policy::Reserve;
+use crate::member::reserve::Reserve;
 
 /// The files of a member. It runs the jobs of all lanes but [`Lane::Apply`].
 #[derive(Debug)]

@@ -15,16 +15,32 @@ use crate::member::links::Links;
 use crate::member::markers::Marker;
 use crate::member::random::Random;
 use crate::member::space::{Space, Verdict};
-use crate::member::turn::contents::RequestChecks;
 use crate::member::wire::frames::Frame;
 use crate::member::wire::handshake::Level;
 use crate::member::wire::packet::Channel;
 use crate::request::Submission;
 use crate::sequence::Proposed;
 use crate::stamp::{Clock, Stamp};
+use crate::{Replica, Storage};
 
 /// How many requests share a proposal at most.
 const MAX_PROPOSED: usize = 256;
+
+/// The checks of a request that need the type of the state machine.
+#[derive(Clone, Copy)]
+pub(crate) struct RequestChecks {
+    pub(crate) can_read: fn(&[u8]) -> bool,
+    pub(crate) shrinks: fn(&[u8]) -> bool,
+}
+
+impl RequestChecks {
+    pub(crate) fn of<S: Storage>() -> RequestChecks {
+        RequestChecks {
+            can_read: Replica::<S>::can_read,
+            shrinks: crate::request::shrinks::<S>,
+        }
+    }
+}
 
 pub(crate) struct Requests {
     /// Each request, with the member whose caller has sent it.
@@ -198,7 +214,8 @@ impl Requests {
             }
             let (batched, bytes) = ((self.uncommitted - before) as u64, request.bytes.len());
             let is_deletion = || (self.checks.shrinks)(&request.bytes);
-            match space.admit_request(cx, log, batched, bytes as u64, is_deletion) {
+            let is_hang_unnoticed = || log.hangs(cx) && log.unsynced() == 0;
+            match space.admit_request(cx, batched, bytes as u64, is_deletion, is_hang_unnoticed) {
                 Verdict::Propose => {}
                 Verdict::Reject => continue,
                 Verdict::Wait => {

@@ -29,16 +29,17 @@ pub(super) mod send;
 
 use raft_core::{AppendEntries, Event, LogIndex, LogPosition, NodeId, Term};
 
+use super::context::committed_terms::may_accept_snapshot;
 use super::context::{Context, DatabaseState};
 use super::directory::Directory;
-use super::identity::divergence::may_accept_snapshot;
 use super::jobs::Finished;
 use super::links::Links;
 use super::plausibility::accepts_term;
 use super::replication::applier::Applier;
 use super::replication::log::Log;
+use super::reserve::Role;
 use super::space::Space;
-use super::space::policy::{Level, Role};
+use super::space::policy::Level;
 use super::space::probe::SnapshotSpace;
 use super::wire::frames::Note;
 use crate::files::StoreError;

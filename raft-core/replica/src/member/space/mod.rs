@@ -34,10 +34,10 @@ use super::context::Context;
 use super::leadership::LeadershipState;
 use super::links::Links;
 use super::markers::Marker;
-use super::replication::log::Log;
+use super::reserve::Role;
 use super::wire::frames::Note;
 use peers::{FULL_NOTE_LIFETIME, Peers};
-use policy::{Decision, Level, Role, Usage};
+use policy::{Decision, Level, Usage};
 
 /// How often a follower that drops entries still lets the leader learn where its log ends. Each time, the leader resends entries.
 const PROGRESS_REPORT_INTERVAL: Duration = Duration::from_secs(4);
@@ -113,10 +113,10 @@ impl Space {
     pub(crate) fn admit_request(
         &mut self,
         cx: &Context,
-        log: &Log,
         batched: u64,
         bytes: u64,
         is_deletion: impl Fn() -> bool,
+        is_hang_unnoticed: impl Fn() -> bool,
     ) -> Verdict {
         let verdict = match self.usage.decide(Role::Leader, batched + bytes) {
             // A full follower would have to store this entry before any later deletion could be committed.
@@ -128,7 +128,7 @@ impl Space {
             // Only one request at a time may use the reserve.
             _ if batched > 0 => Verdict::Wait,
             // A disk that hangs frees no space. The core notices the hang only through an unsynced entry, and then steps down.
-            _ if log.hangs(cx) && log.unsynced() == 0 => Verdict::Propose,
+            _ if is_hang_unnoticed() => Verdict::Propose,
             Decision::Wait => Verdict::Wait,
             Decision::AcceptIfEssential if is_deletion() => {
                 cx.mark(Marker::DeletionUsesReserve);

@@ -12,7 +12,7 @@ use crate::files::snapshots::Snapshot;
 use crate::log::Outline;
 use crate::member::context::DatabaseState;
 use crate::member::jobs::Applied;
-use crate::{Replica, Storage};
+use crate::member::replication::requests::RequestChecks;
 
 pub(crate) struct DiskContents {
     pub(crate) state: HardState,
@@ -61,22 +61,6 @@ impl LogContents {
                 ..self.applied
             },
             ..*self
-        }
-    }
-}
-
-/// The checks of a request that need the type of the state machine.
-#[derive(Clone, Copy)]
-pub(crate) struct RequestChecks {
-    pub(crate) can_read: fn(&[u8]) -> bool,
-    pub(crate) shrinks: fn(&[u8]) -> bool,
-}
-
-impl RequestChecks {
-    pub(crate) fn of<S: Storage>() -> RequestChecks {
-        RequestChecks {
-            can_read: Replica::<S>::can_read,
-            shrinks: crate::request::shrinks::<S>,
         }
     }
 }
