@@ -14,8 +14,9 @@
 //! - The *bootstrap record* lists the first disk of each node id. Its hash is the *cluster id*.
 //! - The log holds an *incarnation* for each node id, which rises whenever that id moves to a new disk.
 //!
-//! Members exchange these facts in [handshakes](super::wire::handshake). Every other packet has a [header](super::wire::header) with the cluster id and the incarnations of
-//! both ends, and the [gate](super::context::gate) drops it if it comes from another cluster or a replaced disk, or is addressed to another incarnation.
+//! Members exchange these facts in [handshakes](super::wire::handshake). Every other packet has a [header](super::wire::header) with the
+//! cluster id and the incarnations of both ends, and the [gate](super::context::gate) drops it if it comes from another cluster or a
+//! replaced disk, or is addressed to another incarnation.
 //!
 //! A disk is *admitted* once the bootstrap record or a committed incarnation names it. Until then, its member takes no part in Raft, and
 //! only sends handshakes. If all configured nodes are empty, they bootstrap. Otherwise its handshakes ask to rejoin.
@@ -39,7 +40,7 @@
 //! 7. A member keeps the files of a refused directory at least until their own cluster has admitted it again, and never heals one that
 //!    may hold the only copy of acknowledged writes.
 //! 8. The core sees no message of a process whose handshake this member has not checked. Only 0.1.0, which sends none, is exempt.
-//! 9. A process at an unconfigured address takes part only if it [succeeds](super::context::moves) one that has stopped in order.
+//! 9. A process at an unconfigured address takes part only if it [succeeds](moves) one that has stopped in order.
 //!
 //! An old copy has the right disk id, so these rules do not stop it. [`rollback`] and [`restart`] detect most old copies, and
 //! [`divergence`] limits the damage of the others. `docs/healing.md` in raft-core lists what remains undetected.

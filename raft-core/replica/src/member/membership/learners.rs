@@ -1,8 +1,8 @@
 //! Read replicas: members that stay learners until an operator promotes them.
 //!
 //! To the core, a read replica is an ordinary learner. What sets it apart from a node that is about to vote is a *mark* on its node id,
-//! which the log stores with the [incarnations](crate::member::wire::incarnations). So every later leader knows it, and it outlasts snapshots,
-//! replacement disks and recoveries. These invariants hold:
+//! which the log stores with the [incarnations](crate::member::wire::incarnations). So every later leader knows it, and it outlasts
+//! snapshots, replacement disks and recoveries. These invariants hold:
 //!
 //! - The mark is in the log before the node is a member, and leaves it before the node is a voter.
 //! - Only [`Goal::Promote`], an addition after a removal, or a recovery on the replica itself removes the mark.

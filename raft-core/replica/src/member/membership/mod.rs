@@ -4,8 +4,8 @@
 //! apart](super::identity) it needs its incarnation. Both must be the same on all members, so the leader writes them to the log as ordinary
 //! entries. The state machine never sees these entries.
 //!
-//! - [`directory`](super::directory) follows them through appends, truncations and snapshots, and keeps the transport's list of peers. [`record`](super::wire::record) and
-//!   [`incarnations`](super::wire::incarnations) define their content.
+//! - [`directory`](super::directory) follows them through appends, truncations and snapshots, and keeps the transport's list of peers.
+//!   [`record`](super::wire::record) and [`incarnations`](super::wire::incarnations) define their content.
 //! - [`changes`] carries out an operator's `add` and `remove`. Each request names its [`goal`](super::wire::goal).
 //! - [`learners`] adds and promotes read replicas.
 //! - [`healer`] replaces a lost disk without an operator, and carries out the decisions of [`scaling`].

@@ -4,9 +4,9 @@
 //! a voter and use up the tolerance for failures. With [`Settings::auto_scale`](crate::member::Settings::auto_scale), the leader makes these
 //! changes itself. They are ordinary additions and removals, so a wrong guess costs a transfer of the state, and never a write.
 //!
-//! The log marks such a member as an *extra node*, next to its [incarnation](crate::member::wire::incarnations). An extra node that has left looks like
-//! any node id that waits for a replacement disk, so it returns through [self-healing](super::healer): as a new incarnation, whatever its
-//! volume holds. These invariants hold:
+//! The log marks such a member as an *extra node*, next to its [incarnation](crate::member::wire::incarnations). An extra node that has
+//! left looks like any node id that waits for a replacement disk, so it returns through [self-healing](super::healer): as a new
+//! incarnation, whatever its volume holds. These invariants hold:
 //!
 //! - Only an extra node is removed for its silence. An initial member or a read replica is never one.
 //! - The other voters, the *permanent* ones, [stay a majority](super::majorities).

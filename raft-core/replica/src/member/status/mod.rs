@@ -1,11 +1,11 @@
 //! What a member reports to its driver and to operators.
 //!
-//! There are two kinds of report. The [`view`](super::report::view) holds the role and the lease, and the application relies on it to decide whether it
-//! may act as the leader. So the [`publisher`] shows a term or a vote only when it is durable, and shows the end of a lease before any peer
-//! can learn of it.
+//! There are two kinds of report. The [`View`](super::View) holds the role and the lease, and the application relies on it to decide
+//! whether it may act as the leader. So the [`publisher`] shows a term or a vote only when it is durable, and shows the end of a lease
+//! before any peer can learn of it.
 //!
-//! Everything else is for operators: [`stats`](super::report::stats), the log events in [`counters`], the diagnosis in [`health`], and each member's [`lag`].
-//! Safety depends on none of these. Their names appear in logs, metrics and JSON, and are stable.
+//! Everything else is for operators: the [`Stats`](super::Stats), the log events in [`counters`], the diagnosis in [`health`], and each
+//! member's [`lag`]. Safety depends on none of these. Their names appear in logs, metrics and JSON, and are stable.
 
 pub(super) mod counters;
 pub(super) mod health;

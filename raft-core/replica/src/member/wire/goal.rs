@@ -3,7 +3,8 @@
 use raft_core::NodeId;
 use serde::{Deserialize, Serialize};
 
-/// A [`MemberChange`](crate::member::MemberChange), or a change of a [read replica](crate::member::membership::learners). That public enum is closed, so it could not gain these variants.
+/// A [`MemberChange`](crate::member::MemberChange), or a change of a [read replica](crate::member::membership::learners). That public enum
+/// is closed, so it could not gain these variants.
 ///
 /// Followers forward a goal in postcard, so the order of the variants is fixed.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]

@@ -21,8 +21,9 @@ pub enum Channel {
 /// Data for another member. A transport needs only [`channel`](Packet::channel), [`to_bytes`](Packet::to_bytes) and
 /// [`from_bytes`](Packet::from_bytes). New features of the member are new frames, so they change no transport.
 ///
-/// A transport must carry packets of up to [`Limits::largest_packet`](crate::member::Limits::largest_packet) bytes. If it cannot, it must report
-/// the link as [broken](LinkEvent::Broken), and the status then says that [nothing commits](crate::member::LogStatus::cannot_commit).
+/// A transport must carry packets of up to [`Limits::largest_packet`](crate::member::Limits::largest_packet) bytes. If it cannot, it must
+/// report the link as [broken](LinkEvent::Broken), and the status then says that [nothing
+/// commits](crate::member::LogStatus::cannot_commit).
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Packet {
     /// A message of the core without entries.

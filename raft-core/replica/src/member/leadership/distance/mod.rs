@@ -1,8 +1,9 @@
 //! Measures each voter's *distance*: the round trip in which it reaches a majority. A leader needs that long to commit an entry or to
 //! renew its lease.
 //!
-//! A leader knows its own distance from its heartbeats. Followers exchange no such messages, so they must [probe](crate::member::wire::probe) each other. They do
-//! that only while the leader surveys them, or while there is no leader, so a healthy cluster on fast links sends no probes.
+//! A leader knows its own distance from its heartbeats. Followers exchange no such messages, so they must
+//! [probe](crate::member::wire::probe) each other. They do that only while the leader surveys them, or while there is no leader, so a
+//! healthy cluster on fast links sends no probes.
 //!
 //! [`slow_link`](super::slow_link) decides what follows from the distances. Safety depends on none of them.
 
