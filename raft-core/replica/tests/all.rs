@@ -7,4 +7,5 @@
 
 #[cfg(feature = "kv")]
 mod kv;
+mod layers;
 mod replica;

@@ -1,0 +1,216 @@
+//! Fixes which part of `src/member/` may import which.
+//!
+//! The compiler accepts import cycles between the modules of a crate, and a module in a cycle cannot be read or changed without all the
+//! others. So the folders and top-level files have an order, and each may name only those before it. Comments may link to anything.
+
+use std::collections::BTreeMap;
+use std::fs;
+use std::path::Path;
+
+/// From the bottom to the top. The modules of one layer do not import each other.
+const LAYERS: &[&[&str]] = &[
+    // Values and formats.
+    &["error", "invariants", "markers", "random", "reserve"],
+    &["settings"],
+    &["wire"],
+    // What a member exchanges with its driver.
+    &["admin", "report"],
+    &["jobs"],
+    &["io"],
+    // What the components share.
+    &["context", "inbox"],
+    &["links", "plausibility", "state_writer"],
+    // The components.
+    &["directory", "leadership"],
+    &["space"],
+    &["comparison", "replication"],
+    &["snapshot"],
+    &["membership"],
+    &["identity", "status"],
+    // Their owner, and what builds and drives it.
+    &["turn"],
+    &["startup"],
+    &["inline"],
+    // `*` stands for all modules at once, after a glob import or a new name for `member`.
+    &["*"],
+    &["tests"],
+];
+
+fn layer(module: &str) -> usize {
+    let layer = LAYERS.iter().position(|it| it.contains(&module));
+    layer.unwrap_or_else(|| panic!("add `{module}` to LAYERS"))
+}
+
+/// The words and punctuation of Rust code, without line comments and literals. `::` is one token.
+fn tokens(mut code: &str) -> Vec<&str> {
+    let is_word = |it: char| it.is_alphanumeric() || it == '_';
+    let mut tokens = Vec::new();
+    while let Some(first) = code.chars().next() {
+        let (length, is_token) = match code.as_bytes() {
+            [b'/', b'/', ..] => (code.find('\n').unwrap_or(code.len()), false),
+            [b'"', ..] => (string_length(code), false),
+            [b'\'', b'\\', _, b'\'', ..] => (4, false),
+            [b'\'', _, b'\'', ..] => (3, false),
+            [b':', b':', ..] => (2, true),
+            _ if is_word(first) => (code.find(|it| !is_word(it)).unwrap_or(code.len()), true),
+            _ => (first.len_utf8(), !first.is_whitespace()),
+        };
+        tokens.extend(is_token.then_some(&code[..length]));
+        code = &code[length..];
+    }
+    tokens
+}
+
+fn string_length(code: &str) -> usize {
+    let mut end = 1;
+    while code.as_bytes()[end] != b'"' {
+        end += 1 + usize::from(code.as_bytes()[end] == b'\\');
+    }
+    end + 1
+}
+
+/// Consumes the path at the start of `tokens`, and returns one path for each item of its groups.
+fn read_paths<'a>(tokens: &mut &[&'a str], mut path: Vec<&'a str>) -> Vec<Vec<&'a str>> {
+    while let Some(&token) = tokens.split_off_first() {
+        if token == "{" {
+            let mut paths = Vec::new();
+            while tokens[0] != "}" {
+                paths.extend(read_paths(tokens, path.clone()));
+                *tokens = tokens.strip_prefix(&[","]).unwrap_or(tokens);
+            }
+            *tokens = &tokens[1..];
+            return paths;
+        }
+        match token {
+            "crate" => path = vec!["crate"],
+            "super" => _ = path.pop(),
+            "self" => {}
+            name => path.push(name),
+        }
+        match *tokens {
+            ["::", rest @ ..] => *tokens = rest,
+            ["as", _, rest @ ..] => {
+                *tokens = rest;
+                break;
+            }
+            _ => break,
+        }
+    }
+    vec![path]
+}
+
+/// The paths that begin with `crate`, `super` or `self` anywhere in the code of a module, made absolute.
+fn paths<'a>(module: &[&'a str], code: &'a str) -> Vec<Vec<&'a str>> {
+    let (tokens, mut module, mut paths) = (tokens(code), module.to_vec(), Vec::new());
+    // For each open brace, whether it begins a module, which changes the meaning of `super`.
+    let mut braces = Vec::new();
+    let mut rest = &tokens[..];
+    while !rest.is_empty() {
+        match rest {
+            ["crate" | "super" | "self", "::", ..] | ["super", "as", ..] => {
+                paths.extend(read_paths(&mut rest, module.clone()));
+                continue;
+            }
+            ["mod", name, "{", ..] => {
+                module.push(name);
+                braces.push(true);
+                rest = &rest[2..];
+            }
+            ["pub", "(", "in", ..] => rest = &rest[3..],
+            ["{", ..] => braces.push(false),
+            ["}", ..] if braces.pop().unwrap() => _ = module.pop(),
+            _ => {}
+        }
+        rest = &rest[1..];
+    }
+    paths
+}
+
+/// For each name that `member/mod.rs` imports or re-exports, the module that it comes from.
+fn reexports(code: &str) -> BTreeMap<&str, &str> {
+    let (tokens, mut names) = (tokens(code), BTreeMap::new());
+    for statement in tokens.split(|it| *it == ";") {
+        if let Some(start) = statement.iter().position(|it| *it == "use") {
+            for path in read_paths(&mut &statement[start + 1..], Vec::new()) {
+                names.insert(path[path.len() - 1], path[0]);
+            }
+        }
+    }
+    names
+}
+
+/// The other folders and top-level files that a file names. `file` is relative to `member/`.
+fn imports(file: &str, code: &str, reexports: &BTreeMap<&str, &str>) -> Vec<String> {
+    let names = file.trim_end_matches(".rs").split('/');
+    let module = ["crate", "member"].into_iter().chain(names);
+    let module: Vec<_> = module.filter(|it| *it != "mod").collect();
+    let imported = |path: Vec<&str>| match path[..] {
+        ["crate", "member"] | ["crate", "member", "*"] => Some("*".to_owned()),
+        ["crate", "member", name, ..] => Some((*reexports.get(name).unwrap_or(&name)).to_owned()),
+        _ => None,
+    };
+    let imports = paths(&module, code).into_iter().filter_map(imported);
+    imports.filter(|it| it != module[2]).collect()
+}
+
+/// The files under a folder, relative to it.
+fn files(folder: &Path) -> Vec<String> {
+    let mut names = Vec::new();
+    for path in fs::read_dir(folder).unwrap().map(|it| it.unwrap().path()) {
+        let name = path.file_name().unwrap().to_str().unwrap();
+        match path.is_dir() {
+            true => names.extend(files(&path).iter().map(|it| format!("{name}/{it}"))),
+            false => names.extend(name.ends_with(".rs").then(|| name.to_owned())),
+        }
+    }
+    names
+}
+
+#[test]
+fn each_part_of_the_member_imports_only_lower_layers() {
+    let member = Path::new(env!("CARGO_MANIFEST_DIR")).join("../src/member");
+    let read = |file: &str| fs::read_to_string(member.join(file)).unwrap();
+    let (root, files) = (read("mod.rs"), files(&member));
+    let reexports = reexports(&root);
+    let part = |file: &str| file.split(['/', '.']).next().unwrap().to_owned();
+    let mut violations = Vec::new();
+    for file in files.iter().filter(|it| *it != "mod.rs") {
+        let own = layer(&part(file));
+        for import in imports(file, &read(file), &reexports) {
+            if layer(&import) >= own {
+                violations.push(format!("{file} imports {import}"));
+            }
+        }
+    }
+    assert!(
+        violations.is_empty(),
+        "move the imported item down, or its user up: {violations:#?}"
+    );
+    for module in LAYERS.concat() {
+        let exists = module == "*" || files.iter().any(|it| part(it) == module);
+        assert!(exists, "remove `{module}` from LAYERS");
+    }
+}
+
+#[test]
+fn every_form_of_import_is_seen() {
+    let reexports = reexports("mod turn; pub use turn::Member; pub use io::{Input, Output};");
+    for (code, expected) in [
+        ("use crate::member::turn::Member;", &["turn"][..]),
+        ("use super::super::turn;", &["turn"]),
+        ("use super::{packet, super::turn::{self, A}};", &["turn"; 2]),
+        ("use crate::{a, member::{io as b, turn}};", &["io", "turn"]),
+        ("use crate::member::{Member, Output};", &["turn", "io"]),
+        ("fn f() { super::super::Member::new::<u8>() }", &["turn"]),
+        ("use super::super::*;", &["*"]),
+        ("use crate::member as m;", &["*"]),
+        ("pub(in crate::member) fn f() {}", &[]),
+        ("mod a { use super::super::io; }", &[]),
+        ("mod a { fn f() {} } use super::super::io;", &["io"]),
+        ("f('\"', \"\\\" {\"); use super::super::io;", &["io"]),
+        ("// crate::member::io\nf(\"crate::member::io\")", &[]),
+    ] {
+        let imports = imports("wire/header.rs", code, &reexports);
+        assert_eq!(imports, expected, "{code}");
+    }
+}
