@@ -1,5 +1,6 @@
 //! The core, the time and the outputs, which every part of a member uses.
 
+pub(super) mod backing;
 pub(super) mod clocks;
 pub(super) mod committed_terms;
 pub(super) mod gate;
@@ -12,8 +13,8 @@ use std::time::Duration;
 
 use raft_core::trace::What;
 use raft_core::{
-    Action, Event, LogPosition, Message, Node, NodeId, Part, Progress, ProposalRefusal, Protocol,
-    Role, RoleKind, State,
+    Action, Event, Message, Node, NodeId, Part, Progress, ProposalRefusal, Protocol, Role,
+    RoleKind, State,
 };
 use rand_core::Rng;
 
@@ -24,6 +25,7 @@ use super::settings::Settings;
 use super::wire::frames::Contents;
 use super::wire::handshake::{Handshakes, Level};
 use super::wire::packet::Packet;
+use backing::Backing;
 use clocks::Clocks;
 use committed_terms::CommittedTerms;
 use gate::Gate;
@@ -31,23 +33,6 @@ use latency::Latencies;
 use moves::Moves;
 
 pub(crate) type Core = Node<Box<dyn Rng + Send>, Duration, Contents>;
-
-/// Whether the state machine is a [`Database`](crate::Database), and whether the member can rebuild its state from its own files.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum DatabaseState {
-    None,
-    Present,
-    /// The member needs an export that includes this entry.
-    Missing {
-        needs: LogPosition,
-    },
-}
-
-impl DatabaseState {
-    pub(crate) fn is_missing(self) -> bool {
-        matches!(self, DatabaseState::Missing { .. })
-    }
-}
 
 pub(crate) struct Context {
     pub(crate) id: NodeId,
@@ -60,7 +45,7 @@ pub(crate) struct Context {
     pub(crate) moves: Moves,
     pub(crate) committed_terms: CommittedTerms,
     pub(crate) latencies: Latencies,
-    pub(crate) database: DatabaseState,
+    pub(crate) backing: Backing,
     /// What the handshakes say about this member's exports.
     pub(crate) cannot_export: bool,
     pub(crate) outputs: VecDeque<Output>,
@@ -81,7 +66,7 @@ impl Context {
             moves: Moves::default(),
             committed_terms: CommittedTerms::default(),
             latencies: Latencies::default(),
-            database: DatabaseState::None,
+            backing: Backing::IMAGES,
             cannot_export: false,
             outputs: VecDeque::new(),
             markers: Cell::default(),
@@ -107,10 +92,6 @@ impl Context {
     /// Whether a peer has this protocol level. `None` until its handshake has arrived, which never happens with 0.1.0.
     pub(crate) fn peer_has(&self, peer: NodeId, level: Level) -> Option<bool> {
         Some(self.handshakes.get(&peer)?.0.level() >= level)
-    }
-
-    pub(crate) fn uses_database(&self) -> bool {
-        self.database != DatabaseState::None
     }
 
     pub(crate) fn leads(&self) -> bool {
@@ -207,12 +188,9 @@ impl Context {
         self.outputs.push_back(Output::Run(Job(task)));
     }
 
-    /// Runs a task that must not wait behind the export of a database, which may hang.
+    /// Writes a snapshot, or removes files.
     pub(crate) fn change_files(&mut self, task: ImageTask) {
-        self.run(match self.uses_database() {
-            true => Task::BesideExport(task),
-            false => Task::Image(task),
-        });
+        self.run(self.backing.file_task(task));
     }
 
     pub(crate) fn notify(&mut self, notice: Notice) {

@@ -35,9 +35,9 @@ impl Capacity {
 
     pub(crate) fn measured(&mut self, cx: &mut Context, directory: u64) {
         self.directory = directory;
-        match cx.uses_database() {
-            true => cx.run(Task::MeasureDatabase),
-            false => self.database_measured(cx, None),
+        match cx.backing.measuring_task() {
+            Some(task) => cx.run(task),
+            None => self.database_measured(cx, None),
         }
     }
 

@@ -160,7 +160,7 @@ pub(super) fn reason(
 }
 
 fn no_leader(cx: &Context) -> Reason {
-    match cx.uses_database() {
+    match cx.backing.can_be_salvaged() {
         true => Reason::NoLeaderForDatabase,
         false => Reason::NoLeader,
     }

@@ -13,9 +13,6 @@ use crate::member::wire::record::is_addresses;
 
 /// How often a state machine on disk makes its state durable. After a crash, it applies the entries since then again.
 const SAVE_INTERVAL: Duration = Duration::from_secs(1);
-/// How long the commits of a database stay unsynced at most. The log has their entries, so this only limits the replay after a crash, and
-/// what is lost together with all data directories.
-const SYNC_INTERVAL: Duration = Duration::from_secs(10);
 
 pub(crate) struct Applier {
     /// The last entry that the state machine has been given.
@@ -28,7 +25,7 @@ pub(crate) struct Applier {
     /// The snapshots that it has yet to load.
     loading: Vec<LogPosition>,
     unsaved_since: Option<Duration>,
-    unsynced_since: Option<Duration>,
+    sync_at: Option<Duration>,
     batch_delay: BatchDelay,
     /// Whether the driver may be holding back jobs until an urgent one follows.
     owes_urgent_job: bool,
@@ -43,7 +40,7 @@ impl Applier {
             members: None,
             loading: Vec::new(),
             unsaved_since: None,
-            unsynced_since: None,
+            sync_at: None,
             batch_delay: BatchDelay::default(),
             owes_urgent_job: false,
         }
@@ -99,8 +96,8 @@ impl Applier {
         self.backlog += bytes;
         self.given = self.given.max(through);
         self.unsaved_since.get_or_insert(cx.now);
-        if cx.uses_database() {
-            self.unsynced_since.get_or_insert(cx.now);
+        if let Some(interval) = cx.backing.sync_interval() {
+            self.sync_at.get_or_insert(cx.now + interval);
         }
         let limits = cx.settings.limits;
         let is_awaited = self.backlog >= limits.backlog.min(limits.uncommitted) / 2;
@@ -121,10 +118,7 @@ impl Applier {
     fn give(&mut self, cx: &mut Context, committed: Committed) {
         self.owes_urgent_job = committed.may_wait;
         if !committed.may_wait && !cx.leads() {
-            match cx.uses_database() {
-                true => self.batch_delay.start_for_database(cx),
-                false => self.batch_delay.start(cx),
-            }
+            self.batch_delay.start_for_state_machine(cx);
         }
         cx.run(Task::Apply(ApplyTask::Entries(committed)));
     }
@@ -172,8 +166,7 @@ impl Applier {
         {
             cx.run(Task::Apply(ApplyTask::Save));
         }
-        let is_due = |at: &mut Duration| cx.since(*at) >= SYNC_INTERVAL;
-        if self.unsynced_since.take_if(is_due).is_some() {
+        if self.sync_at.take_if(|at| *at <= cx.now).is_some() {
             cx.run(Task::Apply(ApplyTask::Sync));
         }
     }

@@ -6,8 +6,6 @@ use crate::member::context::Context;
 
 /// The longest delay. It is also at most a tenth of the heartbeat interval.
 const MAX_DELAY: Duration = Duration::from_millis(5);
-/// A follower's database waits this many times as long, because each batch costs it a commit of several pages.
-const DATABASE_FACTOR: u32 = 5;
 
 fn delay(cx: &Context) -> Duration {
     MAX_DELAY.min(cx.settings.config.heartbeat_interval() / 10)
@@ -26,9 +24,9 @@ impl BatchDelay {
         self.ends = cx.now + delay(cx);
     }
 
-    /// The same, if the receiver is a database.
-    pub(super) fn start_for_database(&mut self, cx: &Context) {
-        self.ends = cx.now + DATABASE_FACTOR * delay(cx);
+    /// The same, if the receiver is the state machine.
+    pub(super) fn start_for_state_machine(&mut self, cx: &Context) {
+        self.ends = cx.now + cx.backing.batch_delays() * delay(cx);
     }
 
     /// Turns the delay off for a while, because a client at the receiver has begun a write or a read.

@@ -67,11 +67,7 @@ impl Snapshots {
             capacity: self.capacity.unwrap_or(u64::MAX),
             free: log.free(),
             log: log.bytes(),
-            // The policy keeps twice this much free. For a database, that is a margin for its own overhead.
-            snapshot: match cx.uses_database() {
-                true => cx.settings.limits.reserve().whole() / 2,
-                false => snapshot,
-            },
+            snapshot: cx.backing.planned_snapshot(cx.settings.limits, snapshot),
             growth: self.compaction.growth(),
             unsynced,
             waiting: 0,
@@ -84,12 +80,12 @@ impl Snapshots {
 
     /// Checks whether an export would fit, unless a transfer takes space for the moment.
     pub(super) fn watch_export_size(&mut self, cx: &Context, log: &Log, applier: &Applier) {
-        let is_steady = cx.uses_database()
+        let is_steady = cx.backing.sends_exports()
             && self.is_settled(log)
             && !self.is_storing()
             && !self.keeps_older_snapshot();
         let has_database =
-            !cx.is_joining() && !cx.database.is_missing() && applier.loading().is_empty();
+            !cx.is_joining() && !cx.backing.is_missing() && applier.loading().is_empty();
         if let Some((exports, capacity)) = self.compaction.exports.as_mut().zip(self.capacity)
             && is_steady
             && has_database

@@ -12,7 +12,7 @@
 
 use raft_core::{Event, LogPosition, NodeId, Term};
 
-use crate::member::context::{Context, DatabaseState};
+use crate::member::context::Context;
 use crate::member::links::Links;
 use crate::member::markers::Marker;
 use crate::member::wire::frames::Note;
@@ -43,7 +43,9 @@ pub(super) fn holds(cx: &Context, position: LogPosition) -> bool {
 
 /// Whether an export lets a member with a missing database continue with its log.
 pub(super) fn restores_database(cx: &Context, export: LogPosition) -> bool {
-    matches!(cx.database, DatabaseState::Missing { needs } if export.index >= needs.index)
+    cx.backing
+        .needs()
+        .is_some_and(|needs| export.index >= needs.index)
         && holds(cx, export)
 }
 
@@ -113,6 +115,6 @@ impl ExportSearch {
                  export, put the database back, or restore a backup"
             }
         };
-        cx.database.is_missing().then(|| text.to_owned())
+        cx.backing.is_missing().then(|| text.to_owned())
     }
 }

@@ -29,8 +29,8 @@ pub(super) mod send;
 
 use raft_core::{AppendEntries, Event, LogIndex, LogPosition, NodeId, Term};
 
+use super::context::Context;
 use super::context::committed_terms::may_accept_snapshot;
-use super::context::{Context, DatabaseState};
 use super::directory::Directory;
 use super::jobs::Finished;
 use super::links::Links;
@@ -217,19 +217,18 @@ impl Snapshots {
         if let Some(exports) = &mut self.compaction.exports {
             exports.tick(cx);
         }
-        if let DatabaseState::Missing { needs } = cx.database
+        if let Some(needs) = cx.backing.needs()
             && self.receiver.may_begin(cx)
         {
             self.search.ask(cx, links, needs);
         }
         let mut at_least = cx.state().last_log();
-        // A checkpoint nearly always fits, but it does not make a database smaller.
-        let has_failed = self.compaction.has_failed() || cx.uses_database();
+        let has_failed = self.compaction.has_failed() || !cx.backing.snapshot_holds_state();
         // Without entries since the newest snapshot there is no attempt that could fail.
         let is_compact = self.compaction.growth() == 0 && space.usage().waiting > 0;
         // Without its database, a member takes no checkpoints. If its log cannot grow, it never reaches the position of an export.
         let cannot_compact = space.is_full() && (has_failed || is_compact)
-            || cx.database.is_missing() && space.level() >= Level::Throttle;
+            || cx.backing.is_missing() && space.level() >= Level::Throttle;
         let is_too_slow = self.early_snapshots >= MAX_EARLY_SNAPSHOTS;
         let lags = self.leader_commit > at_least.index;
         let needs_snapshot = !self.has_state() || lags && (cannot_compact || is_too_slow);
@@ -270,7 +269,7 @@ impl Snapshots {
                 };
                 let is_early = space.level() >= Level::Compact;
                 self.early_snapshots = self.early_snapshots.saturating_add(is_early.into());
-                if cx.uses_database() {
+                if cx.backing.grows_unmeasured() {
                     log.probe_again();
                 }
                 let interval = self.compaction.retained_interval(cx);
@@ -380,7 +379,7 @@ impl Snapshots {
         let usage = space.usage();
         let is_tight = log.free() < size.saturating_add(usage.reserve.deletions(Role::Leader));
         if is_tight
-            && !cx.uses_database()
+            && cx.backing.snapshot_holds_state()
             && self.has_state()
             && is_beyond_log(cx, offer.position)
             && usage.could_hold(size)

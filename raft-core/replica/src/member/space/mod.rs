@@ -97,10 +97,7 @@ impl Space {
         };
         let was_full = self.is_full();
         self.level = self.usage.level(self.level);
-        let remedy = match cx.uses_database() {
-            true => "free some space or delete data",
-            false => "free some space or delete data; the disk must hold the state twice",
-        };
+        let remedy = cx.backing.full_disk_remedy();
         match (was_full, self.is_full()) {
             (false, true) => warn!(event = "disk_full", node = cx.id.0, remedy),
             (true, false) => info!(event = "disk_has_room", node = cx.id.0),

@@ -24,7 +24,7 @@ use crate::files::disk_record::DiskRecord;
 use crate::files::snapshots::{Kind, Snapshot, Snapshots};
 use crate::files::{Dir, StoreError, founding, is_full, segments};
 use crate::log::Outline;
-use crate::member::context::DatabaseState;
+use crate::member::context::backing::Backing;
 use crate::member::error::OpenError;
 use crate::member::jobs::machine::Machine;
 
@@ -106,18 +106,18 @@ fn bootstrap<S: Storage>(
     Ok(initialized.map_err(Refusal::InitialState)?)
 }
 
-/// The state of the database after a start, and whether the member must import the newest snapshot.
-pub(super) fn state<S: Storage>(
+/// What holds the state after a start, and whether the member must import the newest snapshot.
+pub(super) fn backing<S: Storage>(
     machine: &Machine<S>,
     entries: &Outline<Bytes>,
     snapshot: Option<&Snapshot>,
-) -> (DatabaseState, bool) {
+) -> (Backing, bool) {
     let needs = snapshot.map(|it| it.position).unwrap_or_default();
     match snapshot {
-        _ if !machine.replica.is_database() => (DatabaseState::None, false),
-        _ if machine.contains(needs) => (DatabaseState::Present, false),
-        Some(it) if it.kind != Kind::Checkpoint => (DatabaseState::Present, !it.is_placeholder()),
-        None if entries.is_joining() => (DatabaseState::Present, false),
-        _ => (DatabaseState::Missing { needs }, false),
+        _ if !machine.replica.is_database() => (Backing::IMAGES, false),
+        _ if machine.contains(needs) => (Backing::DATABASE, false),
+        Some(it) if it.kind != Kind::Checkpoint => (Backing::DATABASE, !it.is_placeholder()),
+        None if entries.is_joining() => (Backing::DATABASE, false),
+        _ => (Backing::missing_database(needs), false),
     }
 }

@@ -137,10 +137,10 @@ pub fn open_with_backup<S: Storage>(
     let applied = Some(machine.replica.position())
         .filter(|it| machine.replica.is_database() || it.index > covered)
         .filter(|it| entries.position(it.index) == Some(*it));
-    let (database, needs_import) = database::state(&machine, &entries, snapshot.as_ref());
+    let (backing, needs_import) = database::backing(&machine, &entries, snapshot.as_ref());
     let log = LogContents {
         commit: commit.max(applied).unwrap_or_default(),
-        database,
+        backing,
         needs_import,
         entries,
         snapshot,
@@ -157,7 +157,7 @@ pub fn open_with_backup<S: Storage>(
         },
         rng,
     )?;
-    check_members(&member, database.is_missing())?;
+    check_members(&member, backing.is_missing())?;
     machine.stop_signal = member.stop_signal.clone();
     Ok(Parts {
         member,

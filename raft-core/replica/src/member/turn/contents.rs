@@ -10,7 +10,7 @@ use crate::files::disk_identity::DiskIdentity;
 use crate::files::disk_record::DiskRecord;
 use crate::files::snapshots::Snapshot;
 use crate::log::Outline;
-use crate::member::context::DatabaseState;
+use crate::member::context::backing::Backing;
 use crate::member::jobs::Applied;
 use crate::member::replication::requests::RequestChecks;
 
@@ -33,7 +33,7 @@ pub(crate) struct LogContents {
     /// An entry that was committed before the start.
     pub(crate) commit: LogPosition,
     pub(crate) applied: Applied,
-    pub(crate) database: DatabaseState,
+    pub(crate) backing: Backing,
     /// Whether the database has yet to import the snapshot.
     pub(crate) needs_import: bool,
     pub(crate) free: u64,
@@ -48,10 +48,7 @@ impl LogContents {
         LogContents {
             entries: Outline::new(initial_members),
             snapshot: None,
-            database: match self.database {
-                DatabaseState::None => DatabaseState::None,
-                DatabaseState::Present | DatabaseState::Missing { .. } => DatabaseState::Present,
-            },
+            backing: self.backing.restored(),
             needs_import: false,
             differing: BTreeSet::new(),
             commit: LogPosition::default(),

@@ -40,7 +40,7 @@ impl Member {
 
     /// Pauses the core while the database is missing or being imported.
     pub(super) fn follow_database(&mut self) -> bool {
-        if !self.cx.uses_database() {
+        if !self.cx.backing.pauses_for_state() {
             return false;
         }
         wait_for_database(&mut self.cx);

@@ -95,7 +95,7 @@ fn cause(error: &StoreError) -> String {
 impl Compaction {
     pub(super) fn new(cx: &Context) -> Compaction {
         Compaction {
-            exports: cx.uses_database().then(Exports::default),
+            exports: cx.backing.sends_exports().then(Exports::default),
             ..Compaction::default()
         }
     }

@@ -48,10 +48,9 @@ impl Compaction {
     /// snapshots at the same time, every majority would be slow.
     fn interval(&self, cx: &Context) -> u64 {
         let members = cx.state().membership();
-        let limit = match self.exports {
-            Some(_) => cx.settings.limits.log,
-            None => cx.settings.limits.log_after(self.length()),
-        };
+        let limit = cx
+            .backing
+            .snapshot_interval(cx.settings.limits, self.length());
         let earlier = members.iter().filter(|id| *id < cx.id).count() as u64;
         limit - limit / 4 / members.iter().count().max(1) as u64 * earlier
     }
@@ -118,6 +117,6 @@ impl Compaction {
         let is_later = self
             .newest()
             .is_none_or(|it| it.position.index < position.index);
-        is_ready && has_state && !cx.database.is_missing() && (is_later || changes_kind)
+        is_ready && has_state && !cx.backing.is_missing() && (is_later || changes_kind)
     }
 }

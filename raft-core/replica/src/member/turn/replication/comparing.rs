@@ -39,9 +39,9 @@ impl Replication {
         self.comparisons.serve(cx, &mut self.links);
     }
 
-    /// Whether a snapshot must wait, because the memory may not hold a third copy of the state. A checkpoint copies nothing.
+    /// Whether a snapshot must wait, because the memory may not hold a third copy of the state.
     pub(super) fn holds_copy_for_comparison(&self, cx: &Context) -> bool {
-        self.comparisons.is_hashing() && !cx.uses_database()
+        self.comparisons.is_hashing() && cx.backing.snapshot_takes_memory()
     }
 
     pub(super) fn tick_comparisons(&mut self, cx: &mut Context) {

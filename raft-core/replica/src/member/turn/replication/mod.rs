@@ -17,10 +17,9 @@ use tracing::{info, warn};
 
 use super::contents::LogContents;
 use crate::files::disk_identity::DiskIdentity;
-use crate::files::snapshots::Kind;
 use crate::member::admin::CompactError;
 use crate::member::comparison::Comparisons;
-use crate::member::context::{Context, DatabaseState};
+use crate::member::context::Context;
 use crate::member::directory::Directory;
 use crate::member::error::Failure;
 use crate::member::io::{News, Notice};
@@ -71,8 +70,8 @@ pub(crate) struct Replication {
 
 impl Replication {
     pub(crate) fn new(cx: &mut Context, stored: LogContents, seed: u64) -> Replication {
-        cx.database = stored.database;
-        if cx.database.is_missing() {
+        cx.backing = stored.backing;
+        if cx.backing.is_missing() {
             let remedy = "none: the node fetches a copy from another member";
             warn!(event = "database_missing", node = cx.id.0, remedy);
         }
@@ -167,9 +166,7 @@ impl Replication {
                 self.directory.commit(position.index);
                 self.directory.follow_members(cx);
                 self.replay = Replay::default();
-                if cx.database.is_missing() && snapshot.kind != Kind::Checkpoint {
-                    cx.database = DatabaseState::Present;
-                }
+                cx.backing.install(&snapshot);
                 self.applier.load(cx, &snapshot);
                 self.snapshots.installed(snapshot);
             }
@@ -223,7 +220,7 @@ impl Replication {
             let (node, index) = (cx.id.0, export.position.index.0);
             info!(event = "snapshot_installed", node, index);
             cx.mark(Marker::DatabaseRestored);
-            cx.database = DatabaseState::Present;
+            cx.backing = cx.backing.restored();
             self.applier.rewind(cx, &export);
             self.snapshots.installed(export);
             self.replay = Replay::default();
