@@ -11,7 +11,7 @@ use crate::files::snapshots::{CheckImage, Kind, Snapshot};
 use crate::image::empty_image;
 use crate::member::context::Context;
 use crate::member::directory::Directory;
-use crate::member::jobs::{ApplyTask, ImageTask, Task};
+use crate::member::jobs::{ImageTask, Task};
 use crate::member::markers::Marker;
 use crate::member::space::Space;
 use crate::storage::WriteImage;
@@ -35,41 +35,15 @@ impl Compaction {
         let Some(members) = cx.state().members_at(position.index).cloned() else {
             return;
         };
-        let kind = match (&mut self.exports, reason) {
-            (None, _) | (_, Reason::Discarding) => Kind::Image,
-            (Some(exports), _) => {
-                match reason {
-                    // A follower that has no space for it may have enough for a new one.
-                    Reason::Shrunk => exports.withdraw(),
-                    Reason::ExportUnused => cx.mark(Marker::ExportDeleted),
-                    _ => {}
-                }
-                Kind::Checkpoint
-            }
-        };
-        let snapshot = Snapshot {
+        let mut snapshot = Snapshot {
             position,
             members,
             directory: directory.store(),
             length: 0,
             awaits: self.awaits(),
-            kind,
+            kind: Kind::Image,
         };
-        let task = match (&mut self.exports, reason) {
-            (Some(exports), Reason::FollowerRequest) => {
-                let kind = Kind::Export;
-                exports.begin(
-                    cx,
-                    Snapshot {
-                        kind,
-                        ..snapshot.clone()
-                    },
-                );
-                ApplyTask::TakeImage
-            }
-            (Some(_), _) => ApplyTask::Checkpoint,
-            (None, _) => ApplyTask::TakeImage,
-        };
+        let task = self.prepare(cx, reason, &mut snapshot);
         self.state = State::Writing(Attempt {
             snapshot,
             covers: self.growth,

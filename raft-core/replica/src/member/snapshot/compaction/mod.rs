@@ -1,7 +1,8 @@
-//! Writes snapshots of this member's own state, one at a time, and tracks the newest one. [`triggers`] decides when, and
-//! [`attempts`] has the steps.
+//! Writes snapshots of this member's own state, one at a time, and tracks the newest one. [`triggers`] decides when,
+//! [`attempts`] has the steps, and [`exporting`] decides which snapshot other members get.
 
 mod attempts;
+mod exporting;
 mod triggers;
 
 use std::time::Duration;
@@ -11,7 +12,7 @@ use tracing::warn;
 
 use super::exports::Exports;
 use crate::files::StoreError;
-use crate::files::snapshots::{Kind, Snapshot};
+use crate::files::snapshots::Snapshot;
 use crate::member::context::Context;
 use crate::member::markers::Marker;
 use crate::member::space::Space;
@@ -31,7 +32,7 @@ pub(crate) struct Compaction {
     pub(super) demanded: LogIndex,
     state_size: StateSize,
     previous: Timing,
-    /// `None` unless the state machine is a database.
+    /// `None` unless the member sends exports.
     pub(crate) exports: Option<Exports>,
 }
 
@@ -97,46 +98,6 @@ impl Compaction {
         Compaction {
             exports: cx.backing.sends_exports().then(Exports::default),
             ..Compaction::default()
-        }
-    }
-
-    /// The snapshot that is offered to other members.
-    pub(super) fn sendable(&self) -> Option<&Snapshot> {
-        self.exports
-            .as_ref()
-            .map_or(self.newest(), Exports::current)
-    }
-
-    pub(super) fn cannot_export(&self) -> bool {
-        self.exports
-            .as_ref()
-            .map_or(self.has_failed(), Exports::is_unlikely)
-    }
-
-    pub(super) fn has_export_just_failed(&self, cx: &Context) -> bool {
-        self.exports
-            .as_ref()
-            .is_some_and(|it| it.has_just_overflowed(cx))
-    }
-
-    /// Whether the newest snapshot of a database has its data.
-    pub(super) fn holds_export(&self) -> bool {
-        let newest = self.newest.as_ref().filter(|it| !it.is_placeholder());
-        self.exports.is_some() && newest.is_some_and(|it| it.kind != Kind::Checkpoint)
-    }
-
-    /// The exports of a database that must stay on disk.
-    pub(super) fn kept_exports(&self) -> impl Iterator<Item = LogPosition> {
-        self.exports.iter().flat_map(Exports::positions)
-    }
-
-    /// The unit in which entries are [kept](super::retention) for followers. A follower must be able to import an export and catch up
-    /// before they are deleted, however often a checkpoint is written meanwhile.
-    pub(super) fn retained_interval(&self, cx: &Context) -> u64 {
-        let limits = cx.settings.limits;
-        match &self.exports {
-            Some(exports) => limits.log.max(exports.length().saturating_mul(2)),
-            None => limits.log_after(self.length()),
         }
     }
 
@@ -208,32 +169,6 @@ impl Compaction {
         size.shrunk_at = pays.then(|| size.shrunk_at.unwrap_or(cx.now));
     }
 
-    pub(super) fn request(&mut self, cx: &Context) {
-        match &mut self.exports {
-            Some(exports) => exports.request(cx),
-            None => self.is_requested = true,
-        }
-    }
-
-    /// Whether a disk could hold the state. `None` if only a new snapshot can tell, which is then requested.
-    pub(crate) fn fits_into(&mut self, cx: &Context, capacity: u64) -> Option<bool> {
-        if let Some(exports) = &mut self.exports {
-            return exports.fits_into(cx, capacity);
-        }
-        let fits = |size| cx.settings.limits.reserve().could_hold(capacity, size);
-        let may_speculate = self.may_speculate(cx);
-        // The entries after a snapshot may all have made the state larger, or smaller.
-        let is_current = self.growth == 0 || !may_speculate && !self.has_failed();
-        match self.newest().map(|it| it.length) {
-            Some(length) if is_current => Some(fits(length)),
-            Some(length) if fits(length + self.growth) => Some(true),
-            newest => {
-                self.is_requested |= may_speculate || newest.is_none();
-                None
-            }
-        }
-    }
-
     pub(super) fn entry_is_corrupt(&mut self, cx: &Context, index: LogIndex, error: &StoreError) {
         if index > self.unreadable {
             cx.mark(Marker::CorruptEntriesReplaced);
@@ -241,28 +176,6 @@ impl Compaction {
             let remedy = "check the disk; a snapshot replaces these entries";
             warn!(
                 event = "log_damaged",
-                node = cx.id.0,
-                error = cause(error),
-                remedy
-            );
-        }
-    }
-
-    pub(super) fn snapshot_is_corrupt(
-        &mut self,
-        cx: &Context,
-        position: LogPosition,
-        error: &StoreError,
-    ) {
-        if self.sendable().is_some_and(|it| it.position == position) {
-            cx.mark(Marker::CorruptSnapshotReplaced);
-            match &mut self.exports {
-                Some(exports) => exports.withdraw(),
-                None => self.condition = Condition::Corrupt,
-            }
-            let remedy = "check the disk; this member writes a new snapshot";
-            warn!(
-                event = "snapshot_damaged",
                 node = cx.id.0,
                 error = cause(error),
                 remedy
