@@ -46,8 +46,6 @@ pub(crate) struct Context {
     pub(crate) committed_terms: CommittedTerms,
     pub(crate) latencies: Latencies,
     pub(crate) backing: Backing,
-    /// What the handshakes say about this member's exports.
-    pub(crate) cannot_export: bool,
     pub(crate) outputs: VecDeque<Output>,
     /// A bit for each [`Marker`] that this process has reached.
     pub(crate) markers: Cell<u64>,
@@ -67,7 +65,6 @@ impl Context {
             committed_terms: CommittedTerms::default(),
             latencies: Latencies::default(),
             backing: Backing::IMAGES,
-            cannot_export: false,
             outputs: VecDeque::new(),
             markers: Cell::default(),
         }

@@ -58,6 +58,7 @@ impl Admission {
         &mut self,
         cx: &mut Context,
         directory: &Directory,
+        cannot_export: bool,
     ) -> Option<Duration> {
         let history = |cx: &Context, to: NodeId| {
             let theirs = cx
@@ -87,18 +88,23 @@ impl Admission {
             survivor: self.survivors.heard,
             foreign_peer: self.warnings.foreign_peer(cx),
             unix_millis: cx.clocks.unix_millis(cx.now),
-            cannot_export: cx.cannot_export,
+            cannot_export,
         };
         let local = local_node(cx, &self.disk_identity);
         self.announcer.send(cx, &local, directory, history, process)
     }
 
     /// Tells the peers and the next process that this one stops in order. The handshake is sent twice, because no retry can follow.
-    pub(crate) fn announce_stop(&mut self, cx: &mut Context, directory: &Directory) {
+    pub(crate) fn announce_stop(
+        &mut self,
+        cx: &mut Context,
+        directory: &Directory,
+        cannot_export: bool,
+    ) {
         self.rollback.record_stop(cx);
         for _ in 0..2 {
             self.announcer.broadcast_now();
-            self.send_handshakes(cx, directory);
+            self.send_handshakes(cx, directory, cannot_export);
         }
     }
 

@@ -336,6 +336,7 @@ impl Admission {
         cx: &mut Context,
         state_writer: &mut StateWriter,
         directory: &mut Directory,
+        cannot_export: bool,
     ) -> Result<Option<NewCore>, Failure> {
         self.restart.start(cx);
         match std::mem::replace(&mut self.pending, Pending::Nothing) {
@@ -362,7 +363,7 @@ impl Admission {
                 self.capacity.serve(cx);
             }
             let due = [
-                self.send_handshakes(cx, directory),
+                self.send_handshakes(cx, directory, cannot_export),
                 self.write_record(cx, state_writer, directory),
             ];
             self.due = due.into_iter().flatten().min().unwrap_or(Duration::MAX);

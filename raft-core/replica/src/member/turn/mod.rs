@@ -381,8 +381,12 @@ impl Member {
         {
             log.replication.stop(&mut self.cx);
             if result.is_ok() {
-                log.admission
-                    .announce_stop(&mut self.cx, &log.replication.directory);
+                let cannot_export = log.replication.snapshots.compaction.reports_no_exports();
+                log.admission.announce_stop(
+                    &mut self.cx,
+                    &log.replication.directory,
+                    cannot_export,
+                );
             }
         }
         if result.is_ok() {

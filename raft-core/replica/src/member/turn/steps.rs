@@ -99,7 +99,9 @@ impl Member {
             replication,
             ..
         } = &mut **log;
-        match admission.serve(cx, &mut self.state_writer, &mut replication.directory) {
+        let cannot_export = replication.snapshots.compaction.reports_no_exports();
+        let directory = &mut replication.directory;
+        match admission.serve(cx, &mut self.state_writer, directory, cannot_export) {
             Ok(None) if cx.leads() && !self.state_writer.is_writing() => replication.heal(
                 cx,
                 &self.leadership,

@@ -61,6 +61,18 @@ impl Compaction {
             .map_or(self.has_failed(), Exports::is_unlikely)
     }
 
+    /// What the handshakes say about this member's exports. It changes at most once per election timeout.
+    pub(crate) fn reports_no_exports(&self) -> bool {
+        self.exports.as_ref().is_some_and(|it| it.is_unable)
+    }
+
+    /// The member has started over on the same disk, so its report stands until the next tick.
+    pub(crate) fn keep_report_of(&mut self, former: &Compaction) {
+        if let Some(exports) = &mut self.exports {
+            exports.is_unable = former.reports_no_exports();
+        }
+    }
+
     pub(crate) fn has_export_just_failed(&self, cx: &Context) -> bool {
         self.exports
             .as_ref()

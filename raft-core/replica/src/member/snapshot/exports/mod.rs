@@ -52,6 +52,8 @@ pub(crate) struct Exports {
     measured: Option<Measured>,
     pub(super) size: Size,
     blocked: Blocked,
+    /// Whether the latest tick has found a reason for the [status](Self::status).
+    pub(super) is_unable: bool,
 }
 
 struct Failed {
@@ -254,7 +256,7 @@ impl Exports {
         let is_blocked = self.hangs() || self.lasting_error(cx).is_some();
         self.blocked
             .tick(cx, is_blocked && cx.now < self.awaited_until);
-        cx.cannot_export = is_blocked || self.size.shortfall().is_some();
+        self.is_unable = is_blocked || self.size.shortfall().is_some();
     }
 
     pub(super) fn add(&mut self, export: &Snapshot) {

@@ -114,6 +114,9 @@ impl Replication {
     pub(crate) fn start_over(&mut self, cx: &mut Context, empty: LogContents, seed: u64) {
         self.snapshots.refuse_demands(cx, CompactError::NoState);
         let former = std::mem::replace(self, Replication::new(cx, empty, seed));
+        self.snapshots
+            .compaction
+            .keep_report_of(&former.snapshots.compaction);
         self.comparisons.succeed(cx, former.comparisons);
         if let Some(token) = former.reads.latest() {
             self.reads.add(token);
