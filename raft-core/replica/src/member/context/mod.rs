@@ -1,4 +1,7 @@
 //! The core, the time and the outputs, which every part of a member uses.
+//!
+//! It also holds the few facts that components of several layers read: the [`gate`] and the [`moves`] of peers, their [`clocks`], the
+//! [`latency`] of the disks, the [`committed_terms`] and the [`backing`] of the state. None of these imports a component.
 
 pub(super) mod backing;
 pub(super) mod clocks;

@@ -1,4 +1,4 @@
-//! Changes the membership, and tracks what the core does not know about members: their addresses and incarnations.
+//! Changes the membership, together with what the core does not know about members: their addresses and incarnations.
 //!
 //! The core only adds, promotes and removes node ids. To reach a node, a member also needs its address, and to [tell its disks
 //! apart](super::identity) it needs its incarnation. Both must be the same on all members, so the leader writes them to the log as ordinary

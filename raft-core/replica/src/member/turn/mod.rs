@@ -6,6 +6,7 @@
 //!
 //! `steps.rs` has the steps, `route.rs` delivers each input to the component that owns it, `actions.rs` carries out the actions of the
 //! core, and `inspect.rs` has the accessors and the invariants. `drain.rs` delays an orderly stop until the pending commands have finished.
+//! [`replication`] owns the components that depend on the log, and builds them from the [`contents`] of the data directory.
 
 mod actions;
 pub(super) mod contents;
