@@ -221,7 +221,8 @@ impl<S: Storage> Replicated<S> {
     }
 
     /// Compacts this member's log now, and returns the index of the last deleted entry. The snapshot covers every command that has
-    /// completed on this member. The log is also compacted by itself, whenever it has grown by [`Settings::max_log`].
+    /// completed on this member. The log is also compacted by itself when it has grown by [`Settings::max_log`], or by twice the size of
+    /// the latest snapshot (at most 1 GiB) if that is more.
     ///
     /// This blocks until a snapshot is durable and the log files before it are deleted. Commands continue meanwhile. A database is synced
     /// instead of copied. Followers that have not received the deleted entries a second later need a snapshot.
