@@ -15,7 +15,7 @@ export function check(holds, what) {
 // Runs each test on a new page, and exits with status 1 if a test failed.
 export async function run(tests) {
   const require = createRequire(`${process.env.BROWSER_MODULES}/`);
-  const { chromium } = require("playwright-core");
+  const { chromium } = require("./playwright/driver/package");
   const browser = await chromium.launch({ executablePath: process.env.CHROMIUM, args: FLAGS });
   let failed = 0;
   for (const [name, test] of Object.entries(tests)) {
