@@ -48,14 +48,14 @@
 //! [`Admission`] holds the state. The pure functions in [`rules`] decide, and [`transitions`] carries their decisions out.
 
 mod announcer;
-mod capacity;
-mod divergence;
+pub(super) mod capacity;
+pub(super) mod divergence;
 mod history;
 mod reset;
 mod restart;
-mod rollback;
+pub(super) mod rollback;
 mod rules;
-mod survivors;
+pub(super) mod survivors;
 #[cfg(test)]
 mod tests;
 mod transitions;

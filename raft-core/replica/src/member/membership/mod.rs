@@ -20,6 +20,6 @@
 
 pub(super) mod changes;
 pub(super) mod healer;
-mod learners;
-mod majorities;
+pub(super) mod learners;
+pub(super) mod majorities;
 pub(super) mod scaling;
