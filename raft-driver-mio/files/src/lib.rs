@@ -39,6 +39,7 @@
 //! [`Inline::next`](raft_replica::member::Inline::next). The examples `tokio` and `one_thread` are complete programs. If you do not need
 //! your own loop or transport, use `raft-driver-mio` instead.
 
+mod descriptors;
 mod owner;
 mod read_only;
 
@@ -51,6 +52,7 @@ use std::sync::{Arc, PoisonError, RwLock};
 use raft_replica::files::{Dir, File, StoreError};
 use rustix::io::Errno;
 
+use descriptors::{Refill, Reserve};
 pub use owner::Owner;
 pub use read_only::ReadOnlyDir;
 
@@ -58,12 +60,15 @@ pub use read_only::ReadOnlyDir;
 ///
 /// The lock keeps other processes out until this value is dropped or [closed](StateDir::close), or the process exits. Files are created
 /// with mode 0600, and directories with mode 0700. If root creates them, they go to the [`Owner`] of the state file.
+///
+/// It keeps a few file descriptors in reserve. If the process runs out of them all the same, a call blocks until one is free.
 #[doc(alias = "DataDir")]
 #[derive(Debug)]
 pub struct StateDir {
     path: PathBuf,
     lock: RwLock<Option<fs::File>>,
     owner: Owner,
+    descriptors: Arc<Reserve>,
 }
 
 impl StateDir {
@@ -107,6 +112,7 @@ impl StateDir {
                 path: directory.to_owned(),
                 lock: RwLock::new(Some(file)),
                 owner,
+                descriptors: Reserve::new(directory).map_err(failed("open", directory))?,
             })),
             Err(TryLockError::WouldBlock) => Err(StoreError::Locked(path)),
             Err(TryLockError::Error(error)) => Err(failed("lock", &path)(error)),
@@ -120,6 +126,7 @@ impl StateDir {
 
     /// Releases the lock. After this, a thread that is still writing a snapshot can neither open nor rename a file.
     pub fn close(&self) {
+        self.descriptors.close();
         if let Some(lock) = self
             .lock
             .write()
@@ -141,6 +148,15 @@ impl StateDir {
             None => Err(io::Error::other("the member has stopped")),
         }
     }
+
+    fn open_file(
+        &self,
+        name: &str,
+        open: fn(&Path) -> io::Result<fs::File>,
+    ) -> io::Result<Box<dyn File>> {
+        let (file, refill) = self.descriptors.open(|| self.while_locked(name, open))?;
+        Ok(Box::new(OpenFile(file, Some(refill))))
+    }
 }
 
 impl Drop for StateDir {
@@ -155,20 +171,19 @@ impl Dir for StateDir {
     }
 
     fn open(&self, name: &str) -> io::Result<Box<dyn File>> {
-        let file = self.while_locked(name, |path| match options().open(path) {
+        self.open_file(name, |path| match options().open(path) {
             // A state file or a snapshot from a backup may be read-only, and is never written in place.
             Err(error) if error.kind() == ErrorKind::PermissionDenied => fs::File::open(path),
             opened => opened,
-        })?;
-        Ok(Box::new(OpenFile(file)))
+        })
     }
 
     fn create(&self, name: &str) -> io::Result<Box<dyn File>> {
         // If the old file cannot be removed, `create_new` reports the error.
         let _ = self.remove(name);
-        let file = self.while_locked(name, |path| options().create_new(true).open(path))?;
+        let file = self.open_file(name, |path| options().create_new(true).open(path))?;
         self.owner.give(&self.path(name));
-        Ok(Box::new(OpenFile(file)))
+        Ok(file)
     }
 
     fn rename(&self, from: &str, to: &str) -> io::Result<()> {
@@ -180,12 +195,13 @@ impl Dir for StateDir {
     }
 
     fn list(&self, folder: &str) -> io::Result<Vec<String>> {
-        match self.path(folder).read_dir() {
+        let list = || match self.path(folder).read_dir() {
             Err(error) if error.kind() == ErrorKind::NotFound => Ok(Vec::new()),
             entries => entries?
                 .map(|entry| Ok(entry?.file_name().to_string_lossy().into_owned()))
                 .collect(),
-        }
+        };
+        Ok(self.descriptors.open(list)?.0)
     }
 
     fn create_folder(&self, folder: &str) -> io::Result<()> {
@@ -193,7 +209,8 @@ impl Dir for StateDir {
     }
 
     fn sync(&self, folder: &str) -> io::Result<()> {
-        sync_folder(&self.path(folder))
+        let sync = || sync_folder(&self.path(folder));
+        self.descriptors.open(sync).map(drop)
     }
 
     fn free(&self) -> io::Result<u64> {
@@ -209,7 +226,10 @@ impl Dir for StateDir {
 }
 
 #[derive(Debug)]
-struct OpenFile(fs::File);
+struct OpenFile(
+    fs::File,
+    #[expect(dead_code, reason = "it acts when it is dropped")] Option<Refill>,
+);
 
 impl File for OpenFile {
     fn read_at(&self, offset: u64, buffer: &mut [u8]) -> io::Result<usize> {

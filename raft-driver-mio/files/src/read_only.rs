@@ -73,7 +73,8 @@ impl Dir for ReadOnlyDir {
     }
 
     fn open(&self, name: &str) -> io::Result<Box<dyn File>> {
-        Ok(Box::new(ReadOnlyFile(OpenFile(open(&self.path(name))?))))
+        let file = OpenFile(open(&self.path(name))?, None);
+        Ok(Box::new(ReadOnlyFile(file)))
     }
 
     fn list(&self, folder: &str) -> io::Result<Vec<String>> {

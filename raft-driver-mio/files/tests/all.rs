@@ -1,5 +1,7 @@
 //! Runs the binaries in `examples/`. `cargo test -p raft-files` builds them, but not with a filter or `--test`.
 
+mod descriptors;
+
 use std::io::{BufRead, BufReader, Write};
 use std::path::Path;
 use std::process::{Child, Command, Stdio};

@@ -1,0 +1,99 @@
+//! Keeps a member running while its process, or the whole host, has no free file descriptors.
+//!
+//! A vote and a new log segment each open a file, and a member that cannot write them must stop. So a data directory holds some
+//! descriptors in reserve. If those are used up too, a call waits, which the member handles like any other slow disk.
+
+use std::fs::File;
+use std::io;
+use std::path::{Path, PathBuf};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
+
+use rustix::io::Errno;
+
+/// Enough for a vote, a new segment and a snapshot at the same time.
+const RESERVED: usize = 6;
+const RETRY_INTERVAL: Duration = Duration::from_millis(20);
+
+#[derive(Debug)]
+pub(crate) struct Reserve {
+    directory: PathBuf,
+    /// Each is opened by itself, because closing a duplicate would not count against the host's limit. `None` once it is closed.
+    files: Mutex<Option<Vec<File>>>,
+}
+
+impl Reserve {
+    pub(crate) fn new(directory: &Path) -> io::Result<Arc<Reserve>> {
+        let files: io::Result<_> = (0..RESERVED).map(|_| File::open(directory)).collect();
+        Ok(Arc::new(Reserve {
+            directory: directory.to_owned(),
+            files: Mutex::new(Some(files?)),
+        }))
+    }
+
+    fn files(&self) -> MutexGuard<'_, Option<Vec<File>>> {
+        self.files.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Repeats `call` until it has found a descriptor, or the reserve is closed. Drop the [`Refill`] after that descriptor.
+    pub(crate) fn open<T>(
+        self: &Arc<Self>,
+        mut call: impl FnMut() -> io::Result<T>,
+    ) -> io::Result<(T, Refill)> {
+        let refill = Refill(Arc::clone(self));
+        loop {
+            let error = match call() {
+                Err(error) if is_shortage(&error) => error,
+                result => return result.map(|it| (it, refill)),
+            };
+            let spare = self.files().as_mut().ok_or(error)?.pop();
+            if spare.is_none() {
+                std::thread::sleep(RETRY_INTERVAL);
+            }
+        }
+    }
+
+    pub(crate) fn close(&self) {
+        *self.files() = None;
+    }
+}
+
+fn is_shortage(error: &io::Error) -> bool {
+    matches!(
+        Errno::from_io_error(error),
+        Some(Errno::MFILE | Errno::NFILE)
+    )
+}
+
+/// Returns a closed file's descriptor to the reserve, before whatever has caused the shortage takes that one too.
+#[derive(Debug)]
+pub(crate) struct Refill(Arc<Reserve>);
+
+impl Drop for Refill {
+    fn drop(&mut self) {
+        if let Some(files) = &mut *self.0.files() {
+            let missing = (files.len()..RESERVED).map(|_| File::open(&self.0.directory));
+            files.extend(missing.map_while(Result::ok));
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_call_outlasts_the_reserve_until_the_directory_is_closed() {
+        let root = tempfile::tempdir().unwrap();
+        let reserve = Reserve::new(root.path()).unwrap();
+        let mut results = vec![Ok(7)];
+        results.extend([Err(Errno::MFILE), Err(Errno::NFILE)].repeat(RESERVED));
+        let opened = reserve.open(|| Ok(results.pop().unwrap()?));
+        assert_eq!(opened.unwrap().0, 7);
+        assert_eq!(reserve.files().as_ref().unwrap().len(), RESERVED);
+
+        reserve.close();
+        let opened = reserve.open(|| io::Result::<()>::Err(Errno::MFILE.into()));
+        assert!(is_shortage(&opened.unwrap_err()));
+    }
+}

@@ -1,0 +1,37 @@
+//! A data directory in a process without free file descriptors.
+
+use std::process::Command;
+use std::{env, fs, iter, thread};
+
+use raft_files::StateDir;
+use raft_replica::files::Dir;
+use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
+
+/// The limit applies to a whole process, so this test runs itself in another one.
+#[test]
+fn files_are_written_while_something_takes_every_free_descriptor() {
+    let Some(path) = env::var_os("DESCRIPTORS_TEST_DIR") else {
+        let (dir, test) = (tempfile::tempdir().unwrap(), thread::current());
+        let mut child = Command::new(env::current_exe().unwrap());
+        child.args(["--exact", test.name().unwrap()]);
+        let output = child.env("DESCRIPTORS_TEST_DIR", dir.path()).output();
+        let output = String::from_utf8(output.unwrap().stdout).unwrap();
+        return assert!(output.contains(" 1 passed"), "{output}");
+    };
+    let dir = StateDir::create(path.as_ref()).unwrap();
+    let limit = Rlimit {
+        current: Some(64),
+        ..getrlimit(Resource::Nofile)
+    };
+    setrlimit(Resource::Nofile, limit).unwrap();
+    let mut leaked = Vec::new();
+    for vote in 0..50 {
+        leaked.extend(iter::from_fn(|| fs::File::open(&path).ok()));
+        dir.create("new").unwrap().write_at(0, &[vote]).unwrap();
+        dir.rename("new", "vote").unwrap();
+        dir.sync("").unwrap();
+        assert!(dir.list("").unwrap().contains(&"vote".to_owned()));
+    }
+    drop(leaked);
+    assert_eq!(fs::read(dir.path("vote")).unwrap(), [49]);
+}
