@@ -65,7 +65,9 @@ impl Applier {
     /// Returns the size of the newly committed requests.
     pub(crate) fn commit(&mut self, cx: &mut Context, log: &Log, through: LogPosition) -> usize {
         let request = |index| {
-            let entry = log.entries().entry(index)?;
+            let entry = log.entries().entry(index);
+            // Skipping it would make this state differ from the others without a trace.
+            let entry = entry.expect("committed entries stay in memory until they are given");
             let content = entry
                 .command
                 .as_ref()
