@@ -103,8 +103,11 @@ impl Requests {
     }
 
     pub(crate) fn push(&mut self, cx: &Context, from: NodeId, request: Submission) {
-        // The client retries a request that is dropped here.
-        if self.bytes < cx.settings.limits.backlog && !request.bytes.is_empty() {
+        // The client retries a request that is dropped here, and backs off. Under overload the others would then keep the queue full, and
+        // it would starve. So each member always has a place for one request.
+        let has_place = self.bytes < cx.settings.limits.backlog
+            || self.waiting.iter().all(|(other, _)| *other != from);
+        if has_place && !request.bytes.is_empty() {
             self.bytes += request.bytes.len();
             self.waiting.push_back((from, request));
         }
