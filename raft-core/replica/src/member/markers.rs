@@ -29,7 +29,7 @@ markers! {
     CorruptSnapshotReplaced,
     CorruptEntriesReplaced,
     CompactedOnDemand,
-    ShrunkStateDropsEntries,
+    ShrunkStateKeepsEntries,
     // Databases.
     ExportDeleted,
     ExportFailed,

@@ -49,7 +49,7 @@ use missing::ExportSearch;
 use on_demand::Demands;
 use pruning::Pruning;
 use receive::Receiver;
-use retention::Retention;
+use retention::{Followers, Retention};
 use send::Sender;
 
 /// A follower that is short of space may need a snapshot of its own for every few entries that it catches up. After this many, while
@@ -357,7 +357,11 @@ impl Snapshots {
             let exports = self.compaction.exports.iter().flat_map(|it| it.expected());
             let exports = exports.filter(|_| space.level() < Level::Throttle);
             positions.extend(exports.map(|it| it.index));
-            positions
+            Followers {
+                positions,
+                chunks: self.sender.chunks,
+                is_any_full: space.peers.is_any_full(),
+            }
         };
         self.retention
             .trim(cx, log, space.level() >= Level::Compact, followers);

@@ -2,8 +2,9 @@
 //!
 //! A short tail stays until the next restart, for followers that lag a little. For a follower that lags more, or is downloading a
 //! snapshot, the leader also keeps the entries of the two previous snapshot intervals. So a follower whose link can carry the write
-//! load needs only one snapshot, and a slower one costs a bounded amount of disk space and no memory. Nothing stays when space is short,
-//! or after deletions have shrunk the state.
+//! load needs only one snapshot, and a slower one costs a bounded amount of disk space and no memory. Nothing stays when space is short.
+//! After deletions have shrunk the state, entries stay only while a follower is catching up. A queue shrinks again and again, and that
+//! follower would otherwise need a new snapshot each time.
 
 use std::collections::VecDeque;
 use std::time::Duration;
@@ -24,6 +25,26 @@ const DELETION_INTERVAL: Duration = Duration::from_secs(1);
 /// How long followers get to fetch the entries before a new snapshot when space is short.
 const GRACE_PERIOD: Duration = Duration::from_secs(1);
 
+/// After the state has shrunk, for how many election timeouts entries stay for a follower that makes no progress.
+const STALL_TIMEOUTS: u32 = 10;
+
+/// What the followers need from the log.
+pub(super) struct Followers {
+    /// The last entry that each one has, or will have with its snapshot.
+    pub(super) positions: Vec<LogIndex>,
+    /// How many chunks of snapshots they have been sent.
+    pub(super) chunks: u64,
+    /// Whether one may have no space for the entries, and so must get the smaller snapshot.
+    pub(super) is_any_full: bool,
+}
+
+/// Why no entry before the newest snapshot should stay.
+#[derive(Clone, Copy, PartialEq)]
+enum Release {
+    Shrunk,
+    Demanded,
+}
+
 #[derive(Default)]
 pub(super) struct Retention {
     /// The last entry of the newest snapshot, and when that was written.
@@ -37,8 +58,12 @@ pub(super) struct Retention {
     intervals: VecDeque<Span>,
     /// The last entry that could not be read.
     unreadable: LogIndex,
-    /// Whether the state has shrunk or the application has asked for it, so that no entry should stay.
-    frees_space: bool,
+    /// The usual size of the entries between two snapshots: now, and at most since the slowest follower began to lag.
+    interval: u64,
+    longest_interval: u64,
+    release: Option<Release>,
+    /// The position of the slowest follower and the count of chunks, and when either last changed.
+    progress: ((LogIndex, u64), Duration),
     /// The latest snapshot before which all log files were deleted.
     emptied: LogIndex,
     next_deletion: Duration,
@@ -74,13 +99,15 @@ impl Retention {
             bytes: attempt.covers,
         });
         // Two intervals, and half of one as a margin because they vary.
-        let limit = (interval / 2).saturating_mul(5);
+        self.interval = interval;
+        self.longest_interval = self.longest_interval.max(interval);
+        let limit = (self.longest_interval / 2).saturating_mul(5);
         while self.intervals.iter().map(|it| it.bytes).sum::<u64>() > limit {
             self.intervals.pop_front();
         }
         self.snapshot = attempt.snapshot.position.index;
         self.written_at = cx.now;
-        self.frees_space = attempt.frees_space;
+        self.release = attempt.frees_space.then_some(Release::Shrunk);
         self.next_deletion = cx.now;
 
         self.tail = self.snapshot;
@@ -104,7 +131,7 @@ impl Retention {
 
     /// Makes [`trim`](Self::trim) delete all entries that the newest snapshot covers.
     pub(super) fn keep_nothing(&mut self) {
-        self.frees_space = true;
+        self.release = Some(Release::Demanded);
     }
 
     pub(super) fn emptied(&self) -> LogIndex {
@@ -116,37 +143,43 @@ impl Retention {
         self.emptied < self.snapshot
     }
 
-    /// Deletes the entries that need not stay. `followers` returns the last entry that each follower has, or will have with its snapshot.
+    /// Deletes the entries that need not stay.
     pub(super) fn trim(
         &mut self,
         cx: &mut Context,
         log: &mut Log,
         is_space_short: bool,
-        followers: impl Fn(&Context) -> Vec<LogIndex>,
+        followers: impl Fn(&Context) -> Followers,
     ) {
         let (snapshot, tail) = (self.snapshot, self.tail);
         let base = cx.state().log().map_or(snapshot, |log| log.base().index);
-        let should_empty = is_space_short || self.frees_space || self.unreadable > base;
+        let is_urgent =
+            is_space_short || self.release == Some(Release::Demanded) || self.unreadable > base;
+        let should_empty = is_urgent || self.release.is_some();
         let is_due = tail > base && self.next_deletion <= cx.now;
         if !self.keeps_any() || !should_empty && !is_due {
             return;
         }
         self.next_deletion = cx.now + DELETION_INTERVAL;
         let oldest = self.intervals.front().map_or(tail, |it| it.after).max(base);
-        let needed = followers(cx)
-            .into_iter()
+        let followers = followers(cx);
+        let needed = (followers.positions.into_iter())
             .filter(|index| *index >= oldest)
             .fold(snapshot, LogIndex::min);
-        let empties =
-            should_empty && (needed == snapshot || cx.since(self.written_at) >= GRACE_PERIOD);
+        if needed == snapshot {
+            self.longest_interval = self.interval;
+        }
+        let stops_waiting = self.is_stalled(cx, (needed, followers.chunks))
+            || (is_urgent || followers.is_any_full) && cx.since(self.written_at) >= GRACE_PERIOD;
+        let empties = should_empty && (needed == snapshot || stops_waiting);
         let index = if empties { snapshot } else { tail.min(needed) };
         let term = cx.state().log().and_then(|log| log.term_at(index));
         let Some((term, members)) = term.zip(cx.state().members_at(index).cloned()) else {
             return;
         };
         let through = LogPosition { term, index };
-        if empties && self.frees_space && needed < snapshot {
-            cx.mark(Marker::ShrunkStateDropsEntries);
+        if !empties && self.release.is_some() && cx.since(self.written_at) >= GRACE_PERIOD {
+            cx.mark(Marker::ShrunkStateKeepsEntries);
         }
         if empties {
             self.emptied = snapshot;
@@ -157,5 +190,12 @@ impl Retention {
             log.delete(through, members, empties);
             log.measure_again();
         }
+    }
+
+    fn is_stalled(&mut self, cx: &Context, progress: (LogIndex, u64)) -> bool {
+        if self.progress.0 != progress {
+            self.progress = (progress, cx.now);
+        }
+        cx.since(self.progress.1) >= STALL_TIMEOUTS * cx.election_timeout()
     }
 }
