@@ -11,7 +11,7 @@ use crate::error::{CommandError, Refusal};
 use crate::outcome::{Outcome, SessionId, Ticket};
 use crate::replica::Replica;
 use crate::request::{Prepared, Request, Submission};
-use crate::session::Session;
+use crate::session::{MAX_REQUEST_BYTES, Session};
 use crate::{StateMachine, Storage};
 use window::Window;
 
@@ -26,6 +26,9 @@ const RENEW_SESSION_AFTER: Duration = Duration::from_secs(1_800);
 
 /// For how long new commands are rejected after a report of a full disk.
 const FULL_DISK_BACKOFF: Duration = Duration::from_secs(1);
+
+/// For how long commands are rejected that are as large as one that has fitted on no disk.
+const TOO_LARGE_BACKOFF: Duration = Duration::from_secs(10);
 
 /// The assumed minimum bandwidth, in bytes per second. A large command is not retried before a link this slow could have carried it. It is
 /// a little less than the 1 Mbit/s per follower that the transport supports.
@@ -67,7 +70,9 @@ pub struct Caller<S: StateMachine> {
     /// When the latest command was submitted.
     last_submit: Duration,
     full_until: Duration,
-    /// The commands that were dropped so that a deletion could proceed on a full disk. They are reported with the next outcomes.
+    /// The size of a command that has fitted on no disk, and until when that is assumed to hold.
+    too_large: (usize, Duration),
+    /// The commands that were dropped for lack of disk space, so that later ones could proceed. They are reported with the next outcomes.
     displaced: Vec<Ticket>,
     /// Whether the members still cache results that have already arrived here. Those take up memory, and space in every snapshot.
     has_cached_results: bool,
@@ -123,6 +128,7 @@ impl<S: StateMachine> Caller<S> {
             alarm_ticket: None,
             last_submit: now,
             full_until: now,
+            too_large: (0, now),
             displaced: Vec::new(),
             has_cached_results: false,
             predecessors: None,
@@ -161,6 +167,9 @@ impl<S: StateMachine> Caller<S> {
         match self.refusal() {
             Some(refusal) => return Err(refusal),
             None if now < self.full_until && !command.shrinks => return Err(Refusal::Full),
+            None if now < self.too_large.1 && size >= self.too_large.0 => {
+                return Err(Refusal::Full);
+            }
             None if size > limit => return Err(Refusal::TooLarge { size, limit }),
             None => {}
         }
@@ -237,8 +246,10 @@ impl<S: StateMachine> Caller<S> {
 
     fn retry_if_late(&mut self, now: Duration) {
         let oldest = self.session.oldest();
-        if oldest.is_none() && self.session.id().is_some() && !self.can_upgrade {
+        let awaits_outcome = self.can_upgrade || !self.displaced.is_empty();
+        if oldest.is_none() && self.session.id().is_some() && !awaits_outcome {
             self.retry_timer = None;
+            self.session.request_limit = MAX_REQUEST_BYTES;
             self.doublings = 0;
         } else if self.retry_timer.is_none_or(|timer| timer.oldest != oldest) {
             self.retry_timer = Some(RetryTimer { since: now, oldest });
@@ -258,7 +269,7 @@ impl<S: StateMachine> Caller<S> {
     fn send_again(&mut self) {
         self.window.clear();
         self.session.repeat();
-        self.session.wants_empty_request = self.can_upgrade;
+        self.session.wants_empty_request = self.can_upgrade || !self.displaced.is_empty();
     }
 
     /// Resends all pending commands. Call this when the leader changes, or when a snapshot has replaced the entries that had their results.
@@ -378,6 +389,19 @@ impl<S: StateMachine> Caller<S> {
     pub fn disk_is_full(&mut self, now: Duration) {
         self.full_until = now + FULL_DISK_BACKOFF;
         self.release_results();
+    }
+
+    /// The leader has no space for the request of this size, and no other member has taken over. Retrying it would hold up all later
+    /// commands for ever. An earlier copy may still be committed, so the outcome of its command is unknown.
+    pub(crate) fn request_is_too_large(&mut self, bytes: usize, now: Duration) {
+        let Some(sent) = self.window.find(bytes) else {
+            return;
+        };
+        if let Some((ticket, size)) = self.session.split_or_drop(sent) {
+            self.displaced.push(ticket);
+            self.too_large = (size, now + TOO_LARGE_BACKOFF);
+        }
+        self.send_again();
     }
 
     /// Begins an orderly stop: rejects new commands, and keeps retrying the pending ones.

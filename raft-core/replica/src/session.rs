@@ -20,7 +20,7 @@ use crate::value::SignificantFields;
 const MAX_UNCOLLECTED_RESULTS: usize = 10_000;
 
 /// The size in bytes beyond which no further command is added to a request.
-const MAX_REQUEST_BYTES: usize = 1 << 20;
+pub(crate) const MAX_REQUEST_BYTES: usize = 1 << 20;
 
 /// A client session, which ensures that each command runs at most once, however often it is proposed.
 ///
@@ -52,6 +52,8 @@ pub struct Session<S: StateMachine> {
     unsent: Numbered<()>,
     /// The size of all commands in `waiting`.
     bytes: usize,
+    /// Lower than [`MAX_REQUEST_BYTES`] while the leader has no space for a request of that size.
+    pub(crate) request_limit: usize,
     results: Numbered<Result<S::Answer, CommandError>>,
 }
 
@@ -99,6 +101,7 @@ impl<S: StateMachine> Session<S> {
             waiting: Numbered::new(),
             unsent: Numbered::new(),
             bytes: 0,
+            request_limit: MAX_REQUEST_BYTES,
             results: Numbered::new(),
         }
     }
@@ -245,7 +248,7 @@ impl<S: StateMachine> Session<S> {
                 continue;
             };
             size += waiting.command.size();
-            if size > MAX_REQUEST_BYTES && !sent.numbers.is_empty() || sent.numbers.len() == limit {
+            if size > self.request_limit && !sent.numbers.is_empty() || sent.numbers.len() == limit {
                 break;
             }
             if waiting.number < self.released {
@@ -299,6 +302,18 @@ impl<S: StateMachine> Session<S> {
             .into_iter()
             .map(|(number, _)| Ticket(number))
             .collect()
+    }
+
+    /// Makes sure that this request is not sent again as it is. Several commands are spread over smaller requests. A single one is
+    /// dropped, and its ticket and size are returned.
+    pub(crate) fn split_or_drop(&mut self, sent: &Sent) -> Option<(Ticket, usize)> {
+        let size = |number: &u64| Some(self.waiting.get(*number)?.command.size());
+        let bytes: usize = sent.numbers.iter().filter_map(size).sum();
+        let &[number] = &sent.numbers[..] else {
+            self.request_limit = bytes / 2;
+            return None;
+        };
+        self.forget(number).then_some((Ticket(number), bytes))
     }
 
     /// Marks all pending commands to be sent again.

@@ -27,6 +27,7 @@ pub(super) struct Window {
 struct InFlight {
     sent: Sent,
     is_numbered: bool,
+    bytes: usize,
 }
 
 impl Window {
@@ -77,8 +78,18 @@ impl Window {
             is_checked: !sent.needs_check,
             sequence: is_numbered.then_some(Sequence { number, follows }),
         };
-        self.in_flight.push(InFlight { sent, is_numbered });
+        self.in_flight.push(InFlight {
+            sent,
+            is_numbered,
+            bytes: submission.bytes.len(),
+        });
         Some(submission)
+    }
+
+    /// The commands of the oldest request in flight that has this size.
+    pub(super) fn find(&self, bytes: usize) -> Option<&Sent> {
+        let request = self.in_flight.iter().find(|it| it.bytes == bytes);
+        request.map(|it| &it.sent)
     }
 
     pub(super) fn results_arrived<S: StateMachine>(

@@ -131,6 +131,8 @@ pub enum News {
     Stopping,
     /// Whether the leader checks the order of requests, so that several can be in flight. Releases before 0.1.2 do not.
     Pipelining(bool),
+    /// The request of this many bytes fits on no leader's disk.
+    TooLarge(usize),
 }
 
 impl News {
@@ -141,6 +143,7 @@ impl News {
             News::Alarm(time) => caller.ring(time, now),
             News::Repeat => caller.repeat(),
             News::Full => caller.disk_is_full(now),
+            News::TooLarge(bytes) => caller.request_is_too_large(bytes, now),
             News::Stopping => caller.drain(),
             News::Pipelining(pipelines) => caller.pipelines = pipelines,
             News::Removed => caller.stop(Refusal::Removed),

@@ -48,6 +48,7 @@ markers! {
     DeletionUsesReserve,
     FollowerUsesReserve,
     FullLeaderTransfers,
+    RequestFitsNowhere,
     // Slow machines.
     SlowSyncTolerated,
     ElectionBacksOff,

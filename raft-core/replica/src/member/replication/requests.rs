@@ -4,6 +4,7 @@ use std::collections::VecDeque;
 use std::time::Duration;
 
 use raft_core::NodeId;
+use tracing::warn;
 
 use super::applier::Applier;
 use super::breaks::Breaks;
@@ -15,7 +16,7 @@ use crate::member::links::Links;
 use crate::member::markers::Marker;
 use crate::member::random::Random;
 use crate::member::space::{Space, Verdict};
-use crate::member::wire::frames::Frame;
+use crate::member::wire::frames::{Frame, Note};
 use crate::member::wire::handshake::Level;
 use crate::member::wire::packet::Channel;
 use crate::request::Submission;
@@ -72,6 +73,18 @@ enum Forwarding {
 fn checks_order(cx: &Context, leader: NodeId) -> bool {
     // Earlier releases send no history in their handshakes.
     leader == cx.id || cx.peer_has(leader, Level::HISTORY) == Some(true)
+}
+
+fn report_too_large(cx: &mut Context, links: &mut Links, from: NodeId, bytes: usize) {
+    cx.mark(Marker::RequestFitsNowhere);
+    let remedy = "give the nodes more disk space, or send smaller commands";
+    warn!(event = "request_too_large", node = cx.id.0, from = from.0, bytes, remedy);
+    match cx.peer_has(from, Level::PROCESS) {
+        _ if from == cx.id => cx.notify(Notice::Caller(News::TooLarge(bytes))),
+        Some(true) => links.send_note(cx, from, Note::TooLarge { bytes }),
+        // This at least lets a deletion pass that request.
+        _ => links.send_note(cx, from, Note::Full),
+    }
 }
 
 impl Requests {
@@ -200,6 +213,7 @@ impl Requests {
         applier: &Applier,
         log: &Log,
         space: &mut Space,
+        links: &mut Links,
     ) {
         if cx.node.raft().proposal_refusal().is_some() {
             return;
@@ -221,6 +235,10 @@ impl Requests {
             match space.admit_request(cx, batched, bytes as u64, is_deletion, is_hang_unnoticed) {
                 Verdict::Propose => {}
                 Verdict::Reject => continue,
+                Verdict::TooLarge => {
+                    report_too_large(cx, links, from, bytes);
+                    continue;
+                }
                 Verdict::Wait => {
                     self.bytes += bytes;
                     self.waiting.push_front((from, request));

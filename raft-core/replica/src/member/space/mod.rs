@@ -24,6 +24,7 @@
 pub(super) mod peers;
 pub(super) mod policy;
 pub(super) mod probe;
+mod rejections;
 
 use std::time::Duration;
 
@@ -36,8 +37,9 @@ use super::links::Links;
 use super::markers::Marker;
 use super::reserve::Role;
 use super::wire::frames::Note;
-use peers::{FULL_NOTE_LIFETIME, Peers};
+use peers::Peers;
 use policy::{Decision, Level, Usage};
+use rejections::Rejections;
 
 /// How often a follower that drops entries still lets the leader learn where its log ends. Each time, the leader resends entries.
 const PROGRESS_REPORT_INTERVAL: Duration = Duration::from_secs(4);
@@ -47,9 +49,9 @@ pub(crate) struct Space {
     usage: Usage,
     level: Level,
     pub(crate) peers: Peers,
-    /// How many requests this member has rejected as the leader, and when it last did.
+    /// How many requests this member has rejected as the leader.
     rejected: u64,
-    rejected_at: Option<Duration>,
+    rejections: Rejections,
     /// On a follower that drops uncommitted entries: the leader's commit index, and since when it has not advanced.
     blocked_commit: Option<(LogIndex, Duration)>,
     progress_reported_at: Duration,
@@ -60,6 +62,8 @@ pub(crate) enum Verdict {
     Propose,
     Wait,
     Reject,
+    /// Reject, and tell the caller that a retry is pointless.
+    TooLarge,
 }
 
 impl Space {
@@ -86,13 +90,9 @@ impl Space {
 
     /// Updates the level from new measurements, and tells clients and peers if a disk is full.
     pub(crate) fn update(&mut self, cx: &mut Context, links: &mut Links, measured: Usage) {
-        // A request can be larger than the reserve. Counting as full lets a member with more space take over.
-        let has_rejected = self
-            .rejected_at
-            .is_some_and(|at| cx.since(at) < FULL_NOTE_LIFETIME);
         self.usage = Usage {
             waiting: self.usage.waiting,
-            has_overflowed: measured.has_overflowed || has_rejected,
+            has_overflowed: measured.has_overflowed || self.rejections.count_as_full(cx),
             ..measured
         };
         let was_full = self.is_full();
@@ -132,14 +132,16 @@ impl Space {
                 Verdict::Propose
             }
             Decision::AcceptIfEssential | Decision::Reject => {
-                self.rejected_at = Some(cx.now);
-                Verdict::Reject
+                match self.rejections.add(cx, bytes, self.is_full()) {
+                    true => Verdict::TooLarge,
+                    false => Verdict::Reject,
+                }
             }
         };
-        self.rejected += u64::from(matches!(verdict, Verdict::Reject));
+        self.rejected += u64::from(matches!(verdict, Verdict::Reject | Verdict::TooLarge));
         self.usage.waiting = match verdict {
             Verdict::Wait => batched + bytes,
-            Verdict::Propose | Verdict::Reject => 0,
+            Verdict::Propose | Verdict::Reject | Verdict::TooLarge => 0,
         };
         verdict
     }

@@ -13,7 +13,7 @@ use crate::member::comparison::requester;
 use crate::member::context::{Context, gate};
 use crate::member::error::Failure;
 use crate::member::identity::Route;
-use crate::member::io::{Checked, Input, Notice};
+use crate::member::io::{Checked, Input, News, Notice};
 use crate::member::jobs::{Done, Finished};
 use crate::member::leadership::LeadershipState;
 use crate::member::markers::Marker;
@@ -342,6 +342,7 @@ fn route_note(
 
         Note::Full => space.leader_is_full(cx, links, from),
         Note::HasSpace => space.transfer_leadership(cx, leadership, from),
+        Note::TooLarge { bytes } => cx.notify(Notice::Caller(News::TooLarge(bytes))),
         Note::FollowerIsFull => space.peers.follower_is_full(cx, from),
         Note::CannotCommit(cause) => replication.health.leader_reported(cx, from, cause),
         Note::Comparison(message) => replication.comparisons.receive(cx, from, message),

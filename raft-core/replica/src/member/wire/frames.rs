@@ -72,6 +72,8 @@ pub(crate) enum Note {
     CommittedBy { position: LogPosition, term: Term },
     /// A step of a comparison. No release before 0.1.3 gets this note.
     Comparison(comparison::Message),
+    /// The follower's request of this size fits on no leader's disk. No release before 0.1.3 gets this note.
+    TooLarge { bytes: usize },
     /// Tells a former voter that it has been removed.
     #[serde(skip)]
     Removed,

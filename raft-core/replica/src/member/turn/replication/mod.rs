@@ -283,9 +283,10 @@ impl Replication {
         }
 
         match cx.leads() {
-            true => self
-                .requests
-                .propose(cx, &self.applier, &self.log, &mut self.space),
+            true => {
+                let (space, links) = (&mut self.space, &mut self.links);
+                (self.requests).propose(cx, &self.applier, &self.log, space, links);
+            }
             false => self.requests.forward(cx, &mut self.links),
         }
         self.health.lag.serve(cx);

@@ -1,0 +1,43 @@
+//! What a leader concludes from a request that does not fit on its disk.
+//!
+//! A leader that rejects a request counts as full, so that a member with more space takes over. But a large request may fit on no disk,
+//! and each retry would then move the leadership again, and make all other clients refuse their writes. So a leader tries that only once
+//! in a long while. After that, it has the request's caller end the command.
+
+use std::time::Duration;
+
+use super::peers::FULL_NOTE_LIFETIME;
+use crate::member::context::Context;
+
+/// A disk that is not full has space for a request of this fraction of the reserve, once it has compacted.
+const SMALL_REQUEST_DIVISOR: u64 = 8;
+/// After how many election timeouts a large request may move the leadership again.
+const PAUSE_TIMEOUTS: u32 = 1_000;
+
+#[derive(Default)]
+pub(super) struct Rejections {
+    /// When this member last counted as full because of a request, and when because of a large one.
+    latest: Option<Duration>,
+    latest_large: Option<Duration>,
+}
+
+impl Rejections {
+    pub(super) fn count_as_full(&self, cx: &Context) -> bool {
+        (self.latest).is_some_and(|at| cx.since(at) < FULL_NOTE_LIFETIME)
+    }
+
+    /// Records a rejection. Returns whether retrying the request is pointless.
+    pub(super) fn add(&mut self, cx: &Context, bytes: u64, is_full: bool) -> bool {
+        let is_large = bytes > cx.settings.limits.segment() / SMALL_REQUEST_DIVISOR;
+        let pause = PAUSE_TIMEOUTS * cx.election_timeout();
+        let has_tried = self.latest_large.is_some_and(|at| cx.since(at) < pause);
+        if is_large && (is_full || has_tried) {
+            return !is_full;
+        }
+        self.latest = Some(cx.now);
+        if is_large {
+            self.latest_large = self.latest;
+        }
+        false
+    }
+}
