@@ -161,14 +161,18 @@ fn check_entries(request: &AppendEntries) -> Result<LogIndex, DropReason> {
 }
 
 /// Checks that the message agrees with the verified prefix of the log. Every leader has all committed entries and never overwrites its own
-/// log, so a correct leader cannot contradict that prefix. An entry that is missing from it was compacted, which is not a conflict.
+/// log, so a correct leader cannot contradict that prefix. An entry that is missing from it was compacted. Terms never fall along a log,
+/// so it had at most the term of the base.
 #[inline]
 fn check_verified(log: &Log, request: &AppendEntries, through: LogIndex) -> Result<(), DropReason> {
     let prev = request.prev_log;
     if prev.index > log.verified {
         return Ok(());
     }
-    let differs = |index, term| log.term_at(index).is_some_and(|own| own != term);
+    let differs = |index, term| match log.term_at(index) {
+        Some(own) => own != term,
+        None => term > log.base().term,
+    };
     let last = through.min(log.verified);
     let conflict = if differs(prev.index, prev.term) {
         prev.index
