@@ -96,6 +96,10 @@ impl Disk {
                 }
             }
             (Task::MeasureCapacity { cluster_id }, _) => {
+                // A member that is not admitted runs no jobs of the log, so nothing else would notice that a quota has been raised.
+                if self.quota.has_limit() {
+                    let _ = self.quota.probe(0);
+                }
                 Finished::Capacity(aside::capacity(&*self.snapshots.0, cluster_id).unwrap_or(0))
             }
             (Task::Image(task) | Task::BesideExport(task), _) => self.change_snapshots(task),
