@@ -20,7 +20,7 @@ use crate::member::leadership::contacts::Contacts;
 use crate::member::markers::Marker;
 use crate::member::wire::goal::{Goal, Step};
 use crate::member::wire::handshake::Level;
-use crate::member::wire::incarnations::{Leaving, Origin, Purpose};
+use crate::member::wire::incarnations::{Incarnation, Leaving, Origin, Purpose};
 
 /// Fails unless a peer is known to run a release with read replicas. `responds` is whether any message has come from it.
 fn check_release(cx: &Context, id: NodeId, responds: bool) -> Result<(), Step> {
@@ -150,8 +150,13 @@ pub(super) fn promote(
     changes::check(cx, directory, id, Role::Voter)?;
     cx.node.raft().check_change(change, None).map_err(refusal)?;
     if is_read_replica {
+        // The promotion is a second entry, which may be lost. With this origin, any later leader repeats it.
+        let incarnation = directory.incarnation(cx, id).map(|it| Incarnation {
+            origin: Origin::Healed,
+            ..it
+        });
         directory
-            .propose_purpose(cx, id, None, None, Purpose::Voter)
+            .propose_purpose(cx, id, incarnation, None, Purpose::Voter)
             .map_err(not_proposed)?;
         cx.mark(Marker::ReadReplicaPromoted);
     }

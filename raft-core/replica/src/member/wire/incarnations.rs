@@ -75,7 +75,8 @@ pub(crate) enum Origin {
     Bootstrap,
     /// An operator has added it, or it belongs to a read replica. Only an operator promotes it.
     Added,
-    /// A leader has assigned it to a replacement disk or to a node that joins by itself, and any leader promotes it.
+    /// A leader has assigned it to a replacement disk or to a node that joins by itself, or has begun to promote a read replica.
+    /// Any leader promotes it.
     Healed,
 }
 
