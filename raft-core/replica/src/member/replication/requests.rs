@@ -221,7 +221,8 @@ impl Requests {
         let term = cx.state().current_term();
         let (mut contents, before) = (Vec::new(), self.uncommitted);
         while contents.len() < MAX_PROPOSED
-            && self.uncommitted.max(applier.backlog()) < cx.settings.limits.uncommitted
+            && self.uncommitted < space.peers.uncommitted_limit(cx)
+            && applier.backlog() < cx.settings.limits.uncommitted
             && let Some((from, request)) = self.pop()
         {
             if (request.sequence).is_some_and(|it| !self.proposed.allows(term, from, it)) {

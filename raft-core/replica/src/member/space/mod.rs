@@ -104,6 +104,9 @@ impl Space {
             _ => {}
         }
         self.peers.update(cx, links, self.is_full());
+        if self.usage.is_tight(cx.settings.limits.uncommitted as u64) {
+            self.peers.announce_tightness(cx, links);
+        }
     }
 
     /// Decides about a request on the leader. `batched` is the size of the requests before it in the same proposal.
@@ -183,6 +186,20 @@ impl Space {
             self.progress_reported_at = cx.now;
         }
         reports
+    }
+
+    /// Whether a follower takes only the commit index from a message. That allows a snapshot, and the entries could take its space.
+    pub(crate) fn commits_first(
+        cx: &Context,
+        measured: Usage,
+        message: &AppendEntries,
+        bytes: u64,
+    ) -> bool {
+        let (state, previous) = (cx.state(), message.prev_log);
+        bytes > 0
+            && measured.decide(Role::Follower, bytes) != Decision::Accept
+            && message.leader_commit.min(previous.index) > state.commit()
+            && state.log().and_then(|log| log.term_at(previous.index)) == Some(previous.term)
     }
 
     /// Whether the leader has failed for an election timeout to commit the entries that this follower drops.

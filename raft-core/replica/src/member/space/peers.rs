@@ -17,11 +17,16 @@ pub(super) const FULL_NOTE_LIFETIME: Duration = Duration::from_secs(2);
 /// In election timeouts: how long a full leader waits between two transfers, and how long a follower with little space waits
 /// before it offers to take over.
 const TRANSFER_DELAY: u32 = 3;
+/// For how many election timeouts a follower counts as tight after it has said so.
+const TIGHT_TICKS: u32 = 10;
 
 #[derive(Default)]
 pub(crate) struct Peers {
     /// On the leader: when each follower last said that it is full.
     full_followers: BTreeMap<NodeId, Duration>,
+    /// On the leader: how many more ticks each follower counts as [tight](super::policy::Usage::is_tight). They count only while it
+    /// keeps up, because the limit matters most when it stalls.
+    tight_followers: BTreeMap<NodeId, u32>,
     /// On the leader: whether it can commit only with the help of a full follower.
     is_majority_full: bool,
     /// On the leader: its commit index at the latest tick.
@@ -29,6 +34,7 @@ pub(crate) struct Peers {
     /// On a follower: the current series of announcements by the leader.
     full_leader: Option<Series>,
     next_announcement: Duration,
+    next_tightness: Duration,
     next_transfer: Duration,
 }
 
@@ -53,6 +59,29 @@ impl Peers {
 
     pub(crate) fn follower_is_full(&mut self, cx: &Context, follower: NodeId) {
         self.full_followers.insert(follower, cx.now);
+    }
+
+    pub(crate) fn follower_is_tight(&mut self, follower: NodeId) {
+        self.tight_followers.insert(follower, TIGHT_TICKS);
+    }
+
+    pub(super) fn announce_tightness(&mut self, cx: &mut Context, links: &mut Links) {
+        if let Some(leader) = cx.known_leader().filter(|id| *id != cx.id)
+            && self.next_tightness <= cx.now
+        {
+            self.next_tightness = cx.now + cx.election_timeout();
+            links.send_note(cx, leader, Note::FollowerIsTight);
+        }
+    }
+
+    /// The size of the entries that a leader may leave uncommitted. A follower that is not full has space for the reserve. If the leader
+    /// accepted more, a deletion behind those entries might never be committed.
+    pub(crate) fn uncommitted_limit(&self, cx: &Context) -> usize {
+        let limits = &cx.settings.limits;
+        match self.tight_followers.is_empty() {
+            true => limits.uncommitted,
+            false => limits.uncommitted.min(limits.segment() as usize),
+        }
     }
 
     /// Returns whether the leader has been full for so long that any follower with free space should take over.
@@ -102,6 +131,12 @@ impl Peers {
 
     pub(crate) fn tick(&mut self, cx: &Context) {
         self.earlier_commit = cx.state().commit();
+        self.tight_followers.retain(|id, ticks| {
+            let progress = cx.progress(*id).filter(|_| cx.votes(*id) == Some(true));
+            let keeps_up = |it: &_| cx.is_in_touch(*id) && *it >= cx.state().commit();
+            *ticks -= u32::from(progress.map(|it| it.matched).as_ref().is_some_and(keeps_up));
+            progress.is_some() && *ticks > 0
+        });
     }
 
     /// Whether a majority of the voters other than `id` has shown that it can store the committed entries. A follower that lags may

@@ -139,6 +139,11 @@ impl Usage {
         self.spare() >= self.reserve.whole() + self.reserve.compact()
     }
 
+    /// Whether this many uncommitted entries, which no snapshot can replace, could leave no space for a deletion behind them.
+    pub(crate) fn is_tight(&self, uncommitted: u64) -> bool {
+        self.spare() < uncommitted.saturating_add(self.reserve.whole())
+    }
+
     /// The space beside two copies of the state.
     fn spare(&self) -> u64 {
         self.capacity.saturating_sub(2 * self.snapshot)

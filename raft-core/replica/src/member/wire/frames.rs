@@ -83,12 +83,15 @@ pub(crate) enum Note {
     /// The leader cannot commit the commands of this follower.
     #[serde(skip)]
     CannotCommit(Cause),
+    /// A follower could not store all the entries that a leader may leave uncommitted.
+    #[serde(skip)]
+    FollowerIsTight,
 }
 
 /// Release 0.1.0 resets its stream on an unknown note, but ignores a read index that it has not requested. So later notes without
 /// fields are encoded as a [`Note::ReadIndexIs`] for this request id, with their position in the list below as the index.
 const NEVER_ASKED: u64 = u64::MAX;
-static LATER_NOTES: [Note; 8] = [
+static LATER_NOTES: [Note; 9] = [
     Note::Removed,
     Note::FollowerIsFull,
     Note::CannotCommit(Cause::NoStream),
@@ -97,6 +100,7 @@ static LATER_NOTES: [Note; 8] = [
     Note::CannotCommit(Cause::EntriesLost),
     Note::CannotCommit(Cause::Stalled),
     Note::CannotCommit(Cause::StreamBreaks),
+    Note::FollowerIsTight,
 ];
 
 impl Note {

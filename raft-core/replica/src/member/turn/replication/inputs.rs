@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use raft_core::{AppendEntries, AppendResult, LogPosition, Message, NodeId, Term};
+use raft_core::{AppendEntries, AppendResult, Entries, LogPosition, Message, NodeId, Term};
 
 use super::Replication;
 use crate::files::StoreError;
@@ -16,6 +16,7 @@ use crate::member::plausibility::accepts_term;
 use crate::member::replication::recent::Chunk;
 use crate::member::replication::send_queues;
 use crate::member::snapshot::missing;
+use crate::member::space::Space;
 use crate::member::state_writer::StateWriter;
 use crate::member::wire::frames::Contents;
 use crate::member::wire::packet::LinkEvent;
@@ -95,6 +96,18 @@ impl Replication {
         let largest = contents.iter().flatten().map(|it| it.len()).max();
         self.requests.breaks.progressed(largest.unwrap_or(0));
         let usage = self.usage(cx);
+        if self.snapshots.has_state() && Space::commits_first(cx, usage, &message, bytes) {
+            let entries = Entries {
+                count: 0,
+                ..message.entries
+            };
+            let message = AppendEntries {
+                entries,
+                change: None,
+                ..message
+            };
+            return cx.receive(from, Message::AppendEntries(message), Contents::default());
+        }
         // A member without its state is admitted only messages from which it stores nothing, so it needs no space for them.
         let is_admitted = self.snapshots.admit_entries(cx, &self.space, &message)
             && (!self.snapshots.has_state()
