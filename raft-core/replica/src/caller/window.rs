@@ -12,13 +12,15 @@ const MAX_IN_FLIGHT: usize = 4;
 /// A request that follows another one has at least one in this many pending commands. Each request may cost a sync on every member, and a
 /// burst would otherwise fill the window with single commands while the bulk of it waits.
 const MIN_SHARE_OF_PENDING: usize = 3;
+/// For a database each request also costs a commit. Two halves still overlap the sync of one with the commit of the other.
+const MIN_SHARE_FOR_DATABASE: usize = 2;
 
 #[derive(Clone)]
 pub(super) struct Window {
     in_flight: Vec<InFlight>,
     /// The number of the latest request that has one.
     number: u64,
-    /// Whether [`MIN_SHARE_OF_PENDING`] also applies to commands in any order. For a database, each request may cost a commit too.
+    /// If so, the minimum share also applies to commands in any order.
     is_for_database: bool,
     pub(super) results: ResultLimit,
 }
@@ -64,7 +66,11 @@ impl Window {
         );
         let room = limit.saturating_sub(flying);
         let needs_share = follows || self.is_for_database && !self.in_flight.is_empty();
-        let is_small = needs_share && unsent.min(room) * MIN_SHARE_OF_PENDING < pending.min(limit);
+        let share = match self.is_for_database {
+            true => MIN_SHARE_FOR_DATABASE,
+            false => MIN_SHARE_OF_PENDING,
+        };
+        let is_small = needs_share && unsent.min(room) * share < pending.min(limit);
         if must_wait || is_small || self.in_flight.len() >= MAX_IN_FLIGHT {
             return None;
         }

@@ -95,5 +95,5 @@ fn a_burst_in_any_order_does_not_fill_the_window_of_a_database_with_single_comma
     let in_memory = requests_of_a_burst(Text::default());
     assert_eq!(in_memory, [true, true, true, true, false]);
     let database = requests_of_a_burst(OnDisk::new(Empty));
-    assert_eq!(database, [true, true, true, false, true]);
+    assert_eq!(database, [true, true, false, true, false]);
 }
