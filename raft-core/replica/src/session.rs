@@ -248,7 +248,8 @@ impl<S: StateMachine> Session<S> {
                 continue;
             };
             size += waiting.command.size();
-            if size > self.request_limit && !sent.numbers.is_empty() || sent.numbers.len() == limit {
+            if size > self.request_limit && !sent.numbers.is_empty() || sent.numbers.len() == limit
+            {
                 break;
             }
             if waiting.number < self.released {

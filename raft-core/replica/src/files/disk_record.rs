@@ -119,6 +119,15 @@ pub fn has_seen_later_disk(peer: &dyn Dir, node: NodeId, copy: &dyn Dir) -> bool
     seen.is_some_and(|seen| seen.disk == copy.disk && seen.counter > copy.counter)
 }
 
+/// For the simulator: the disk id and the counter that the content of a record has for its own disk, or else for that of a peer.
+pub fn stored_counter(record: &[u8], peer: Option<NodeId>) -> Option<(u64, u64)> {
+    let record = DiskRecord::decode(record)?;
+    match peer {
+        None => Some((record.disk.0, record.counter)),
+        Some(id) => record.peers.get(&id).map(|it| (it.disk.0, it.counter)),
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

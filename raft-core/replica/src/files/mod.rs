@@ -38,7 +38,7 @@ pub(crate) mod tests;
 
 pub use dir::{Dir, File};
 #[doc(hidden)]
-pub use disk_record::has_seen_later_disk;
+pub use disk_record::{has_seen_later_disk, stored_counter};
 pub use error::{MAX_TERM, StoreError};
 pub use identity::Identity;
 pub use state_file::StateFile;

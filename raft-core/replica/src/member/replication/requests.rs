@@ -78,7 +78,13 @@ fn checks_order(cx: &Context, leader: NodeId) -> bool {
 fn report_too_large(cx: &mut Context, links: &mut Links, from: NodeId, bytes: usize) {
     cx.mark(Marker::RequestFitsNowhere);
     let remedy = "give the nodes more disk space, or send smaller commands";
-    warn!(event = "request_too_large", node = cx.id.0, from = from.0, bytes, remedy);
+    warn!(
+        event = "request_too_large",
+        node = cx.id.0,
+        from = from.0,
+        bytes,
+        remedy
+    );
     match cx.peer_has(from, Level::PROCESS) {
         _ if from == cx.id => cx.notify(Notice::Caller(News::TooLarge(bytes))),
         Some(true) => links.send_note(cx, from, Note::TooLarge { bytes }),

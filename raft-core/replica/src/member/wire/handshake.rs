@@ -201,6 +201,18 @@ impl Handshake {
     }
 }
 
+impl Packet {
+    /// For the simulator: the disk id and the counter that a handshake announces.
+    #[doc(hidden)]
+    pub fn announced_counter(&self) -> Option<(u64, u64)> {
+        let Packet::Hello(bytes) = self else {
+            return None;
+        };
+        let sighting = Handshake::decode(bytes)?.history?.counter.now;
+        Some((sighting.disk.0, sighting.counter))
+    }
+}
+
 /// The node ids with which a member would bootstrap a cluster if it were empty. `None` without `Start::Auto`.
 pub(crate) fn configured_ids(settings: &Settings) -> Option<BTreeSet<NodeId>> {
     (settings.start == Start::Auto).then(|| {
