@@ -5,7 +5,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use raft_core::{LogIndex, NodeId, Role, Term};
+use raft_core::{LogIndex, NodeId, Role, State, Term};
 use raft_replica::member::Member;
 
 use super::members::hash;
@@ -15,6 +15,8 @@ pub(super) struct Agreement {
     /// The highest commit index that any leader has had.
     commit: LogIndex,
     terms: BTreeMap<LogIndex, Term>,
+    /// The term of the member that first had the last of them. Every leader of a later term must have that entry.
+    committed_in: Term,
     /// Digests of the membership, the addresses and the incarnations.
     records: BTreeMap<LogIndex, u64>,
     /// The ids of the disks that have been checked. `compared` holds each node's disk id and the last entry that was compared.
@@ -54,10 +56,27 @@ impl Agreement {
         ))
     }
 
+    /// A leader that lacks a committed entry has lost it, even if it never commits another one in its place.
+    fn check_leader_is_complete(&self, node: NodeId, state: &State) -> Result<(), String> {
+        let is_later_leader =
+            matches!(state.role(), Role::Leader(_)) && state.current_term() > self.committed_in;
+        let Some((&index, &term)) = self.terms.last_key_value().filter(|_| is_later_leader) else {
+            return Ok(());
+        };
+        let own = state.log().and_then(|log| log.term_at(index));
+        match index <= state.last_log().index && own.is_none_or(|own| own == term) {
+            true => Ok(()),
+            false => Err(format!(
+                "node {node} leads without the committed entry {index}"
+            )),
+        }
+    }
+
     /// Compares what a member has committed since the last call with what the others have committed at the same indexes.
     pub(super) fn compare(&mut self, node: NodeId, member: &Member) -> Result<(), String> {
         let (state, disk) = (member.state(), member.disk().unwrap_or_default());
         self.disks.insert(disk);
+        self.check_leader_is_complete(node, state)?;
         // A member that starts over as a new disk begins with an empty log.
         let compared = self.compared.get(&node).filter(|it| it.0 == disk);
         let after = compared.map_or(LogIndex(0), |it| it.1);
@@ -66,6 +85,9 @@ impl Agreement {
             return Ok(());
         };
         self.compared.insert(node, (disk, through));
+        if through > self.commit() {
+            self.committed_in = state.current_term();
+        }
         for index in (log.base().index.0.max(after.0 + 1)..=through.0).map(LogIndex) {
             if let Some(term) = log.term_at(index)
                 && let other = *self.terms.entry(index).or_insert(term)

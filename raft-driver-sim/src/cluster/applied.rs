@@ -3,7 +3,7 @@
 //! Every member applies every command, so the same command is seen many times. Its first application on any node fixes its position and
 //! its result, and all later ones must have the same result.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use raft_replica::{Outcome, SessionId};
 use serde::Serialize;
@@ -15,8 +15,8 @@ pub(crate) struct AppliedCommands {
     results: Vec<Vec<u8>>,
     /// The index in `results` of each command, by its session and sequence number.
     positions: BTreeMap<(SessionId, u64), usize>,
-    /// The position of the first command that was applied after a later one of its session.
-    pub(crate) overtaken: Option<usize>,
+    /// The positions of the commands that were applied after a later one of their session.
+    pub(crate) overtaken: BTreeSet<usize>,
 }
 
 impl AppliedCommands {
@@ -52,7 +52,7 @@ impl AppliedCommands {
         match self.results.get(position) {
             None => {
                 let mut later = self.positions.range(command..=(command.0, u64::MAX));
-                self.overtaken = self.overtaken.or(later.nth(1).map(|_| position));
+                self.overtaken.extend(later.nth(1).map(|_| position));
                 self.results.push(result);
             }
             Some(first) if *first == result => {}

@@ -1,31 +1,15 @@
 //! The invariants that the simulated driver checks while it performs the outputs of members.
 
 use raft_core::{LogIndex, NodeId};
-use raft_replica::files::Dir;
 use raft_replica::member::{Member, Output, View};
 
+use super::exemptions::Exemption;
 use super::failure::Promise;
+use super::health::Untruth;
 use super::hosts::Hosts;
 use super::placement::Placement;
 
 impl Hosts<'_> {
-    /// Records that a member failed to start or exited by itself. This is a failure unless a fault explains it.
-    pub(super) fn exited(&mut self, node: NodeId, error: String) {
-        // A node that starts without a log needs space for its first files.
-        let is_full = ["no storage space", "quota exceeded"].map(|it| error.contains(it));
-        let segments = self.disk(node).list("log").unwrap_or_default();
-        let has_log = segments.iter().any(|name| name.parse::<u64>().is_ok());
-        let cannot_begin = self.view(node).is_none() && is_full.contains(&true) && !has_log;
-        if !self.disk(node).take_injected_error()
-            && !cannot_begin
-            && !self.disk(node).is_damaged()
-            && !self.host(node).may_stop
-        {
-            self.fail(Promise::Runs, format!("node {node} has stopped: {error}"));
-        }
-        self.host_mut(node).error = Some(error);
-    }
-
     pub(super) fn compare(
         &mut self,
         node: NodeId,
@@ -57,17 +41,45 @@ impl Hosts<'_> {
         }
     }
 
-    /// A run that waives an invariant may have two histories, and a node id that has a twin or a replaced host has two states.
+    /// Whether a twin or a replaced host is running under the node id of this machine.
+    pub(super) fn shares_node_id(&self, machine: NodeId) -> bool {
+        let id = self.host(machine).settings.config.id();
+        let others = self
+            .hosts
+            .iter()
+            .skip(self.setup.founders + self.setup.spares);
+        others
+            .filter(|it| it.view.is_some() && it.placement.may_count())
+            .any(|it| it.settings.config.id() == id)
+    }
+
+    /// Why a member cannot know whether it is ready.
+    pub(super) fn doubt_of_readiness(&self, member: &Member) -> Option<Exemption> {
+        match member.identity() {
+            None => Some(Exemption::NoClusterId),
+            Some(_) => {
+                (self.health.has_just_resumed(self.now(), member)).then_some(Exemption::Suspension)
+            }
+        }
+    }
+
     pub(super) fn check_health(&mut self, node: NodeId, member: &Member) {
         let (now, commit) = (self.now(), self.agreement.commit());
-        if self.waived.is_empty()
-            && self.wires.names.twins.is_empty()
-            && self.host(node).placement == Placement::Configured
-            && (self.hosts.iter()).all(|it| it.placement != Placement::Replaced)
-            && let Err(explanation) = self.health.check(now, node, member, commit)
-        {
-            self.fail(Promise::ReportsHealth, explanation);
+        if !self.host(node).placement.may_count() {
+            return;
         }
+        if self.exempts(Exemption::SharedNodeId, self.shares_node_id(node)) {
+            return self.health.started(member.settings().config.id());
+        }
+        let explanation = match self.health.check(now, node, member, commit) {
+            Ok(()) => return,
+            Err(Untruth::Lag(explanation)) => explanation,
+            Err(Untruth::Readiness(explanation)) => match self.doubt_of_readiness(member) {
+                Some(cause) if self.exempts(cause, true) => return,
+                _ => explanation,
+            },
+        };
+        self.fail(Promise::ReportsHealth, explanation);
     }
 
     pub(super) fn publish(&mut self, node: NodeId, view: View) {

@@ -31,6 +31,10 @@ impl Content {
         &self.cached
     }
 
+    pub(super) fn stable(&self) -> &[u8] {
+        &self.stable
+    }
+
     pub(super) fn write(&mut self, offset: usize, bytes: &[u8]) {
         let end = offset + bytes.len();
         self.cached.resize(self.cached.len().max(end), 0);

@@ -6,7 +6,7 @@
 use std::collections::BTreeMap;
 use std::io::{self, Read};
 
-use raft_core::NodeId;
+use raft_core::{LogIndex, NodeId};
 use raft_replica::files::{Dir, File};
 use raft_replica::{At, Database, StateMachine, Storage, WriteImage};
 
@@ -81,6 +81,14 @@ impl Stored {
 
     pub(super) fn has_same_contents(&self, other: &Stored) -> bool {
         self.committed() == other.committed()
+    }
+
+    /// The first entry with a command that a power cut would take back.
+    pub(super) fn first_unsynced(&self) -> Option<LogIndex> {
+        self.unsynced.iter().find_map(|commit| match commit {
+            Commit::Batch(commands, _) => Some(commands.first()?.1.index),
+            Commit::Replace(_) => None,
+        })
     }
 
     fn committed(&self) -> Contents {

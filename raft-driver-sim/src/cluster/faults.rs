@@ -50,7 +50,12 @@ impl Hosts<'_> {
 
     /// Allows a node to exit by itself from now on, and to forget the votes and acknowledgements that it has sent so far.
     pub fn excuse(&mut self, node: NodeId) {
-        self.host_mut(node).may_stop = true;
+        self.expect_error(node, "");
+    }
+
+    /// The same, but only for an error that contains this text.
+    pub fn expect_error(&mut self, node: NodeId, text: &str) {
+        self.host_mut(node).expected_error = Some(text.to_owned());
         self.safety.forget(self.host(node).disk);
     }
 

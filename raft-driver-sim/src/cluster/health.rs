@@ -20,9 +20,15 @@ pub(super) struct Health {
     commits: VecDeque<(Time, LogIndex)>,
     /// The highest index that any log has had.
     last: LogIndex,
-    /// When a suspended member last resumed.
-    resumed: Option<Time>,
+    /// When each member last resumed from a suspension.
+    resumed: BTreeMap<NodeId, Time>,
     nodes: BTreeMap<NodeId, Node>,
+}
+
+/// What a member has reported wrongly, with an explanation.
+pub(super) enum Untruth {
+    Lag(String),
+    Readiness(String),
 }
 
 #[derive(Default)]
@@ -66,7 +72,7 @@ impl Health {
         node: NodeId,
         member: &Member,
         commit: LogIndex,
-    ) -> Result<(), String> {
+    ) -> Result<(), Untruth> {
         self.follow(now, node, member);
         let own = self.nodes.entry(node).or_default();
         if now.since(own.checked) < member.settings().config.election_timeout() / 2 {
@@ -78,8 +84,16 @@ impl Health {
         own.checked = now;
         own.applied = log.applied;
         self.commits.push_back((now, commit));
-        self.check_lags(node, &log)?;
+        self.check_lags(node, &log).map_err(Untruth::Lag)?;
         self.check_readiness(now, member, &log)
+            .map_err(Untruth::Readiness)
+    }
+
+    /// Whether this member or its leader was suspended so recently that it may rely on a packet from before.
+    pub(super) fn has_just_resumed(&self, now: Time, member: &Member) -> bool {
+        let nodes = [Some(member.settings().config.id()), member.view().leader];
+        let mut times = nodes.iter().flatten().filter_map(|id| self.resumed.get(id));
+        times.any(|time| now.since(*time) <= max_staleness(member))
     }
 
     fn follow(&mut self, now: Time, node: NodeId, member: &Member) {
@@ -90,7 +104,7 @@ impl Health {
         let own = self.nodes.entry(node).or_default();
         own.disk = disk;
         if (own.turn.replace(now)).is_some_and(|turn| now.since(turn) > SUSPENSION) {
-            self.resumed = Some(now);
+            self.resumed.insert(node, now);
         }
         let term = state.current_term();
         if matches!(state.role(), Role::Leader(_)) && own.led.as_ref().is_none_or(|it| it.0 != term)
@@ -130,13 +144,9 @@ impl Health {
         while self.commits.get(1).is_some_and(|it| is_old(it.0)) {
             self.commits.pop_front();
         }
-        // A cluster without an id may have a leader of an older release, whose heartbeats do not have the commit index.
-        let can_know = member.identity().is_some() && self.resumed.is_none_or(is_old);
         let is_ready = member.view().leader.is_some() && log.is_ready(id);
         match self.commits.front() {
-            Some(&(time, commit))
-                if is_ready && can_know && is_old(time) && log.applied < commit =>
-            {
+            Some(&(time, commit)) if is_ready && is_old(time) && log.applied < commit => {
                 Err(format!(
                     "node {id} says that it is ready, but has applied only entry {}, and entry {commit} was committed at {time} s",
                     log.applied

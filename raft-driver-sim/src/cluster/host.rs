@@ -7,6 +7,7 @@ use std::collections::VecDeque;
 use raft_core::NodeId;
 use raft_replica::member::{Done, Input, Job, Lane, LinkEvent, Packet, Settings, View};
 
+use super::claims::Counter;
 use super::dir::SimDir;
 use super::placement::Placement;
 use crate::random::{Random, Stream};
@@ -113,7 +114,10 @@ pub(super) struct Host {
     pub(super) is_paused: bool,
     /// The disk id of the latest process.
     pub(super) disk: u64,
-    pub(super) may_stop: bool,
+    /// A part of the error with which the process may exit, or fail to start.
+    pub(super) expected_error: Option<String>,
+    /// The counter in its latest handshake.
+    pub(super) announced: Option<Counter>,
     pub(super) placement: Placement,
     pub(super) drops_handshakes: bool,
     /// Whether the member has stopped, and is only waiting for its jobs to finish.
@@ -150,7 +154,8 @@ impl Host {
             error: None,
             is_paused: false,
             disk: 0,
-            may_stop: false,
+            expected_error: None,
+            announced: None,
             placement: Placement::Configured,
             drops_handshakes: false,
             is_stopping: false,

@@ -12,6 +12,8 @@ use raft_replica::member::{
 use super::addresses::Addresses;
 use super::agreement::Agreement;
 use super::dir::SimDir;
+use super::exemptions::{Exemption, Uses};
+use super::exits::Exit;
 use super::failure::{Failure, Promise};
 use super::health::Health;
 use super::host::{Counts, Crash, Host, LaneItem, Moment, NEVER};
@@ -40,11 +42,14 @@ pub struct Hosts<'a> {
     pub(super) failure: Option<Failure>,
     pub(super) safety: Safety,
     pub(super) waived: Vec<Promise>,
+    pub(super) exemptions: Uses,
     pub(super) agreement: Agreement,
     pub(super) health: Health,
     admitted_disks: BTreeSet<u64>,
     observer: Option<&'a mut dyn Observer>,
-    seed: u64,
+    pub(super) seed: u64,
+    /// How many turns the members have had, which measures the work of a run.
+    pub(super) turns: u64,
     outputs: u32,
 }
 
@@ -92,11 +97,13 @@ impl<'a> Hosts<'a> {
             failure: None,
             safety: Safety::default(),
             waived: Vec::new(),
+            exemptions: Uses::default(),
             agreement: Agreement::default(),
             health: Health::default(),
             admitted_disks: BTreeSet::new(),
             observer,
             seed,
+            turns: 0,
             outputs: 0,
         })
     }
@@ -181,10 +188,17 @@ impl<'a> Hosts<'a> {
     }
 
     pub(super) fn fail(&mut self, invariant: Promise, explanation: String) {
-        if !self.waived.contains(&invariant) {
+        if !self.exempts(Exemption::Waived, self.waived.contains(&invariant)) {
             let failure = self.broken(invariant, explanation);
             self.failure.get_or_insert(failure);
         }
+    }
+
+    /// Forgets which entries were committed, because the operator has chosen to continue from a log that may lack some.
+    pub(super) fn forget_history(&mut self) {
+        self.safety.forget_states();
+        self.agreement = Agreement::default();
+        self.health = Health::default();
     }
 
     pub(super) fn observe(&mut self, node: NodeId, observation: Observation<'_>) {
@@ -256,7 +270,6 @@ impl<'a> Hosts<'a> {
     /// Counts a start, and returns the random number generator for the new process.
     pub(super) fn begin_start(&mut self, node: NodeId) -> Random {
         let host = self.host_mut(node);
-        host.dir.take_injected_error();
         host.error = None;
         host.counts.starts += 1;
         let (index, starts) = (node.0 as usize, host.counts.starts);
@@ -290,6 +303,7 @@ impl<'a> Hosts<'a> {
     /// Delivers a member's inputs and performs its outputs, until it waits.
     pub(super) fn turn(&mut self, node: NodeId, process: &mut dyn Process) {
         let (index, now) = (node.0 as usize, self.local_time(node));
+        self.turns += 1;
         self.deliver(index, process);
         while self.hosts[index].runs() {
             self.outputs += 1;
@@ -314,7 +328,7 @@ impl<'a> Hosts<'a> {
                 Output::Stop(result) => {
                     self.hosts[index].is_stopping = true;
                     if let Err(failure) = result {
-                        self.exited(node, failure.to_string());
+                        self.exited(node, Exit::Stop(failure));
                     }
                 }
                 Output::Wait(_) if self.hosts[index].has_finished() => {
@@ -394,6 +408,7 @@ impl<'a> Hosts<'a> {
         } else if self.host(from).drops_handshakes && matches!(packet, Packet::Hello(_)) {
             return;
         }
+        self.check_announced_counter(from, &packet);
         let to = self.wires.names.machine(from, to);
         if to.0 < self.hosts.len() as u64 {
             if self.host(to).drops_handshakes && is_numbered_request(&packet) {

@@ -14,6 +14,7 @@ use raft_replica::member::{
 use raft_replica::{CommandError, Outcome, Refusal, Replica, Storage, Ticket};
 
 use super::dir::SimDir;
+use super::exits::Exit;
 use super::failure::{Failure, Promise};
 use super::host::{LANES, LaneItem};
 use super::hosts::{Hosts, Process};
@@ -132,7 +133,7 @@ impl<'a, S: Storage> Cluster<'a, S> {
         }
         let (random, now) = (self.hosts.begin_start(node), self.local_time(node));
         let (settings, dir) = (
-            self.host(node).settings.clone(),
+            self.settings_of_start(node),
             Arc::new(self.disk(node).clone()),
         );
         let (backup, mut opened) = (self.host_mut(node).backup.take(), None);
@@ -157,7 +158,7 @@ impl<'a, S: Storage> Cluster<'a, S> {
                 }
                 self.members[node.0 as usize] = Some(member);
             }
-            Some(Err(error)) => self.hosts.exited(node, error.to_string()),
+            Some(Err(error)) => self.hosts.exited(node, Exit::Start(error)),
             None => {}
         }
     }
@@ -225,6 +226,10 @@ impl<'a, S: Storage> Cluster<'a, S> {
     fn run_on_disk(&mut self, node: NodeId, job: Job) -> bool {
         let (lane, syncs_before, now) = (job.lane(), self.disk(node).syncs(), self.now());
         self.last_lane = Some(lane);
+        let machine = self.process(node).machine();
+        let may_checkpoint = lane == Lane::Image && machine.replica().state().database().is_some();
+        let applied = machine.applied();
+        let earlier_snapshots = may_checkpoint.then(|| self.snapshots(node));
         let disks = self.disks[node.0 as usize]
             .as_mut()
             .expect("only a running member has jobs");
@@ -232,6 +237,11 @@ impl<'a, S: Storage> Cluster<'a, S> {
         let mut run = || done = job.take().map(|job| disks[lane as usize].run(job));
         if !self.hosts.survives(node, Some(lane), &mut run) {
             return false;
+        }
+        if let Some(earlier) = earlier_snapshots
+            && let Some(new) = (self.snapshots(node).into_iter()).find(|it| !earlier.contains(it))
+        {
+            self.check_checkpoint(node, new, applied);
         }
         let syncs = self.disk(node).syncs() - syncs_before;
         if let Some(done) =

@@ -117,7 +117,6 @@ impl Hosts<'_> {
         let host = self.host_mut(machine);
         host.settings = settings;
         host.drops_handshakes = drops_handshakes;
-        host.may_stop = true;
         host.placement = Placement::Stray { disk: 0 };
     }
 

@@ -59,6 +59,10 @@ impl Safety {
         self.acknowledged.remove(&disk);
     }
 
+    pub(super) fn forget_states(&mut self) {
+        self.digests.clear();
+    }
+
     pub(super) fn started(&self, node: NodeId, disk: u64, state: &State) -> Result<(), String> {
         let (term, last) = (state.current_term(), state.last_log().index);
         if let Some((told, _)) = self

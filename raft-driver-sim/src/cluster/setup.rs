@@ -45,6 +45,8 @@ pub struct Setup {
     pub wire: bool,
     /// The duration of a job. Default: 0.1 to 2 ms.
     pub jobs: RangeInclusive<Duration>,
+    /// Whether each process gets [other settings](super::rollout).
+    pub(crate) has_unequal_settings: bool,
     /// The number of further machines that are reserved for [strays](super::placement). This and the next fields need the real transport.
     pub(crate) strays: usize,
     /// Whether the settings hold host names instead of IP addresses.
@@ -87,6 +89,7 @@ impl Default for Setup {
             #[cfg(feature = "wire")]
             wire: false,
             jobs: Duration::from_micros(100)..=Duration::from_millis(2),
+            has_unequal_settings: false,
             strays: 0,
             has_names: false,
             has_key: false,

@@ -54,6 +54,8 @@ impl Mode {
 pub(crate) struct Campaign {
     runs: u64,
     totals: Totals,
+    /// How many runs have used each exemption.
+    exempted_runs: BTreeMap<&'static str, u64>,
     /// The seeds that violated each invariant.
     failed: BTreeMap<String, Vec<u64>>,
 }
@@ -86,6 +88,9 @@ impl Campaign {
     ) -> Result<(), String> {
         let (totals, result) = traced(trace, |observer| (mode.run)(seed, observer));
         self.runs += 1;
+        for (cause, uses) in &totals.exemptions {
+            *self.exempted_runs.entry(cause).or_default() += u64::from(*uses > 0);
+        }
         self.totals.add(totals);
         if let Err(failure) = result {
             eprintln!("FAILED: {failure}");
@@ -102,6 +107,28 @@ impl Campaign {
                 .push(seed);
         }
         Ok(())
+    }
+
+    /// The share of the simulated time for which each invariant was checked.
+    fn checked_shares(&self) -> BTreeMap<String, f64> {
+        let share = |time: &Duration| time.div_duration_f64(self.totals.simulated);
+        let checked = self.totals.checked.iter();
+        checked
+            .map(|(it, time)| (format!("{it:?}"), share(time)))
+            .collect()
+    }
+
+    fn report_coverage(&self) {
+        for (invariant, share) in self.checked_shares() {
+            say!(
+                "{invariant} was checked for {:.1} % of the time",
+                100.0 * share
+            );
+        }
+        for (cause, uses) in self.totals.exemptions.iter().filter(|it| *it.1 > 0) {
+            let runs = self.exempted_runs[cause];
+            say!("the exemption {cause} was used {uses} times, in {runs} runs");
+        }
     }
 
     pub(crate) fn report(&self, first_seed: u64, cpu: Option<Duration>, as_json: bool) {
@@ -125,7 +152,8 @@ impl Campaign {
                 "seed": first_seed, "runs": runs, "failed": failed, "failed_by_promise": self.failed,
                 "cluster_hours": hours, "cpu_minutes": minutes, "commands": commands, "reads": reads,
                 "leaderships": leaderships, "snapshots_sent": snapshots, "changes_of_members": changes, "healed": healed, "faults": faults,
-                "markers": markers,
+                "markers": markers, "exemptions": self.totals.exemptions, "runs_with_exemption": self.exempted_runs,
+                "checked_share": self.checked_shares(),
             });
             say!("{report}");
             return;
@@ -154,6 +182,7 @@ impl Campaign {
                 unreached.join(", ")
             ),
         }
+        self.report_coverage();
         for (invariant, seeds) in &self.failed {
             say!(
                 "{invariant} is violated in {} runs, first with seed {}",

@@ -11,6 +11,10 @@ use super::content::Content;
 use super::database::{ExportError, Stored};
 use crate::random::Random;
 
+/// The texts of the errors that faults cause. The error of a member that exits must contain its cause.
+pub(super) const INJECTED: &str = "the simulated disk fails";
+pub(super) const FILLED: &str = "another process has filled the simulated disk";
+
 /// The simulated disk of a member. Clones refer to the same disk.
 #[derive(Clone, Debug)]
 pub struct SimDir(Arc<Mutex<Volume>>);
@@ -39,7 +43,6 @@ struct Volume {
     failing_call: Option<u64>,
     /// The process is dead from this call on, so later calls have no effect.
     fatal_call: Option<u64>,
-    has_injected_error: bool,
     database: Stored,
     export_error: Option<ExportError>,
     random: Random,
@@ -79,8 +82,7 @@ impl Volume {
         let fails = self.failing_call == Some(self.calls);
         self.calls += 1;
         if fails || self.is_dead() {
-            self.has_injected_error = true;
-            return Err(io::Error::other("the simulated disk fails"));
+            return Err(io::Error::other(INJECTED));
         }
         Ok(())
     }
@@ -109,12 +111,17 @@ impl Volume {
     }
 
     /// The error for a file that cannot grow.
-    fn overflow(&mut self) -> io::Error {
-        // Only another process that takes every freed byte excuses a member for stopping.
-        self.has_injected_error |= self.spare.is_some();
+    fn overflow(&self) -> io::Error {
         match self.free() < self.reported_free() {
-            true => ErrorKind::QuotaExceeded.into(),
-            false => ErrorKind::StorageFull.into(),
+            true => self.shortage(ErrorKind::QuotaExceeded),
+            false => self.shortage(ErrorKind::StorageFull),
+        }
+    }
+
+    fn shortage(&self, kind: ErrorKind) -> io::Error {
+        match self.spare {
+            Some(_) => io::Error::new(kind, format!("{kind}: {FILLED}")),
+            None => kind.into(),
         }
     }
 
@@ -128,8 +135,7 @@ impl Volume {
 
     fn create(&mut self, name: &str) -> io::Result<u64> {
         if self.live().count() as u64 >= self.inodes && !self.names.contains_key(name) {
-            self.has_injected_error |= self.spare.is_some();
-            return Err(ErrorKind::StorageFull.into());
+            return Err(self.shortage(ErrorKind::StorageFull));
         }
         self.created += 1;
         self.rename(None, Some((name, self.created)))?;
@@ -204,7 +210,6 @@ impl SimDir {
             syncs: 0,
             failing_call: None,
             fatal_call: None,
-            has_injected_error: false,
             database: Stored::default(),
             export_error: None,
             random,
@@ -218,7 +223,6 @@ impl SimDir {
             content.users = volume.names.values().filter(|it| *it == number).count();
         }
         volume.fatal_call = None;
-        volume.has_injected_error = false;
         let copy = SimDir(Arc::new(Mutex::new(volume)));
         copy.end_faults();
         copy.cut_power(true);
@@ -400,8 +404,22 @@ impl SimDir {
         self.volume().calls
     }
 
-    /// Returns whether an injected fault has made a call fail, and resets that flag.
-    pub(super) fn take_injected_error(&self) -> bool {
-        std::mem::take(&mut self.volume().has_injected_error)
+    pub(super) fn is_filled(&self) -> bool {
+        self.volume().spare.is_some()
+    }
+
+    /// The names of the files that have a flipped bit.
+    pub(super) fn damaged_files(&self) -> Vec<String> {
+        let volume = self.volume();
+        let names = volume.names.iter();
+        let damaged = names.filter(|(_, number)| volume.contents[number].is_damaged());
+        damaged.map(|(name, _)| name.clone()).collect()
+    }
+
+    /// What a power cut would leave of a file.
+    pub(super) fn stable_content(&self, name: &str) -> Option<Vec<u8>> {
+        let volume = self.volume();
+        let number = volume.stable_names.get(name)?;
+        Some(volume.contents[number].stable().to_vec())
     }
 }

@@ -1,8 +1,8 @@
 //! The commands and reads of a run, and the check of their history for any state machine.
 //!
 //! Commands are ordered by when they were first applied on any node. The history is linearizable if each response matches a distinct
-//! command that was applied after the request, and each read sees every entry that any node had applied when the read began. The
-//! commands of one session must also be applied in the order of their numbers.
+//! command that was applied after the request, and each read sees every entry that any node had applied when the read began. A
+//! command that gets its result must also have been applied before all later ones of its session.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
@@ -10,7 +10,8 @@ use raft_core::{LogIndex, NodeId};
 use raft_replica::member::Token;
 use raft_replica::{CommandError, Storage, Ticket};
 
-use crate::cluster::{AppliedCommands, Cluster, Promise, encode_result};
+use crate::cluster::exemptions::Exemption;
+use crate::cluster::{AppliedCommands, Cluster, Hosts, Promise, encode_result};
 
 type Broken = (Promise, String);
 
@@ -27,8 +28,6 @@ pub(super) struct Clients {
     matched: BTreeSet<usize>,
     /// Whether the state machine submits commands of its own, in which case more commands are applied than clients submitted.
     has_alarms: bool,
-    /// Whether a command may be overtaken, because it was abandoned, waits for a version, or makes way for a deletion.
-    may_reorder: bool,
     /// The last request that any node has applied.
     applied: LogIndex,
 }
@@ -45,6 +44,7 @@ struct Command {
     number: usize,
     /// How many commands had been applied when it was submitted.
     applied_before: usize,
+    may_await_version: bool,
 }
 
 impl Clients {
@@ -71,11 +71,11 @@ impl Clients {
         node: NodeId,
         command: &S::Command,
     ) {
-        self.may_reorder |= S::needs(command) > 1 || S::shrinks(command);
         if let Ok(ticket) = cluster.propose(node, command) {
             let command = Command {
                 number: self.submitted,
                 applied_before: self.history.results().len(),
+                may_await_version: S::needs(command) > 1,
             };
             let client = self.by_node.entry(node).or_default();
             client.commands.insert(ticket, command);
@@ -85,7 +85,6 @@ impl Clients {
 
     /// Stops waiting for the commands on a node. They may still run.
     pub(super) fn abandon<S: Storage>(&mut self, cluster: &mut Cluster<'_, S>, node: NodeId) {
-        self.may_reorder = true;
         let client = self.by_node.entry(node).or_default();
         if let Some(member) = cluster.member_mut(node) {
             for ticket in std::mem::take(&mut client.commands).into_keys() {
@@ -119,21 +118,15 @@ impl Clients {
             let twice = || (Promise::ExactlyOnce, "a command has two responses".into());
             let command = client.commands.remove(&ticket).ok_or_else(twice)?;
             match response {
-                Ok(result) => self.acknowledge(&command, &encode_result(&result)?)?,
+                Ok(result) => self.acknowledge(cluster, &command, &encode_result(&result)?)?,
                 Err(CommandError::Refused(_)) => self.refused += 1,
                 Err(CommandError::Unknown(_)) => {}
             }
         }
         let (runs, allowed) = (self.history.results().len(), self.submitted - self.refused);
-        if runs > allowed && !self.has_alarms {
+        if runs > allowed && !cluster.exempts(Exemption::AlarmCommands, self.has_alarms) {
             let text = format!("{runs} commands have run, but only {allowed} were accepted");
             return Err((Promise::ExactlyOnce, text));
-        }
-        if let Some(position) = self.history.overtaken
-            && !(self.may_reorder || self.has_alarms)
-        {
-            let text = format!("command {position} has run after a later one of its session");
-            return Err((Promise::Ordered, text));
         }
         self.observe_reads(cluster, node)
     }
@@ -165,15 +158,28 @@ impl Clients {
         Ok(())
     }
 
-    /// Matches a response to the earliest unmatched command with this result, which leaves the most choice for later responses.
-    fn acknowledge(&mut self, command: &Command, result: &[u8]) -> Result<(), Broken> {
-        let results = self.history.results();
-        let mut later = command.applied_before..results.len();
-        let Some(position) = later.find(|it| !self.matched.contains(it) && results[*it] == result)
-        else {
+    /// Matches a response to the earliest unmatched command with this result, which leaves the most choice for later responses. Only a
+    /// command that may wait for a version can be one that was overtaken, so it takes those first.
+    fn acknowledge(
+        &mut self,
+        hosts: &Hosts<'_>,
+        command: &Command,
+        result: &[u8],
+    ) -> Result<(), Broken> {
+        let (results, overtaken) = (self.history.results(), &self.history.overtaken);
+        let candidates = (command.applied_before..results.len())
+            .filter(|it| !self.matched.contains(it) && results[*it] == result);
+        let best = candidates.min_by_key(|it| overtaken.contains(it) != command.may_await_version);
+        let Some(position) = best else {
             let text = format!("command {} has the result of another one", command.number);
             return Err((Promise::Linearizable, text));
         };
+        if overtaken.contains(&position)
+            && !hosts.exempts(Exemption::AwaitsVersion, command.may_await_version)
+        {
+            let text = format!("command {position} has run after a later one of its session");
+            return Err((Promise::Ordered, text));
+        }
         self.matched.insert(position);
         self.acknowledged = self.acknowledged.max(Some(command.number));
         Ok(())

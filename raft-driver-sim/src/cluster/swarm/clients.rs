@@ -81,6 +81,16 @@ impl Clients {
         self.client(cluster, node).commands.is_empty()
     }
 
+    /// How many commands have been submitted, which is the id of the next one.
+    pub(super) fn submitted(&self) -> u64 {
+        self.commands.len() as u64
+    }
+
+    /// The id of the oldest command that waits on a node.
+    pub(super) fn oldest(&mut self, cluster: &Cluster<'_, AnyLedger>, node: NodeId) -> Option<u64> {
+        self.client(cluster, node).commands.values().next().copied()
+    }
+
     pub(super) fn write(
         &mut self,
         cluster: &mut Cluster<'_, AnyLedger>,

@@ -18,8 +18,7 @@ impl Run<'_> {
     /// A status is expensive, so this looks at one in each election timeout.
     pub(super) fn check_reports(&mut self) -> Result<(), Failure> {
         let now = self.cluster.now();
-        let has_one_history = !self.cluster.waived.contains(&Promise::EqualStates);
-        if now.since(self.reports_checked) < self.plan.timeout() || !has_one_history {
+        if now.since(self.reports_checked) < self.plan.timeout() {
             return Ok(());
         }
         self.reports_checked = now;
@@ -71,7 +70,7 @@ impl Run<'_> {
         write: &Write,
         diverges: bool,
     ) -> Result<(), Failure> {
-        self.forget_commands()?;
+        self.finish_commands()?;
         self.wait(Promise::Answers, WRITE_TIMEOUTS, &mut |it| {
             let is_pending = |id: &NodeId| {
                 let state = it

@@ -9,10 +9,14 @@ use raft_core::NodeId;
 use super::run::Run;
 use super::step::DatabaseFault;
 use crate::cluster::database::Stored;
+use crate::cluster::exemptions::Exemption;
 use crate::cluster::{Crash, Failure, Promise};
 
 /// How many election timeouts a member has to get its database back. Its first choice of a peer may have no space for an export.
 const RESTORE_TIMEOUTS: u32 = 60;
+
+/// A part of the error of a start that finds the database of another node.
+const REFUSAL: &str = "disk id";
 
 #[derive(Default)]
 pub(super) struct Databases {
@@ -74,15 +78,15 @@ impl Run<'_> {
 
     /// A start may refuse the database, but must then leave it as it is. The operator deletes it.
     fn start_beside(&mut self, node: NodeId, database: &Stored) -> Result<(), Failure> {
-        let may_stop = std::mem::replace(&mut self.cluster.host_mut(node).may_stop, true);
+        self.cluster.host_mut(node).expected_error = Some(REFUSAL.to_owned());
         self.start(node);
-        self.cluster.host_mut(node).may_stop = may_stop;
+        self.cluster.host_mut(node).expected_error = None;
         if self.cluster.view(node).is_some() {
             return Ok(());
         }
         let error = self.cluster.error(node).unwrap_or_default();
         let disk = self.cluster.disk(node);
-        if error.contains("disk id") && !disk.with_database(|it| it.has_same_contents(database)) {
+        if error.contains(REFUSAL) && !disk.with_database(|it| it.has_same_contents(database)) {
             let text = format!("node {node} has changed a database that it has refused");
             return Err(self.cluster.broken(Promise::Durable, text));
         }
@@ -98,11 +102,9 @@ impl Run<'_> {
             let is_large =
                 member.is_some_and(|it| it.machine().replica().state().ledger().bytes() > 0);
             let is_waiting = member.is_some_and(|it| it.member().identity().is_none());
-            if self.plan.has_database(node)
-                && self.victims.contains(&node)
-                && is_large
-                && is_waiting
-            {
+            let is_former = self.plan.has_database(node) && self.victims.contains(&node);
+            let is_in_the_way = is_former && is_large && is_waiting;
+            if (self.cluster).exempts(Exemption::DeletesFormerDatabase, is_in_the_way) {
                 self.cluster.crash(node, Crash::Kill);
                 self.put_database(node, Stored::deleted());
             }
@@ -113,7 +115,8 @@ impl Run<'_> {
     /// only larger disks help.
     pub(super) fn make_space_for_exports(&mut self) {
         for node in self.operator.members() {
-            if self.plan.has_database(node) {
+            let is_small = self.plan.has_database(node) && !self.cluster.disk(node).is_unlimited();
+            if self.cluster.exempts(Exemption::EnlargesForExport, is_small) {
                 self.cluster.disk(node).set_capacity(u64::MAX);
             }
         }

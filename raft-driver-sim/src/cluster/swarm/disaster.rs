@@ -84,11 +84,15 @@ impl Run<'_> {
     fn replace_others(&mut self, survivor: &Survivor) {
         if std::mem::take(&mut self.is_majority_at_risk) {
             // Acknowledged writes and membership changes may be lost, and other entries take their indexes.
-            self.cluster.waive(Promise::EqualStates);
+            self.cluster.forget_history();
             self.clients.accept_loss();
-            self.operator
-                .voters
-                .retain(|id| survivor.others.contains(id) && !self.learners_since.contains_key(id));
+            // A permanent voter keeps its place while it waits for a replacement disk, although it is not a member then.
+            let is_permanent =
+                |id: &NodeId| self.plan.scales && id.0 < self.plan.initial_members as u64;
+            self.operator.voters.retain(|id| {
+                is_permanent(id)
+                    || survivor.others.contains(id) && !self.learners_since.contains_key(id)
+            });
             // The survivor may not know who is a read replica by now.
             self.operator.learners.clear();
             self.operator.spares.clear();

@@ -40,7 +40,7 @@ impl Run<'_> {
             }
     }
 
-    fn log_status(&self, node: NodeId) -> LogStatus {
+    pub(super) fn log_status(&self, node: NodeId) -> LogStatus {
         let member = self.cluster.member(node);
         member
             .and_then(|it| it.member().stats().log)
@@ -79,6 +79,9 @@ impl Run<'_> {
         let Some(leader) = self.leader_with_database(follower)? else {
             return Ok(());
         };
+        if self.keeps_slow_leader(leader) {
+            return Ok(());
+        }
         self.leave_behind(follower)?;
         match error {
             Some(error) => self.cluster.disk(leader).fail_exports(error),
@@ -141,7 +144,7 @@ impl Run<'_> {
         let Some(leader) = self.leader_with_database(node)? else {
             return Ok(());
         };
-        let (size, reserve) = (self.database_size(leader), self.plan.limits().segment());
+        let (size, reserve) = (self.database_size(leader), self.plan.least_reserve());
         let volume = self.cluster.wipe(node);
         self.cluster.disk(node).set_capacity(size * 3 / 2 + reserve);
         self.start(node);
@@ -179,7 +182,7 @@ impl Run<'_> {
     fn wrong_warning(&self, node: NodeId) -> Option<String> {
         let (plan, disk, status) = (&self.plan, self.cluster.disk(node), self.log_status(node));
         let snapshots: u64 = disk.files("snapshots/").iter().map(|it| it.1).sum();
-        let needed = self.database_size(node) + plan.limits().segment();
+        let needed = self.database_size(node) + plan.least_reserve();
         let is_short = disk.available().saturating_add(snapshots) < needed;
         // A member cannot see a quota in advance, and a full disk has its own warning.
         let can_know =

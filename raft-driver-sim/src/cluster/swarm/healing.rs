@@ -10,6 +10,7 @@ use super::operator::Change;
 use super::plan::{Disks, Healing, TWINS};
 use super::run::Run;
 use super::step::Loss;
+use crate::cluster::exemptions::Exemption;
 use crate::cluster::{Crash, Failure, Moment, Promise, SimDir, Write};
 
 /// The time limit for self-healing, in election timeouts. The leader's wait doubles with each earlier disk replacement.
@@ -161,7 +162,9 @@ impl Run<'_> {
         for node in self.node_ids() {
             self.remove_twin(node, keeps_twins);
             // A corrupt directory never bootstraps, so in a cluster that has never run the operator empties it.
-            if self.cluster.leaders().is_empty() && self.cluster.disk(node).is_damaged() {
+            let is_corrupt =
+                self.cluster.leaders().is_empty() && self.cluster.disk(node).is_damaged();
+            if (self.cluster).exempts(Exemption::EmptiesBeforeBootstrap, is_corrupt) {
                 self.wipe(node);
             }
         }
@@ -214,17 +217,15 @@ impl Run<'_> {
 
     fn wait_until_complete(&mut self) -> Result<(), Failure> {
         self.repair_all();
-        let mut in_a_row = 0;
+        let (began, mut in_a_row) = (self.cluster.now(), 0);
         for timeouts in 0..HEALING_TIMEOUTS {
             if self.plan.disks != Disks::Ample
                 && timeouts > 0
                 && timeouts % INTERVENTION_TIMEOUTS == 0
             {
-                // While a client retries a write that fits on no disk, leadership changes too often for any leader to replace a disk.
-                self.forget_commands()?;
                 self.delete_former_databases();
                 if self.plan.disks == Disks::TooSmall {
-                    self.make_space(timeouts > INTERVENTION_TIMEOUTS);
+                    self.make_space(timeouts > INTERVENTION_TIMEOUTS)?;
                 }
             }
             self.pass(self.plan.timeout())?;
@@ -237,6 +238,7 @@ impl Run<'_> {
                 0
             };
             if in_a_row == STABLE_TIMEOUTS {
+                self.was_checked(Promise::Heals, began);
                 return Ok(());
             }
         }
@@ -246,23 +248,23 @@ impl Run<'_> {
 
     /// A replacement disk that cannot hold the state never becomes a voter, so the operator deletes data. That needs a majority, which full
     /// disks and lost ones together may prevent. Then only larger disks help.
-    fn make_space(&mut self, has_tried_deleting: bool) {
+    fn make_space(&mut self, has_tried_deleting: bool) -> Result<(), Failure> {
         if has_tried_deleting {
             self.make_space_for_exports();
         }
         for node in self.operator.members() {
-            let log = self
-                .cluster
-                .member(node)
-                .and_then(|it| it.member().stats().log);
-            if has_tried_deleting && log.is_some_and(|log| !log.has_room) {
+            let is_full = has_tried_deleting && self.is_full(node);
+            if self.cluster.exempts(Exemption::EnlargesFullDisk, is_full) {
                 self.cluster.disk(node).set_capacity(u64::MAX);
             }
         }
         if let Some(leader) = self.cluster.leader() {
+            self.cluster.exempts(Exemption::DeletesData, true);
+            self.clients.abandon(&mut self.cluster, leader)?;
             self.clients
                 .write(&mut self.cluster, leader, Write::clear());
         }
+        Ok(())
     }
 
     fn is_complete(&self) -> Option<bool> {

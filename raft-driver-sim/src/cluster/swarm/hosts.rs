@@ -179,7 +179,9 @@ impl Run<'_> {
             return Ok(());
         };
         self.cluster.wires.addresses.unreachable.clear();
+        let began = self.cluster.now();
         self.pass(self.plan.timeout() * RETIREMENT_TIMEOUTS)?;
+        self.was_checked(Promise::StopsPredecessor, began);
         // A host sends nothing to a node that has left its cluster, and so never reaches the new one.
         let knows_survivor = |machine: &NodeId| {
             let member = self.cluster.member(*machine).map(|it| it.member());

@@ -100,7 +100,7 @@ impl Run<'_> {
 
     /// A leader's status names every permanent voter that has lost its vote. `raft members` calls the cluster healthy otherwise.
     pub(super) fn check_missing_voters(&self) -> Result<(), Failure> {
-        let leader = self.cluster.leader().filter(|_| self.has_settled_voters());
+        let leader = (self.cluster.leader()).filter(|_| self.operator.change.is_none());
         let Some((leader, log)) = leader.and_then(|id| Some((id, self.status(id)?))) else {
             return Ok(());
         };
@@ -117,10 +117,6 @@ impl Run<'_> {
             }
             _ => Ok(()),
         }
-    }
-
-    fn has_settled_voters(&self) -> bool {
-        self.operator.change.is_none() && self.cluster.waived.is_empty()
     }
 
     fn status(&self, node: NodeId) -> Option<LogStatus> {
@@ -162,8 +158,13 @@ impl Run<'_> {
         self.set_load(Load::None);
         self.switch_strays_off();
         self.repair_all();
-        self.cluster.waive(Promise::EqualStates);
-        self.cluster.waive(Promise::Durable);
+        for invariant in [
+            Promise::EqualStates,
+            Promise::Durable,
+            Promise::ReportsHealth,
+        ] {
+            self.cluster.waive(invariant);
+        }
         for node in self.node_ids() {
             self.remove_twin(node, false);
             if !survivors.contains(&node) {

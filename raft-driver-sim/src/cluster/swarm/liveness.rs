@@ -5,18 +5,22 @@ use core::time::Duration;
 use raft_core::NodeId;
 use raft_replica::member::{Admin, Cause, CompactError, Reply};
 
-use super::majority::MAX_SNAPSHOTS_PER_LEADER;
-use super::plan::{Disks, ENTRY_OVERHEAD, MAX_PENDING_COMMANDS, State};
+use super::plan::{Disks, ENTRY_OVERHEAD, MAX_PENDING_COMMANDS};
 use super::run::{Phase, Run};
 use super::step::{Check, Load};
+use crate::cluster::exemptions::Exemption;
 use crate::cluster::{Crash, Failure, Promise, Write};
 
 /// Time limits in election timeouts, for [`Run::wait`].
 const CATCH_UP_TIMEOUTS: u32 = 8;
 const RESPONSE_TIMEOUTS: u32 = 20;
+/// The longest pause between two retries of a command.
+const BACKOFF_TIMEOUTS: u32 = 128;
 const CHANGE_TIMEOUTS: u32 = 40;
 const LEARN_REMOVAL_TIMEOUTS: u32 = 12;
 const FREE_SPACE_WAIT: Duration = Duration::from_secs(10);
+/// For how many election timeouts a leader keeps entries for a follower that makes no progress.
+const STALLED_FOLLOWER_TIMEOUTS: u32 = 10;
 const QUIET_LOAD: Load = Load::Light(4);
 
 impl Run<'_> {
@@ -115,7 +119,32 @@ impl Run<'_> {
         })
     }
 
-    /// Abandons the commands of the fault phase, because their retries have backed off too far for the time limits.
+    /// Waits for the commands that are pending on healthy members, which may date from the fault phase. Then abandons any later ones.
+    pub(super) fn finish_commands(&mut self) -> Result<(), Failure> {
+        let (next, limit) = (
+            self.clients.submitted(),
+            BACKOFF_TIMEOUTS + RESPONSE_TIMEOUTS,
+        );
+        self.wait(Promise::Answers, limit, &mut |it| {
+            let (node, id) = it.healthy().into_iter().find_map(|node| {
+                let oldest = it.clients.oldest(&it.cluster, node);
+                Some((node, oldest.filter(|id| *id < next)?))
+            })?;
+            let is_full = it.healthy().into_iter().any(|id| it.is_full(id));
+            (!it.cluster.exempts(Exemption::FullDisk, is_full))
+                .then(|| format!("node {node} has not completed command {id}"))
+        })?;
+        self.forget_commands()
+    }
+
+    /// Whether a member has a small disk, and says that it is full.
+    pub(super) fn is_full(&self, node: NodeId) -> bool {
+        let member = self.cluster.member(node);
+        !self.cluster.disk(node).is_unlimited()
+            && member.is_some_and(|it| it.member().stats().log.is_some_and(|log| !log.has_room))
+    }
+
+    /// Abandons all pending commands, so that the next result is that of a new one.
     pub(super) fn forget_commands(&mut self) -> Result<(), Failure> {
         for node in self.operator.members() {
             self.clients.abandon(&mut self.cluster, node)?;
@@ -135,14 +164,16 @@ impl Run<'_> {
     }
 
     /// Every healthy member completes a command and a read.
-    fn expect_responses(&mut self) -> Result<(), Failure> {
-        self.forget_commands()?;
+    pub(super) fn expect_responses(&mut self) -> Result<(), Failure> {
+        self.finish_commands()?;
+        let counters = self.own_counters();
         self.wait(
             Promise::Answers,
             RESPONSE_TIMEOUTS,
             &mut Self::missing_response,
         )?;
-        self.expect_readiness()
+        self.expect_readiness()?;
+        self.expect_stored_counters(&counters)
     }
 
     /// Sends a command and a read to each healthy member that has not completed one, and names such a member.
@@ -165,7 +196,9 @@ impl Run<'_> {
         self.wait(Promise::ReportsHealth, CATCH_UP_TIMEOUTS, &mut |it| {
             it.healthy().into_iter().find_map(|node| {
                 let log = it.cluster.member(node)?.member().stats().log?;
-                (!log.is_ready(node) && log.cannot_commit != Some(Cause::DiskFull))
+                let is_full =
+                    log.cannot_commit == Some(Cause::DiskFull) && it.plan.disks != Disks::Ample;
+                (!log.is_ready(node) && !it.cluster.exempts(Exemption::FullDisk, is_full))
                     .then(|| format!("node {node} does not say that it is ready: {log:?}"))
             })
         })
@@ -174,30 +207,32 @@ impl Run<'_> {
     /// Runs one command through any healthy member, without other load.
     pub(super) fn call(&mut self, write: &Write, name: &str) -> Result<(), Failure> {
         self.set_load(Load::None);
-        self.forget_commands()?;
+        self.finish_commands()?;
         let healthy = self.healthy();
         let node = self.dice.pick(&healthy);
         self.wait(Promise::Answers, RESPONSE_TIMEOUTS, &mut |it| {
             if it.majority_awaits_export() == Some(true) {
                 it.make_space_for_exports();
             }
-            // A follower whose disk cannot hold the state applies nothing, so it cannot open a session.
-            // That needs a leader with a larger disk, as after a recovery.
-            let has_room = |id| Some(it.cluster.member(id)?.member().stats().log?.has_room);
-            let is_stuck = has_room(node) == Some(false)
-                && (it.plan.small_disk_on.is_some() || it.has_enlarged_disk(it.leader()));
-            // Nor can one that lags while the leader's database is too large to be exported.
-            let is_stuck =
-                is_stuck || it.plan.disks == Disks::TooSmall && it.plan.state != State::InMemory;
+            let is_stuck = it
+                .cluster
+                .exempts(Exemption::StuckFollower, it.is_stuck(node));
             let node = it.leader().filter(|_| is_stuck).unwrap_or(node);
             (!it.has_responded(node, write))
                 .then(|| format!("node {node} has not completed {name}"))
         })
     }
 
-    fn has_enlarged_disk(&self, node: Option<NodeId>) -> bool {
-        self.plan.disks == Disks::TooSmall
-            && node.is_some_and(|id| self.cluster.disk(id).is_unlimited())
+    /// Whether a follower applies nothing, so that it cannot open a session. Either the state has grown on a leader with a larger disk,
+    /// or a database leaves no space to import or export it.
+    fn is_stuck(&self, node: NodeId) -> bool {
+        let Some(leader) = self.leader().filter(|id| *id != node) else {
+            return false;
+        };
+        let is_smaller = self.is_full(node) && self.cluster.disk(leader).is_unlimited();
+        let has_database = self.plan.has_database(node) || self.plan.has_database(leader);
+        let lags = self.applied(node) < self.log_status(leader).snapshot || self.is_full(node);
+        is_smaller || self.plan.disks == Disks::TooSmall && has_database && lags
     }
 
     fn delete_all(&mut self) -> Result<(), Failure> {
@@ -228,7 +263,8 @@ impl Run<'_> {
             let can_ask = it.healthy().iter().any(|id| peers.contains(id));
             // A node with an empty log has never been a member.
             let has_log = it.cluster.member(node)?.member().state().log()?.has_base();
-            (can_ask && has_log && !it.cluster.view(node)?.removed)
+            let is_unaware = has_log && !it.cluster.view(node)?.removed;
+            (is_unaware && !it.cluster.exempts(Exemption::NoKnownPeer, !can_ask))
                 .then(|| format!("node {node} does not know that it was removed"))
         })?;
         self.cluster.crash(node, Crash::Kill);
@@ -256,94 +292,6 @@ impl Run<'_> {
         self.elect()
     }
 
-    pub(super) fn check_lease(&self) -> Result<(), Failure> {
-        match self.lease_holder {
-            Some(node) if !self.cluster.has_lease(node) => {
-                let text = format!("node {node} has lost its lease without a fault");
-                Err(self.cluster.broken(Promise::KeepsLease, text))
-            }
-            _ => Ok(()),
-        }
-    }
-
-    /// Neither load, nor a large write, nor idleness, nor a slow follower causes an election. On the real transport, which has the queues
-    /// of a real network, they do not interrupt the lease either.
-    fn expect_stable_leader(
-        &mut self,
-        load: Load,
-        periods: u32,
-        percent: u32,
-        idle: Duration,
-    ) -> Result<(), Failure> {
-        self.settle()?;
-        let leaders = self.cluster.leaders().len();
-        self.lease_holder = self
-            .leader()
-            .filter(|_| self.plan.delivers_heartbeats() && !self.plan.prefers_node_0);
-        // A small disk may refuse a large write.
-        if self.plan.large_write() > 0 && self.plan.disks == Disks::Ample {
-            self.call(
-                &Write::pad(self.plan.large_write() as usize),
-                "a large write",
-            )?;
-        }
-        self.run_under_load(load, periods, percent)?;
-        if !idle.is_zero() {
-            self.set_load(Load::Light(50));
-            self.pass(idle)?;
-        }
-        self.lease_holder = None;
-        match self.cluster.leaders().len() - leaders {
-            more @ 1.. if !self.plan.prefers_node_0 => Err(self.cluster.broken(
-                Promise::KeepsLeader,
-                format!("{more} elections without a fault"),
-            )),
-            _ => self.expect_responses(),
-        }
-    }
-
-    /// Lets the clients write, while the slow members return over links that carry this percentage of the load.
-    fn run_under_load(&mut self, load: Load, periods: u32, percent: u32) -> Result<(), Failure> {
-        self.set_load(load);
-        let (slow, timeout) = (self.minority.slow.clone(), self.plan.timeout());
-        self.avoided.clone_from(&slow);
-        let received = |it: &Self| {
-            slow.first()
-                .map_or(0, |id| it.cluster.counts(*id).snapshots)
-        };
-        let before = received(self);
-        for period in 0..periods {
-            if period == periods / 4 && !self.plan.prefers_node_0 {
-                let bytes =
-                    self.plan.rate() * u64::from(percent) / 100 + self.plan.transport_overhead();
-                let bandwidth = bytes * 1_000 / timeout.as_millis() as u64;
-                for &node in &slow {
-                    let bandwidth = bandwidth + self.traffic_caused_by_strays(node);
-                    self.cluster.set_bandwidth(node, bandwidth.max(1));
-                    self.start(node);
-                }
-            }
-            self.pass(4 * timeout)?;
-            self.supervise()?;
-        }
-        self.avoided.clear();
-        let count = received(self) - before;
-        // A leader keeps no entries for a node that was removed.
-        let is_member = slow.iter().all(|id| self.operator.members().contains(id));
-        if count > MAX_SNAPSHOTS_PER_LEADER
-            && percent > 100
-            && is_member
-            && self.plan.has_even_load()
-        {
-            let text = format!(
-                "node {} has received {count} snapshots over a link that carries the load",
-                slow[0]
-            );
-            return Err(self.cluster.broken(Promise::FewSnapshots, text));
-        }
-        Ok(())
-    }
-
     /// A request to compact the log gets a reply. It succeeds unless the disk is small, and then no applied entry is left.
     pub(super) fn expect_compaction(&mut self, node: NodeId) -> Result<(), Failure> {
         let (applied, mut reply) = (self.applied(node), None);
@@ -359,7 +307,10 @@ impl Run<'_> {
                 Ok(())
             }
             Some(Reply::Compacted(Err(CompactError::SnapshotFailed | CompactError::NoState)))
-                if self.plan.disks != Disks::Ample =>
+                if (self.cluster).exempts(
+                    Exemption::NoSpaceForSnapshot,
+                    self.plan.disks != Disks::Ample,
+                ) =>
             {
                 Ok(())
             }
@@ -387,7 +338,12 @@ impl Run<'_> {
         self.delete_all()?;
         self.catch_up(QUIET_LOAD)?;
         self.set_load(Load::None);
+        let began = self.cluster.now();
         self.pass(FREE_SPACE_WAIT)?;
+        if !self.minority.faulty.is_empty() {
+            self.pass(self.plan.timeout() * STALLED_FOLLOWER_TIMEOUTS)?;
+        }
+        self.was_checked(Promise::FreesSpace, began);
         if before == Some(0) || largest_state(self) != Some(0) {
             return Ok(());
         }
@@ -395,23 +351,21 @@ impl Run<'_> {
         let reserve = self.plan.limits().segment() / 8 + 512;
         let bound =
             2 * self.plan.limits().segment() + reserve + self.empty_snapshot() + 4 * ENTRY_OVERHEAD;
-        // Without a hint, a member cannot tell that the state has shrunk. So it keeps the usual entries until its next checkpoint, and the
-        // file that holds them may end with a request of large writes.
-        let unnoticed = self.plan.hides_size && self.plan.state != State::InMemory;
-        let request = MAX_PENDING_COMMANDS as u64 * self.plan.large_write();
-        let bound = bound + u64::from(unnoticed) * (self.plan.limits().log + request);
-        let used = self
-            .healthy()
-            .into_iter()
-            .map(|id| (self.cluster.disk(id).used(), id));
-        match used.max() {
-            Some((used, node)) if used > bound => {
+        // Without a hint, a member keeps the usual entries until its next checkpoint, and the file that holds them may end with a request
+        // of large writes.
+        let unnoticed =
+            self.plan.limits().log + MAX_PENDING_COMMANDS as u64 * self.plan.large_write();
+        for node in self.healthy() {
+            let used = self.cluster.disk(node).used();
+            let is_unnoticed =
+                self.plan.hides_size && self.plan.has_database(node) && used <= bound + unnoticed;
+            if used > bound && !self.cluster.exempts(Exemption::NoSizeHint, is_unnoticed) {
                 let text = format!(
                     "node {node} holds {used} bytes for an empty state, and the bound is {bound}"
                 );
-                Err(self.cluster.broken(Promise::FreesSpace, text))
+                return Err(self.cluster.broken(Promise::FreesSpace, text));
             }
-            _ => Ok(()),
         }
+        Ok(())
     }
 }

@@ -7,11 +7,12 @@ use raft_core::{LogIndex, NodeId};
 use super::operator::Change;
 use super::run::{Phase, Run};
 use super::step::{Lasting, Load};
+use crate::cluster::exemptions::Exemption;
 use crate::cluster::{Crash, Failure, Promise};
 
 /// How many election timeouts of a wait may pass without a leader.
 const LEADERLESS_TIMEOUTS: u32 = 30;
-/// After all disks have been slow, a leader may take a hang for a long job for this much longer.
+/// For how many election timeouts a member remembers slow syncs. Until then, a leader may take a hang for a long job.
 const SLOW_DISK_TIMEOUTS: u32 = 60;
 /// The limit of each wait, including the time in which data flows.
 const MAX_WAIT_TIMEOUTS: u32 = 600;
@@ -131,11 +132,8 @@ impl Run<'_> {
     /// Checks the number of snapshot transfers, and restarts any member that has exited late because of a fault from the fault phase.
     pub(super) fn supervise(&mut self) -> Result<(), Failure> {
         let leaders = self.cluster.leaders().len();
-        // Each time that the state shrinks, the leader frees its disk, and a follower that lags needs the smaller snapshot.
-        let leader = self.cluster.leader();
-        let frees_space = leader.is_some_and(|it| self.has_marker(it, "ShrunkStateDropsEntries"));
         let before = match self.minority.received.take() {
-            Some((known, counts)) if known == leaders && !frees_space => counts,
+            Some((known, counts)) if known == leaders => counts,
             _ => self
                 .cluster
                 .node_ids()
@@ -157,8 +155,15 @@ impl Run<'_> {
         Ok(())
     }
 
-    /// Waits until `missing` returns `None`. Time spent in elections, or while a lagging member receives data, does not count towards the
-    /// limit.
+    pub(super) fn watch_slow_disks(&mut self) {
+        let voters = &self.operator.voters;
+        let is_slow = |id: &&NodeId| self.cluster.host(**id).sync_time.is_some();
+        if 2 * voters.iter().filter(is_slow).count() > voters.len() {
+            self.all_slow_at = Some(self.cluster.now());
+        }
+    }
+
+    /// Waits until `missing` returns `None`. Elections have a limit of their own, and the clock stands during some transfers.
     pub(super) fn wait(
         &mut self,
         invariant: Promise,
@@ -169,13 +174,12 @@ impl Run<'_> {
         let limit = timeout * timeouts + HOUSEKEEPING;
         let (mut idle, mut before, mut leaderless) = (Duration::ZERO, Vec::new(), Duration::ZERO);
         self.note(format!("waiting for {invariant:?}"));
-        let were_all_slow = self.faults.contains_key("SlowSyncsOfAll");
-        let leaderless_timeouts =
-            LEADERLESS_TIMEOUTS + if were_all_slow { SLOW_DISK_TIMEOUTS } else { 0 };
+        // Without load, whatever is transferred is needed for the awaited command.
+        let backlog = (self.load != Load::None).then(|| self.cluster.agreement.commit());
         while let Some(text) = missing(self) {
-            let waited = self.cluster.now().since(began);
+            let (step_began, waited) = (self.cluster.now(), self.cluster.now().since(began));
             if idle > limit
-                || leaderless > timeout * leaderless_timeouts + HOUSEKEEPING
+                || self.is_election_overdue(leaderless)
                 || waited > timeout * MAX_WAIT_TIMEOUTS
             {
                 return Err(self.cluster.broken(
@@ -185,25 +189,40 @@ impl Run<'_> {
             }
             self.pass(timeout / 2)?;
             self.supervise()?;
-            let mut members = self.operator.members();
-            members.retain(|id| !self.minority.faulty.contains(id));
-            let progress: Vec<_> = members
-                .iter()
-                .map(|id| Progress {
-                    chunks: self.cluster.counts(*id).pieces,
-                    last: self.last(*id),
-                    applied: self.applied(*id),
-                })
-                .collect();
-            if has_progressed(&before, &progress) {
-            } else if self.leader().is_some() {
-                idle += timeout / 2;
-            } else {
-                leaderless += timeout / 2;
-            }
+            let progress = self.progress();
+            let has_progressed = has_progressed(&before, &progress, backlog);
             before = progress;
+            if self.cluster.exempts(Exemption::Transfer, has_progressed) {
+                continue;
+            }
+            let (clock, checked) = match self.leader() {
+                Some(_) => (&mut idle, invariant),
+                None => (&mut leaderless, Promise::Elects),
+            };
+            *clock += timeout / 2;
+            self.was_checked(checked, step_began);
         }
         Ok(())
+    }
+
+    fn is_election_overdue(&self, leaderless: Duration) -> bool {
+        let timeout = self.plan.timeout();
+        let limit = timeout * LEADERLESS_TIMEOUTS + HOUSEKEEPING;
+        let memory = timeout * SLOW_DISK_TIMEOUTS;
+        let is_recent = |at| self.cluster.now().since(at) <= memory + limit;
+        let were_slow = self.all_slow_at.is_some_and(is_recent);
+        leaderless > limit && !self.cluster.exempts(Exemption::RecentSlowDisks, were_slow)
+    }
+
+    fn progress(&self) -> Vec<Progress> {
+        let mut members = self.operator.members();
+        members.retain(|id| !self.minority.faulty.contains(id));
+        let progress = |id: &NodeId| Progress {
+            chunks: self.cluster.counts(*id).pieces,
+            last: self.last(*id),
+            applied: self.applied(*id),
+        };
+        members.iter().map(progress).collect()
     }
 }
 
@@ -215,10 +234,12 @@ struct Progress {
 }
 
 /// Whether a member has received a chunk of a large transfer, or has advanced and still lags behind where another member was before.
-fn has_progressed(before: &[Progress], after: &[Progress]) -> bool {
+/// Only those count that have yet to apply the `backlog`.
+fn has_progressed(before: &[Progress], after: &[Progress], backlog: Option<LogIndex>) -> bool {
     let end = before.iter().map(|it| it.last).max().unwrap_or_default();
     before
         .iter()
         .zip(after)
+        .filter(|(old, _)| backlog.is_none_or(|it| old.applied < it))
         .any(|(old, new)| new.chunks > old.chunks || new != old && new.last < end)
 }

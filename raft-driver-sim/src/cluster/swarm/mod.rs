@@ -12,6 +12,7 @@
 
 mod clients;
 mod comparisons;
+mod coverage;
 mod databases;
 mod dice;
 mod disaster;
@@ -35,6 +36,7 @@ mod scaling;
 mod script;
 mod shrink;
 mod slow;
+mod stability;
 mod step;
 mod stops;
 #[cfg(feature = "kv")]
@@ -124,6 +126,7 @@ impl Swarm {
         let (mut plan, steps) = (Plan::draw(&mut dice), Vec::new());
         // With dice of their own, these choices leave the runs of all other seeds as they are.
         plan.draw_scaling(&mut Dice::new(seed ^ 1 << 62, choices));
+        plan.unequal_settings = Dice::new(seed ^ 1 << 57, choices).one_in(3);
         plan.hides_size = Dice::new(seed ^ 1 << 58, choices).one_in(3);
         Swarm {
             script: Script { seed, plan, steps },
@@ -154,16 +157,14 @@ impl Swarm {
     }
 
     /// If this run fails, searches for a shorter one that fails in the same way, and returns it as TOML for
-    /// [`from_script`](Self::from_script). The search may take a minute.
+    /// [`from_script`](Self::from_script). The search ends after about a minute, with the shortest run so far.
     pub fn shrink(&self) -> Option<String> {
         let (run, result) = self.play(None);
         let script = Script {
             steps: run.steps,
             ..self.script.clone()
         };
-        let (script, failure) = shrink::shrink(script, result.err()?);
-        let comment = failure.to_string().replace('\n', "\n# ");
-        Some(format!("# {comment}\n{}", script.print()))
+        Some(shrink::shrink(script, result.err()?, shrink::BUDGET))
     }
 
     fn play<'a>(&self, observer: Option<&'a mut dyn Observer>) -> (Run<'a>, Result<(), Failure>) {

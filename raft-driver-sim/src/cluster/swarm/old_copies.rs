@@ -1,22 +1,27 @@
 //! Data directories that are restored from an old copy.
 //!
 //! An old copy is detected only by a *witness*, a peer that has stored a later counter of that disk. So the swarm restores a copy only if
-//! there is one. It connects the two within the two election timeouts for which the copy waits, or before the copy reaches anyone else.
+//! there is one, or must be by now. It connects the two within the two election timeouts for which the copy waits, or before the copy
+//! reaches anyone else.
 
 use core::time::Duration;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use raft_core::NodeId;
 use raft_replica::files::has_seen_later_disk;
 
 use super::operator::Change;
 use super::run::Run;
+use crate::cluster::claims::Counter;
+use crate::cluster::exemptions::Exemption;
 use crate::cluster::{Failure, Promise, SimDir};
 
 /// How many election timeouts an old copy may run after its witness is back.
 const DETECTION_TIMEOUTS: u32 = 4;
 /// After this many election timeouts, a copy has stopped waiting, and the late packets of the previous process have arrived.
 const ISOLATION_TIMEOUTS: u32 = 5;
+/// Beside two seconds for the two writes, how many election timeouts may pass until a peer has stored a counter.
+const STORING_TIMEOUTS: u32 = 4;
 /// The member's marker for discarding its disk as an old copy.
 const REFUSED: &str = "OldCopyRefused";
 /// A part of the error of a member that finds its committed entries replaced.
@@ -43,6 +48,8 @@ struct Saved {
     disk: u64,
     /// The copy waits only for the handshakes of these nodes.
     voters: Vec<NodeId>,
+    /// The disks that must have stored a later counter, whatever their files say.
+    witnesses: BTreeSet<u64>,
 }
 
 impl OldCopies {
@@ -63,6 +70,7 @@ impl Run<'_> {
                 dir: self.cluster.disk(node).copy(),
                 disk: self.cluster.host(node).disk,
                 voters: member.state().membership().voters().collect(),
+                witnesses: BTreeSet::new(),
             };
             self.old_copies.saved.insert(node, saved);
         }
@@ -78,8 +86,52 @@ impl Run<'_> {
             self.operator.voters.contains(id)
                 && !self.victims.contains(id)
                 && !self.is_extra(*id)
-                && has_seen_later_disk(&self.cluster.disk(*id).copy(), node, &saved.dir)
+                && (saved.witnesses.contains(&self.cluster.host(*id).disk)
+                    || has_seen_later_disk(&self.cluster.disk(*id).copy(), node, &saved.dir))
         })
+    }
+
+    /// The counters of the healthy members that have a cluster id.
+    pub(super) fn own_counters(&self) -> BTreeMap<NodeId, Counter> {
+        let counter = |node: NodeId| {
+            self.cluster.member(node)?.member().identity()?;
+            Some((node, self.cluster.stored_counter(node, None)?))
+        };
+        self.healthy().into_iter().filter_map(counter).collect()
+    }
+
+    /// These members have stored an entry since they had these counters. So each voter among them soon stores later ones for the rest.
+    pub(super) fn expect_stored_counters(
+        &mut self,
+        before: &BTreeMap<NodeId, Counter>,
+    ) -> Result<(), Failure> {
+        let voters = before.keys().filter(|id| self.operator.voters.contains(id));
+        let mut pairs: Vec<_> = voters
+            .flat_map(|voter| before.keys().map(|node| (*voter, *node)))
+            .filter(|(voter, node)| voter != node)
+            .collect();
+        self.wait(Promise::Durable, STORING_TIMEOUTS, &mut |it| {
+            pairs.retain(|&(voter, node)| !it.has_witnessed(voter, node, before[&node]));
+            let &(voter, node) = pairs.iter().find(|(voter, node)| {
+                let is_full = it.is_full(*voter) || it.is_full(*node);
+                !it.cluster.exempts(Exemption::FullDisk, is_full)
+            })?;
+            let stored = it.cluster.stored_counter(voter, Some(node));
+            Some(format!(
+                "node {voter} has {stored:?} for node {node}, which has gone beyond {:?}",
+                before[&node]
+            ))
+        })
+    }
+
+    /// Whether a voter has stored a later counter than this one. It must then recognize any copy that was taken before.
+    fn has_witnessed(&mut self, voter: NodeId, node: NodeId, (disk, counter): Counter) -> bool {
+        let stored = self.cluster.stored_counter(voter, Some(node));
+        let is_later = stored.is_some_and(|it| it.0 == disk && it.1 > counter);
+        if is_later && let Some(saved) = self.old_copies.saved.get_mut(&node) {
+            saved.witnesses.insert(self.cluster.host(voter).disk);
+        }
+        is_later
     }
 
     pub(super) fn may_restore_copy(&self, node: NodeId) -> bool {

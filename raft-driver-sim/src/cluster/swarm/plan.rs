@@ -9,6 +9,7 @@ use serde::{Deserialize, Serialize};
 use super::dice::Dice;
 use crate::cluster::SimDir;
 use crate::cluster::any_ledger::Kind;
+use crate::cluster::rollout::smaller_log;
 use crate::cluster::setup::{Setup, Uplinks};
 use crate::settings::Conditions;
 
@@ -50,6 +51,8 @@ pub(super) struct Plan {
     pub(super) has_quota: bool,
     /// Whether leaders transfer leadership to node 0.
     pub(super) prefers_node_0: bool,
+    /// Whether each process gets other values for the settings that may differ.
+    pub(super) unequal_settings: bool,
     /// The next six settings need this one.
     pub(super) real_transport: bool,
     /// Whether the nodes know each other by host names.
@@ -125,6 +128,7 @@ impl Default for Plan {
             small_disk_on: None,
             has_quota: false,
             prefers_node_0: false,
+            unequal_settings: false,
             real_transport: false,
             has_names: false,
             has_key: false,
@@ -173,6 +177,7 @@ impl Plan {
             small_disk_on: None,
             has_quota: false,
             prefers_node_0: dice.one_in(10),
+            unequal_settings: false,
             real_transport: false,
             has_names: false,
             has_key: false,
@@ -297,6 +302,7 @@ impl Plan {
             bandwidth: self.bandwidth(),
             window: limits.packet * self.window_in_packets as usize,
             jobs: job / 20..=job,
+            has_unequal_settings: self.unequal_settings,
             has_names: self.has_names,
             has_key: self.has_key,
             behind_nat: self.behind_nat.map(NodeId),
@@ -321,6 +327,14 @@ impl Plan {
         limits.backlog = (self.log_limit * self.backlog_in_logs) as usize;
         limits.uncommitted = (self.log_limit * self.uncommitted_in_logs) as usize;
         limits
+    }
+
+    /// The smallest reserve of any member.
+    pub(super) fn least_reserve(&self) -> u64 {
+        match self.unequal_settings {
+            true => smaller_log(self.limits().segment()),
+            false => self.limits().segment(),
+        }
     }
 
     pub(super) fn network(&self) -> Conditions {
@@ -377,10 +391,8 @@ impl Plan {
         (link * self.large_write_timeouts).min(largest)
     }
 
-    /// Whether the real transport loses no heartbeat under load. A large write overflows a short queue, as any loss-based sender must, and
-    /// with four or five heartbeats per election timeout, two losses end the lease.
-    pub(super) fn delivers_heartbeats(&self) -> bool {
-        self.real_transport && (self.shares_uplinks || self.large_write() == 0)
+    pub(super) fn overflows_a_queue(&self) -> bool {
+        !self.shares_uplinks && self.large_write() > 0
     }
 
     /// The bytes per election timeout that the real transport sends to a follower even without entries.

@@ -31,16 +31,12 @@ impl Run<'_> {
         if self.operator.voters.len() < 2 {
             return Ok(());
         }
-        let (machines, leaders) = (self.machines(), self.cluster.leaders().len());
+        let (machines, tenure) = (self.machines(), self.tenure());
         self.set_load(Load::Light(4));
         self.lengthen_round_trips(&machines, percent);
         let timeout = self.plan.timeout();
         self.expect_needed_timeout(|it| it > Some(timeout))?;
-        let elections = self.cluster.leaders().len() - leaders;
-        if elections > 0 && !self.plan.prefers_node_0 {
-            let text = format!("{elections} elections among equally distant nodes");
-            return Err(self.cluster.broken(Promise::KeepsLeader, text));
-        }
+        self.expect_no_election(&tenure, 0, "among equally distant nodes")?;
         self.lengthen_round_trips(&machines, 0);
         self.expect_needed_timeout(|it| it.is_none())?;
         self.phase = Phase::Recovering;

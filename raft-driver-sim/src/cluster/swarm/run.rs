@@ -21,6 +21,7 @@ use super::script::Script;
 use super::step::{Load, Step};
 use super::totals::Totals;
 use crate::cluster::any_ledger::AnyLedger;
+use crate::cluster::exemptions::Exemption;
 use crate::cluster::placement::Placement;
 use crate::cluster::{Cluster, Crash, Failure, Promise, Write};
 use crate::time::Time;
@@ -75,12 +76,17 @@ pub(super) struct Run<'a> {
     pub(super) lease_holder: Option<NodeId>,
     /// The names of the member's rare branches, and a bit for each one that any member has taken.
     markers: (&'static [&'static str], u64),
-    load: Load,
+    pub(super) load: Load,
     /// Separate, so that removing a step does not change the load.
     load_dice: Dice,
     next_command: Time,
     /// The count of commands when the bounds were checked.
-    checked: u64,
+    bounds_checked: u64,
+    /// For how long each invariant has been [checked](super::coverage), up to the time `sampled`.
+    pub(super) checked: BTreeMap<Promise, Duration>,
+    pub(super) sampled: Time,
+    /// When a majority of the machines was last seen to have slow syncs.
+    pub(super) all_slow_at: Option<Time>,
     pub(super) reports_checked: Time,
     pub(super) faults: BTreeMap<String, u64>,
 }
@@ -133,7 +139,10 @@ impl<'a> Run<'a> {
             load: Load::None,
             load_dice: Dice::new(!seed, None),
             next_command: Time::default(),
-            checked: 0,
+            bounds_checked: 0,
+            checked: BTreeMap::new(),
+            sampled: Time::default(),
+            all_slow_at: None,
             reports_checked: Time::default(),
             faults: BTreeMap::new(),
         }
@@ -197,6 +206,10 @@ impl<'a> Run<'a> {
     }
 
     pub(super) fn start(&mut self, node: NodeId) {
+        // The log says who is a read replica, so the setting may be left out once the node has become one.
+        if self.plan.unequal_settings && self.operator.learners.contains(&node) {
+            self.cluster.settings_mut(node).learners.remove(&node);
+        }
         self.operator.start(&mut self.cluster, &mut self.dice, node);
     }
 
@@ -204,6 +217,8 @@ impl<'a> Run<'a> {
     pub(super) fn revive(&mut self, node: NodeId) {
         self.start(node);
         if self.cluster.view(node).is_none() {
+            let is_damaged = self.cluster.disk(node).is_damaged();
+            self.cluster.exempts(Exemption::RepairsFile, is_damaged);
             self.cluster.disk(node).undo_damage();
             self.start(node);
         }
@@ -251,13 +266,15 @@ impl<'a> Run<'a> {
                 let observed = self.clients.observe(&mut self.cluster, node);
                 observed.map_err(|(invariant, text)| self.cluster.broken(invariant, text))?;
             }
-            if self.clients.count.abs_diff(self.checked) >= 8 {
-                self.checked = self.clients.count;
+            if self.clients.count.abs_diff(self.bounds_checked) >= 8 {
+                self.bounds_checked = self.clients.count;
                 self.check_bounds()?;
                 self.check_missing_voters()?;
             }
             self.check_reports()?;
             if until == end {
+                self.sample_coverage();
+                self.watch_slow_disks();
                 return Ok(());
             }
             self.send_command();
@@ -272,8 +289,12 @@ impl<'a> Run<'a> {
             (Write::pad(0), plan.timeout() * timeouts.max(1))
         } else {
             let size = plan.value() - dice.below(plan.value() / 2);
+            let write = match self.load == Load::Queue && dice.one_in(2 * plan.keys) {
+                true => Write::clear(),
+                false => Write::put(dice.below(plan.keys), size as usize),
+            };
             (
-                Write::put(dice.below(plan.keys), size as usize),
+                write,
                 plan.timeout() * (size + ENTRY_OVERHEAD) as u32 / plan.rate() as u32,
             )
         };
@@ -298,11 +319,8 @@ impl<'a> Run<'a> {
             self.plan.state() + self.empty_snapshot(),
             self.operator.members(),
         );
-        // Without its database, a member cannot compact its log.
-        for &node in members
-            .iter()
-            .filter(|id| !self.databases.lost.contains(id))
-        {
+        for &node in &members {
+            let is_lost = self.databases.lost.contains(&node);
             let memory = self
                 .cluster
                 .member(node)
@@ -315,7 +333,7 @@ impl<'a> Run<'a> {
                     self.plan.disk(snapshot, members.len() as u64),
                 ),
             ] {
-                if used > bound {
+                if used > bound && !self.cluster.exempts(Exemption::MissingDatabase, is_lost) {
                     return Err(self.cluster.broken(
                         invariant,
                         format!("node {node} holds {used} bytes, and the bound is {bound}"),
@@ -341,6 +359,8 @@ impl<'a> Run<'a> {
             changes: self.operator.finished,
             healed: self.healed,
             faults: self.faults.clone(),
+            exemptions: self.cluster.exemptions.by_name(),
+            checked: self.checked.clone(),
             markers: (0..)
                 .zip(names)
                 .map(|(bit, name)| (*name, bits >> bit & 1))

@@ -15,6 +15,9 @@ const INITIAL_MEMBERS: [NodeId; 3] = [NodeId(0), NodeId(1), NodeId(2)];
 /// Enough for a bootstrap and an election, with the default timing.
 const BOOTSTRAP_TIME: Duration = Duration::from_secs(20);
 
+/// A part of the error of a member whose initial state is not that of the others.
+const DIFFERENT_ORIGINS: &str = "initial state of this member differs";
+
 /// Only the origin of such a state can show that it differs.
 fn without_fingerprint(_: NodeId, id: NodeId, dir: &SimDir) -> AnyLedger {
     let mut database = SimDatabase::open(dir, id, true);
@@ -63,7 +66,9 @@ impl Run<'_> {
         for node in INITIAL_MEMBERS {
             new.wipe(node);
             *new.settings_mut(node) = setup.settings(node).expect("the default setup is valid");
-            new.host_mut(node).may_stop = restoring != Restoring::All;
+            if restoring != Restoring::All {
+                new.expect_error(node, DIFFERENT_ORIGINS);
+            }
             if restoring != Restoring::AllBut(node) {
                 new.host_mut(node).backup = Some(backup.to_vec());
             }

@@ -8,20 +8,21 @@ use super::script::Script;
 use super::step::{Check, Load, Step};
 use crate::cluster::Failure;
 
-/// The work that the search may spend, in simulated election timeouts. This is about a minute in a release build.
-const BUDGET: u64 = 1_000_000;
+/// The work that the search may spend, in turns of members. This is about a minute in a release build. Simulated time is no measure,
+/// because an election timeout costs a hundred times as much in one run as in another.
+pub(super) const BUDGET: u64 = 15_000_000;
 /// What starting a run costs, in the same unit.
-const COST_OF_RUN: u64 = 20;
+const COST_OF_RUN: u64 = 200;
 /// How many other seeds a candidate gets in the second round.
 const OTHER_SEEDS: u64 = 6;
 
-/// `failure` is the failure of `script`. Returns a shorter script with a similar failure.
-pub(super) fn shrink(script: Script, failure: Failure) -> (Script, Failure) {
+/// `failure` is the failure of `script`. Returns the text of the shortest script with a similar failure that the budget has found.
+pub(super) fn shrink(script: Script, failure: Failure, budget: u64) -> String {
     let mut search = Search {
         best: script,
         failure,
         other_seeds: 0,
-        budget: BUDGET,
+        budget,
     };
     for other_seeds in [0, OTHER_SEEDS] {
         search.other_seeds = other_seeds;
@@ -35,7 +36,15 @@ pub(super) fn shrink(script: Script, failure: Failure) -> (Script, Failure) {
             }
         }
     }
-    (search.best, search.failure)
+    let mut comment = search.failure.to_string();
+    if search.budget == 0 {
+        comment += "\nThe search has reached its limit, so a shorter run may exist.";
+    }
+    format!(
+        "# {}\n{}",
+        comment.replace('\n', "\n# "),
+        search.best.print()
+    )
 }
 
 struct Search {
@@ -48,6 +57,9 @@ struct Search {
 impl Search {
     /// Runs a changed script, and keeps it if it fails in the same way. Steps that were skipped or never reached are dropped.
     fn keeps(&mut self, change: impl FnOnce(&mut Script)) -> bool {
+        if self.budget == 0 {
+            return false;
+        }
         let mut script = self.best.clone();
         change(&mut script);
         if script == self.best || script.plan.validate().is_err() {
@@ -59,11 +71,7 @@ impl Search {
             }
             script.seed = seed;
             let (run, result) = script.replay(None);
-            let timeouts = run
-                .totals()
-                .simulated
-                .div_duration_f64(script.plan.timeout());
-            self.budget = self.budget.saturating_sub(COST_OF_RUN + timeouts as u64);
+            self.budget = self.budget.saturating_sub(COST_OF_RUN + run.cluster.turns);
             if let Some(failure) = result.err().filter(|it| is_similar(it, &self.failure)) {
                 script.steps = run.steps;
                 self.best = script;
@@ -134,7 +142,7 @@ fn simpler(step: Step) -> Vec<Step> {
         Step::Wait(time) => [time / 2, time]
             .map(|it| Step::Wait(whole_millis(it)))
             .into(),
-        Step::Load(Load::Busy) => vec![Step::Load(Load::Light(1))],
+        Step::Load(Load::Busy | Load::Queue) => vec![Step::Load(Load::Light(1))],
         Step::Expect(Check::StableLeader(load, periods, percent, idle)) => {
             let shorter = [(periods, Duration::ZERO), (periods / 2, idle)];
             let check =

@@ -8,6 +8,7 @@ use raft_replica::member::Lane;
 use super::plan::ENTRY_OVERHEAD;
 use super::run::{Phase, Run};
 use super::step::{Load, Slowness, Syncs};
+use crate::cluster::exemptions::Exemption;
 use crate::cluster::{Crash, Failure, Promise, Write};
 
 /// The slowest sync with which a cluster must make progress, in percent of the election timeout. By default, this is 2 s.
@@ -22,6 +23,8 @@ const SLOW_LEADER_TIMEOUTS: u32 = 20;
 const HEALTHY_TENURE: Duration = Duration::from_secs(12);
 /// Longer than a preferred voter needs to get the leadership back.
 const STABLE_TIMEOUTS: u32 = 30;
+/// Longer than a member may lag before it counts as not caught up.
+const LAG_TIME: Duration = Duration::from_secs(4);
 /// The number of commands whose median is the latency.
 const LATENCY_SAMPLES: usize = 5;
 
@@ -51,32 +54,34 @@ impl Run<'_> {
         let healthy = self.healthy();
         let (sync, timeout) = (self.longest_sync(syncs), self.plan.timeout());
         let limit = timeout * RESPONSE_TIMEOUTS + sync * RESPONSE_SYNCS;
-        let snapshots_before = self.snapshots_received();
-        self.slow_down(&healthy, syncs);
-        // Until a member has measured a slow sync, a job with many of them looks like a hang, and may cost an election.
         self.set_load(Load::None);
+        self.finish_commands()?;
+        self.slow_down(&healthy, syncs);
+        let (unmeasured, snapshots_before) = (self.tenure(), self.snapshots_received());
         for _ in 0..2 {
             self.expect_responses_within(2 * limit)?;
         }
-        let leaders = self.cluster.leaders().len();
+        let has_elected = self.elections_since(&unmeasured) > 0;
+        self.cluster
+            .exempts(Exemption::UnmeasuredDisks, has_elected);
+        let tenure = self.tenure();
         self.set_load(load);
         self.pass(10 * sync)?;
-        // A busy load may exceed what these disks can store, so some clients may starve.
-        let applied = self.clients.count;
+        // A busy load may exceed what these disks can store, but every member gets its share.
+        self.clients.have_responded.clear();
         self.pass_until(limit, |it| {
-            (load == Load::Busy && it.clients.count == applied)
-                .then(|| "no command was applied".to_owned())
+            let mut nodes = it.healthy().into_iter().filter(|_| load == Load::Busy);
+            let node = nodes.find(|id| !it.has_responded(*id, &Write::pad(0)))?;
+            Some(format!("node {node} has completed no command under load"))
         })?;
         self.set_load(Load::None);
         self.expect_responses_within(limit)?;
-        // With erratic disks, the followers can happen to be much faster than the leader. And a follower that the leader
-        // needs for its majority is silent while it installs a snapshot.
-        let is_steady =
-            matches!(syncs, Syncs::About(_)) && self.snapshots_received() == snapshots_before;
-        let elections = self.cluster.leaders().len() - leaders;
-        if elections > 0 && is_steady && !self.plan.prefers_node_0 {
-            let text = format!("{elections} elections among equally slow nodes");
-            return Err(self.cluster.broken(Promise::KeepsLeader, text));
+        let elections = self.elections_since(&tenure);
+        let installs = elections.min((self.snapshots_received() - snapshots_before) as usize);
+        let is_erratic = matches!(syncs, Syncs::UpTo(_)) && elections > 0;
+        if !self.cluster.exempts(Exemption::ErraticDisks, is_erratic) {
+            (self.cluster).exempts(Exemption::SnapshotOnSlowDisks, installs > 0);
+            self.expect_no_election(&tenure, installs, "among equally slow nodes")?;
         }
         if let Some(leader) = self.leader() {
             self.cluster.crash(leader, Crash::Kill);
@@ -84,14 +89,17 @@ impl Run<'_> {
             self.expect_responses_within(2 * limit)?;
         }
         self.end_slowness(&healthy);
-        // A faulty node that had returned may have won that election, but the later checks assume a healthy leader.
         if let Some(leader) = self.cluster.leader().filter(|id| !healthy.contains(id)) {
+            self.cluster.exempts(Exemption::KillsFaultyLeader, true);
             self.cluster.crash(leader, Crash::Kill);
         }
         Ok(())
     }
 
     fn expect_responses_within(&mut self, limit: Duration) -> Result<(), Failure> {
+        let mut nodes = self.healthy().into_iter();
+        let is_pending = nodes.any(|id| !self.clients.is_idle(&self.cluster, id));
+        self.cluster.exempts(Exemption::RetryBackoff, is_pending);
         self.forget_commands()?;
         self.pass_until(limit, Self::missing_response)
     }
@@ -109,8 +117,10 @@ impl Run<'_> {
     ) -> Result<(), Failure> {
         let (began, snapshots) = (self.cluster.now(), self.snapshots_received());
         while let Some(text) = missing(self) {
-            let limit = limit * (1 + u32::from(self.snapshots_received() > snapshots));
-            if self.cluster.now().since(began) > limit {
+            let waited = self.cluster.now().since(began);
+            let is_delayed = self.snapshots_received() > snapshots && waited <= 2 * limit;
+            if waited > limit && !(self.cluster).exempts(Exemption::SnapshotOnSlowDisks, is_delayed)
+            {
                 let text = format!("with slow disks, {text} in {limit:?}");
                 return Err(self.cluster.broken(Promise::Answers, text));
             }
@@ -119,12 +129,34 @@ impl Run<'_> {
                 .into_iter()
                 .for_each(|node| self.revive(node));
         }
+        self.was_checked(Promise::Answers, began);
+        Ok(())
+    }
+
+    pub(super) fn keeps_slow_leader(&self, node: NodeId) -> bool {
+        let member = self.cluster.member(node);
+        member.is_some_and(|it| it.member().settings().keep_slow_leader)
+    }
+
+    /// Gives the leader a past in which each follower has lagged for a moment. That must not count against them for ever.
+    fn let_followers_lag(&mut self) -> Result<(), Failure> {
+        let mut followers = self.healthy();
+        followers.retain(|id| Some(*id) != self.leader());
+        for is_stalled in [true, false] {
+            for &node in &followers {
+                self.cluster.set_stalled(node, Lane::Apply, is_stalled);
+            }
+            self.pass(LAG_TIME + 8 * self.plan.timeout())?;
+        }
         Ok(())
     }
 
     pub(super) fn expect_normal_latency(&mut self, slowness: Slowness) -> Result<(), Failure> {
         self.settle()?;
         self.set_load(Load::Light(1));
+        if self.dice.one_in(2) {
+            self.let_followers_lag()?;
+        }
         self.pass(HEALTHY_TENURE + 4 * self.plan.timeout())?;
         self.settle()?;
         let (Some(leader), mut followers) = (self.leader(), self.healthy()) else {
@@ -132,12 +164,15 @@ impl Run<'_> {
         };
         followers.retain(|id| *id != leader);
         let voters = &self.operator.voters;
-        if 2 * followers.iter().filter(|id| voters.contains(id)).count() <= voters.len() {
+        if 2 * followers.iter().filter(|id| voters.contains(id)).count() <= voters.len()
+            || self.keeps_slow_leader(leader)
+        {
             return Ok(());
         }
         let (client, timeout) = (self.dice.pick(&followers), self.plan.timeout());
         self.set_load(Load::None);
-        self.forget_commands()?;
+        self.finish_commands()?;
+        let began = self.cluster.now();
         let mut unsent = match slowness {
             Slowness::Disk(percent) => {
                 self.slow_down(&[leader], Syncs::About(percent));
@@ -159,6 +194,7 @@ impl Run<'_> {
             unsent -= size;
         }
         self.expect_fast_commands(client)?;
+        self.was_checked(Promise::Latency, began);
 
         let leaderships = |it: &Self| {
             it.cluster

@@ -117,6 +117,8 @@ pub(super) enum Load {
     /// Commands that store nothing, one in about this many election timeouts.
     Light(u32),
     Busy,
+    /// The same, but the clients also delete everything now and then, as those of a queue do.
+    Queue,
 }
 
 /// The names of the variants of this and the next enums are keys in the JSON report.

@@ -125,6 +125,7 @@ syntax! {
         (Load::None) = ["none"],
         (Load::Light(timeouts)) = ["light" timeouts],
         (Load::Busy) = ["busy"],
+        (Load::Queue) = ["queue"],
     }
     Fault {
         (Fault::CrashInJob(crash, lane, calls)) = [crash "in-job" lane "after-calls" calls],

@@ -29,14 +29,29 @@ fn every_pair_of_features_is_drawn() {
             plan.disks != plan::Disks::Ample,
             plan.spares > 0,
             plan.prefers_node_0,
+            plan.unequal_settings,
             plan.large_write() > 0,
             plan.state != plan::State::InMemory,
         ]
     };
     let drawn: Vec<_> = (1..=500).map(features).collect();
-    for a in 0..6 {
+    for a in 0..7 {
         for b in 0..a {
             assert!(drawn.iter().any(|it| it[a] && it[b]), "{a} and {b}");
         }
     }
+}
+
+#[test]
+fn a_search_without_budget_returns_the_shortest_run_so_far() {
+    let script = Script::parse(include_str!(
+        "../../../tests/members/scripts/slow-clock.toml"
+    ))
+    .unwrap();
+    let failure = script.replay(None).1.unwrap_err();
+    let text = shrink::shrink(script.clone(), failure.clone(), 1);
+    assert!(text.contains("has reached its limit"), "{text}");
+    let best = Script::parse(&text).unwrap();
+    assert!(best.steps.len() >= script.steps.len() / 2);
+    assert_eq!(best.replay(None).1.unwrap_err().promise, failure.promise);
 }

@@ -3,6 +3,8 @@
 use core::time::Duration;
 use std::collections::BTreeMap;
 
+use crate::cluster::Promise;
+
 /// The statistics of one run, or the sum over many.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
@@ -26,6 +28,10 @@ pub struct Totals {
     /// For each marked rare branch of the member, how many runs have taken it. Empty for the key/value store. The names may change
     /// in any release.
     pub markers: BTreeMap<&'static str, u64>,
+    /// How often a check has accepted what it would otherwise report, by cause. The names may change in any release.
+    pub exemptions: BTreeMap<&'static str, u64>,
+    /// The simulated time for which each invariant was checked. Empty for the key/value store.
+    pub checked: BTreeMap<Promise, Duration>,
 }
 
 impl Totals {
@@ -40,6 +46,12 @@ impl Totals {
         self.healed += other.healed;
         for (name, runs) in other.markers {
             *self.markers.entry(name).or_default() += runs;
+        }
+        for (cause, uses) in other.exemptions {
+            *self.exemptions.entry(cause).or_default() += uses;
+        }
+        for (invariant, time) in other.checked {
+            *self.checked.entry(invariant).or_default() += time;
         }
         for (kind, count) in other.faults {
             *self.faults.entry(kind).or_default() += count;

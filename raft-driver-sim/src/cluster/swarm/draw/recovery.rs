@@ -138,7 +138,10 @@ impl Draw<'_, '_> {
     }
 
     fn stable_leader(&mut self) -> Result<(), Failure> {
-        let load = self.steady_load(self.run.plan.disks != Disks::TooSmall);
+        let load = match self.steady_load(self.run.plan.disks != Disks::TooSmall) {
+            Load::Busy if self.dice.one_in(4) => Load::Queue,
+            load => load,
+        };
         let percent = self.dice.pick(&[6, 12, 50, 115, 115]);
         let periods = if self.is_brief {
             1

@@ -1,0 +1,61 @@
+//! Checks that a member claims nothing that a power cut could take back.
+//!
+//! A false claim does harm only if the power fails at the right moment, and more faults follow. So these checks compare each claim
+//! with the stable storage at once.
+
+use raft_core::{LogIndex, NodeId};
+use raft_replica::files::{Dir, stored_counter};
+use raft_replica::member::Packet;
+
+use super::failure::Promise;
+use super::hosts::Hosts;
+
+/// A disk id, and a value of that disk's counter.
+pub(super) type Counter = (u64, u64);
+
+impl Hosts<'_> {
+    /// The counter that the stable storage of `node` has for its own disk, or else for that of a peer.
+    pub(super) fn stored_counter(&self, node: NodeId, peer: Option<NodeId>) -> Option<Counter> {
+        stored_counter(&self.disk(node).stable_content("disk")?, peer)
+    }
+
+    /// Peers take a disk that is below an announced counter for an old copy.
+    pub(super) fn check_announced_counter(&mut self, node: NodeId, packet: &Packet) {
+        let Some((disk, counter @ 1..)) = packet.announced_counter() else {
+            return;
+        };
+        let previous = self.host_mut(node).announced.replace((disk, counter));
+        if previous == Some((disk, counter)) || self.disk(node).is_damaged() {
+            return;
+        }
+        let stored = self.stored_counter(node, None);
+        if stored.is_none_or(|it| it.0 != disk || it.1 < counter) {
+            let text =
+                format!("node {node} announces counter {counter}, and has synced {stored:?}");
+            self.fail(Promise::Durable, text);
+        }
+    }
+
+    /// The last entry of each complete snapshot on a node's disk.
+    pub(super) fn snapshots(&self, node: NodeId) -> Vec<LogIndex> {
+        let index = |name: &String| {
+            let (index, term) = name.split_once('-')?;
+            term.parse::<u64>().and(index.parse()).ok().map(LogIndex)
+        };
+        let names = self.disk(node).list("snapshots").unwrap_or_default();
+        names.iter().filter_map(index).collect()
+    }
+
+    /// A checkpoint or an export of a database lets its member delete the entries up to `claimed`.
+    pub(super) fn check_checkpoint(&mut self, node: NodeId, claimed: LogIndex, applied: LogIndex) {
+        let unsynced = self.disk(node).with_database(|it| it.first_unsynced());
+        let missing = match unsynced {
+            _ if applied < claimed => format!("has applied only entry {applied}"),
+            Some(index) if index <= claimed => format!("has not synced entry {index}"),
+            _ => return,
+        };
+        let text =
+            format!("node {node} has a snapshot of entry {claimed}, but its database {missing}");
+        self.fail(Promise::Durable, text);
+    }
+}

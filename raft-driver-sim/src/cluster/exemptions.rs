@@ -1,0 +1,123 @@
+//! Every case in which a check accepts what it would otherwise report.
+//!
+//! A clean campaign proves nothing about what its checks let pass. So a check may do that only through [`Hosts::exempts`], which counts
+//! it for the campaign's report. An exemption names a cause that makes the invariant impossible to keep. It covers only the node, command
+//! or error that this cause affects, and the caller decides from the present state whether the cause still exists.
+
+use std::cell::Cell;
+use std::collections::BTreeMap;
+
+use super::hosts::Hosts;
+
+macro_rules! exemptions {
+    ($($(#[$doc:meta])* $name:ident,)*) => {
+        #[derive(Clone, Copy, Debug, PartialEq, Eq)]
+        pub(super) enum Exemption {
+            $($(#[$doc])* $name,)*
+        }
+
+        const NAMES: &[&str] = &[$(stringify!($name),)*];
+    };
+}
+
+exemptions! {
+    // `Runs`: each of these allows one exit, or one failed start.
+    /// The error is the one that the simulated disk has returned.
+    InjectedError,
+    /// A vote or a start finds no space, because another process takes every byte that is freed.
+    FilledDisk,
+    /// A node without a log has no space for its first files.
+    NoSpaceToBegin,
+    /// The error reports the corruption of a file that has a flipped bit.
+    FlippedBit,
+    /// A host that nobody has configured finds that it must not use its directory.
+    StrayRefused,
+    /// The error has the text that a test or a step has announced.
+    ExpectedExit,
+
+    // Checks that run at all times.
+    /// A test has switched the invariant off, or the operator has started a second cluster, which ends a run.
+    Waived,
+    /// `ReportsHealth`: two running machines have this node id, so its peers cannot tell whose progress they see.
+    SharedNodeId,
+    /// `ReportsHealth`: this member or its leader has just resumed, and cannot tell the age of the packets that have waited.
+    Suspension,
+    /// `ReportsHealth`: without a cluster id, the leader may be of a release whose heartbeats have no commit index.
+    NoClusterId,
+    /// `BoundedMemory`, `BoundedDisk`: this member cannot compact its log until it has a database again.
+    MissingDatabase,
+    /// `Ordered`: this command waits for a version, which lets later ones pass.
+    AwaitsVersion,
+    /// `ExactlyOnce`: the state machine submits commands of its own, so more may run than clients have sent.
+    AlarmCommands,
+
+    // Deadlines of the recovery phase.
+    /// The clock stands while a member receives the entries that it had missed when the wait began, or the awaited command.
+    Transfer,
+    /// `Elects`: a leader takes a hang for a long job, as long as it remembers that all disks were slow.
+    RecentSlowDisks,
+    /// `Answers`, `ReportsHealth`, `Durable`: a small disk is full, so writes wait, it is not ready, and it stores no counter.
+    FullDisk,
+    /// `Answers`: this follower cannot hold or get the state, so a deletion goes to the leader.
+    StuckFollower,
+    /// `Answers`: after an overload of slow disks, the pending commands may wait for 128 T until their next retry.
+    RetryBackoff,
+    /// `Answers`, `KeepsLeader`: on slow disks a snapshot takes dozens of syncs, and its receiver is silent while it installs it.
+    SnapshotOnSlowDisks,
+    /// `KeepsLeader`: until the members have measured a slow sync, a job with many of them looks like a hang.
+    UnmeasuredDisks,
+    /// `KeepsLeader`: with erratic disks, the followers can happen to be much faster than the leader.
+    ErraticDisks,
+    /// `KeepsLeader`: the preferred voter does not lead yet, so the leadership may go to it, and back if it cannot keep it.
+    PreferredLeader,
+    /// `KeepsLease`: a large write overflows a short queue, as any loss-based sender must, and two lost heartbeats end the lease.
+    ShortQueue,
+    /// `FewSnapshots`: the state is too small to even out the bursts of the load, or the disk too small to keep entries.
+    UnevenLoad,
+    /// `FreesSpace`: a snapshot on demand does not fit on a small disk.
+    NoSpaceForSnapshot,
+    /// `FreesSpace`: without a `size_hint`, a member cannot tell that its database has shrunk.
+    NoSizeHint,
+    /// `LearnsRemoval`: the removed node has the address of no healthy member.
+    NoKnownPeer,
+
+    // What an operator must do, because the cluster cannot.
+    /// Repairs a corrupt file, because this node does not start with it.
+    RepairsFile,
+    /// Empties a directory that is corrupt before the cluster has bootstrapped.
+    EmptiesBeforeBootstrap,
+    /// Deletes data, because a replacement disk cannot hold the state.
+    DeletesData,
+    /// Deletes the former database of a replacement disk, beside which no import fits.
+    DeletesFormerDatabase,
+    /// Enlarges a full disk, because full and lost disks together leave no majority for a deletion.
+    EnlargesFullDisk,
+    /// Enlarges a disk of which the database takes more than half, because a member needs an export.
+    EnlargesForExport,
+    /// Kills a faulty node that has become the leader, because the later deadlines assume a healthy one.
+    KillsFaultyLeader,
+}
+
+/// How often each exemption was used.
+pub(super) struct Uses([Cell<u64>; NAMES.len()]);
+
+impl Default for Uses {
+    fn default() -> Uses {
+        Uses(std::array::from_fn(|_| Cell::new(0)))
+    }
+}
+
+impl Uses {
+    pub(super) fn by_name(&self) -> BTreeMap<&'static str, u64> {
+        let counts = self.0.iter().map(Cell::get);
+        NAMES.iter().copied().zip(counts).collect()
+    }
+}
+
+impl Hosts<'_> {
+    /// Returns `applies`, and counts the exemption if it does. Where possible, ask only after the check has failed.
+    pub(super) fn exempts(&self, cause: Exemption, applies: bool) -> bool {
+        self.exemptions.0[cause as usize].update(|uses| uses + u64::from(applies));
+        applies
+    }
+}

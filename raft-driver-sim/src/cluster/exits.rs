@@ -1,0 +1,89 @@
+//! Decides whether a fault explains the exit of a member. Only the error itself counts, never a fault that merely came before it.
+
+use std::io::{self, ErrorKind};
+
+use raft_core::NodeId;
+use raft_replica::files::{Dir, StoreError};
+use raft_replica::member::{Failure, OpenError};
+
+use super::dir::{FILLED, INJECTED};
+use super::exemptions::Exemption;
+use super::failure::Promise;
+use super::hosts::Hosts;
+use super::placement::Placement;
+
+pub(super) enum Exit {
+    Start(OpenError),
+    Stop(Failure),
+}
+
+impl Exit {
+    fn text(&self) -> String {
+        match self {
+            Exit::Start(error) => error.to_string(),
+            Exit::Stop(failure) => failure.to_string(),
+        }
+    }
+
+    fn store_error(&self) -> Option<&StoreError> {
+        match self {
+            Exit::Start(OpenError::Store(error))
+            | Exit::Stop(Failure::Persist(error) | Failure::Lost(error)) => Some(error),
+            _ => self.state_or_log_error()?.get_ref()?.downcast_ref(),
+        }
+    }
+
+    fn state_or_log_error(&self) -> Option<&io::Error> {
+        match self {
+            Exit::Start(OpenError::State(error))
+            | Exit::Stop(Failure::Log(error) | Failure::State(error)) => Some(error),
+            _ => None,
+        }
+    }
+
+    fn lacks_space(&self) -> bool {
+        let error = match self.store_error() {
+            Some(StoreError::Io(.., error)) => Some(error),
+            _ => self.state_or_log_error(),
+        };
+        let kinds = [ErrorKind::StorageFull, ErrorKind::QuotaExceeded];
+        error.is_some_and(|it| kinds.contains(&it.kind()))
+    }
+}
+
+impl Hosts<'_> {
+    /// Records that a member failed to start or exited by itself. This is a failure unless a fault explains it.
+    pub(super) fn exited(&mut self, node: NodeId, exit: Exit) {
+        let text = exit.text();
+        match self.cause_of(node, &exit, &text) {
+            Some(cause) => _ = self.exempts(cause, true),
+            None => self.fail(Promise::Runs, format!("node {node} has stopped: {text}")),
+        }
+        self.host_mut(node).error = Some(text);
+    }
+
+    fn cause_of(&self, node: NodeId, exit: &Exit, text: &str) -> Option<Exemption> {
+        let (host, disk) = (self.host(node), self.disk(node));
+        let segments = disk.list("log").unwrap_or_default();
+        let has_log = segments.iter().any(|name| name.parse::<u64>().is_ok());
+        let is_unusable = exit.store_error().is_some_and(StoreError::is_lost);
+        // An error about the log or a snapshot may name only the folder.
+        let is_named = |file: &String| text.contains(file.split('/').next().unwrap_or(file));
+        let is_retired = matches!(exit.store_error(), Some(StoreError::Retired(_)));
+        match exit {
+            _ if text.contains(INJECTED) => Some(Exemption::InjectedError),
+            Exit::Stop(Failure::Persist(_)) if text.contains(FILLED) => Some(Exemption::FilledDisk),
+            Exit::Start(_) if exit.lacks_space() && disk.is_filled() => Some(Exemption::FilledDisk),
+            Exit::Start(_) if exit.lacks_space() && !has_log => Some(Exemption::NoSpaceToBegin),
+            _ if is_unusable && disk.damaged_files().iter().any(is_named) => {
+                Some(Exemption::FlippedBit)
+            }
+            _ if (is_unusable || is_retired) && host.placement != Placement::Configured => {
+                Some(Exemption::StrayRefused)
+            }
+            _ => (host.expected_error.as_ref())
+                .filter(|expected| text.contains(*expected))
+                .map(|_| Exemption::ExpectedExit),
+        }
+    }
+}

@@ -1,0 +1,62 @@
+//! Measures for how much of a run each invariant is really checked.
+
+use core::time::Duration;
+
+use raft_core::NodeId;
+
+use super::run::{Phase, Run};
+use crate::cluster::Promise::{self, *};
+use crate::time::Time;
+
+/// The invariants that hold at all times. The others count while one of their deadlines runs.
+const CONTINUOUS: [Promise; 13] = [
+    OneLeader,
+    Durable,
+    EqualStates,
+    ExactlyOnce,
+    Linearizable,
+    Ordered,
+    Runs,
+    ReportsHealth,
+    ReportsDivergence,
+    StaysLearner,
+    StaysOut,
+    BoundedMemory,
+    BoundedDisk,
+];
+
+impl Run<'_> {
+    /// Counts the time since `began` for an invariant of the recovery phase.
+    pub(super) fn was_checked(&mut self, invariant: Promise, began: Time) {
+        if !CONTINUOUS.contains(&invariant) {
+            *self.checked.entry(invariant).or_default() += self.cluster.now().since(began);
+        }
+    }
+
+    /// Counts the time since the last call for the others, weighted by the share of the members that have no exemption now.
+    pub(super) fn sample_coverage(&mut self) {
+        let began = std::mem::replace(&mut self.sampled, self.cluster.now());
+        let (time, members) = (self.sampled.since(began), self.operator.members());
+        for invariant in CONTINUOUS {
+            let checked = members.iter().filter(|id| self.is_checked(invariant, **id));
+            let share: Duration = time * checked.count() as u32 / members.len().max(1) as u32;
+            *self.checked.entry(invariant).or_default() += share;
+        }
+        if self.phase != Phase::Faults {
+            self.was_checked(FewSnapshots, began);
+        }
+    }
+
+    fn is_checked(&self, invariant: Promise, node: NodeId) -> bool {
+        let cluster = &self.cluster;
+        !cluster.waived.contains(&invariant)
+            && match invariant {
+                BoundedMemory | BoundedDisk => !self.databases.lost.contains(&node),
+                ReportsHealth => cluster.member(node).is_none_or(|it| {
+                    !cluster.shares_node_id(node)
+                        && cluster.doubt_of_readiness(it.member()).is_none()
+                }),
+                _ => true,
+            }
+    }
+}
