@@ -185,7 +185,7 @@ fn a_node_that_heals_does_so_too_even_if_it_crashes_before_the_load() {
 
         // From now on, the same database is a mistake of the operator.
         hosts.run_for(WITHIN / 10).unwrap();
-        hosts.excuse(C);
+        hosts.expect_error(C, "disk id");
         hosts.crash(C, Crash::Kill);
         files[2].replace(foreign.clone());
         hosts.start(C);
@@ -237,7 +237,7 @@ fn a_recovery_keeps_the_database_but_refuses_one_that_is_ahead_of_the_log() {
     hosts.node_ids().for_each(|it| hosts.crash(it, Crash::Kill));
     let (disk, random) = (hosts.disk(C).clone(), Random::new(1, Stream::Script));
     assert!(recover(Arc::new(disk), Box::new(random), Duration::ZERO, |_| true).unwrap());
-    hosts.excuse(C);
+    hosts.expect_error(C, "old copy");
     hosts.settings_mut(C).start = Start::Restart;
     files[2].replace(ahead);
     hosts.start(C);

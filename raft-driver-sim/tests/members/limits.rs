@@ -119,6 +119,31 @@ fn members_with_full_disks_restart_serve_reads_and_take_a_deletion() -> Result {
 }
 
 #[test]
+fn a_write_that_fits_on_no_disk_ends_and_holds_up_no_other() -> Result {
+    for offset in 0..2 {
+        let (mut cluster, leader) = with_small_disks(3)?;
+        let (node, oversized) = (NodeId((leader.0 + offset) % 3), Write::pad(DISK as usize));
+        let first = cluster.propose(node, &oversized)?;
+        let second = cluster.propose(node, &Write::put(0, VALUE))?;
+        cluster.run_for(WITHIN)?;
+        let results = [(); 2].map(|()| cluster.next_answer(node).unwrap());
+        assert_eq!(results[0], (first, Err(CommandError::Unknown(None))));
+        assert!(results[1].0 == second && results[1].1.is_ok());
+        assert_eq!(cluster.propose(node, &oversized), Err(Refusal::Full));
+        // Each member has tried it once. Further attempts cause no election, and no other client is refused.
+        let elections = cluster.leaders().len();
+        assert!(elections <= 5, "{:?}", cluster.leaders());
+        for _ in 0..20 {
+            let _ = cluster.propose(node, &oversized);
+            cluster.run_for(SECOND)?;
+            cluster.call(NodeId((node.0 + 1) % 3), &Write::put(0, VALUE), WITHIN)??;
+        }
+        assert!(cluster.leaders().len() <= elections + 1);
+    }
+    Ok(())
+}
+
+#[test]
 fn one_full_follower_stops_no_write_and_returns_after_a_deletion() -> Result {
     let (mut cluster, leader) = with_small_disks(1)?;
     assert!(!overfill(&mut cluster, leader)?);
@@ -624,5 +649,31 @@ fn a_former_leader_with_a_long_uncommitted_tail_deletes_its_state_and_catches_up
         assert_eq!(cluster.read(small, 2 * WITHIN)?.bytes(), 78_000);
         cluster.call(leader, &Write::clear(), WITHIN)??;
     }
+    Ok(())
+}
+
+/// Like a queue, the state loses a third of its size every few seconds. That is more often than a snapshot can be sent.
+#[test]
+fn a_state_that_keeps_shrinking_starves_no_follower() -> Result {
+    let (mut cluster, leader) = with_small_disks(0)?;
+    let follower = NodeId((leader.0 + 1) % 3);
+    cluster.crash(follower, Crash::Kill);
+    for key in 0..90 {
+        cluster.call(leader, &Write::put(key, VALUE), WITHIN)??;
+    }
+    let token = cluster.admin(leader, Admin::Compact);
+    assert!(cluster.run_until(WITHIN, |it| it.reply(token).is_some())?);
+    cluster.set_bandwidth(follower, 18_000);
+    cluster.start(follower);
+    for _ in 0..12 {
+        for bytes in [0, VALUE] {
+            for key in 0..30 {
+                cluster.call(leader, &Write::put(key, bytes), WITHIN)??;
+            }
+            cluster.run_for(3 * SECOND)?;
+        }
+    }
+    assert_eq!(cluster.counts(follower).snapshots, 1);
+    assert_eq!(cluster.read(follower, WITHIN)?.bytes(), 90 * VALUE);
     Ok(())
 }

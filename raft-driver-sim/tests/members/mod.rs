@@ -41,6 +41,14 @@ fn random_clusters_keep_all_invariants() {
         totals.leaderships > 16 && totals.snapshots > 2 && totals.changes > 0,
         "{totals:?}"
     );
+    // Exemptions are counted, and leave most of the time checked.
+    assert!(totals.exemptions.values().any(|it| *it > 0));
+    let share = |it| totals.checked[&it].div_duration_f64(totals.simulated);
+    assert!(share(Promise::EqualStates) > 0.9, "{totals:?}");
+    assert!(
+        (0.01..0.9).contains(&share(Promise::KeepsLeader)),
+        "{totals:?}"
+    );
     // Each run counts a marker once, and a few brief runs take only some of the rare branches.
     let runs = || totals.markers.values();
     assert!(
@@ -49,44 +57,50 @@ fn random_clusters_keep_all_invariants() {
     );
 }
 
-#[test]
-fn a_follower_whose_disk_a_snapshot_has_filled_asks_for_a_smaller_one() {
-    let swarm = Swarm::from_script(include_str!("scripts/full-after-snapshot.toml"));
-    swarm.unwrap().run(None).1.unwrap();
+#[track_caller]
+fn replay(script: &str) -> Totals {
+    let (totals, result) = Swarm::from_script(script).unwrap().run(None);
+    result.unwrap();
+    totals
+}
+
+/// Runs the scripts in `scripts/`. Each has a comment that describes it.
+macro_rules! scripts {
+    ($($name:ident: $file:literal,)*) => {$(
+        #[test]
+        fn $name() {
+            replay(include_str!(concat!("scripts/", $file, ".toml")));
+        }
+    )*};
+}
+
+scripts! {
+    a_follower_whose_disk_a_snapshot_has_filled_asks_for_a_smaller_one: "full-after-snapshot",
+    an_export_that_a_full_member_asks_for_makes_way_for_a_newer_one: "export-for-a-full-disk",
+    a_comparison_during_a_replay_skips_no_entry: "comparison-during-replay",
+    large_results_fit_into_the_records_of_a_database: "large-results",
+    deletions_from_a_slow_log_do_not_hold_up_its_writes: "deletions-on-slow-disks",
+    a_transfer_to_an_old_copy_loses_no_write: "transfer-to-old-copy",
+    a_permanent_voter_returns_after_a_recovery_without_it: "recovery-with-a-vacant-id",
+    a_leader_accepts_only_what_a_smaller_follower_can_store: "unequal-disks",
+    a_replaced_node_notices_that_its_quota_is_gone: "replacement-after-a-quota",
+    overload_starves_the_clients_of_no_member: "overload",
 }
 
 #[test]
-fn an_export_that_a_full_member_asks_for_makes_way_for_a_newer_one() {
-    let swarm = Swarm::from_script(include_str!("scripts/export-for-a-full-disk.toml"));
-    swarm.unwrap().run(None).1.unwrap();
+fn the_next_leader_finishes_an_interrupted_promotion() {
+    for millis in (4..=24).step_by(2) {
+        let script = include_str!("scripts/interrupted-promotion.toml");
+        replay(&script.replace("wait 14ms", &format!("wait {millis}ms")));
+    }
 }
 
 #[test]
 fn a_cluster_is_restored_from_one_database_and_no_member_runs_without_the_backup() {
     for restoring in ["restore-all", "restore-all-but 0", "restore-all-but 2"] {
         let script = include_str!("scripts/salvage.toml").replace("restore-all-but 2", restoring);
-        let (totals, result) = Swarm::from_script(&script).unwrap().run(None);
-        result.unwrap();
-        assert_eq!(totals.faults["Salvage"], 1);
+        assert_eq!(replay(&script).faults["Salvage"], 1);
     }
-}
-
-#[test]
-fn a_comparison_during_a_replay_skips_no_entry() {
-    let swarm = Swarm::from_script(include_str!("scripts/comparison-during-replay.toml"));
-    swarm.unwrap().run(None).1.unwrap();
-}
-
-#[test]
-fn large_results_fit_into_the_records_of_a_database() {
-    let swarm = Swarm::from_script(include_str!("scripts/large-results.toml"));
-    swarm.unwrap().run(None).1.unwrap();
-}
-
-#[test]
-fn deletions_from_a_slow_log_do_not_hold_up_its_writes() {
-    let swarm = Swarm::from_script(include_str!("scripts/deletions-on-slow-disks.toml"));
-    swarm.unwrap().run(None).1.unwrap();
 }
 
 #[test]

@@ -333,7 +333,7 @@ impl Test {
             Random::new(1, Stream::Script),
         );
         assert!(recover(Arc::new(disk), Box::new(random), Duration::ZERO, |_| true).unwrap());
-        self.hosts.excuse(node);
+        self.hosts.expect_error(node, "disk id");
         self.hosts.settings_mut(node).start = Start::Restart;
     }
 }
@@ -437,7 +437,7 @@ fn a_foreign_database_is_refused_at_a_restart_and_replaced_by_healing() {
     let mut other = Test::new(2);
     other.insert(A, MANY);
     let (foreign, mut test) = (other.place(A).get(), Test::with_rows(3));
-    test.hosts.excuse(C);
+    test.hosts.expect_error(C, "disk id");
     test.restart_with(C, foreign.clone());
     assert_eq!(test.hosts.error(C).unwrap().matches("disk id").count(), 2);
     assert_eq!(test.place(C).get(), foreign);
@@ -593,7 +593,7 @@ fn a_database_that_reports_little_free_space_accepts_only_deletions() {
 #[test]
 fn any_other_error_stops_only_that_member() {
     let mut test = Test::with_rows(3);
-    test.hosts.excuse(C);
+    test.hosts.expect_error(C, "the commit has failed");
     test.place(C).0.borrow_mut().commit_error = Some(ErrorKind::PermissionDenied);
     test.insert(A, 1);
     test.hosts.run_for(SETTLE).unwrap();

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use raft_core::NodeId;
-use raft_driver_sim::cluster::{Ledger, Setup, Write};
+use raft_driver_sim::cluster::{Crash, Ledger, Setup, Write};
 use raft_replica::Ticket;
 use raft_replica::member::{Admin, Lane};
 
@@ -146,4 +146,18 @@ fn abandoning_a_dropped_request_releases_those_behind_it() {
     cluster.run_for(T / 2).unwrap();
     let result = cluster.member_mut(node).unwrap().take_answer(second);
     assert!(matches!(result, Some(Ok(_))), "{result:?}");
+}
+
+#[test]
+fn a_retried_write_overtakes_no_deletion() {
+    let (mut cluster, [leader, node]) = settled(bootstrap(&Setup::default()));
+    cluster.crash(leader, Crash::PowerCut);
+    let writes = [
+        Write::clear(),
+        Write::put(1, 10),
+        Write::clear(),
+        Write::put(2, 10),
+    ];
+    let tickets = writes.map(|write| send(&mut cluster, node, write));
+    assert_run_in_order(&mut cluster, node, &tickets);
 }

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use raft_core::NodeId;
 use raft_driver_sim::cluster::{Crash, Ledger, Setup, Write};
-use raft_replica::member::{Admin, Settings};
+use raft_replica::member::{Admin, Lane, Settings};
 
 use super::helpers::{
     Nodes, T, TIMEOUT, VOTERS, bootstrap, bootstrap_with, leader, lease_term, others, run_until,
@@ -298,4 +298,37 @@ fn followers_probe_rarely_and_only_peers_that_respond() {
             "{probes} with {peers}"
         );
     }
+}
+
+/// Without a lease, a read waits for a round of heartbeats. A read that begins meanwhile must also see what is committed meanwhile.
+#[test]
+fn a_read_on_a_follower_does_not_share_the_confirmation_of_an_earlier_one() {
+    let mut setup = Setup::default();
+    setup.founders = 5;
+    let mut cluster = bootstrap(&setup);
+    cluster.run_for(10 * T).unwrap();
+    let (leader, _) = leader(&mut cluster);
+    let [near, distant @ ..] = [1, 2, 3, 4].map(|it| NodeId((leader.0 + it) % 5));
+    for node in distant {
+        cluster.set_link_delay(node, T * 45 / 100);
+    }
+    cluster.run_for(2 * T).unwrap();
+    assert_eq!(lease_term(&cluster, leader), None);
+    cluster.set_stalled(near, Lane::Apply, true);
+    let ticket = cluster.propose(leader, &Write::put(0, 10)).unwrap();
+    cluster.run_for(T * 8 / 10).unwrap();
+    let earlier = cluster.begin_read(near).unwrap();
+    run_until(&mut cluster, |it| {
+        it.next_answer(leader).is_some_and(|it| it.0 == ticket)
+    });
+    let later = cluster.begin_read(near).unwrap();
+    // This makes the follower ask again at once.
+    cluster.disconnect(near, leader);
+    cluster.run_for(4 * T).unwrap();
+    assert!(cluster.member(near).unwrap().read(later).is_none());
+    cluster.set_stalled(near, Lane::Apply, false);
+    run_until(&mut cluster, |it| {
+        it.member(near).unwrap().read(later).is_some()
+    });
+    assert!(cluster.member(near).unwrap().read(earlier).is_some());
 }

@@ -42,7 +42,7 @@ fn a_cluster_of_one_grows_only_when_its_list_has_grown() {
     );
     hosts.admin(A, Admin::SetAddresses([(B, address(B))].into()));
     hosts.change_members(A, &add, 10 * T).unwrap();
-    hosts.excuse(A);
+    hosts.expect_error(A, "lists no peers");
     restart(&mut hosts, A, Start::Auto);
     stops(&mut hosts, A, "lists no peers");
 }
@@ -79,7 +79,7 @@ fn members_without_a_cluster_id_ignore_each_other_if_they_know_different_disks()
     // B and A each commit a write with another disk of C, and never meet.
     for (node, other) in [(B, A), (A, B)] {
         hosts.crash(other, Crash::Kill);
-        hosts.excuse(C);
+        hosts.expect_error(C, "it is empty");
         wipe(&mut hosts, C, Start::Found);
         hosts.start(node);
         assert_eq!(write(&mut hosts, node), 1);
@@ -105,7 +105,7 @@ fn a_wiped_and_a_lagging_voter_erase_nothing() {
         hosts.crash(C, Crash::Kill);
         pass(&mut hosts, 1);
         hosts.start(B);
-        hosts.excuse(C);
+        hosts.expect_error(C, "it is empty");
         wipe(&mut hosts, C, Start::Found);
         stops(&mut hosts, C, "it is empty");
         hosts.start(A);
@@ -116,14 +116,16 @@ fn a_wiped_and_a_lagging_voter_erase_nothing() {
 #[test]
 fn only_auto_heals_and_only_init_cannot_be_repeated() {
     let mut hosts = bootstrapped(3, Start::Found);
-    hosts.excuse(C);
+    hosts.expect_error(C, "there is state already");
     restart(&mut hosts, C, Start::Found);
     stops(&mut hosts, C, "there is state already");
     restart(&mut hosts, C, Start::Join);
     assert_eq!(write(&mut hosts, C), 2);
+    hosts.expect_error(C, "there is no state");
     wipe(&mut hosts, C, Start::Restart);
     stops(&mut hosts, C, "there is no state");
     for reason in ["it is empty", "an earlier start has found"] {
+        hosts.expect_error(C, reason);
         restart(&mut hosts, C, Start::Join);
         stops(&mut hosts, C, reason);
     }

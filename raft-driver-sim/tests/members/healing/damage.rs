@@ -83,7 +83,7 @@ fn an_old_copy_is_marked_while_the_third_host_is_down() {
         let copy = contents(hosts.disk(C), "");
         hosts.crash(B, Crash::Kill);
         write(&mut hosts, A);
-        hosts.excuse(C);
+        hosts.expect_error(C, "old copy");
         hosts.wipe(C);
         hosts.disk(C).create_folder("log").unwrap();
         for (name, bytes) in copy {
@@ -133,7 +133,7 @@ fn after_a_recovery_former_members_stop_for_good_and_empty_ones_rejoin() {
     assert_eq!([C, C, A].map(|node| write(&mut hosts, node)), [2, 3, 2]);
     let term = hosts.view(C).unwrap().term;
     hosts.partition(&[]);
-    [A, B].into_iter().for_each(|node| hosts.excuse(node));
+    [A, B].into_iter().for_each(|node| hosts.expect_error(node, "recovered without this node"));
     for node in [A, B, A, B] {
         hosts.start(node);
         stops(&mut hosts, node, "recovered without this node");
@@ -153,7 +153,7 @@ fn after_a_recovery_former_members_stop_for_good_and_empty_ones_rejoin() {
 #[test]
 fn a_member_stops_when_its_log_is_deleted_under_it() {
     let mut hosts = bootstrapped(3, Start::Auto);
-    hosts.excuse(C);
+    hosts.expect_error(C, "were deleted");
     hosts.disk(C).remove("log/0000000001").unwrap();
     stops(&mut hosts, C, "were deleted");
     hosts.start(C);
@@ -168,7 +168,7 @@ fn the_log_of_another_cluster_is_refused() {
     let [_, _, foreign] = [A, B, C].map(|node| wipe(&mut hosts, node, Start::Auto));
     pass(&mut hosts, 1);
     let_a_lead(&mut hosts);
-    hosts.excuse(C);
+    hosts.expect_error(C, "separately bootstrapped");
     let own = hosts.swap_disk(C, foreign);
     let file = hosts.disk(C).create("state").unwrap();
     file.write_at(0, &contents(&own, "state")[0].1).unwrap();

@@ -15,7 +15,7 @@ fn copy_of(hosts: &Hosts, node: NodeId) -> Files {
 
 /// Puts a copy in the place of a node's data directory. The node stays down.
 fn put_back(hosts: &mut Hosts, node: NodeId, copy: &Files) {
-    hosts.excuse(node);
+    hosts.expect_error(node, "old copy");
     hosts.wipe(node);
     let disk = hosts.disk(node);
     disk.create_folder("log").unwrap();
@@ -147,7 +147,7 @@ fn a_refused_disk_can_be_recovered() {
     hosts.settings_mut(C).start = Start::Restart;
     [B, C].into_iter().for_each(|node| hosts.start(node));
     stops(&mut hosts, C, "old copy");
-    hosts.excuse(B);
+    hosts.expect_error(B, "was recovered");
     recover_node(&mut hosts, C);
     assert_eq!(write(&mut hosts, C), 3);
     stops(&mut hosts, B, "was recovered");
@@ -189,7 +189,7 @@ fn a_member_whose_committed_entries_were_replaced_stops_and_keeps_its_files() {
         let_a_lead(&mut hosts);
         let mut hosts = leave_one_copy_of_a_write(hosts, false);
         hosts.waive(Promise::EqualStates);
-        hosts.excuse(A);
+        hosts.expect_error(A, "may hold the only copy");
         [B, C].into_iter().for_each(|node| hosts.start(node));
         pass(&mut hosts, 8);
         (0..writes).for_each(|_| _ = write(&mut hosts, B));
@@ -224,7 +224,7 @@ fn compact(hosts: &mut Hosts, node: NodeId) {
 /// Starts the node that holds the lost writes, and checks that it stops before it installs a snapshot over them.
 #[track_caller]
 fn returns_and_keeps_its_files(hosts: &mut Hosts, node: NodeId) {
-    hosts.excuse(node);
+    hosts.expect_error(node, "may hold the only copy");
     hosts.start(node);
     stops(hosts, node, "may hold the only copy");
     assert_eq!(hosts.disk(node).files("snapshots/"), []);
@@ -285,7 +285,7 @@ fn lost_writes_are_reported_after_the_cluster_has_compacted_past_them() {
             restart(&mut hosts, node, Start::Auto);
         }
         pass(&mut hosts, 8);
-        hosts.excuse(A);
+        hosts.expect_error(A, "may hold the only copy");
         [B, C]
             .into_iter()
             .for_each(|it| hosts.set_drops_hellos(it, true));

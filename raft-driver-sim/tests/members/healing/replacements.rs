@@ -159,7 +159,7 @@ fn a_removed_member_that_is_added_again_rejoins_in_the_same_process() {
 fn without_self_healing_it_is_told_how_to_rejoin() {
     let mut hosts = bootstrapped(5, Start::Auto);
     restart(&mut hosts, E, Start::Restart);
-    hosts.excuse(E);
+    hosts.expect_error(E, "added again");
     hosts
         .change_members(A, &MemberChange::Remove(E), 10 * T)
         .unwrap();
