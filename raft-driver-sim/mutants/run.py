@@ -45,6 +45,8 @@ LAYERS = {
     "simulated-replica": (SIM + ["--test", "all"], ["replicated::"]),
     "lab-4": (SIM + ["--test", "all"], ["lab_4"]),
     "member": (REPLICA + ["--test", "unit"], ["member::", "files::", "sequence::"]),
+    "store": (REPLICA + ["--test", "all"], ["kv::"]),
+    "net": (["-p", "raft-net"], []),
     "simulated-member": (SIM + ["--test", "all"], ["members::"]),
     "simulated-links": (SIM + ["--test", "unit"], ["wire::"]),
     "searched-member": (SIM + ["--test", "all"], ["search::"]),
