@@ -21,7 +21,7 @@ use std::time::{Duration, Instant};
 
 use raft_driver_mio::raft_core::NodeId;
 use raft_driver_mio::raft_replica::{At, StateMachine};
-use raft_driver_mio::{Replicated, Settings, replicate};
+use raft_driver_mio::{Replicated, Settings, Start, replicate};
 use serde::{Deserialize, Serialize};
 
 /// How long each row is measured.
@@ -151,7 +151,9 @@ fn member(
         .filter(|(peer, _)| *peer != index)
         .map(|(peer, address)| (id(peer), (*address).into()))
         .collect();
-    settings.first_start = first_start;
+    if first_start {
+        settings = settings.with_start(Start::Found);
+    }
     // Large enough that no snapshot truncates the log.
     settings.max_log = 4 << 30;
     replicate(settings, Register::default()).expect("a member")

@@ -16,9 +16,8 @@ use std::io::{self, Read};
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::path::{Path, PathBuf};
 
-use raft_driver_mio::raft_core::NodeId;
-use raft_driver_mio::raft_replica::{At, Database, Fingerprinter, OnDisk, WriteImage};
-use raft_driver_mio::{Settings, replicate};
+use raft_driver_mio::raft_replica::{Database, Fingerprinter, OnDisk, WriteImage};
+use raft_driver_mio::{At, NodeId, Settings, Start, replicate};
 use redb::{Durability, ReadableDatabase, ReadableTable, TableDefinition, WriteTransaction};
 use serde::Deserializer;
 use serde::de::{self, SeqAccess, Visitor};
@@ -191,11 +190,11 @@ fn main() -> Result<(), Box<dyn Error>> {
 pub(crate) fn run(id: u64, host: IpAddr) -> Result<(), Box<dyn Error>> {
     let address = |id: u64| SocketAddr::new(host, 7400 + id as u16);
     let dir = PathBuf::from(format!("database-{id}"));
-    let mut settings = Settings::new("database", NodeId(id), address(id), dir.join("raft"));
+    // The members bootstrap when all three are new, and one that has lost its files heals.
+    let mut settings = Settings::new("database", NodeId(id), address(id), dir.join("raft"))
+        .with_start(Start::Auto);
     let peers = (1..=3).filter(|peer| *peer != id);
     settings.peers = peers.map(|id| (NodeId(id), address(id).into())).collect();
-    // The members bootstrap when all three are new, and one that has lost its files heals.
-    settings.auto = true;
     std::fs::create_dir_all(&dir)?;
     let database = Visits::open(&dir.join("visits.redb"))?;
     let visits = replicate(settings, OnDisk::new(database))?;

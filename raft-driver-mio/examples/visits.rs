@@ -13,9 +13,7 @@ use std::error::Error;
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::path::PathBuf;
 
-use raft_driver_mio::raft_core::NodeId;
-use raft_driver_mio::raft_replica::{At, StateMachine};
-use raft_driver_mio::{Settings, replicate};
+use raft_driver_mio::{At, NodeId, Settings, Start, StateMachine, replicate};
 use serde::{Deserialize, Serialize};
 
 #[derive(Clone, Default, Serialize, Deserialize)]
@@ -44,10 +42,10 @@ fn main() -> Result<(), Box<dyn Error>> {
 pub(crate) fn run(id: u64, host: IpAddr) -> Result<(), Box<dyn Error>> {
     let address = |id: u64| SocketAddr::new(host, 7400 + id as u16);
     let dir = PathBuf::from(format!("visits-{id}"));
-    let mut settings = Settings::new("visits", NodeId(id), address(id), &dir);
+    let mut settings =
+        Settings::new("visits", NodeId(id), address(id), &dir).with_start(Start::Auto);
     let peers = (1..=3).filter(|peer| *peer != id);
     settings.peers = peers.map(|id| (NodeId(id), address(id).into())).collect();
-    settings.auto = true;
     let visits = replicate(settings, Visits::default())?;
     println!("type the name of a page");
     for page in std::io::stdin().lines() {

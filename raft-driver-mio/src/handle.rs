@@ -237,7 +237,7 @@ impl Handle {
     /// Advances a membership change by one step, and returns its progress. You can call this on any member. Repeat it until the change is
     /// [done](Step::Done). An interrupted change can be resumed with the same call, even on another member.
     ///
-    /// Start a new member with [`Settings::join`](crate::Settings::join). It catches up as a learner, and then becomes a voter.
+    /// Start a new member with [`Start::Join`](crate::Start::Join). It catches up as a learner, and then becomes a voter.
     #[cfg(feature = "replication")]
     pub fn change_members(&self, change: MemberChange) -> Result<Step, Stopped> {
         self.step_of(Admin::ChangeMembers(change))

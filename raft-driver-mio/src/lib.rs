@@ -1,6 +1,6 @@
 //! Replicates your state machine with Raft, over UDP and on local disks.
 //!
-//! Implement [`StateMachine`](raft_replica::StateMachine), and call [`replicate()`] on each node. The crate provides the log, snapshots,
+//! Implement [`StateMachine`], and call [`replicate()`] on each node. The crate provides the log, snapshots,
 //! the encrypted transport and membership changes. It runs on its own threads, so it needs no async runtime.
 //!
 //! ```no_run
@@ -8,9 +8,7 @@
 //! # #[cfg(feature = "replication")] fn main() -> Result<(), Box<dyn std::error::Error>> {
 //! use std::net::SocketAddr;
 //!
-//! use raft_driver_mio::raft_core::NodeId;
-//! use raft_driver_mio::raft_replica::{At, StateMachine};
-//! use raft_driver_mio::{Settings, replicate};
+//! use raft_driver_mio::{At, NodeId, Settings, Start, StateMachine, replicate};
 //!
 //! #[derive(Clone, serde::Serialize, serde::Deserialize)]
 //! struct Counter(u64);
@@ -27,12 +25,12 @@
 //!
 //! // This is node 1. Nodes 2 and 3 run the same code with their own id, address and directory.
 //! let listen: SocketAddr = "127.0.0.1:7401".parse()?;
-//! let mut settings = Settings::new("counter", NodeId(1), listen, "counter-1");
+//! // `Start::Auto` bootstraps, restarts or rejoins, as needed.
+//! let mut settings = Settings::new("counter", NodeId(1), listen, "counter-1").with_start(Start::Auto);
 //! settings.peers = vec![
 //!     (NodeId(2), "127.0.0.1:7402".parse()?),
 //!     (NodeId(3), "127.0.0.1:7403".parse()?),
 //! ];
-//! settings.auto = true; // Bootstrap, restart or rejoin, as needed.
 //! let counter = replicate(settings, Counter(0))?;
 //!
 //! // Works on any node. The command is applied once, after a majority has it on disk.
@@ -67,8 +65,7 @@
 //! use std::net::SocketAddr;
 //! use std::time::Duration;
 //!
-//! use raft_driver_mio::raft_core::NodeId;
-//! use raft_driver_mio::{Keyring, Settings, start};
+//! use raft_driver_mio::{Keyring, NodeId, Settings, Start, start};
 //!
 //! # fn do_some_work(fencing_token: u64) {}
 //! # fn main() -> Result<(), Box<dyn std::error::Error>> {
@@ -79,7 +76,9 @@
 //!     (NodeId(3), "host3.example:7400".parse()?),
 //! ];
 //! settings.keys = Some(Keyring::read("/etc/billing/key".as_ref())?);
-//! settings.first_start = std::env::args().any(|argument| argument == "--init");
+//! if std::env::args().any(|argument| argument == "bootstrap") {
+//!     settings = settings.with_start(Start::Found);
+//! }
 //! let node = start(settings)?;
 //!
 //! let mut states = node.subscribe();
@@ -119,7 +118,7 @@
 //! # Files and network
 //!
 //! The data directory holds the node's state, a lock and the optional [`control`] socket. It belongs to one node permanently. A node that
-//! has lost its directory may have forgotten a vote, so it must either rejoin with [`Settings::auto`] or get a new id.
+//! has lost its directory may have forgotten a vote, so it must either rejoin with [`Start::Auto`] or get a new id.
 //!
 //! Datagrams are sent only to addresses that are configured, recorded in the log or announced by a peer. They are encrypted and
 //! authenticated with the shared key ([`Transport`]). A node without a key must listen on loopback, unless [`Settings::insecure`] is set.
@@ -178,17 +177,19 @@ pub use error::{NodeError, ReplaceError, SettingsError, StartError, Stopped};
 pub use former::*;
 pub use handle::{Handle, Subscription};
 pub use keys::{KeyError, Keyring};
+pub use raft_core::NodeId;
 pub use raft_net::{DropReason, MAX_DATAGRAM, TimingDigest};
 pub use raft_replica::files::{Identity, MAX_TERM, StoreError};
 pub use raft_replica::member::{
-    Cause, Elections, LogStatus, MemberStatus as Member, TIMING_BOUNDS, Timings, TransferError,
-    Work, kill_budget, takeover_wait,
+    Cause, Elections, LogStatus, MemberStatus as Member, Start, TIMING_BOUNDS, Timings,
+    TransferError, Work, kill_budget, takeover_wait,
 };
 #[cfg(feature = "replication")]
 pub use raft_replica::member::{
     CompactError, CompareError, CompareSchedule, Compared, ComparedMember, Comparison,
     MemberChange, Step, Survivor,
 };
+pub use raft_replica::{At, StateMachine};
 #[cfg(feature = "replication")]
 pub use replicate::{
     BackupError, MAX_COMMAND, Proposal, Replicated, recover, replicate, restore, salvage,

@@ -17,7 +17,7 @@ pub const MAX_CLUSTER_NAME: usize = 64;
 #[cfg(feature = "replication")]
 const MIN_SCALING_TIMEOUTS: u32 = 10;
 
-/// The settings of a node.
+/// The settings of a node. Create them with [`new`](Settings::new) and [`with_start`](Settings::with_start), and then set the fields.
 #[derive(Debug)]
 #[non_exhaustive]
 pub struct Settings {
@@ -40,27 +40,21 @@ pub struct Settings {
     /// The data directory, which holds the durable state and the control socket.
     #[doc(alias = "data_dir")]
     pub state_dir: PathBuf,
-    /// Whether the node decides for itself how to start, so that every host can use the same settings at every start.
-    ///
-    /// A node with data restarts from it. An empty node bootstraps the cluster if all [`peers`](Settings::peers) are empty too, and
-    /// otherwise rejoins under its old id. `peers` must list all voters.
-    ///
-    /// Only for [`replicate`](crate::replicate). [`first_start`](Settings::first_start) and [`join`](Settings::join) take precedence.
+    /// Selects [`Start::Auto`], unless `join`, `first_start` or `replace_voters` is set.
     #[cfg(feature = "replication")]
+    #[deprecated(since = "0.1.3", note = "use `with_start(Start::Auto)`")]
     pub auto: bool,
-    /// Turns automatic scaling on, for [`auto`](Settings::auto). A node with a new id then joins as a voter by itself, and the leader
+    /// Turns automatic scaling on, for [`Start::Auto`]. A node with a new id then joins as a voter by itself, and the leader
     /// removes it again when it has been silent for this long, which must be at least ten election timeouts. The other
     /// [`peers`](Settings::peers) are the initial members, which are never removed and must stay a majority. Give all nodes the same value.
     #[cfg(feature = "replication")]
     pub auto_scale: Option<Duration>,
-    /// Whether to bootstrap: set this only for the node's very first start, which creates its state. Later starts require that state,
-    /// because a node that has lost it could vote twice in one term. Such a node needs a new id.
-    #[doc(alias = "bootstrap")]
+    /// Selects [`Start::Found`], unless `join` is set.
+    #[deprecated(since = "0.1.3", note = "use `with_start(Start::Found)`")]
     pub first_start: bool,
-    /// Whether this node joins a running cluster, or has joined one, instead of [bootstrapping](Settings::first_start). It learns the
-    /// membership from its peers, and votes once it has been [added](crate::Handle::change_members). Only for
-    /// [`replicate`](crate::replicate).
+    /// Selects [`Start::Join`].
     #[cfg(feature = "replication")]
+    #[deprecated(since = "0.1.3", note = "use `with_start(Start::Join)`")]
     pub join: bool,
     /// The log size in bytes that triggers a snapshot, which replaces the start of the log.
     ///
@@ -80,8 +74,10 @@ pub struct Settings {
     pub compare: member::CompareSchedule,
     /// Whether the node has a log. If so, the log determines the membership.
     pub(crate) has_log: bool,
-    /// Whether to replace the stored voters with this node and its [`peers`](Settings::peers). Set it for one start only. Stop all nodes
-    /// before you start the first one this way, because two voter lists in use at once could elect two leaders.
+    /// How the node starts, unless one of the deprecated fields is set.
+    start: Start,
+    /// Selects [`Start::ReplaceVoters`], unless `join` or `first_start` is set.
+    #[deprecated(since = "0.1.3", note = "use `with_start(Start::ReplaceVoters)`")]
     pub replace_voters: bool,
     /// The keys that encrypt and authenticate datagrams.
     pub keys: Option<Keyring>,
@@ -119,7 +115,8 @@ pub struct Settings {
 }
 
 impl Settings {
-    /// Creates default settings: no peers, no keys, no control socket, and a restart from existing state.
+    /// Creates default settings: no peers, no keys, no control socket, and [`Start::Restart`].
+    #[expect(deprecated, reason = "every field needs a value")]
     pub fn new(
         cluster: impl Into<String>,
         id: NodeId,
@@ -149,6 +146,7 @@ impl Settings {
             #[cfg(feature = "replication")]
             compare: member::CompareSchedule::Default,
             has_log: false,
+            start: Start::Restart,
             replace_voters: false,
             keys: None,
             insecure: false,
@@ -161,6 +159,34 @@ impl Settings {
             trace: None,
             stop_timeout: None,
             kill_delay: Duration::ZERO,
+        }
+    }
+
+    /// Chooses how the node starts. This replaces any earlier choice.
+    ///
+    /// | `start` | use it | needs |
+    /// |---|---|---|
+    /// | [`Start::Auto`] | at every start. The node bootstraps, restarts or rejoins under its old id, as needed | a log, and all voters in [`peers`](Settings::peers) |
+    /// | [`Start::Found`] | only at the very first start of an initial member, to bootstrap the cluster | the other initial members in `peers` |
+    /// | [`Start::Join`] | at any start of a node that is [added](crate::Handle::change_members) to a running cluster | a log, and a member in `peers` |
+    /// | [`Start::Restart`] | at any later start. This is the default | the data directory |
+    /// | [`Start::ReplaceVoters`] | for one start, to make this node and its `peers` the voters of a cluster without a log | that all nodes have stopped, because two voter lists in use at once could elect two leaders |
+    ///
+    /// A node has a log if [`replicate`](crate::replicate) starts it. A node that has lost its data directory may have forgotten a vote,
+    /// so it must never use `Start::Found` again. It can rejoin with `Start::Auto`, and otherwise needs a new id.
+    #[must_use]
+    #[doc(alias = "bootstrap")]
+    #[expect(deprecated, reason = "they would override the choice")]
+    pub fn with_start(self, start: Start) -> Settings {
+        Settings {
+            start,
+            #[cfg(feature = "replication")]
+            auto: false,
+            first_start: false,
+            #[cfg(feature = "replication")]
+            join: false,
+            replace_voters: false,
+            ..self
         }
     }
 
@@ -238,6 +264,8 @@ impl Settings {
         Err(format!("auto-scale: {problem}").into())
     }
 
+    /// How the node starts. The deprecated fields keep their released precedence.
+    #[expect(deprecated, reason = "older programs set these fields")]
     pub(crate) fn start(&self) -> Start {
         match self {
             #[cfg(feature = "replication")]
@@ -251,7 +279,18 @@ impl Settings {
             } => Start::ReplaceVoters,
             #[cfg(feature = "replication")]
             Settings { auto: true, .. } => Start::Auto,
-            _ => Start::Restart,
+            _ => self.start,
+        }
+    }
+
+    /// The settings for a restore, which is a first start unless the node joins or decides for itself.
+    #[cfg(feature = "replication")]
+    #[expect(deprecated, reason = "a restore ignores `first_start`")]
+    pub(crate) fn for_restore(mut self) -> Settings {
+        (self.first_start, self.replace_voters) = (false, false);
+        match self.start() {
+            Start::Auto | Start::Join => self,
+            _ => self.with_start(Start::Found),
         }
     }
 
@@ -327,7 +366,7 @@ impl Settings {
         for (id, address) in self.others() {
             check_peer(*id, address, listen)?;
         }
-        if self.has_log && !self.first_start && self.start() != Start::Auto {
+        if self.has_log && !matches!(self.start(), Start::Found | Start::Auto) {
             // The log determines the membership, so the peer list may be empty.
             return Ok(());
         }
@@ -385,12 +424,11 @@ mod tests {
     #[test]
     #[cfg(feature = "replication")]
     fn scaling_needs_auto_an_address_and_a_long_enough_silence() {
-        let error = |listen: &str, auto, seconds| {
+        let error = |listen: &str, start, seconds| {
             let listen: SocketAddr = listen.parse().expect("an address");
-            let mut settings = Settings::new("test", NodeId(4), listen, "unused");
+            let mut settings = Settings::new("test", NodeId(4), listen, "unused").with_start(start);
             settings.peers = vec![(NodeId(1), "host1:7400".parse().expect("an address"))];
             settings.insecure = true;
-            settings.auto = auto;
             settings.auto_scale = Some(Duration::from_secs(seconds));
             settings
                 .validate()
@@ -398,10 +436,10 @@ mod tests {
                 .map(|it| it.to_string())
                 .unwrap_or_default()
         };
-        assert_eq!(error("10.0.0.4:7400", true, 5), "");
-        assert!(error("10.0.0.4:7400", true, 4).contains("at least 5s"));
-        assert!(error("10.0.0.4:7400", false, 5).contains("needs --auto"));
-        assert!(error("0.0.0.0:7400", true, 5).contains("add 4=HOST:PORT"));
+        assert_eq!(error("10.0.0.4:7400", Start::Auto, 5), "");
+        assert!(error("10.0.0.4:7400", Start::Auto, 4).contains("at least 5s"));
+        assert!(error("10.0.0.4:7400", Start::Join, 5).contains("needs --auto"));
+        assert!(error("0.0.0.0:7400", Start::Auto, 5).contains("add 4=HOST:PORT"));
     }
 
     #[test]

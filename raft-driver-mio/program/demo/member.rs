@@ -6,8 +6,7 @@ use std::path::Path;
 use std::time::Duration;
 
 use raft_core::{NodeId, Options};
-use raft_driver_mio::raft_replica::{At, StateMachine};
-use raft_driver_mio::{Handle, Instant, Settings, replicate};
+use raft_driver_mio::{At, Handle, Instant, Settings, Start, StateMachine, replicate};
 use serde::{Deserialize, Serialize};
 
 pub(super) type Result<T> = std::result::Result<T, Box<dyn std::error::Error>>;
@@ -57,7 +56,9 @@ pub(super) fn run(dir: &Path, numbers: &[String], options: Options) -> Result<()
         .into_iter()
         .map(|(id, address)| (id, address.into()))
         .collect();
-    settings.first_start = !dir.exists();
+    if !dir.exists() {
+        settings = settings.with_start(Start::Found);
+    }
     settings.control_socket = true;
     settings.options = options;
     let count = replicate(settings, Count(0))?;

@@ -5,7 +5,7 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use raft_core::{NodeId, Options as CoreOptions};
-use raft_driver_mio::{Settings, duration};
+use raft_driver_mio::{Settings, Start, duration};
 
 use super::keys;
 use super::limits::LimitOptions;
@@ -162,9 +162,6 @@ impl Options {
             .map(NodeId)
             .collect();
         settings.alone = self.alone;
-        settings.first_start = self.init;
-        settings.join = self.join;
-        settings.auto = self.auto;
         settings.auto_scale = self.auto_scale;
         if self.kv.is_none() {
             settings.max_log = MAX_LOG;
@@ -187,7 +184,17 @@ impl Options {
         self.check_addresses()?;
         self.store.access(self.kv.as_ref())?;
         settings.max_queued = self.limits.sizes()?.queued;
-        Ok(settings)
+        Ok(settings.with_start(self.start()))
+    }
+
+    /// --init and --join apply to one start, so they override an `auto` in the configuration file.
+    fn start(&self) -> Start {
+        match self {
+            Options { join: true, .. } => Start::Join,
+            Options { init: true, .. } => Start::Found,
+            Options { auto: true, .. } => Start::Auto,
+            _ => Start::Restart,
+        }
     }
 
     /// The UDP address of node `id`, which is this one.

@@ -4,7 +4,9 @@
 use std::{env, error::Error, io, net::SocketAddr, path::PathBuf, time::Duration};
 
 use axum::{Json, Router, extract::State, http::StatusCode, routing::get, routing::post};
-use raft_driver_mio::{Replicated, Settings, raft_core::NodeId, raft_replica::OnDisk, replicate};
+use raft_driver_mio::{
+    Replicated, Settings, Start, raft_core::NodeId, raft_replica::OnDisk, replicate,
+};
 use raft_sqlite::legacy;
 use raft_sqlite::{Answer, Command, Listener, Output, Sqlite};
 use serde_json::{Value, json};
@@ -54,10 +56,10 @@ async fn serve(id: u16) -> Result<(), Box<dyn Error + Send + Sync>> {
     let address = |id: u16| SocketAddr::new(host, 7500 + id);
     let listener = Listener(TcpListener::bind(address(id)).await?);
     let dir = PathBuf::from(format!("sqlite-{id}"));
-    let mut settings = Settings::new("sqlite", NodeId(id.into()), address(id), dir.join("raft"));
+    let mut settings = Settings::new("sqlite", NodeId(id.into()), address(id), dir.join("raft"))
+        .with_start(Start::Auto);
     let peer = |id: u16| (NodeId(id.into()), address(id).into());
     settings.peers = (1..=3).map(peer).collect();
-    settings.auto = true;
     let db = replicate(settings, OnDisk::new(Sqlite::open(&dir.join("db"))?))?;
     let routes = Router::new()
         .route("/execute", post(execute))

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use raft_driver_mio::raft_core::{LogIndex, NodeId, Term};
 use raft_driver_mio::raft_replica::{At, Database, OnDisk};
-use raft_driver_mio::{Replicated, Settings, replicate, restore};
+use raft_driver_mio::{Replicated, Settings, Start, replicate, restore};
 use raft_driver_sim::{Random, check_database};
 use raft_sqlite::{Answer, Command, Output, Sqlite};
 use serde_json::{Value, json};
@@ -451,8 +451,8 @@ fn a_backup_bootstraps_a_new_cluster() {
     let settings = |name| {
         let address = SocketAddr::from(([127, 0, 0, 1], 0));
         let mut settings = Settings::new(name, NodeId(1), address, path(name).join("raft"));
-        (settings.alone, settings.first_start) = (true, true);
-        settings
+        settings.alone = true;
+        settings.with_start(Start::Found)
     };
     let insert = |db: &Replicated<OnDisk<Sqlite>>| {
         let insert = [SCHEMA[0], "INSERT INTO t(v) VALUES(0) RETURNING k"];

@@ -7,7 +7,7 @@ use std::{env, fs, process};
 
 use raft_driver_mio::raft_core::NodeId;
 use raft_driver_mio::raft_replica::{At, Database, OnDisk, WriteImage};
-use raft_driver_mio::{Replicated, Settings, replicate};
+use raft_driver_mio::{Replicated, Settings, Start, replicate};
 use raft_sqlite::{Answer, Command, Sqlite, legacy};
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
@@ -139,11 +139,11 @@ fn members_upgrade_one_at_a_time() {
     let open = |id| Sqlite::open(&dir.path().join(format!("db-{id}"))).unwrap();
     let settings = |id: u16| {
         let data = dir.path().join(format!("raft-{id}"));
-        let mut settings = Settings::new("sqlite", NodeId(id.into()), address(id), data);
+        let mut settings =
+            Settings::new("sqlite", NodeId(id.into()), address(id), data).with_start(Start::Auto);
         settings.peers = NODES
             .map(|id| (NodeId(id.into()), address(id).into()))
             .into();
-        settings.auto = true;
         settings
     };
     let write = |db: &Replicated<OnDisk<Sqlite>>, sql: &str| {

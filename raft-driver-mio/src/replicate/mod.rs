@@ -85,7 +85,7 @@ where
 /// [`StartError::Backup`] if the backup is unusable, before any file is created. Otherwise as for [`replicate`]. A directory that already
 /// contains a member's state is rejected.
 pub fn restore<S>(
-    mut settings: Settings,
+    settings: Settings,
     state: S,
     backup: impl AsRef<Path>,
 ) -> Result<Replicated<S>, StartError>
@@ -97,8 +97,7 @@ where
     let path = backup.as_ref();
     let file = backup::open(path, |image| Replica::<S>::check_image(image));
     let file = file.map_err(|error| StartError::Backup(path.to_owned(), error))?;
-    settings.first_start = !settings.join && !settings.auto;
-    start(settings, state, Some(Box::new(file)))
+    start(settings.for_restore(), state, Some(Box::new(file)))
 }
 
 fn start<S>(

@@ -6,7 +6,7 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use raft_driver_mio::raft_core::{NodeId, Options, Term};
-use raft_driver_mio::{Handle, Keyring, Settings, StartError, Status, StoreError, start};
+use raft_driver_mio::{Handle, Keyring, Settings, Start, StartError, Status, StoreError, start};
 use tempfile::TempDir;
 
 use super::wait_until;
@@ -80,7 +80,9 @@ impl Member {
             .collect();
         settings.alone = self.peers.is_empty();
         settings.keys = Some(self.keys.clone());
-        settings.first_start = first_start;
+        if first_start {
+            settings = settings.with_start(Start::Found);
+        }
         settings.options = Options {
             // Long enough that a busy machine does not cause an election.
             heartbeat_interval: Duration::from_millis(50),

@@ -16,7 +16,7 @@ use std::time::Duration;
 
 use raft_driver_mio::raft_core::{LogIndex, NodeId, Term};
 use raft_driver_mio::raft_replica::{At, Database, OnDisk};
-use raft_driver_mio::{Settings, replicate};
+use raft_driver_mio::{Settings, Start, replicate};
 use tempfile::TempDir;
 
 use crate::common::Subnet;
@@ -176,8 +176,9 @@ fn a_member_keeps_no_copy_of_its_database() {
     const MAX_LOG: u64 = 1 << 18;
     let (subnet, mut place) = (Subnet::claim(), Place::default());
     let (dir, address) = (place.0.path().join("raft"), (subnet.host(1), 7401));
-    let mut settings = Settings::new("copy", NodeId(1), SocketAddr::from(address), &dir);
-    (settings.alone, settings.first_start, settings.max_log) = (true, true, MAX_LOG);
+    let mut settings =
+        Settings::new("copy", NodeId(1), SocketAddr::from(address), &dir).with_start(Start::Found);
+    (settings.alone, settings.max_log) = (true, MAX_LOG);
     let (index, term, time) = (LogIndex(0), Term(0), Duration::ZERO);
     let at = At {
         index,

@@ -8,7 +8,7 @@ use std::sync::{Mutex, MutexGuard, PoisonError};
 
 use raft_driver_mio::raft_core::NodeId;
 use raft_driver_mio::raft_replica::{At, StateMachine, Storage, WriteImage};
-use raft_driver_mio::{Settings, replicate};
+use raft_driver_mio::{Settings, Start, replicate};
 use redb::{Database, ReadableTable, TableDefinition, WriteTransaction};
 
 const VISITS: TableDefinition<&str, u64> = TableDefinition::new("visits");
@@ -122,7 +122,9 @@ pub(crate) fn run(id: u64, host: IpAddr) -> Result<(), Box<dyn Error>> {
     let peers = (1..=3).filter(|peer| *peer != id);
     settings.peers = peers.map(|id| (NodeId(id), address(id).into())).collect();
     // A real application should take this from the operator: a member that lost its files must not bootstrap again.
-    settings.first_start = !dir.exists();
+    if !dir.exists() {
+        settings = settings.with_start(Start::Found);
+    }
     std::fs::create_dir_all(&dir)?;
     let visits = replicate(settings, Visits::open(&dir.join("visits.redb"))?)?;
     println!("type the name of a page");

@@ -1,8 +1,7 @@
 use std::net::UdpSocket;
 use std::path::Path;
 
-use raft_driver_mio::raft_core::NodeId;
-use raft_driver_mio::{Settings, replicate};
+use raft_driver_mio::{NodeId, Settings, Start, replicate};
 
 fn three_nodes(dir: &Path) -> [Replicated<Shop>; 3] {
     // Bind all sockets first, so that each node can be told the ports of the others.
@@ -11,12 +10,12 @@ fn three_nodes(dir: &Path) -> [Replicated<Shop>; 3] {
         .each_ref()
         .map(|(id, socket)| (*id, socket.local_addr().unwrap()));
     nodes.map(|(id, socket)| {
-        let mut settings = Settings::new("test", id, socket, dir.join(id.to_string()));
+        let mut settings =
+            Settings::new("test", id, socket, dir.join(id.to_string())).with_start(Start::Auto);
         let peers = addresses.iter().filter(|(peer, _)| *peer != id);
         settings.peers = peers
             .map(|&(peer, address)| (peer, address.into()))
             .collect();
-        settings.auto = true;
         replicate(settings, Shop::default()).unwrap()
     })
 }

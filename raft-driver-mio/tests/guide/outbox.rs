@@ -1,8 +1,7 @@
 use std::collections::BTreeMap;
 use std::error::Error;
 
-use raft_driver_mio::Replicated;
-use raft_driver_mio::raft_replica::{At, StateMachine};
+use raft_driver_mio::{At, Replicated, StateMachine};
 use serde::{Deserialize, Serialize};
 
 #[derive(Clone, Default, Serialize, Deserialize)]

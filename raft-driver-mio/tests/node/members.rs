@@ -5,7 +5,7 @@ use std::net::UdpSocket;
 
 use raft_driver_mio::raft_core::NodeId;
 use raft_driver_mio::raft_replica::{CommandError, Refusal};
-use raft_driver_mio::{MemberChange, Replicated, Settings, Step, replicate};
+use raft_driver_mio::{MemberChange, Replicated, Settings, Start, Step, replicate};
 
 use super::linearizable::Stall;
 use super::replicated::{Visits, three};
@@ -14,20 +14,19 @@ use crate::common::{PATIENCE, wait_until};
 
 /// Starts a new node that knows the address of one member, and returns it with its own address.
 fn join(cluster: &Cluster, id: u64) -> (Replicated<Visits>, String) {
-    start(cluster, id, |settings| settings.join = true)
+    start(cluster, id, Start::Join)
 }
 
-fn start(cluster: &Cluster, id: u64, mode: fn(&mut Settings)) -> (Replicated<Visits>, String) {
+fn start(cluster: &Cluster, id: u64, start: Start) -> (Replicated<Visits>, String) {
     let socket = UdpSocket::bind("127.0.0.1:0").expect("a port");
     let address = socket.local_addr().expect("an address").to_string();
     let first = cluster.member(NodeId(1));
     let known = first.socket.local_addr().expect("an address");
     let like = first.settings(false);
     let dir = first.state_dir.with_file_name(id.to_string());
-    let mut settings = Settings::new("test", NodeId(id), socket, dir);
+    let mut settings = Settings::new("test", NodeId(id), socket, dir).with_start(start);
     (settings.keys, settings.options) = (like.keys, like.options);
     settings.peers = vec![(first.id, known.into())];
-    mode(&mut settings);
     (
         replicate(settings, Visits::default()).expect("a member"),
         address,
@@ -130,7 +129,7 @@ fn a_member_that_reports_its_removal_refuses_commands_although_its_state_machine
 fn a_removed_member_that_is_added_again_serves_clients_without_a_restart() {
     let (cluster, members) = three();
     assert_eq!(members[0].propose("home".to_owned()), Ok(1));
-    let (fourth, address) = start(&cluster, 4, |settings| settings.auto = true);
+    let (fourth, address) = start(&cluster, 4, Start::Auto);
     let add = MemberChange::Add(NodeId(4), address);
     change(&members[0], &add);
     change(&members[0], &MemberChange::Remove(NodeId(4)));

@@ -10,7 +10,7 @@ use std::process::Stdio;
 
 use raft_driver_mio::control::{Request, client};
 use raft_driver_mio::raft_core::NodeId;
-use raft_driver_mio::{Settings, StartError, Status};
+use raft_driver_mio::{Settings, Start, StartError, Status};
 use rustix::process::{Pid, Signal, kill_process};
 
 use crate::common::hosts::{
@@ -352,9 +352,8 @@ fn a_control_socket_that_can_be_made_can_be_reached() {
     let hosts = Hosts::new(3);
     let start = |dir: &Path| {
         let listen: SocketAddr = "127.0.0.1:0".parse().expect("an address");
-        let mut settings = Settings::new("test", NodeId(1), listen, dir);
+        let mut settings = Settings::new("test", NodeId(1), listen, dir).with_start(Start::Found);
         settings.alone = true;
-        settings.first_start = true;
         settings.control_socket = true;
         raft_driver_mio::start(settings)
     };

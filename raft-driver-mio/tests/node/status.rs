@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use raft_driver_mio::raft_core::{NodeId, Options, RoleKind};
-use raft_driver_mio::{Settings, start};
+use raft_driver_mio::{Settings, Start, start};
 
 use crate::common::PATIENCE;
 
@@ -30,8 +30,8 @@ fn a_status_never_shows_a_leadership_of_another_term() {
     for _ in 0..10 {
         let dir = tempfile::tempdir().expect("a directory");
         let listen: std::net::SocketAddr = ([127, 0, 0, 1], 0).into();
-        let mut settings = Settings::new("told", NodeId(1), listen, dir.path().join("1"));
-        settings.first_start = true;
+        let mut settings =
+            Settings::new("told", NodeId(1), listen, dir.path().join("1")).with_start(Start::Found);
         settings.alone = true;
         settings.options = Options {
             election_timeout: Duration::from_millis(30),

@@ -1,9 +1,7 @@
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
 
-use raft_driver_mio::raft_core::NodeId;
-use raft_driver_mio::raft_replica::{At, StateMachine};
-use raft_driver_mio::{Settings, replicate};
+use raft_driver_mio::{At, NodeId, Settings, Start, StateMachine, replicate};
 
 include!("machine.rs");
 
@@ -15,8 +13,8 @@ fn main() -> Result<(), Box<dyn std::error::Error>> {
     settings.peers = (1..=3)
         .map(|id: u16| (NodeId(id.into()), address(id).into()))
         .collect();
-    settings.auto = true; // Bootstrap, restart or rejoin, as needed.
-    let visits = replicate(settings, Visits::default())?;
+    // `Auto` bootstraps, restarts or rejoins, as needed.
+    let visits = replicate(settings.with_start(Start::Auto), Visits::default())?;
 
     for page in std::io::stdin().lines() {
         // Applied exactly once, after a majority has it on disk.

@@ -8,6 +8,7 @@ mod moved;
 mod names;
 mod packets;
 mod pages;
+mod start;
 mod storage;
 mod tables;
 

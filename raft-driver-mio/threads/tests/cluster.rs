@@ -4,7 +4,7 @@ use std::cell::Cell;
 use std::net::UdpSocket;
 
 use raft_core::{LogIndex, NodeId};
-use raft_driver_mio::{Replicated, Settings, replicate};
+use raft_driver_mio::{Replicated, Settings, Start, replicate};
 use raft_replica::{At, StateMachine};
 use serde::{Deserialize, Serialize};
 use tempfile::TempDir;
@@ -62,7 +62,9 @@ impl Cluster {
             let peers = all().map(|(id, it)| (id, it.local_addr().expect("an address").into()));
             settings.peers = peers.collect();
             settings.alone = self.sockets.len() == 1;
-            settings.first_start = is_first;
+            if is_first {
+                settings = settings.with_start(Start::Found);
+            }
             settings.max_log = MAX_LOG;
             replicate(settings, Applied::default()).expect("a node")
         };

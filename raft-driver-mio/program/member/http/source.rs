@@ -61,7 +61,7 @@ mod tests {
     use std::sync::mpsc::sync_channel;
 
     use raft_core::NodeId;
-    use raft_driver_mio::{Settings, start};
+    use raft_driver_mio::{Settings, Start, start};
 
     use super::*;
 
@@ -69,8 +69,8 @@ mod tests {
     fn a_late_response_is_ignored() {
         let dir = tempfile::tempdir().expect("a directory");
         let listen = SocketAddr::from(([127, 0, 0, 1], 0));
-        let mut settings = Settings::new("source", NodeId(1), listen, dir.path().join("1"));
-        settings.first_start = true;
+        let mut settings = Settings::new("source", NodeId(1), listen, dir.path().join("1"))
+            .with_start(Start::Found);
         settings.alone = true;
         let node = start(settings).expect("a node");
         let mut late = node.status().expect("it runs");

@@ -7,7 +7,9 @@ use std::sync::mpsc;
 use std::time::Duration;
 
 use hiqlite::{LogSync, NodeConfig};
-use raft_driver_mio::{Replicated, Settings, raft_core::NodeId, raft_replica::OnDisk, replicate};
+use raft_driver_mio::{
+    Replicated, Settings, Start, raft_core::NodeId, raft_replica::OnDisk, replicate,
+};
 use raft_sqlite::{Command, Sqlite};
 use tokio::sync::oneshot;
 
@@ -68,9 +70,9 @@ pub async fn example(dir: &Path) -> Replicated<OnDisk<Sqlite>> {
     drop(sockets);
     let all = Vec::leak(Vec::from(nodes.map(|(id, address)| {
         let dir = dir.join(id.0.to_string());
-        let mut settings = Settings::new("sqlite", id, address, dir.join("raft"));
+        let mut settings =
+            Settings::new("sqlite", id, address, dir.join("raft")).with_start(Start::Auto);
         settings.peers = nodes.map(|(id, address)| (id, address.into())).into();
-        settings.auto = true;
         replicate(
             settings,
             OnDisk::new(Sqlite::open(&dir.join("db")).unwrap()),

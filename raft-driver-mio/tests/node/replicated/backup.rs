@@ -3,7 +3,7 @@
 use std::fs;
 use std::os::unix::fs::PermissionsExt;
 
-use raft_driver_mio::{BackupError, StartError, restore};
+use raft_driver_mio::{BackupError, Start, StartError, restore};
 
 use super::*;
 
@@ -80,7 +80,7 @@ fn a_failed_backup_keeps_the_old_one_and_a_damaged_one_is_refused() {
         fs::write(&path, bytes).expect("a file");
         let mut settings = new.members[0].settings(true);
         if join {
-            settings.join = true;
+            settings = settings.with_start(Start::Join);
             settings.peers = vec![(
                 raft_driver_mio::raft_core::NodeId(9),
                 member.local_address().into(),

@@ -3,7 +3,7 @@
 use std::net::UdpSocket;
 
 use raft_driver_mio::raft_core::NodeId;
-use raft_driver_mio::{MemberChange, Settings, Step, restore};
+use raft_driver_mio::{MemberChange, Settings, Start, Step, restore};
 
 use super::*;
 
@@ -57,11 +57,11 @@ fn a_restart_and_a_new_member_continue_from_the_initial_state() {
         NodeId(2),
         socket,
         host.state_dir.with_file_name("2"),
-    );
+    )
+    .with_start(Start::Join);
     let like = host.settings(false);
     settings.keys = like.keys;
     settings.options = like.options;
-    settings.join = true;
     settings.peers = vec![(
         host.id,
         host.socket.local_addr().expect("an address").into(),
