@@ -266,15 +266,24 @@ impl Handle {
         }
     }
 
-    /// Stops the node from campaigning until [`resume`](Handle::resume) or a restart, for example during maintenance. It still votes. A
+    /// Stops the node from campaigning until [`unpause`](Handle::unpause) or a restart, for example during maintenance. It still votes. A
     /// leader remains leader, so also call [`step_down`](Handle::step_down).
     pub fn pause(&self) -> Result<(), Stopped> {
         self.send(Admin::SetPaused(true).into())
     }
 
-    /// Lets the node campaign again.
-    pub fn resume(&self) -> Result<(), Stopped> {
+    /// Lets the node campaign again after [`pause`](Handle::pause).
+    pub fn unpause(&self) -> Result<(), Stopped> {
         self.send(Admin::SetPaused(false).into())
+    }
+
+    /// The same as [`unpause`](Handle::unpause).
+    #[deprecated(
+        since = "0.1.3",
+        note = "use `unpause`, which `Replicated::resume` does not hide"
+    )]
+    pub fn resume(&self) -> Result<(), Stopped> {
+        self.unpause()
     }
 
     /// Reports whether the application is able to do a leader's work. An unfit node votes, but does not campaign, and is not chosen for a

@@ -218,7 +218,7 @@ fn a_paused_node_does_not_campaign() {
     let (first, _) = leader(&nodes);
     assert_eq!(first.id(), NodeId(2));
     assert!(status(&nodes[0]).paused && !status(&first).paused);
-    nodes[0].resume().expect("a running node");
+    nodes[0].unpause().expect("a running node");
     assert!(!status(&nodes[0]).paused);
 }
 

@@ -1,4 +1,4 @@
-//! Deprecated names in the core and in this driver, from the election-only release.
+//! Deprecated names in the core and in this driver.
 #![expect(deprecated, reason = "these names are under test")]
 
 use std::time::Duration;
@@ -29,6 +29,10 @@ fn a_node_is_watched_by_the_former_names() {
     let leads = |view: &View| view.role == RoleKind::Leader;
     assert!(node.subscribe().wait_for(PATIENCE, leads).is_some());
     wait_until("the view shows it", || leads(&node.view()));
+    node.pause().expect("it runs");
+    assert!(node.status().expect("it runs").paused);
+    node.resume().expect("it runs");
+    assert!(!node.status().expect("it runs").paused);
     let mut watch = client::watch_within(&state_dir, PATIENCE).expect("a socket");
     let change: Change = watch.next(None).expect("a line").expect("a change");
     assert_eq!((change.schema, change.node_id), (CHANGE_SCHEMA, NodeId(1)));
