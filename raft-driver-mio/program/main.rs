@@ -25,6 +25,7 @@ mod recover;
 mod reload;
 mod tls;
 mod verify;
+mod wording;
 
 use std::io::IsTerminal;
 use std::process::ExitCode;

@@ -8,6 +8,8 @@ use std::time::Duration;
 
 use rustix::event::{PollFd, PollFlags, Timespec, poll};
 
+use crate::wording::for_operator;
+
 /// How long an exit waits for standard error.
 pub(crate) const FLUSH_TIMEOUT: Duration = Duration::from_secs(1);
 
@@ -20,12 +22,16 @@ pub(crate) fn print(text: impl AsRef<[u8]>) -> bool {
 
 /// Prints an error to standard error, unless that is closed.
 pub(crate) fn print_error(subcommand: &str, error: impl Display) {
-    let _ = writeln!(std::io::stderr(), "raft {subcommand}: {error}");
+    let _ = std::io::stderr().write_all(error_line(subcommand, error).as_bytes());
 }
 
 /// Like [`print_error`], for a process that must exit even if nobody reads its standard error, so that its service manager restarts it.
 pub(crate) fn print_last_error(subcommand: &str, error: impl Display) {
-    print_or_give_up(&format!("raft {subcommand}: {error}\n"));
+    print_or_give_up(&error_line(subcommand, error));
+}
+
+fn error_line(subcommand: &str, error: impl Display) -> String {
+    for_operator(format!("raft {subcommand}: {error}\n"))
 }
 
 /// Writes to standard error, and waits for at most [`FLUSH_TIMEOUT`]. A thread does the write, because making the descriptor non-blocking

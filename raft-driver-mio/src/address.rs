@@ -54,20 +54,16 @@ pub(crate) fn check_peer(
     let PeerAddress::Address(address) = *address else {
         return Ok(());
     };
-    let problem = match reachable_as(address, listen) {
-        None => format!(
-            "{address} of node {id} cannot be reached from {listen}: use IPv4 or IPv6 throughout, or listen on [::]:{}",
-            listen.port()
-        ),
-        Some(_) if address.port() == 0 || address.ip().is_unspecified() => format!(
-            "{address} of node {id} is not a valid destination: use the address and port at which that node can be reached"
-        ),
-        Some(reachable) if reachable == listen => format!(
-            "node {id} has the same address as this node, {address}: use the address on which node {id} listens"
-        ),
-        Some(_) => return Ok(()),
-    };
-    Err(format!("peer: {problem}").into())
+    match reachable_as(address, listen) {
+        None => Err(SettingsError::PeerIpVersion(id, address, listen)),
+        Some(_) if address.port() == 0 || address.ip().is_unspecified() => {
+            Err(SettingsError::PeerWildcard(id, address))
+        }
+        Some(reachable) if reachable == listen => {
+            Err(SettingsError::PeerHasOwnAddress(id, address))
+        }
+        Some(_) => Ok(()),
+    }
 }
 
 /// The node's own address in its peer list, unless it is a wildcard that peers cannot send to.

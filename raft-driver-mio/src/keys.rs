@@ -78,7 +78,7 @@ impl Keyring {
                 io::ErrorKind::PermissionDenied => {
                     "give it to this user, or to root with mode 0640 and one of this user's groups"
                 }
-                _ => "specify a readable file created by `raft keygen`",
+                _ => "specify a readable file created by Keyring::write_new",
             };
             error(format!("cannot be read: {source}; {remedy}"))
         };
@@ -89,7 +89,7 @@ impl Keyring {
         let metadata = file.metadata().map_err(io)?;
         if !metadata.is_file() {
             return Err(error(
-                "is not a regular file; specify a file created by `raft keygen`".to_owned(),
+                "is not a regular file; specify a file created by Keyring::write_new".to_owned(),
             ));
         }
         let mode = metadata.permissions().mode() & 0o7777;
@@ -110,7 +110,7 @@ impl Keyring {
         }
         if metadata.len() > MAX_FILE_LEN {
             return Err(error(format!(
-                "is longer than {MAX_FILE_LEN} bytes, too long for a key file; create one with `raft keygen`"
+                "is longer than {MAX_FILE_LEN} bytes, too long for a key file; create one with Keyring::write_new"
             )));
         }
         // Allocate up front, because a reallocation would leave copies of the keys in freed memory.

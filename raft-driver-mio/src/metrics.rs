@@ -90,17 +90,17 @@ fn render(node: &Handle, status: Option<&Status>, hook_failures: Option<u64>) ->
     text.value("has_leader", "Whether the node knows a leader.", has_leader);
     text.value("term", "Term of the node.", latest.term.0);
     let restarts = program.as_ref().map_or(0, |program| program.restarts);
-    let help = "How often the child of raft exec exited by itself and was scheduled for a restart.";
+    let help = "How often the child process exited by itself and was scheduled for a restart.";
     text.value("child_restarts_total", help, restarts);
     if let Some(failures) = hook_failures {
-        let help = "How often a hook of raft node failed or timed out.";
+        let help = "How often a hook failed or timed out.";
         text.value("hook_failures_total", help, failures);
     }
     if let Some(program) = program {
         let running = u8::from(program.pid.is_some());
         text.value(
             "program_running",
-            "Whether the child of raft exec is running.",
+            "Whether the child process is running.",
             running,
         );
         let help = "Time since the child last started or exited.";
@@ -117,7 +117,7 @@ fn render(node: &Handle, status: Option<&Status>, hook_failures: Option<u64>) ->
         let version = format!(",version={}", status["version"]);
         text.family(
             "build_info",
-            "Version of the raft binary.",
+            "Version of the node.",
             &[(version, &json!(1))],
         );
         for (name, label, field, help) in FROM_STATUS {

@@ -14,8 +14,7 @@ use crate::keys::Keyring;
 /// The maximum length of a cluster name, in bytes.
 pub const MAX_CLUSTER_NAME: usize = 64;
 /// The member removes no node that has been silent for fewer election timeouts.
-#[cfg(feature = "replication")]
-const MIN_SCALING_TIMEOUTS: u32 = 10;
+pub(crate) const MIN_SCALING_TIMEOUTS: u32 = 10;
 
 /// The settings of a node. Create them with [`new`](Settings::new) and [`with_start`](Settings::with_start), and then set the fields.
 #[derive(Debug)]
@@ -199,16 +198,10 @@ impl Settings {
         let is_plain = |c: char| c.is_ascii_alphanumeric() || "._-".contains(c);
         let name = &self.cluster;
         if !(1..=MAX_CLUSTER_NAME).contains(&name.len()) || !name.chars().all(is_plain) {
-            return Err(format!(
-                "cluster: `{name}` is not a valid name: use 1 to {MAX_CLUSTER_NAME} letters, digits, `.`, `_` and `-`"
-            )
-            .into());
+            return Err(SettingsError::ClusterName(name.clone()));
         }
         if self.peers.len() > self.others().count() + 1 {
-            let id = self.id;
-            return Err(
-                format!("peer: node {id} is listed twice: specify one address per node").into(),
-            );
+            return Err(SettingsError::ListedTwice(self.id));
         }
         let members = self.members()?;
         let mut options = self.options;
@@ -216,19 +209,11 @@ impl Settings {
             self.check_preference(&members)?;
             options.turn = turn(&self.prefer, self.id, members.voters().count());
         } else if self.take_back {
-            return Err("take-back: no node is preferred: list the preferred nodes with --prefer (Settings::prefer), or remove \
-                --take-back (Settings::take_back)"
-                .to_owned()
-                .into());
+            return Err(SettingsError::TakeBackWithoutPreference);
         }
         let config = Config::new(self.id, options)?;
         if self.kill_delay > Config::MAX_ELECTION_TIMEOUT {
-            return Err(format!(
-                "kill-delay: {:?} is longer than {:?}: reduce --kill-delay (Settings::kill_delay)",
-                self.kill_delay,
-                Config::MAX_ELECTION_TIMEOUT
-            )
-            .into());
+            return Err(SettingsError::KillDelay(self.kill_delay));
         }
         self.check_addresses()?;
         #[cfg(feature = "replication")]
@@ -246,22 +231,15 @@ impl Settings {
             .listen
             .address()
             .is_ok_and(|it| it.ip().is_unspecified());
-        let problem = if self.start() != Start::Auto {
-            "it needs --auto (Settings::auto), without --init or --join".to_owned()
+        if self.start() != Start::Auto {
+            Err(SettingsError::ScalingWithoutAuto)
         } else if silence < least {
-            format!(
-                "{silence:?} is less than {MIN_SCALING_TIMEOUTS} election timeouts: use at least {least:?}"
-            )
+            Err(SettingsError::ScalingTooFast(silence, least))
         } else if is_wildcard && own_address(&self.peers, self.id).is_none() {
-            format!(
-                "this node listens on all addresses, and cannot tell the others where it is: add {}=HOST:PORT to its --peer \
-                 (Settings::peers)",
-                self.id
-            )
+            Err(SettingsError::ScalingWithoutAddress(self.id))
         } else {
-            return Ok(());
-        };
-        Err(format!("auto-scale: {problem}").into())
+            Ok(())
+        }
     }
 
     /// How the node starts. The deprecated fields keep their released precedence.
@@ -342,11 +320,7 @@ impl Settings {
             let is_repeated = self.prefer.iter().take(index).any(|other| other == id);
             let is_unknown = !self.has_log && members.slot_of(*id).is_none();
             if is_repeated || is_unknown {
-                return Err(format!(
-                    "prefer: node {id} is not a voter, or is listed twice: --prefer (Settings::prefer) takes distinct ids of this \
-                     node or its peers, most preferred first"
-                )
-                .into());
+                return Err(SettingsError::Preference(*id));
             }
         }
         Ok(())
@@ -357,11 +331,7 @@ impl Settings {
         let listen =
             listen.map_err(|error| format!("listen: the socket has no address: {error}"))?;
         if self.keys.is_none() && !self.insecure && !listen.ip().is_loopback() {
-            return Err(format!(
-                "listen: {listen} is not loopback, and there is no key: create one with `raft keygen FILE` and pass --key-file FILE \
-                 (Settings::keys) to every node, or allow unencrypted traffic with --insecure (Settings::insecure)"
-            )
-            .into());
+            return Err(SettingsError::NoKey(listen));
         }
         for (id, address) in self.others() {
             check_peer(*id, address, listen)?;
@@ -370,18 +340,11 @@ impl Settings {
             // The log determines the membership, so the peer list may be empty.
             return Ok(());
         }
-        let problem = match (self.alone, self.others().next().is_none()) {
-            (true, true) | (false, false) => return Ok(()),
-            (false, true) => {
-                "peer: no peers are configured: list the other voters with --peer (Settings::peers), or use --alone \
-                 (Settings::alone) for a single-node cluster, in which the node elects itself"
-            }
-            (true, false) => {
-                "alone: peers are configured, but --alone (Settings::alone) is for a single-node cluster: remove either it or every \
-                 --peer (Settings::peers)"
-            }
-        };
-        Err(problem.to_owned().into())
+        match (self.alone, self.others().next().is_none()) {
+            (true, true) | (false, false) => Ok(()),
+            (false, true) => Err(SettingsError::NoPeers),
+            (true, false) => Err(SettingsError::AloneWithPeers),
+        }
     }
 
     /// The voters: this node and its peers.
@@ -430,16 +393,22 @@ mod tests {
             settings.peers = vec![(NodeId(1), "host1:7400".parse().expect("an address"))];
             settings.insecure = true;
             settings.auto_scale = Some(Duration::from_secs(seconds));
-            settings
-                .validate()
-                .err()
-                .map(|it| it.to_string())
-                .unwrap_or_default()
+            settings.validate().err()
         };
-        assert_eq!(error("10.0.0.4:7400", Start::Auto, 5), "");
-        assert!(error("10.0.0.4:7400", Start::Auto, 4).contains("at least 5s"));
-        assert!(error("10.0.0.4:7400", Start::Join, 5).contains("needs --auto"));
-        assert!(error("0.0.0.0:7400", Start::Auto, 5).contains("add 4=HOST:PORT"));
+        let (four, five) = (Duration::from_secs(4), Duration::from_secs(5));
+        assert_eq!(error("10.0.0.4:7400", Start::Auto, 5), None);
+        assert_eq!(
+            error("10.0.0.4:7400", Start::Auto, 4),
+            Some(SettingsError::ScalingTooFast(four, five))
+        );
+        assert_eq!(
+            error("10.0.0.4:7400", Start::Join, 5),
+            Some(SettingsError::ScalingWithoutAuto)
+        );
+        assert_eq!(
+            error("0.0.0.0:7400", Start::Auto, 5),
+            Some(SettingsError::ScalingWithoutAddress(NodeId(4)))
+        );
     }
 
     #[test]

@@ -170,7 +170,7 @@ fn state_is_created_once() {
     let before = contents(directory.path());
     let error = Store::create(directory.path(), me()).unwrap_err();
     assert!(matches!(error, StoreError::Exists { .. }), "{error:?}");
-    assert!(error.to_string().contains("--init"), "{error}");
+    assert!(error.to_string().contains("Start::Found"), "{error}");
     assert_eq!(contents(directory.path()), before);
     // The same for a file that is no state.
     fs::write(state_file(&directory), "something else").unwrap();
@@ -184,7 +184,7 @@ fn a_start_without_state_creates_none() {
     let parent = tempfile::tempdir().unwrap();
     let error = refused(parent.path(), CLUSTER, ME);
     assert!(matches!(error, StoreError::Absent { .. }), "{error:?}");
-    for call in ["--init", "Settings::join", "Handle::change_members"] {
+    for call in ["Start::Found", "Start::Join", "Handle::replace_member"] {
         assert!(error.to_string().contains(call), "{error}");
     }
     // `main` prints this if it returns the error.
@@ -338,7 +338,7 @@ fn special_files_in_place_of_the_state_or_the_lock_are_refused() {
             for start in [Store::open, Store::create] {
                 let error = start(directory.path(), me()).unwrap_err();
                 assert!(matches!(error, StoreError::NotAFile { .. }), "{error:?}");
-                assert!(!error.to_string().contains("--init"), "{error}");
+                assert!(!error.to_string().contains("Start::Found"), "{error}");
             }
         }
     }
@@ -352,7 +352,7 @@ fn a_node_keeps_its_voters_until_they_are_replaced() {
     let error = Store::open(directory.path(), other()).unwrap_err();
     assert!(matches!(error, StoreError::OtherVoters { .. }), "{error:?}");
     assert!(
-        error.to_string().contains("Settings::replace_voters"),
+        error.to_string().contains("Start::ReplaceVoters"),
         "{error}"
     );
     assert_eq!(contents(directory.path()), before);

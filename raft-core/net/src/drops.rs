@@ -83,21 +83,21 @@ impl Drops {
 fn remedy(reason: &str) -> &'static str {
     match reason {
         "malformed" => "another program is sending to this port: stop it, or choose another port",
-        "version" => "run the same version of raft on all nodes",
+        "version" => "run the same release on all nodes",
         "unsealed" => "give the sender the key file of this node",
         "sealed" => "give this node the key file of the sender",
         "other_cluster" => "give all nodes the same cluster name, or each cluster its own ports",
         "other_node" => {
-            "the sender expects another node id at this address: correct the id of this node or its address at the sender, or finish `raft replace`"
+            "the sender expects another node id at this address: correct the id of this node or its address at the sender, or finish Handle::replace_member"
         }
         "unknown_peer" | "message_unknown_sender" => {
-            "no action is needed if the sender is a new member (raft add); otherwise add it to the peers of this node, or stop it"
+            "no action is needed if the sender is a new member (Handle::add_voter); otherwise add it to the peers of this node, or stop it"
         }
         "unknown_key" | "unauthentic" => "copy the same key file to all nodes and reload them",
         "other_timing" => "give all nodes the same heartbeat, election timeout and kill delay",
         "other_voters" => {
             "name the same voters on all nodes (each node plus its peers), because different lists can elect two leaders. If a node \
-             with the wrong list is still in term 0, remove its state directory and start it with --init again"
+             with the wrong list is still in term 0, remove its state directory and start it with Start::Found again"
         }
         "cloned_id" | "stale_elsewhere" => {
             "correct the address of this peer; if it is already correct, two nodes use its id: start one of them with a new id and state"
@@ -111,7 +111,7 @@ fn remedy(reason: &str) -> &'static str {
         "no_streams" => "build raft-net with the feature `quic`",
         "lease_too_long" => "give all nodes the same election timeout",
         "message_impossible" | "stream_malformed" => {
-            "run the same version of raft on all nodes, and check that no node has been cloned"
+            "run the same release on all nodes, and check that no node has been cloned"
         }
         "send_failed" | "receive_failed" => "check the network and the firewall of this host",
         _ => "compare the versions and the options of all nodes",

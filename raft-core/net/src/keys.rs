@@ -49,7 +49,7 @@ impl Keyring {
             let key = parse_line(line).map_err(in_line)?;
             if keys.iter().any(|other| other.id == key.id) {
                 return Err(in_line(format!(
-                    "an earlier line has the key id {} too; give each key a unique id, as `raft keygen --id N` does",
+                    "an earlier line has the key id {} too; give each key a unique id, as Keyring::write_new_with_id does",
                     key.id
                 )));
             }
@@ -64,7 +64,7 @@ impl Keyring {
         let mut keys = keys.into_iter();
         let first = keys
             .next()
-            .ok_or("holds no key; create one with `raft keygen`")?;
+            .ok_or("holds no key; create one with Keyring::write_new")?;
         Ok(Keyring {
             first,
             others: keys.collect(),
@@ -110,7 +110,7 @@ impl fmt::Debug for Keyring {
 fn parse_line(line: &str) -> Result<ClusterKey, String> {
     let (id, digits) = line
         .split_once(':')
-        .ok_or("it has no colon; use the format ID:KEY, which `raft keygen` writes")?;
+        .ok_or("it has no colon; use the format ID:KEY, which Keyring::write_new writes")?;
     let id = id.trim().parse();
     let id = id.map_err(|_| "no key id precedes the colon; use a number from 0 to 255")?;
     let digits = digits.trim();

@@ -166,7 +166,7 @@ fn show(args: &MembersArgs) -> Result<u8, Failure> {
     }
     crate::output::print(&match args.json {
         true => serde_json::to_string(&members).map_err(|_| AskError::Incomprehensible)? + "\n",
-        false => overview::of(&survey),
+        false => crate::wording::for_operator(overview::of(&survey)),
     });
     Ok(0)
 }

@@ -91,7 +91,7 @@ fn show(args: &Args) -> Result<u8, Failure> {
     } else {
         describe(&status) + &others
     };
-    crate::output::print(&text);
+    crate::output::print(crate::wording::for_operator(text));
     Ok(exit_status(&status, args.all))
 }
 

@@ -61,26 +61,14 @@ pub(crate) struct Refusal {
 impl Refusal {
     /// For an error that stopped the node. The exit status is `status`, or [`EX_CONFIG`] if a restart would not help.
     pub(crate) fn stopped(error: &NodeError, status: u8) -> Refusal {
-        let text = without_fields(&error.to_string());
-        match error {
+        let status = match error {
             // A restart helps here: with --auto, it detects the corruption and self-heals.
-            NodeError::Lost(StoreError::LogDamaged(..)) => Refusal {
-                error: text,
-                status,
-            },
-            NodeError::Lost(lost) if lost.is_lost() => Refusal {
-                error: format!("{text}: see --join and raft replace"),
-                status: EX_CONFIG,
-            },
-            NodeError::Lost(_) => Refusal {
-                error: text,
-                status: EX_CONFIG,
-            },
-            _ => Refusal {
-                error: text,
-                status,
-            },
-        }
+            NodeError::Lost(StoreError::LogDamaged(..)) => status,
+            NodeError::Lost(_) => EX_CONFIG,
+            _ => status,
+        };
+        let error = error.to_string();
+        Refusal { error, status }
     }
 }
 
@@ -220,25 +208,37 @@ pub(crate) fn time_to_kill(
     Ok(budget.max(kill_delay.saturating_sub(grace)))
 }
 
-/// Formats the error for the command line, replacing the library's field names with option names.
+/// Formats the error for the command line. An invalid setting begins with the name of its option.
 pub(crate) fn explain(error: &StartError) -> String {
-    let text = match error {
-        StartError::Settings(SettingsError::Core(
-            ConfigError::HeartbeatInterval { .. } | ConfigError::ElectionTimeout { .. },
-        )) => format!("{error}: adjust --heartbeat and --election-timeout")
-            .replace("heartbeat_interval", "heartbeat")
-            .replace("election_timeout", "election timeout"),
-        _ => error.to_string(),
+    use SettingsError as Invalid;
+    let StartError::Settings(invalid) = error else {
+        return error.to_string();
     };
-    without_fields(&text)
-}
-
-fn without_fields(text: &str) -> String {
-    let mut parts = text.split(" (Settings::");
-    let first = parts.next().unwrap_or_default().to_owned();
-    parts.fold(first, |text, part| {
-        text + part.split_once(')').map_or("", |(_, rest)| rest)
-    })
+    let option = match invalid {
+        Invalid::Core(
+            ConfigError::HeartbeatInterval { .. } | ConfigError::ElectionTimeout { .. },
+        ) => {
+            return format!("{error}: adjust --heartbeat and --election-timeout")
+                .replace("heartbeat_interval", "heartbeat")
+                .replace("election_timeout", "election timeout");
+        }
+        Invalid::ClusterName(_) => "cluster",
+        Invalid::NoKey(_) => "listen",
+        Invalid::AloneWithPeers => "alone",
+        Invalid::NoPeers
+        | Invalid::ListedTwice(_)
+        | Invalid::PeerIpVersion(..)
+        | Invalid::PeerWildcard(..)
+        | Invalid::PeerHasOwnAddress(..) => "peer",
+        Invalid::Preference(_) => "prefer",
+        Invalid::TakeBackWithoutPreference => "take-back",
+        Invalid::KillDelay(_) => "kill-delay",
+        Invalid::ScalingWithoutAuto
+        | Invalid::ScalingTooFast(..)
+        | Invalid::ScalingWithoutAddress(_) => "auto-scale",
+        _ => return error.to_string(),
+    };
+    format!("{option}: {error}")
 }
 
 /// The exit status for the error. It is [`EX_CONFIG`] if the configuration or state is wrong, so that a restart would not help.

@@ -69,7 +69,7 @@ pub(super) fn check(nodes: &[Node]) -> Result<(), OptionError> {
             if let Some(host) = node.host.as_ref().filter(|host| same(host)) {
                 let (one, two) = (other.id, node.id);
                 return Err(OptionError::of(format!(
-                    "node: nodes {one} and {two} have the same host, {host}: remove `host` and select the node with --id"
+                    "node: nodes {one} and {two} have the same host, {host}: remove `host` and select the node by its id"
                 )));
             }
         }
@@ -96,7 +96,7 @@ pub(super) fn pick<'a>(
         OptionError::of(match id {
             Some(id) => format!("id: {id} is not among the nodes in the file: {all}"),
             None => format!(
-                "id: no node in the file has the host {host}: pass --id, or add `host` to one of the nodes {all}"
+                "id: no node in the file has the host {host}: specify an id, or add `host` to one of the nodes {all}"
             ),
         })
     })

@@ -6,7 +6,7 @@ use std::time::Duration;
 use crate::common::cluster::{Cluster, leader, led, others, status};
 use crate::common::{PATIENCE, wait_until};
 use raft_driver_mio::raft_core::{NodeId, TransferRefusal};
-use raft_driver_mio::{Handle, Instant, TransferError, Work, start};
+use raft_driver_mio::{Handle, Instant, SettingsError, StartError, TransferError, Work, start};
 
 /// Starts nodes whose applications may take this long to stop their work.
 fn start_with_stop_timeout(cluster: &Cluster, stop_timeout: Duration) -> Vec<Handle> {
@@ -78,7 +78,10 @@ fn nodes_with_different_kill_delays_drop_each_others_datagrams() {
     let mut settings = cluster.members[0].settings(true);
     settings.kill_delay = Duration::MAX;
     let error = start(settings).expect_err("too long");
-    assert!(error.to_string().contains("--kill-delay"), "{error}");
+    assert!(
+        matches!(error, StartError::Settings(SettingsError::KillDelay(_))),
+        "{error}"
+    );
 }
 
 #[test]
@@ -88,10 +91,19 @@ fn a_preferred_node_must_be_a_voter() {
         let mut settings = cluster.members[0].settings(true);
         settings.prefer = prefer;
         let error = start(settings).expect_err("nobody");
-        assert!(error.to_string().contains("--prefer"), "{error}");
+        assert!(
+            matches!(error, StartError::Settings(SettingsError::Preference(_))),
+            "{error}"
+        );
     }
     let mut settings = cluster.members[0].settings(true);
     settings.take_back = true;
     let error = start(settings).expect_err("nobody is preferred");
-    assert!(error.to_string().contains("--prefer"), "{error}");
+    assert!(
+        matches!(
+            error,
+            StartError::Settings(SettingsError::TakeBackWithoutPreference)
+        ),
+        "{error}"
+    );
 }

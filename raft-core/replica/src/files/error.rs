@@ -24,15 +24,13 @@ pub enum StoreError {
     Io(PathBuf, &'static str, #[source] io::Error),
     /// There is no state.
     #[error(
-        "{0}: there is no state; a node that has run before must not start with --init. A new node bootstraps its cluster \
-         with --init (Settings::first_start, Start::Found), or joins a running one with --join (Settings::join, Start::Join). If the state \
-         was lost, {REPLACE}"
+        "{0}: there is no state; a node that has run before must not start with Start::Found. A new node bootstraps its cluster \
+         with Start::Found, or joins a running one with Start::Join. If the state was lost, {REPLACE}"
     )]
     Absent(PathBuf),
     /// There is state already, so none is created.
     #[error(
-        "{0}: there is state already, and it was not changed; leave out --init (Settings::first_start, Start::Found) and --join \
-         (Settings::join, Start::Join), or choose another directory"
+        "{0}: there is state already, and it was not changed; leave out Start::Found and Start::Join, or choose another directory"
     )]
     Exists(PathBuf),
     /// There is no log: the first start was interrupted, or the node has lost it.
@@ -81,7 +79,7 @@ pub enum StoreError {
     /// The cluster has replaced entries that this node has committed, because another node ran from an old copy of its directory.
     #[error(
         "{0}: the cluster has lost writes that it had acknowledged, and this directory may hold the only copy; to continue with \
-         these writes, stop all nodes and run raft recover here; to continue without them, move the directory away, and start the \
+         these writes, stop all nodes and run raft_driver_mio::recover here; to continue without them, move the directory away, and start the \
          node with an empty one"
     )]
     Diverged(PathBuf),
@@ -107,7 +105,7 @@ pub enum StoreError {
     OtherVoters(PathBuf, Vec<NodeId>, Vec<NodeId>),
     /// The voters were to be replaced, but the configured voters are the stored ones.
     #[error(
-        "{0}: the configured voters are the stored ones already; leave out Settings::replace_voters"
+        "{0}: the configured voters are the stored ones already; leave out Start::ReplaceVoters"
     )]
     SameVoters(PathBuf),
     /// The state has this term, which is above [`MAX_TERM`].
@@ -139,9 +137,8 @@ impl StoreError {
 }
 
 /// The remedy for lost state.
-const REPLACE: &str = "a node with a log can rejoin under its id with --auto (Settings::auto, Start::Auto); \
-    otherwise replace it with a node that has a new id (Settings::join here; on another member, Handle::change_members adds \
-    the new node and removes the old one)";
+const REPLACE: &str = "a node with a log can rejoin under its id with Start::Auto; \
+    otherwise replace it with a node that has a new id (see Start::Join and Handle::replace_member)";
 
 /// The reason in [`StoreError::Unfit`] for the directory of a member that an operator has removed and added again.
 pub(crate) const ADDED_AGAIN: &str = "it dates from before the node was removed and added again";
@@ -149,8 +146,7 @@ pub(crate) const ADDED_AGAIN: &str = "it dates from before the node was removed 
 fn unfit_remedy(reason: &str) -> &'static str {
     match reason {
         ADDED_AGAIN => {
-            "start the node with --auto (Settings::auto, Start::Auto), or move the directory away and start it with --join \
-             (Settings::join, Start::Join)"
+            "start the node with Start::Auto, or move the directory away and start it with Start::Join"
         }
         _ => REPLACE,
     }
@@ -188,7 +184,7 @@ fn other_voters(found: &[NodeId], expected: &[NodeId]) -> String {
     format!(
         "the voters of this cluster are the nodes {}, not {}; correct Settings::peers. To change the voters, stop the \
          nodes on all hosts first. Then start each node whose list changes once with the new list and \
-         Settings::replace_voters. Two different lists at the same time can elect two leaders",
+         Start::ReplaceVoters. Two different lists at the same time can elect two leaders",
         list(found),
         list(expected)
     )

@@ -38,7 +38,11 @@ impl Response {
 
     fn json(yes: bool, body: &Value) -> Response {
         let status = if yes { OK } else { UNAVAILABLE };
-        Response::new(status, "application/json", format!("{body}\n"))
+        Response::new(
+            status,
+            "application/json",
+            crate::wording::for_operator(format!("{body}\n")),
+        )
     }
 
     pub(super) fn bytes(self) -> Vec<u8> {

@@ -10,6 +10,8 @@ use serde_json::Value;
 use tracing::Level;
 use tracing::field::{Field, Visit};
 
+use crate::wording::for_operator;
+
 #[derive(Clone, Copy, Debug, PartialEq, Eq, clap::ValueEnum)]
 pub(crate) enum Format {
     /// key=value
@@ -128,7 +130,7 @@ fn quoted(text: String) -> String {
 
 impl Visit for Line {
     fn record_str(&mut self, field: &Field, value: &str) {
-        self.add(field.name(), value.into());
+        self.add(field.name(), for_operator(value).into());
     }
 
     fn record_bool(&mut self, field: &Field, value: bool) {
@@ -148,7 +150,7 @@ impl Visit for Line {
     }
 
     fn record_debug(&mut self, field: &Field, value: &dyn fmt::Debug) {
-        self.add(field.name(), format!("{value:?}").into());
+        self.add(field.name(), for_operator(format!("{value:?}")).into());
     }
 }
 

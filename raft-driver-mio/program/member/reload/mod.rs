@@ -167,7 +167,7 @@ impl Reloader {
         }
         // Replace the addresses first, because the node may reject them.
         let replaced = self.node.replace_addresses(settings.peers.clone());
-        replaced.map_err(|error| error.to_string())?;
+        replaced.map_err(|error| format!("peer: {error}"))?;
         warn_if_members_differ(&self.node, &settings.peers);
         let mut changed = self.apply(values)?;
         let peers = other_nodes(&settings.peers, settings.id);
@@ -180,13 +180,13 @@ impl Reloader {
     fn apply(&mut self, values: Values) -> Result<Vec<&'static str>, String> {
         if let Some(server) = self.server.upgrade() {
             let replaced = server.replace_access(values.access.clone());
-            replaced.map_err(|error| error.to_string())?;
+            replaced.map_err(|error| format!("peer: {error}"))?;
         }
         if let Some(keys) = &values.keys
             && values.keys != self.values.keys
         {
             let replaced = self.node.replace_keys(keys.clone());
-            replaced.map_err(|error| error.to_string())?;
+            replaced.map_err(|error| format!("peer: {error}"))?;
         }
         let old = std::mem::replace(&mut self.values, values);
         Ok(self.values.changes_since(&old))

@@ -165,7 +165,11 @@ fn without_self_healing_it_is_told_how_to_rejoin() {
         .unwrap();
     until(&mut hosts, 10, |it| it.view(E).unwrap().removed);
     hosts.admin(A, Admin::ChangeMembers(MemberChange::Add(E, address(E))));
-    stops(&mut hosts, E, "added again; start the node with --auto");
+    stops(
+        &mut hosts,
+        E,
+        "added again; start the node with Start::Auto",
+    );
 }
 
 #[test]
