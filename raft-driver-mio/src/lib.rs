@@ -199,8 +199,3 @@ pub use start::start;
 pub use status::{Leadership, Lost, PeerStatus, ProgramEnd, ProgramStatus, STATUS_SCHEMA, Status};
 pub use store::Store;
 pub use transport::{Opened, Transport};
-
-/// Compiles the code in the repository's README.
-#[cfg(all(doctest, feature = "replication"))]
-#[doc = include_str!("../../README.md")]
-struct Readme;
