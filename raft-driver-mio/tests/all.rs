@@ -7,6 +7,8 @@ mod examples;
 mod exec;
 mod guide;
 mod key;
+#[cfg(feature = "cli")]
+mod messages;
 mod node;
 #[cfg(feature = "cli")]
 mod operator;

@@ -17,8 +17,7 @@ use std::time::{Duration, UNIX_EPOCH};
 use mio::{Events, Registry};
 use raft_net::Event;
 use raft_replica::member::{
-    Admin, Channel, Input, Job, Lane, Member, Notice, Output, Reply, Timings, Token, TransferError,
-    View,
+    Admin, Channel, Input, Job, Lane, Member, Notice, Output, Reply, Timings, Token, View,
 };
 use serde_json::json;
 use tracing::info;
@@ -336,10 +335,6 @@ impl Driver {
                 let (term, stopping) =
                     (self.member.view().term, self.member.stats().waits_for_host);
                 json!({ "ok": true, "to": to, "term": term, "stopping": stopping }).to_string()
-            }
-            // The library's message names no command, because a program that embeds it has none.
-            Some(Reply::Transfer(Err(error @ TransferError::WouldNotCampaign(_)))) => {
-                error_response(&format!("{error} (see raft resume)"))
             }
             Some(Reply::Transfer(Err(error))) => error_response(&error.to_string()),
             Some(Reply::Compared(Ok(it))) => json!({ "ok": true, "comparison": it }).to_string(),

@@ -124,8 +124,8 @@ pub enum TransferError {
     Silent(NodeId),
     /// The named voter would not campaign.
     #[error(
-        "node {0} would not campaign, because it is paused, unfit or a witness: resume it if it is paused, or name another \
-         voter"
+        "node {0} would not campaign, because it is paused, unfit or a witness: use Handle::unpause on it if it is paused, or \
+         name another voter"
     )]
     WouldNotCampaign(NodeId),
     /// The node has stopped.

@@ -100,7 +100,10 @@ fn a_read_replica_serves_clients_and_only_a_promotion_makes_it_vote() {
     let mut hosts = with_read_replica();
     serves_as_learner(&mut hosts, D);
     for node in [A, B, D] {
-        is_refused(request(&mut hosts, node, add_voter(D)), "raft promote");
+        is_refused(
+            request(&mut hosts, node, add_voter(D)),
+            "Handle::promote_member",
+        );
         assert_eq!(request(&mut hosts, node, add_learner(D)), Step::Done);
     }
     is_refused(request(&mut hosts, A, add_learner(C)), "is a voter");
@@ -222,7 +225,7 @@ fn a_read_replica_takes_no_part_in_a_bootstrap() {
         let leader = hosts.elect(20 * T).unwrap();
         pass(&mut hosts, 10);
         assert_eq!(member(&hosts, leader).founders(), [A, B, C]);
-        assert!(waits_for(&hosts, D).contains("raft add"));
+        assert!(waits_for(&hosts, D).contains("Handle::add_"));
     }
 }
 

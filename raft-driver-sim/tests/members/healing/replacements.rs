@@ -179,7 +179,7 @@ fn nothing_heals_or_bootstraps_without_a_majority_of_the_old_voters() {
     wipe(&mut hosts, C, Start::Auto);
     pass(&mut hosts, 30);
     assert_eq!(hosts.leader(), None);
-    assert!(waits_for(&hosts, B).contains("raft recover"));
+    assert!(waits_for(&hosts, B).contains("raft_driver_mio::recover"));
 }
 
 #[test]

@@ -241,8 +241,8 @@ fn growth_stops_even_if_the_bootstrap_nodes_list_everyone() {
 #[test]
 fn both_the_leader_and_the_new_node_must_opt_in() {
     for (without, reason) in [
-        (&[A, B, C][..], "does not run with --auto-scale"),
-        (&[D], "add it with raft add"),
+        (&[A, B, C][..], "does not run with Settings::auto_scale"),
+        (&[D], "add it with Handle::add_voter"),
     ] {
         let mut hosts = scaling();
         for &node in without {

@@ -154,7 +154,7 @@ impl Directory {
                 .peers_of(cx.id)
                 .filter(|id| self.of_peer(*id).is_none())
             {
-                let remedy = "name the address of this member with --peer";
+                let remedy = "name the address of this member with Settings::peers";
                 warn!(event = "no_address", node = cx.id.0, peer = id.0, remedy);
             }
         }
@@ -166,8 +166,7 @@ impl Directory {
 
     pub(crate) fn removed(&mut self, cx: &mut Context) {
         if !std::mem::replace(&mut self.is_removed, true) {
-            let remedy =
-                "this node was removed from the cluster: stop it, or add it again with raft add";
+            let remedy = "this node was removed from the cluster: stop it, or add it again with Handle::add_voter";
             warn!(event = "removed", node = cx.id.0, remedy);
             cx.notify(Notice::Caller(News::Removed));
         }

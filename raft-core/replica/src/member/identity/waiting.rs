@@ -52,16 +52,16 @@ impl fmt::Display for Reason {
             Reason::Joining => f.write_str("this node has asked to join, and waits for the leader. A disk that replaces another one \
                  must have space for the state"),
             Reason::CannotJoin(obstacle) => write!(f, "this node cannot join: {obstacle}"),
-            Reason::NotAMember(id) => write!(f, "the cluster has no member {id}: add it with raft add"),
-            Reason::ReplicaNotAdded(id) => write!(f, "no leader has admitted read replica {id}: add it with raft add --learner, \
+            Reason::NotAMember(id) => write!(f, "the cluster has no member {id}: add it with Handle::add_voter"),
+            Reason::ReplicaNotAdded(id) => write!(f, "no leader has admitted read replica {id}: add it with Handle::add_read_replica, \
                  or start a majority of the voters"),
             Reason::NoClusterId => f.write_str(
                 "self-healing begins when all members have run this release: upgrade and start them, or remove those that are \
-                 gone (see raft members)",
+                 gone (see LogStatus::members)",
             ),
             Reason::NoLeader => f.write_str(
                 "this node has no usable data, and there is no leader to admit it: start a majority of the previous voters, or see \
-                 raft recover. If the cluster has never run, empty the damaged directories",
+                 raft_driver_mio::recover. If the cluster has never run, empty the damaged directories",
             ),
             Reason::NoLeaderForDatabase => f.write_str(
                 "this node has no usable data directory, and there is no leader to admit it: start a majority of the previous voters, \
@@ -69,10 +69,11 @@ impl fmt::Display for Reason {
                  `restore`",
             ),
             Reason::Survivor(id, witness) => write!(f, "node {id} has data, so the empty nodes start no new cluster: start a majority of the \
-                 previous voters, run raft recover on a node with data, or, to start empty, stop or empty the nodes with data and restart node {witness}"),
+                 previous voters, run raft_driver_mio::recover on a node with data, or, to start empty, \
+                 stop or empty the nodes with data and restart node {witness}"),
             Reason::OtherPeerList(id) => write!(f, "node {id} lists other members: give all initial members the same list"),
             Reason::SilentPeer(id) => write!(f, "node {id} has not responded, and a new cluster needs all listed nodes: \
-                 start it with --auto"),
+                 start it with Start::Auto"),
             Reason::Bootstrapping => f.write_str("the listed nodes are bootstrapping the cluster"),
         }
     }

@@ -47,7 +47,7 @@ impl Changes {
         }
         let Some(leader) = cx.known_leader() else {
             return waiting(
-                "no leader is known: start a majority of the voters, and see raft status",
+                "no leader is known: start a majority of the voters, and see Handle::status",
             );
         };
         if let Err(step) = learners::check_forwarding(cx, leader, change) {
@@ -139,7 +139,7 @@ pub(crate) fn lead(
         && directory.is_read_replica(cx, *id)
     {
         return Step::Refused(format!(
-            "node {id} is a read replica: use raft promote to make it a voter, or raft add --learner to keep it one"
+            "node {id} is a read replica: use Handle::promote_member to make it a voter, or Handle::add_read_replica to keep it one"
         ));
     }
     match change {
@@ -160,7 +160,7 @@ pub(crate) fn lead(
         },
         Goal::Known(id) if directory.known_ids(cx).contains(id) => Step::Done,
         Goal::Known(id) => Step::Refused(format!(
-            "node {id} was never a member: raft members shows their ids"
+            "node {id} was never a member: LogStatus::members shows their ids"
         )),
     }
 }
@@ -175,12 +175,12 @@ pub(super) fn check(
     let is_extra = directory.is_extra(cx, id) && cx.votes(id).is_some();
     majorities::check(cx, directory, id, role, is_extra).map_err(|obstacle| match obstacle {
         Obstacle::ShortPeerList(id) => Step::Refused(format!(
-            "node {id} runs with --auto, and its peers would no longer be a majority of the voters, so they could bootstrap \
+            "node {id} runs with Start::Auto, and its peers would no longer be a majority of the voters, so they could bootstrap \
              a second cluster: list all present and future voters there first"
         )),
         Obstacle::NoPermanentMajority(_) => Step::Refused(format!(
             "without node {id}, the permanent voters would no longer be a majority: first stop an extra node, or make one permanent \
-             with raft promote"
+             with Handle::promote_member"
         )),
         _ => Step::Waiting(obstacle.to_string()),
     })
@@ -281,7 +281,7 @@ pub(super) fn not_caught_up(
 ) -> Step {
     match reason {
         ChangeRefusal::Behind if contacts.get(id).is_none() => Step::Waiting(format!(
-            "node {id} at {address} has not responded: start it with --auto or --join (Start::Auto, Start::Join) if it is not running"
+            "node {id} at {address} has not responded: start it with Start::Auto or Start::Join if it is not running"
         )),
         _ => refusal(reason),
     }

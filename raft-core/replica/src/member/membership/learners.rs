@@ -136,12 +136,12 @@ pub(super) fn promote(
         Some(false) => {}
         None if directory.node_ids(cx).contains(&id) => {
             return Err(Step::Waiting(format!(
-                "node {id} has to rejoin first: start it with --auto and an empty data directory"
+                "node {id} has to rejoin first: start it with Start::Auto and an empty data directory"
             )));
         }
         None => {
             return Err(Step::Refused(format!(
-                "node {id} is not a member: raft members shows their ids"
+                "node {id} is not a member: LogStatus::members shows their ids"
             )));
         }
     }

@@ -46,11 +46,11 @@ impl fmt::Display for Obstacle {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Obstacle::Removed => {
-                f.write_str("an operator has removed it: add it again with raft add")
+                f.write_str("an operator has removed it: add it again with Handle::add_voter")
             }
             Obstacle::Off(id) => write!(
                 f,
-                "node {id} does not run with --auto-scale: give that option to all nodes, or use raft add"
+                "node {id} does not run with Settings::auto_scale: set that on all nodes, or use Handle::add_voter"
             ),
             Obstacle::NoPermanentMajority(count) => write!(
                 f,
@@ -80,7 +80,7 @@ impl fmt::Display for Obstacle {
             ),
             Obstacle::TooFewRejoined => f.write_str(
                 "too few of the permanent voters have rejoined, and they could bootstrap a second cluster: start them, or, if they \
-                 are gone, list the remaining nodes in --peer and run them without --auto-scale",
+                 are gone, list the remaining nodes in Settings::peers and run them without Settings::auto_scale",
             ),
         }
     }

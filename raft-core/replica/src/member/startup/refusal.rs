@@ -7,21 +7,21 @@ use crate::member::error::OpenError;
 /// Callers see these as the text of [`OpenError::Settings`].
 #[derive(Debug, thiserror::Error)]
 pub(super) enum Refusal {
-    #[error("auto: a node without a log cannot heal: use replicate, or leave Settings::auto out")]
+    #[error("a node without a log cannot heal: use replicate, or leave Start::Auto out")]
     AutoWithoutLog,
     #[error(
-        "auto: this node lists no peers, so it would bootstrap a second cluster if it lost its disk: name the other members with \
-         --peer (Settings::peers)"
+        "this node uses Start::Auto but lists no peers, so it would bootstrap a second cluster if it lost its disk: \
+         name the other members with Settings::peers"
     )]
     AutoWithoutPeers,
     #[error(
-        "peer: the state file was written by a release that stored no voters: start the node once with all other voters as --peer \
-         (Settings::peers), or with --alone (Settings::alone) if there are none"
+        "the state file was written by a release that stored no voters: start the node once with all other voters as \
+         Settings::peers, or with Settings::alone if there are none"
     )]
     UnknownVoters,
     #[error(
-        "learners: this node is listed as a read replica, so it cannot be an initial voter: start it with --auto or --join \
-         (Start::Auto, Start::Join), or take it out of --learners (Settings::learners)"
+        "this node is listed as a read replica, so it cannot be an initial voter: start it with Start::Auto or Start::Join, \
+         or take it out of Settings::learners"
     )]
     ReadReplicaBootstraps,
     #[error("this state cannot bootstrap a cluster: {0}")]

@@ -103,7 +103,7 @@ impl Counters {
                 // The core repeats this report with each response of the follower.
                 let loss = Some((follower, term));
                 if std::mem::replace(&mut self.latest_loss, loss) != loss {
-                    let remedy = "its disk is damaged or an old copy: start it with --auto, or replace it (raft replace)";
+                    let remedy = "its disk is damaged or an old copy: start it with Start::Auto, or replace it (Handle::replace_member)";
                     warn!(event = "entries_lost", node, follower = follower.0, remedy);
                 }
             }

@@ -32,7 +32,7 @@ impl Cause {
         match self {
             Cause::NoLeader => {
                 "check that a majority of the voters are running and can reach each other, and that not all are paused; if a \
-                 majority have lost their disks, see raft recover"
+                 majority have lost their disks, see raft_driver_mio::recover"
             }
             Cause::NoStream => {
                 "allow all UDP in both directions between the members, including QUIC and packets of 1280 bytes, or raise the election \
