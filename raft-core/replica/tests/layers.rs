@@ -10,12 +10,19 @@ use std::path::Path;
 /// From the bottom to the top. The modules of one layer do not import each other.
 const LAYERS: &[&[&str]] = &[
     // Values and formats.
-    &["error", "invariants", "markers", "random", "reserve"],
+    &[
+        "change_error",
+        "error",
+        "invariants",
+        "markers",
+        "random",
+        "reserve",
+    ],
     &["settings"],
     &["wire"],
     // What a member exchanges with its driver.
     &["admin", "report"],
-    &["jobs"],
+    &["change_plan", "jobs"],
     &["io"],
     // What the components share.
     &["context", "inbox"],

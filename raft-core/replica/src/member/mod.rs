@@ -18,6 +18,8 @@
 //! covers it. So it is safe whichever threads run the lanes, and however long they take. It logs through `tracing`.
 
 mod admin;
+mod change_error;
+mod change_plan;
 mod comparison;
 mod context;
 mod directory;
@@ -49,6 +51,9 @@ mod turn;
 mod wire;
 
 pub use admin::{Admin, CompactError, MemberChange, Reply, Token, TransferError, Work};
+pub use change_error::ChangeError;
+#[doc(hidden)]
+pub use change_plan::ChangePlan;
 pub use error::{Failure, OpenError};
 pub use inline::Inline;
 pub use invariants::Violation;

@@ -11,6 +11,7 @@ use super::learners;
 use super::majorities::{self, Role};
 use crate::files::disk_identity::DiskId;
 use crate::member::admin::TransferError;
+use crate::member::change_error::ChangeError;
 use crate::member::context::Context;
 use crate::member::directory::Directory;
 use crate::member::leadership::LeadershipState;
@@ -31,6 +32,10 @@ pub(crate) struct Changes(Option<(Goal, Step)>);
 
 fn waiting(text: &str) -> Step {
     Step::Waiting(text.to_owned())
+}
+
+pub(super) fn refused(error: ChangeError) -> Step {
+    Step::Refused(error.to_string())
 }
 
 impl Changes {
@@ -138,9 +143,7 @@ pub(crate) fn lead(
     if let Goal::Add(id, _) = change
         && directory.is_read_replica(cx, *id)
     {
-        return Step::Refused(format!(
-            "node {id} is a read replica: use Handle::promote_member to make it a voter, or Handle::add_read_replica to keep it one"
-        ));
+        return refused(ChangeError::IsReadReplica(*id));
     }
     match change {
         Goal::Add(id, address) => {
@@ -159,9 +162,7 @@ pub(crate) fn lead(
             Ok(()) => remove(cx, leadership, directory, space, *id),
         },
         Goal::Known(id) if directory.known_ids(cx).contains(id) => Step::Done,
-        Goal::Known(id) => Step::Refused(format!(
-            "node {id} was never a member: LogStatus::members shows their ids"
-        )),
+        Goal::Known(id) => refused(ChangeError::UnknownId(*id)),
     }
 }
 
@@ -174,14 +175,8 @@ pub(super) fn check(
 ) -> Result<(), Step> {
     let is_extra = directory.is_extra(cx, id) && cx.votes(id).is_some();
     majorities::check(cx, directory, id, role, is_extra).map_err(|obstacle| match obstacle {
-        Obstacle::ShortPeerList(id) => Step::Refused(format!(
-            "node {id} runs with Start::Auto, and its peers would no longer be a majority of the voters, so they could bootstrap \
-             a second cluster: list all present and future voters there first"
-        )),
-        Obstacle::NoPermanentMajority(_) => Step::Refused(format!(
-            "without node {id}, the permanent voters would no longer be a majority: first stop an extra node, or make one permanent \
-             with Handle::promote_member"
-        )),
+        Obstacle::ShortPeerList(id) => refused(ChangeError::ShortPeerList(id)),
+        Obstacle::NoPermanentMajority(_) => refused(ChangeError::NoPermanentMajority(id)),
         _ => Step::Waiting(obstacle.to_string()),
     })
 }
@@ -231,10 +226,7 @@ pub(super) fn check_id(
         && cx.votes(id).is_some()
         && addresses.get(&id).is_some_and(|used| used != address)
     {
-        return Err(Step::Refused(format!(
-            "node {id} is a member at another address: choose another id, such as {free_id}, or remove that node first \
-             if it does not vote yet"
-        )));
+        return Err(refused(ChangeError::IdInUse(id, NodeId(free_id))));
     }
     // Without a cluster id there are no incarnations, so nothing would distinguish the new node from the removed one.
     if directory.incarnations(cx).is_none() && directory.was_removed(cx, id) {

@@ -12,8 +12,9 @@
 
 use raft_core::{Change, ChangeRefusal, NodeId};
 
-use super::changes::{self, not_proposed, refusal, start_change};
+use super::changes::{self, not_proposed, refusal, refused, start_change};
 use super::majorities::Role;
+use crate::member::change_error::ChangeError;
 use crate::member::context::Context;
 use crate::member::directory::Directory;
 use crate::member::leadership::contacts::Contacts;
@@ -104,9 +105,7 @@ fn check_new_mark(
             None => it.origin == Origin::Healed,
         });
     if is_healing || cx.votes(id) == Some(true) {
-        return Err(Step::Refused(format!(
-            "node {id} is a voter: remove it, and add it again with an empty data directory"
-        )));
+        return Err(refused(ChangeError::IsVoter(id)));
     }
     // After the first mark, a silent member is no obstacle. It may be the one that the operator is replacing.
     let needs_proof = !directory.has_marks(cx);
@@ -140,9 +139,7 @@ pub(super) fn promote(
             )));
         }
         None => {
-            return Err(Step::Refused(format!(
-                "node {id} is not a member: LogStatus::members shows their ids"
-            )));
+            return Err(refused(ChangeError::NotAMember(id)));
         }
     }
     check_voter(cx, directory, id)?;

@@ -1,0 +1,181 @@
+//! Why a membership change has failed.
+//!
+//! A leader sends its refusal to a follower as text, and that format is released. So this file holds both directions: the leader words a
+//! [`ChangeError`], and [`ChangeError::of_refusal`] recognizes it by a phrase. Those phrases must not change.
+
+use std::fmt;
+
+use raft_core::{Membership, NodeId};
+
+/// Why a membership change has failed. Steps that it has already taken remain, and leave the cluster safe.
+#[derive(Clone, PartialEq, Eq, thiserror::Error)]
+#[non_exhaustive]
+pub enum ChangeError {
+    /// The node to remove or replace was never a member.
+    #[error("node {0} was never a member: LogStatus::members shows their ids")]
+    UnknownId(NodeId),
+    /// The node to promote is not a member.
+    #[error("node {0} is not a member: LogStatus::members shows their ids")]
+    NotAMember(NodeId),
+    /// A member at another address has the first id. The second one is free.
+    #[error(
+        "node {0} is a member at another address: choose another id, such as {1}, or remove that node first if it does not vote yet"
+    )]
+    IdInUse(NodeId, NodeId),
+    /// The replacement has the id of the node that it replaces. This id is free.
+    #[error("a node that lost its state needs a new id, such as {0}")]
+    ReplacesItself(NodeId),
+    /// The node to add as a voter is a read replica.
+    #[error(
+        "node {0} is a read replica: use Handle::promote_member to make it a voter, or Handle::add_read_replica to keep it one"
+    )]
+    IsReadReplica(NodeId),
+    /// The node to add as a read replica is a voter.
+    #[error("node {0} is a voter: remove it, and add it again with an empty data directory")]
+    IsVoter(NodeId),
+    /// This node uses [`Start::Auto`](super::Start::Auto), and its peers would no longer be a majority of the voters.
+    #[error(
+        "node {0} runs with Start::Auto, and its peers would no longer be a majority of the voters, so they could bootstrap a \
+         second cluster: list all present and future voters there first"
+    )]
+    ShortPeerList(NodeId),
+    /// Without this node, the permanent voters would no longer outnumber those that have joined by
+    /// [automatic scaling](super::Settings::auto_scale).
+    #[error(
+        "without node {0}, the permanent voters would no longer be a majority: first stop an extra node, or make one permanent \
+         with Handle::promote_member"
+    )]
+    NoPermanentMajority(NodeId),
+    /// The cluster has the largest number of members.
+    #[error("a cluster has at most {} members", Membership::MAX_MEMBERS)]
+    TooManyMembers,
+    /// The node to remove is the only voter.
+    #[error("the last voter cannot be removed")]
+    LastVoter,
+    /// The leader has refused for another reason, such as a member whose release is too old.
+    #[error("{0}")]
+    Refused(String),
+    /// The change was still waiting for this when the caller's time was up. Repeat the call to resume it.
+    #[error("the change is not done yet: {0}")]
+    TimedOut(String),
+    /// The node that was asked only takes part in elections.
+    #[error("this node has no log")]
+    NoLog,
+    /// The node that was asked is no longer a member.
+    #[error("this node was removed from the cluster: ask a member")]
+    Removed,
+    /// The node that was asked has stopped. Repeat the call on another member.
+    #[error("the node has stopped")]
+    Stopped,
+}
+
+// `main` prints the error that it returns with `Debug`, so that is the message, too.
+impl fmt::Debug for ChangeError {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        fmt::Display::fmt(self, f)
+    }
+}
+
+impl ChangeError {
+    /// The error that a leader of any release means by this text.
+    pub(crate) fn of_refusal(text: String) -> ChangeError {
+        let mut ids = text
+            .split([' ', ','])
+            .filter_map(|word| word.parse().ok().map(NodeId));
+        let has = |phrase| text.contains(phrase);
+        match (ids.next(), ids.next()) {
+            (Some(id), _) if has(" was never a member") => ChangeError::UnknownId(id),
+            (Some(id), _) if has(" is not a member") => ChangeError::NotAMember(id),
+            (Some(id), Some(free)) if has(" is a member at another address") => {
+                ChangeError::IdInUse(id, free)
+            }
+            (Some(id), _) if has(" is a read replica") => ChangeError::IsReadReplica(id),
+            (Some(id), _) if has(" is a voter") => ChangeError::IsVoter(id),
+            (Some(id), _) if has("its peers would") => ChangeError::ShortPeerList(id),
+            (Some(id), _) if has("the permanent voters would no longer be") => {
+                ChangeError::NoPermanentMajority(id)
+            }
+            _ if has("a cluster has at most") => ChangeError::TooManyMembers,
+            _ if has("the last voter") => ChangeError::LastVoter,
+            _ => ChangeError::Refused(text),
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use raft_core::ChangeRefusal;
+
+    use super::*;
+
+    const ID: NodeId = NodeId(7);
+    const FREE: NodeId = NodeId(12);
+
+    #[test]
+    fn a_follower_recognizes_each_refusal_of_its_leader() {
+        for error in [
+            ChangeError::UnknownId(ID),
+            ChangeError::NotAMember(ID),
+            ChangeError::IdInUse(ID, FREE),
+            ChangeError::IsReadReplica(ID),
+            ChangeError::IsVoter(ID),
+            ChangeError::ShortPeerList(ID),
+            ChangeError::NoPermanentMajority(ID),
+            ChangeError::TooManyMembers,
+            ChangeError::LastVoter,
+            ChangeError::Refused("node 7 has a problem of a later release".to_owned()),
+        ] {
+            assert_eq!(ChangeError::of_refusal(error.to_string()), error);
+        }
+        let of_core = |reason: ChangeRefusal| ChangeError::of_refusal(reason.to_string());
+        assert_eq!(
+            of_core(ChangeRefusal::TooManyMembers),
+            ChangeError::TooManyMembers
+        );
+        assert_eq!(of_core(ChangeRefusal::LastVoter), ChangeError::LastVoter);
+    }
+
+    /// A leader of 0.1.2 sends these texts.
+    #[test]
+    fn released_refusals_are_recognized() {
+        for (text, error) in [
+            (
+                "node 7 was never a member: raft members shows their ids",
+                ChangeError::UnknownId(ID),
+            ),
+            (
+                "node 7 is not a member: raft members shows their ids",
+                ChangeError::NotAMember(ID),
+            ),
+            (
+                "node 7 is a member at another address: choose another id, such as 12, or remove that node first if it does not vote yet",
+                ChangeError::IdInUse(ID, FREE),
+            ),
+            (
+                "node 7 is a read replica: use raft promote to make it a voter, or raft add --learner to keep it one",
+                ChangeError::IsReadReplica(ID),
+            ),
+            (
+                "node 7 is a voter: remove it, and add it again with an empty data directory",
+                ChangeError::IsVoter(ID),
+            ),
+            (
+                "node 7 runs with --auto, and its peers would no longer be a majority of the voters, so they could bootstrap a second \
+                 cluster: list all present and future voters there first",
+                ChangeError::ShortPeerList(ID),
+            ),
+            (
+                "without node 7, the permanent voters would no longer be a majority: first stop an extra node, or make one permanent \
+                 by restarting it without --auto-scale",
+                ChangeError::NoPermanentMajority(ID),
+            ),
+            (
+                "a cluster has at most 64 members",
+                ChangeError::TooManyMembers,
+            ),
+            ("the last voter cannot be removed", ChangeError::LastVoter),
+        ] {
+            assert_eq!(ChangeError::of_refusal(text.to_owned()), error);
+        }
+    }
+}
