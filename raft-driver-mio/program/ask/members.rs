@@ -9,7 +9,8 @@ use raft_core::NodeId;
 use raft_driver_mio::control::Request;
 use raft_driver_mio::control::client::{self, AskError};
 use raft_driver_mio::duration;
-use raft_driver_mio::{LogStatus, MemberChange, Step};
+use raft_driver_mio::raft_replica::member::{Admin, ChangePlan};
+use raft_driver_mio::{ChangeError, MemberChange, Step};
 
 use super::survey::Survey;
 use super::{Failure, NO, TIMED_OUT, Target, overview, verdict};
@@ -172,146 +173,108 @@ fn show(args: &MembersArgs) -> Result<u8, Failure> {
 }
 
 pub(crate) fn add(args: AddArgs) -> ExitCode {
-    let goal = Goal::add(args.node, args.learner);
-    super::exit("add", args.change.apply("add", [goal]))
+    let (id, address) = (args.node.0, args.node.1.to_string());
+    let plan = match args.learner {
+        true => ChangePlan::add_read_replica(id, address),
+        false => ChangePlan::add_voter(id, address),
+    };
+    args.change.run("add", plan, "")
 }
 
 pub(crate) fn promote(args: PromoteArgs) -> ExitCode {
-    let goal = Goal::promote(NodeId(args.id));
-    super::exit("promote", args.change.apply("promote", [goal]))
+    let result = format!("node {} is a voter\n", args.id);
+    args.change
+        .run("promote", ChangePlan::promote(NodeId(args.id)), &result)
 }
 
 pub(crate) fn remove(args: RemoveArgs) -> ExitCode {
-    let id = NodeId(args.id);
-    let goals = [Goal::known(id), Goal::remove(id)];
-    super::exit("remove", args.change.apply("remove", goals))
+    let result = format!("node {} is not a member\n", args.id);
+    args.change
+        .run("remove", ChangePlan::remove(NodeId(args.id)), &result)
 }
 
 pub(crate) fn replace(args: ReplaceArgs) -> ExitCode {
-    super::exit("replace", replace_by_another(args))
+    let plan = ChangePlan::replace(NodeId(args.old), args.new.0, args.new.1.to_string());
+    let result = format!("node {} is not a member\n", args.old);
+    args.change.run("replace", plan, &result)
 }
 
-fn replace_by_another(args: ReplaceArgs) -> Result<u8, Failure> {
-    let old = NodeId(args.old);
-    let status = client::status(&args.change.target.state_dir()?)?;
-    let LogStatus {
-        members, missing, ..
-    } = status.log.unwrap_or_default();
-    if args.new.0 == old {
-        let highest = members.iter().map(|it| it.id).fold(old, NodeId::max);
-        let next = highest.0.saturating_add(1);
-        let error = format!("a node that lost its state needs a new id, such as {next}");
-        return Err(Failure::new(error, NO));
-    }
-    // When the command is repeated, the old node may be gone already.
-    let find = |id| members.iter().find(|it| it.id == id);
-    let is_learner = find(old).or(find(args.new.0)).is_some_and(|it| it.learner);
-    // With automatic scaling, the new node would otherwise be an extra node. Earlier releases have neither those nor this request.
-    let is_permanent = !is_learner
-        && find(old).map_or(missing.contains(&old), |it| !it.extra)
-        && !["0.1.0", "0.1.1"].contains(&status.version.as_str());
-    let promote = Goal(Request::Promote { id: args.new.0 }, String::new());
-    let goals = [Goal::known(old), Goal::add(args.new, is_learner)].into_iter();
-    let goals = goals
-        .chain(is_permanent.then_some(promote))
-        .chain([Goal::remove(old)]);
-    args.change.apply("replace", goals)
-}
-
-/// A request that is repeated until it is done, and what to print then.
-struct Goal(Request, String);
-
-impl Goal {
-    fn of(change: MemberChange, result: String) -> Goal {
-        Goal(Request::ChangeMembers { change }, result)
-    }
-
-    fn add((id, address): Peer, is_learner: bool) -> Goal {
-        let address = address.to_string();
-        match is_learner {
-            true => Goal(
-                Request::AddLearner { id, address },
-                format!("node {id} is a read replica\n"),
-            ),
-            false => Goal::of(
-                MemberChange::Add(id, address),
-                format!("node {id} is a voter\n"),
-            ),
-        }
-    }
-
-    fn promote(id: NodeId) -> Goal {
-        Goal(Request::Promote { id }, format!("node {id} is a voter\n"))
-    }
-
-    fn known(id: NodeId) -> Goal {
-        Goal::of(MemberChange::Known(id), String::new())
-    }
-
-    fn remove(id: NodeId) -> Goal {
-        Goal::of(
-            MemberChange::Remove(id),
-            format!("node {id} is not a member\n"),
-        )
+impl From<ChangeError> for Failure {
+    fn from(error: ChangeError) -> Failure {
+        Failure::new(error.to_string(), NO)
     }
 }
 
 impl Change {
-    fn apply(&self, command: &str, goals: impl IntoIterator<Item = Goal>) -> Result<u8, Failure> {
+    /// Carries out a plan, and then prints `result`.
+    fn run(&self, command: &str, plan: ChangePlan, result: &str) -> ExitCode {
+        let printed = self.finish(command, plan).map(|()| {
+            crate::output::print(result);
+            0
+        });
+        super::exit(command, printed)
+    }
+
+    /// Takes steps until the plan is done. Each reason for waiting is printed once.
+    fn finish(&self, command: &str, mut plan: ChangePlan) -> Result<(), Failure> {
         let state_dir = self.target.state_dir()?;
         let deadline = Instant::now().checked_add(self.timeout);
-        for Goal(request, result) in goals {
-            repeat(command, &state_dir, &request, deadline)?;
-            crate::output::print(&result);
+        let (mut latest, mut since) = (String::new(), Instant::now());
+        let mut reported = BTreeSet::new();
+        while !plan.is_done() {
+            if advance(command, &state_dir, &mut plan)? {
+                continue;
+            }
+            if plan.waits_for() != latest {
+                (latest, since) = (plan.waits_for().to_owned(), Instant::now());
+            } else if since.elapsed() >= REPORT_DELAY && reported.insert(latest.clone()) {
+                crate::output::print_error(command, format_args!("waiting: {latest}"));
+            }
+            if deadline.is_some_and(|at| at <= Instant::now()) {
+                // The member knows what it waits for, but often not why.
+                let survey = Survey::take(&state_dir, None).ok();
+                let state = survey.map(|it| format!(" (cluster: {})", verdict::of(&it)));
+                let error = format!("timeout: {latest}{}", state.unwrap_or_default());
+                return Err(Failure::new(error, TIMED_OUT));
+            }
+            std::thread::sleep(POLL_INTERVAL);
         }
-        Ok(0)
+        Ok(())
     }
 }
 
-/// Repeats a change request until it is done. Each reason for waiting is printed once.
-fn repeat(
-    command: &str,
-    state_dir: &Path,
-    request: &Request,
-    deadline: Option<Instant>,
-) -> Result<(), Failure> {
-    let (mut latest, mut since) = (String::new(), Instant::now());
-    let mut reported = BTreeSet::new();
-    loop {
-        match advance(state_dir, request)? {
-            Step::Done => return Ok(()),
-            Step::Refused(reason) => return Err(Failure::new(reason, NO)),
-            Step::Waiting(reason) if reason != latest => {
-                latest = reason;
-                since = Instant::now();
-            }
-            Step::Waiting(reason) => {
-                if since.elapsed() >= REPORT_DELAY && reported.insert(reason) {
-                    crate::output::print_error(command, format_args!("waiting: {latest}"));
-                }
-            }
-        }
-        if deadline.is_some_and(|at| at <= Instant::now()) {
-            // The member knows what it waits for, but often not why.
-            let survey = Survey::take(state_dir, None).ok();
-            let state = survey.map(|it| format!(" (cluster: {})", verdict::of(&it)));
-            let error = format!("timeout: {latest}{}", state.unwrap_or_default());
-            return Err(Failure::new(error, TIMED_OUT));
-        }
-        std::thread::sleep(POLL_INTERVAL);
+/// Takes one step, and returns whether that has completed a part of the plan. An added node is printed at once, because a removal may
+/// follow and fail.
+fn advance(command: &str, state_dir: &Path, plan: &mut ChangePlan) -> Result<bool, Failure> {
+    let status = client::status(state_dir)?;
+    let responds = |id| Survey::take(state_dir, None).is_ok_and(|it| it.report(id).is_some());
+    let Some(request) = plan.next(status.node_id, status.log.as_ref(), responds)? else {
+        return Ok(plan.is_done());
+    };
+    let added = match &request {
+        Admin::ChangeMembers(MemberChange::Add(id, _)) => format!("node {id} is a voter\n"),
+        Admin::AddLearner(id, _) => format!("node {id} is a read replica\n"),
+        _ => String::new(),
+    };
+    let is_old = ["0.1.0", "0.1.1"].contains(&status.version.as_str());
+    let step = match request {
+        Admin::ChangeMembers(change) => ask(state_dir, &Request::ChangeMembers { change })?,
+        Admin::AddLearner(id, address) => ask(state_dir, &Request::AddLearner { id, address })?,
+        // These releases do not know the request, and all their voters are permanent.
+        Admin::Promote(_) if is_old && command == "replace" => Step::Done,
+        Admin::Promote(id) => ask(state_dir, &Request::Promote { id })?,
+        _ => return Err(AskError::Incomprehensible.into()),
+    };
+    let is_done = step == Step::Done;
+    plan.replied(step)?;
+    if is_done {
+        crate::output::print(added);
     }
+    Ok(is_done)
 }
 
 /// Sends a change request once.
-fn advance(state_dir: &Path, request: &Request) -> Result<Step, Failure> {
-    // For a while after a replica has stopped, the leader still takes it for caught up. As a voter, it would use up a tolerated failure.
-    if let Request::Promote { id } = *request {
-        let survey = Survey::take(state_dir, None)?;
-        if survey.member(id).is_some_and(|it| !it.votes) && survey.report(id).is_none() {
-            let reason = format!("node {id} does not respond to this member: start it");
-            return Ok(Step::Waiting(reason));
-        }
-    }
+fn ask(state_dir: &Path, request: &Request) -> Result<Step, Failure> {
     let response = match client::ask(state_dir, request) {
         Err(AskError::Refused(error)) if error.contains("unknown variant") => {
             let error = "this node runs a release before 0.1.2, and read replicas need 0.1.2 or later on all members: upgrade and \
