@@ -20,6 +20,8 @@ use crate::status::Status;
 pub(crate) enum Command {
     Input(Input),
     Admin(Admin, SyncSender<Reply>),
+    #[cfg(feature = "replication")]
+    Change(Box<crate::node::Change>),
     Status(SyncSender<Status>),
     Isolate(bool),
     AcceptReloads(SyncSender<ReloadRequest>),

@@ -234,26 +234,33 @@ impl Handle {
         self.find_successor(Admin::HandOver(to, work))
     }
 
-    /// Advances a membership change by one step, and returns its progress. You can call this on any member. Repeat it until the change is
-    /// [done](Step::Done). An interrupted change can be resumed with the same call, even on another member.
-    ///
-    /// Start a new member with [`Start::Join`](crate::Start::Join). It catches up as a learner, and then becomes a voter.
+    /// Advances a membership change by one step, and returns its progress. Repeat it until the change is [done](Step::Done) or
+    /// [refused](Step::Refused).
     #[cfg(feature = "replication")]
+    #[deprecated(
+        since = "0.1.3",
+        note = "use `add_voter` or `remove_member`, which finish the change"
+    )]
     pub fn change_members(&self, change: MemberChange) -> Result<Step, Stopped> {
         self.step_of(Admin::ChangeMembers(change))
     }
 
-    /// As [`change_members`](Handle::change_members), to add a read replica that listens at `address`. It serves reads and forwards
-    /// commands, but stays a learner until you [promote](Handle::promote) it. The change is done when the new member has caught up, and is
-    /// refused while a member runs a release before 0.1.2.
+    /// As [`change_members`](Handle::change_members), to add a read replica that listens at `address`.
     #[cfg(feature = "replication")]
-    #[doc(alias = "read_replica")]
+    #[deprecated(
+        since = "0.1.3",
+        note = "use `add_read_replica`, which finishes the change"
+    )]
     pub fn add_learner(&self, id: NodeId, address: impl Into<String>) -> Result<Step, Stopped> {
         self.step_of(Admin::AddLearner(id, address.into()))
     }
 
     /// As [`change_members`](Handle::change_members), to make a read replica a voter.
     #[cfg(feature = "replication")]
+    #[deprecated(
+        since = "0.1.3",
+        note = "use `promote_member`, which finishes the change"
+    )]
     pub fn promote(&self, id: NodeId) -> Result<Step, Stopped> {
         self.step_of(Admin::Promote(id))
     }

@@ -48,7 +48,7 @@
 //! | to | use |
 //! |---|---|
 //! | keep the state in your own database | [`Storage`](raft_replica::Storage) |
-//! | add or remove a node | [`Handle::change_members`] |
+//! | add or remove a node | [`Handle::add_voter`] |
 //! | recover from a disaster | [`Replicated::backup`], [`restore`], [`recover()`] |
 //! | serve a key/value store to Redis clients | [`kv`] |
 //! | inspect a node, in this process or from another | [`Handle::status`], [`control`] |
@@ -186,13 +186,14 @@ pub use raft_replica::member::{
 };
 #[cfg(feature = "replication")]
 pub use raft_replica::member::{
-    CompactError, CompareError, CompareSchedule, Compared, ComparedMember, Comparison,
+    ChangeError, CompactError, CompareError, CompareSchedule, Compared, ComparedMember, Comparison,
     MemberChange, Step, Survivor,
 };
 pub use raft_replica::{At, StateMachine};
 #[cfg(feature = "replication")]
 pub use replicate::{
-    BackupError, MAX_COMMAND, Proposal, Replicated, recover, replicate, restore, salvage,
+    BackupError, MAX_COMMAND, PendingChange, Proposal, Replicated, recover, replicate, restore,
+    salvage,
 };
 pub use settings::{MAX_CLUSTER_NAME, Settings};
 pub use start::start;

@@ -30,7 +30,7 @@ pub struct Settings {
     /// instead of [`listen`](Settings::listen).
     pub peers: Vec<(NodeId, PeerAddress)>,
     /// The [`peers`](Settings::peers), or this node, that are or will be read replicas. They take no part in a bootstrap, so all nodes can
-    /// share one list of peers. This changes no role: only [`Handle::add_learner`](crate::Handle::add_learner) makes a node a read replica.
+    /// share one list of peers. This changes no role: only [`add_read_replica`](crate::Handle::add_read_replica) does.
     #[cfg(feature = "replication")]
     pub learners: Vec<NodeId>,
     /// Whether this is a single-node cluster. Such a node elects itself, so setting this on a node of a larger cluster would create a
@@ -167,7 +167,7 @@ impl Settings {
     /// |---|---|---|
     /// | [`Start::Auto`] | at every start. The node bootstraps, restarts or rejoins under its old id, as needed | a log, and all voters in [`peers`](Settings::peers) |
     /// | [`Start::Found`] | only at the very first start of an initial member, to bootstrap the cluster | the other initial members in `peers` |
-    /// | [`Start::Join`] | at any start of a node that is [added](crate::Handle::change_members) to a running cluster | a log, and a member in `peers` |
+    /// | [`Start::Join`] | at any start of a node that is [added](crate::Handle::add_voter) to a running cluster | a log, and a member in `peers` |
     /// | [`Start::Restart`] | at any later start. This is the default | the data directory |
     /// | [`Start::ReplaceVoters`] | for one start, to make this node and its `peers` the voters of a cluster without a log | that all nodes have stopped, because two voter lists in use at once could elect two leaders |
     ///

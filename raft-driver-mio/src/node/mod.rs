@@ -2,6 +2,8 @@
 //!
 //! Turns normally run on the node's thread. To save a wakeup, another thread may run one as a guest, but a guest never waits for the disk.
 
+#[cfg(feature = "replication")]
+mod changes;
 mod lanes;
 mod network;
 mod resolve;
@@ -31,6 +33,8 @@ use crate::status::Status;
 use crate::trace::Trace;
 use socket::SOCKET;
 
+#[cfg(feature = "replication")]
+pub(crate) use changes::Change;
 pub(crate) use lanes::{Lanes, StateThread};
 pub(crate) use network::Network;
 
@@ -74,6 +78,8 @@ pub(crate) struct LoopState {
     waiting: BTreeMap<Token, SyncSender<Reply>>,
     /// The same for clients of the control socket.
     waiting_clients: BTreeMap<Token, SyncSender<String>>,
+    #[cfg(feature = "replication")]
+    changes: changes::Changes,
     /// Where reload requests from the control socket go.
     reloader: Option<SyncSender<ReloadRequest>>,
     end: Option<Result<(), NodeError>>,
@@ -127,6 +133,10 @@ impl Driver {
         let mut has_more = self.serve_commands();
         self.serve_packets();
         self.process_outputs();
+        #[cfg(feature = "replication")]
+        if !self.turn.is_guest {
+            self.continue_changes(began.since_start());
+        }
         if self.turn.is_guest {
             has_more |= self.turn.is_unannounced;
         } else if let Some(mut control) = self.control.take() {
@@ -150,7 +160,10 @@ impl Driver {
             .timings
             .add(Instant::now().saturating_duration_since(began));
         has_more |= self.network.has_more(self.member.takes(Channel::Ordered));
-        (!has_more).then(|| self.network.endpoint.deadline().min(self.turn.due))
+        let due = self.network.endpoint.deadline().min(self.turn.due);
+        #[cfg(feature = "replication")]
+        let due = due.min(self.turn.changes.deadline());
+        (!has_more).then_some(due)
     }
 
     /// This needs no timer, because every heartbeat causes a turn. With half the interval, an early heartbeat is not skipped.
@@ -241,6 +254,8 @@ impl Driver {
                 }
                 Some(reply) => _ = handle.try_send(reply),
             },
+            #[cfg(feature = "replication")]
+            Command::Change(change) => self.turn.changes.queue.push_back(*change),
             Command::Status(reply) => {
                 self.process_outputs();
                 let _ = reply.try_send(self.status());

@@ -5,6 +5,7 @@ mod backup;
 mod calls;
 mod lock;
 mod machine;
+mod membership;
 mod promise;
 mod proposal;
 mod readers;
@@ -32,6 +33,8 @@ use promise::wait;
 
 pub use backup::BackupError;
 pub(crate) use machine::SharedLoop;
+pub use membership::PendingChange;
+pub(crate) use promise::Supplier;
 pub use proposal::Proposal;
 pub use recover::{recover, salvage};
 

@@ -5,11 +5,11 @@ use std::net::{Shutdown, TcpListener, TcpStream};
 use std::time::Duration;
 
 use raft_driver_mio::kv::{Server, Settings, Store, serve};
-use raft_driver_mio::{MemberChange, Replicated, Step, replicate};
+use raft_driver_mio::{Replicated, replicate};
 
 use super::linearizable::{History, check_under_faults};
 use crate::common::cluster::Cluster;
-use crate::common::wait_until;
+use crate::common::{PATIENCE, wait_until};
 
 struct Client(BufReader<TcpStream>);
 
@@ -278,12 +278,8 @@ fn watches_and_subscriptions_end_on_a_removed_member() {
     });
     subscriber.send("SUBSCRIBE news\r\n");
     while subscriber.response() != ":1" {}
-    let remove = MemberChange::Remove(members[2].0.id());
-    wait_until("the member is removed", || {
-        members
-            .iter()
-            .any(|(store, _)| matches!(store.change_members(remove.clone()), Ok(Step::Done)))
-    });
+    let removal = members[0].0.remove_member(members[2].0.id());
+    assert_eq!(removal.wait(PATIENCE), Ok(()));
     for response in [reader.response(), subscriber.response()] {
         assert!(response.starts_with("-TRYAGAIN this member"), "{response}");
     }

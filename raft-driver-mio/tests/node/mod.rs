@@ -13,7 +13,7 @@ mod kv;
 #[cfg(feature = "replication")]
 mod linearizable;
 #[cfg(feature = "replication")]
-mod members;
+pub(crate) mod members;
 #[cfg(all(feature = "cli", target_os = "linux"))]
 mod mistakes;
 #[cfg(feature = "replication")]

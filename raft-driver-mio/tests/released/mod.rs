@@ -9,6 +9,7 @@ mod names;
 mod packets;
 mod pages;
 mod start;
+mod steps;
 mod storage;
 mod tables;
 

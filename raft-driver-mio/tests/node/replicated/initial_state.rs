@@ -3,7 +3,7 @@
 use std::net::UdpSocket;
 
 use raft_driver_mio::raft_core::NodeId;
-use raft_driver_mio::{MemberChange, Settings, Start, Step, restore};
+use raft_driver_mio::{Settings, Start, restore};
 
 use super::*;
 
@@ -51,7 +51,7 @@ fn a_restart_and_a_new_member_continue_from_the_initial_state() {
     assert_eq!(jobs(&initial), [1, 2, 3]);
 
     let socket = UdpSocket::bind("127.0.0.1:0").expect("a port");
-    let address = socket.local_addr().expect("an address").to_string();
+    let address = socket.local_addr().expect("an address").into();
     let mut settings = Settings::new(
         "test",
         NodeId(2),
@@ -67,10 +67,7 @@ fn a_restart_and_a_new_member_continue_from_the_initial_state() {
         host.socket.local_addr().expect("an address").into(),
     )];
     let joined = replicate(settings, Jobs::<1>::default()).expect("a member");
-    wait_until("it is added", || {
-        let step = initial.change_members(MemberChange::Add(NodeId(2), address.clone()));
-        matches!(step, Ok(Step::Done))
-    });
+    assert_eq!(initial.add_voter(NodeId(2), address).wait(PATIENCE), Ok(()));
     assert_eq!(jobs(&joined), [1, 2, 3]);
 }
 

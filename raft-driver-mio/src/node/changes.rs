@@ -1,0 +1,114 @@
+//! Waits for membership changes on behalf of the application. A [`ChangePlan`] decides what to request; this only supplies the time.
+//!
+//! Changes run one at a time, in the order of their calls. A follower keeps only the leader's latest response, so two changes that ran
+//! side by side would discard each other's responses for ever.
+
+use std::collections::VecDeque;
+use std::sync::mpsc::{Receiver, sync_channel};
+use std::sync::{Arc, Mutex, PoisonError};
+use std::time::Duration;
+
+use raft_core::NodeId;
+use raft_replica::member::{ChangeError, ChangePlan, Reply};
+
+use super::Driver;
+use crate::clock::now;
+use crate::command::Command;
+use crate::replicate::Supplier;
+
+/// An unfinished change.
+#[derive(Debug)]
+pub(crate) struct Change {
+    plan: ChangePlan,
+    /// The member's reply to the latest request. It is late while the member writes its state file.
+    reply: Option<Receiver<Reply>>,
+    /// When the previous step began.
+    stepped: Option<Duration>,
+    /// A copy of [`ChangePlan::waits_for`] for the application.
+    waits_for: Arc<Mutex<String>>,
+    result: Supplier<Result<(), ChangeError>>,
+}
+
+impl Change {
+    pub(crate) fn new(
+        plan: ChangePlan,
+        waits_for: Arc<Mutex<String>>,
+        result: Supplier<Result<(), ChangeError>>,
+    ) -> Change {
+        Change {
+            plan,
+            reply: None,
+            stepped: None,
+            waits_for,
+            result,
+        }
+    }
+}
+
+#[derive(Default)]
+pub(super) struct Changes {
+    pub(super) queue: VecDeque<Change>,
+    next_step: Duration,
+}
+
+impl Changes {
+    /// When the next step is due.
+    pub(super) fn deadline(&self) -> Duration {
+        match self.queue.is_empty() {
+            true => Duration::MAX,
+            false => self.next_step,
+        }
+    }
+}
+
+impl Driver {
+    /// Takes a step of the oldest change, once per heartbeat interval.
+    pub(super) fn continue_changes(&mut self, now: Duration) {
+        let changes = &mut self.turn.changes;
+        if now < changes.deadline() {
+            return;
+        }
+        changes.next_step = now + self.member.settings().config.heartbeat_interval();
+        changes.queue.retain(|change| change.result.is_awaited());
+        let Some(mut change) = changes.queue.pop_front() else {
+            return;
+        };
+        let stepped = self.step(&mut change);
+        if stepped.is_err() || change.plan.is_done() {
+            return change.result.supply(stepped);
+        }
+        change.stepped = Some(now);
+        let waits_for = change.plan.waits_for().to_owned();
+        *change
+            .waits_for
+            .lock()
+            .unwrap_or_else(PoisonError::into_inner) = waits_for;
+        self.turn.changes.queue.push_front(change);
+    }
+
+    fn step(&mut self, change: &mut Change) -> Result<(), ChangeError> {
+        if change.reply.is_none() {
+            let (own, log) = (self.member.settings().config.id(), self.member.stats().log);
+            let responds = |id| self.has_responded(id, change.stepped);
+            let Some(request) = change.plan.next(own, log.as_ref(), responds)? else {
+                return Ok(());
+            };
+            let (sender, reply) = sync_channel(1);
+            change.reply = Some(reply);
+            self.execute(Command::Admin(request, sender));
+        }
+        if let Some(Ok(Reply::Step(step))) = change.reply.as_ref().map(Receiver::try_recv) {
+            change.reply = None;
+            change.plan.replied(step)?;
+        }
+        Ok(())
+    }
+
+    /// Whether a peer was heard after `since`. Followers do not talk to each other, so this also asks the peers for a sign of life.
+    fn has_responded(&mut self, id: NodeId, since: Option<Duration>) -> bool {
+        let endpoint = &mut self.network.endpoint;
+        endpoint.request_reports(now());
+        let heard = endpoint.peers().find(|peer| peer.id == id);
+        since.is_some() && heard.and_then(|peer| peer.last_received) >= since
+    }
+}
