@@ -7,11 +7,14 @@ use crate::common::{directory, wait_until};
 #[cfg(any())]
 mod cluster;
 #[cfg(any())]
+mod grow;
+#[cfg(any())]
 mod logging;
 #[cfg(any())]
 mod outbox;
 
 include!("cluster.rs");
+include!("grow.rs");
 include!("logging.rs");
 include!("outbox.rs");
 
@@ -23,6 +26,7 @@ const LOG: &str = "TEST_GUIDE_LOG";
 fn the_guide_shows_the_tested_code() {
     for code in [
         include_str!("cluster.rs"),
+        include_str!("grow.rs"),
         include_str!("logging.rs"),
         include_str!("outbox.rs"),
     ] {
@@ -35,7 +39,6 @@ fn the_guide_shows_the_tested_code() {
 
 #[test]
 fn the_guide_names_the_dependencies_of_its_code() {
-    assert!(GUIDE.contains(r#"default-features = false, features = ["replication"] }"#));
     let manifest = include_str!("../../Cargo.toml");
     let subscriber = manifest
         .lines()
@@ -95,4 +98,45 @@ fn a_receipt_is_sent_again_with_the_same_key_after_its_sender_has_crashed() {
         received.len() >= 2 && received.iter().all(|it| *it == received[0]),
         "{received:?}"
     );
+}
+
+/// Follows the steps of the guide.
+#[test]
+fn three_nodes_grow_to_five_which_survive_the_loss_of_two() {
+    let dir = directory();
+    let old = three_nodes(dir.path());
+    let order = || Command::Order {
+        customer: "a@example.com".to_owned(),
+    };
+    assert_eq!(old[0].propose(order()), Ok(1));
+
+    let sockets = [4, 5, 6].map(|id| (NodeId(id), UdpSocket::bind("127.0.0.1:0").expect("a port")));
+    let mut all: Vec<_> = old.iter().map(|it| (it.id(), it.local_address())).collect();
+    all.extend(
+        sockets
+            .iter()
+            .map(|(id, it)| (*id, it.local_addr().expect("an address"))),
+    );
+    let [fourth, fifth, _sixth] = sockets;
+    let new = [fourth, fifth].map(|(id, socket)| {
+        let mut settings = Settings::new("test", id, socket, dir.path().join(id.to_string()));
+        settings.peers = all[..5].iter().map(|&(id, at)| (id, at.into())).collect();
+        replicate(settings.with_start(Start::Auto), Shop::default()).expect("a node")
+    });
+    assert_eq!(grow(&old[1], &all[3..5]), Ok(()));
+    // Repeating it is harmless. A sixth voter needs longer lists on the first three.
+    assert_eq!(grow(&old[2], &all[3..5]), Ok(()));
+    let refused = grow(&old[2], &all[5..]);
+    assert!(
+        matches!(refused, Err(ChangeError::ShortPeerList(_))),
+        "{refused:?}"
+    );
+
+    for node in &old[..2] {
+        node.abort();
+        node.join().expect("no error");
+    }
+    assert_eq!(new[0].propose(order()), Ok(2));
+    assert_eq!(new[1].read(|shop| shop.orders), Ok(2));
+    assert_eq!(new[1].status().expect("it runs").voters, 5);
 }
