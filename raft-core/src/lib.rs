@@ -2,12 +2,21 @@
 //!
 //! Use this crate to run Raft on your own clock, storage and network. It implements leader election, log replication, snapshots,
 //! membership changes and leader leases. It performs no I/O, so it runs in any runtime, on a microcontroller and in a browser, and the
-//! tests simulate, fuzz and model-check the same code that ships. If you want storage and networking included, use `raft-driver-mio`.
+//! tests simulate, fuzz and model-check the same code that ships.
+//!
+//! This crate is for authors of drivers. To replicate an application, implement one of these traits, and run it with
+//! `raft_driver_mio::replicate`, which includes storage and networking:
+//!
+//! | your state is | implement, from `raft-replica` |
+//! |---|---|
+//! | in memory | `StateMachine` |
+//! | in a transactional database, such as SQLite | `Database` |
+//! | in other files | `StateMachine` and `Storage` |
+//!
+//! # For authors of drivers
 //!
 //! Your code, called the *driver*, passes messages and proposals to a [`Node`], and executes what [`Node::next`] returns. The core tracks
 //! only the index and term of each entry. The driver stores their content, for example in a [`MemoryLog`].
-//!
-//! # Example
 //!
 //! This is a complete driver, except for the functions that write files, send and receive. [`Node::restore_with_log`] creates the node.
 //!
@@ -65,8 +74,8 @@
 //! ```
 //!
 //! [`Node`] orders the actions, sets the timers and computes the lease. It handles expired timers before messages, so a flood of messages
-//! cannot stop heartbeats. `examples/threads.rs` runs a three-node cluster with this loop, and `docs/embedding.md` also shows a node that
-//! only elects leaders.
+//! cannot stop heartbeats. `examples/threads.rs` runs a three-node cluster with this loop, and `docs/embedding.md` explains snapshots and
+//! membership changes.
 //!
 //! # The driver's contract
 //!

@@ -43,18 +43,32 @@
 //!
 //! [`Replicated`] also has async methods for any runtime. Nodes on different hosts need a shared key: see [`Keyring`].
 //!
-//! # Other uses
+//! # Choose a trait
+//!
+//! | your state is | implement | pass to [`replicate()`] |
+//! |---|---|---|
+//! | in memory | [`StateMachine`], with `Clone` and serde's traits | the state |
+//! | in a transactional database, such as SQLite | [`Database`](raft_replica::Database) | the database, in an [`OnDisk`](raft_replica::OnDisk) |
+//! | in other files | [`StateMachine`] and [`Storage`](raft_replica::Storage) | the state |
+//!
+//! The front page of [`raft_replica`] explains how to keep `apply` deterministic, and how to change your types later. `raft-driver-sim`
+//! tests all three kinds under simulated faults.
+//!
+//! # Run a cluster
 //!
 //! | to | use |
 //! |---|---|
-//! | keep the state in your own database | [`Storage`](raft_replica::Storage) |
-//! | add or remove a node | [`Handle::add_voter`] |
+//! | configure and start a node | [`Settings`], [`Settings::with_start`] |
+//! | write and read | [`Replicated::propose`], [`Replicated::read`] |
+//! | add, remove or replace a node | [`Handle::add_voter`], [`Handle::remove_member`], [`Handle::replace_member`] |
+//! | add a node that does not vote | [`Handle::add_read_replica`], [`Handle::promote_member`] |
+//! | find a member whose state differs | [`Replicated::compare`] |
+//! | stop a node | [`Handle::shutdown`], [`Handle::join`] |
 //! | recover from a disaster | [`Replicated::backup`], [`restore`], [`recover()`] |
-//! | serve a key/value store to Redis clients | [`kv`] |
 //! | inspect a node, in this process or from another | [`Handle::status`], [`control`] |
 //! | export metrics to Prometheus | [`Handle::metrics`] |
+//! | serve a key/value store to Redis clients | [`kv`] |
 //! | elect a leader without replicating anything | [`start()`], described below |
-//! | supply your own transport, storage or event loop | [`raft_replica::member`] |
 //!
 //! # Leader election
 //!
@@ -121,7 +135,7 @@
 //! has lost its directory may have forgotten a vote, so it must either rejoin with [`Start::Auto`] or get a new id.
 //!
 //! Datagrams are sent only to addresses that are configured, recorded in the log or announced by a peer. They are encrypted and
-//! authenticated with the shared key ([`Transport`]). A node without a key must listen on loopback, unless [`Settings::insecure`] is set.
+//! authenticated with the shared key. A node without a key must listen on loopback, unless [`Settings::insecure`] is set.
 //!
 //! All nodes need the same timing and the same initial voters. Datagrams from a node that disagrees are dropped, and counted in
 //! [`Status::dropped`].
@@ -136,6 +150,16 @@
 //! | `cli` (default) | the `raft` binary, and all of the above |
 //!
 //! Set `default-features = false` to leave out the binary's dependencies. Leader election needs no feature.
+//!
+//! # For authors of drivers
+//!
+//! An application needs none of these. They are for code that runs a node in its own event loop.
+//!
+//! | to | use |
+//! |---|---|
+//! | run a complete node on your own transport, storage or runtime | [`raft_replica::member`], optionally with [`raft_net`] |
+//! | store the term and vote of a bare [`raft_core`] node | [`Store`], [`Identity`], [`MAX_TERM`] |
+//! | encrypt and authenticate its messages | [`Transport`], [`Opened`], [`DropReason`], [`TimingDigest`], [`MAX_DATAGRAM`] |
 
 mod address;
 mod clock;

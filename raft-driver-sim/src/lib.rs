@@ -1,5 +1,11 @@
 //! Test your replicated state machine in a simulated Raft cluster, under crashes, lost writes and network faults.
 //!
+//! | your state is | it implements | test it with |
+//! |---|---|---|
+//! | in memory | [`StateMachine`](raft_replica::StateMachine) | [`check`] |
+//! | in a transactional database, such as SQLite | [`Database`](raft_replica::Database) | [`check_database`] |
+//! | in other files | [`Storage`](raft_replica::Storage) | [`check_on_disk`] |
+//!
 //! Give [`check`] an initial state, a function that generates random commands, and a range of seeds. For each seed it runs a cluster in
 //! simulated time, injects faults, and verifies that all replicas reach the same state, that each command is applied exactly once, and
 //! that the results are linearizable.
@@ -32,10 +38,12 @@
 //! The simulation is deterministic: a seed produces the same run on any machine, so even a rare failure can be reproduced. A
 //! [`CheckFailure`] contains a recording of the failed run, which [`timeline`] can draw as an interactive HTML page.
 //!
-//! Use [`check_on_disk`] for a state machine that stores its own state on disk. [`check_every_fault`] replaces random faults with a
-//! systematic search, which injects each kind of fault at each point of a few short scenarios. To script faults yourself, use [`cluster`].
+//! [`check_every_fault`] replaces random faults with a systematic search, which injects each kind of fault at each point of a few short
+//! scenarios.
 //!
-//! # Simulating the Raft core alone
+//! # For authors of drivers, and of Raft itself
+//!
+//! An application needs none of the remaining items. [`cluster`] runs complete nodes under faults that you script yourself.
 //!
 //! A [`World`] runs [`raft_core`] nodes without an application. Its network delays, drops, duplicates and reorders messages, and links
 //! can be cut in one direction. Disks lose unsynced writes, clocks drift and stop, and a node can crash between any two actions. Raft's

@@ -1,5 +1,16 @@
 //! Connects the [`Member`](raft_replica::member::Member)s of a Raft cluster over one UDP port each, with encryption, authentication and
-//! replay protection. Use it to run a member in your own event loop; `raft-driver-mio` already includes it.
+//! replay protection.
+//!
+//! This crate is for authors of drivers. To replicate an application, implement one of these traits, and run it with
+//! `raft_driver_mio::replicate`, which includes this transport:
+//!
+//! | your state is | implement, from `raft-replica` |
+//! |---|---|
+//! | in memory | [`StateMachine`](raft_replica::StateMachine) |
+//! | in a transactional database, such as SQLite | [`Database`](raft_replica::Database) |
+//! | in other files | [`StateMachine`](raft_replica::StateMachine) and [`Storage`](raft_replica::Storage) |
+//!
+//! # For authors of drivers
 //!
 //! Votes and heartbeats travel as single datagrams. Entries and snapshots travel over QUIC streams, which need the `quic` feature. The
 //! crate performs no I/O: your code, the *driver*, supplies the socket, the time and random numbers.

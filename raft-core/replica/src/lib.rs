@@ -1,7 +1,16 @@
 //! Replicates your state machine with Raft. This crate adds to [`raft_core`] everything else that a node needs: log and snapshot
 //! storage, exactly-once commands and linearizable reads. It performs no I/O, so the same code runs in production and in a simulator.
 //!
-//! Implement [`StateMachine`] for your state. Every member applies the same commands in the same order:
+//! Implement one of three traits, and run it with `raft_driver_mio::replicate`. An application needs little else from this crate; the rest
+//! is [for authors of drivers](#for-authors-of-drivers).
+//!
+//! | your state is | implement | test it with `raft_driver_sim::` |
+//! |---|---|---|
+//! | in memory | [`StateMachine`], with `Clone` and serde's traits | `check` |
+//! | in a transactional database, such as SQLite | [`Database`], and wrap it in [`OnDisk`] | `check_database` |
+//! | in other files | [`StateMachine`] and [`Storage`] | `check_on_disk` |
+//!
+//! Every member applies the same commands in the same order:
 //!
 //! ```
 //! use std::collections::BTreeMap;
@@ -23,68 +32,13 @@
 //! }
 //! ```
 //!
-//! Then run it with `raft_driver_mio::replicate`, or drive a [`member`] from your own event loop.
-//!
 //! `apply` must be deterministic, or the members diverge. It must not read a clock, a file or a random generator; [`At`] provides a
-//! time and a random seed from the log instead. It must not depend on the iteration order of a `HashMap` either. Test this with
-//! `raft_driver_sim::check`, which runs your state machine in a simulated cluster under faults. Running members also
-//! [compare](member::Admin::Compare) their states.
-//!
-//! # From a command to its result
-//!
-//! A [`Session`] numbers a client's commands, and retries them until their results (*answers* in the API) arrive. The leader adds
-//! entry metadata, a [`Stamp`], and proposes them. Each member's [`Replica`] applies every command once, however often it was proposed:
-//!
-//! ```
-//! # use raft_core::{LogIndex, LogPosition, Term};
-//! # use raft_replica::{At, Replica, Session, StateMachine, Stamp};
-//! # #[derive(Clone, Default, serde::Serialize, serde::Deserialize)]
-//! # struct Count(u64);
-//! # impl StateMachine for Count {
-//! #     type Command = u64;
-//! #     type Answer = u64;
-//! #     fn apply(&mut self, by: u64, _: &At) -> u64 { self.0 += by; self.0 }
-//! # }
-//! let mut replica = Replica::open(Count::default())?;
-//! let mut session = Session::<Count>::new(None, 0x5eed);
-//! let ticket = session.submit(5);
-//! let mut index = 0;
-//! // The first request opens the session, and the second carries the command.
-//! while let Some(request) = session.request() {
-//!     let entry = Stamp::default().entry(&request);
-//!     // A driver would propose the entry. Here it is applied twice, as after a retry.
-//!     for _ in 0..2 {
-//!         index += 1;
-//!         let position = LogPosition { term: Term(1), index: LogIndex(index) };
-//!         session.receive(&replica.apply(position, &entry)?);
-//!     }
-//! }
-//! assert_eq!(session.answer(ticket), Some(Ok(5)));
-//! assert_eq!(replica.state().0, 5);
-//! # Ok::<(), Box<dyn std::error::Error>>(())
-//! ```
-//!
-//! A client that times out calls [`Session::give_up`], which reports either that the command will never run or that it may have run.
-//! In the second case, the client can ask again later with its ticket, or [abandon](Session::abandon) the command to stop the retries.
-//!
-//! A [`Caller`] wraps a member's session. It decides when to send and retry requests, keeps commands in order, and limits their size.
-//! The members cache a session's latest results, in memory and in snapshots. A `Caller` releases them when it becomes idle or its
-//! member restarts. Any session expires after an idle hour.
-//!
-//! A `Caller` also sends only as many commands at a time as have 16 MiB of results, judged by the latest ones. That prediction can be
-//! wrong, so it never sends more than 4,096, or 1,024 to a database, and only 256 at the start of a burst. All but the last number scale
-//! with [`Limits::backlog`](member::Limits::backlog). A single result has no limit, so keep results well below 1 MiB.
-//!
-//! # Images
-//!
-//! An *image* is the content of a snapshot: the serialized state machine and its sessions. [`Replica::image`] returns quickly, and the
-//! image can then be written on another thread while the replica keeps applying entries. Each chunk has a checksum, so an interrupted
-//! transfer can resume at [`checked_length`].
-//!
-//! A state machine that implements `Clone` and serde's traits is kept in memory, and gets images automatically. One that keeps its
-//! state on disk implements [`Storage`].
+//! time and a random seed from the log instead. It must not depend on the iteration order of a `HashMap` either. The checks above
+//! find such mistakes in a simulated cluster under faults, and running members [compare](member::Admin::Compare) their states.
 //!
 //! # Types
+//!
+//! A command's result is called its *answer* in the API, and the serialized state in a snapshot is called an *image*.
 //!
 //! A value is stored only if it deserializes to an equal value, judged by what its `Serialize` implementation emits.
 //! `raft_driver_sim::check` finds the types that fail. These need care:
@@ -133,6 +87,68 @@
 //! Every member would panic at the same entry, and again after each restart. So [`Replica::apply`] catches the panic and stops the
 //! replica. [`ApplyError::Panicked`] contains the command: save it to a file to reproduce the bug, fix `apply`, and restart the
 //! members. A binary built with `panic = "abort"` exits before the command can be saved.
+//!
+//! # For authors of drivers
+//!
+//! A *driver* performs a node's I/O. You need these items only to write your own.
+//!
+//! | to | use |
+//! |---|---|
+//! | run a complete node in your own event loop | [`member`], starting with [`member::Inline`] |
+//! | supply its file I/O | [`files::Dir`], which `raft-files` implements for Unix |
+//! | add exactly-once commands to a bare [`raft_core`] node | [`Replica`], [`Session`], [`Caller`], [`Stamp`] |
+//! | store the log of such a node | [`log`] |
+//!
+//! ## From a command to its result
+//!
+//! A [`Session`] numbers a client's commands, and retries them until their results arrive. The leader adds
+//! entry metadata, a [`Stamp`], and proposes them. Each member's [`Replica`] applies every command once, however often it was proposed:
+//!
+//! ```
+//! # use raft_core::{LogIndex, LogPosition, Term};
+//! # use raft_replica::{At, Replica, Session, StateMachine, Stamp};
+//! # #[derive(Clone, Default, serde::Serialize, serde::Deserialize)]
+//! # struct Count(u64);
+//! # impl StateMachine for Count {
+//! #     type Command = u64;
+//! #     type Answer = u64;
+//! #     fn apply(&mut self, by: u64, _: &At) -> u64 { self.0 += by; self.0 }
+//! # }
+//! let mut replica = Replica::open(Count::default())?;
+//! let mut session = Session::<Count>::new(None, 0x5eed);
+//! let ticket = session.submit(5);
+//! let mut index = 0;
+//! // The first request opens the session, and the second carries the command.
+//! while let Some(request) = session.request() {
+//!     let entry = Stamp::default().entry(&request);
+//!     // A driver would propose the entry. Here it is applied twice, as after a retry.
+//!     for _ in 0..2 {
+//!         index += 1;
+//!         let position = LogPosition { term: Term(1), index: LogIndex(index) };
+//!         session.receive(&replica.apply(position, &entry)?);
+//!     }
+//! }
+//! assert_eq!(session.answer(ticket), Some(Ok(5)));
+//! assert_eq!(replica.state().0, 5);
+//! # Ok::<(), Box<dyn std::error::Error>>(())
+//! ```
+//!
+//! A client that times out calls [`Session::give_up`], which reports either that the command will never run or that it may have run.
+//! In the second case, the client can ask again later with its ticket, or [abandon](Session::abandon) the command to stop the retries.
+//!
+//! A [`Caller`] wraps a member's session. It decides when to send and retry requests, keeps commands in order, and limits their size.
+//! The members cache a session's latest results, in memory and in snapshots. A `Caller` releases them when it becomes idle or its
+//! member restarts. Any session expires after an idle hour.
+//!
+//! A `Caller` also sends only as many commands at a time as have 16 MiB of results, judged by the latest ones. That prediction can be
+//! wrong, so it never sends more than 4,096, or 1,024 to a database, and only 256 at the start of a burst. All but the last number scale
+//! with [`Limits::backlog`](member::Limits::backlog). A single result has no limit, so keep results well below 1 MiB.
+//!
+//! ## Images
+//!
+//! An *image* is the content of a snapshot: the serialized state machine and its sessions. [`Replica::image`] returns quickly, and the
+//! image can then be written on another thread while the replica keeps applying entries. Each chunk has a checksum, so an interrupted
+//! transfer can resume at [`checked_length`].
 
 mod caller;
 mod database;

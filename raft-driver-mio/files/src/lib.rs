@@ -1,5 +1,16 @@
 //! Unix file I/O for a Raft member that runs in your own event loop or runtime.
 //!
+//! This crate is for authors of drivers. To replicate an application, implement one of these traits, and run it with
+//! `raft_driver_mio::replicate`, which includes this crate:
+//!
+//! | your state is | implement, from `raft-replica` |
+//! |---|---|
+//! | in memory | [`StateMachine`](raft_replica::StateMachine) |
+//! | in a transactional database, such as SQLite | [`Database`](raft_replica::Database) |
+//! | in other files | [`StateMachine`](raft_replica::StateMachine) and [`Storage`](raft_replica::Storage) |
+//!
+//! # For authors of drivers
+//!
 //! [`StateDir`] locks a data directory and implements [`Dir`], the trait through which a [`raft_replica`] member reads and writes its
 //! files. The member decides what to write and when to sync; this crate only makes the system calls.
 //!
@@ -36,8 +47,7 @@
 //! ```
 //!
 //! Your loop then passes packets to [`Inline::handle`](raft_replica::member::Inline::handle), and executes the outputs of
-//! [`Inline::next`](raft_replica::member::Inline::next). The examples `tokio` and `one_thread` are complete programs. If you do not need
-//! your own loop or transport, use `raft-driver-mio` instead.
+//! [`Inline::next`](raft_replica::member::Inline::next). The examples `tokio` and `one_thread` are complete programs.
 
 mod descriptors;
 mod owner;
