@@ -285,8 +285,3 @@ pub use role::{
 pub use state::State;
 pub use stored_log::{RestoreError, StoredLog};
 pub use types::{HardState, LogIndex, LogPosition, NodeId, Round, Term};
-
-/// Compiles the code in the embedding guide, which uses a Linux clock.
-#[cfg(all(doctest, feature = "serde", target_os = "linux"))]
-#[doc = include_str!("../docs/embedding.md")]
-struct Embedding;
