@@ -8,6 +8,7 @@ use std::sync::{Arc, OnceLock, Weak};
 
 use mio::Waker;
 use raft_core::NodeId;
+use raft_files::StateDir;
 use raft_replica::member::{Admin, Done, Input, Reply, Token};
 
 use crate::address::PeerAddress;
@@ -75,6 +76,7 @@ pub(crate) struct Requests {
     pub(crate) wakeup: Arc<Wakeup>,
     /// Whether a shutdown was requested. The node's thread may be slow to notice, and no command must be accepted meanwhile.
     pub(crate) is_stopping: Arc<AtomicBool>,
+    pub(crate) dir: Weak<StateDir>,
 }
 
 impl Requests {
@@ -88,7 +90,15 @@ impl Requests {
             commands,
             wakeup,
             is_stopping: Arc::default(),
+            dir: Weak::new(),
         }
+    }
+
+    /// Sends a request to stop. A node that has stopped needs none.
+    pub(crate) fn stop(&self, request: Admin) {
+        // The node's own thread may be the one that waits.
+        self.dir.upgrade().inspect(|dir| dir.stop_waiting());
+        let _ = self.send(request.into());
     }
 
     pub(crate) fn send(&self, command: Command) -> Result<(), Stopped> {

@@ -348,14 +348,13 @@ impl Handle {
             .requests
             .is_stopping
             .store(true, Ordering::SeqCst);
-        // A node that has stopped needs no command.
-        let _ = self.send(Admin::ShutDown(work).into());
+        self.inner.requests.stop(Admin::ShutDown(work));
     }
 
     /// Stops the node as a crash would, without transferring leadership or finishing commands. The state machine completes the entry that
     /// it is applying and saves its state, and leaves later entries to the next start.
     pub fn abort(&self) {
-        let _ = self.send(Admin::Abort.into());
+        self.inner.requests.stop(Admin::Abort);
     }
 
     /// Waits until the node has stopped, and has released its data directory and its socket.
@@ -414,7 +413,7 @@ impl Handle {
 
 impl Drop for Inner {
     fn drop(&mut self) {
-        let _ = self.requests.send(Admin::Abort.into());
+        self.requests.stop(Admin::Abort);
     }
 }
 

@@ -75,7 +75,8 @@ pub(crate) fn start_with<T>(
     let poll = Poll::new().map_err(system("epoll"))?;
     let waker = Arc::new(Waker::new(poll.registry(), WAKER).map_err(system("a waker"))?);
     let (sender, commands) = channel();
-    let requests = Requests::new(sender, Arc::clone(&waker));
+    let mut requests = Requests::new(sender, Arc::clone(&waker));
+    requests.dir = Arc::downgrade(&dir);
     let (opened, more) = open(
         settings.of_member(config.clone(), listen),
         Arc::clone(&dir),

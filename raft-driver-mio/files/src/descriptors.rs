@@ -6,13 +6,14 @@
 use std::fs::File;
 use std::io;
 use std::path::{Path, PathBuf};
+use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use rustix::io::Errno;
 
-/// Enough for a vote, a new segment and a snapshot at the same time.
-const RESERVED: usize = 6;
+/// More than the lanes of a member open at the same time, so that they never wait for each other.
+const RESERVED: usize = 12;
 const RETRY_INTERVAL: Duration = Duration::from_millis(20);
 
 #[derive(Debug)]
@@ -20,6 +21,7 @@ pub(crate) struct Reserve {
     directory: PathBuf,
     /// Each is opened by itself, because closing a duplicate would not count against the host's limit. `None` once it is closed.
     files: Mutex<Option<Vec<File>>>,
+    may_wait: AtomicBool,
 }
 
 impl Reserve {
@@ -28,6 +30,7 @@ impl Reserve {
         Ok(Arc::new(Reserve {
             directory: directory.to_owned(),
             files: Mutex::new(Some(files?)),
+            may_wait: true.into(),
         }))
     }
 
@@ -35,7 +38,7 @@ impl Reserve {
         self.files.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Repeats `call` until it has found a descriptor, or the reserve is closed. Drop the [`Refill`] after that descriptor.
+    /// Repeats `call` until it has found a descriptor, or must not wait. Drop the [`Refill`] after that descriptor.
     pub(crate) fn open<T>(
         self: &Arc<Self>,
         mut call: impl FnMut() -> io::Result<T>,
@@ -46,14 +49,25 @@ impl Reserve {
                 Err(error) if is_shortage(&error) => error,
                 result => return result.map(|it| (it, refill)),
             };
-            let spare = self.files().as_mut().ok_or(error)?.pop();
-            if spare.is_none() {
-                std::thread::sleep(RETRY_INTERVAL);
+            let spare = self.files().as_mut().and_then(Vec::pop);
+            match spare {
+                Some(file) => drop(file),
+                None if self.may_wait.load(Relaxed) => std::thread::sleep(RETRY_INTERVAL),
+                None => return Err(error),
             }
         }
     }
 
+    pub(crate) fn is_in_use(&self) -> bool {
+        self.files().as_ref().is_none_or(|it| it.len() < RESERVED)
+    }
+
+    pub(crate) fn stop_waiting(&self) {
+        self.may_wait.store(false, Relaxed);
+    }
+
     pub(crate) fn close(&self) {
+        self.stop_waiting();
         *self.files() = None;
     }
 }
@@ -83,7 +97,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_call_outlasts_the_reserve_until_the_directory_is_closed() {
+    fn a_call_outlasts_the_reserve_until_the_member_stops() {
         let root = tempfile::tempdir().unwrap();
         let reserve = Reserve::new(root.path()).unwrap();
         let mut results = vec![Ok(7)];
@@ -92,7 +106,7 @@ mod tests {
         assert_eq!(opened.unwrap().0, 7);
         assert_eq!(reserve.files().as_ref().unwrap().len(), RESERVED);
 
-        reserve.close();
+        reserve.stop_waiting();
         let opened = reserve.open(|| io::Result::<()>::Err(Errno::MFILE.into()));
         assert!(is_shortage(&opened.unwrap_err()));
     }

@@ -134,6 +134,11 @@ impl StateDir {
         self.owner
     }
 
+    /// From now on, a call fails instead of waiting for a free file descriptor. Call this when the member is told to stop.
+    pub fn stop_waiting(&self) {
+        self.descriptors.stop_waiting();
+    }
+
     /// Releases the lock. After this, a thread that is still writing a snapshot can neither open nor rename a file.
     pub fn close(&self) {
         self.descriptors.close();
@@ -221,6 +226,10 @@ impl Dir for StateDir {
     fn sync(&self, folder: &str) -> io::Result<()> {
         let sync = || sync_folder(&self.path(folder));
         self.descriptors.open(sync).map(drop)
+    }
+
+    fn is_short_of_descriptors(&self) -> bool {
+        self.descriptors.is_in_use()
     }
 
     fn free(&self) -> io::Result<u64> {

@@ -27,7 +27,11 @@ fn files_are_written_while_something_takes_every_free_descriptor() {
     let mut leaked = Vec::new();
     for vote in 0..50 {
         leaked.extend(iter::from_fn(|| fs::File::open(&path).ok()));
-        dir.create("new").unwrap().write_at(0, &[vote]).unwrap();
+        let file = dir.create("new").unwrap();
+        file.write_at(0, &[vote]).unwrap();
+        assert!(dir.is_short_of_descriptors());
+        drop(file);
+        assert!(!dir.is_short_of_descriptors());
         dir.rename("new", "vote").unwrap();
         dir.sync("").unwrap();
         assert!(dir.list("").unwrap().contains(&"vote".to_owned()));

@@ -31,6 +31,10 @@ pub trait Dir: Debug + Send + Sync {
     fn sync(&self, folder: &str) -> io::Result<()>;
     /// The free space in bytes, or `u64::MAX` if it is unknown.
     fn free(&self) -> io::Result<u64>;
+    /// Whether file descriptors are short, so that the member should keep no more files open than it needs.
+    fn is_short_of_descriptors(&self) -> bool {
+        false
+    }
 }
 
 /// An open file of a [`Dir`].

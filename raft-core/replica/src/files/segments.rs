@@ -248,7 +248,8 @@ impl Files for SegmentFiles {
 
     fn remove(&mut self, number: u64) -> io::Result<()> {
         // An open file keeps its blocks, so keep it open only if the sync of the folder cannot need them.
-        if self.removed.len() < MAX_REMOVED && self.limit > 0 && self.dir.free()? / 2 > self.limit {
+        let may_open = self.removed.len() < MAX_REMOVED && !self.dir.is_short_of_descriptors();
+        if may_open && self.limit > 0 && self.dir.free()? / 2 > self.limit {
             self.removed.extend(self.dir.open(&name(number)));
         }
         self.dir.remove(&name(number)).or_else(unless_gone)?;
