@@ -15,6 +15,8 @@ use super::compaction::Attempt;
 use crate::member::context::Context;
 use crate::member::markers::Marker;
 use crate::member::replication::log::Log;
+use crate::member::space::Space;
+use crate::member::space::policy::Level;
 
 /// The tail is this fraction of [`Limits::log`](crate::member::Limits::log).
 const TAIL_DIVISOR: u64 = 8;
@@ -24,19 +26,6 @@ const SPANS_PER_TAIL: u64 = 8;
 const DELETION_INTERVAL: Duration = Duration::from_secs(1);
 /// How long followers get to fetch the entries before a new snapshot when space is short.
 const GRACE_PERIOD: Duration = Duration::from_secs(1);
-
-/// After the state has shrunk, for how many election timeouts entries stay for a follower that makes no progress.
-const STALL_TIMEOUTS: u32 = 10;
-
-/// What the followers need from the log.
-pub(super) struct Followers {
-    /// The last entry that each one has, or will have with its snapshot.
-    pub(super) positions: Vec<LogIndex>,
-    /// How many chunks of snapshots they have been sent.
-    pub(super) chunks: u64,
-    /// Whether one may have no space for the entries, and so must get the smaller snapshot.
-    pub(super) is_any_full: bool,
-}
 
 /// Why no entry before the newest snapshot should stay.
 #[derive(Clone, Copy, PartialEq)]
@@ -62,8 +51,6 @@ pub(super) struct Retention {
     interval: u64,
     longest_interval: u64,
     release: Option<Release>,
-    /// The position of the slowest follower and the count of chunks, and when either last changed.
-    progress: ((LogIndex, u64), Duration),
     /// The latest snapshot before which all log files were deleted.
     emptied: LogIndex,
     next_deletion: Duration,
@@ -143,18 +130,22 @@ impl Retention {
         self.emptied < self.snapshot
     }
 
-    /// Deletes the entries that need not stay.
+    /// Deletes the entries that need not stay. `followers` returns the last entry that each follower has, or will have with its snapshot.
     pub(super) fn trim(
         &mut self,
         cx: &mut Context,
         log: &mut Log,
-        is_space_short: bool,
-        followers: impl Fn(&Context) -> Followers,
+        space: &Space,
+        followers: impl Fn(&Context) -> Vec<LogIndex>,
     ) {
         let (snapshot, tail) = (self.snapshot, self.tail);
         let base = cx.state().log().map_or(snapshot, |log| log.base().index);
-        let is_urgent =
-            is_space_short || self.release == Some(Release::Demanded) || self.unreadable > base;
+        let is_urgent = match self.release {
+            _ if space.level() >= Level::Compact || self.unreadable > base => true,
+            // A full follower may have no space for the entries, and must get the smaller snapshot.
+            Some(Release::Shrunk) => space.peers.is_any_full(),
+            release => release == Some(Release::Demanded),
+        };
         let should_empty = is_urgent || self.release.is_some();
         let is_due = tail > base && self.next_deletion <= cx.now;
         if !self.keeps_any() || !should_empty && !is_due {
@@ -162,15 +153,14 @@ impl Retention {
         }
         self.next_deletion = cx.now + DELETION_INTERVAL;
         let oldest = self.intervals.front().map_or(tail, |it| it.after).max(base);
-        let followers = followers(cx);
-        let needed = (followers.positions.into_iter())
+        let needed = followers(cx)
+            .into_iter()
             .filter(|index| *index >= oldest)
             .fold(snapshot, LogIndex::min);
         if needed == snapshot {
             self.longest_interval = self.interval;
         }
-        let stops_waiting = self.is_stalled(cx, (needed, followers.chunks))
-            || (is_urgent || followers.is_any_full) && cx.since(self.written_at) >= GRACE_PERIOD;
+        let stops_waiting = is_urgent && cx.since(self.written_at) >= GRACE_PERIOD;
         let empties = should_empty && (needed == snapshot || stops_waiting);
         let index = if empties { snapshot } else { tail.min(needed) };
         let term = cx.state().log().and_then(|log| log.term_at(index));
@@ -190,12 +180,5 @@ impl Retention {
             log.delete(through, members, empties);
             log.measure_again();
         }
-    }
-
-    fn is_stalled(&mut self, cx: &Context, progress: (LogIndex, u64)) -> bool {
-        if self.progress.0 != progress {
-            self.progress = (progress, cx.now);
-        }
-        cx.since(self.progress.1) >= STALL_TIMEOUTS * cx.election_timeout()
     }
 }

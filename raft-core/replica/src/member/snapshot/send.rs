@@ -28,8 +28,6 @@ pub(crate) struct Sender {
     attempts: u64,
     /// How many sent snapshots are being verified.
     verifying: usize,
-    /// How many chunks have been sent.
-    pub(super) chunks: u64,
 }
 
 struct Upload {
@@ -294,7 +292,6 @@ impl Sender {
             if !chunk.is_empty() {
                 *offset += chunk.len() as u64;
                 *step = Step::ReadChunk;
-                self.chunks += 1;
                 return links.send(cx, *to, Packet::Bulk(chunk));
             }
             upload.state = State::Pinned;
