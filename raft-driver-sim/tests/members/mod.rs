@@ -84,6 +84,7 @@ scripts! {
     a_permanent_voter_returns_after_a_recovery_without_it: "recovery-with-a-vacant-id",
     a_leader_accepts_only_what_a_smaller_follower_can_store: "unequal-disks",
     a_replaced_node_notices_that_its_quota_is_gone: "replacement-after-a-quota",
+    a_database_without_a_hint_is_exported_again_for_a_full_follower: "full-follower-without-hint",
     overload_starves_the_clients_of_no_member: "overload",
 }
 

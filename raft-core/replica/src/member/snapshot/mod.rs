@@ -49,7 +49,7 @@ use missing::ExportSearch;
 use on_demand::Demands;
 use pruning::Pruning;
 use receive::Receiver;
-use retention::{Followers, Retention};
+use retention::Retention;
 use send::Sender;
 
 /// A follower that is short of space may need a snapshot of its own for every few entries that it catches up. After this many, while
@@ -149,6 +149,9 @@ impl Snapshots {
                 .map(|it| (it.position, it.length));
             let (position, bytes) = newest.unwrap_or_default();
             links.send_note(cx, to, Note::SnapshotSize { position, bytes });
+            if !self.sender.is_sending() {
+                self.compaction.request_if_outdated(cx);
+            }
         }
         self.sender
             .offer(cx, links, &mut self.compaction, to, at_least);
@@ -357,14 +360,9 @@ impl Snapshots {
             let exports = self.compaction.exports.iter().flat_map(|it| it.expected());
             let exports = exports.filter(|_| space.level() < Level::Throttle);
             positions.extend(exports.map(|it| it.index));
-            Followers {
-                positions,
-                chunks: self.sender.chunks,
-                is_any_full: space.peers.is_any_full(),
-            }
+            positions
         };
-        self.retention
-            .trim(cx, log, space.level() >= Level::Compact, followers);
+        self.retention.trim(cx, log, space, followers);
 
         let Some(offer) = self.receiver.offer() else {
             return;

@@ -107,6 +107,18 @@ impl Compaction {
         }
     }
 
+    /// A full follower may have no space for the snapshot that it is offered. Without a size hint, only a new one can tell whether
+    /// deletions have changed that.
+    pub(crate) fn request_if_outdated(&mut self, cx: &Context) {
+        let is_outdated = match &self.exports {
+            Some(exports) => exports.may_speculate(cx),
+            None => self.growth > 0 && self.may_speculate(cx),
+        };
+        if is_outdated && self.state_size.now == 0 {
+            self.request(cx);
+        }
+    }
+
     /// Whether a disk could hold the state. `None` if only a new snapshot can tell, which is then requested.
     pub(crate) fn fits_into(&mut self, cx: &Context, capacity: u64) -> Option<bool> {
         if let Some(exports) = &mut self.exports {

@@ -7,6 +7,7 @@ use raft_core::LogPosition;
 use super::{Compaction, Condition, Exports, State};
 use crate::files::snapshots::Snapshot;
 use crate::member::context::Context;
+use crate::member::snapshot::exports::speculative_pause;
 use crate::member::space::Space;
 use crate::member::space::policy::{Cleanup, Level};
 
@@ -14,9 +15,6 @@ use crate::member::space::policy::{Cleanup, Level};
 const SHRINK_DELAY: Duration = Duration::from_secs(1);
 /// The shortest pause after a failed attempt.
 const RETRY_DELAY: Duration = Duration::from_secs(1);
-/// An attempt that is unlikely to help follows the previous one after at least this time, and after this many times its duration.
-const SPECULATIVE_DELAY: Duration = Duration::from_secs(3);
-const SPECULATIVE_FACTOR: u32 = 10;
 
 /// Why a snapshot is due.
 #[derive(Clone, Copy, PartialEq)]
@@ -40,8 +38,7 @@ pub(super) enum Reason {
 impl Compaction {
     /// Whether an attempt that is unlikely to help may follow the previous one.
     pub(super) fn may_speculate(&self, cx: &Context) -> bool {
-        cx.since(self.previous.ended)
-            >= SPECULATIVE_DELAY.max(SPECULATIVE_FACTOR * self.previous.took)
+        cx.since(self.previous.ended) >= speculative_pause(self.previous.took)
     }
 
     /// The growth of the log at which a snapshot is due. It differs between members by up to a quarter: if all of them wrote their

@@ -37,6 +37,9 @@ const RETRY_DELAY: Duration = Duration::from_secs(1);
 const MAX_ERRORS: u32 = 3;
 /// While entries are committed, the size of an export counts as current for this many election timeouts, and this many times its duration.
 const CURRENT_SIZE_FACTOR: u32 = 10;
+/// A [speculative pause](speculative_pause) is at least this time, and this many times the duration of the previous attempt.
+const SPECULATIVE_DELAY: Duration = Duration::from_secs(3);
+const SPECULATIVE_FACTOR: u32 = 10;
 
 #[derive(Default)]
 pub(crate) struct Exports {
@@ -68,6 +71,12 @@ struct Measured {
     index: LogIndex,
     length: u64,
     current_until: Duration,
+    pauses_until: Duration,
+}
+
+/// The pause after a snapshot of this duration, before one that is unlikely to help.
+pub(super) fn speculative_pause(took: Duration) -> Duration {
+    SPECULATIVE_DELAY.max(SPECULATIVE_FACTOR * took)
 }
 
 impl Exports {
@@ -155,6 +164,12 @@ impl Exports {
         self.is_requested
     }
 
+    /// Whether a new export may differ from the latest one, and is worth its cost even if that is unlikely.
+    pub(super) fn may_speculate(&self, cx: &Context) -> bool {
+        let measured = self.measured.as_ref();
+        measured.is_none_or(|it| it.index < cx.state().commit() && it.pauses_until <= cx.now)
+    }
+
     /// Whether an empty disk could receive and import the database. `None` if only a new export can tell, which is then requested.
     pub(super) fn fits_into(&mut self, cx: &Context, capacity: u64) -> Option<bool> {
         let is_current =
@@ -211,6 +226,7 @@ impl Exports {
             index,
             length: bytes,
             current_until: cx.now + CURRENT_SIZE_FACTOR * took.max(cx.election_timeout()),
+            pauses_until: cx.now + speculative_pause(took),
         });
         self.kept_until = cx.now + CLAIM_TIMEOUTS * cx.election_timeout();
         // The member may have received a later one in the meantime.
