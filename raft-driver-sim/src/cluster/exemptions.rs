@@ -28,7 +28,7 @@ exemptions! {
     FilledDisk,
     /// A node without a log has no space for its first files.
     NoSpaceToBegin,
-    /// The error reports the corruption of a file that has a flipped bit.
+    /// The error reports the corruption of a file that has a flipped bit, on a node without self-healing.
     FlippedBit,
     /// A host that nobody has configured finds that it must not use its directory.
     StrayRefused,
@@ -58,7 +58,7 @@ exemptions! {
     RecentSlowDisks,
     /// `Answers`, `ReportsHealth`, `Durable`: a small disk is full, so writes wait, it is not ready, and it stores no counter.
     FullDisk,
-    /// `Answers`: this follower cannot hold or get the state, so a deletion goes to the leader.
+    /// `Answers`: this follower cannot hold or get the state, so its commands wait, and a deletion goes to the leader.
     StuckFollower,
     /// `Answers`: after an overload of slow disks, the pending commands may wait for 128 T until their next retry.
     RetryBackoff,

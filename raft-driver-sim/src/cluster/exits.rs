@@ -4,7 +4,7 @@ use std::io::{self, ErrorKind};
 
 use raft_core::NodeId;
 use raft_replica::files::{Dir, StoreError};
-use raft_replica::member::{Failure, OpenError};
+use raft_replica::member::{Failure, OpenError, Start};
 
 use super::dir::{FILLED, INJECTED};
 use super::exemptions::Exemption;
@@ -67,15 +67,19 @@ impl Hosts<'_> {
         let segments = disk.list("log").unwrap_or_default();
         let has_log = segments.iter().any(|name| name.parse::<u64>().is_ok());
         let is_unusable = exit.store_error().is_some_and(StoreError::is_lost);
-        // An error about the log or a snapshot may name only the folder.
-        let is_named = |file: &String| text.contains(file.split('/').next().unwrap_or(file));
+        // An error about the log or a snapshot may name only the folder, from which the file may have been set aside.
+        let is_named = |file: &String| {
+            let mut parts = file.trim_start_matches("aside/damaged/").split(['/', '.']);
+            parts.next().is_some_and(|it| text.contains(it))
+        };
+        let can_heal = host.settings.start == Start::Auto && !host.settings.peers.is_empty();
         let is_retired = matches!(exit.store_error(), Some(StoreError::Retired(_)));
         match exit {
             _ if text.contains(INJECTED) => Some(Exemption::InjectedError),
             Exit::Stop(Failure::Persist(_)) if text.contains(FILLED) => Some(Exemption::FilledDisk),
             Exit::Start(_) if exit.lacks_space() && disk.is_filled() => Some(Exemption::FilledDisk),
             Exit::Start(_) if exit.lacks_space() && !has_log => Some(Exemption::NoSpaceToBegin),
-            _ if is_unusable && disk.damaged_files().iter().any(is_named) => {
+            _ if is_unusable && !can_heal && disk.damaged_files().iter().any(is_named) => {
                 Some(Exemption::FlippedBit)
             }
             _ if (is_unusable || is_retired) && host.placement != Placement::Configured => {

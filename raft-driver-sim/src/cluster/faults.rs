@@ -59,9 +59,10 @@ impl Hosts<'_> {
         self.safety.forget(self.host(node).disk);
     }
 
-    /// Stops checking an invariant, for a run that deliberately violates its assumptions.
+    /// Stops checking an invariant, for a run that deliberately violates its assumptions. Such a run may have two histories, so
+    /// [`Promise::ReportsHealth`] is not checked either.
     pub fn waive(&mut self, invariant: Promise) {
-        self.waived.push(invariant);
+        self.waived.extend([invariant, Promise::ReportsHealth]);
     }
 
     /// Turns one of the [reserved machines](super::Setup::twins) into a twin of `node`: it gets an empty disk, and the same node id and

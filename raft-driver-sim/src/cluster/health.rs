@@ -103,14 +103,17 @@ impl Health {
         }
         let own = self.nodes.entry(node).or_default();
         own.disk = disk;
-        if (own.turn.replace(now)).is_some_and(|turn| now.since(turn) > SUSPENSION) {
+        let previous_turn = own.turn.replace(now);
+        if previous_turn.is_some_and(|turn| now.since(turn) > SUSPENSION) {
             self.resumed.insert(node, now);
         }
         let term = state.current_term();
         if matches!(state.role(), Role::Leader(_)) && own.led.as_ref().is_none_or(|it| it.0 != term)
         {
             let applied = |(id, it): (&NodeId, &Node)| (*id, it.applied);
-            let lowest = self.nodes.iter().map(applied).collect();
+            // Nothing is known about a term that began while this node was not followed.
+            let nodes = self.nodes.iter().filter(|_| previous_turn.is_some());
+            let lowest = nodes.map(applied).collect();
             self.nodes.entry(node).or_default().led = Some((term, lowest));
         }
     }

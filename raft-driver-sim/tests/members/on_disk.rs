@@ -333,7 +333,7 @@ impl Test {
             Random::new(1, Stream::Script),
         );
         assert!(recover(Arc::new(disk), Box::new(random), Duration::ZERO, |_| true).unwrap());
-        self.hosts.expect_error(node, "disk id");
+        self.hosts.expect_error(node, "old copy");
         self.hosts.settings_mut(node).start = Start::Restart;
     }
 }

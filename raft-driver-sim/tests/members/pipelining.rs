@@ -119,6 +119,8 @@ fn after_a_drop(which: usize) -> (Nodes, NodeId, Ticket) {
         send(&mut cluster, nodes[1 - which], Write::pad(2_000));
         cluster.run_for(T / 20).unwrap();
     }
+    // Each node has a place for one request.
+    send(&mut cluster, nodes[which], Write::pad(0));
     let dropped = send(&mut cluster, nodes[which], Write::pad(0));
     cluster.run_for(T / 20).unwrap();
     stall(&mut cluster, false);

@@ -118,7 +118,14 @@ fn snapshots_leave_space_for_a_first_entry_if_another_program_takes_what_they_fr
     }
     for node in VOTERS {
         let free = raft_replica::files::Dir::free(cluster.disk(node)).unwrap();
-        assert!(free > RESERVE / 64, "{free}");
+        // The member deletes its spare files when a write needs their space.
+        let spare: u64 = cluster
+            .disk(node)
+            .files("reserve/")
+            .iter()
+            .map(|it| it.1)
+            .sum();
+        assert!(free + spare > RESERVE / 64, "{free} + {spare}");
     }
 }
 

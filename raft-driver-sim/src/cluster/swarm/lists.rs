@@ -123,7 +123,7 @@ impl Run<'_> {
         self.cluster.member(node)?.member().stats().log
     }
 
-    fn cluster_id(&self, node: NodeId) -> Option<u64> {
+    pub(super) fn cluster_id(&self, node: NodeId) -> Option<u64> {
         self.cluster.member(node)?.member().identity()
     }
 
@@ -158,13 +158,8 @@ impl Run<'_> {
         self.set_load(Load::None);
         self.switch_strays_off();
         self.repair_all();
-        for invariant in [
-            Promise::EqualStates,
-            Promise::Durable,
-            Promise::ReportsHealth,
-        ] {
-            self.cluster.waive(invariant);
-        }
+        self.cluster.waive(Promise::EqualStates);
+        self.cluster.waive(Promise::Durable);
         for node in self.node_ids() {
             self.remove_twin(node, false);
             if !survivors.contains(&node) {

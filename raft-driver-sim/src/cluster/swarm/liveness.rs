@@ -19,8 +19,8 @@ const BACKOFF_TIMEOUTS: u32 = 128;
 const CHANGE_TIMEOUTS: u32 = 40;
 const LEARN_REMOVAL_TIMEOUTS: u32 = 12;
 const FREE_SPACE_WAIT: Duration = Duration::from_secs(10);
-/// For how many election timeouts a leader keeps entries for a follower that makes no progress.
-const STALLED_FOLLOWER_TIMEOUTS: u32 = 10;
+/// A leader keeps entries for a follower whose disk hangs until that falls silent, which takes up to this many election timeouts.
+const STALLED_FOLLOWER_TIMEOUTS: u32 = 50;
 const QUIET_LOAD: Load = Load::Light(4);
 
 impl Run<'_> {
@@ -131,8 +131,9 @@ impl Run<'_> {
                 Some((node, oldest.filter(|id| *id < next)?))
             })?;
             let is_full = it.healthy().into_iter().any(|id| it.is_full(id));
-            (!it.cluster.exempts(Exemption::FullDisk, is_full))
-                .then(|| format!("node {node} has not completed command {id}"))
+            let is_exempt = it.cluster.exempts(Exemption::FullDisk, is_full)
+                || (it.cluster).exempts(Exemption::StuckFollower, it.is_stuck(node));
+            (!is_exempt).then(|| format!("node {node} has not completed command {id}"))
         })?;
         self.forget_commands()
     }

@@ -138,11 +138,13 @@ impl Run<'_> {
                 operator.removed.contains(&node) && !minority.faulty.contains(&node)
             }
             Check::Compaction(node) => self.healthy().contains(&node),
-            // A comparison needs two members that support it, and the commands need space.
+            // A comparison needs two members. All must have shown that they support it, as they have once the cluster has an id. And
+            // the commands need space.
             Check::Divergence(node) => {
                 let is_old = |id: &NodeId| self.cluster.host(*id).drops_handshakes;
                 self.healthy().contains(&node)
                     && self.healthy().len() > 1
+                    && self.cluster_id(node).is_some()
                     && operator.change.is_none()
                     && self.plan.disks == Disks::Ample
                     && !self.machines().iter().any(is_old)

@@ -2,7 +2,7 @@
 
 use core::time::Duration;
 
-use raft_core::NodeId;
+use raft_core::{LogIndex, NodeId};
 use raft_replica::member::Lane;
 
 use super::plan::ENTRY_OVERHEAD;
@@ -109,15 +109,26 @@ impl Run<'_> {
         healthy.map(|id| self.cluster.counts(id).snapshots).sum()
     }
 
-    /// Lets time pass until nothing is `missing`. The limit doubles if a member needs a snapshot, which takes dozens of syncs.
+    /// Lets time pass until nothing is `missing`. The limit begins anew while the slowest member works off the earlier entries. It
+    /// doubles if a member needs a snapshot, which takes dozens of syncs.
     fn pass_until(
         &mut self,
         limit: Duration,
         mut missing: impl FnMut(&mut Self) -> Option<String>,
     ) -> Result<(), Failure> {
         let (began, snapshots) = (self.cluster.now(), self.snapshots_received());
+        let (backlog, mut since) = (self.cluster.agreement.commit(), began);
+        let lowest = |it: &Self| {
+            let applied = it.healthy().into_iter().map(|id| it.applied(id));
+            applied.fold(backlog, LogIndex::min)
+        };
+        let mut reached = lowest(self);
         while let Some(text) = missing(self) {
-            let waited = self.cluster.now().since(began);
+            let has_advanced = lowest(self) > reached;
+            if self.cluster.exempts(Exemption::Transfer, has_advanced) {
+                (reached, since) = (lowest(self), self.cluster.now());
+            }
+            let waited = self.cluster.now().since(since);
             let is_delayed = self.snapshots_received() > snapshots && waited <= 2 * limit;
             if waited > limit && !(self.cluster).exempts(Exemption::SnapshotOnSlowDisks, is_delayed)
             {

@@ -133,7 +133,9 @@ fn after_a_recovery_former_members_stop_for_good_and_empty_ones_rejoin() {
     assert_eq!([C, C, A].map(|node| write(&mut hosts, node)), [2, 3, 2]);
     let term = hosts.view(C).unwrap().term;
     hosts.partition(&[]);
-    [A, B].into_iter().for_each(|node| hosts.expect_error(node, "recovered without this node"));
+    [A, B]
+        .into_iter()
+        .for_each(|node| hosts.expect_error(node, "recovered without this node"));
     for node in [A, B, A, B] {
         hosts.start(node);
         stops(&mut hosts, node, "recovered without this node");
