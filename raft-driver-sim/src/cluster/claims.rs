@@ -4,7 +4,7 @@
 //! with the stable storage at once.
 
 use raft_core::{LogIndex, NodeId};
-use raft_replica::files::{Dir, stored_counter};
+use raft_replica::files::stored_counter;
 use raft_replica::member::Packet;
 
 use super::failure::Promise;
@@ -36,14 +36,15 @@ impl Hosts<'_> {
         }
     }
 
-    /// The last entry of each complete snapshot on a node's disk.
-    pub(super) fn snapshots(&self, node: NodeId) -> Vec<LogIndex> {
+    /// The last entry of a snapshot that a single job has written, which began after this many files were created. A download takes
+    /// several jobs.
+    pub(super) fn snapshot_written(&self, node: NodeId, files_before: u64) -> Option<LogIndex> {
         let index = |name: &String| {
-            let (index, term) = name.split_once('-')?;
+            let (index, term) = name.strip_prefix("snapshots/")?.split_once('-')?;
             term.parse::<u64>().and(index.parse()).ok().map(LogIndex)
         };
-        let names = self.disk(node).list("snapshots").unwrap_or_default();
-        names.iter().filter_map(index).collect()
+        let names = self.disk(node).files_created_after(files_before);
+        names.iter().find_map(index)
     }
 
     /// A checkpoint or an export of a database lets its member delete the entries up to `claimed`.

@@ -227,9 +227,11 @@ impl<'a, S: Storage> Cluster<'a, S> {
         let (lane, syncs_before, now) = (job.lane(), self.disk(node).syncs(), self.now());
         self.last_lane = Some(lane);
         let machine = self.process(node).machine();
-        let may_checkpoint = lane == Lane::Image && machine.replica().state().database().is_some();
-        let applied = machine.applied();
-        let earlier_snapshots = may_checkpoint.then(|| self.snapshots(node));
+        let (is_database, applied) = (
+            machine.replica().state().database().is_some(),
+            machine.applied(),
+        );
+        let files_before = self.disk(node).files_created();
         let disks = self.disks[node.0 as usize]
             .as_mut()
             .expect("only a running member has jobs");
@@ -238,10 +240,8 @@ impl<'a, S: Storage> Cluster<'a, S> {
         if !self.hosts.survives(node, Some(lane), &mut run) {
             return false;
         }
-        if let Some(earlier) = earlier_snapshots
-            && let Some(new) = (self.snapshots(node).into_iter()).find(|it| !earlier.contains(it))
-        {
-            self.check_checkpoint(node, new, applied);
+        if is_database && let Some(claimed) = self.snapshot_written(node, files_before) {
+            self.check_checkpoint(node, claimed, applied);
         }
         let syncs = self.disk(node).syncs() - syncs_before;
         if let Some(done) =

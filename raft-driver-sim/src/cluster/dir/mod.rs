@@ -404,6 +404,17 @@ impl SimDir {
         self.volume().calls
     }
 
+    pub(super) fn files_created(&self) -> u64 {
+        self.volume().created
+    }
+
+    /// The present names of the files that were created after this many others.
+    pub(super) fn files_created_after(&self, count: u64) -> Vec<String> {
+        let volume = self.volume();
+        let names = volume.names.iter().filter(|(_, number)| **number > count);
+        names.map(|(name, _)| name.clone()).collect()
+    }
+
     pub(super) fn is_filled(&self) -> bool {
         self.volume().spare.is_some()
     }
