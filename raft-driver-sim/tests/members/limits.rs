@@ -144,6 +144,29 @@ fn a_write_that_fits_on_no_disk_ends_and_holds_up_no_other() -> Result {
 }
 
 #[test]
+fn requests_that_wait_for_space_keep_their_order() -> Result {
+    let (mut cluster, leader) = with_small_disks(3)?;
+    let mut tickets = Vec::new();
+    for _ in 0..30 {
+        for bytes in [5 * VALUE, 5 * VALUE, 0, 0] {
+            tickets.extend(cluster.propose(leader, &Write::pad(bytes)));
+            cluster.run_for(Duration::ZERO)?;
+        }
+        cluster.run_for(SECOND / 10)?;
+    }
+    cluster.run_for(WITHIN)?;
+    let results = std::iter::from_fn(|| cluster.next_answer(leader));
+    let counts = results
+        .map(|(_, result)| Ok(result?.count))
+        .collect::<Result<Vec<_>>>()?;
+    assert!(
+        counts.len() == tickets.len() && counts.is_sorted(),
+        "{counts:?}"
+    );
+    Ok(())
+}
+
+#[test]
 fn one_full_follower_stops_no_write_and_returns_after_a_deletion() -> Result {
     let (mut cluster, leader) = with_small_disks(1)?;
     assert!(!overfill(&mut cluster, leader)?);

@@ -85,6 +85,7 @@ scripts! {
     a_leader_accepts_only_what_a_smaller_follower_can_store: "unequal-disks",
     a_replaced_node_notices_that_its_quota_is_gone: "replacement-after-a-quota",
     a_database_without_a_hint_is_exported_again_for_a_full_follower: "full-follower-without-hint",
+    a_read_replica_stays_one_whatever_its_settings: "rollout",
     overload_starves_the_clients_of_no_member: "overload",
 }
 

@@ -565,6 +565,9 @@ fn a_batch_without_space_is_rolled_back_and_applied_once_when_there_is_space() {
     assert!(VOTERS.iter().all(|it| !test.status(*it).has_room));
     assert_eq!(test.hosts.next_answer(A), None);
     assert_eq!(test.hosts.propose(A, &7), Err(Refusal::Full));
+    // No checkpoint may claim that batch.
+    test.hosts.admin(A, Admin::Compact);
+    test.hosts.run_for(SETTLE).unwrap();
     set_error(&test, None);
     test.hosts.run_for(SETTLE).unwrap();
     assert_eq!(test.hosts.next_answer(A), Some((ticket, Ok(5))));
