@@ -73,12 +73,19 @@ impl Hosts<'_> {
             parts.next().is_some_and(|it| text.contains(it))
         };
         let can_heal = host.settings.start == Start::Auto && !host.settings.peers.is_empty();
+        let is_snapshot = |file: &String| file.starts_with("snapshots/");
         let is_retired = matches!(exit.store_error(), Some(StoreError::Retired(_)));
         match exit {
             _ if text.contains(INJECTED) => Some(Exemption::InjectedError),
             Exit::Stop(Failure::Persist(_)) if text.contains(FILLED) => Some(Exemption::FilledDisk),
             Exit::Start(_) if exit.lacks_space() && disk.is_filled() => Some(Exemption::FilledDisk),
             Exit::Start(_) if exit.lacks_space() && !has_log => Some(Exemption::NoSpaceToBegin),
+            // A snapshot has changed between its verification and its load.
+            Exit::Stop(Failure::State(_))
+                if text.contains("damaged") && disk.damaged_files().iter().any(is_snapshot) =>
+            {
+                Some(Exemption::FlippedBit)
+            }
             _ if is_unusable && !can_heal && disk.damaged_files().iter().any(is_named) => {
                 Some(Exemption::FlippedBit)
             }

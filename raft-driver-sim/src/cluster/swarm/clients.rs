@@ -91,6 +91,16 @@ impl Clients {
         self.client(cluster, node).commands.values().next().copied()
     }
 
+    /// The same among those that no member has applied.
+    pub(super) fn oldest_unapplied(
+        &mut self,
+        cluster: &Cluster<'_, AnyLedger>,
+        node: NodeId,
+    ) -> Option<u64> {
+        let pending = Vec::from_iter(self.client(cluster, node).commands.values().copied());
+        (pending.into_iter()).find(|id| self.commands[*id as usize].ran_as.is_none())
+    }
+
     pub(super) fn write(
         &mut self,
         cluster: &mut Cluster<'_, AnyLedger>,
@@ -131,8 +141,11 @@ impl Clients {
     /// Stops requiring later operations to see the commands so far.
     pub(super) fn accept_loss(&mut self) {
         self.forgotten += std::mem::take(&mut self.count);
-        // A command in the survivor's log may have begun after others that are lost now.
-        self.commands.iter_mut().for_each(|it| it.began_after = 0);
+        // A command in the survivor's log may have begun after others that are lost now, or have run at another place in the lost log.
+        for command in &mut self.commands {
+            command.began_after = 0;
+            command.ran_as = None;
+        }
     }
 
     /// Makes the clients of a member stop waiting for their commands.

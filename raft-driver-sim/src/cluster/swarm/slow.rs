@@ -67,13 +67,7 @@ impl Run<'_> {
         let tenure = self.tenure();
         self.set_load(load);
         self.pass(10 * sync)?;
-        // A busy load may exceed what these disks can store, but every member gets its share.
-        self.clients.have_responded.clear();
-        self.pass_until(limit, |it| {
-            let mut nodes = it.healthy().into_iter().filter(|_| load == Load::Busy);
-            let node = nodes.find(|id| !it.has_responded(*id, &Write::pad(0)))?;
-            Some(format!("node {node} has completed no command under load"))
-        })?;
+        self.expect_fair_shares(limit)?;
         self.set_load(Load::None);
         self.expect_responses_within(limit)?;
         let elections = self.elections_since(&tenure);
@@ -94,6 +88,21 @@ impl Run<'_> {
             self.cluster.crash(leader, Crash::Kill);
         }
         Ok(())
+    }
+
+    /// The load may exceed what these disks can store, but the leader takes commands from every member. One that the majority does not
+    /// need may fall behind, and then gets its results late.
+    fn expect_fair_shares(&mut self, limit: Duration) -> Result<(), Failure> {
+        let oldest = |it: &mut Self, node| it.clients.oldest_unapplied(&it.cluster, node);
+        let nodes = self.healthy().into_iter();
+        let commands = Vec::from_iter(nodes.filter_map(|id| Some((id, oldest(self, id)?))));
+        self.pass_until(limit, |it| {
+            let mut commands = commands.iter();
+            let (node, id) = commands.find(|(node, id)| oldest(it, *node) == Some(*id))?;
+            Some(format!(
+                "command {id} of node {node} has not run under load"
+            ))
+        })
     }
 
     fn expect_responses_within(&mut self, limit: Duration) -> Result<(), Failure> {
