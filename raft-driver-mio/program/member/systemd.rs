@@ -7,7 +7,6 @@ use std::io;
 #[cfg(target_os = "linux")]
 use std::os::linux::net::SocketAddrExt;
 use std::os::unix::net::{SocketAddr, UnixDatagram};
-use std::sync::mpsc::RecvTimeoutError;
 use std::thread;
 use std::time::Duration;
 
@@ -40,14 +39,7 @@ pub(crate) fn follow(node: &Handle) -> io::Result<()> {
 
 /// Sends WATCHDOG only after the node's event loop has responded, so that systemd restarts a hung node.
 fn feed_watchdog(node: &Handle, interval: Duration) {
-    while let Ok(response) = node.request_status() {
-        loop {
-            match response.recv_timeout(interval) {
-                Ok(_) => break,
-                Err(RecvTimeoutError::Timeout) => {}
-                Err(RecvTimeoutError::Disconnected) => return,
-            }
-        }
+    while node.status().is_ok() {
         let _ = notify(&[NotifyState::Watchdog]);
         thread::sleep(interval);
     }
