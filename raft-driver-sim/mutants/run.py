@@ -54,6 +54,8 @@ LAYERS = {
     "system-calls": (DRIVER + ["--test", "all"], ["syncs::"]),
     "reload": (DRIVER + ["--test", "all"], ["reload::"]),
     "reload-model": (DRIVER + ["--bin", "raft"], ["reload::secret::"]),
+    "hooks": (DRIVER + ["--bin", "raft"], ["hooks::"]),
+    "http": (DRIVER + ["--test", "all"], ["operator::http::"]),
     "exec": (DRIVER + ["--test", "all"], ["exec::faults::"]),
     "figure2": (FUZZ, ["figure2"]),
     "fuzz": (FUZZ, ["--skip", "figure2"]),

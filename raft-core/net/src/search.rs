@@ -114,3 +114,20 @@ impl AddressSearch {
         Some(self.try_address(now, next))
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn lookups_continue_in_whatever_order_earlier_ones_have_ended() {
+        let mut search = AddressSearch::default();
+        for round in 0..2 * MAX_CONCURRENT_LOOKUPS {
+            let [slow, fast] = [0, 1].map(|it| MAX_LOOKUP_DELAY * (2 * round + it));
+            assert!(search.begins_lookup(slow, true) && search.begins_lookup(fast, true));
+            assert!(search.ends_lookup(fast));
+            search.set_addresses(fast, Vec::new());
+            assert!(!search.ends_lookup(slow));
+        }
+    }
+}

@@ -125,6 +125,19 @@ mod tests {
     }
 
     #[test]
+    fn a_hook_that_times_out_is_killed_with_its_children() {
+        let dir = tempfile::tempdir().expect("a directory");
+        let lock = dir.path().join("lock");
+        let file = std::fs::File::create(&lock).expect("a file");
+        // The child inherits the lock, and holds it for as long as it lives.
+        let script = format!("exec 9>{lock:?}; flock 9; sleep 100 >&- 2>&- & wait");
+        let outcome = shell(&script, Duration::from_secs(1), false);
+        assert!(matches!(outcome, Outcome::Failed(_)), "{outcome:?}");
+        let mut attempts = (0..3_000).inspect(|_| std::thread::sleep(Duration::from_millis(10)));
+        assert!(attempts.any(|_| file.try_lock().is_ok()));
+    }
+
+    #[test]
     fn failures_timeouts_and_outdated_hooks_are_distinguished() {
         let failed = |outcome| match outcome {
             Outcome::Failed(reason) => reason,

@@ -175,6 +175,15 @@ fn one_full_follower_stops_no_write_and_returns_after_a_deletion() -> Result {
 }
 
 #[test]
+fn writes_are_refused_if_the_only_follower_that_runs_is_full() -> Result {
+    let (mut cluster, leader) = with_small_disks(1)?;
+    cluster.crash(NodeId((leader.0 + 2) % 3), Crash::Kill);
+    assert!(overfill(&mut cluster, leader)?);
+    cluster.call(leader, &Write::clear(), WITHIN)??;
+    Ok(())
+}
+
+#[test]
 fn a_majority_of_full_followers_accepts_a_deletion() -> Result {
     let (mut cluster, leader) = with_small_disks(2)?;
     assert!(overfill(&mut cluster, leader)?);

@@ -130,5 +130,9 @@ mod tests {
         // Responses may arrive out of order.
         reads.set_read_index(tokens[0], LogIndex(3));
         assert_eq!(ready(&reads), [true, true, false]);
+        reads.set_read_index(tokens[2], LogIndex(10));
+        reads.set_read_index(tokens[0], LogIndex(10));
+        reads.set_applied(LogIndex(10));
+        assert_eq!(ready(&reads), [true; 3]);
     }
 }
