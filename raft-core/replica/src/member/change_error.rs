@@ -92,6 +92,8 @@ impl ChangeError {
             (Some(id), _) if has(" is a read replica") => ChangeError::IsReadReplica(id),
             (Some(id), _) if has(" is a voter") => ChangeError::IsVoter(id),
             (Some(id), _) if has("its peers would") => ChangeError::ShortPeerList(id),
+            // A leader of 0.1.2 has no promotion to a permanent voter, and names another remedy.
+            _ if has("by restarting it") => ChangeError::Refused(text),
             (Some(id), _) if has("the permanent voters would no longer be") => {
                 ChangeError::NoPermanentMajority(id)
             }
@@ -138,6 +140,8 @@ mod tests {
     /// A leader of 0.1.2 sends these texts.
     #[test]
     fn released_refusals_are_recognized() {
+        let other_remedy = "without node 7, the permanent voters would no longer be a majority: first stop an extra node, or make \
+                            one permanent by restarting it without --auto-scale";
         for (text, error) in [
             (
                 "node 7 was never a member: raft members shows their ids",
@@ -164,11 +168,7 @@ mod tests {
                  cluster: list all present and future voters there first",
                 ChangeError::ShortPeerList(ID),
             ),
-            (
-                "without node 7, the permanent voters would no longer be a majority: first stop an extra node, or make one permanent \
-                 by restarting it without --auto-scale",
-                ChangeError::NoPermanentMajority(ID),
-            ),
+            (other_remedy, ChangeError::Refused(other_remedy.to_owned())),
             (
                 "a cluster has at most 64 members",
                 ChangeError::TooManyMembers,
