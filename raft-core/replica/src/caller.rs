@@ -167,10 +167,10 @@ impl<S: StateMachine> Caller<S> {
         match self.refusal() {
             Some(refusal) => return Err(refusal),
             None if now < self.full_until && !command.shrinks => return Err(Refusal::Full),
+            None if size > limit => return Err(Refusal::TooLarge { size, limit }),
             None if now < self.too_large.1 && size >= self.too_large.0 => {
                 return Err(Refusal::Full);
             }
-            None if size > limit => return Err(Refusal::TooLarge { size, limit }),
             None => {}
         }
         if now.saturating_sub(self.last_submit) > RENEW_SESSION_AFTER {
