@@ -82,6 +82,7 @@ impl Lanes {
 
 impl Drop for Lanes {
     fn drop(&mut self) {
+        self.dir.stop_waiting();
         // Hold the directory's lock until all writes have finished.
         self.state = None;
         self.workers.clear();

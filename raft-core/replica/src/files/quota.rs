@@ -246,11 +246,11 @@ impl Dir for QuotaDir {
         self.0.dir.sync(folder)
     }
 
-    /// The spare files count as free, because a write that needs their space gets it.
     fn is_short_of_descriptors(&self) -> bool {
         self.0.dir.is_short_of_descriptors()
     }
 
+    /// The spare files count as free, because a write that needs their space gets it.
     fn free(&self) -> io::Result<u64> {
         let held = self.0.spares.held().unwrap_or(0);
         let reported = self.0.dir.free()?.saturating_add(held);
