@@ -180,13 +180,13 @@ impl Reloader {
     fn apply(&mut self, values: Values) -> Result<Vec<&'static str>, String> {
         if let Some(server) = self.server.upgrade() {
             let replaced = server.replace_access(values.access.clone());
-            replaced.map_err(|error| format!("peer: {error}"))?;
+            replaced.map_err(|error| error.to_string())?;
         }
         if let Some(keys) = &values.keys
             && values.keys != self.values.keys
         {
             let replaced = self.node.replace_keys(keys.clone());
-            replaced.map_err(|error| format!("peer: {error}"))?;
+            replaced.map_err(|error| error.to_string())?;
         }
         let old = std::mem::replace(&mut self.values, values);
         Ok(self.values.changes_since(&old))
