@@ -8,7 +8,7 @@ use super::script::Script;
 use super::step::{Check, Load, Step};
 use crate::cluster::Failure;
 
-/// The work that the search may spend, in turns of members. This is about a minute in a release build. Simulated time is no measure,
+/// The work that the search may spend, in turns of members. This is about two minutes in a release build. Simulated time is no measure,
 /// because an election timeout costs a hundred times as much in one run as in another.
 pub(super) const BUDGET: u64 = 15_000_000;
 /// What starting a run costs, in the same unit.
