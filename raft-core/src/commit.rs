@@ -6,10 +6,10 @@ use rand_core::Rng;
 use crate::action::{Actions, LogAction};
 use crate::message::AppendEntries;
 use crate::raft::Raft;
-use crate::removed;
 use crate::report::{LostReason, TransitionReason};
 use crate::role::{Part, Role};
 use crate::types::{LogIndex, LogPosition, NodeId};
+use crate::{removed, replication};
 
 /// Figure 2, leaders: "If there exists an N such that N > commitIndex, a majority of matchIndex\[i\] >= N, and
 /// log\[N\].term == currentTerm: set commitIndex = N (sections 5.3, 5.4)."
@@ -35,9 +35,10 @@ pub(crate) fn advance_commit(raft: &mut Raft<impl Rng>, actions: &mut Actions) {
     actions.log(LogAction::Commit { through });
     let changed = raft.state.membership.since();
     let commits_change = earlier < changed && changed <= through.index;
+    let is_first = earlier < replication.first;
     // While later entries are uncommitted, another commit will follow soon, so this one usually needs no message of its own.
     let notifies_all = commits_change
-        || earlier < replication.first
+        || is_first
         || actions
             .notices
             .as_ref()
@@ -64,6 +65,9 @@ pub(crate) fn advance_commit(raft: &mut Raft<impl Rng>, actions: &mut Actions) {
         if notifies && progress.was_sent(prev_log.index) {
             actions.send_entries(slot, to, notice);
         }
+    }
+    if is_first {
+        replication::release_learners(raft, actions);
     }
     if commits_change {
         removed::removal_committed(raft, actions);

@@ -214,10 +214,34 @@ fn send_new(
     others
 }
 
+/// Whether a learner must wait for entries, because this leader has not committed one of its own term yet. Otherwise the learner could
+/// end up with the newest surviving log. It would then refuse its vote to a voter that holds an uncommitted promotion of it, and as a
+/// learner it would not campaign itself.
+fn is_held_back(raft: &Raft<impl Rng>, slot: usize) -> bool {
+    let Role::Leader(leader) = &raft.state.role else {
+        return false;
+    };
+    let is_early = |it: &Replication| raft.state.commit() < it.first;
+    !raft.state.membership.is_voter(slot) && leader.replication.as_deref().is_some_and(is_early)
+}
+
+/// Sends the learners what was [held back](is_held_back) until the first commit of this term.
+#[cold]
+pub(crate) fn release_learners(raft: &mut Raft<impl Rng>, actions: &mut Actions) {
+    for slot in 0..raft.state.membership.slots() {
+        if !raft.state.membership.is_voter(slot) {
+            replicate(raft, slot, actions);
+        }
+    }
+}
+
 /// Sends the entries that the follower has not been sent yet, as far as its window allows. Figure 2: "If last log index >= nextIndex for a
 /// follower: send AppendEntries RPC with log entries starting at nextIndex."
 #[inline(never)]
 fn replicate(raft: &mut Raft<impl Rng>, slot: usize, actions: &mut Actions) {
+    if is_held_back(raft, slot) {
+        return;
+    }
     let message = raft.append_entries();
     let (Some(to), Some(log)) = (raft.state.membership.in_slot(slot), &raft.state.log) else {
         return;
@@ -253,6 +277,7 @@ fn replicate(raft: &mut Raft<impl Rng>, slot: usize, actions: &mut Actions) {
 
 /// Asks a follower whether it has the entry before `next`. If `with_entries` is set, the probe also carries the entries that follow.
 fn probe(raft: &mut Raft<impl Rng>, slot: usize, with_entries: bool, actions: &mut Actions) {
+    let with_entries = with_entries && !is_held_back(raft, slot);
     let mut message = raft.append_entries();
     let (Some(to), Some(log)) = (raft.state.membership.in_slot(slot), &raft.state.log) else {
         return;

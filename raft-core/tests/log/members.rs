@@ -38,6 +38,37 @@ fn no_change_before_an_entry_of_the_leaders_term_is_committed() {
     assert_eq!(reports(&actions), [Report::ChangeRefused { reason }]);
 }
 
+// Only leader 1 holds its promotion of node 4. The next leader reaches only node 4, and dies. Without it: node 1 needs the vote of node 4,
+// which has a newer log and does not campaign, and node 3 needs the vote of node 1.
+#[test]
+fn a_learner_gets_no_entry_before_the_leaders_first_commit() {
+    let mut replicas = led_by_1(3);
+    replicas.join(4);
+    replicas.cut = vec![1];
+    replicas.change(1, Change::Promote(NodeId(4)));
+    replicas.deliver_all();
+    replicas.win(2);
+    replicas.cut.push(3);
+    replicas.round(2);
+    // Node 1 learns the term of leader 2.
+    replicas.cut = vec![2];
+    replicas.round(1);
+    replicas.elect(1);
+    assert_eq!(replicas.raft(4).state().commit().0, replicas.last(1));
+}
+
+#[test]
+fn the_first_commit_sends_a_learner_its_entries() {
+    let mut replicas = led_by_1(3);
+    replicas.join(4);
+    replicas.cut = vec![1];
+    replicas.win(2);
+    // The learner responds before the voter.
+    replicas.queue.make_contiguous().sort_by_key(|it| it.1 != 4);
+    replicas.deliver_all();
+    assert_eq!(replicas.last(4), replicas.last(2));
+}
+
 #[test]
 fn one_change_at_a_time() {
     let mut replicas = led_by_1(3);
