@@ -44,6 +44,18 @@ fn a_committed_entry_is_never_deleted() {
     assert_eq!(replicas.raft(2).state().last_log(), at(1, 2));
 }
 
+// Without it: a leader that has lost committed entries goes unnoticed by a node that has compacted them.
+#[test]
+fn a_conflict_with_a_compacted_entry_is_reported() {
+    let mut replicas = Replicas::new(3, Options::default());
+    replicas.follow(committed(entries(1, at(0, 0), 1, 4), 4));
+    replicas.compact(2, 0);
+    for request in [entries(2, at(1, 1), 2, 1), entries(3, at(2, 2), 3, 1)] {
+        let actions = replicas.follow(request);
+        assert_eq!(dropped(&actions), Some(DropReason::CommittedConflict));
+    }
+}
+
 // No leader replaces its own entries. Without it, the node acknowledges entries that it has deleted.
 #[test]
 fn an_acknowledged_entry_is_not_replaced_in_the_same_term() {
