@@ -87,6 +87,7 @@ scripts! {
     a_database_without_a_hint_is_exported_again_for_a_full_follower: "full-follower-without-hint",
     a_read_replica_stays_one_whatever_its_settings: "rollout",
     overload_starves_the_clients_of_no_member: "overload",
+    a_failed_export_is_repeated_as_soon_as_it_fits: "export-after-deletion",
 }
 
 #[test]

@@ -272,7 +272,15 @@ impl Exports {
         let is_blocked = self.hangs() || self.lasting_error(cx).is_some();
         self.blocked
             .tick(cx, is_blocked && cx.now < self.awaited_until);
+        let was_unable = self.is_unable;
         self.is_unable = is_blocked || self.size.shortfall().is_some();
+        // The pause after a long export is long, too. It is pointless once the space that was missing has appeared.
+        if let Some(failed) = self.failed.as_mut().filter(|it| it.errors == 0)
+            && was_unable
+            && !self.is_unable
+        {
+            failed.retry_at = failed.retry_at.min(cx.now + RETRY_DELAY);
+        }
     }
 
     pub(super) fn add(&mut self, export: &Snapshot) {
