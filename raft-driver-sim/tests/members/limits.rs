@@ -202,6 +202,34 @@ fn a_leader_whose_disk_hangs_while_it_frees_space_is_replaced() -> Result {
 }
 
 #[test]
+fn a_leader_whose_disk_hangs_in_a_read_is_replaced_although_its_queues_are_full() -> Result {
+    let mut setup = setup();
+    (setup.limits.uncommitted, setup.limits.backlog) = (VALUE, VALUE);
+    let mut cluster = Ledger::cluster(&setup, 1)?;
+    for node in cluster.node_ids() {
+        cluster.crash(node, Crash::Kill);
+        cluster.settings_mut(node).keep_slow_leader = true;
+        cluster.start(node);
+    }
+    let leader = cluster.elect(WITHIN)?;
+    let [client, lagging] = [1, 2].map(|offset| NodeId((leader.0 + offset) % 3));
+    cluster.crash(lagging, Crash::Kill);
+    for key in 0..20 {
+        cluster.call(client, &Write::put(key, VALUE), WITHIN)??;
+    }
+    cluster.run_for(WITHIN)?;
+    cluster.set_stalled(leader, Lane::Apply, true);
+    cluster.call(client, &Write::put(0, 2 * VALUE), WITHIN)??;
+    cluster.run_for(SECOND)?;
+    // The leader must read the entries for this node from its disk.
+    cluster.set_stalled(leader, Lane::Log, true);
+    cluster.start(lagging);
+    cluster.call(client, &Write::pad(0), 2 * WITHIN)??;
+    assert_ne!(cluster.leader(), Some(leader));
+    Ok(())
+}
+
+#[test]
 fn a_write_of_3_mib_at_10_mbit_causes_no_election() -> Result {
     let mut setup = setup();
     setup.bandwidth = 10_000_000 / 8;

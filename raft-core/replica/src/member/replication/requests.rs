@@ -226,9 +226,13 @@ impl Requests {
         }
         let term = cx.state().current_term();
         let (mut contents, before) = (Vec::new(), self.uncommitted);
+        // The core notices a hanging disk only through an unsynced entry, and then steps down. So one request passes the limits, which a
+        // hanging read or deletion may never lift.
+        let is_hang_unnoticed = log.hangs(cx) && log.unsynced() == 0;
+        let is_applying = applier.backlog() < cx.settings.limits.uncommitted;
         while contents.len() < MAX_PROPOSED
-            && self.uncommitted < space.peers.uncommitted_limit(cx)
-            && applier.backlog() < cx.settings.limits.uncommitted
+            && (is_applying && self.uncommitted < space.peers.uncommitted_limit(cx)
+                || is_hang_unnoticed && contents.is_empty())
             && let Some((from, request)) = self.pop()
         {
             if (request.sequence).is_some_and(|it| !self.proposed.allows(term, from, it)) {
@@ -238,7 +242,6 @@ impl Requests {
             }
             let (batched, bytes) = ((self.uncommitted - before) as u64, request.bytes.len());
             let is_deletion = || (self.checks.shrinks)(&request.bytes);
-            let is_hang_unnoticed = || log.hangs(cx) && log.unsynced() == 0;
             match space.admit_request(cx, batched, bytes as u64, is_deletion, is_hang_unnoticed) {
                 Verdict::Propose => {}
                 Verdict::Reject => continue,

@@ -116,7 +116,7 @@ impl Space {
         batched: u64,
         bytes: u64,
         is_deletion: impl Fn() -> bool,
-        is_hang_unnoticed: impl Fn() -> bool,
+        is_hang_unnoticed: bool,
     ) -> Verdict {
         let verdict = match self.usage.decide(Role::Leader, batched + bytes) {
             // A full follower would have to store this entry before any later deletion could be committed.
@@ -127,8 +127,8 @@ impl Space {
             Decision::Accept => Verdict::Propose,
             // Only one request at a time may use the reserve.
             _ if batched > 0 => Verdict::Wait,
-            // A disk that hangs frees no space. The core notices the hang only through an unsynced entry, and then steps down.
-            _ if is_hang_unnoticed() => Verdict::Propose,
+            // A disk that hangs frees no space.
+            _ if is_hang_unnoticed => Verdict::Propose,
             Decision::Wait => Verdict::Wait,
             Decision::AcceptIfEssential if is_deletion() => {
                 cx.mark(Marker::DeletionUsesReserve);
