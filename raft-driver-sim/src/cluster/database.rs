@@ -91,6 +91,15 @@ impl Stored {
         })
     }
 
+    pub(super) fn is_initial(&self) -> bool {
+        self.committed().ledger == Ledger::default()
+    }
+
+    /// Whether the database has no values, also after a power cut.
+    pub(super) fn is_durably_empty(&self) -> bool {
+        self.synced.ledger.bytes() == 0 && self.committed().ledger.bytes() == 0
+    }
+
     fn committed(&self) -> Contents {
         let mut contents = self.synced.clone();
         for commit in self.unsynced.iter().cloned() {

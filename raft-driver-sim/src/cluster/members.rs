@@ -241,6 +241,10 @@ impl<'a, S: Storage> Cluster<'a, S> {
             return false;
         }
         if is_database && let Some(claimed) = self.snapshot_written(node, files_before) {
+            // A state machine reports no entry before its first request, so only its member can tell how many empty ones it has passed.
+            let is_initial = applied.0 == 0 && self.disk(node).with_database(|it| it.is_initial());
+            let passed = is_initial.then(|| self.process(node).member().stats().log);
+            let applied = passed.flatten().map_or(applied, |it| it.applied);
             self.check_checkpoint(node, claimed, applied);
         }
         let syncs = self.disk(node).syncs() - syncs_before;
