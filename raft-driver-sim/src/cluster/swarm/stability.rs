@@ -3,6 +3,7 @@
 use core::time::Duration;
 
 use raft_core::NodeId;
+use raft_replica::member::Admin;
 
 use super::majority::MAX_SNAPSHOTS_PER_LEADER;
 use super::plan::Disks;
@@ -37,7 +38,7 @@ impl Run<'_> {
         self.cluster.leaders().len() - tenure.elections
     }
 
-    /// The caller has an exemption for `excused` elections.
+    /// The caller expects, or has an exemption for, `excused` elections.
     pub(super) fn expect_no_election(
         &mut self,
         tenure: &Tenure,
@@ -101,6 +102,10 @@ impl Run<'_> {
             self.was_checked(Promise::KeepsLease, tenure.since);
         }
         self.expect_no_election(&tenure, 0, "without a fault")?;
+        // The deadlines after a later change of leader assume a healthy one.
+        for &node in &self.minority.slow {
+            self.cluster.admin(node, Admin::SetPaused(true));
+        }
         self.expect_responses()
     }
 
