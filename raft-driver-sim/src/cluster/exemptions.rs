@@ -44,7 +44,7 @@ exemptions! {
     Suspension,
     /// `ReportsHealth`: without a cluster id, the leader may be of a release whose heartbeats have no commit index.
     NoClusterId,
-    /// `BoundedMemory`, `BoundedDisk`: this member cannot compact its log until it has a database again.
+    /// `BoundedMemory`, `BoundedDisk`: this member has lost its database, and has not compacted its log with a new one yet.
     MissingDatabase,
     /// `Ordered`: this command waits for a version, which lets later ones pass.
     AwaitsVersion,
@@ -86,13 +86,15 @@ exemptions! {
     RepairsFile,
     /// Empties a directory that is corrupt before the cluster has bootstrapped.
     EmptiesBeforeBootstrap,
+    /// Restarts an empty node that has heard such a directory, and therefore does not bootstrap.
+    RestartsEmptyNode,
     /// Deletes data, because a replacement disk cannot hold the state.
     DeletesData,
     /// Deletes the former database of a replacement disk, beside which no import fits.
     DeletesFormerDatabase,
-    /// Enlarges a full disk, because full and lost disks together leave no majority for a deletion.
+    /// Enlarges a full disk, because full and lost disks together leave no majority for a deletion. It shrinks again afterwards.
     EnlargesFullDisk,
-    /// Enlarges a disk of which the database takes more than half, because a member needs an export.
+    /// Enlarges a disk of which the database takes more than half, because a member needs an export. It shrinks again, too.
     EnlargesForExport,
     /// Kills a faulty node that has become the leader, because the later deadlines assume a healthy one.
     KillsFaultyLeader,

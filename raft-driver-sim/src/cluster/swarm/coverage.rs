@@ -51,7 +51,7 @@ impl Run<'_> {
         let cluster = &self.cluster;
         !cluster.waived.contains(&invariant)
             && match invariant {
-                BoundedMemory | BoundedDisk => !self.databases.lost.contains(&node),
+                BoundedMemory | BoundedDisk => !self.databases.cannot_compact.contains(&node),
                 ReportsHealth => cluster.member(node).is_none_or(|it| {
                     !cluster.shares_node_id(node)
                         && cluster.doubt_of_readiness(it.member()).is_none()

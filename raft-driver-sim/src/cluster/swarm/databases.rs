@@ -2,7 +2,7 @@
 //!
 //! A node that loses its database has lost the only copy of its compacted entries, so it counts as a [victim](super::healing).
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use raft_core::NodeId;
 
@@ -23,6 +23,15 @@ pub(super) struct Databases {
     copies: BTreeMap<NodeId, Stored>,
     /// The nodes whose databases may be missing.
     pub(super) lost: Vec<NodeId>,
+    /// Those of them that have not been seen with a database and a compacted log since.
+    pub(super) cannot_compact: BTreeSet<NodeId>,
+}
+
+impl Databases {
+    pub(super) fn lose(&mut self, node: NodeId) {
+        self.lost.push(node);
+        self.cannot_compact.insert(node);
+    }
 }
 
 impl Run<'_> {
@@ -67,7 +76,7 @@ impl Run<'_> {
             self.wipe(node);
         }
         self.add_victim(node);
-        self.databases.lost.push(node);
+        self.databases.lose(node);
         self.put_database(node, replacement.clone());
         self.start_beside(node, &replacement)
     }
@@ -153,7 +162,9 @@ impl Run<'_> {
         self.databases
             .lost
             .retain(|id| self.operator.established().contains(id));
-        self.victims.clone_from(&self.databases.lost);
+        let lost = &self.databases.lost;
+        self.databases.cannot_compact.retain(|id| lost.contains(id));
+        self.victims.clone_from(lost);
         Ok(())
     }
 }

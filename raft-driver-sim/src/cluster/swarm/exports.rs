@@ -125,7 +125,7 @@ impl Run<'_> {
             .faulty
             .retain(|id| ![longest, intact].contains(id));
         self.add_victim(longest);
-        self.databases.lost.push(longest);
+        self.databases.lose(longest);
         self.put_database(longest, Stored::deleted());
         self.revive(longest);
         self.revive(intact);
@@ -144,7 +144,7 @@ impl Run<'_> {
         let Some(leader) = self.leader_with_database(node)? else {
             return Ok(());
         };
-        let (size, reserve) = (self.database_size(leader), self.plan.least_reserve());
+        let (size, reserve) = (self.state_size(leader), self.plan.least_reserve());
         let volume = self.cluster.wipe(node);
         self.cluster.disk(node).set_capacity(size * 3 / 2 + reserve);
         self.start(node);
@@ -164,7 +164,7 @@ impl Run<'_> {
         Ok(())
     }
 
-    fn database_size(&self, node: NodeId) -> u64 {
+    pub(super) fn state_size(&self, node: NodeId) -> u64 {
         let member = self.cluster.member(node);
         member.map_or(0, |it| {
             it.machine().replica().state().ledger().bytes() as u64
@@ -182,7 +182,7 @@ impl Run<'_> {
     fn wrong_warning(&self, node: NodeId) -> Option<String> {
         let (plan, disk, status) = (&self.plan, self.cluster.disk(node), self.log_status(node));
         let snapshots: u64 = disk.files("snapshots/").iter().map(|it| it.1).sum();
-        let needed = self.database_size(node) + plan.least_reserve();
+        let needed = self.state_size(node) + plan.least_reserve();
         let is_short = disk.available().saturating_add(snapshots) < needed;
         // A member cannot see a quota in advance, and a full disk has its own warning.
         let can_know =

@@ -11,7 +11,7 @@ use super::plan::{Disks, Healing, TWINS};
 use super::run::Run;
 use super::step::Loss;
 use crate::cluster::exemptions::Exemption;
-use crate::cluster::{Crash, Failure, Moment, Promise, SimDir, Write};
+use crate::cluster::{Crash, Failure, Moment, Promise, SimDir};
 
 /// The time limit for self-healing, in election timeouts. The leader's wait doubles with each earlier disk replacement.
 const HEALING_TIMEOUTS: u32 = 2_000;
@@ -168,21 +168,6 @@ impl Run<'_> {
                 self.wipe(node);
             }
         }
-        // An empty node that has heard such a directory waits for a restart.
-        if self.cluster.leaders().is_empty() {
-            for node in self.operator.members() {
-                let log = self
-                    .cluster
-                    .member(node)
-                    .and_then(|it| it.member().stats().log);
-                if log
-                    .and_then(|it| it.waits_for)
-                    .is_some_and(|it| it.ends_with(&format!("restart node {node}")))
-                {
-                    self.cluster.crash(node, Crash::Kill);
-                }
-            }
-        }
         self.node_ids().for_each(|node| self.upgrade(node));
         self.wait_until_complete()?;
         self.settle_hosts()?;
@@ -228,6 +213,9 @@ impl Run<'_> {
                     self.make_space(timeouts > INTERVENTION_TIMEOUTS)?;
                 }
             }
+            if timeouts == STABLE_TIMEOUTS && self.cluster.leaders().is_empty() {
+                self.stop_waiting_nodes();
+            }
             self.pass(self.plan.timeout())?;
             for node in self.operator.members() {
                 self.revive(node);
@@ -246,25 +234,15 @@ impl Run<'_> {
         Err(self.cluster.broken(Promise::Heals, text))
     }
 
-    /// A replacement disk that cannot hold the state never becomes a voter, so the operator deletes data. That needs a majority, which full
-    /// disks and lost ones together may prevent. Then only larger disks help.
-    fn make_space(&mut self, has_tried_deleting: bool) -> Result<(), Failure> {
-        if has_tried_deleting {
-            self.make_space_for_exports();
-        }
+    /// An empty node that has heard a corrupt directory waits for a restart. That helps only after its last packets have arrived.
+    fn stop_waiting_nodes(&mut self) {
         for node in self.operator.members() {
-            let is_full = has_tried_deleting && self.is_full(node);
-            if self.cluster.exempts(Exemption::EnlargesFullDisk, is_full) {
-                self.cluster.disk(node).set_capacity(u64::MAX);
+            let reason = self.log_status(node).waits_for;
+            let waits = reason.is_some_and(|it| it.ends_with(&format!("restart node {node}")));
+            if self.cluster.exempts(Exemption::RestartsEmptyNode, waits) {
+                self.cluster.crash(node, Crash::Kill);
             }
         }
-        if let Some(leader) = self.cluster.leader() {
-            self.cluster.exempts(Exemption::DeletesData, true);
-            self.clients.abandon(&mut self.cluster, leader)?;
-            self.clients
-                .write(&mut self.cluster, leader, Write::clear());
-        }
-        Ok(())
     }
 
     fn is_complete(&self) -> Option<bool> {

@@ -75,6 +75,7 @@ impl Run<'_> {
                 self.complete_change(None)?;
                 self.expect_free_space()
             }
+            Check::OversizedWrite(node) => self.expect_end_of_oversized_write(node),
             Check::Compaction(node) => self.settle().and_then(|()| self.expect_compaction(node)),
             Check::Divergence(node) => self.expect_report_of_divergence(node),
             Check::SlowDisks(syncs, load) => {

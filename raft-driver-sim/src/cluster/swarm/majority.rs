@@ -129,7 +129,8 @@ impl Run<'_> {
             .any(|(bit, name)| bits >> bit & 1 == 1 && *name == marker)
     }
 
-    /// Checks the number of snapshot transfers, and restarts any member that has exited late because of a fault from the fault phase.
+    /// Checks the number of snapshot transfers, and restarts any member that has exited late because of a fault from the fault phase. Also
+    /// undoes what the operator no longer needs.
     pub(super) fn supervise(&mut self) -> Result<(), Failure> {
         let leaders = self.cluster.leaders().len();
         let before = match self.minority.received.take() {
@@ -152,6 +153,7 @@ impl Run<'_> {
             }
         }
         self.minority.received = Some((leaders, before));
+        self.shrink_enlarged_disks();
         Ok(())
     }
 

@@ -36,6 +36,7 @@ mod scaling;
 mod script;
 mod shrink;
 mod slow;
+mod small_disks;
 mod stability;
 mod step;
 mod stops;

@@ -149,6 +149,12 @@ impl Run<'_> {
                     && self.plan.disks == Disks::Ample
                     && !self.machines().iter().any(is_old)
             }
+            // A leader cannot tell that a write exceeds a quota which it has not found yet.
+            Check::OversizedWrite(node) => {
+                self.healthy().contains(&node)
+                    && self.plan.disks == Disks::TooSmall
+                    && !self.plan.has_quota
+            }
             Check::FreeSpace => minority.slow.is_empty(),
             Check::SlowDisks(Syncs::About(percent) | Syncs::UpTo(percent), _) => {
                 percent <= MAX_SYNC_PERCENT

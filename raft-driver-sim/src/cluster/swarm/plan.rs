@@ -17,6 +17,8 @@ use crate::settings::Conditions;
 pub(super) const ENTRY_OVERHEAD: u64 = 200;
 /// How many commands of one member are pending at a time.
 pub(super) const MAX_PENDING_COMMANDS: usize = 3;
+/// By how many requests the queues of a member may together exceed their limits.
+pub(super) const QUEUED_REQUESTS: u64 = 6;
 /// After this many election timeouts of silence, an extra node is removed. It is the minimum, so that faults often cause a removal.
 const SCALING_TIMEOUTS: u32 = 10;
 /// How many machines are reserved for twins, and for strays. Three strays are a majority of a former site.
@@ -425,7 +427,7 @@ impl Plan {
         }
     }
 
-    fn capacity(&self, node: NodeId) -> u64 {
+    pub(super) fn capacity(&self, node: NodeId) -> u64 {
         let segment = self.limits().segment();
         match self.disks {
             _ if self.small_disk_on.is_some_and(|only| only != node.0) => u64::MAX,
@@ -440,7 +442,7 @@ impl Plan {
         let limits = self.limits();
         let request =
             MAX_PENDING_COMMANDS as u64 * (self.value() + ENTRY_OVERHEAD) + self.large_write();
-        (4 * limits.backlog + 2 * limits.uncommitted) as u64 + 6 * request
+        (4 * limits.backlog + 2 * limits.uncommitted) as u64 + QUEUED_REQUESTS * request
     }
 
     /// The bound on a member's memory, if no snapshot is larger than this.

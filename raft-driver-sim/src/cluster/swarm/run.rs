@@ -16,7 +16,7 @@ use super::lists::ShortList;
 use super::majority::Minority;
 use super::old_copies::OldCopies;
 use super::operator::Operator;
-use super::plan::{ENTRY_OVERHEAD, Healing, Plan};
+use super::plan::{ENTRY_OVERHEAD, Healing, Plan, QUEUED_REQUESTS};
 use super::script::Script;
 use super::step::{Load, Step};
 use super::totals::Totals;
@@ -72,6 +72,8 @@ pub(super) struct Run<'a> {
     pub(super) healed: u64,
     /// The size of all large results so far. Those of a process that has died stay in the snapshots.
     pub(super) large_results: u64,
+    /// The size of the pending write that fits on no disk, or 0.
+    pub(super) oversized_write: u64,
     /// The leader that must keep its lease for now.
     pub(super) lease_holder: Option<NodeId>,
     /// The names of the member's rare branches, and a bit for each one that any member has taken.
@@ -134,6 +136,7 @@ impl<'a> Run<'a> {
             disks: BTreeMap::new(),
             healed: 0,
             large_results: 0,
+            oversized_write: 0,
             lease_holder: None,
             markers: (&[], 0),
             load: Load::None,
@@ -314,31 +317,31 @@ impl<'a> Run<'a> {
         1_024 + 150 * u64::from(starts) + self.large_results
     }
 
-    fn check_bounds(&self) -> Result<(), Failure> {
+    fn check_bounds(&mut self) -> Result<(), Failure> {
         let (snapshot, members) = (
             self.plan.state() + self.empty_snapshot(),
             self.operator.members(),
         );
-        for &node in &members {
-            let is_lost = self.databases.lost.contains(&node);
-            let memory = self
-                .cluster
-                .member(node)
-                .map_or(0, |it| it.member().memory() as u64);
-            for (invariant, used, bound) in [
-                (Promise::BoundedMemory, memory, self.plan.memory(snapshot)),
-                (
-                    Promise::BoundedDisk,
-                    self.cluster.disk(node).used(),
-                    self.plan.disk(snapshot, members.len() as u64),
-                ),
-            ] {
-                if used > bound && !self.cluster.exempts(Exemption::MissingDatabase, is_lost) {
-                    return Err(self.cluster.broken(
-                        invariant,
-                        format!("node {node} holds {used} bytes, and the bound is {bound}"),
-                    ));
+        let memory_bound = self.plan.memory(snapshot) + QUEUED_REQUESTS * self.oversized_write;
+        let disk_bound = self.plan.disk(snapshot, members.len() as u64);
+        for node in members {
+            let member = self.cluster.member(node);
+            let memory = member.map_or(0, |it| it.member().memory() as u64);
+            let disk = self.cluster.disk(node).used();
+            let uses = [
+                (Promise::BoundedMemory, memory, memory_bound),
+                (Promise::BoundedDisk, disk, disk_bound),
+            ];
+            let Some((invariant, used, bound)) = uses.into_iter().find(|it| it.1 > it.2) else {
+                if self.applied(node).0 > 0 {
+                    self.databases.cannot_compact.remove(&node);
                 }
+                continue;
+            };
+            let cannot_compact = self.databases.cannot_compact.contains(&node);
+            if !(self.cluster).exempts(Exemption::MissingDatabase, cannot_compact) {
+                let text = format!("node {node} holds {used} bytes, and the bound is {bound}");
+                return Err(self.cluster.broken(invariant, text));
             }
         }
         Ok(())

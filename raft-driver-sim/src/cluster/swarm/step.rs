@@ -288,6 +288,8 @@ pub(super) enum Check {
     /// after them.
     StableLeader(Load, u32, u32, Duration),
     FreeSpace,
+    /// A write on this member that fits on no disk ends, and moves the leadership at most once for each voter.
+    OversizedWrite(NodeId),
     /// This member compacts its log on demand.
     Compaction(NodeId),
     /// While all disks are slow, the cluster responds under this load, also after its leader has restarted.

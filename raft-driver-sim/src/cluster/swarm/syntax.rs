@@ -205,6 +205,7 @@ syntax! {
         (Check::StableLeader(load, periods, percent, idle)) =
             ["stable-leader" "load" load "periods" periods "slow-link-percent" percent "idle" idle],
         (Check::FreeSpace) = ["free-space"],
+        (Check::OversizedWrite(node)) = ["end" "of-oversized-write" "on" node],
         (Check::Compaction(node)) = ["compaction" "on" node],
         (Check::SlowDisks(syncs, load)) = ["progress" "with-slow-syncs" syncs "load" load],
         (Check::SlowLeader(slowness)) = ["normal-latency" "with-leader" slowness],

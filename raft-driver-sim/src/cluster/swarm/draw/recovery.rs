@@ -52,6 +52,11 @@ impl Draw<'_, '_> {
         if self.dice.one_in(6) {
             self.run.perform(Step::Expect(Check::FreeSpace))?;
         }
+        if self.run.plan.disks == Disks::TooSmall && self.dice.one_in(4) {
+            let node = self.dice.pick(&self.run.healthy());
+            self.run
+                .perform(Step::Expect(Check::OversizedWrite(node)))?;
+        }
         if self.dice.one_in(4) {
             let node = self.dice.pick(&self.run.healthy());
             self.run.perform(Step::Expect(Check::Compaction(node)))?;

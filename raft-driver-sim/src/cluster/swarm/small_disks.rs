@@ -1,0 +1,76 @@
+//! Disks that the state outgrows: what the operator does when they block the cluster, and a write that fits on none of them.
+
+use raft_core::NodeId;
+
+use super::plan::Disks;
+use super::run::Run;
+use super::step::Load;
+use crate::cluster::exemptions::Exemption;
+use crate::cluster::{Failure, Promise, Write};
+
+/// The time in which a write that fits nowhere must end, in election timeouts. It is retried on each voter, with growing pauses.
+const OVERSIZED_TIMEOUTS: u32 = 500;
+
+impl Run<'_> {
+    /// A replacement disk that cannot hold the state never becomes a voter, so the operator deletes data. That needs a majority, which full
+    /// disks and lost ones together may prevent. Then only larger disks help.
+    pub(super) fn make_space(&mut self, has_tried_deleting: bool) -> Result<(), Failure> {
+        if has_tried_deleting {
+            self.make_space_for_exports();
+        }
+        for node in self.operator.members() {
+            let is_full = has_tried_deleting && self.is_full(node);
+            if self.cluster.exempts(Exemption::EnlargesFullDisk, is_full) {
+                self.cluster.disk(node).set_capacity(u64::MAX);
+            }
+        }
+        if let Some(leader) = self.cluster.leader() {
+            self.cluster.exempts(Exemption::DeletesData, true);
+            self.clients.abandon(&mut self.cluster, leader)?;
+            self.clients
+                .write(&mut self.cluster, leader, Write::clear());
+        }
+        Ok(())
+    }
+
+    /// Gives the enlarged disks their former size, once the data is deleted and they have freed its space.
+    pub(super) fn shrink_enlarged_disks(&self) {
+        let members = self.operator.members();
+        let is_empty = |id: &NodeId| self.applied(*id).0 > 0 && self.state_size(*id) == 0;
+        if self.plan.disks == Disks::Ample || !self.healthy().iter().all(is_empty) {
+            return;
+        }
+        for node in members {
+            let (disk, capacity) = (self.cluster.disk(node), self.plan.capacity(node));
+            let is_freed =
+                || disk.used() <= capacity / 2 && disk.with_database(|it| it.is_durably_empty());
+            if disk.is_unlimited() && is_freed() {
+                disk.set_capacity(capacity);
+            }
+        }
+    }
+
+    pub(super) fn expect_end_of_oversized_write(&mut self, node: NodeId) -> Result<(), Failure> {
+        self.complete_change(None)?;
+        self.settle()?;
+        self.set_load(Load::None);
+        self.finish_commands()?;
+        // On full disks, any write waits.
+        let is_small = |id: &NodeId| !self.cluster.disk(*id).is_unlimited() && !self.is_full(*id);
+        if !self.operator.members().iter().all(is_small) || !self.healthy().contains(&node) {
+            return Ok(());
+        }
+        let (tenure, size) = (self.tenure(), self.plan.capacity(node));
+        self.oversized_write = size;
+        (self.clients).write(&mut self.cluster, node, Write::pad(size as usize));
+        self.wait(Promise::Answers, OVERSIZED_TIMEOUTS, &mut |it| {
+            (!it.clients.is_idle(&it.cluster, node))
+                .then(|| format!("node {node} has not ended a write of {size} bytes"))
+        })?;
+        self.expect_responses()?;
+        self.oversized_write = 0;
+        // Each voter tries once whether another has more space, and the preferred one takes the leadership back.
+        let transfers = self.operator.voters.len() * (1 + usize::from(self.plan.prefers_node_0));
+        self.expect_no_election(&tenure, transfers, "too many after an oversized write")
+    }
+}
