@@ -89,8 +89,8 @@ struct Download {
 #[derive(PartialEq)]
 enum Stage {
     Opening,
-    /// Waiting for a stream with this header. Chunks of an earlier stream may still arrive.
-    Requested(Bytes),
+    /// Waiting since this time for a stream with this header. Chunks of an earlier stream may still arrive.
+    Requested(Duration, Bytes),
     Receiving,
     Verifying,
 }
@@ -182,7 +182,7 @@ impl Receiver {
     pub(super) fn expire(&mut self, cx: &Context) {
         let patience = cx.election_timeout() * (SILENCE_LIMIT << self.timeouts);
         if let State::Downloading(download) = &self.state
-            && matches!(download.stage, Stage::Requested(_) | Stage::Receiving)
+            && matches!(download.stage, Stage::Requested(..) | Stage::Receiving)
             && download.unwritten == 0
             && cx.since(download.last_progress) > patience
         {
@@ -303,16 +303,25 @@ impl Receiver {
         }
     }
 
-    /// A part of a chunk has arrived.
+    /// A part of a packet has arrived. It may belong to entries, so it must not keep a request alive for ever that the sender has dropped.
     pub(crate) fn is_arriving(&mut self, cx: &Context, from: NodeId) {
-        self.progress(cx, from);
+        let patience = cx.election_timeout() * (SILENCE_LIMIT << MAX_DOUBLINGS);
+        let is_ignored = matches!(
+            self.state,
+            State::Downloading(Download { stage: Stage::Requested(at, _), .. }) if cx.since(at) > patience
+        );
+        if !is_ignored {
+            self.progress(cx, from);
+        }
     }
 
     pub(crate) fn stream_began(&mut self, cx: &Context, from: NodeId, header: &Bytes) {
         match self.progress(cx, from).map(|download| &mut download.stage) {
             // The new stream replaces the one that was being received.
             Some(Stage::Receiving) => self.abandon(),
-            Some(stage) if *stage == Stage::Requested(header.clone()) => *stage = Stage::Receiving,
+            Some(stage) if matches!(&*stage, Stage::Requested(_, it) if it == header) => {
+                *stage = Stage::Receiving
+            }
             _ => {}
         }
     }
@@ -363,7 +372,7 @@ impl Receiver {
                 if offset > 0 {
                     cx.mark(Marker::DownloadResumed);
                 }
-                download.stage = Stage::Requested(bulk_header(position, offset));
+                download.stage = Stage::Requested(cx.now, bulk_header(position, offset));
                 links.send_note(cx, from, Note::SendSnapshot { position, offset });
             }
             Ok(Received::Appended { bytes }) => {
