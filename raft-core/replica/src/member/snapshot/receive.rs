@@ -204,6 +204,15 @@ impl Receiver {
         }
     }
 
+    /// The link to the leader has broken, and may have lost the request. A stream that has begun may come over another connection. If
+    /// it were abandoned, its rest would still occupy the link.
+    pub(crate) fn link_broken(&mut self) {
+        match &self.state {
+            State::Downloading(download) if download.stage == Stage::Receiving => self.timeouts = 0,
+            _ => self.abandon(),
+        }
+    }
+
     /// Forgets what entries have made unnecessary, and releases the space of an abandoned download.
     pub(super) fn clean_up(&mut self, cx: &mut Context, is_disk_full: bool) {
         self.too_large.take_if(|position| !is_needed(cx, *position));

@@ -158,6 +158,7 @@ impl Replication {
                 }
                 if is_leader {
                     self.requests.breaks.link_broken();
+                    self.snapshots.receiver.link_broken();
                     self.retry_requests(cx);
                 }
             }

@@ -316,6 +316,7 @@ impl Replication {
         if leader.is_some() && leader != self.leader {
             self.leader = leader;
             self.requests.breaks = Default::default();
+            self.snapshots.receiver.abandon();
             self.retry_requests(cx);
             if cx.leads() {
                 self.directory.propose_if_changed(cx);
@@ -327,7 +328,6 @@ impl Replication {
     fn retry_requests(&mut self, cx: &mut Context) {
         self.requests.clear();
         self.reads.retry();
-        self.snapshots.receiver.abandon();
         cx.notify(Notice::Caller(News::Repeat));
     }
 
