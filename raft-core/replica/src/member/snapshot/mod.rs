@@ -320,6 +320,10 @@ impl Snapshots {
 
     /// Starts to delete the snapshots that nobody uses. Call this before [`usage`](Self::usage).
     pub(crate) fn prune(&mut self, cx: &mut Context, applier: &Applier) {
+        // This member's own export may take the space of the one that it needs.
+        if self.receiver.is_out_of_space() {
+            self.sender.release_idle_exports();
+        }
         if let Some(newest) = self.compaction.position() {
             let in_use = || {
                 self.sender

@@ -317,6 +317,13 @@ impl Sender {
         }
     }
 
+    /// Releases the exports that were offered for a missing database and are not being sent.
+    pub(super) fn release_idle_exports(&mut self) {
+        self.uploads.retain(|_, it| {
+            it.purpose != Purpose::MissingDatabase || matches!(it.state, State::Sending { .. })
+        });
+    }
+
     pub(crate) fn leadership_lost(&mut self) {
         self.uploads
             .retain(|_, it| it.purpose == Purpose::MissingDatabase);
