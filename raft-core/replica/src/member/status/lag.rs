@@ -7,7 +7,7 @@
 use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
 
-use raft_core::{LogIndex, Message, NodeId, Role, Term};
+use raft_core::{LogIndex, Message, NodeId, Role, Round, Term};
 
 use crate::member::context::Context;
 use crate::member::io::Output;
@@ -41,6 +41,9 @@ pub(crate) struct Lag {
     commit_time: Duration,
     /// On a leader: the entry with which it is measuring that time, and since when.
     timed_entry: Option<(LogIndex, Duration)>,
+    served_at: Duration,
+    /// On a leader that has been silent: its round at that time, until a majority has confirmed a later one.
+    silent_at: Option<(Term, Round)>,
     /// On a leader: its last index in the previous turn.
     last: LogIndex,
     /// On a leader: the latest report of each follower, with its term and time of arrival.
@@ -60,14 +63,17 @@ fn commit_as_leader(cx: &Context) -> Option<LogIndex> {
 }
 
 impl Lag {
-    /// Called in each turn.
+    /// Called in each turn, except while the disk hangs.
     pub(crate) fn serve(&mut self, cx: &Context) {
         self.notice_absence(cx);
+        let served_at = std::mem::replace(&mut self.served_at, cx.now);
         let Some(commit) = commit_as_leader(cx) else {
             self.timed_entry = None;
             return;
         };
-        self.note(cx, commit);
+        if self.is_confirmed(cx, served_at) {
+            self.note(cx, commit);
+        }
         let (commit, last) = (cx.state().commit(), cx.state().last_log().index);
         if let Some((_, began)) = self.timed_entry.take_if(|(index, _)| *index <= commit) {
             self.commit_time = cx.since(began);
@@ -76,6 +82,21 @@ impl Lag {
         if std::mem::replace(&mut self.last, last) != last && last > commit {
             self.timed_entry.get_or_insert((last, cx.now));
         }
+    }
+
+    /// A leader whose disk has hung has been silent, and may have a successor by now. Its commit index says something about the present
+    /// only after a majority has confirmed a new round.
+    fn is_confirmed(&mut self, cx: &Context, served_at: Duration) -> bool {
+        let (state, term) = (cx.state(), cx.state().current_term());
+        let Role::Leader(leader) = state.role() else {
+            return false;
+        };
+        if cx.since(served_at) > FEW_ENTRIES_PERIODS * period(cx) {
+            self.silent_at = Some((term, state.round()));
+        }
+        self.silent_at
+            .take_if(|it| it.0 != term || it.1 < leader.confirmed);
+        self.silent_at.is_none()
     }
 
     /// Heartbeats queue up while a process is suspended or writes its vote. Afterwards they would pass for the present.
