@@ -7,7 +7,6 @@ use crate::member::context::Context;
 use crate::member::io::Output;
 use crate::member::leadership::LeadershipState;
 use crate::member::report::view::View;
-use crate::member::state_writer::StateWriter;
 
 pub(crate) struct Publisher {
     view: View,
@@ -28,11 +27,11 @@ impl Publisher {
         &self.view
     }
 
-    /// Publishes any change. A new role or term is held back until the state file has it.
+    /// Publishes any change. A new role or term is held back until it `is_stored` in the state file of an admitted disk.
     pub(crate) fn follow(
         &mut self,
         cx: &mut Context,
-        state_writer: &StateWriter,
+        is_stored: bool,
         leadership: &LeadershipState,
         counters: &mut Counters,
         is_removed: bool,
@@ -46,7 +45,7 @@ impl Publisher {
             ..self.view
         };
         let state = cx.state();
-        if state_writer.holds(state.hard_state()) {
+        if is_stored {
             view.role = state.role().kind();
             view.leader = cx.known_leader();
             view.term = state.current_term();

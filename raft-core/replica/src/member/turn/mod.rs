@@ -159,11 +159,14 @@ impl Member {
                 replication: Replication::new(&mut cx, log, replication_seed),
             })
         });
+        // A disk that is not admitted starts over in term 0, so its stored term would be published only to be taken back.
+        let is_admitted = log.as_ref().is_none_or(|it| it.is_admitted());
+        let published = is_admitted.then_some(state);
         let mut member = Member {
             inbox: Inbox::default(),
             leadership: LeadershipState::new(&cx.settings),
             counters: Counters::new(id),
-            publisher: Publisher::new(state),
+            publisher: Publisher::new(published.unwrap_or(HardState::first_boot())),
             state_writer,
             log,
             is_paused: false,
@@ -233,8 +236,7 @@ impl Member {
     }
 
     fn is_admitted(&self) -> bool {
-        let log = self.log.as_ref();
-        log.is_none_or(|log| log.admission.disk_identity().is_admitted())
+        self.log.as_deref().is_none_or(WithLog::is_admitted)
     }
 
     /// A member that is paused, unfit, about to stop or waiting for its database votes, but does not campaign.
@@ -363,10 +365,11 @@ impl Member {
     }
 
     fn publish(&mut self) {
+        let is_stored = self.is_admitted() && self.state_writer.holds(self.cx.state().hard_state());
         let is_removed = self.replication().is_some_and(Replication::is_removed);
         self.publisher.follow(
             &mut self.cx,
-            &self.state_writer,
+            is_stored,
             &self.leadership,
             &mut self.counters,
             is_removed,
@@ -398,6 +401,10 @@ impl Member {
 }
 
 impl WithLog {
+    fn is_admitted(&self) -> bool {
+        self.admission.disk_identity().is_admitted()
+    }
+
     /// Admission compares this member's history with those of its peers, so it needs the current positions before each call.
     fn update_admission(&mut self) {
         let replication = &self.replication;
