@@ -28,7 +28,8 @@ exemptions! {
     FilledDisk,
     /// A node without a log has no space for its first files.
     NoSpaceToBegin,
-    /// The error reports the corruption of a file that has a flipped bit. A self-healing node may exit only while it loads it.
+    /// The error reports the corruption of a file that has a flipped bit. A self-healing node may exit only while it runs and
+    /// needs that snapshot or entry.
     FlippedBit,
     /// A host that nobody has configured finds that it must not use its directory.
     StrayRefused,

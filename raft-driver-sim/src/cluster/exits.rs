@@ -86,6 +86,12 @@ impl Hosts<'_> {
             {
                 Some(Exemption::FlippedBit)
             }
+            // No snapshot can replace an entry that is not applied yet.
+            Exit::Stop(Failure::Lost(StoreError::LogDamaged(..)))
+                if disk.damaged_files().iter().any(is_named) =>
+            {
+                Some(Exemption::FlippedBit)
+            }
             _ if is_unusable && !can_heal && disk.damaged_files().iter().any(is_named) => {
                 Some(Exemption::FlippedBit)
             }
