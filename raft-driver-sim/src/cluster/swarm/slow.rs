@@ -17,6 +17,8 @@ pub(super) const MAX_SYNC_PERCENT: u32 = 400;
 /// most writes create one, which takes several syncs.
 const RESPONSE_TIMEOUTS: u32 = 20;
 const RESPONSE_SYNCS: u32 = 80;
+/// Under overload a command also waits for one request of each other member. That time covers this many members.
+const MEMBERS_PER_LIMIT: usize = 5;
 /// A slow leader may delay commands for this many election timeouts. By default, this is 10 s.
 const SLOW_LEADER_TIMEOUTS: u32 = 20;
 /// A leader waits longer before its next transfer, unless it has been healthy for this long.
@@ -96,7 +98,8 @@ impl Run<'_> {
         let oldest = |it: &mut Self, node| it.clients.oldest_unapplied(&it.cluster, node);
         let nodes = self.healthy().into_iter();
         let commands = Vec::from_iter(nodes.filter_map(|id| Some((id, oldest(self, id)?))));
-        self.pass_until(limit, |it| {
+        let turns = self.operator.members().len().div_ceil(MEMBERS_PER_LIMIT);
+        self.pass_until(limit * turns as u32, |it| {
             let mut commands = commands.iter();
             let (node, id) = commands.find(|(node, id)| oldest(it, *node) == Some(*id))?;
             Some(format!(
