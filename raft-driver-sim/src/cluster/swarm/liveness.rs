@@ -359,12 +359,12 @@ impl Run<'_> {
             self.plan.limits().log + MAX_PENDING_COMMANDS as u64 * self.plan.large_write();
         for node in self.healthy() {
             let used = self.cluster.disk(node).used();
-            // It also keeps the export that it has offered to a member whose disk is full.
+            // It also keeps the export that it has offered to a member whose disk is full, and the entries after that export.
             let snapshots = self.cluster.disk(node).files("snapshots/").into_iter();
             let mut faulty = self.minority.faulty.iter();
             let is_offered = faulty.any(|id| self.cluster.disk(*id).is_filled());
             let export = snapshots.map(|it| it.1).max().filter(|_| is_offered);
-            let unnoticed = unnoticed + export.unwrap_or(0);
+            let unnoticed = unnoticed + export.map_or(0, |it| it + self.plan.retained_log(it));
             let is_unnoticed =
                 self.plan.hides_size && self.plan.has_database(node) && used <= bound + unnoticed;
             if used > bound && !self.cluster.exempts(Exemption::NoSizeHint, is_unnoticed) {
