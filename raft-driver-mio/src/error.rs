@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use raft_core::{Config, ConfigError, NodeId, RestoreError};
 use raft_replica::files::StoreError;
-use raft_replica::member::{Failure, OpenError};
+use raft_replica::member::{Conflict, Failure, OpenError};
 
 use crate::settings::{MAX_CLUSTER_NAME, MIN_SCALING_TIMEOUTS};
 
@@ -72,7 +72,7 @@ pub enum SettingsError {
     /// The core rejects the voters or the timing.
     #[error("{0}")]
     Core(ConfigError),
-    /// Another problem, such as settings that contradict the data directory.
+    /// A problem that has no variant of its own.
     #[error("{0}")]
     Other(String),
     /// The cluster's name is empty, too long, or has a forbidden character.
@@ -142,6 +142,9 @@ pub enum SettingsError {
         "this node listens on all addresses, and cannot tell the others where it is: add {0}=HOST:PORT to its Settings::peers"
     )]
     ScalingWithoutAddress(NodeId),
+    /// The settings contradict the data directory.
+    #[error("{0}")]
+    Conflict(Conflict),
 }
 
 impl From<ConfigError> for SettingsError {
@@ -214,6 +217,9 @@ impl From<OpenError> for StartError {
             OpenError::Log(error) => StartError::Log(error),
             OpenError::Restore(error) => StartError::Restore(error),
             OpenError::State(error) => StartError::State(error),
+            OpenError::Conflict(conflict) => {
+                StartError::Settings(SettingsError::Conflict(conflict))
+            }
             other => StartError::Settings(other.to_string().into()),
         }
     }

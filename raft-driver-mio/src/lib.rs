@@ -205,7 +205,7 @@ pub use raft_core::NodeId;
 pub use raft_net::{DropReason, MAX_DATAGRAM, TimingDigest};
 pub use raft_replica::files::{Identity, MAX_TERM, StoreError};
 pub use raft_replica::member::{
-    Cause, Elections, LogStatus, MemberStatus as Member, Start, TIMING_BOUNDS, Timings,
+    Cause, Conflict, Elections, LogStatus, MemberStatus as Member, Start, TIMING_BOUNDS, Timings,
     TransferError, Work, kill_budget, takeover_wait,
 };
 #[cfg(feature = "replication")]

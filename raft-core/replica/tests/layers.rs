@@ -12,13 +12,13 @@ const LAYERS: &[&[&str]] = &[
     // Values and formats.
     &[
         "change_error",
-        "error",
+        "conflict",
         "invariants",
         "markers",
         "random",
         "reserve",
     ],
-    &["settings"],
+    &["error", "settings"],
     &["wire"],
     // What a member exchanges with its driver.
     &["admin", "report"],

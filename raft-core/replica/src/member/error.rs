@@ -4,6 +4,7 @@ use std::io;
 
 use raft_core::{ConfigError, LogError, RestoreError};
 
+use super::conflict::Conflict;
 use crate::ApplyError;
 use crate::files::StoreError;
 
@@ -14,7 +15,8 @@ pub enum OpenError {
     /// The initial members are not a valid membership.
     #[error(transparent)]
     Config(#[from] ConfigError),
-    /// The settings contradict the files. The text names the remedy.
+    /// No longer returned.
+    #[deprecated(since = "0.1.3", note = "match `OpenError::Conflict`")]
     #[error("{0}")]
     Settings(String),
     /// The files cannot be used.
@@ -29,6 +31,9 @@ pub enum OpenError {
     /// The state machine cannot be opened, or cannot read its snapshot.
     #[error("the state cannot be opened: {0}")]
     State(io::Error),
+    /// The settings contradict the files.
+    #[error(transparent)]
+    Conflict(#[from] Conflict),
 }
 
 /// Why a member has stopped by itself. Start it again from its files.

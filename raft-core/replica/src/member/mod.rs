@@ -21,6 +21,7 @@ mod admin;
 mod change_error;
 mod change_plan;
 mod comparison;
+mod conflict;
 mod context;
 mod directory;
 mod error;
@@ -54,6 +55,7 @@ pub use admin::{Admin, CompactError, MemberChange, Reply, Token, TransferError, 
 pub use change_error::ChangeError;
 #[doc(hidden)]
 pub use change_plan::ChangePlan;
+pub use conflict::Conflict;
 pub use error::{Failure, OpenError};
 pub use inline::Inline;
 pub use invariants::Violation;

@@ -3,7 +3,7 @@
 use std::fs;
 use std::os::unix::fs::PermissionsExt;
 
-use raft_driver_mio::{BackupError, Start, StartError, restore};
+use raft_driver_mio::{BackupError, Conflict, SettingsError, Start, StartError, restore};
 
 use super::*;
 
@@ -86,7 +86,7 @@ fn a_failed_backup_keeps_the_old_one_and_a_damaged_one_is_refused() {
                 member.local_address().into(),
             )];
         }
-        restore(settings, Visits::default(), &path).map_err(|error| error.to_string())
+        restore(settings, Visits::default(), &path)
     };
     let damaged = format!(
         "{}: the backup cannot be restored: it is corrupt, incomplete or not a backup: use another copy",
@@ -95,15 +95,18 @@ fn a_failed_backup_keeps_the_old_one_and_a_damaged_one_is_refused() {
     for at in 0..whole.len() {
         let mut flipped = whole.clone();
         flipped[at] ^= 1;
-        assert_eq!(
-            bootstrap(&flipped, false).expect_err("a wrong bit"),
-            damaged
-        );
-        assert_eq!(bootstrap(&whole[..at], false).expect_err("a part"), damaged);
+        for bytes in [&flipped[..], &whole[..at]] {
+            let error = bootstrap(bytes, false).expect_err("a wrong bit, or a part");
+            assert_eq!(error.to_string(), damaged);
+        }
     }
     assert!(!new.members[0].state_dir.exists());
     let error = bootstrap(&whole, true).expect_err("it joins");
-    assert!(error.contains("can only bootstrap"), "{error}");
+    let conflict = SettingsError::Conflict(Conflict::BackupWithoutBootstrap);
+    assert!(
+        matches!(&error, StartError::Settings(it) if *it == conflict),
+        "{error}"
+    );
     assert_eq!(
         bootstrap(&whole, false)
             .expect("a member")

@@ -18,12 +18,12 @@ use raft_core::{LogIndex, Term};
 use super::files::Opening;
 use super::foreign_state;
 use super::mode::StartMode;
-use super::refusal::Refusal;
 use crate::Storage;
 use crate::files::disk_record::DiskRecord;
 use crate::files::snapshots::{Kind, Snapshot, Snapshots};
 use crate::files::{Dir, StoreError, founding, is_full, segments};
 use crate::log::Outline;
+use crate::member::conflict::Conflict;
 use crate::member::context::backing::Backing;
 use crate::member::error::OpenError;
 use crate::member::jobs::machine::Machine;
@@ -103,7 +103,7 @@ fn bootstrap<S: Storage>(
         None if !replica.is_used() && replica.least_term() > Term(0) => replica.save().map(drop),
         None => replica.found(),
     };
-    Ok(initialized.map_err(Refusal::InitialState)?)
+    Ok(initialized.map_err(|error| Conflict::InitialState(error.to_string()))?)
 }
 
 /// What holds the state after a start, and whether the member must import the newest snapshot.

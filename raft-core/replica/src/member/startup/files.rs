@@ -10,7 +10,6 @@ use rand_core::Rng;
 use tracing::warn;
 
 use super::mode::{StartMode, lost_state, read_state_file};
-use super::refusal::Refusal;
 use crate::files::disk_identity::DiskIdentity;
 use crate::files::disk_record::{self, DiskRecord};
 use crate::files::quota::QuotaDir;
@@ -18,6 +17,7 @@ use crate::files::segments::{self, SegmentFiles};
 use crate::files::snapshots::{CheckImage, Snapshots};
 use crate::files::{Dir, Identity, StateFile, StoreError, founding, is_full};
 use crate::log::Outline;
+use crate::member::conflict::Conflict;
 use crate::member::error::OpenError;
 use crate::member::jobs::disk::Disk;
 use crate::member::jobs::log_files::UnopenedLog;
@@ -44,7 +44,7 @@ pub struct Opening {
 pub(crate) fn voters(settings: &Settings) -> Result<Membership, OpenError> {
     let id = settings.config.id();
     if settings.learners.contains(&id) {
-        return Err(Refusal::ReadReplicaBootstraps.into());
+        return Err(Conflict::ReadReplicaBootstraps.into());
     }
     let voters: Vec<NodeId> = settings
         .peers
@@ -70,7 +70,7 @@ impl Opening {
         let open = match settings.start {
             Start::Found | Start::Join => StateFile::create,
             Start::Restart => StateFile::open,
-            Start::Auto => return Err(Refusal::AutoWithoutLog.into()),
+            Start::Auto => return Err(Conflict::AutoWithoutLog.into()),
             Start::ReplaceVoters => StateFile::replace_voters,
         };
         let state = open(
@@ -264,7 +264,7 @@ impl Opening {
             return Ok(());
         }
         Err(match error.kind() {
-            io::ErrorKind::InvalidData => Refusal::InitialState(error).into(),
+            io::ErrorKind::InvalidData => Conflict::InitialState(error.to_string()).into(),
             _ => StoreError::Io(self.dir.path(founding::NAME), "write", error).into(),
         })
     }
@@ -275,7 +275,7 @@ fn former_voters(settings: &Settings, state: &StateFile) -> Result<Option<Member
     match state.voters.as_deref() {
         Some([]) => Ok(None),
         Some(stored) => Ok(Some(Membership::new(stored)?)),
-        None if settings.peers.is_empty() != settings.alone => Err(Refusal::UnknownVoters.into()),
+        None if settings.peers.is_empty() != settings.alone => Err(Conflict::UnknownVoters.into()),
         None => voters(settings).map(Some),
     }
 }

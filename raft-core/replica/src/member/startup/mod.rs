@@ -23,7 +23,6 @@ pub(super) mod files;
 mod mode;
 pub(super) mod raise_term;
 pub(super) mod recover;
-mod refusal;
 pub(super) mod verify;
 
 use std::io::Read;
@@ -34,6 +33,7 @@ use bytes::Bytes;
 use raft_core::{LogIndex, Membership};
 use rand_core::Rng;
 
+use super::conflict::Conflict;
 use super::error::OpenError;
 use super::identity::log_disk_lost;
 use super::jobs::machine::Machine;
@@ -48,7 +48,6 @@ use crate::log::Outline;
 use crate::{Caller, Replica, StateMachine, Storage};
 use files::{Opening, voters};
 use mode::{StartMode, check_status};
-use refusal::Refusal;
 
 /// A caller repeats its requests after this many election timeouts without a result.
 const RETRY_TIMEOUTS: u32 = 4;
@@ -167,19 +166,19 @@ pub fn open_with_backup<S: Storage>(
     })
 }
 
-fn check_members(member: &Member, is_database_missing: bool) -> Result<(), Refusal> {
+fn check_members(member: &Member, is_database_missing: bool) -> Result<(), Conflict> {
     let (settings, members) = (member.settings(), member.state().membership());
     let id = settings.config.id();
     if settings.start == Start::Auto
         && settings.peers.keys().all(|peer| *peer == id)
         && members.voters().any(|voter| voter != id)
     {
-        return Err(Refusal::AutoWithoutPeers);
+        return Err(Conflict::AutoWithoutPeers);
     }
     // After a recovery, its first handshake would retire the members that still have the data. A recovery leaves no other member,
     // so a sole voter with a read replica may fetch that one's copy.
     if is_database_missing && members.iter().eq([id]) {
-        return Err(Refusal::OnlyVoterWithoutDatabase);
+        return Err(Conflict::OnlyVoterWithoutDatabase);
     }
     Ok(())
 }
@@ -232,10 +231,10 @@ fn read<S: Storage>(
     check_status(settings, &**dir, &files.state)?;
     let bootstraps = files.mode.may_bootstrap();
     if backup.is_some() && !bootstraps {
-        return Err(Refusal::BackupWithoutBootstrap.into());
+        return Err(Conflict::BackupWithoutBootstrap.into());
     }
     if backup.is_some() && machine.replica.is_used() {
-        return Err(Refusal::BackupOverData.into());
+        return Err(Conflict::BackupOverData.into());
     }
     if files.mode == StartMode::Empty && machine.replica.is_used() {
         // A state machine on disk has outlived the directory.
@@ -300,7 +299,7 @@ fn read_state<S: Storage>(
         };
         let image = initialized
             .and_then(|()| replica.image())
-            .map_err(Refusal::InitialState)?;
+            .map_err(|error| Conflict::InitialState(error.to_string()))?;
         files.initial_state = Some((image, |image| Replica::<S>::check_image(image)));
     }
     Ok(snapshot)
@@ -366,7 +365,7 @@ fn load<S: Storage>(
     for position in snapshots.reaching(entries.base())? {
         let snapshot = snapshots.header(position)?;
         if snapshot.kind == Kind::Checkpoint {
-            return Err(Refusal::CheckpointWithoutDatabase.into());
+            return Err(Conflict::CheckpointWithoutDatabase.into());
         }
         if snapshot.is_placeholder() {
             return unreadable.map_or(Ok(Some(snapshot)), |error| Err(OpenError::State(error)));

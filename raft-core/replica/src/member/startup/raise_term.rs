@@ -14,9 +14,9 @@ use std::time::Duration;
 use raft_core::{HardState, Membership, Term};
 
 use super::mode::check_status;
-use super::refusal::Refusal;
 use super::verify::settings_of;
 use crate::files::{Dir, Identity, StateFile};
+use crate::member::conflict::Conflict;
 use crate::member::error::OpenError;
 
 /// [Raises the term](crate::term_after_loss) of a stopped member by `unix`, the time since 1970, and returns the new term. Unlike
@@ -37,10 +37,10 @@ pub fn raise_term(dir: Arc<dyn Dir>, unix: Duration) -> Result<Term, OpenError> 
     check_status(&settings, &*dir, &found)?;
     // A start tells an interrupted bootstrap from a lost log by the absence of a term.
     if found.state() == HardState::first_boot() {
-        return Err(Refusal::NoTermToRaise.into());
+        return Err(Conflict::NoTermToRaise.into());
     }
     // A member without a log has its voters in this file.
-    let voters = found.voters.ok_or(Refusal::UnknownVoters)?;
+    let voters = found.voters.ok_or(Conflict::UnknownVoters)?;
     let mut file = read(Membership::new(&voters)?)?;
     let raised = file.above_all_terms(unix);
     file.persist(&raised)?;

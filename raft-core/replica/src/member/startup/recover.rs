@@ -14,11 +14,11 @@ use raft_core::{
 use rand_core::Rng;
 
 use super::files::Opening;
-use super::refusal::Refusal;
 use crate::files::disk_record::{self, DiskRecord};
 use crate::files::snapshots::Snapshots;
 use crate::files::{Dir, StateFile, StoreError, segments};
 use crate::log::Batch;
+use crate::member::conflict::Conflict;
 use crate::member::error::OpenError;
 use crate::member::jobs::disk::mark;
 use crate::member::settings::{Settings, Start};
@@ -68,7 +68,7 @@ pub fn recover(
         .map(|newest| snapshots.header(*newest))
         .transpose()?;
     if newest.as_ref().is_some_and(|it| it.is_placeholder()) {
-        return Err(Refusal::SurvivorWithoutState.into());
+        return Err(Conflict::SurvivorWithoutState.into());
     }
     let (raft, actions) = Raft::restore_with_log(
         settings.config,
@@ -78,7 +78,7 @@ pub fn recover(
     )?;
     let (members, last) = (raft.state().membership(), raft.state().last_log());
     if members.iter().next().is_none() {
-        return Err(Refusal::SurvivorWithoutLog.into());
+        return Err(Conflict::SurvivorWithoutLog.into());
     }
     if !confirm(&Survivor {
         cluster,

@@ -13,11 +13,11 @@ use rand_core::Rng;
 
 use super::files::Opening;
 use super::mode::{check_status, identity};
-use super::refusal::Refusal;
 use crate::files::disk_identity::DiskStatus;
 use crate::files::disk_record::{self, DiskRecord};
 use crate::files::snapshots::Snapshots;
 use crate::files::{Dir, StateFile, StoreError, founding, log_end, segments};
+use crate::member::conflict::Conflict;
 use crate::member::error::OpenError;
 use crate::member::jobs::log_files::UnopenedLog;
 use crate::member::jobs::machine::Machine;
@@ -160,7 +160,7 @@ fn read_as_start<S: Storage>(
 fn of_state_machine(error: OpenError) -> Result<String, OpenError> {
     match error {
         OpenError::State(reason) => Ok(reason.to_string()),
-        OpenError::Settings(text) if text == Refusal::CheckpointWithoutDatabase.to_string() => {
+        OpenError::Conflict(Conflict::CheckpointWithoutDatabase) => {
             Ok("it is kept in a database".to_owned())
         }
         error => Err(error),
