@@ -5,6 +5,7 @@ pub(crate) mod cluster;
 #[cfg(feature = "cli")]
 pub(crate) mod hosts;
 pub(crate) mod lines;
+pub(crate) mod redis;
 #[path = "../../../raft-core/tests/skip.rs"]
 pub(crate) mod skip;
 

@@ -1,8 +1,7 @@
 //! Uses ptrace to hang individual threads of a node, and to observe their file system calls.
 
 use std::fs;
-use std::io::{ErrorKind, Read, Write};
-use std::net::TcpStream;
+use std::io::ErrorKind;
 use std::path::PathBuf;
 use std::sync::mpsc::channel;
 use std::thread;
@@ -18,6 +17,7 @@ use rustix::process::{Pid, Signal, kill_process};
 
 use super::members::runs;
 use crate::common::hosts::{Hosts, Node, leader};
+use crate::common::redis::Client;
 use crate::common::wait_until;
 
 /// The system calls in which the threads of a member wait for work.
@@ -188,17 +188,11 @@ fn signals_do_not_wait_for_a_hung_node() {
 }
 
 /// A client of the store that a member serves.
-fn client_of(member: &Node) -> TcpStream {
+fn client_of(member: &Node) -> Client {
     let ready = member.line(&["event=kv_ready"]);
     let (_, address) = ready.split_once("listen=").expect("an address");
     let address = address.split(' ').next().expect("a word");
-    TcpStream::connect(address).expect("a store")
-}
-
-fn expect_ok(client: &mut TcpStream) {
-    let mut response = [0; 5];
-    client.read_exact(&mut response).expect("a response");
-    assert_eq!(&response, b"+OK\r\n");
+    Client::connect(address)
 }
 
 /// A crash may tear only the last write, and never one that was acknowledged.
@@ -208,7 +202,7 @@ fn the_log_is_synced_after_each_write() {
     let member = hosts.start(1, &["--kv=127.0.0.1:0"]);
     let mut client = client_of(&member);
     let disk = Stopped::new(member.pid(), "raft-log");
-    client.write_all(b"SET key value\r\n").expect("sent");
+    client.send("SET key value\r\n");
     let mut calls = Vec::new();
     // The first job may only measure the free space, or fill the reserve.
     while calls.is_empty() {
@@ -220,7 +214,7 @@ fn the_log_is_synced_after_each_write() {
         );
     }
     drop(disk);
-    expect_ok(&mut client);
+    assert_eq!(client.line(), "+OK\r\n");
     for pair in calls.chunks(2) {
         let file = &pair[0].1;
         assert_eq!(
@@ -236,8 +230,8 @@ fn the_data_directory_stays_locked_until_the_log_is_closed() {
     let hosts = Hosts::new(1);
     let mut member = hosts.start(1, &["--kv=127.0.0.1:0"]);
     let mut client = client_of(&member);
-    client.write_all(b"SET key value\r\n").expect("sent");
-    expect_ok(&mut client);
+    client.send("SET key value\r\n");
+    assert_eq!(client.line(), "+OK\r\n");
     let disk = Stopped::new(member.pid(), "raft-log");
     member.signal(Signal::TERM);
     wait_until("the node waits only for its disk", || {
@@ -278,15 +272,16 @@ fn a_leader_stays_when_the_disk_of_its_log_hangs_for_an_election_timeout() {
     let before = led();
     let mut client = client_of(leader);
     let disk = Stopped::new(leader.pid(), "raft-log");
-    client.write_all(b"SET key value\r\n").expect("sent");
+    client.send("SET key value\r\n");
     thread::sleep(timeout);
     assert_eq!(led(), before);
-    client.set_nonblocking(true).expect("a mode");
-    let early = client.read(&mut [0]).map_err(|error| error.kind());
+    let socket = client.0.get_ref();
+    socket.set_nonblocking(true).expect("a mode");
+    let early = socket.peek(&mut [0]).map_err(|error| error.kind());
     assert_eq!(early, Err(ErrorKind::WouldBlock), "the disk did not hang");
-    client.set_nonblocking(false).expect("a mode");
+    socket.set_nonblocking(false).expect("a mode");
     drop(disk);
-    expect_ok(&mut client);
+    assert_eq!(client.line(), "+OK\r\n");
     assert_eq!(led(), before);
 }
 
@@ -300,8 +295,8 @@ fn another_node_leads_when_the_disk_of_the_log_hangs() {
     let other = nodes.iter().find(|node| node.id != leader.id);
     let mut client = client_of(other.expect("a follower"));
     // The leader cannot commit it, and its successor can.
-    client.write_all(b"SET key value\r\n").expect("sent");
-    expect_ok(&mut client);
+    client.send("SET key value\r\n");
+    assert_eq!(client.line(), "+OK\r\n");
     wait_until("another leader", || {
         let mut others = nodes.iter().filter(|node| node.id != leader.id);
         others.any(|node| node.status().is_some_and(|status| status.active))

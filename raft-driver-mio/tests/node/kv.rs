@@ -1,7 +1,7 @@
 //! The key/value store on three members, accessed with the Redis protocol.
 
-use std::io::{BufRead, BufReader, Read, Write};
-use std::net::{Shutdown, TcpListener, TcpStream};
+use std::io::{BufRead, Read, Write};
+use std::net::{Shutdown, TcpListener};
 use std::time::Duration;
 
 use raft_driver_mio::kv::{Server, Settings, Store, serve};
@@ -9,39 +9,11 @@ use raft_driver_mio::{Replicated, replicate};
 
 use super::linearizable::{History, check_under_faults};
 use crate::common::cluster::Cluster;
+use crate::common::redis::Client;
 use crate::common::{PATIENCE, wait_until};
 
-struct Client(BufReader<TcpStream>);
-
-impl Client {
-    fn of(server: &Server) -> Client {
-        let socket = TcpStream::connect(server.address()).expect("a server");
-        let patience = socket.set_read_timeout(Some(Duration::from_secs(60)));
-        patience.expect("a timeout");
-        Client(BufReader::new(socket))
-    }
-
-    fn send(&mut self, commands: &str) {
-        self.0
-            .get_mut()
-            .write_all(commands.as_bytes())
-            .expect("sent");
-    }
-
-    fn response(&mut self) -> String {
-        let mut line = String::new();
-        self.0.read_line(&mut line).expect("a response");
-        if line.starts_with('$') && !line.starts_with("$-1") {
-            line.clear();
-            self.0.read_line(&mut line).expect("a response");
-        }
-        line.trim_end().to_owned()
-    }
-
-    fn ask(&mut self, command: &str) -> String {
-        self.send(&format!("{command}\r\n"));
-        self.response()
-    }
+fn connect(server: &Server) -> Client {
+    Client::connect(server.address())
 }
 
 fn three() -> (Cluster, Vec<(Replicated<Store>, Server)>) {
@@ -59,10 +31,7 @@ fn three() -> (Cluster, Vec<(Replicated<Store>, Server)>) {
 #[test]
 fn every_member_serves_the_same_store() {
     let (_cluster, members) = three();
-    let mut clients: Vec<Client> = members
-        .iter()
-        .map(|(_, server)| Client::of(server))
-        .collect();
+    let mut clients: Vec<Client> = members.iter().map(|(_, server)| connect(server)).collect();
     for count in 1..=9 {
         assert_eq!(clients[count % 3].ask("INCR visits"), format!(":{count}"));
         // A read that is not linearizable misses the last visit now and then.
@@ -92,7 +61,7 @@ fn concurrent_clients_see_a_linearizable_history() {
         number => Some(number.trim_start_matches(':').parse().expect("a number")),
     };
     check_under_faults(&stores, |writer, reader| {
-        let [mut writer, mut reader] = [writer, reader].map(|at| Client::of(&members[at].1));
+        let [mut writer, mut reader] = [writer, reader].map(|at| connect(&members[at].1));
         move |history: &History| {
             history.increment(|| number(writer.ask("INCR visits")));
             history.read(|| number(reader.ask("GET visits")));
@@ -110,12 +79,12 @@ fn a_store_has_several_servers_and_outlives_each() {
         serve(listener, store.clone(), Settings::default()).expect("a server")
     };
     let (first, second) = (start(), start());
-    assert_eq!(Client::of(&first).ask("INCR a"), ":1");
-    assert_eq!(Client::of(&second).ask("INCR a"), ":2");
+    assert_eq!(connect(&first).ask("INCR a"), ":1");
+    assert_eq!(connect(&second).ask("INCR a"), ":2");
     drop(first);
-    assert_eq!(Client::of(&second).ask("INCR a"), ":3");
+    assert_eq!(connect(&second).ask("INCR a"), ":3");
     let third = start();
-    assert_eq!(Client::of(&third).ask("INCR a"), ":4");
+    assert_eq!(connect(&third).ask("INCR a"), ":4");
     store.abort();
     store.join().expect("no server holds it up");
     drop(start());
@@ -124,12 +93,12 @@ fn a_store_has_several_servers_and_outlives_each() {
 #[test]
 fn clients_of_other_members_follow_changes() {
     let (_cluster, members) = three();
-    let mut follower = Client::of(&members[0].1);
+    let mut follower = connect(&members[0].1);
     follower.send("SUBSCRIBE news\r\n");
     let mut read_until = |text: &str| while follower.response() != text {};
     read_until(":1");
     assert!(
-        Client::of(&members[1].1)
+        connect(&members[1].1)
             .ask("PUBLISH news hello")
             .starts_with(':')
     );
@@ -140,10 +109,10 @@ fn clients_of_other_members_follow_changes() {
 #[test]
 fn deferred_responses_are_sent_without_a_socket_event() {
     let (_cluster, members) = three();
-    let mut follower = Client::of(&members[0].1);
+    let mut follower = connect(&members[0].1);
     assert_eq!(follower.ask("SUBSCRIBE news"), "*3");
     while follower.response() != ":1" {}
-    let mut client = Client::of(&members[0].1);
+    let mut client = connect(&members[0].1);
     let value = "v".repeat(256);
     assert_eq!(client.ask(&format!("SET a {value}")), "+OK");
     client.send(&"GET a\r\n".repeat(300));
@@ -156,7 +125,7 @@ fn deferred_responses_are_sent_without_a_socket_event() {
 
     // Clients wait for the connection to close, even after a malformed request.
     for (last, response) in [("QUIT\r\n", "+OK\r\n"), ("*x\r\n", "-ERR Protocol error")] {
-        let mut client = Client::of(&members[0].1);
+        let mut client = connect(&members[0].1);
         client.send(last);
         let mut rest = String::new();
         client.0.read_to_string(&mut rest).expect("an end");
@@ -173,9 +142,9 @@ fn the_client_that_takes_too_much_memory_is_disconnected() {
     let mut settings = Settings::default();
     settings.limits.clients = 500_000;
     let server = serve(listener, store, settings).expect("a server");
-    let mut other = Client::of(&server);
+    let mut other = connect(&server);
     assert_eq!(other.ask("INCR visits"), ":1");
-    let mut greedy = Client::of(&server);
+    let mut greedy = connect(&server);
     greedy.send("*2\r\n$4\r\nECHO\r\n$1000000\r\n");
     // The server may disconnect before everything is sent.
     let _ = greedy.0.get_mut().write_all(&[b'v'; 900_000]);
@@ -196,9 +165,7 @@ fn a_member_advertises_the_address_that_its_client_connected_to() {
     let name = store.latest().cluster;
     let server = serve(listener, store, settings).expect("a server");
     let port = server.address().port();
-    let mut client = Client(BufReader::new(
-        TcpStream::connect(("127.0.0.2", port)).expect("a server"),
-    ));
+    let mut client = Client::connect(("127.0.0.2", port));
     assert_eq!(client.ask("AUTH secret"), "+OK");
     client.send(&format!("SENTINEL GET-MASTER-ADDR-BY-NAME {name}\r\n"));
     let response = [(); 3].map(|()| client.response());
@@ -219,7 +186,7 @@ fn a_member_advertises_the_address_that_its_client_connected_to() {
 #[test]
 fn a_key_expires_in_an_idle_store() {
     let (_cluster, members) = three();
-    let mut client = Client::of(&members[0].1);
+    let mut client = connect(&members[0].1);
     assert_eq!(client.ask("SET lock me PX 50"), "+OK");
     wait_until("the key has ended", || client.ask("GET lock") == "$-1");
 }
@@ -227,10 +194,7 @@ fn a_key_expires_in_an_idle_store() {
 #[test]
 fn a_leader_crash_only_delays_clients_of_other_members() {
     let (_cluster, members) = three();
-    let mut clients: Vec<Client> = members
-        .iter()
-        .map(|(_, server)| Client::of(server))
-        .collect();
+    let mut clients: Vec<Client> = members.iter().map(|(_, server)| connect(server)).collect();
     assert_eq!(clients[0].ask("INCR visits"), ":1");
     let leader = members[0].0.latest().leader.expect("a leader");
     let leads = members.iter().position(|(store, _)| store.id() == leader);
@@ -248,7 +212,7 @@ fn a_long_pipeline_completes_although_its_client_reads_only_at_the_end() {
     let store = replicate(cluster.members[0].settings(true), Store::default()).expect("a member");
     let listener = TcpListener::bind("127.0.0.1:0").expect("a port");
     let server = serve(listener, store, Settings::default()).expect("a server");
-    let mut client = Client::of(&server);
+    let mut client = connect(&server);
     let patience = Some(Duration::from_secs(60));
     client
         .0
@@ -268,7 +232,7 @@ fn a_long_pipeline_completes_although_its_client_reads_only_at_the_end() {
 #[test]
 fn watches_and_subscriptions_end_on_a_removed_member() {
     let (_cluster, members) = three();
-    let [mut reader, mut subscriber] = [(); 2].map(|()| Client::of(&members[2].1));
+    let [mut reader, mut subscriber] = [(); 2].map(|()| connect(&members[2].1));
     reader.send("XREAD BLOCK 0 STREAMS changes: $\r\n");
     wait_until("the reader waits", || {
         subscriber.send("INFO clients\r\nPING\r\n");
@@ -290,7 +254,7 @@ fn watches_and_subscriptions_end_on_a_removed_member() {
 fn a_client_of_a_member_that_shuts_down_learns_the_result_of_every_write_that_ran() {
     let (_cluster, members) = three();
     let (store, server) = &members[0];
-    let mut clients = [(); 8].map(|()| Client::of(server));
+    let mut clients = [(); 8].map(|()| connect(server));
     let count = |client: &mut Client| {
         let mut count = 0;
         loop {
@@ -305,7 +269,7 @@ fn a_client_of_a_member_that_shuts_down_learns_the_result_of_every_write_that_ra
             count += 1;
         }
     };
-    let mut other = Client::of(&members[1].1);
+    let mut other = connect(&members[1].1);
     let acknowledged: u64 = std::thread::scope(|scope| {
         let threads = clients.each_mut().map(|it| scope.spawn(|| count(it)));
         wait_until("some writes", || {

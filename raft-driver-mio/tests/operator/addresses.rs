@@ -1,12 +1,13 @@
 //! A peer list that all nodes share, and the addresses that are advertised to clients.
 
 use std::fs;
-use std::io::{BufRead, BufReader, Read, Write};
+use std::io::BufRead;
 use std::net::{TcpStream, UdpSocket};
 
 use rustix::process::Signal;
 
 use crate::common::hosts::{Hosts, Node, leader, raft, said};
+use crate::common::redis::{Client, responses};
 use crate::common::{PATIENCE, wait_until};
 
 fn start(hosts: &Hosts, id: u64, more: &[&str]) -> Node {
@@ -26,10 +27,7 @@ fn store(node: &Node) -> String {
 
 /// The addresses in a `SENTINEL` response.
 fn sentinel(store: &str, question: &str) -> Vec<String> {
-    let (mut socket, mut text) = (TcpStream::connect(store).expect("a store"), String::new());
-    let commands = format!("AUTH secret\r\nSENTINEL {question} raft\r\nQUIT\r\n");
-    socket.write_all(commands.as_bytes()).expect("sent");
-    socket.read_to_string(&mut text).expect("a response");
+    let text = responses(store, &format!("AUTH secret\r\nSENTINEL {question} raft"));
     let words: Vec<_> = text.lines().filter(|line| !line.starts_with('$')).collect();
     let facts = words.windows(4).filter(|words| words[0] == "ip");
     facts
@@ -138,12 +136,9 @@ fn the_sentinel_port_announces_the_leader_after_a_failover() {
         sentinel(&asked, "MASTER") == [port(old, ":6379")]
     });
     assert_eq!(sentinel(&asked, "SENTINELS")[0], asked);
-    let mut socket = TcpStream::connect(&asked).expect("a sentinel");
-    socket.set_read_timeout(Some(PATIENCE)).expect("a socket");
-    socket
-        .write_all(b"ROLE\r\nSUBSCRIBE +switch-master\r\n")
-        .expect("sent");
-    let mut lines = BufReader::new(socket).lines().map(|it| it.expect("a line"));
+    let mut client = Client::connect(&asked);
+    client.send("ROLE\r\nSUBSCRIBE +switch-master\r\n");
+    let mut lines = client.0.lines().map(|it| it.expect("a line"));
     assert_eq!(lines.nth(2).as_deref(), Some("sentinel"));
     assert!(lines.any(|line| line == ":1"));
     nodes[old as usize - 1].kill();

@@ -2,13 +2,14 @@
 
 use std::fs;
 use std::io::{BufRead, BufReader, Write};
-use std::net::{TcpListener, TcpStream};
+use std::net::TcpListener;
 use std::process::{Command, Stdio};
 
 use raft_driver_mio::control::Request;
 
 use super::QUICK;
 use crate::common::hosts::{Hosts, Lines, Node, Process, leader, raft, said, take_leader};
+use crate::common::redis::Client;
 
 /// The option of a node and of its clients. TCP and UDP may have the same address.
 fn at(hosts: &Hosts, id: u64) -> String {
@@ -79,14 +80,10 @@ fn an_operator_reads_and_changes_keys() {
 #[test]
 fn a_restored_store_is_the_one_of_the_backup() {
     let (hosts, _node, at) = one();
-    let socket = TcpStream::connect(hosts.address(1)).expect("a server");
-    let mut client = BufReader::new(socket);
+    let mut client = Client::connect(hosts.address(1));
     let mut send = |command: &str| {
-        let sent = client.get_mut().write_all(command.as_bytes());
-        sent.expect("sent");
-        let mut response = String::new();
-        client.read_line(&mut response).expect("a response");
-        assert_eq!(response, "+OK\r\n");
+        client.send(command);
+        assert_eq!(client.line(), "+OK\r\n");
     };
     let value = "é\\n".repeat(200_000);
     for command in [
@@ -254,13 +251,10 @@ fn a_member_reserves_file_descriptors_for_itself() {
     }
     let node = Node::spawn(limited, 1, hosts.state_dir(1));
     node.line(&["kv_ready"]);
-    let connect = || TcpStream::connect(hosts.address(1)).expect("a server");
-    let clients: Vec<TcpStream> = (0..10).map(|_| connect()).collect();
-    let mut response = String::new();
-    let mut refused = BufReader::new(connect());
-    refused.read_line(&mut response).expect("a response");
+    let connect = || Client::connect(hosts.address(1));
+    let clients: Vec<Client> = (0..10).map(|_| connect()).collect();
     assert_eq!(
-        response,
+        connect().line(),
         "-ERR 10 clients are connected to this member, the limit `connections`\r\n"
     );
     drop(clients);
@@ -345,22 +339,19 @@ fn the_limits_of_the_store_are_options() {
     command.env("RAFT_KV_MAX_VALUE", "2MiB");
     let node = Node::spawn(command, 1, hosts.state_dir(1));
     node.line(&["kv_ready"]);
-    let connect = || TcpStream::connect(hosts.address(1)).expect("a server");
+    let connect = || Client::connect(hosts.address(1));
     let mut client = connect();
-    let responses = Lines::of(client.try_clone().expect("a socket"));
     for (key, size, part) in [
         ("abc", 2 << 20, "+OK"),
         ("abcd", 1, "`key`, 3 "),
         ("a", (2 << 20) + 1, "`value`"),
     ] {
         let (length, value) = (key.len(), "v".repeat(size));
-        write!(
-            client,
+        client.send(&format!(
             "*3\r\n$3\r\nSET\r\n${length}\r\n{key}\r\n${size}\r\n{value}\r\n"
-        )
-        .expect("sent");
-        let response = responses.next().expect("a response");
+        ));
+        let response = client.line();
         assert!(response.contains(part), "{response}");
     }
-    Lines::of(connect()).find(&["-ERR 1 client"]);
+    Lines::of(connect().0).find(&["-ERR 1 client"]);
 }

@@ -1,11 +1,10 @@
 //! A member with a memory limit among members without one.
 #![cfg(target_os = "linux")]
 
-use std::io::{BufRead, BufReader, Write};
-use std::net::TcpStream;
 use std::process::Command;
 
 use crate::common::hosts::{Hosts, Node, leader};
+use crate::common::redis::{Client, responses};
 use crate::common::skip::skip;
 use crate::common::wait_until;
 
@@ -38,25 +37,14 @@ fn roomy_members_stop_at_the_capacity_of_a_small_one_even_while_it_is_down() {
     nodes[0].line(&["kv_ready"]);
     nodes[2].line(&["event=memory_limit", "limit=134217728"]);
     leader(&nodes);
-    let mut client = BufReader::new(TcpStream::connect(hosts.address(1)).expect("a store"));
-    let mut run = |line: &str| {
-        let (request, mut reply) = (format!("{line}\r\nECHO end\r\n"), String::new());
-        client
-            .get_mut()
-            .write_all(request.as_bytes())
-            .expect("sent");
-        while !reply.ends_with("\nend\r\n") {
-            assert_ne!(client.read_line(&mut reply).expect("a reply"), 0);
-        }
-        reply
-    };
     wait_until("the capacity of 24 MiB is known", || {
-        run("INFO memory").contains("\nmaxmemory:25165824\r")
+        responses(&hosts.address(1), "INFO memory").contains("\nmaxmemory:25165824\r")
     });
     nodes[2].kill();
+    let mut client = Client::connect(hosts.address(1));
     let value = "v".repeat(60_000);
-    let is_full = |key: &usize| run(&format!("SET {key} {value}")).starts_with("-OOM");
-    assert_eq!((0..600).find(is_full), Some(418));
-    assert!(run("FLUSHALL").starts_with("+OK"));
-    assert!(run(&format!("SET a {value}")).starts_with("+OK"));
+    let mut set = |key: &usize| client.ask(&format!("SET {key} {value}"));
+    assert_eq!((0..600).find(|key| set(key).starts_with("-OOM")), Some(418));
+    assert!(client.ask("FLUSHALL").starts_with("+OK"));
+    assert!(client.ask(&format!("SET a {value}")).starts_with("+OK"));
 }

@@ -1,11 +1,10 @@
 //! Metrics, parsed as Prometheus parses them.
 
 use std::collections::BTreeMap;
-use std::io::Write;
-use std::net::TcpStream;
 
 use super::http::{ask, http_address, start};
 use crate::common::hosts::{Hosts, Node, leader};
+use crate::common::redis::Client;
 use crate::common::{PATIENCE, wait_until};
 
 /// The samples by name and labels. Panics on text that Prometheus would refuse.
@@ -182,8 +181,8 @@ fn the_store_and_the_learners_are_counted() {
     let node = hosts.start(1, &["--kv", &kv, "--http", &http, "--kv-max-memory=2MB"]);
     node.wait_for_log("kv_ready");
     let commands = "SET a 1\nSET b 22 EX 9999\nMGET a b c\nNONSENSE\nSUBSCRIBE news\n";
-    let mut client = TcpStream::connect(&kv).expect("a store");
-    client.write_all(commands.as_bytes()).expect("sent");
+    let mut client = Client::connect(&kv);
+    client.send(commands);
     wait_until("the subscriber is counted", || {
         Metrics::of(&hosts, 1).find("kv_subscribed_clients", "") == Some(1.0)
     });

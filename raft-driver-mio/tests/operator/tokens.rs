@@ -1,11 +1,9 @@
 //! Terms and fencing tokens never decrease after disaster recovery.
 
-use std::io::{Read, Write};
-use std::net::TcpStream;
 use std::process::Command;
 
-use crate::common::PATIENCE;
 use crate::common::hosts::{Hosts, Node, raft, ready, said};
+use crate::common::redis::responses;
 
 fn start(hosts: &Hosts, id: u64) -> Node {
     let node = hosts.start(
@@ -19,20 +17,9 @@ fn start(hosts: &Hosts, id: u64) -> Node {
     node
 }
 
-fn responses(hosts: &Hosts, commands: &str) -> String {
-    let (mut socket, mut text) = (
-        TcpStream::connect(hosts.address(1)).expect("a server"),
-        String::new(),
-    );
-    socket.set_read_timeout(Some(PATIENCE)).expect("a timeout");
-    write!(socket, "{commands}\nQUIT\n").expect("sent");
-    socket.read_to_string(&mut text).expect("answers");
-    text
-}
-
 /// Sends commands, and returns the last response, which must be a number.
 fn ask(hosts: &Hosts, commands: &str) -> u64 {
-    let text = responses(hosts, commands);
+    let text = responses(&hosts.address(1), commands);
     text.lines()
         .nth_back(1)
         .and_then(|line| line[1..].parse().ok())
@@ -100,7 +87,7 @@ fn they_rise_after_all_nodes_are_restored_from_one_moment() {
     let start_all = || ready((1..=3).map(|id| start(&hosts, id)));
     let mut nodes = start_all();
     crate::common::wait_until("store version 2", || {
-        responses(&hosts, "INFO server").contains("store_version:2")
+        responses(&hosts.address(1), "INFO server").contains("store_version:2")
     });
     assert_eq!(ask(&hosts, "INCR kept"), 1);
     let (status, _, error) = hosts.ask(1, &["recover", "--term-only"]);
