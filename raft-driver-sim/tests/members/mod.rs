@@ -88,6 +88,7 @@ scripts! {
     a_read_replica_stays_one_whatever_its_settings: "rollout",
     overload_starves_the_clients_of_no_member: "overload",
     a_failed_export_is_repeated_as_soon_as_it_fits: "export-after-deletion",
+    the_warning_about_exports_ends_when_a_quota_is_gone: "warning-after-a-quota",
 }
 
 #[test]

@@ -19,6 +19,8 @@ const RESTORE_TIMEOUTS: u32 = 20;
 const EVICTION_TIMEOUTS: u32 = 25;
 /// Members measure their disks once a second.
 const MEASURE_TIME: Duration = Duration::from_secs(3);
+/// A member that warns because of a quota tries at least this often whether it was raised.
+const PROBE_TIME: Duration = Duration::from_secs(35);
 
 impl Run<'_> {
     pub(super) fn may_check_exports(&self, node: NodeId, check: Check) -> bool {
@@ -174,6 +176,12 @@ impl Run<'_> {
     pub(super) fn expect_export_warnings(&mut self) -> Result<(), Failure> {
         self.settle()?;
         self.pass(MEASURE_TIME)?;
+        let is_outdated = |id: &NodeId| {
+            self.cluster.disk(*id).is_unlimited() && self.log_status(*id).cannot_export.is_some()
+        };
+        if self.healthy().iter().any(is_outdated) {
+            self.pass(PROBE_TIME)?;
+        }
         self.wait(Promise::ReportsHealth, RESTORE_TIMEOUTS, &mut |it| {
             it.healthy().into_iter().find_map(|id| it.wrong_warning(id))
         })

@@ -307,7 +307,9 @@ impl Log {
             return;
         }
         let is_space_short = space.level() >= Level::Compact || self.is_blocked();
-        let needs_space = is_space_short || snapshots == SnapshotSpace::Missing;
+        let needs_space = is_space_short
+            || snapshots == SnapshotSpace::Missing
+            || snapshots == SnapshotSpace::Doubtful && self.probe.is_long_outdated(cx);
         let stores_snapshot = snapshots == SnapshotSpace::InUse;
         let probe = self.probe.due(cx, space.usage(), needs_space);
         let probe =

@@ -19,6 +19,8 @@ impl Snapshots {
             SnapshotSpace::InUse
         } else if self.compaction.has_export_just_failed(cx) {
             SnapshotSpace::Missing
+        } else if self.compaction.reports_no_exports() {
+            SnapshotSpace::Doubtful
         } else {
             SnapshotSpace::Unused
         }

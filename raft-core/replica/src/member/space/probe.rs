@@ -10,6 +10,8 @@ use crate::member::markers::Marker;
 const PAUSE_FACTOR: u32 = 10;
 const MIN_PAUSE: Duration = Duration::from_secs(1);
 const MAX_PAUSE: Duration = Duration::from_secs(5);
+/// A probe briefly takes all free space, so it is rarer if it can only end a warning.
+const WARNING_PAUSE: Duration = Duration::from_secs(30);
 
 /// How snapshots affect the probe of a known quota.
 #[derive(Clone, Copy, PartialEq)]
@@ -19,6 +21,8 @@ pub(crate) enum SnapshotSpace {
     InUse,
     /// An export has not fitted. The policy reserves nothing for it, so its level does not show this shortage.
     Missing,
+    /// The member warns that an export would not fit. Only a probe can show that the quota has been raised since.
+    Doubtful,
 }
 
 pub(crate) enum Probe {
@@ -38,6 +42,11 @@ impl Probe {
     /// Whether the measured capacity may be too low, so that the member must not yet count as full.
     pub(crate) fn is_outdated(&self, cx: &Context) -> bool {
         matches!(self, Probe::Quota { outdated_at } if *outdated_at <= cx.now)
+    }
+
+    /// Whether a warning that rests on a known quota should be verified.
+    pub(crate) fn is_long_outdated(&self, cx: &Context) -> bool {
+        matches!(self, Probe::Quota { outdated_at } if *outdated_at + WARNING_PAUSE <= cx.now)
     }
 
     /// The size of the probe that is due. A known quota matters only while space is short.
