@@ -89,6 +89,7 @@ scripts! {
     overload_starves_the_clients_of_no_member: "overload",
     a_failed_export_is_repeated_as_soon_as_it_fits: "export-after-deletion",
     the_warning_about_exports_ends_when_a_quota_is_gone: "warning-after-a-quota",
+    a_follower_on_a_thin_link_needs_few_snapshots: "thin-link",
 }
 
 #[test]

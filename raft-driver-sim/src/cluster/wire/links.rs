@@ -14,6 +14,9 @@ const JUMBO_BANDWIDTH: u64 = 1_250_000;
 /// A router drops a datagram that would wait for longer than this many election timeouts, or this fraction of one.
 const DEEP_QUEUE_TIMEOUTS: u32 = 2;
 const SHORT_QUEUES_PER_TIMEOUT: u32 = 8;
+/// On a thin link, a short queue still holds the smallest congestion window, up to half an election timeout. No sender could fill a link
+/// that drops a packet of every burst.
+const MIN_QUEUE_BYTES: usize = 3 * MTU;
 
 pub(super) struct Links {
     /// Indexed by sender and receiver.
@@ -54,7 +57,9 @@ impl Links {
             ),
             _ => (
                 &mut self.lines[from][to].free_at,
-                timeout / SHORT_QUEUES_PER_TIMEOUT,
+                wires
+                    .duration(from, to, MIN_QUEUE_BYTES)
+                    .clamp(timeout / SHORT_QUEUES_PER_TIMEOUT, timeout / 2),
                 wires.duration(from, to, bytes),
             ),
         };
