@@ -217,10 +217,10 @@ impl From<OpenError> for StartError {
             OpenError::Log(error) => StartError::Log(error),
             OpenError::Restore(error) => StartError::Restore(error),
             OpenError::State(error) => StartError::State(error),
-            OpenError::Conflict(conflict) => {
-                StartError::Settings(SettingsError::Conflict(conflict))
-            }
-            other => StartError::Settings(other.to_string().into()),
+            other => StartError::Settings(match other.conflict() {
+                Some(conflict) => SettingsError::Conflict(conflict),
+                None => other.to_string().into(),
+            }),
         }
     }
 }

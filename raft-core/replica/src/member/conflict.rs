@@ -61,3 +61,43 @@ pub enum Conflict {
     )]
     NoTermToRaise,
 }
+
+impl Conflict {
+    /// The inverse of `to_string`.
+    pub(super) fn with_message(text: &str) -> Option<Conflict> {
+        let reason = text.split_once(": ")?.1.to_owned();
+        [
+            Conflict::AutoWithoutLog,
+            Conflict::AutoWithoutPeers,
+            Conflict::UnknownVoters,
+            Conflict::ReadReplicaBootstraps,
+            Conflict::InitialState(reason),
+            Conflict::BackupWithoutBootstrap,
+            Conflict::BackupOverData,
+            Conflict::SurvivorWithoutState,
+            Conflict::OnlyVoterWithoutDatabase,
+            Conflict::CheckpointWithoutDatabase,
+            Conflict::SurvivorWithoutLog,
+            Conflict::NoTermToRaise,
+        ]
+        .into_iter()
+        .find(|it| it.to_string() == text)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_conflict_is_recognized_by_its_whole_message() {
+        for conflict in [
+            Conflict::NoTermToRaise,
+            Conflict::InitialState("a reason: with a colon".to_owned()),
+        ] {
+            let text = conflict.to_string();
+            assert_eq!(Conflict::with_message(&text), Some(conflict));
+            assert_eq!(Conflict::with_message(&text[1..]), None);
+        }
+    }
+}
