@@ -307,11 +307,8 @@ impl Log {
             return;
         }
         let is_space_short = space.level() >= Level::Compact || self.is_blocked();
-        let needs_space = is_space_short
-            || snapshots == SnapshotSpace::Missing
-            || snapshots == SnapshotSpace::Doubtful && self.probe.is_long_outdated(cx);
         let stores_snapshot = snapshots == SnapshotSpace::InUse;
-        let probe = self.probe.due(cx, space.usage(), needs_space);
+        let probe = self.probe.due(cx, space.usage(), is_space_short, snapshots);
         let probe =
             probe.filter(|_| !stores_snapshot || self.is_blocked() || !self.probe.has_quota());
         let is_stale = cx.since(self.measured_at) >= MEASURE_INTERVAL || probe.is_some();

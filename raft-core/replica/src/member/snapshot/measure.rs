@@ -19,7 +19,7 @@ impl Snapshots {
             SnapshotSpace::InUse
         } else if self.compaction.has_export_just_failed(cx) {
             SnapshotSpace::Missing
-        } else if self.compaction.reports_no_exports() {
+        } else if self.compaction.lacks_space_to_export() {
             SnapshotSpace::Doubtful
         } else {
             SnapshotSpace::Unused

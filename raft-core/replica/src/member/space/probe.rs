@@ -44,19 +44,24 @@ impl Probe {
         matches!(self, Probe::Quota { outdated_at } if *outdated_at <= cx.now)
     }
 
-    /// Whether a warning that rests on a known quota should be verified.
-    pub(crate) fn is_long_outdated(&self, cx: &Context) -> bool {
-        matches!(self, Probe::Quota { outdated_at } if *outdated_at + WARNING_PAUSE <= cx.now)
-    }
-
-    /// The size of the probe that is due. A known quota matters only while space is short.
-    pub(crate) fn due(&self, cx: &Context, usage: &Usage, is_space_short: bool) -> Option<u64> {
-        match self {
-            Probe::NoQuota { verified } => usage.probe(*verified),
-            Probe::Quota { .. } => usage
-                .probe(0)
-                .filter(|_| is_space_short && self.is_outdated(cx)),
-        }
+    /// The size of the probe that is due. A known quota matters only while the log or an export is short of space.
+    pub(crate) fn due(
+        &self,
+        cx: &Context,
+        usage: &Usage,
+        is_log_short: bool,
+        snapshots: SnapshotSpace,
+    ) -> Option<u64> {
+        let outdated_at = match self {
+            Probe::NoQuota { verified } => return usage.probe(*verified),
+            Probe::Quota { outdated_at } => *outdated_at,
+        };
+        let due_at = match (is_log_short, snapshots) {
+            (true, _) | (_, SnapshotSpace::Missing) => outdated_at,
+            (_, SnapshotSpace::Doubtful) => outdated_at + WARNING_PAUSE,
+            (_, SnapshotSpace::Unused | SnapshotSpace::InUse) => return None,
+        };
+        usage.probe(0).filter(|_| due_at <= cx.now)
     }
 
     pub(crate) fn began(&mut self, usage: &Usage, bytes: u64) {

@@ -73,6 +73,12 @@ impl Compaction {
         }
     }
 
+    pub(crate) fn lacks_space_to_export(&self) -> bool {
+        self.exports
+            .as_ref()
+            .is_some_and(|it| it.size.shortfall().is_some())
+    }
+
     pub(crate) fn has_export_just_failed(&self, cx: &Context) -> bool {
         self.exports
             .as_ref()

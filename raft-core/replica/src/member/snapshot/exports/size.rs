@@ -75,7 +75,7 @@ impl Size {
     }
 
     /// How many more bytes the data directory needs for an export.
-    pub(super) fn shortfall(&self) -> Option<u64> {
+    pub(crate) fn shortfall(&self) -> Option<u64> {
         (self.shortfall > 0).then_some(self.shortfall)
     }
 
