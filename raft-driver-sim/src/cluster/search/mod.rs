@@ -18,6 +18,7 @@ mod outages;
 mod run;
 mod scenarios;
 mod script;
+mod step;
 
 use std::collections::BTreeMap;
 use std::panic::{AssertUnwindSafe, catch_unwind};

@@ -1,6 +1,6 @@
 //! The scenarios of the search. Each is a short script, because the number of runs grows with its length.
 //!
-//! To add one, put it into [`SCENARIOS`] and into the table of `docs/explorer.md`. A new action is a [`Step`], which `script.rs` runs.
+//! To add one, put it into [`SCENARIOS`] and into the table of `docs/explorer.md`. A new action is a [`Step`].
 
 use core::time::Duration;
 
@@ -8,16 +8,14 @@ use raft_core::NodeId;
 use raft_replica::member::Lane;
 
 use super::fault::Nodes;
-use super::outages::Outage::{
-    self, Down, Full, Moved, Paused, SlowDisks, SlowLink, Split, Stalled,
+use super::outages::Outage::{Down, Full, Moved, Paused, SlowDisks, SlowLink, Split, Stalled};
+use super::step::Step::{
+    self, Add, AddLearner, Begin, Burst, CloneHost, Compact, CompactNow, CopyDirectory,
+    DeleteDatabase, End, Lead, Promote, Recover, RecoverBesideSite, Remove, RestoreCopy, ScaleDown,
+    ScaleUp, Settle, Shrink, SiteReturns, Stop, Submit, Wait, Wipe, Write,
 };
 use crate::cluster::any_ledger::Kind;
 use crate::cluster::setup::{Setup, Uplinks};
-use Step::{
-    Add, AddLearner, Begin, Burst, CloneHost, Compact, CompactNow, CopyDirectory, DeleteDatabase,
-    End, Lead, Promote, Recover, RecoverBesideSite, Remove, RestoreCopy, ScaleDown, ScaleUp,
-    Settle, Shrink, SiteReturns, Stop, Submit, Wait, Wipe, Write,
-};
 
 /// The election timeout of all scenarios.
 pub(super) const T: Duration = Duration::from_millis(500);
@@ -26,65 +24,6 @@ const A: NodeId = NodeId(0);
 const B: NodeId = NodeId(1);
 const C: NodeId = NodeId(2);
 const D: NodeId = NodeId(3);
-
-/// An action of a client or an operator. The next step begins when this one is done.
-#[derive(Clone, Copy, Debug)]
-pub(super) enum Step {
-    /// Sends a command of about this size to a node, and waits for the response. If there is none, the leader gets another command.
-    Write(NodeId, usize),
-    /// Sends a command of about this size, and waits only until the node has accepted it.
-    Submit(NodeId, usize),
-    /// Sends this many commands to a node, each in its own entry, and abandons them.
-    Burst(NodeId, usize),
-    /// Writes commands of this size until the leader has deleted an entry that was committed during this step.
-    Compact(usize),
-    /// Asks a node to compact its log, until it has done so.
-    CompactNow(NodeId),
-    /// Transfers leadership to this node.
-    Lead(NodeId),
-    /// Starts a spare node, and makes it a voter.
-    Add(NodeId),
-    /// Starts a spare node, and makes it a read replica.
-    AddLearner(NodeId),
-    /// Makes a read replica a voter.
-    Promote(NodeId),
-    /// Removes a node, and then turns it off.
-    Remove(NodeId),
-    /// Starts a spare node, and waits until it has become a voter by itself.
-    ScaleUp(NodeId),
-    /// Turns it off as soon as the cluster can survive that, and waits until the leader has removed it.
-    ScaleDown(NodeId),
-    /// Shuts a node down gracefully. It stays [`Down`].
-    Stop(NodeId),
-    /// Restarts a node with an empty disk, as soon as the cluster can survive that.
-    Wipe(NodeId),
-    /// Takes a copy of a node's data directory.
-    CopyDirectory(NodeId),
-    /// Stops a node, and replaces its data directory with that copy.
-    RestoreCopy(NodeId),
-    /// Restarts a node without its database, as soon as the cluster can survive that.
-    DeleteDatabase(NodeId),
-    /// Limits the disk of a node to this many bytes, until the scenario ends.
-    Shrink(NodeId, u64),
-    /// Cuts the power of all nodes, recovers the one with the longest log, and gives the others empty disks.
-    Recover,
-    /// The same, but the other hosts keep running out of reach, and their nodes get new hosts.
-    RecoverBesideSite,
-    /// Makes those hosts reachable, and waits until they have exited.
-    SiteReturns,
-    /// Starts a copy of a node's host on the machine `D`, at an address that nobody has configured.
-    CloneHost(NodeId),
-    Begin(Outage),
-    End(Outage),
-    /// Waits for this many election timeouts.
-    Wait(u32),
-    /// Waits until all members have their roles and have applied the whole log, and all commands and reads have their responses.
-    Settle,
-    /// Ends all faults and outages.
-    Repair,
-    /// Cuts the power of all nodes.
-    Blackout,
-}
 
 #[derive(Debug)]
 pub(super) struct Scenario {

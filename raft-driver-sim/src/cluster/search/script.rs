@@ -12,7 +12,8 @@ use raft_replica::member::{self, Admin, MemberChange, OpenError, Reply, Token, W
 
 use super::outages::{Outage, Until};
 use super::run::{Run, TICK};
-use super::scenarios::{Step, T};
+use super::scenarios::T;
+use super::step::Step;
 use crate::cluster::database::Stored;
 use crate::cluster::{Crash, Failure, Promise, address};
 use crate::random::{Random, Stream};
