@@ -127,7 +127,7 @@ impl Campaign {
         }
         for (cause, uses) in self.totals.exemptions.iter().filter(|it| *it.1 > 0) {
             let runs = self.exempted_runs[cause];
-            say!("the exemption {cause} was used {uses} times, in {runs} runs");
+            say!("the exemption {cause} was used in {runs} of the runs, for a total of {uses}");
         }
     }
 

@@ -1,6 +1,7 @@
 //! Measures for how much of a run each invariant is really checked.
 
 use core::time::Duration;
+use std::collections::BTreeMap;
 
 use raft_core::NodeId;
 
@@ -8,7 +9,7 @@ use super::run::{Phase, Run};
 use crate::cluster::Promise::{self, *};
 use crate::time::Time;
 
-/// The invariants that hold at all times. The others count while one of their deadlines runs.
+/// The invariants that hold at all times.
 const CONTINUOUS: [Promise; 13] = [
     OneLeader,
     Durable,
@@ -24,6 +25,28 @@ const CONTINUOUS: [Promise; 13] = [
     BoundedMemory,
     BoundedDisk,
 ];
+
+/// These count while one of their deadlines runs.
+const WITH_DEADLINE: [Promise; 12] = [
+    Elects,
+    Answers,
+    CatchesUp,
+    ChangesMembers,
+    LearnsRemoval,
+    KeepsLeader,
+    KeepsLease,
+    FewSnapshots,
+    FreesSpace,
+    Heals,
+    Latency,
+    StopsPredecessor,
+];
+
+/// No time for each invariant, so that a report also shows those that were never checked.
+pub(super) fn unchecked() -> BTreeMap<Promise, Duration> {
+    let all = CONTINUOUS.into_iter().chain(WITH_DEADLINE);
+    all.map(|it| (it, Duration::ZERO)).collect()
+}
 
 impl Run<'_> {
     /// Counts the time since `began` for an invariant of the recovery phase.

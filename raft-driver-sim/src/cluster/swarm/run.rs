@@ -143,7 +143,7 @@ impl<'a> Run<'a> {
             load_dice: Dice::new(!seed, None),
             next_command: Time::default(),
             bounds_checked: 0,
-            checked: BTreeMap::new(),
+            checked: super::coverage::unchecked(),
             sampled: Time::default(),
             all_slow_at: None,
             reports_checked: Time::default(),
