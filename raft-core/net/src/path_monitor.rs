@@ -2,8 +2,6 @@
 //!
 //! Such a peer looks healthy, because heartbeats work, but it receives no entries. The monitor counts checks instead of elapsed time, so
 //! that a process that was suspended raises no false alarm.
-//!
-//! It counts rounds instead of time, so that a process that was suspended raises no alarm.
 
 use std::time::Duration;
 

@@ -43,6 +43,10 @@ pub(crate) struct Tuning {
     pub(crate) may_fragment: bool,
 }
 
+pub(super) fn idle_timeout(election_timeout: Duration) -> Duration {
+    MIN_IDLE_TIMEOUT.max(IDLE_TIMEOUTS * election_timeout)
+}
+
 /// The parameters of an outgoing connection.
 fn sender(tuning: Tuning) -> TransportConfig {
     let mut limits = limits(tuning);
@@ -74,7 +78,7 @@ fn receiver(tuning: Tuning) -> TransportConfig {
 /// The parameters that all connections share.
 fn limits(tuning: Tuning) -> TransportConfig {
     let mut limits = TransportConfig::default();
-    let idle_timeout = MIN_IDLE_TIMEOUT.max(IDLE_TIMEOUTS * tuning.election_timeout);
+    let idle_timeout = idle_timeout(tuning.election_timeout);
     limits
         .max_concurrent_bidi_streams(VarInt::from_u32(0))
         .max_concurrent_uni_streams(VarInt::from_u32(MAX_STREAMS))

@@ -3,9 +3,12 @@
 use std::net::SocketAddr;
 use std::time::{Duration, Instant};
 
-use quinn_proto::{Connection, ConnectionHandle, Dir, Endpoint, Event, StreamEvent, Transmit};
+use quinn_proto::{
+    Connection, ConnectionEvent, ConnectionHandle, Dir, Endpoint, Event, StreamEvent, Transmit,
+};
 use raft_core::NodeId;
 
+use super::config::{KEEP_ALIVE, idle_timeout};
 use super::inbox::{Arrived, Inbox, Malformed};
 use super::outbox::Outbox;
 use crate::transport::{BootId, Challenge};
@@ -38,6 +41,10 @@ pub(super) struct Link {
     /// The connection's next timeout, cached while `may_send` is false.
     timer: Option<Instant>,
     handshake_deadline: Instant,
+    heard_at: Instant,
+    /// An outgoing connection is closed after this much silence. QUIC extends its idle timeout with the round trip, so after a queue
+    /// of many seconds it would wait for minutes on a path that works again.
+    max_silence: Duration,
     /// For an outgoing connection, the challenge that its Initial packet presents.
     presented_challenge: Option<Challenge>,
 }
@@ -76,6 +83,8 @@ impl Link {
             timer: None,
             handshake_deadline: now
                 + MIN_HANDSHAKE_TIMEOUT.max(HANDSHAKE_TIMEOUTS * election_timeout),
+            heard_at: now,
+            max_silence: KEEP_ALIVE + idle_timeout(election_timeout),
             presented_challenge: None,
         }
     }
@@ -104,6 +113,11 @@ impl Link {
                 ..
             }
         )
+    }
+
+    pub(super) fn receive(&mut self, now: Instant, datagram: ConnectionEvent) {
+        self.heard_at = now;
+        self.connection.handle_event(datagram);
     }
 
     /// Processes the connection's pending events.
@@ -199,16 +213,24 @@ impl Link {
             && self.connection.stats().udp_rx.datagrams == 0
     }
 
+    /// When this connection is abandoned, unless it makes progress.
+    fn expiry(&self) -> Option<Instant> {
+        match (self.is_connected, &self.side) {
+            (false, _) => Some(self.handshake_deadline),
+            (true, Side::Sends(_)) => Some(self.heard_at + self.max_silence),
+            (true, Side::Receives { .. }) => None,
+        }
+    }
+
     pub(super) fn is_overdue(&self, now: Instant) -> bool {
-        !self.is_connected && now >= self.handshake_deadline
+        self.expiry().is_some_and(|at| at <= now)
     }
 
     pub(super) fn deadline(&mut self) -> Option<Instant> {
-        let handshake = (!self.is_connected).then_some(self.handshake_deadline);
         let timer = match self.may_send {
             true => self.connection.poll_timeout(),
             false => self.timer,
         };
-        timer.into_iter().chain(handshake).min()
+        timer.into_iter().chain(self.expiry()).min()
     }
 }

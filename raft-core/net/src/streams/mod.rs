@@ -133,7 +133,7 @@ impl Streams {
                 if let Some(index) = self.links.iter().position(is_it)
                     && let Some(link) = self.links.get_mut(index)
                 {
-                    link.connection.handle_event(event);
+                    link.receive(now, event);
                     self.process_events(now, index);
                 }
                 Outcome::Delivered

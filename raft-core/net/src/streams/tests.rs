@@ -137,6 +137,16 @@ impl World {
         }
     }
 
+    /// Lets time pass while the client reaches nobody.
+    fn lose_everything(&mut self, time: Duration) {
+        let end = self.now + time;
+        while self.now < end {
+            self.now += Duration::from_millis(100);
+            self.client.expire(self.now);
+            datagrams(&mut self.client, self.now);
+        }
+    }
+
     fn write(&mut self, frame: &'static [u8]) {
         let (outbox, _) = self.client.outbox_mut(SERVER).expect("a connection");
         outbox.write(&[Bytes::from_static(frame)]);
@@ -297,12 +307,25 @@ fn a_connection_outlasts_a_pause_but_not_a_silent_peer() {
         world.arrived(),
         Some(Arrived::Frame(Bytes::from_static(b"after the pause")))
     );
-    // The server hangs.
-    for _ in 0..150 {
-        world.now += Duration::from_millis(100);
-        world.client.expire(world.now);
-        datagrams(&mut world.client, world.now);
+    world.lose_everything(Duration::from_secs(15));
+    assert!(!world.client.has_link_to(SERVER));
+}
+
+#[test]
+fn a_long_queue_does_not_extend_the_wait_for_a_silent_peer() {
+    let mut world = World::connected();
+    for _ in 0..8 {
+        let (outbox, _) = world.client.outbox_mut(SERVER).expect("a connection");
+        outbox.write(&[Bytes::from_static(b"queued")]);
+        let queued = datagrams(&mut world.client, world.now);
+        world.now += Duration::from_secs(9);
+        for datagram in &queued {
+            world.deliver(datagram);
+        }
+        world.advance(Duration::from_millis(100));
     }
+    assert!(world.client.has_link_to(SERVER));
+    world.lose_everything(Duration::from_secs(15));
     assert!(!world.client.has_link_to(SERVER));
 }
 
