@@ -79,6 +79,8 @@ exemptions! {
     NoSpaceForSnapshot,
     /// `FreesSpace`: without a `size_hint`, a member cannot tell that its database has shrunk.
     NoSizeHint,
+    /// `CatchesUp`: without a `size_hint`, a leader repeats an export for a full follower only after a pause, which slow disks prolong.
+    ExportPause,
     /// `LearnsRemoval`: the removed node has the address of no healthy member.
     NoKnownPeer,
 
