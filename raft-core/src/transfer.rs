@@ -13,13 +13,16 @@ use crate::report::{LostReason, Report, TransferRefusal};
 use crate::role::{Role, Transfer};
 use crate::types::{NodeId, Round};
 
+/// A target counts as silent after this many election timeouts. That outlasts any round trip with which a leader stays in office.
+const SILENT_TIMEOUTS: u64 = 2;
+
 /// Gives up the lease, then sends `TimeoutNow` to the target. This node never acts as the leader of this term again, even if the transfer
 /// fails, so a delayed `TimeoutNow` is harmless.
 ///
 /// If the leader's work may still be running, it waits for T - L before it sends `TimeoutNow`. That is the usual gap between the expiry of
 /// a lease and the earliest next election, so the work has as much time to stop as it normally does.
 ///
-/// A leader with a log first brings the target up to date, for at most T, and remains the leader meanwhile.
+/// A leader with a log first brings the target up to date, and remains the leader meanwhile. It waits for T, or longer on slow disks.
 ///
 /// The leader stops sending heartbeats, so that the followers time out and elect another node if the target is dead.
 pub(crate) fn transfer_leadership(
@@ -59,6 +62,7 @@ fn lags(raft: &mut Raft<impl Rng>, id: NodeId) -> bool {
 
 /// Starts a pending transfer once its target has the whole log, or abandons it at its deadline.
 pub(crate) fn continue_transfer(raft: &mut Raft<impl Rng>, actions: &mut Actions) {
+    hurry_if_target_is_silent(raft);
     let Some((transfer, until)) = pending_transfer(raft) else {
         return;
     };
@@ -72,6 +76,23 @@ pub(crate) fn continue_transfer(raft: &mut Raft<impl Rng>, actions: &mut Actions
     }
     if let Some(replication) = raft.state.role.replication_mut() {
         replication.pending_transfer = None;
+    }
+}
+
+/// The allowance for slow disks and links is for a target that responds. A dead one would block proposals for all of that time.
+fn hurry_if_target_is_silent(raft: &mut Raft<impl Rng>) {
+    let (round, timeout) = (raft.state.round.0, u64::from(raft.config.rounds_in_timeout));
+    let Role::Leader(leader) = &mut raft.state.role else {
+        return;
+    };
+    let pending = leader.replication.as_mut();
+    let Some((transfer, until)) = pending.and_then(|it| it.pending_transfer.as_mut()) else {
+        return;
+    };
+    let slot = raft.state.membership.slot_of(transfer.to);
+    let answered = slot.and_then(|slot| leader.answered.get(slot));
+    if answered.map_or(0, |it| it.0) + SILENT_TIMEOUTS * timeout < round {
+        *until = Round(until.0.min(round + timeout));
     }
 }
 

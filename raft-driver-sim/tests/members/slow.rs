@@ -173,6 +173,24 @@ fn leadership_and_membership_change_on_slow_disks() {
 }
 
 #[test]
+fn slow_disks_do_not_prolong_the_wait_for_a_dead_successor() {
+    let mut cluster = settled(&Setup::default(), 1);
+    let (first, _) = leader(&mut cluster);
+    let successor = others(first)[0];
+    slow_down(&mut cluster, &VOTERS, 2_000);
+    write_for(&mut cluster, first, 20 * SECOND);
+    assert_eq!(cluster.leader(), Some(first));
+    cluster.propose(first, &Write::pad(10)).unwrap();
+    cluster.run_for(NORMAL).unwrap();
+    cluster.admin(first, Admin::Transfer(Some(successor)));
+    cluster.crash(successor, Crash::Kill);
+    slow_down(&mut cluster, &VOTERS, 1);
+    cluster.run_for(NORMAL).unwrap();
+    let took = latency(&mut cluster, first, 10);
+    assert!(took < 6 * T, "{took:?}");
+}
+
+#[test]
 fn a_frozen_leader_is_replaced_within_five_timeouts() {
     for keeps_slow_leader in [false, true] {
         let mut cluster = bootstrap_with(|it| it.keep_slow_leader = keeps_slow_leader);
