@@ -97,6 +97,26 @@ fn streams_connect_over_any_round_trip_that_the_timeout_suits() {
     assert!(result.unwrap().is_ok());
 }
 
+/// The entry is lost once, so it takes more than two round trips.
+#[test]
+#[cfg(feature = "wire")]
+fn links_that_have_just_become_slow_are_not_taken_for_a_stall() {
+    let mut setup = Setup::default();
+    setup.wire = true;
+    let mut cluster = bootstrap(&setup);
+    lead(&mut cluster, FIRST);
+    set_round_trip(&mut cluster, &VOTERS, 450);
+    expect_no_election(&mut cluster, 3 * T);
+    cluster.propose(FIRST, &Write::pad(10)).unwrap();
+    for is_cut in [true, false] {
+        for follower in others(FIRST) {
+            cluster.set_cut(FIRST, follower, is_cut);
+        }
+        expect_no_election(&mut cluster, T / 25);
+    }
+    expect_no_election(&mut cluster, REPLACEMENT);
+}
+
 /// The successor's acknowledgement of the last entry takes longer than an election timeout.
 #[test]
 fn a_busy_leader_waits_for_its_distant_successor() {

@@ -35,7 +35,10 @@ pub(super) fn catch_up_time(cx: &Context, distances: &Distances) -> Duration {
         return BACKLOG_TIMEOUTS * cx.election_timeout();
     }
     let own = distances.report_of(cx, cx.id).filter(|it| it.loses_lease);
-    own.map_or(Duration::ZERO, |it| it.distance)
+    // An entry may need a second round trip. On links that have just become slow, the leader would take that for a stall.
+    let is_slow = |it: &Duration| headroom(&cx.settings.config, *it) == Headroom::None;
+    let latest = distances.latest(cx).filter(is_slow);
+    own.map(|it| it.distance).max(latest).unwrap_or_default()
 }
 
 /// Orders successors by the operator's preference, so that `--take-back` does not cause a second transfer.

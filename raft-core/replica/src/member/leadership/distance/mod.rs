@@ -43,8 +43,21 @@ pub(crate) struct Distances {
 #[derive(Debug, Default)]
 struct Peer {
     round_trips: Window,
+    latest_round_trip: Duration,
     /// When its latest probe arrived, and the report in it.
     latest: Option<(Duration, Option<Report>)>,
+}
+
+/// The round trip in which this member reaches a majority, given those to its peers.
+fn to_majority(cx: &Context, to_peer: impl Fn(NodeId) -> Option<Duration>) -> Option<Duration> {
+    let members = cx.state().membership();
+    let round_trip = |id| match id == cx.id {
+        true => Some(Duration::ZERO),
+        false => to_peer(id),
+    };
+    let mut round_trips: Vec<_> = members.voters().filter_map(round_trip).collect();
+    round_trips.sort_unstable();
+    round_trips.get(members.majority() - 1).copied()
 }
 
 impl Distances {
@@ -61,6 +74,7 @@ impl Distances {
     pub(super) fn measured(&mut self, id: NodeId, now: Duration, round_trip: Duration) {
         let peer = self.peers.entry(id).or_default();
         peer.round_trips.add(now, self.period, round_trip);
+        peer.latest_round_trip = round_trip;
     }
 
     pub(super) fn retain_members(&mut self, cx: &Context) {
@@ -94,14 +108,7 @@ impl Distances {
             let (at, report) = self.peers.get(&id)?.latest?;
             return report.filter(|_| self.is_recent(cx, at));
         }
-        let members = cx.state().membership();
-        let round_trip = |id| match id == cx.id {
-            true => Some(Duration::ZERO),
-            false => self.round_trip(cx, id),
-        };
-        let mut round_trips: Vec<_> = members.voters().filter_map(round_trip).collect();
-        round_trips.sort_unstable();
-        let distance = *round_trips.get(members.majority() - 1)?;
+        let distance = to_majority(cx, |id| self.round_trip(cx, id))?;
         let loses_lease = match headroom(&cx.settings.config, distance) {
             Headroom::None => true,
             Headroom::Tight => self.gap_at.is_some_and(|at| self.is_recent(cx, at)),
@@ -110,6 +117,14 @@ impl Distances {
         Some(Report {
             distance,
             loses_lease,
+        })
+    }
+
+    /// This member's distance by the latest round trips. Unlike its report, this shows at once that the links have become slower.
+    pub(super) fn latest(&self, cx: &Context) -> Option<Duration> {
+        to_majority(cx, |id| {
+            self.round_trip(cx, id)?;
+            Some(self.peers.get(&id)?.latest_round_trip)
         })
     }
 
