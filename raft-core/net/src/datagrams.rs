@@ -240,6 +240,7 @@ impl Datagrams {
             Payload::Packet(packet) => return Some(Event::packet(from, packet)),
             Payload::Handshake(piece) => {
                 let handshake = peer.handshake.get_or_insert_default().add(piece)?;
+                peer.anonymous_since = None;
                 return Some(match peer.has_detour() {
                     true => Event::link(from, LinkEvent::Detoured(handshake)),
                     false => Event::packet(from, Packet::Hello(handshake)),
@@ -268,6 +269,7 @@ impl Datagrams {
         let silence_timeout = self.silence_timeout();
         let peer = self.peers.get_mut(from)?;
         if peer.follow_source(source, self.transport.freshness().echoes_trial(from)) {
+            peer.anonymous_since = Some(now);
             let (node, name) = (self.id.0, peer.name.to_string());
             info!(event = "peer_moved", node, peer = from.0, name, address = %source);
         }
@@ -395,6 +397,7 @@ impl Datagrams {
         for peer in self.peers.iter_mut() {
             self.lookups.extend(peer.lookup(silence_timeout, now));
             peer.end_silent_detour(silence_timeout, now);
+            peer.end_anonymous_detour(self.interval, now);
             if !peer.is_heard_within(silence_timeout, now)
                 && peer.tries_next_address(self.interval, now)
             {

@@ -16,6 +16,8 @@ use crate::search::is_same;
 /// For how many election timeouts a trial keeps other addresses waiting, and an address waits after its turn.
 const TRIAL_TIMEOUTS: u32 = 1;
 const REFUSAL_TIMEOUTS: u32 = 8;
+/// Within how many election timeouts a detour must deliver a handshake. A member sends one at least in every five.
+pub(crate) const HANDSHAKE_TIMEOUTS: u32 = 6;
 /// How many refused addresses of a peer are remembered.
 const MAX_REFUSED: usize = 8;
 

@@ -16,7 +16,7 @@ use raft_replica::member::Recovery;
 use tracing::{info, warn};
 
 use crate::address::{PeerAddress, reachable_as};
-use crate::detour::{Detour, Turns};
+use crate::detour::{Detour, HANDSHAKE_TIMEOUTS, Turns};
 use crate::io::Lookup;
 use crate::rate::RateLimit;
 use crate::search::{AddressSearch, is_same};
@@ -46,6 +46,8 @@ pub struct Peer {
     /// Whether the member allows a detour, and the peer has a name whose cache it could bridge.
     pub(crate) may_move: bool,
     turns: Turns,
+    /// When the latest detour began, until a handshake arrives.
+    pub(crate) anonymous_since: Option<Duration>,
     /// Whether a host at another address may know a valid challenge, although no detour leads there.
     pub(crate) has_leaked_challenge: bool,
     /// When the last fresh datagram of this peer arrived.
@@ -102,6 +104,7 @@ impl Peer {
             detour: Detour::None,
             may_move: false,
             turns: Turns::default(),
+            anonymous_since: None,
             has_leaked_challenge: false,
             last_received: None,
             contact: 0,
@@ -148,9 +151,12 @@ impl Peer {
 
     pub(crate) fn allow_detour(&mut self, is_allowed: bool, now: Duration) {
         self.may_move = is_allowed && matches!(self.name, PeerAddress::Name { .. });
-        if self.may_move {
-            return;
+        if !self.may_move {
+            self.refuse_detour(now);
         }
+    }
+
+    fn refuse_detour(&mut self, now: Duration) {
         if let Some(address) = self.detour.address() {
             self.turns.refuse(address, now);
             // The frames came from another host, so the peer itself is still silent.
@@ -192,6 +198,14 @@ impl Peer {
             self.set_route(self.configured, next);
         }
         has_changed && next.address().is_some()
+    }
+
+    /// The member judges a host by its handshake. One that sends none would keep the detour from the peer.
+    pub(crate) fn end_anonymous_detour(&mut self, timeout: Duration, now: Duration) {
+        let is_overdue = |since: &mut Duration| *since + timeout * HANDSHAKE_TIMEOUTS <= now;
+        if self.anonymous_since.take_if(is_overdue).is_some() && self.has_detour() {
+            self.refuse_detour(now);
+        }
     }
 
     pub(crate) fn end_silent_detour(&mut self, silence_timeout: Duration, now: Duration) {

@@ -44,6 +44,13 @@ fn chat(pair: &mut Pair, timeouts: u32) {
 }
 
 fn moved() -> Pair {
+    let mut pair = moved_without_handshake();
+    pair.send(Packet::Hello(Bytes::from("first")));
+    pair.pass(T / 4);
+    pair
+}
+
+fn moved_without_handshake() -> Pair {
     let mut pair = movable();
     pair.assert_carries(b"before");
     restart_a(&mut pair, v4(7));
@@ -114,6 +121,14 @@ fn handshakes_through_a_detour_are_marked_and_nothing_passes_after_its_end() {
     }
     assert_eq!(pair.b.count(&LinkEvent::Detoured(handshake)), 1);
     assert_eq!(pair.b.packets, []);
+}
+
+#[test]
+fn a_host_that_sends_no_handshake_loses_its_detour() {
+    for (mut pair, address) in [(moved(), v4(7)), (moved_without_handshake(), v4(1))] {
+        chat(&mut pair, 8);
+        assert_eq!(destination(&pair.b), Some(address));
+    }
 }
 
 #[test]
@@ -219,8 +234,11 @@ fn two_peers_that_have_both_moved_find_each_other_through_a_third() {
             now += T / 10;
             for from in 0..3 {
                 let (node, mut sent) = (&mut nodes[from], Vec::new());
-                ids.iter()
-                    .for_each(|to| node.endpoint.send(now, *to, HEARTBEAT));
+                for to in ids {
+                    node.endpoint.send(now, to, HEARTBEAT);
+                    let handshake = Packet::Hello(Bytes::from("handshake"));
+                    node.endpoint.send(now, to, handshake);
+                }
                 node.endpoint.flush(now, &mut sent);
                 let source = node.sources[0];
                 for (to, datagram) in sent {
