@@ -80,6 +80,10 @@ impl Run<'_> {
                 state.is_none_or(|it| it.ledger().divergence().is_some() != diverges)
             };
             let pending = it.healthy().into_iter().find(is_pending);
+            // A deletion that has waited on a faulty member may have undone the write.
+            if is_pending(&node) {
+                it.clients.have_responded.remove(&node);
+            }
             match it.has_responded(node, write) {
                 true => pending.map(|id| format!("node {id} has not applied {write:?}")),
                 false => Some(format!("node {node} does not complete {write:?}")),
