@@ -378,6 +378,12 @@ fn a_leader_with_a_stuck_state_machine_gives_way_before_it_blocks_for_long() {
     let mut cluster = settled(&setup, 1);
     let (first, term) = leader(&mut cluster);
     let client = others(first)[0];
+    // Having lagged once does not disqualify a successor.
+    for follower in others(first) {
+        cluster.set_stalled(follower, Lane::Apply, true);
+        write_for(&mut cluster, first, 5 * SECOND);
+        cluster.heal(follower);
+    }
     cluster.set_stalled(first, Lane::Apply, true);
     // A long query that delays nobody else is no reason.
     assert!(write_for(&mut cluster, client, 10 * SECOND) < NORMAL);
