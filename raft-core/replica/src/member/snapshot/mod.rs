@@ -27,6 +27,8 @@ pub(super) mod receive;
 mod retention;
 pub(super) mod send;
 
+use std::time::Duration;
+
 use raft_core::{AppendEntries, Event, LogIndex, LogPosition, NodeId, Term};
 
 use super::context::Context;
@@ -319,10 +321,14 @@ impl Snapshots {
     }
 
     /// Starts to delete the snapshots that nobody uses. Call this before [`usage`](Self::usage).
-    pub(crate) fn prune(&mut self, cx: &mut Context, applier: &Applier) {
-        // This member's own export may take the space of the one that it needs.
+    pub(crate) fn prune(&mut self, cx: &mut Context, applier: &Applier, space: &Space) {
+        // This member's own export may take the space of the one that it needs, or of the entries that wait.
         if self.receiver.is_out_of_space() {
-            self.sender.release_idle_exports();
+            self.sender.release_idle_exports(cx, Duration::ZERO);
+        } else if space.level() == Level::Throttle {
+            // A member that still needs it asks in each election timeout.
+            let idle = 2 * cx.election_timeout();
+            self.sender.release_idle_exports(cx, idle);
         }
         if let Some(newest) = self.compaction.position() {
             let in_use = || {

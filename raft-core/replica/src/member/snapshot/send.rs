@@ -317,10 +317,12 @@ impl Sender {
         }
     }
 
-    /// Releases the exports that were offered for a missing database and are not being sent.
-    pub(super) fn release_idle_exports(&mut self) {
+    /// Releases the exports that were offered for a missing database and have been neither sent nor asked for during `idle`.
+    pub(super) fn release_idle_exports(&mut self, cx: &Context, idle: Duration) {
         self.uploads.retain(|_, it| {
-            it.purpose != Purpose::MissingDatabase || matches!(it.state, State::Sending { .. })
+            it.purpose != Purpose::MissingDatabase
+                || matches!(it.state, State::Sending { .. })
+                || cx.now + PIN_TIMEOUT < it.expires + idle
         });
     }
 

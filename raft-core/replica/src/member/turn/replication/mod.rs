@@ -267,7 +267,7 @@ impl Replication {
         self.snapshots.sender.serve(cx, &mut self.links);
         self.applier.serve(cx);
 
-        self.snapshots.prune(cx, &self.applier);
+        self.snapshots.prune(cx, &self.applier, &self.space);
         let usage = self.usage(cx);
         self.space.update(cx, &mut self.links, usage);
         self.snapshots.serve(
