@@ -90,6 +90,7 @@ scripts! {
     a_failed_export_is_repeated_as_soon_as_it_fits: "export-after-deletion",
     the_warning_about_exports_ends_when_a_quota_is_gone: "warning-after-a-quota",
     a_follower_on_a_thin_link_needs_few_snapshots: "thin-link",
+    a_candidate_whose_disk_has_hung_does_not_hold_up_the_election: "candidate-after-a-hang",
     a_snapshot_that_was_sent_for_a_lost_database_makes_way_for_entries: "sent-snapshot-in-the-way",
 }
 

@@ -15,6 +15,8 @@ use crate::member::markers::Marker;
 
 /// The limit of the back-off, in election timeouts. A split vote takes this much longer to resolve at worst.
 const MAX_BACK_OFF_TIMEOUTS: u32 = 16;
+/// A single write counts for at most this many election timeouts. It may have been a hang, which says nothing about the voters' disks.
+const MAX_SINGLE_WRITE_TIMEOUTS: u32 = 8;
 
 #[derive(Debug, Default)]
 pub(crate) struct Candidacy {
@@ -22,6 +24,8 @@ pub(crate) struct Candidacy {
     requested_at: Option<Duration>,
     /// Until when voters with a disk like this member's may still be writing those votes.
     votes_due: Duration,
+    /// How long the vote of the previous attempt took to write.
+    previous_write: Duration,
 }
 
 impl Candidacy {
@@ -37,6 +41,9 @@ impl Candidacy {
                 ..
             }) if matches!(cx.state().role(), Role::Candidate(_)) => {
                 let previous = self.requested_at.replace(cx.now).map(|at| cx.since(at));
+                let credible = std::mem::replace(&mut self.previous_write, vote_time)
+                    .max(MAX_SINGLE_WRITE_TIMEOUTS * cx.election_timeout());
+                let vote_time = vote_time.min(credible);
                 self.votes_due = cx.now + 2 * vote_time + vote_time.min(*after);
                 if previous.is_some() {
                     cx.mark(Marker::ElectionBacksOff);
