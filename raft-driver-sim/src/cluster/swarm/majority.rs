@@ -178,11 +178,12 @@ impl Run<'_> {
         let limit = timeout * timeouts + HOUSEKEEPING;
         let (mut idle, mut before, mut leaderless) = (Duration::ZERO, Vec::new(), Duration::ZERO);
         self.note(format!("waiting for {invariant:?}"));
+        let commit = self.cluster.agreement.commit();
         // Without load, whatever is transferred is needed for the awaited command.
-        let backlog = (self.load != Load::None).then(|| self.cluster.agreement.commit());
+        let backlog = (self.load != Load::None).then_some(commit);
         while let Some(text) = missing(self) {
             let (step_began, waited) = (self.cluster.now(), self.cluster.now().since(began));
-            if idle > limit && !self.may_pause_exports(invariant)
+            if idle > limit && !self.may_pause_exports(invariant, commit)
                 || self.is_election_overdue(leaderless)
                 || waited > timeout * MAX_WAIT_TIMEOUTS
             {
@@ -209,15 +210,18 @@ impl Run<'_> {
         Ok(())
     }
 
-    /// Whether a full follower may be waiting for the pause after an export that slow disks have prolonged.
-    fn may_pause_exports(&self, invariant: Promise) -> bool {
+    /// Whether only full followers have yet to apply `commit`, and slow disks may have prolonged the pause before their next export.
+    fn may_pause_exports(&self, invariant: Promise, commit: LogIndex) -> bool {
+        let mut lagging = self.healthy();
+        lagging.retain(|id| self.applied(*id) < commit);
         let pause = self.plan.timeout() * EXPORT_PAUSE_TIMEOUTS;
         let is_recent = |at| self.cluster.now().since(at) <= pause;
         let applies = invariant == Promise::CatchesUp
             && self.plan.hides_size
             && self.leader().is_some_and(|id| self.plan.has_database(id))
             && self.all_slow_at.is_some_and(is_recent)
-            && self.healthy().into_iter().any(|id| self.is_full(id));
+            && !lagging.is_empty()
+            && lagging.iter().all(|id| self.is_full(*id));
         self.cluster.exempts(Exemption::ExportPause, applies)
     }
 
