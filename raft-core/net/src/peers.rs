@@ -200,7 +200,7 @@ impl Peer {
         has_changed && next.address().is_some()
     }
 
-    /// The member judges a host by its handshake. One that sends none would keep the detour from the peer.
+    /// The member judges a host by its handshake. A clone that sends none would hold the detour, and shut out the real peer.
     pub(crate) fn end_anonymous_detour(&mut self, timeout: Duration, now: Duration) {
         let is_overdue = |since: &mut Duration| *since + timeout * HANDSHAKE_TIMEOUTS <= now;
         if self.anonymous_since.take_if(is_overdue).is_some() && self.has_detour() {

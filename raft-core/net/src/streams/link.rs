@@ -43,7 +43,7 @@ pub(super) struct Link {
     handshake_deadline: Instant,
     heard_at: Instant,
     /// An outgoing connection is closed after this much silence. QUIC extends its idle timeout with the round trip, so after a queue
-    /// of many seconds it would wait for minutes on a path that works again.
+    /// of many seconds it would keep waiting on a path that works again.
     max_silence: Duration,
     /// For an outgoing connection, the challenge that its Initial packet presents.
     presented_challenge: Option<Challenge>,
