@@ -92,6 +92,8 @@ scripts! {
     a_follower_on_a_thin_link_needs_few_snapshots: "thin-link",
     a_candidate_whose_disk_has_hung_does_not_hold_up_the_election: "candidate-after-a-hang",
     a_snapshot_that_was_sent_for_a_lost_database_makes_way_for_entries: "sent-snapshot-in-the-way",
+    a_hung_export_does_not_prolong_the_pause_before_the_next_one: "export-after-a-hang",
+    an_export_that_fails_after_a_hang_is_repeated_soon: "retry-after-a-hang",
 }
 
 #[test]

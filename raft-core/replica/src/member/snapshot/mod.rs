@@ -3,6 +3,7 @@
 //! | module | decides |
 //! |---|---|
 //! | [`compaction`] | when this member takes a snapshot |
+//! | [`cost`] | how long it pauses before one that may be useless |
 //! | [`on_demand`] | when a request to compact the log has ended |
 //! | [`exports`] | when a snapshot with the data of a database is written, whether it fits, and how long it is kept |
 //! | [`missing`] | which member is asked for it when a database is lost |
@@ -18,6 +19,7 @@
 //!   cannot lead until it has installed one.
 
 pub(super) mod compaction;
+mod cost;
 mod exports;
 mod measure;
 pub(super) mod missing;

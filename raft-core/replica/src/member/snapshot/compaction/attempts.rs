@@ -6,7 +6,7 @@ use raft_core::{LogIndex, LogPosition};
 use tracing::{info, warn};
 
 use super::triggers::Reason;
-use super::{Attempt, Compaction, State, Timing};
+use super::{Attempt, Compaction, State};
 use crate::files::snapshots::{CheckImage, Kind, Snapshot};
 use crate::image::empty_image;
 use crate::member::context::Context;
@@ -102,10 +102,8 @@ impl Compaction {
         if let Some(exports) = &mut self.exports {
             exports.checkpoint_ended(cx, written.as_ref().err());
         }
-        self.previous = Timing {
-            ended: cx.now,
-            took: cx.since(attempt.began),
-        };
+        self.ended = cx.now;
+        self.cost.record(cx.since(attempt.began));
         let snapshot = written
             .inspect_err(|error| self.failed(cx, &attempt, error))
             .ok()?;

@@ -10,6 +10,7 @@ use std::time::Duration;
 use raft_core::{LogIndex, LogPosition};
 use tracing::warn;
 
+use super::cost::Cost;
 use super::exports::Exports;
 use crate::files::StoreError;
 use crate::files::snapshots::Snapshot;
@@ -31,7 +32,9 @@ pub(crate) struct Compaction {
     /// The entry that a snapshot must cover [on demand](super::on_demand). A failed attempt resets it.
     pub(super) demanded: LogIndex,
     state_size: StateSize,
-    previous: Timing,
+    /// When the previous attempt ended.
+    ended: Duration,
+    cost: Cost,
     /// `None` unless the member sends exports.
     pub(crate) exports: Option<Exports>,
 }
@@ -65,12 +68,6 @@ pub(crate) struct Attempt {
     state_size: u64,
     began: Duration,
     is_retry: bool,
-}
-
-#[derive(Default)]
-struct Timing {
-    ended: Duration,
-    took: Duration,
 }
 
 /// The size that the state machine reports for its state. It is only a hint.

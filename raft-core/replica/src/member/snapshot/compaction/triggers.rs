@@ -7,7 +7,6 @@ use raft_core::LogPosition;
 use super::{Compaction, Condition, Exports, State};
 use crate::files::snapshots::Snapshot;
 use crate::member::context::Context;
-use crate::member::snapshot::exports::speculative_pause;
 use crate::member::space::Space;
 use crate::member::space::policy::{Cleanup, Level};
 
@@ -38,7 +37,7 @@ pub(super) enum Reason {
 impl Compaction {
     /// Whether an attempt that is unlikely to help may follow the previous one.
     pub(super) fn may_speculate(&self, cx: &Context) -> bool {
-        cx.since(self.previous.ended) >= speculative_pause(self.previous.took)
+        cx.since(self.ended) >= self.cost.speculative_pause()
     }
 
     /// The growth of the log at which a snapshot is due. It differs between members by up to a quarter: if all of them wrote their
@@ -54,7 +53,7 @@ impl Compaction {
 
     /// The reason to take a snapshot now, if there is one.
     pub(super) fn due(&self, cx: &Context, space: &Space) -> Option<Reason> {
-        let (size, rested) = (&self.state_size, cx.since(self.previous.ended));
+        let (size, rested) = (&self.state_size, cx.since(self.ended));
         let may_speculate = self.may_speculate(cx);
         let frees_space = match space.level() {
             Level::Normal => false,
@@ -100,7 +99,7 @@ impl Compaction {
         let is_ready = match self.state {
             State::Idle => true,
             State::Writing(_) => false,
-            State::Failed => cx.since(self.previous.ended) >= RETRY_DELAY.max(self.previous.took),
+            State::Failed => cx.since(self.ended) >= RETRY_DELAY.max(self.cost.usual()),
         };
         let has_state =
             !cx.is_joining() && !self.newest.as_ref().is_some_and(Snapshot::is_placeholder);

@@ -20,6 +20,7 @@ use std::time::Duration;
 use raft_core::{LogIndex, LogPosition};
 use tracing::{info, warn};
 
+use super::cost::Cost;
 use crate::files::is_full;
 use crate::files::snapshots::{CheckImage, Snapshot};
 use crate::member::context::Context;
@@ -31,15 +32,12 @@ use writing::Writing;
 
 /// For how many election timeouts a new export waits for the member that has asked for it to ask again.
 const CLAIM_TIMEOUTS: u32 = 3;
-/// The pause after a failed export is at least this, and at least its duration. It fills the disk for a moment.
+/// The pause after a failed export is at least this, and at least its [`Cost`]. It fills the disk for a moment.
 const RETRY_DELAY: Duration = Duration::from_secs(1);
 /// After this many errors in a row, the next attempt is not expected to succeed.
 const MAX_ERRORS: u32 = 3;
-/// While entries are committed, the size of an export counts as current for this many election timeouts, and this many times its duration.
+/// While entries are committed, the size of an export counts as current for this many election timeouts, and this many times its [`Cost`].
 const CURRENT_SIZE_FACTOR: u32 = 10;
-/// A [speculative pause](speculative_pause) is at least this time, and this many times the duration of the previous attempt.
-const SPECULATIVE_DELAY: Duration = Duration::from_secs(3);
-const SPECULATIVE_FACTOR: u32 = 10;
 
 #[derive(Default)]
 pub(crate) struct Exports {
@@ -53,6 +51,7 @@ pub(crate) struct Exports {
     /// Set while the latest attempt was a failure.
     failed: Option<Failed>,
     measured: Option<Measured>,
+    cost: Cost,
     pub(super) size: Size,
     blocked: Blocked,
     /// Whether the latest tick has found a reason for the [status](Self::status).
@@ -72,11 +71,6 @@ struct Measured {
     length: u64,
     current_until: Duration,
     pauses_until: Duration,
-}
-
-/// The pause after a snapshot of this duration, before one that is unlikely to help.
-pub(super) fn speculative_pause(took: Duration) -> Duration {
-    SPECULATIVE_DELAY.max(SPECULATIVE_FACTOR * took)
 }
 
 impl Exports {
@@ -210,10 +204,10 @@ impl Exports {
             return;
         };
         let (LogPosition { term, index }, bytes) = (export.position, export.length);
-        let (node, took) = (cx.id.0, writing.duration(cx));
+        self.cost.record(writing.duration(cx));
         info!(
             event = "snapshot_written",
-            node,
+            node = cx.id.0,
             index = index.0,
             term = term.0,
             bytes
@@ -225,8 +219,9 @@ impl Exports {
         self.measured = Some(Measured {
             index,
             length: bytes,
-            current_until: cx.now + CURRENT_SIZE_FACTOR * took.max(cx.election_timeout()),
-            pauses_until: cx.now + speculative_pause(took),
+            current_until: cx.now
+                + CURRENT_SIZE_FACTOR * self.cost.usual().max(cx.election_timeout()),
+            pauses_until: cx.now + self.cost.speculative_pause(),
         });
         self.kept_until = cx.now + CLAIM_TIMEOUTS * cx.election_timeout();
         // The member may have received a later one in the meantime.
@@ -241,6 +236,7 @@ impl Exports {
             return;
         };
         cx.mark(Marker::ExportFailed);
+        self.cost.record(writing.duration(cx));
         let earlier = self.failed.as_ref().map(|it| it.errors);
         let (errors, remedy) = match is_full(error) {
             true => (
@@ -259,7 +255,7 @@ impl Exports {
         // The previous export may take the space that was missing, and a member that cannot store it would ask for it for ever.
         self.withdraw();
         self.failed = Some(Failed {
-            retry_at: cx.now + RETRY_DELAY.max(writing.duration(cx)),
+            retry_at: cx.now + RETRY_DELAY.max(self.cost.usual()),
             errors,
             reason: error.to_string(),
         });
