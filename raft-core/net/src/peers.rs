@@ -159,8 +159,10 @@ impl Peer {
     fn refuse_detour(&mut self, now: Duration) {
         if let Some(address) = self.detour.address() {
             self.turns.refuse(address, now);
-            // The frames came from another host, so the peer itself is still silent.
-            self.last_received = None;
+            // If the frames came from another host, the peer itself is still silent. Behind NAT, only their port differs.
+            if self.configured.is_none_or(|it| it.ip() != address.ip()) {
+                self.last_received = None;
+            }
         }
         self.set_route(self.configured, Detour::None);
     }

@@ -94,6 +94,7 @@ scripts! {
     a_snapshot_that_was_sent_for_a_lost_database_makes_way_for_entries: "sent-snapshot-in-the-way",
     a_hung_export_does_not_prolong_the_pause_before_the_next_one: "export-after-a-hang",
     an_export_that_fails_after_a_hang_is_repeated_soon: "retry-after-a-hang",
+    the_end_of_a_detour_behind_nat_does_not_interrupt_the_lease: "detour-behind-nat",
 }
 
 #[test]
