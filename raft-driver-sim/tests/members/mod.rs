@@ -95,6 +95,7 @@ scripts! {
     a_hung_export_does_not_prolong_the_pause_before_the_next_one: "export-after-a-hang",
     an_export_that_fails_after_a_hang_is_repeated_soon: "retry-after-a-hang",
     the_end_of_a_detour_behind_nat_does_not_interrupt_the_lease: "detour-behind-nat",
+    a_wrong_estimate_of_an_export_does_not_keep_entries: "overestimated-export",
 }
 
 #[test]

@@ -56,6 +56,13 @@ pub(super) struct Retention {
     next_deletion: Duration,
 }
 
+/// The usual size of the entries between two snapshots.
+pub(super) struct Interval {
+    pub(super) measured: u64,
+    /// What follows from the export that is being written. It counts only until that ends, because an estimate can be far too high.
+    pub(super) expected: u64,
+}
+
 /// Consecutive entries.
 struct Span {
     after: LogIndex,
@@ -79,16 +86,15 @@ impl Retention {
         }
     }
 
-    /// `interval` is the usual size of the entries between two snapshots.
-    pub(super) fn snapshot_written(&mut self, cx: &Context, attempt: &Attempt, interval: u64) {
+    pub(super) fn snapshot_written(&mut self, cx: &Context, attempt: &Attempt, interval: Interval) {
         self.intervals.push_back(Span {
             after: self.snapshot,
             bytes: attempt.covers,
         });
         // Two intervals, and half of one as a margin because they vary.
-        self.interval = interval;
-        self.longest_interval = self.longest_interval.max(interval);
-        let limit = (self.longest_interval / 2).saturating_mul(5);
+        self.interval = interval.measured;
+        self.longest_interval = self.longest_interval.max(interval.measured);
+        let limit = (self.longest_interval.max(interval.expected) / 2).saturating_mul(5);
         while self.intervals.iter().map(|it| it.bytes).sum::<u64>() > limit {
             self.intervals.pop_front();
         }

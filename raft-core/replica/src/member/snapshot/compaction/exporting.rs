@@ -12,6 +12,7 @@ use crate::member::context::Context;
 use crate::member::jobs::ApplyTask;
 use crate::member::markers::Marker;
 use crate::member::snapshot::exports::Exports;
+use crate::member::snapshot::retention::Interval;
 
 impl Compaction {
     /// Turns a new image into a checkpoint if the member sends exports, and begins the export that was requested. Returns the task for
@@ -98,11 +99,17 @@ impl Compaction {
 
     /// The unit in which entries are [kept](crate::member::snapshot::retention) for followers. A follower must be able to import an export and catch up
     /// before they are deleted, however often a checkpoint is written meanwhile.
-    pub(crate) fn retained_interval(&self, cx: &Context) -> u64 {
+    pub(in crate::member::snapshot) fn retained_interval(&self, cx: &Context) -> Interval {
         let limits = cx.settings.limits;
         match &self.exports {
-            Some(exports) => limits.log.max(exports.length().saturating_mul(2)),
-            None => limits.log_after(self.length()),
+            Some(exports) => Interval {
+                measured: limits.log.max(exports.latest_length().saturating_mul(2)),
+                expected: exports.expected_length().saturating_mul(2),
+            },
+            None => Interval {
+                measured: limits.log_after(self.length()),
+                expected: 0,
+            },
         }
     }
 

@@ -98,12 +98,14 @@ impl Exports {
         current.into_iter().chain(self.unfinished())
     }
 
-    /// The size of the latest export, or of the one that is being written as far as that is known.
-    pub(super) fn length(&self) -> u64 {
-        match &self.writing {
-            Some(writing) => writing.bytes().max(self.size.estimate()),
-            None => self.size.latest(),
-        }
+    pub(super) fn latest_length(&self) -> u64 {
+        self.size.latest()
+    }
+
+    /// The size of the export that is being written, as far as that is known.
+    pub(super) fn expected_length(&self) -> u64 {
+        let writing = self.writing.as_ref();
+        writing.map_or(0, |it| it.bytes().max(self.size.estimate()))
     }
 
     /// Whether an export is being written, and can be expected to end.
