@@ -96,6 +96,7 @@ scripts! {
     an_export_that_fails_after_a_hang_is_repeated_soon: "retry-after-a-hang",
     the_end_of_a_detour_behind_nat_does_not_interrupt_the_lease: "detour-behind-nat",
     a_wrong_estimate_of_an_export_does_not_keep_entries: "overestimated-export",
+    followers_get_time_for_the_entries_that_a_slow_disk_has_held_back: "held-entries-on-slow-disks",
 }
 
 #[test]

@@ -49,7 +49,7 @@ pub(crate) struct Latencies {
     /// a write.
     progress_at: Duration,
     /// When entries were last seen waiting for this member's disk, and how long they had waited. A leader sends nothing meanwhile, so
-    /// its followers need a moment afterwards to end their silence.
+    /// its followers need [some time](Context::aftermath) afterwards to end their silence.
     recent_wait: (Duration, Duration),
     /// When the entries of a hung sync began to wait. The verdict stands until that sync ends, because a silent leader learns nothing.
     hung_since: Option<Duration>,
@@ -222,7 +222,7 @@ impl Context {
         let stall_timeout = self.latencies.progress_at.saturating_sub(since_or_now)
             + self.stall_timeout(since_or_now);
         let (seen_at, earlier) = self.latencies.recent_wait;
-        if wait > earlier || self.since(seen_at) > MIN_STALL_TIMEOUTS * self.election_timeout() {
+        if wait > earlier || self.since(seen_at) > self.aftermath() {
             self.latencies.recent_wait = (self.now, wait);
         }
         let sync_time = self.latencies.recent_wait.1
@@ -241,6 +241,14 @@ impl Context {
         } else if self.leads() && self.is_sync_overdue() {
             self.mark(Marker::SlowSyncTolerated);
         }
+    }
+
+    /// For how long a wait for this member's disk can keep its followers silent after it has ended. The entries that have queued up
+    /// meanwhile may need another sync before they leave, and the followers must store them.
+    fn aftermath(&self) -> Duration {
+        let timeout = self.election_timeout();
+        let sync = self.steady_sync().min(MAX_OWN_SYNC_TIMEOUTS * timeout);
+        MIN_STALL_TIMEOUTS * timeout + SYNCS_PER_ACKNOWLEDGEMENT * sync
     }
 
     /// How long the disk may complete nothing, while entries have waited for it `since` this time.
