@@ -158,7 +158,7 @@ impl Swarm {
     }
 
     /// If this run fails, searches for a shorter one that fails in the same way, and returns it as TOML for
-    /// [`from_script`](Self::from_script). The search ends after about two minutes, with the shortest run so far.
+    /// [`from_script`](Self::from_script). The search ends after a few minutes, with the shortest run so far.
     pub fn shrink(&self) -> Option<String> {
         let (run, result) = self.play(None);
         let script = Script {

@@ -8,8 +8,8 @@ use super::script::Script;
 use super::step::{Check, Load, Step};
 use crate::cluster::Failure;
 
-/// The work that the search may spend, in turns of members. This is about two minutes in a release build. Simulated time is no measure,
-/// because an election timeout costs a hundred times as much in one run as in another.
+/// The work that the search may spend, in turns of members. This takes a few minutes in a release build, longest on the real transport.
+/// Simulated time is no measure, because an election timeout costs a hundred times as much in one run as in another.
 pub(super) const BUDGET: u64 = 15_000_000;
 /// What starting a run costs, in the same unit.
 const COST_OF_RUN: u64 = 200;
