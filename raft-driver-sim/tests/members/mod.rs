@@ -97,6 +97,7 @@ scripts! {
     the_end_of_a_detour_behind_nat_does_not_interrupt_the_lease: "detour-behind-nat",
     a_wrong_estimate_of_an_export_does_not_keep_entries: "overestimated-export",
     followers_get_time_for_the_entries_that_a_slow_disk_has_held_back: "held-entries-on-slow-disks",
+    an_export_that_a_full_follower_never_fetches_makes_way_for_entries: "export-that-is-never-fetched",
 }
 
 #[test]

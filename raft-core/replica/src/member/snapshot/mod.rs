@@ -331,6 +331,9 @@ impl Snapshots {
             // A member that still needs it asks in each election timeout.
             let idle = 2 * cx.election_timeout();
             self.sender.release_idle_exports(cx, idle);
+            if self.compaction.holds_export() {
+                self.sender.release_unwanted(|id| space.peers.is_full(id));
+            }
         }
         if let Some(newest) = self.compaction.position() {
             let in_use = || {
