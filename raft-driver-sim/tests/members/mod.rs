@@ -98,6 +98,7 @@ scripts! {
     a_wrong_estimate_of_an_export_does_not_keep_entries: "overestimated-export",
     followers_get_time_for_the_entries_that_a_slow_disk_has_held_back: "held-entries-on-slow-disks",
     an_export_that_a_full_follower_never_fetches_makes_way_for_entries: "export-that-is-never-fetched",
+    a_full_follower_opens_a_session_although_its_leader_cannot_write_a_snapshot: "session-on-full-disks",
 }
 
 #[test]

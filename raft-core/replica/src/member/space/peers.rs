@@ -95,7 +95,15 @@ impl Peers {
             first,
             latest: cx.now,
         });
-        cx.since(first) >= TRANSFER_DELAY * cx.election_timeout()
+        self.has_leader_stayed_full(cx)
+    }
+
+    /// On a follower: whether the leader has been announcing a full disk for that long, and still does.
+    pub(super) fn has_leader_stayed_full(&self, cx: &Context) -> bool {
+        self.full_leader.is_some_and(|it| {
+            cx.since(it.latest) < FULL_NOTE_LIFETIME
+                && cx.since(it.first) >= TRANSFER_DELAY * cx.election_timeout()
+        })
     }
 
     /// Makes clients refuse new writes while this member or a majority is full. A command that is refused before it is sent has a clear
