@@ -95,6 +95,8 @@ exemptions! {
     DeletesData,
     /// Deletes the former database of a replacement disk, beside which no import fits.
     DeletesFormerDatabase,
+    /// Empties `aside/` on a small disk that was lost before the cluster had an id, because the member cannot tell whose files they are.
+    DeletesAside,
     /// Enlarges a full disk, because full and lost disks together leave no majority for a deletion. It shrinks again afterwards.
     EnlargesFullDisk,
     /// Enlarges a disk of which the database takes more than half, because a member needs an export. It shrinks again, too.

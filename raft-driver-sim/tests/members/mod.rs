@@ -99,6 +99,7 @@ scripts! {
     followers_get_time_for_the_entries_that_a_slow_disk_has_held_back: "held-entries-on-slow-disks",
     an_export_that_a_full_follower_never_fetches_makes_way_for_entries: "export-that-is-never-fetched",
     a_full_follower_opens_a_session_although_its_leader_cannot_write_a_snapshot: "session-on-full-disks",
+    the_operator_deletes_files_from_before_the_cluster_id: "aside-without-cluster-id",
 }
 
 #[test]

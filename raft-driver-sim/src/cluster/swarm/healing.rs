@@ -158,9 +158,9 @@ impl Run<'_> {
     /// Ends all faults and switches the twins off. The cluster must then get all its members back by itself.
     pub(super) fn expect_healing(&mut self) -> Result<(), Failure> {
         // A disk that was replaced before it learned the cluster id waits for an operator.
-        let keeps_twins = self.plan.healing == Healing::AfterUpgrade && self.disks.is_empty();
+        let had_no_id = self.plan.healing == Healing::AfterUpgrade && self.disks.is_empty();
         for node in self.node_ids() {
-            self.remove_twin(node, keeps_twins);
+            self.remove_twin(node, had_no_id);
             // A corrupt directory never bootstraps, so in a cluster that has never run the operator empties it.
             let is_corrupt =
                 self.cluster.leaders().is_empty() && self.cluster.disk(node).is_damaged();
@@ -170,6 +170,9 @@ impl Run<'_> {
         }
         self.node_ids().for_each(|node| self.upgrade(node));
         self.wait_until_complete()?;
+        if had_no_id {
+            self.delete_files_aside();
+        }
         self.settle_hosts()?;
         let were_lists_short =
             self.short_list.take().is_some() || self.may_be_bootstrapping() && self.plan.spares > 0;

@@ -1,6 +1,7 @@
 //! Disks that the state outgrows: what the operator does when they block the cluster, and a write that fits on none of them.
 
 use raft_core::NodeId;
+use raft_replica::files::Dir;
 
 use super::plan::Disks;
 use super::run::Run;
@@ -31,6 +32,20 @@ impl Run<'_> {
                 .write(&mut self.cluster, leader, Write::clear());
         }
         Ok(())
+    }
+
+    pub(super) fn delete_files_aside(&self) {
+        for &node in &self.victims {
+            let disk = self.cluster.disk(node);
+            let mut files = disk.files("aside/");
+            files.retain(|(_, length)| *length > 0);
+            let is_in_the_way = !disk.is_unlimited() && !files.is_empty();
+            if self.cluster.exempts(Exemption::DeletesAside, is_in_the_way) {
+                for (name, _) in files {
+                    disk.remove(&name).expect("the faults have ended");
+                }
+            }
+        }
     }
 
     /// Gives the enlarged disks their former size, once the data is deleted and they have freed its space.
