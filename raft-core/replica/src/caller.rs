@@ -32,7 +32,7 @@ const TOO_LARGE_BACKOFF: Duration = Duration::from_secs(10);
 
 /// The assumed minimum bandwidth, in bytes per second. A large command is not retried before a link this slow could have carried it. It is
 /// a little less than the 1 Mbit/s per follower that the transport supports.
-const MIN_BYTES_PER_SECOND: usize = 96 << 10;
+pub(crate) const MIN_BYTES_PER_SECOND: usize = 96 << 10;
 
 /// The maximum number of times that the retry timeout doubles.
 const MAX_DOUBLINGS: u32 = 5;
@@ -54,6 +54,8 @@ pub struct Caller<S: StateMachine> {
     session: Session<S>,
     member: NodeId,
     retry_timeout: Duration,
+    /// The assumed minimum, in bytes per second.
+    bandwidth: usize,
     window: Window,
     /// Whether the leader checks the [order of requests](crate::sequence).
     pub(crate) pipelines: bool,
@@ -119,6 +121,7 @@ impl<S: StateMachine> Caller<S> {
             session,
             member,
             retry_timeout,
+            bandwidth: MIN_BYTES_PER_SECOND,
             window: Window::new(nonce, replica.is_database()),
             pipelines: false,
             retry_timer: None,
@@ -140,6 +143,11 @@ impl<S: StateMachine> Caller<S> {
     /// Sets the total size of the results for which commands may be in flight.
     pub(crate) fn with_result_budget(mut self, bytes: usize) -> Self {
         self.window.results.budget = bytes;
+        self
+    }
+
+    pub(crate) fn with_bandwidth(mut self, bytes_per_second: usize) -> Self {
+        self.bandwidth = bytes_per_second.max(1);
         self
     }
 
@@ -236,7 +244,7 @@ impl<S: StateMachine> Caller<S> {
     fn retry_due(&self) -> Option<Duration> {
         let since = self.retry_timer?.since;
         let transfer_time =
-            Duration::from_secs((self.session.waiting_bytes() / MIN_BYTES_PER_SECOND) as u64);
+            Duration::from_secs((self.session.waiting_bytes() / self.bandwidth) as u64);
         Some(
             since
                 .saturating_add(self.retry_timeout.saturating_mul(1 << self.doublings))

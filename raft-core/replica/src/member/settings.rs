@@ -6,7 +6,7 @@ use std::time::Duration;
 use raft_core::{Config, LogPosition, NodeId};
 
 use super::reserve::Reserve;
-use crate::MAX_COMMAND;
+use crate::caller::{MAX_COMMAND, MIN_BYTES_PER_SECOND};
 
 /// A bound on the headers around a packet's commands. The sizes of its entries take up to 20 KiB.
 const PACKET_OVERHEAD: usize = 64 << 10;
@@ -141,6 +141,10 @@ pub struct Limits {
     pub backlog: usize,
     /// The size of a leader's entries that are not committed, or not applied. The default is 64 MiB.
     pub uncommitted: usize,
+    /// The bytes per second that every link is assumed to carry. A simulation with slower links must lower it, or large commands are
+    /// retried while they are still in transit. Not a stable interface.
+    #[doc(hidden)]
+    pub bandwidth: usize,
 }
 
 impl Limits {
@@ -172,6 +176,7 @@ impl Default for Limits {
             packet: 256 << 10,
             backlog: 16 << 20,
             uncommitted: 64 << 20,
+            bandwidth: MIN_BYTES_PER_SECOND,
         }
     }
 }

@@ -328,6 +328,8 @@ impl Plan {
         limits.packet = (self.log_limit / self.packets_per_log) as usize;
         limits.backlog = (self.log_limit * self.backlog_in_logs) as usize;
         limits.uncommitted = (self.log_limit * self.uncommitted_in_logs) as usize;
+        // The default is likewise three quarters of the slowest link that is supported.
+        limits.bandwidth = limits.bandwidth.min(self.bandwidth() as usize * 3 / 4);
         limits
     }
 

@@ -120,7 +120,8 @@ pub fn open_with_backup<S: Storage>(
         RETRY_TIMEOUTS * settings.config.election_timeout(),
         now,
     )
-    .with_result_budget(settings.limits.backlog);
+    .with_result_budget(settings.limits.backlog)
+    .with_bandwidth(settings.limits.bandwidth);
     let free = dir
         .free()
         .map_err(StoreError::io("measure", &dir.path("")))?;
