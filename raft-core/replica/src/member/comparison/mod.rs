@@ -152,6 +152,9 @@ impl Comparisons {
             if cx.leads() {
                 self.coordinator
                     .serve(cx, &mut self.last_round, &mut self.outbox);
+            } else {
+                // A leader that is transferring has reported its loss already, but still accepts requests.
+                self.leadership_lost();
             }
             if self.outbox.is_empty() {
                 return;
