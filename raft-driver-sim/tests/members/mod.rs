@@ -101,6 +101,7 @@ scripts! {
     a_full_follower_opens_a_session_although_its_leader_cannot_write_a_snapshot: "session-on-full-disks",
     the_operator_deletes_files_from_before_the_cluster_id: "aside-without-cluster-id",
     a_large_write_is_not_retried_while_it_is_in_transit: "large-write-on-a-slow-link",
+    a_node_that_is_added_again_is_not_told_of_its_earlier_removal: "removal-note-for-a-new-disk",
 }
 
 #[test]

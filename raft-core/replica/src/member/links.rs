@@ -88,7 +88,10 @@ impl Links {
             is_requested: false,
         };
         for note in std::mem::take(&mut self.0.entry(peer).or_default().notes) {
-            self.send_note(cx, peer, note);
+            // The node may have been added again while this one has waited. Its new disk would refuse all commands.
+            if note != Note::Removed || cx.votes(peer).is_none() {
+                self.send_note(cx, peer, note);
+            }
         }
     }
 
