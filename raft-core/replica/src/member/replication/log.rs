@@ -326,7 +326,7 @@ impl Log {
             // Removing a segment takes a sync, and some segments are not full.
             let segments = 2 * self.bytes / cx.settings.limits.segment().max(1);
             let time = cx
-                .steady_sync()
+                .excusable(cx.steady_sync())
                 .saturating_mul(segments.try_into().unwrap_or(u32::MAX));
             self.report_progress(cx, cx.now.saturating_add(time));
         }

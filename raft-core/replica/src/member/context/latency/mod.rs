@@ -194,6 +194,16 @@ impl Context {
         latencies.get(members.majority() - 1).copied()
     }
 
+    /// How much of this member's `sync` excuses a long job. Its slowness is no excuse beside followers that are known to be fast,
+    /// unless a slow leader is meant to stay.
+    pub(crate) fn excusable(&self, sync: Duration) -> Duration {
+        let usual = |id| Some(self.latency_of(id)?.max(self.usual_latency_of(id)));
+        let usual = self
+            .latency_without_leader(usual)
+            .filter(|_| !self.settings.keep_slow_leader);
+        usual.map_or(sync, |usual| sync.min(usual))
+    }
+
     /// For how long commits may pause although this member's disk works.
     pub(crate) fn commit_timeout(&self) -> Duration {
         SYNCS_PER_JOB * self.expected_sync()
@@ -273,12 +283,7 @@ impl Context {
         let Some(others) = self.latency_without_leader(latency) else {
             return uncompared;
         };
-        // Earlier slow syncs are no excuse beside followers that are known to be fast, unless a slow leader is meant to stay.
-        let usual = |id| Some(self.latency_of(id)?.max(self.usual_latency_of(id)));
-        let usual = self
-            .latency_without_leader(usual)
-            .filter(|_| !self.settings.keep_slow_leader);
-        let accustomed = SYNCS_PER_JOB * usual.map_or(own, |usual| own.min(usual));
+        let accustomed = SYNCS_PER_JOB * self.excusable(own);
         let comparable = (FOLLOWER_FACTOR * others).min(others + MAX_EXTRA_TIMEOUTS * timeout);
         comparable
             .max(accustomed)
