@@ -285,25 +285,3 @@ fn no_comparison_begins_until_all_members_support_it() {
     sums.cluster.run_for(40 * T).unwrap();
     assert!(sums.log(VOTERS[0]).comparison.unwrap().is_equal());
 }
-
-#[test]
-fn a_comparison_that_begins_during_a_transfer_does_not_continue_in_a_later_term() {
-    let mut sums = Sums::new();
-    let [first, second, other] = sums.roles();
-    sums.cluster.crash(other, Crash::Kill);
-    sums.cluster.admin(first, Admin::Transfer(Some(second)));
-    sums.cluster.run_for(T / 1_000).unwrap();
-    sums.compare(first);
-    assert_eq!(sums.roles()[0], second);
-
-    sums.restart(other, Build::Edited);
-    sums.cluster.call(other, &1, TIMEOUT).unwrap().unwrap();
-    sums.compare(second);
-    let latest = sums.log(second).comparison.unwrap();
-    assert_eq!(latest.differing(), [other]);
-
-    sums.cluster.admin(second, Admin::Transfer(Some(first)));
-    sums.cluster.run_for(3 * T).unwrap();
-    assert_eq!(sums.roles()[0], first);
-    assert_eq!(sums.log(second).comparison, Some(latest));
-}

@@ -103,6 +103,7 @@ scripts! {
     a_large_write_is_not_retried_while_it_is_in_transit: "large-write-on-a-slow-link",
     a_node_that_is_added_again_is_not_told_of_its_earlier_removal: "removal-note-for-a-new-disk",
     a_slow_leader_is_replaced_during_a_long_deletion: "long-deletion-on-a-slow-leader",
+    a_comparison_that_begins_during_a_transfer_does_not_continue_in_a_later_term: "comparison-during-a-transfer",
 }
 
 #[test]
