@@ -214,6 +214,8 @@ impl Run<'_> {
                 self.delete_former_databases();
                 if self.plan.disks == Disks::TooSmall {
                     self.make_space(timeouts > INTERVENTION_TIMEOUTS)?;
+                } else if self.majority_awaits_export() == Some(true) {
+                    self.make_space_for_exports();
                 }
             }
             if timeouts == STABLE_TIMEOUTS && self.cluster.leaders().is_empty() {
