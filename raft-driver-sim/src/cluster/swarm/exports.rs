@@ -161,6 +161,8 @@ impl Run<'_> {
         }
         self.cluster.swap_disk(node, volume);
         self.revive(node);
+        // The leader must hear this disk before a deletion lets the last request of the small one succeed.
+        self.pass(4 * self.plan.timeout())?;
         self.minority.received = None;
         self.phase = Phase::Recovering;
         Ok(())
