@@ -173,6 +173,8 @@ impl Run<'_> {
             for &node in &survivors {
                 self.cluster.crash(node, Crash::Kill);
             }
+            // Their last packets must not reach the other empty nodes, which would then wait for a restart too.
+            self.cluster.run_for(wait)?;
             listed.iter().for_each(|id| self.cluster.start(*id));
             self.cluster.run_for(wait)?;
             if let Some(node) = listed.iter().find(|id| self.cluster_id(**id).is_some()) {
