@@ -41,11 +41,17 @@ impl Run<'_> {
             && self.plan.has_database(node)
             && !self.may_be_bootstrapping()
             && self.operator.can_spare(&victims);
+        // A node with a corrupt directory does not look at its database. It would refuse that only after a later repair.
+        let can_refuse = !self.cluster.disk(node).is_damaged();
         may_lose
             && match fault {
                 DatabaseFault::Copy | DatabaseFault::Delete => true,
-                DatabaseFault::RestoreCopy => self.databases.copies.contains_key(&node),
-                DatabaseFault::Foreign(other) => other != node && self.machines().contains(&other),
+                DatabaseFault::RestoreCopy => {
+                    can_refuse && self.databases.copies.contains_key(&node)
+                }
+                DatabaseFault::Foreign(other) => {
+                    can_refuse && other != node && self.machines().contains(&other)
+                }
                 DatabaseFault::WipeDirectory(other) => {
                     self.may_lose_disk(node) && self.machines().contains(&other)
                 }
