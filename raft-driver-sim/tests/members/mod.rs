@@ -104,6 +104,7 @@ scripts! {
     a_node_that_is_added_again_is_not_told_of_its_earlier_removal: "removal-note-for-a-new-disk",
     a_slow_leader_is_replaced_during_a_long_deletion: "long-deletion-on-a-slow-leader",
     a_comparison_that_begins_during_a_transfer_does_not_continue_in_a_later_term: "comparison-during-a-transfer",
+    an_oversized_write_ends_after_the_disks_have_shrunk: "oversized-write-on-a-shrunk-disk",
 }
 
 #[test]

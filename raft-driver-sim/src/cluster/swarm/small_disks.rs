@@ -1,5 +1,7 @@
 //! Disks that the state outgrows: what the operator does when they block the cluster, and a write that fits on none of them.
 
+use std::time::Duration;
+
 use raft_core::NodeId;
 use raft_replica::files::Dir;
 
@@ -11,6 +13,8 @@ use crate::cluster::{Failure, Promise, Write};
 
 /// The time in which a write that fits nowhere must end, in election timeouts. It is retried on each voter, with growing pauses.
 const OVERSIZED_TIMEOUTS: u32 = 500;
+/// The time in which a member notices that its free space has changed.
+const MEASURE_TIME: Duration = Duration::from_secs(2);
 
 impl Run<'_> {
     /// A replacement disk that cannot hold the state never becomes a voter, so the operator deletes data. That needs a majority, which full
@@ -75,6 +79,8 @@ impl Run<'_> {
         if !self.operator.members().iter().all(is_small) || !self.healthy().contains(&node) {
             return Ok(());
         }
+        // A disk may just have shrunk. A leader that has not measured it yet would accept the write.
+        self.pass(MEASURE_TIME)?;
         let (tenure, size) = (self.tenure(), self.plan.capacity(node));
         self.oversized_write = size;
         (self.clients).write(&mut self.cluster, node, Write::pad(size as usize));
