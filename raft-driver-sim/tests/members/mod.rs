@@ -105,6 +105,7 @@ scripts! {
     a_slow_leader_is_replaced_during_a_long_deletion: "long-deletion-on-a-slow-leader",
     a_comparison_that_begins_during_a_transfer_does_not_continue_in_a_later_term: "comparison-during-a-transfer",
     an_oversized_write_ends_after_the_disks_have_shrunk: "oversized-write-on-a-shrunk-disk",
+    a_follower_notices_that_its_database_has_used_up_a_known_quota: "database-grows-under-a-quota",
 }
 
 #[test]

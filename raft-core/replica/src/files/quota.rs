@@ -5,7 +5,7 @@
 //! then on it reports no more free space than that limit leaves. Each failure also releases the [spare files](super::spares), so that
 //! there is space for votes and deletions even then.
 //!
-//! A [probe](QuotaDir::probe) finds a limit before the log reaches it, and notices when it has been raised. The limit is only an
+//! A [probe](QuotaDir::probe) finds a limit before the log reaches it, and notices when it has changed. The limit is only an
 //! estimate, and no write is refused here because of it. So the lanes may update it in any order.
 
 use std::io::{self, ErrorKind};
@@ -79,6 +79,17 @@ impl QuotaDir {
         if self.0.limit.fetch_min(self.used() + left, Relaxed) == NO_LIMIT {
             let remedy = "raise the quota, or free some inodes";
             warn!(event = "quota_found", path = %self.path("").display(), %error, remedy);
+        }
+    }
+
+    /// Records that a probe could write `left` more bytes, but not another `step`.
+    ///
+    /// A limit within that step stays, because the write that has found it is more exact. A higher one is outdated: a database that
+    /// shares the quota may have grown. With that limit, the member would accept entries that it can never write.
+    fn correct_limit(&self, left: u64, step: u64) {
+        let reached = self.used() + left;
+        if !(reached..=reached + step).contains(&self.0.limit.load(Relaxed)) {
+            self.0.limit.store(reached, Relaxed);
         }
     }
 
@@ -205,8 +216,7 @@ impl QuotaDir {
             Ok(()) => {}
             Err(error) if error.kind() == ErrorKind::Unsupported => {}
             Err(error) if !is_full(&error) => return Err(error),
-            // The probe is coarser than the write that has found the limit.
-            Err(_) if has_limit => _ = self.0.limit.fetch_max(self.used() + left, Relaxed),
+            Err(_) if has_limit => self.correct_limit(left, step),
             Err(error) => self.lower_limit(left, &error),
         }
         Ok(())
