@@ -229,9 +229,13 @@ impl Test {
     }
 
     fn on(places: [Place; 3], seed: u64) -> Test {
+        Test::with_setup(&setup(), places, seed)
+    }
+
+    fn with_setup(setup: &Setup, places: [Place; 3], seed: u64) -> Test {
         let own = places.clone();
         let open = move |node: NodeId| OnDisk::new(own[node.0 as usize].open());
-        let mut hosts = Cluster::new(&setup(), seed, open, None).unwrap();
+        let mut hosts = Cluster::new(setup, seed, open, None).unwrap();
         hosts.compare_by(|replica| Ok(replica.state().fingerprint().unwrap().unwrap()));
         Test { hosts, places }
     }

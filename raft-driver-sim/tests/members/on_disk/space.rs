@@ -100,3 +100,45 @@ fn without_a_hint_the_space_that_commands_have_taken_tells_the_size() {
     assert!(!warns_with(&mut idle, A, SIZE));
     assert!(!warns_with(&mut idle, A, SIZE / 2));
 }
+
+/// Returns a follower whose database has run out of space with a full backlog.
+fn with_blocked_follower(export_error: Option<ExportError>) -> (Test, NodeId) {
+    let mut setup = setup();
+    (setup.limits.log, setup.limits.backlog) = (1 << 20, 500);
+    let mut test = Test::with_setup(&setup, initial_places(), 1);
+    for place in &test.places {
+        place.0.borrow_mut().export_error = export_error;
+    }
+    test.insert(A, 1);
+    test.hosts.run_for(SETTLE).unwrap();
+    let leader = test.hosts.leader().unwrap();
+    let [follower, _] = others(leader);
+    test.hosts.set_stalled(follower, Lane::Apply, true);
+    test.insert(leader, MANY);
+    test.hosts.run_for(SETTLE).unwrap();
+    assert!(test.status(follower).last < test.status(leader).last);
+    test.place(follower).0.borrow_mut().commit_error = Some(ErrorKind::StorageFull);
+    test.hosts.set_stalled(follower, Lane::Apply, false);
+    (test, follower)
+}
+
+#[test]
+fn a_follower_whose_database_is_full_receives_an_export_despite_its_backlog() {
+    let (mut test, follower) = with_blocked_follower(None);
+    test.hosts.run_for(TIMEOUT).unwrap();
+    test.expect_rows(follower, 1 + MANY);
+}
+
+#[test]
+fn the_backlog_of_a_full_database_is_limited_even_if_a_deletion_needs_that_follower() {
+    let (mut test, follower) = with_blocked_follower(Some(ExportError::Pin));
+    let (leader, last) = (test.hosts.leader().unwrap(), test.status(follower).last);
+    let third = others(leader).into_iter().find(|it| *it != follower);
+    test.hosts.crash(third.unwrap(), Crash::Kill);
+    test.hosts.propose(leader, &POP).unwrap();
+    test.hosts.run_for(TIMEOUT).unwrap();
+    assert_eq!(test.status(follower).last, last);
+    test.place(follower).0.borrow_mut().commit_error = None;
+    test.hosts.run_for(TIMEOUT).unwrap();
+    test.expect_rows(follower, MANY);
+}

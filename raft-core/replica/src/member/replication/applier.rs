@@ -58,6 +58,11 @@ impl Applier {
         self.backlog
     }
 
+    /// Whether the state machine is a database that cannot grow.
+    pub(crate) fn awaits_space(&self) -> bool {
+        self.applied.database_free == Some(0)
+    }
+
     pub(crate) fn loading(&self) -> &[LogPosition] {
         &self.loading
     }

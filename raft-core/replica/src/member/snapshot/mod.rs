@@ -383,8 +383,7 @@ impl Snapshots {
             return;
         };
         // An import without space never ends, but a later export may be smaller.
-        let is_loading =
-            !applier.loading().is_empty() && applier.applied().database_free != Some(0);
+        let is_loading = !applier.loading().is_empty() && !applier.awaits_space();
         let is_settled = self.is_settled(log) && log.unsynced() == 0 && !is_loading;
         if space.level() >= Level::Compact && !is_settled {
             return;

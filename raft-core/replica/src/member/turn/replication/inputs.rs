@@ -95,7 +95,11 @@ impl Replication {
         let bytes = contents.iter().flatten().map(|it| it.len() as u64).sum();
         let largest = contents.iter().flatten().map(|it| it.len()).max();
         self.requests.breaks.progressed(largest.unwrap_or(0));
-        let usage = self.usage(cx);
+        let mut usage = self.usage(cx);
+        if self.applier.awaits_space() && self.applier.backlog() >= cx.settings.limits.backlog {
+            // The log may have space, but the entries would pile up in memory.
+            usage.free = 0;
+        }
         if self.snapshots.has_state() && Space::commits_first(cx, usage, &message, bytes) {
             let entries = Entries {
                 count: 0,

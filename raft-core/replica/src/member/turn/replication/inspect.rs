@@ -28,12 +28,19 @@ impl Fitness for Replication {
 
 impl Replication {
     /// Whether the member reads from its streams. A follower stops while its disk or its state machine is behind, which slows the leader.
+    ///
+    /// A database without space may never catch up, and only an export from the streams can then help. So that follower reads on, and
+    /// limits its backlog by dropping entries.
     pub(crate) fn accepts_streams(&self, cx: &Context) -> bool {
         let waiting = match self.replay.is_under_way() {
             true => self.log.entries().bytes(),
             false => self.log.unsynced(),
         };
-        let backlog = (waiting + self.applier.backlog()).max(self.snapshots.receiver.unwritten());
+        let unapplied = match self.applier.awaits_space() {
+            true => 0,
+            false => self.applier.backlog(),
+        };
+        let backlog = (waiting + unapplied).max(self.snapshots.receiver.unwritten());
         !cx.node.is_stalled(cx.now) && (cx.leads() || backlog < cx.settings.limits.backlog)
     }
 
