@@ -1,7 +1,7 @@
 //! A log that is long, cut short or damaged.
 
 use super::*;
-use crate::member::jobs::{ApplyTask, Task};
+use crate::member::jobs::{ApplyTask, LogTask, Task};
 
 const FIRST: &str = "log/0000000001";
 
@@ -77,6 +77,38 @@ fn neither_a_running_member_nor_a_start_holds_the_log_in_memory() {
     assert!((1..8_000).contains(&hosts.host(1).jobs.iter().map(entries).sum::<usize>()));
     hosts.host(1).held = None;
     hosts.until(|hosts| hosts.text(1) == text);
+}
+
+#[test]
+fn deletions_do_not_queue_up_on_a_slow_disk() {
+    let is_deletion = |job: &Job| {
+        matches!(
+            job.0,
+            Task::Log {
+                task: LogTask::Delete { .. },
+                ..
+            }
+        )
+    };
+    let mut hosts = Hosts::bootstrap(&[1]);
+    hosts.host(1).held = Some(Lane::Image);
+    (0..12).for_each(|_| hosts.write(1, &"x".repeat(1_000)));
+    // Each snapshot allows a deletion: the held one, the next that is due, and a requested one.
+    hosts.host(1).held = Some(Lane::Log);
+    hosts.pass(3 * T);
+    hosts.ask(1, Admin::Compact);
+    hosts.pass(T);
+
+    let mut deletions = 0;
+    for _ in 0..20 {
+        let host = hosts.host(1);
+        for job in std::mem::take(&mut host.jobs) {
+            deletions += usize::from(is_deletion(&job));
+            _ = host.member.run(job);
+        }
+        hosts.pass(STEP);
+    }
+    assert_eq!(deletions, 1);
 }
 
 #[test]
