@@ -261,6 +261,22 @@ fn both_the_leader_and_the_new_node_must_opt_in() {
 }
 
 #[test]
+fn a_node_that_has_left_returns_only_while_both_still_opt_in() {
+    for without in [&[A, B, C, D][..], &[E]] {
+        let mut hosts = five();
+        hosts.crash(E, Crash::Kill);
+        reaches(&mut hosts, 2 * SILENCE, &[A, B, C, D]);
+        for &node in without {
+            hosts.settings_mut(node).auto_scale = None;
+            restart(&mut hosts, node, Start::Auto);
+        }
+        wipe(&mut hosts, E, Start::Auto);
+        pass(&mut hosts, 2 * SILENCE);
+        assert_eq!(votes(&hosts, A, E), None);
+    }
+}
+
+#[test]
 fn listed_voters_read_replicas_and_nodes_that_stop_scaling_are_not_removed() {
     let mut hosts = scaling();
     hosts.start(F);
