@@ -113,6 +113,15 @@ def copy_source():
 def test(layer, bug=None, build_only=False):
     """Builds or runs the tests of a layer, and returns whether they pass."""
     build, run = LAYERS[layer]
+    named = BUGS.get(bug, {}).get("test", "")
+    if any(named.startswith(prefix) for prefix in run):
+        if not cargo_test(build, ["--exact", named], bug):
+            return False
+        print(f"{bug}: {named} does not find it, so the whole layer runs", flush=True)
+    return cargo_test(build, run, bug, build_only)
+
+
+def cargo_test(build, run, bug, build_only=False):
     command = ["cargo", "test", "--locked", *build] + (["--no-run"] if build_only else ["--", *run])
     env = dict(os.environ, CARGO_TARGET_DIR=str(BUILD))
     if bug:
