@@ -613,6 +613,41 @@ fn a_follower_without_space_for_its_own_snapshot_catches_up_when_the_others_cont
     a_deletion_frees_all_disks(&mut cluster, leader)
 }
 
+/// No member can write a snapshot, so the follower must store the entries that it has missed before it can open a session.
+#[test]
+fn a_follower_behind_a_thin_link_notices_that_its_leader_stays_full() -> Result {
+    let timeout = 8 * SECOND;
+    let mut setup = setup();
+    setup.options.election_timeout = timeout;
+    setup.options.heartbeat_interval = timeout / 4;
+    setup.limits.log = 4 * SEGMENT;
+    setup.limits.packet = VALUE;
+    setup.window = 8 * VALUE;
+    let mut cluster = Ledger::cluster(&setup, 1)?;
+    let leader = cluster.elect(4 * timeout)?;
+    let follower = NodeId((leader.0 + 1) % 3);
+    for key in 0..60 {
+        if key == 40 {
+            for node in cluster.node_ids() {
+                cluster.admin(node, Admin::Compact);
+            }
+            cluster.run_for(timeout)?;
+        } else if key == 44 {
+            cluster.run_for(timeout)?;
+            cluster.crash(follower, Crash::Kill);
+        }
+        cluster.call(leader, &Write::put(key, VALUE), timeout)??;
+    }
+    let capacity = cluster.disk(leader).used() + SEGMENT;
+    for node in cluster.node_ids() {
+        cluster.disk(node).set_capacity(capacity);
+    }
+    cluster.set_bandwidth(follower, 2 * VALUE as u64);
+    cluster.start(follower);
+    cluster.call(follower, &Write::clear(), 20 * timeout)??;
+    Ok(())
+}
+
 /// A full follower lags by many entries, and the leader has died. Returns that leader, that follower and the other.
 fn with_lagging_follower() -> Result<(Cluster<'static, Ledger>, [NodeId; 3])> {
     let mut setup = setup();

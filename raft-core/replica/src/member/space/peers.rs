@@ -44,6 +44,13 @@ struct Series {
     latest: Duration,
 }
 
+impl Series {
+    /// The leader's announcements share a stream with the entries that it resends, so on a thin link they arrive only once per window.
+    fn continues(&self, cx: &Context) -> bool {
+        cx.since(self.latest) < FULL_NOTE_LIFETIME.max(cx.election_timeout())
+    }
+}
+
 impl Peers {
     pub(crate) fn is_full(&self, follower: NodeId) -> bool {
         self.full_followers.contains_key(&follower)
@@ -87,9 +94,7 @@ impl Peers {
     /// Returns whether the leader has been full for so long that any follower with free space should take over.
     pub(super) fn leader_is_full(&mut self, cx: &mut Context) -> bool {
         cx.notify(Notice::Caller(News::Full));
-        let series = self
-            .full_leader
-            .filter(|it| cx.since(it.latest) < FULL_NOTE_LIFETIME);
+        let series = self.full_leader.filter(|it| it.continues(cx));
         let first = series.map_or(cx.now, |it| it.first);
         self.full_leader = Some(Series {
             first,
@@ -101,8 +106,7 @@ impl Peers {
     /// On a follower: whether the leader has been announcing a full disk for that long, and still does.
     pub(super) fn has_leader_stayed_full(&self, cx: &Context) -> bool {
         self.full_leader.is_some_and(|it| {
-            cx.since(it.latest) < FULL_NOTE_LIFETIME
-                && cx.since(it.first) >= TRANSFER_DELAY * cx.election_timeout()
+            it.continues(cx) && cx.since(it.first) >= TRANSFER_DELAY * cx.election_timeout()
         })
     }
 
