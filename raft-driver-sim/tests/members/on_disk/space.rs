@@ -88,6 +88,20 @@ fn without_a_hint_the_latest_export_tells_the_size_even_if_it_has_failed() {
 }
 
 #[test]
+fn an_export_is_repeated_soon_after_a_quota_is_raised() {
+    let mut test = with_hint(None);
+    let leader = test.hosts.leader().unwrap();
+    let [follower, _] = others(leader);
+    test.hosts.disk(leader).set_capacity(SIZE / 2);
+    test.hosts.disk(leader).hide_capacity();
+    test.leave_behind(follower);
+    test.hosts.run_for(SETTLE).unwrap();
+    assert!(test.exports() > 0 && test.status(follower).applied < test.status(leader).snapshot);
+    test.hosts.disk(leader).set_capacity(3 * SIZE);
+    test.hosts.read(follower, 2 * SETTLE).unwrap();
+}
+
+#[test]
 fn without_a_hint_the_space_that_commands_have_taken_tells_the_size() {
     let mut test = Test::new(1);
     assert!(!warns_with(&mut test, A, SIZE));

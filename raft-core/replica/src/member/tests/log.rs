@@ -2,6 +2,8 @@
 
 use super::*;
 use crate::member::jobs::{ApplyTask, LogTask, Task};
+use crate::member::wire::frames::{Frame, Note, bulk_header};
+use crate::member::wire::header::Header;
 
 const FIRST: &str = "log/0000000001";
 
@@ -53,6 +55,67 @@ fn half_a_log_is_no_torn_write_after_a_stop_or_a_second() {
             assert!(is_lost(files.clone()), "{stops} {writes}");
         }
     }
+}
+
+#[test]
+fn a_stop_does_not_record_an_uncommitted_entry_as_committed() {
+    let mut hosts = Hosts::bootstrap(&[1, 2, 3]);
+    let text = hosts.text(1).to_owned();
+    hosts.cut.insert(1);
+    hosts.propose(1, "uncommitted");
+    hosts.pass(T / 2);
+    assert!(hosts.log(1).last > hosts.log(1).commit);
+    hosts.ask(1, Admin::Abort);
+    hosts.until(|hosts| hosts.host(1).end.is_some());
+    let memory = hosts.host(1).memory.clone();
+    hosts.start(memory, settings(1, &[1, 2, 3], Start::Restart));
+    hosts.pass(T);
+    assert_eq!(hosts.text(1), text);
+}
+
+#[test]
+fn a_full_follower_keeps_its_state_if_its_log_reaches_the_offered_snapshot() {
+    let mut hosts = Hosts::bootstrap(&[1, 2, 3, 4, 5]);
+    hosts.write(1, &"x".repeat(5_000));
+    hosts.pass(8 * T);
+    hosts.without_entries.extend([3, 4, 5]);
+    hosts.propose(1, "uncommitted");
+    hosts.pass(T / 2);
+    let position = hosts.member(2).state().last_log();
+    assert!(position.index > hosts.log(2).commit);
+
+    hosts.host(2).memory.content().free_space = Some(500);
+    let header = Header {
+        process: None,
+        cluster_id: hosts.member(2).identity().unwrap(),
+        from: 0,
+        to: 0,
+    };
+    let note = |note| {
+        Packet::Frame(vec![
+            header.before(&Frame::Note(note).encode().concat()).into(),
+        ])
+    };
+    // The download runs out of space, and the leader repeats its offer.
+    for packet in [
+        note(Note::HaveSnapshot { position }),
+        Packet::BulkBegan(header.before(&bulk_header(position, 0)).into()),
+        Packet::Bulk(vec![0; 1_000].into()),
+        note(Note::SnapshotSize {
+            position,
+            bytes: 1_000,
+        }),
+        note(Note::HaveSnapshot { position }),
+    ] {
+        hosts.deliver(NodeId(1), NodeId(2), packet);
+        hosts.pass(T);
+    }
+    let memory = Memory::with(hosts.host(2).memory.durable());
+    let text = hosts.text(2).to_owned();
+    hosts.cut.insert(2);
+    hosts.start(memory, settings(2, &[1, 2, 3, 4, 5], Start::Restart));
+    hosts.pass(T);
+    assert_eq!(hosts.text(2), text);
 }
 
 #[test]
