@@ -335,6 +335,10 @@ impl Snapshots {
                 self.sender.release_unwanted(|id| space.peers.is_full(id));
             }
         }
+        // A follower that responds but never fetches an earlier export would keep its space from the one that another member needs.
+        if self.compaction.has_export_just_failed(cx) {
+            self.sender.release_unwanted(|_| true);
+        }
         if let Some(newest) = self.compaction.position() {
             let in_use = || {
                 self.sender

@@ -326,10 +326,10 @@ impl Sender {
         });
     }
 
-    /// Releases the snapshots that are not being sent, if their receivers are full. Those may ask for ever without accepting one.
-    pub(super) fn release_unwanted(&mut self, is_full: impl Fn(NodeId) -> bool) {
+    /// Releases the snapshots that are not being sent, if their receivers may never accept them, as full ones may not.
+    pub(super) fn release_unwanted(&mut self, is_doubtful: impl Fn(NodeId) -> bool) {
         self.uploads
-            .retain(|id, it| !is_full(*id) || matches!(it.state, State::Sending { .. }));
+            .retain(|id, it| !is_doubtful(*id) || matches!(it.state, State::Sending { .. }));
     }
 
     pub(crate) fn leadership_lost(&mut self) {
