@@ -47,7 +47,7 @@ impl Links {
         let timeout = self.setup.options.election_timeout;
         let (free_at, max_wait, takes) = match self.setup.uplinks {
             Uplinks::Shared(_) if bytes > MTU => return None,
-            Uplinks::Separate if bytes > MTU && self.setup.bandwidth < JUMBO_BANDWIDTH => {
+            Uplinks::Separate if bytes > MTU && wires.bandwidths[from][to] < JUMBO_BANDWIDTH => {
                 return None;
             }
             Uplinks::Shared(bandwidth) if wires.bandwidths[from][to] >= self.setup.bandwidth => (
