@@ -56,13 +56,23 @@ impl Moves {
         self.0.remove(&id);
     }
 
-    /// Sees each handshake of an admitted disk of this cluster.
-    pub(crate) fn follow(&mut self, now: Duration, from: NodeId, handshake: &Handshake) {
+    /// Sees each handshake of an admitted disk of this cluster. For `delay` after a stop, earlier ones of that process may still arrive.
+    pub(crate) fn follow(
+        &mut self,
+        now: Duration,
+        delay: Duration,
+        from: NodeId,
+        handshake: &Handshake,
+    ) {
         let (Some(process), Some(sender)) = (handshake.process_id(), &handshake.process) else {
             return self.forget(from);
         };
+        let is_overtaken = matches!(self.0.get(&from), Some(&Restart::Stopped { process: stopped, at })
+            if stopped == process && now < at + delay);
         if sender.is_stopping {
             self.0.insert(from, Restart::Stopped { process, at: now });
+        } else if is_overtaken {
+            return;
         } else if !self.is_successor(from, handshake) {
             self.forget(from);
         } else if let Some(stopped @ Restart::Stopped { .. }) = self.0.get_mut(&from) {

@@ -38,7 +38,8 @@ impl Admission {
             cx.gate
                 .set_suspected(from, went_back.then_some(theirs.incarnation));
             cx.gate.set_checked(from, handshake.process_id());
-            cx.moves.follow(cx.now, from, handshake);
+            cx.moves
+                .follow(cx.now, cx.election_timeout(), from, handshake);
         }
         let history = history?;
         if let Some(own) = self.committed

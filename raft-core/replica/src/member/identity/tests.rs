@@ -296,10 +296,11 @@ fn only_the_successor_of_an_orderly_stop_may_move_and_only_for_two_minutes() {
         )
     };
     let (successor, mut moves) = (after(11, Some(10)), Moves::default());
-    moves.follow(at(0), peer, &after(10, None));
+    moves.follow(at(0), at(1), peer, &after(10, None));
     assert!(!moves.may_move(peer) && !moves.is_successor(peer, &successor));
 
     moves.follow(
+        at(1),
         at(1),
         peer,
         &handshake_of(
@@ -310,6 +311,8 @@ fn only_the_successor_of_an_orderly_stop_may_move_and_only_for_two_minutes() {
             },
         ),
     );
+    // The stop has overtaken an earlier handshake.
+    moves.follow(at(1), at(1), peer, &after(10, None));
     let mut damaged = successor.clone();
     damaged.disk_identity.status = DiskStatus::Lost;
     for other in [
@@ -321,13 +324,21 @@ fn only_the_successor_of_an_orderly_stop_may_move_and_only_for_two_minutes() {
         assert!(!moves.is_successor(peer, &other));
     }
     assert!(moves.is_successor(peer, &successor));
-    moves.follow(at(1_000), peer, &successor);
+    moves.follow(at(1_000), at(1), peer, &successor);
     assert!(!moves.is_successor(peer, &after(12, Some(10))));
+
+    // A process that continues after its stop is a clone of its memory, and has the configured address.
+    let (mut cloned, mut stop) = (Moves::default(), after(10, None));
+    stop.process.as_mut().unwrap().is_stopping = true;
+    cloned.follow(at(1), at(1), peer, &stop);
+    cloned.follow(at(2), at(1), peer, &after(10, None));
+    assert!(!cloned.may_move(peer));
 
     // A node that has missed the stop learns of the successor from a third one, with the same deadline.
     let (successors, mut late) = (moves.successors(at(1_100)), Moves::default());
     late.follow(
         at(1_100),
+        at(1),
         third,
         &handshake_of(
             20,
@@ -339,7 +350,7 @@ fn only_the_successor_of_an_orderly_stop_may_move_and_only_for_two_minutes() {
     );
     for mut moves in [moves, late] {
         for (time, may_move) in [(1_119, true), (1_120, false)] {
-            moves.follow(at(time), peer, &successor);
+            moves.follow(at(time), at(1), peer, &successor);
             moves.expire(at(time), at(1), &mut Default::default(), |_| true);
             assert_eq!(moves.is_successor(peer, &successor), may_move);
         }
