@@ -92,6 +92,8 @@ struct Cluster<O> {
     leaders: BTreeMap<u64, (Id, Vec<Entry>)>,
     /// All committed entries.
     committed: Vec<Entry>,
+    /// For each term, the longest prefix that a node in that term has committed.
+    commits: BTreeMap<u64, usize>,
     commands: u64,
     now: Duration,
     observer: O,
@@ -147,6 +149,7 @@ impl<O: Observer> Cluster<O> {
             arrived: 0,
             leaders: BTreeMap::new(),
             committed: Vec::new(),
+            commits: BTreeMap::new(),
             commands: 0,
             now: Duration::ZERO,
             observer,
@@ -282,18 +285,29 @@ impl<O: Observer> Cluster<O> {
                 let known = committed.len().min(self.committed.len());
                 assert!(committed[..known] == self.committed[..known]);
                 self.committed.extend_from_slice(&committed[known..]);
+                let longest = self.commits.entry(pair.model.current_term).or_default();
+                *longest = committed.len().max(*longest);
+                self.check_leader_completeness();
             }
             Action::Send { to, message } => self.send(index, to.0, message),
             Action::Leadership(Leadership::Gained { term, .. }) => {
                 let id = pair.model.id;
                 let log = pair.model.log.clone();
-                // "If a log entry is committed in a given term, then that entry will be present in the logs of the leaders
-                // for all higher-numbered terms."
-                assert!(log.starts_with(&self.committed), "{id} is missing an entry");
                 let earlier = self.leaders.insert(term.0, (id, log));
                 assert_eq!(earlier, None, "two leaders in term {term}");
+                self.check_leader_completeness();
             }
             _ => {}
+        }
+    }
+
+    /// "If a log entry is committed in a given term, then that entry will be present in the logs of the leaders for all
+    /// higher-numbered terms." A late vote can still elect the leader of a lower term, which need not have it.
+    fn check_leader_completeness(&self) {
+        for (term, (id, log)) in &self.leaders {
+            let lengths = self.commits.range(..term).map(|(_, length)| *length);
+            let committed = &self.committed[..lengths.max().unwrap_or(0)];
+            assert!(log.starts_with(committed), "{id} is missing an entry");
         }
     }
 
