@@ -56,7 +56,8 @@ impl Moves {
         self.0.remove(&id);
     }
 
-    /// Sees each handshake of an admitted disk of this cluster. For `delay` after a stop, earlier ones of that process may still arrive.
+    /// Sees each handshake of an admitted disk of this cluster. The announcement of a stop may overtake earlier handshakes of
+    /// the same process, so those are ignored for `delay`.
     pub(crate) fn follow(
         &mut self,
         now: Duration,

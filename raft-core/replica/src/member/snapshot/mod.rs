@@ -335,7 +335,7 @@ impl Snapshots {
                 self.sender.release_unwanted(|id| space.peers.is_full(id));
             }
         }
-        // A follower that responds but never fetches an earlier export would keep its space from the one that another member needs.
+        // A new export did not fit. An earlier one may take that space for ever, if its receiver responds but never downloads it.
         if self.compaction.has_export_just_failed(cx) {
             self.sender.release_unwanted(|_| true);
         }

@@ -326,7 +326,7 @@ impl Sender {
         });
     }
 
-    /// Releases the snapshots that are not being sent, if their receivers may never accept them, as full ones may not.
+    /// Releases the snapshots that are pinned for the `is_doubtful` members and are not being sent. Such a member may never accept its snapshot.
     pub(super) fn release_unwanted(&mut self, is_doubtful: impl Fn(NodeId) -> bool) {
         self.uploads
             .retain(|id, it| !is_doubtful(*id) || matches!(it.state, State::Sending { .. }));
