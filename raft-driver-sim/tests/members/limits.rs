@@ -613,11 +613,21 @@ fn a_follower_without_space_for_its_own_snapshot_catches_up_when_the_others_cont
     a_deletion_frees_all_disks(&mut cluster, leader)
 }
 
-/// No member can write a snapshot, so the follower must store the entries that it has missed before it can open a session.
 #[test]
 fn a_follower_behind_a_thin_link_notices_that_its_leader_stays_full() -> Result {
-    let timeout = 8 * SECOND;
+    delete_through_a_thin_link(setup(), 5_000)
+}
+
+#[test]
+fn a_follower_notices_a_full_leader_over_the_real_transport_too() -> Result {
     let mut setup = setup();
+    setup.wire = true;
+    delete_through_a_thin_link(setup, 10_000)
+}
+
+/// No member can write a snapshot, so the follower must store the entries that it has missed before it can open a session.
+fn delete_through_a_thin_link(mut setup: Setup, bandwidth: u64) -> Result {
+    let timeout = 8 * SECOND;
     setup.options.election_timeout = timeout;
     setup.options.heartbeat_interval = timeout / 4;
     setup.limits.log = 4 * SEGMENT;
@@ -638,11 +648,11 @@ fn a_follower_behind_a_thin_link_notices_that_its_leader_stays_full() -> Result 
         }
         cluster.call(leader, &Write::put(key, VALUE), timeout)??;
     }
-    let capacity = cluster.disk(leader).used() + SEGMENT;
     for node in cluster.node_ids() {
-        cluster.disk(node).set_capacity(capacity);
+        let disk = cluster.disk(node);
+        disk.set_capacity(disk.used() + 2 * SEGMENT);
     }
-    cluster.set_bandwidth(follower, 2 * VALUE as u64);
+    cluster.set_bandwidth(follower, bandwidth);
     cluster.start(follower);
     cluster.call(follower, &Write::clear(), 20 * timeout)??;
     Ok(())
