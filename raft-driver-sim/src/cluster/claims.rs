@@ -13,6 +13,8 @@ use super::hosts::Hosts;
 /// A disk id, and a value of that disk's counter.
 pub(super) type Counter = (u64, u64);
 
+const PLACEHOLDER_MAGIC: &[u8] = b"raftgap1";
+
 impl Hosts<'_> {
     /// The counter that the stable storage of `node` has for its own disk, or else for that of a peer.
     pub(super) fn stored_counter(&self, node: NodeId, peer: Option<NodeId>) -> Option<Counter> {
@@ -37,14 +39,21 @@ impl Hosts<'_> {
     }
 
     /// The last entry of a snapshot that a single job has written, which began after this many files were created. A download takes
-    /// several jobs.
+    /// several jobs. A placeholder does not count, because it claims no state.
     pub(super) fn snapshot_written(&self, node: NodeId, files_before: u64) -> Option<LogIndex> {
         let index = |name: &String| {
             let (index, term) = name.strip_prefix("snapshots/")?.split_once('-')?;
             term.parse::<u64>().and(index.parse()).ok().map(LogIndex)
         };
+        let is_placeholder = |name: &String| {
+            let content = self.disk(node).stable_content(name);
+            content.is_some_and(|it| it.starts_with(PLACEHOLDER_MAGIC))
+        };
         let names = self.disk(node).files_created_after(files_before);
-        names.iter().find_map(index)
+        names
+            .iter()
+            .filter(|it| !is_placeholder(it))
+            .find_map(index)
     }
 
     /// A checkpoint or an export of a database lets its member delete the entries up to `claimed`.

@@ -100,6 +100,7 @@ scripts! {
     an_export_that_a_full_follower_never_fetches_makes_way_for_entries: "export-that-is-never-fetched",
     a_full_follower_opens_a_session_although_its_leader_cannot_write_a_snapshot: "session-on-full-disks",
     an_export_that_is_not_fetched_makes_way_for_a_later_one: "export-that-blocks-a-later-one",
+    a_log_that_a_full_database_cannot_apply_makes_way_for_an_export: "log-in-the-way-of-an-export",
     a_link_that_has_become_thin_carries_no_jumbo_frames: "thinned-link",
     the_operator_deletes_files_from_before_the_cluster_id: "aside-without-cluster-id",
     a_large_write_is_not_retried_while_it_is_in_transit: "large-write-on-a-slow-link",

@@ -150,6 +150,19 @@ impl QuotaDir {
         result
     }
 
+    /// Sets these bytes aside for deleting the log, unless space or inodes are already short. The member can run without them.
+    pub(crate) fn hold_for_compaction(&self, bytes: u64) {
+        let (spares, margins) = (&self.0.spares, self.0.margins);
+        if spares.held().is_some() && self.free().is_ok_and(|free| free >= margins.ample / 2) {
+            let _ = spares.hold_compaction(bytes);
+        }
+    }
+
+    /// Under a quota, the next probe finds the released space.
+    pub(crate) fn release_for_compaction(&self) {
+        self.0.spares.release_compaction();
+    }
+
     /// Fills the spare files while space is ample, and gives their space to the log when it is not.
     pub(crate) fn restock(&self) {
         let (spares, margins) = (&self.0.spares, self.0.margins);

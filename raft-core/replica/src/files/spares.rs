@@ -16,6 +16,8 @@ const SPARES: [&str; 4] = ["reserve/1", "reserve/2", "reserve/3", "reserve/4"];
 const VOTE: &str = "reserve/vote";
 /// It occupies a whole block, as the state file does.
 const VOTE_LEN: usize = 512;
+/// Released only in order to delete the log, so that a database cannot take the space that this needs.
+const COMPACTION: &str = "reserve/compaction";
 const PROBE: &str = "reserve/probe";
 const MISSING: u64 = u64::MAX;
 const CHUNK: u64 = 1 << 16;
@@ -127,6 +129,20 @@ impl Spares {
 
     pub(super) fn release_vote(&self) {
         let _ = self.delete(VOTE);
+    }
+
+    pub(super) fn hold_compaction(&self, length: u64) -> io::Result<()> {
+        let file = self.open(COMPACTION)?;
+        if file.length()? >= length {
+            return Ok(());
+        }
+        grow(&*file, length).and_then(|()| self.dir.sync(FOLDER))
+    }
+
+    pub(super) fn release_compaction(&self) {
+        if self.delete(COMPACTION).is_ok() {
+            self.sync();
+        }
     }
 
     /// A file with which to try how much more can be written.

@@ -44,6 +44,12 @@ impl Reserve {
         self.0 / 48
     }
 
+    /// A member with a database holds this much in a file, because a database may take all free space. Deleting the log takes a
+    /// placeholder and a new segment, and must leave the share for elections.
+    pub(crate) fn compaction(self) -> u64 {
+        self.0 / 16
+    }
+
     /// The spare files hold what deletions and elections need if a quota is used up without warning.
     pub(crate) fn margins(self) -> Margins {
         Margins {

@@ -156,3 +156,84 @@ fn the_backlog_of_a_full_database_is_limited_even_if_a_deletion_needs_that_follo
     test.hosts.run_for(TIMEOUT).unwrap();
     test.expect_rows(follower, MANY);
 }
+
+/// Returns a follower whose disk has no byte free, as if its database had taken all. An export is smaller than its log.
+fn with_follower_without_a_byte(has_backlog: bool) -> (Test, NodeId) {
+    let (mut setup, places) = (setup(), initial_places());
+    setup.limits.log = 32_000;
+    for place in &places {
+        place.replace(Tables {
+            rows: vec![INITIAL_ROW; 5_000],
+            ..Tables::default()
+        });
+    }
+    let mut test = Test::with_setup(&setup, places, 1);
+    test.insert(A, 1);
+    test.hosts.run_for(SETTLE).unwrap();
+    let leader = test.hosts.leader().unwrap();
+    let [follower, _] = others(leader);
+    test.compact(follower);
+    test.insert(leader, 2 * MANY);
+    test.hosts.run_for(SETTLE).unwrap();
+    test.hosts.set_stalled(follower, Lane::Apply, has_backlog);
+    test.insert(leader, 1);
+    test.hosts.run_for(SETTLE).unwrap();
+    test.hosts.disk(follower).fill(0);
+    test.place(follower).0.borrow_mut().commit_error = Some(ErrorKind::StorageFull);
+    test.hosts.set_stalled(follower, Lane::Apply, false);
+    test.hosts.run_for(2 * SETTLE).unwrap();
+    let disk = test.hosts.disk(follower);
+    disk.end_faults();
+    disk.set_capacity(disk.used());
+    (test, follower)
+}
+
+#[track_caller]
+fn expect_rows_of_leader(test: &mut Test, follower: NodeId) {
+    test.hosts.run_for(TIMEOUT).unwrap();
+    let leader = test.place(test.hosts.leader().unwrap()).get();
+    assert_eq!(test.place(follower).get().rows, leader.rows);
+}
+
+#[test]
+fn a_follower_deletes_its_log_for_an_export_if_its_database_has_left_no_space() {
+    for (has_backlog, has_quota) in [(false, false), (true, false), (false, true), (true, true)] {
+        let (mut test, follower) = with_follower_without_a_byte(has_backlog);
+        if has_quota {
+            test.hosts.disk(follower).hide_capacity();
+        }
+        test.insert(test.hosts.leader().unwrap(), 1);
+        expect_rows_of_leader(&mut test, follower);
+    }
+}
+
+#[test]
+fn a_follower_that_restarts_without_a_free_byte_still_compacts_its_log() {
+    let (mut test, follower) = with_follower_without_a_byte(false);
+    test.leave_behind(follower);
+    expect_rows_of_leader(&mut test, follower);
+}
+
+#[test]
+fn a_follower_that_has_deleted_its_log_restarts_with_or_without_its_database() {
+    let log = |it: &SimDir| it.files("log/").iter().map(|it| it.1).sum::<u64>();
+    for loses_database in [false, true] {
+        let (mut test, follower) = with_follower_without_a_byte(true);
+        let (leader, before) = (test.hosts.leader().unwrap(), log(test.hosts.disk(follower)));
+        test.insert(leader, 1);
+        let is_deleted = |it: &mut Cluster<'_, _>| log(it.disk(follower)) < before / 2;
+        assert!(test.hosts.run_until(TIMEOUT, is_deleted).unwrap());
+        test.hosts.set_stalled(follower, Lane::Transfer, true);
+        test.cut_power(follower);
+        if loses_database {
+            test.place(follower).replace(Tables::default());
+        }
+        let rows = test.place(follower).get().rows;
+        test.hosts.start(follower);
+        test.hosts.set_stalled(follower, Lane::Transfer, true);
+        test.hosts.run_for(SETTLE).unwrap();
+        assert_eq!(test.place(follower).get().rows, rows);
+        test.hosts.set_stalled(follower, Lane::Transfer, false);
+        expect_rows_of_leader(&mut test, follower);
+    }
+}

@@ -206,7 +206,12 @@ impl Disk {
         let (is_done, free) = match changed {
             Ok(()) if measures || has_quota => (true, Some(log.files_mut().measure()?)),
             Ok(()) => (true, None),
-            Err(error) if is_full(&error) => (false, Some(0)),
+            Err(error) if is_full(&error) => {
+                if matches!(task, LogTask::Delete { .. }) {
+                    self.quota.release_for_compaction();
+                }
+                (false, Some(0))
+            }
             Err(error) => return Err(error),
         };
         Ok(Finished::Log(LogResult {
@@ -223,6 +228,11 @@ impl Disk {
     fn change_snapshots(&mut self, task: ImageTask) -> Finished {
         match task {
             ImageTask::Write(snapshot, image, check) => {
+                if snapshot.is_placeholder() {
+                    self.quota.release_for_compaction();
+                } else if snapshot.kind == Kind::Checkpoint {
+                    self.quota.hold_for_compaction(self.reserve.compaction());
+                }
                 let floor = if snapshot.is_placeholder() {
                     0
                 } else if snapshot.kind == Kind::Export {

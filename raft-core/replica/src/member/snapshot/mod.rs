@@ -397,12 +397,17 @@ impl Snapshots {
             return self.receiver.begin(cx, offer);
         };
         let usage = space.usage();
-        let is_tight = log.free() < size.saturating_add(usage.reserve.deletions(Role::Leader));
-        if is_tight
-            && cx.backing.snapshot_holds_state()
-            && self.has_state()
-            && is_beyond_log(cx, offer.position)
-            && usage.could_hold(size)
+        let needed = size.saturating_add(usage.reserve.deletions(Role::Leader));
+        let would_fit = match cx.backing.snapshot_holds_state() {
+            true => usage.could_hold(size),
+            // A database stays, so only the log is freed. A checkpoint does that too, unless the database has left no space for it.
+            false => {
+                self.compaction.has_failed()
+                    && !cx.backing.is_missing()
+                    && needed <= log.free().saturating_add(log.bytes())
+            }
+        };
+        if log.free() < needed && would_fit && self.has_state() && is_beyond_log(cx, offer.position)
         {
             self.receiver.abandon();
             self.compaction.discard_state(cx, offer.position);

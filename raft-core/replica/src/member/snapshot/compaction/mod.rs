@@ -180,7 +180,7 @@ impl Compaction {
         }
     }
 
-    /// Replaces the snapshot and the log by a placeholder, because the leader's snapshot fits only without them.
+    /// Replaces the snapshot and the log by a placeholder, because the leader's snapshot fits only without them. A database stays as it is.
     ///
     /// This is safe only if that snapshot is more up to date than this member's log. A majority then holds a committed entry that this
     /// member does not have, and therefore all earlier ones. Until it has installed a snapshot, the member accepts no entries, so it
