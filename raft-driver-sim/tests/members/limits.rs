@@ -615,18 +615,18 @@ fn a_follower_without_space_for_its_own_snapshot_catches_up_when_the_others_cont
 
 #[test]
 fn a_follower_behind_a_thin_link_notices_that_its_leader_stays_full() -> Result {
-    delete_through_a_thin_link(setup(), 5_000)
+    delete_through_a_thin_link(setup())
 }
 
 #[test]
 fn a_follower_notices_a_full_leader_over_the_real_transport_too() -> Result {
     let mut setup = setup();
     setup.wire = true;
-    delete_through_a_thin_link(setup, 10_000)
+    delete_through_a_thin_link(setup)
 }
 
 /// No member can write a snapshot, so the follower must store the entries that it has missed before it can open a session.
-fn delete_through_a_thin_link(mut setup: Setup, bandwidth: u64) -> Result {
+fn delete_through_a_thin_link(mut setup: Setup) -> Result {
     let timeout = 8 * SECOND;
     setup.options.election_timeout = timeout;
     setup.options.heartbeat_interval = timeout / 4;
@@ -652,7 +652,7 @@ fn delete_through_a_thin_link(mut setup: Setup, bandwidth: u64) -> Result {
         let disk = cluster.disk(node);
         disk.set_capacity(disk.used() + 2 * SEGMENT);
     }
-    cluster.set_bandwidth(follower, bandwidth);
+    cluster.set_bandwidth(follower, 5_000);
     cluster.start(follower);
     cluster.call(follower, &Write::clear(), 20 * timeout)??;
     Ok(())

@@ -33,6 +33,8 @@ pub(crate) struct Peers {
     earlier_commit: LogIndex,
     /// On a follower: the current series of announcements by the leader.
     full_leader: Option<Series>,
+    /// On a follower: the highest commit index in a leader's messages.
+    leader_commit: LogIndex,
     next_announcement: Duration,
     next_tightness: Duration,
     next_transfer: Duration,
@@ -42,13 +44,8 @@ pub(crate) struct Peers {
 struct Series {
     first: Duration,
     latest: Duration,
-}
-
-impl Series {
-    /// The leader's announcements share a stream with the entries that it resends, so on a thin link they arrive only once per window.
-    fn continues(&self, cx: &Context) -> bool {
-        cx.since(self.latest) < FULL_NOTE_LIFETIME.max(cx.election_timeout())
-    }
+    /// The leader's commit index at the latest announcement.
+    commit: LogIndex,
 }
 
 impl Peers {
@@ -94,20 +91,32 @@ impl Peers {
     /// Returns whether the leader has been full for so long that any follower with free space should take over.
     pub(super) fn leader_is_full(&mut self, cx: &mut Context) -> bool {
         cx.notify(Notice::Caller(News::Full));
-        let series = self.full_leader.filter(|it| it.continues(cx));
+        let series = self.current_series(cx);
         let first = series.map_or(cx.now, |it| it.first);
         self.full_leader = Some(Series {
             first,
             latest: cx.now,
+            commit: self.leader_commit,
         });
         self.has_leader_stayed_full(cx)
     }
 
     /// On a follower: whether the leader has been announcing a full disk for that long, and still does.
     pub(super) fn has_leader_stayed_full(&self, cx: &Context) -> bool {
-        self.full_leader.is_some_and(|it| {
-            it.continues(cx) && cx.since(it.first) >= TRANSFER_DELAY * cx.election_timeout()
+        self.current_series(cx)
+            .is_some_and(|it| it.latest >= it.first + TRANSFER_DELAY * cx.election_timeout())
+    }
+
+    /// The announcements share a stream with the entries that the leader resends, so on a thin link any time may pass between two. A
+    /// pause ends the series only if the leader has also committed something, as one with free space soon does.
+    fn current_series(&self, cx: &Context) -> Option<Series> {
+        self.full_leader.filter(|it| {
+            it.commit == self.leader_commit || cx.since(it.latest) < FULL_NOTE_LIFETIME
         })
+    }
+
+    pub(crate) fn observe_leader(&mut self, commit: LogIndex) {
+        self.leader_commit = self.leader_commit.max(commit);
     }
 
     /// Makes clients refuse new writes while this member or a majority is full. A command that is refused before it is sent has a clear
