@@ -122,6 +122,12 @@ impl Submission {
     }
 }
 
+/// Whether a request is from [`Sender::New`]. The leader asks this of every request, so it does not decode them.
+pub(crate) fn opens_session(bytes: &[u8]) -> bool {
+    let fields = bytes.get(1..).unwrap_or_default();
+    fields.starts_with(b"\xa4from\x81\xa3New")
+}
+
 /// Whether all commands of a request [shrink](StateMachine::shrinks) the state.
 pub(crate) fn shrinks<S: StateMachine>(bytes: &[u8]) -> bool {
     let all = |request: Request<S::Command>| {

@@ -782,3 +782,23 @@ fn a_state_that_keeps_shrinking_starves_no_follower() -> Result {
     assert_eq!(cluster.read(follower, WITHIN)?.bytes(), 90 * VALUE);
     Ok(())
 }
+
+#[test]
+fn a_follower_that_stores_nothing_opens_only_one_session() -> Result {
+    let (mut cluster, leader) = with_small_disks(0)?;
+    let follower = NodeId((leader.0 + 1) % 3);
+    let last = |it: &Cluster<'_, Ledger>| {
+        let member = it.member(leader).unwrap().member();
+        member.state().last_log().index.0
+    };
+    let before = last(&cluster);
+    cluster.crash(follower, Crash::Kill);
+    cluster.start(follower);
+    cluster.disk(follower).fill(0);
+    cluster.run_for(60 * SECOND)?;
+    assert_eq!(last(&cluster), before + 1);
+    cluster.disk(follower).end_faults();
+    cluster.run_for(WITHIN)?;
+    cluster.call(follower, &Write::pad(0), WITHIN)??;
+    Ok(())
+}

@@ -4,7 +4,7 @@
 //!
 //! | step | module |
 //! |---|---|
-//! | a follower forwards a request; the leader proposes it | [`requests`] |
+//! | a follower forwards a request; the leader proposes it | [`requests`], [`openings`] |
 //! | the entry is kept in memory and written to disk | [`recent`], [`log`] |
 //! | the leader sends it to each follower, as fast as the link allows | [`batching`], [`send_queues`], [`links`](super::links), [`frames`](super::wire::frames) |
 //! | a link that keeps breaking is retried slowly, and reported | [`breaks`] |
@@ -20,6 +20,7 @@ mod batch_delay;
 pub(super) mod batching;
 mod breaks;
 pub(super) mod log;
+mod openings;
 pub(super) mod pending_reads;
 pub(super) mod reads;
 pub(super) mod recent;

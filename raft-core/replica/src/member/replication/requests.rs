@@ -3,12 +3,13 @@
 use std::collections::VecDeque;
 use std::time::Duration;
 
-use raft_core::NodeId;
+use raft_core::{LogIndex, NodeId};
 use tracing::warn;
 
 use super::applier::Applier;
 use super::breaks::Breaks;
 use super::log::Log;
+use super::openings::Openings;
 use crate::member::context::Context;
 use crate::member::invariants::{MAX_RECOUNTED, Violation, ensure};
 use crate::member::io::{News, Notice};
@@ -54,6 +55,7 @@ pub(crate) struct Requests {
     random: Random,
     checks: RequestChecks,
     proposed: Proposed,
+    openings: Openings,
     pub(crate) breaks: Breaks<usize>,
     forwarding: Forwarding,
     /// What the caller was last told about the leader.
@@ -103,6 +105,7 @@ impl Requests {
             random: Random::new(seed),
             checks,
             proposed: Proposed::default(),
+            openings: Openings::default(),
             breaks: Breaks::default(),
             forwarding: Forwarding::Idle,
             pipelines: None,
@@ -146,6 +149,7 @@ impl Requests {
     pub(crate) fn leadership_gained(&mut self, cx: &Context, applier: &Applier) {
         self.clock = Clock::new(cx.now);
         self.uncommitted = 0;
+        self.openings = Openings::default();
         self.cluster_time(cx, applier);
     }
 
@@ -240,6 +244,9 @@ impl Requests {
                 cx.mark(Marker::PredecessorNotProposed);
                 continue;
             }
+            if self.openings.is_on_its_way(cx, from, &request.bytes) {
+                continue;
+            }
             let (batched, bytes) = ((self.uncommitted - before) as u64, request.bytes.len());
             let is_deletion = || (self.checks.shrinks)(&request.bytes);
             match space.admit_request(cx, batched, bytes as u64, is_deletion, is_hang_unnoticed) {
@@ -268,6 +275,14 @@ impl Requests {
             let entry = stamp.entry(&request.bytes);
             self.uncommitted += entry.len();
             contents.push(Some(entry.into()));
+            let index = LogIndex(
+                cx.state()
+                    .last_log()
+                    .index
+                    .0
+                    .saturating_add(contents.len() as u64),
+            );
+            self.openings.record(cx, from, &request.bytes, index);
             if let Some(sequence) = request.sequence {
                 self.proposed.record(term, from, sequence);
             }
