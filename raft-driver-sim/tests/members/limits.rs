@@ -802,3 +802,32 @@ fn a_follower_that_stores_nothing_opens_only_one_session() -> Result {
     cluster.call(follower, &Write::pad(0), WITHIN)??;
     Ok(())
 }
+
+#[test]
+fn a_download_that_has_paused_before_outlasts_a_longer_pause() -> Result {
+    let mut setup = setup();
+    (setup.limits.log, setup.limits.packet, setup.window) = (SEGMENT, VALUE, 2 * VALUE);
+    let timeout = setup.options.election_timeout;
+    let mut cluster = Ledger::cluster(&setup, 1)?;
+    let leader = cluster.elect(WITHIN)?;
+    let follower = NodeId((leader.0 + 1) % 3);
+    cluster.crash(follower, Crash::Kill);
+    for key in 0..200 {
+        cluster.call(leader, &Write::put(key, VALUE), WITHIN)??;
+    }
+    cluster.admin(leader, Admin::Compact);
+    cluster.run_for(WITHIN)?;
+    cluster.set_bandwidth(follower, 100_000);
+    cluster.start(follower);
+    for (bytes, pause) in [(50_000, timeout * 7 / 4), (100_000, 4 * timeout)] {
+        assert!(cluster.run_until(WITHIN, |it| it.disk(follower).used() > bytes)?);
+        cluster.set_stalled(leader, Lane::Transfer, true);
+        cluster.run_for(pause)?;
+        cluster.set_stalled(leader, Lane::Transfer, false);
+    }
+    assert_eq!(cluster.read(follower, WITHIN)?.bytes(), 200 * VALUE);
+    let (names, reached) = cluster.member(follower).unwrap().member().markers();
+    let marker = names.iter().position(|it| *it == "DownloadTimedOut");
+    assert_eq!(reached >> marker.unwrap() & 1, 0);
+    Ok(())
+}

@@ -26,6 +26,9 @@ use crate::member::wire::frames::{Note, bulk_header};
 
 /// For how many election timeouts a sender may be silent. It doubles with each timeout in a row, because the link may just be slow.
 const SILENCE_LIMIT: u32 = 2;
+/// A stream may also be silent for this many times its longest pause so far. On a saturated link such pauses are normal, and the rest of
+/// an abandoned stream would still occupy the link.
+const PAUSE_FACTOR: u32 = 3;
 /// The pause after a snapshot could not be stored. It doubles with each failure in a row.
 const RETRY_DELAY: Duration = Duration::from_millis(500);
 const MAX_DOUBLINGS: u32 = 4;
@@ -84,6 +87,15 @@ struct Download {
     /// The size of the chunks that are not on disk yet.
     unwritten: usize,
     last_progress: Duration,
+    /// The longest time for which the stream has delivered nothing, although all of it was written.
+    longest_pause: Duration,
+}
+
+impl Download {
+    fn patience(&self, cx: &Context, timeouts: u32) -> Duration {
+        let limit = |doublings| cx.election_timeout() * (SILENCE_LIMIT << doublings);
+        (PAUSE_FACTOR * self.longest_pause).clamp(limit(timeouts), limit(MAX_DOUBLINGS))
+    }
 }
 
 #[derive(PartialEq)]
@@ -180,11 +192,10 @@ impl Receiver {
 
     /// Ends a download whose sender has fallen silent. It would otherwise hold up entries for ever.
     pub(super) fn expire(&mut self, cx: &Context) {
-        let patience = cx.election_timeout() * (SILENCE_LIMIT << self.timeouts);
         if let State::Downloading(download) = &self.state
             && matches!(download.stage, Stage::Requested(..) | Stage::Receiving)
             && download.unwritten == 0
-            && cx.since(download.last_progress) > patience
+            && cx.since(download.last_progress) > download.patience(cx, self.timeouts)
         {
             cx.mark(Marker::DownloadTimedOut);
             self.state = READY;
@@ -294,6 +305,7 @@ impl Receiver {
             stage: Stage::Opening,
             unwritten: 0,
             last_progress: cx.now,
+            longest_pause: Duration::ZERO,
         });
         cx.run(Task::Transfer(
             self.attempt,
@@ -305,6 +317,10 @@ impl Receiver {
     fn progress(&mut self, cx: &Context, from: NodeId) -> Option<&mut Download> {
         match &mut self.state {
             State::Downloading(download) if download.offer.from == from => {
+                if download.stage == Stage::Receiving && download.unwritten == 0 {
+                    let pause = cx.since(download.last_progress);
+                    download.longest_pause = download.longest_pause.max(pause);
+                }
                 download.last_progress = cx.now;
                 Some(download)
             }
