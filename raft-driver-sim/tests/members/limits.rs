@@ -831,3 +831,25 @@ fn a_download_that_has_paused_before_outlasts_a_longer_pause() -> Result {
     assert_eq!(reached >> marker.unwrap() & 1, 0);
     Ok(())
 }
+
+/// It has no reason to try a snapshot of its own, and the leader has none to delete the entry.
+#[test]
+fn a_full_follower_with_nothing_to_compact_asks_for_a_snapshot_instead_of_a_large_entry() -> Result
+{
+    let mut setup = setup();
+    setup.limits.log = 4 * SEGMENT;
+    let mut cluster = Ledger::cluster(&setup, 1)?;
+    let leader = cluster.elect(WITHIN)?;
+    let follower = NodeId((leader.0 + 1) % 3);
+    cluster.call(leader, &Write::put(0, VALUE), WITHIN)??;
+    cluster.run_for(WITHIN)?;
+    cluster.admin(follower, Admin::Compact);
+    cluster.run_for(WITHIN)?;
+    let disk = cluster.disk(follower);
+    disk.set_capacity(disk.used());
+    cluster.run_for(WITHIN)?;
+    cluster.call(leader, &Write::pad(SEGMENT as usize), WITHIN)??;
+    assert_eq!(cluster.read(follower, WITHIN)?.bytes(), VALUE);
+    assert_eq!(cluster.counts(follower).snapshots, 1);
+    Ok(())
+}
