@@ -157,19 +157,25 @@ fn the_backlog_of_a_full_database_is_limited_even_if_a_deletion_needs_that_follo
     test.expect_rows(follower, MANY);
 }
 
-/// Returns a follower whose disk has no byte free, as if its database had taken all. An export is smaller than its log.
-fn with_follower_without_a_byte(has_backlog: bool) -> (Test, NodeId) {
+/// A cluster with this many initial rows, whose log can be larger than an export.
+fn with_long_log(rows: usize) -> Test {
     let (mut setup, places) = (setup(), initial_places());
     setup.limits.log = 32_000;
     for place in &places {
         place.replace(Tables {
-            rows: vec![INITIAL_ROW; 5_000],
+            rows: vec![INITIAL_ROW; rows],
             ..Tables::default()
         });
     }
     let mut test = Test::with_setup(&setup, places, 1);
     test.insert(A, 1);
     test.hosts.run_for(SETTLE).unwrap();
+    test
+}
+
+/// Returns a follower whose disk has no byte free, as if its database had taken all.
+fn with_follower_without_a_byte(has_backlog: bool) -> (Test, NodeId) {
+    let mut test = with_long_log(5_000);
     let leader = test.hosts.leader().unwrap();
     let [follower, _] = others(leader);
     test.compact(follower);
@@ -236,4 +242,31 @@ fn a_follower_that_has_deleted_its_log_restarts_with_or_without_its_database() {
         test.hosts.set_stalled(follower, Lane::Transfer, false);
         expect_rows_of_leader(&mut test, follower);
     }
+}
+
+#[test]
+fn a_former_leader_deletes_its_uncommitted_entries_for_an_export() {
+    let mut test = with_long_log(1);
+    let former = test.hosts.leader().unwrap();
+    let pipeline = |test: &mut Test| {
+        for _ in 0..1_000 {
+            test.hosts.propose(former, &7).unwrap();
+        }
+        test.hosts.run_for(SETTLE).unwrap();
+    };
+    // A caller sends many commands at once only when it knows the size of their results.
+    pipeline(&mut test);
+    test.compact(former);
+    test.hosts.partition(&[former]);
+    pipeline(&mut test);
+    test.hosts.disk(former).fill(0);
+    test.insert(others(former)[0], 2 * MANY);
+    test.hosts.run_for(2 * SETTLE).unwrap();
+    others(former).into_iter().for_each(|it| test.compact(it));
+    let disk = test.hosts.disk(former);
+    disk.end_faults();
+    disk.set_capacity(disk.used());
+    test.hosts.partition(&[]);
+    test.hosts.run_for(TIMEOUT).unwrap();
+    assert!(test.place(former).get().rows.len() > 1_000 + 2 * MANY);
 }

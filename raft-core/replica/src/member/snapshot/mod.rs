@@ -400,9 +400,9 @@ impl Snapshots {
         let needed = size.saturating_add(usage.reserve.deletions(Role::Leader));
         let would_fit = match cx.backing.snapshot_holds_state() {
             true => usage.could_hold(size),
-            // A database stays, so only the log is freed. A checkpoint does that too, unless the database has left no space for it.
+            // A database stays, so only the log is freed. A checkpoint does that too, unless it fails or the entries are uncommitted.
             false => {
-                self.compaction.has_failed()
+                (self.compaction.has_failed() || self.compaction.growth() == 0)
                     && !cx.backing.is_missing()
                     && needed <= log.free().saturating_add(log.bytes())
             }
