@@ -359,9 +359,6 @@ impl Run<'_> {
             self.plan.limits().log + MAX_PENDING_COMMANDS as u64 * self.plan.large_write();
         for node in self.healthy() {
             let used = self.cluster.disk(node).used();
-            // With a database, `reserve/` also holds the space for deleting the log.
-            let bound =
-                bound + u64::from(self.plan.has_database(node)) * self.plan.limits().segment() / 16;
             // It also keeps the export that it has offered to a member whose disk is full, and the entries after that export.
             let snapshots = self.cluster.disk(node).files("snapshots/").into_iter();
             let mut faulty = self.minority.faulty.iter();
