@@ -177,3 +177,38 @@ impl<S: StateMachine> Prepared<S> {
         self.written.bytes.len() + COMMAND_OVERHEAD
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_a_request_from_a_new_sender_opens_a_session() {
+        let new = |founded, restored| Sender::New {
+            nonce: 7,
+            member: Some(NodeId(1)),
+            version: 1,
+            founded,
+            restored,
+        };
+        let senders = [
+            new(None, false),
+            new(Some(3), true),
+            Sender::Session(SessionId(raft_core::LogIndex(7))),
+        ];
+        for from in senders {
+            for strict in [None, Some(Vec::new())] {
+                let request = Request::<()> {
+                    from,
+                    answered: 0,
+                    strict,
+                    commands: Vec::new(),
+                };
+                // The command looks like the start of a request for a session.
+                let bytes = request.with_commands(&[(1, b"\x81\xa4from\x81\xa3New\xc0")]);
+                assert_eq!(opens_session(&bytes), matches!(from, Sender::New { .. }));
+            }
+        }
+        assert!(!opens_session(&[]));
+    }
+}
