@@ -40,6 +40,14 @@ fn with_small_disks(count: u64) -> Result<(Cluster<'static, Ledger>, NodeId)> {
     Ok((cluster, leader))
 }
 
+fn on_both_transports(test: fn(Setup) -> Result) -> Result {
+    [false, true].into_iter().try_for_each(|wire| {
+        let mut setup = setup();
+        setup.wire = wire;
+        test(setup)
+    })
+}
+
 /// Stores more than a small disk holds, and returns whether a value was refused for that reason.
 fn overfill(cluster: &mut Cluster<'_, Ledger>, node: NodeId) -> Result<bool> {
     for key in 0..DISK / VALUE as u64 {
@@ -615,14 +623,7 @@ fn a_follower_without_space_for_its_own_snapshot_catches_up_when_the_others_cont
 
 #[test]
 fn a_follower_behind_a_thin_link_notices_that_its_leader_stays_full() -> Result {
-    delete_through_a_thin_link(setup())
-}
-
-#[test]
-fn a_follower_notices_a_full_leader_over_the_real_transport_too() -> Result {
-    let mut setup = setup();
-    setup.wire = true;
-    delete_through_a_thin_link(setup)
+    on_both_transports(delete_through_a_thin_link)
 }
 
 /// No member can write a snapshot, so the follower must store the entries that it has missed before it can open a session.
@@ -785,7 +786,14 @@ fn a_state_that_keeps_shrinking_starves_no_follower() -> Result {
 
 #[test]
 fn a_follower_that_stores_nothing_opens_only_one_session() -> Result {
-    let (mut cluster, leader) = with_small_disks(0)?;
+    on_both_transports(open_a_session_on_a_full_disk)
+}
+
+fn open_a_session_on_a_full_disk(mut setup: Setup) -> Result {
+    setup.limits.log = SEGMENT;
+    let mut cluster = Ledger::cluster(&setup, 0)?;
+    let leader = cluster.elect(WITHIN)?;
+    cluster.run_for(2 * SECOND)?;
     let follower = NodeId((leader.0 + 1) % 3);
     let last = |it: &Cluster<'_, Ledger>| {
         let member = it.member(leader).unwrap().member();
@@ -805,7 +813,10 @@ fn a_follower_that_stores_nothing_opens_only_one_session() -> Result {
 
 #[test]
 fn a_download_that_has_paused_before_outlasts_a_longer_pause() -> Result {
-    let mut setup = setup();
+    on_both_transports(pause_a_download_twice)
+}
+
+fn pause_a_download_twice(mut setup: Setup) -> Result {
     (setup.limits.log, setup.limits.packet, setup.window) = (SEGMENT, VALUE, 2 * VALUE);
     let timeout = setup.options.election_timeout;
     let mut cluster = Ledger::cluster(&setup, 1)?;

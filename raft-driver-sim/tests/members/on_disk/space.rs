@@ -158,9 +158,9 @@ fn the_backlog_of_a_full_database_is_limited_even_if_a_deletion_needs_that_follo
 }
 
 /// A cluster with this many initial rows, whose log can be larger than an export.
-fn with_long_log(rows: usize) -> Test {
+fn with_long_log(rows: usize, wire: bool) -> Test {
     let (mut setup, places) = (setup(), initial_places());
-    setup.limits.log = 32_000;
+    (setup.limits.log, setup.wire) = (32_000, wire);
     for place in &places {
         place.replace(Tables {
             rows: vec![INITIAL_ROW; rows],
@@ -174,8 +174,8 @@ fn with_long_log(rows: usize) -> Test {
 }
 
 /// Returns a follower whose disk has no byte free, as if its database had taken all.
-fn with_follower_without_a_byte(has_backlog: bool) -> (Test, NodeId) {
-    let mut test = with_long_log(5_000);
+fn with_follower_without_a_byte(has_backlog: bool, wire: bool) -> (Test, NodeId) {
+    let mut test = with_long_log(5_000, wire);
     let leader = test.hosts.leader().unwrap();
     let [follower, _] = others(leader);
     test.compact(follower);
@@ -204,7 +204,7 @@ fn expect_rows_of_leader(test: &mut Test, follower: NodeId) {
 #[test]
 fn a_follower_deletes_its_log_for_an_export_if_its_database_has_left_no_space() {
     for (has_backlog, has_quota) in [(false, false), (true, false), (false, true), (true, true)] {
-        let (mut test, follower) = with_follower_without_a_byte(has_backlog);
+        let (mut test, follower) = with_follower_without_a_byte(has_backlog, false);
         if has_quota {
             test.hosts.disk(follower).hide_capacity();
         }
@@ -214,8 +214,15 @@ fn a_follower_deletes_its_log_for_an_export_if_its_database_has_left_no_space() 
 }
 
 #[test]
+fn a_follower_deletes_its_log_for_an_export_over_the_real_transport_too() {
+    let (mut test, follower) = with_follower_without_a_byte(true, true);
+    test.insert(test.hosts.leader().unwrap(), 1);
+    expect_rows_of_leader(&mut test, follower);
+}
+
+#[test]
 fn a_follower_that_restarts_without_a_free_byte_still_compacts_its_log() {
-    let (mut test, follower) = with_follower_without_a_byte(false);
+    let (mut test, follower) = with_follower_without_a_byte(false, false);
     test.leave_behind(follower);
     expect_rows_of_leader(&mut test, follower);
 }
@@ -224,7 +231,7 @@ fn a_follower_that_restarts_without_a_free_byte_still_compacts_its_log() {
 fn a_follower_that_has_deleted_its_log_restarts_with_or_without_its_database() {
     let log = |it: &SimDir| it.files("log/").iter().map(|it| it.1).sum::<u64>();
     for loses_database in [false, true] {
-        let (mut test, follower) = with_follower_without_a_byte(true);
+        let (mut test, follower) = with_follower_without_a_byte(true, false);
         let (leader, before) = (test.hosts.leader().unwrap(), log(test.hosts.disk(follower)));
         test.insert(leader, 1);
         let is_deleted = |it: &mut Cluster<'_, _>| log(it.disk(follower)) < before / 2;
@@ -246,7 +253,7 @@ fn a_follower_that_has_deleted_its_log_restarts_with_or_without_its_database() {
 
 #[test]
 fn a_former_leader_deletes_its_uncommitted_entries_for_an_export() {
-    let mut test = with_long_log(1);
+    let mut test = with_long_log(1, false);
     let former = test.hosts.leader().unwrap();
     let pipeline = |test: &mut Test| {
         for _ in 0..1_000 {
