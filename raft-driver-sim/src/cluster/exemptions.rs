@@ -95,7 +95,7 @@ exemptions! {
     DeletesData,
     /// Deletes the former database of a replacement disk, beside which no import fits.
     DeletesFormerDatabase,
-    /// Empties `aside/` on a small disk that was lost before the cluster had an id, because the member cannot tell whose files they are.
+    /// Empties `aside/` on a small disk, because its files are older than the cluster's id: from before an upgrade or a recovery.
     DeletesAside,
     /// Enlarges a full disk, because full and lost disks together leave no majority for a deletion. It shrinks again afterwards.
     EnlargesFullDisk,

@@ -103,6 +103,7 @@ scripts! {
     a_log_that_a_full_database_cannot_apply_makes_way_for_an_export: "log-in-the-way-of-an-export",
     a_link_that_has_become_thin_carries_no_jumbo_frames: "thinned-link",
     the_operator_deletes_files_from_before_the_cluster_id: "aside-without-cluster-id",
+    the_operator_deletes_files_from_before_a_recovery: "aside-before-recovery",
     a_large_write_is_not_retried_while_it_is_in_transit: "large-write-on-a-slow-link",
     a_node_that_is_added_again_is_not_told_of_its_earlier_removal: "removal-note-for-a-new-disk",
     a_slow_leader_is_replaced_during_a_long_deletion: "long-deletion-on-a-slow-leader",

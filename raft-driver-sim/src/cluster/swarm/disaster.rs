@@ -40,6 +40,7 @@ impl Run<'_> {
             let text = format!("node {node} cannot be recovered: {error}");
             return Err(self.cluster.broken(Promise::Runs, text));
         }
+        self.delete_files_aside(node);
         self.databases = Default::default();
         self.old_copies.discard();
         self.switch_strays_off();

@@ -171,7 +171,9 @@ impl Run<'_> {
         self.node_ids().for_each(|node| self.upgrade(node));
         self.wait_until_complete()?;
         if had_no_id {
-            self.delete_files_aside();
+            self.victims
+                .iter()
+                .for_each(|it| self.delete_files_aside(*it));
         }
         self.settle_hosts()?;
         let were_lists_short =

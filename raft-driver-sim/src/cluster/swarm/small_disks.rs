@@ -38,16 +38,17 @@ impl Run<'_> {
         Ok(())
     }
 
-    pub(super) fn delete_files_aside(&self) {
-        for &node in &self.victims {
-            let disk = self.cluster.disk(node);
-            let mut files = disk.files("aside/");
-            files.retain(|(_, length)| *length > 0);
-            let is_in_the_way = !disk.is_unlimited() && !files.is_empty();
-            if self.cluster.exempts(Exemption::DeletesAside, is_in_the_way) {
-                for (name, _) in files {
-                    disk.remove(&name).expect("the faults have ended");
-                }
+    /// A member keeps the files that lack its cluster id, because they may be the only copy. A small disk has no space for them.
+    pub(super) fn delete_files_aside(&self, node: NodeId) {
+        let disk = self.cluster.disk(node);
+        let mut files = disk.files("aside/");
+        files.retain(|(_, length)| *length > 0);
+        let is_in_the_way = self.plan.capacity(node) < u64::MAX && !files.is_empty();
+        if self.cluster.exempts(Exemption::DeletesAside, is_in_the_way) {
+            for (name, _) in files {
+                let folder = name.rsplit_once('/').map_or("", |(folder, _)| folder);
+                let deleted = disk.remove(&name).and_then(|()| disk.sync(folder));
+                deleted.expect("the faults have ended");
             }
         }
     }
