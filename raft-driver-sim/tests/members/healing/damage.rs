@@ -77,6 +77,30 @@ fn a_damaged_disk_joins_no_other_cluster() {
 }
 
 #[test]
+fn a_damaged_disk_heals_after_a_bootstrap_that_no_other_node_has_finished() {
+    let mut hosts = started(3, Start::Auto);
+    for node in [A, B] {
+        hosts.set_stalled(node, Lane::Image, true);
+    }
+    pass(&mut hosts, 10);
+    let abandoned = member(&hosts, C).identity().unwrap();
+    for node in [A, B, C] {
+        hosts.crash(node, Crash::Kill);
+        hosts.heal(node);
+    }
+    pass(&mut hosts, 1);
+    corrupt(&mut hosts, C, "log/0000000001");
+    let damaged = wipe(&mut hosts, C, Start::Auto);
+    [A, B].into_iter().for_each(|it| hosts.start(it));
+    assert_eq!(write(&mut hosts, A), 1);
+    assert_ne!(member(&hosts, C).identity().unwrap(), abandoned);
+    hosts.swap_disk(C, damaged);
+    hosts.start(C);
+    until(&mut hosts, 30, |it| is_ready(it, C));
+    assert_eq!(write(&mut hosts, C), 2);
+}
+
+#[test]
 fn an_old_copy_is_marked_while_the_third_host_is_down() {
     for start in [Start::Restart, Start::Auto] {
         let mut hosts = bootstrapped(3, Start::Auto);

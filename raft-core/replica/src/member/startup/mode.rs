@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use raft_core::{HardState, Membership};
+use raft_core::{HardState, Membership, Term};
 
 use crate::files::disk_identity::{DiskIdentity, DiskStatus};
 use crate::files::segments::{self, SegmentFiles};
@@ -130,19 +130,19 @@ pub(crate) fn check_status(
     }
 }
 
-/// The state file for a member whose files are unusable. It keeps the cluster id if that is readable, so that the member joins no other
-/// cluster.
+/// The state file for a member whose files are unusable. It keeps the cluster id if that is readable and may protect entries, so that the
+/// member joins no other cluster.
 pub(crate) fn lost_state(
     settings: &Settings,
     dir: &Arc<dyn Dir>,
     random: u64,
 ) -> Result<StateFile, OpenError> {
-    let stored = StateFile::with_any_voters(Arc::clone(dir), identity(settings)?);
+    let stored = StateFile::with_any_voters(Arc::clone(dir), identity(settings)?).ok();
+    let stored = stored.filter(|it| !has_only_bootstrapped(settings, it));
     let mut state = StateFile::new(Arc::clone(dir), identity(settings)?);
     state.set_disk_identity(
         match stored
             .as_ref()
-            .ok()
             .and_then(StateFile::disk_identity)
             .map(|it| (it.status, it))
         {
@@ -156,4 +156,13 @@ pub(crate) fn lost_state(
         },
     );
     Ok(state)
+}
+
+/// Whether a disk has finished a bootstrap, but has never had a term, and so has no entries. The other nodes may have repeated that
+/// bootstrap with another disk, and then no cluster has its cluster id.
+fn has_only_bootstrapped(settings: &Settings, state: &StateFile) -> bool {
+    state.state().current_term == Term(0)
+        && state.disk_identity().is_some_and(|it| {
+            it.is_admitted() && it.cluster_id.is_some() && it.is_initial_disk(settings.config.id())
+        })
 }
