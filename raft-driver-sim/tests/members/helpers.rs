@@ -4,6 +4,8 @@ use std::time::Duration;
 
 use raft_core::{NodeId, Term};
 use raft_driver_sim::cluster::{Cluster, Crash, Ledger, Setup, Write};
+use raft_replica::Storage;
+use raft_replica::files::Dir;
 use raft_replica::member::{LogStatus, Settings, Stats, View};
 
 /// The default election timeout.
@@ -82,4 +84,22 @@ pub(super) fn stats(cluster: &Nodes, node: NodeId) -> Stats {
 
 pub(super) fn log_status(cluster: &Nodes, node: NodeId) -> LogStatus {
     stats(cluster, node).log.unwrap()
+}
+
+/// Lets a new cluster bootstrap, and returns the state file of a node between its bootstrap and its first term.
+pub(super) fn state_file_before_first_term<S: Storage>(
+    hosts: &mut Cluster<'_, S>,
+    node: NodeId,
+) -> Vec<u8> {
+    let has_bootstrapped =
+        |it: &mut Cluster<'_, S>| it.member(node).unwrap().member().identity().is_some();
+    assert!(hosts.run_until(TIMEOUT, has_bootstrapped).unwrap());
+    hosts.partition(&[node]);
+    hosts.run_for(2 * T).unwrap();
+    assert_eq!(hosts.view(node).unwrap().term, Term(0));
+    hosts.partition(&[]);
+    let file = hosts.disk(node).open("state").unwrap();
+    let mut bytes = vec![0; file.length().unwrap() as usize];
+    assert_eq!(file.read_at(0, &mut bytes).unwrap(), bytes.len());
+    bytes
 }

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use raft_driver_sim::{Random, Stream};
 
 use super::*;
+use crate::members::helpers::state_file_before_first_term;
 
 fn corrupt(hosts: &mut Hosts, node: NodeId, name: &str) {
     hosts.crash(node, Crash::PowerCut);
@@ -62,18 +63,46 @@ fn damaged_files_are_kept_whole_through_a_power_cut_at_any_call() {
     }
 }
 
+/// Bootstraps another cluster on the same hosts, and returns its former disk to `C`.
+fn expect_refusal_by_another_cluster(hosts: &mut Hosts) {
+    let [_, _, damaged] = [A, B, C].map(|node| wipe(hosts, node, Start::Auto));
+    assert_eq!(write(hosts, A), 1);
+    hosts.swap_disk(C, damaged);
+    hosts.start(C);
+    pass(hosts, 30);
+    assert!(waits_for(hosts, C).contains("separately bootstrapped"));
+}
+
 #[test]
 fn a_damaged_disk_joins_no_other_cluster() {
     let mut hosts = bootstrapped(3, Start::Auto);
     hosts.waive(Promise::OneLeader);
     hosts.waive(Promise::EqualStates);
     corrupt(&mut hosts, C, "log/0000000001");
-    let [_, _, damaged] = [A, B, C].map(|node| wipe(&mut hosts, node, Start::Auto));
-    assert_eq!(write(&mut hosts, A), 1);
-    hosts.swap_disk(C, damaged);
-    hosts.start(C);
-    pass(&mut hosts, 30);
-    assert!(waits_for(&hosts, C).contains("separately bootstrapped"));
+    expect_refusal_by_another_cluster(&mut hosts);
+}
+
+#[test]
+fn a_damaged_disk_joins_no_other_cluster_even_with_a_state_file_from_before_its_first_term() {
+    for has_snapshot in [false, true] {
+        let mut hosts = started(3, Start::Auto);
+        hosts.waive(Promise::OneLeader);
+        hosts.waive(Promise::EqualStates);
+        let early = state_file_before_first_term(&mut hosts, C);
+        let_a_lead(&mut hosts);
+        if has_snapshot {
+            hosts.admin(C, Admin::Compact);
+        }
+        pass(&mut hosts, 6);
+        corrupt(&mut hosts, C, "disk");
+        let disk = hosts.disk(C);
+        disk.create("state").unwrap().write_at(0, &early).unwrap();
+        assert_eq!(disk.files("snapshots/").len(), usize::from(has_snapshot));
+        if has_snapshot {
+            disk.remove("log-end").unwrap();
+        }
+        expect_refusal_by_another_cluster(&mut hosts);
+    }
 }
 
 #[test]

@@ -1,6 +1,10 @@
-//! A database that is lost while the other members have crashed.
+//! A database or a data directory that is lost together with other files.
+
+use raft_driver_sim::cluster::Promise;
+use raft_replica::files::Dir;
 
 use super::*;
+use crate::members::helpers::state_file_before_first_term;
 
 /// The intact member has every entry of the other's checkpoint, but its crash has taken back the knowledge that they are committed.
 #[test]
@@ -26,4 +30,31 @@ fn a_member_that_fell_back_to_its_last_sync_offers_an_export() {
         test.expect_rows(intact, 9);
         test.expect_rows(longest, 9);
     }
+}
+
+/// Only the database shows that this disk has had entries.
+#[test]
+fn no_other_cluster_replaces_a_database_whose_state_file_is_from_before_its_first_term() {
+    let mut test = Test::new(1);
+    test.hosts.waive(Promise::OneLeader);
+    test.hosts.waive(Promise::EqualStates);
+    let early = state_file_before_first_term(&mut test.hosts, C);
+    test.insert(C, 3);
+    test.hosts.run_for(SETTLE).unwrap();
+    let own = test.place(C).get();
+    let [_, _, disk] = VOTERS.map(|it| test.hosts.wipe(it));
+    for (node, place) in VOTERS.into_iter().zip(initial_places()) {
+        test.restart_with(node, place.get());
+    }
+    test.insert(A, 1);
+    disk.create("state").unwrap().write_at(0, &early).unwrap();
+    disk.create("disk").unwrap();
+    disk.remove("log-end").unwrap();
+    assert_eq!(disk.files("snapshots/"), []);
+    test.hosts.swap_disk(C, disk);
+    test.restart_with(C, own.clone());
+    test.hosts.run_for(TIMEOUT).unwrap();
+    assert_eq!(test.place(C).get().rows, own.rows);
+    let waits_for = test.status(C).waits_for.unwrap();
+    assert!(waits_for.contains("separately bootstrapped"), "{waits_for}");
 }

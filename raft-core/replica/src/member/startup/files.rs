@@ -146,12 +146,13 @@ impl Opening {
     pub(crate) fn lost(
         settings: &Settings,
         dir: Arc<dyn Dir>,
+        has_applied: bool,
         random: u64,
     ) -> Result<Opening, OpenError> {
         let (dir, quota) = with_quota(settings, dir);
         Ok(Opening {
             settings: settings.clone(),
-            state: lost_state(settings, &dir, random)?,
+            state: lost_state(settings, &dir, has_applied, random)?,
             dir,
             quota,
             mode: StartMode::Lost,

@@ -207,7 +207,8 @@ fn read_or_heal<S: Storage>(
         Err(OpenError::Store(error))
             if may_heal && error.is_lost() && !matches!(error, StoreError::NotAFile(..)) =>
         {
-            let mut files = Opening::lost(settings, Arc::clone(dir), rng.next_u64())?;
+            let has_applied = machine.replica.is_used();
+            let mut files = Opening::lost(settings, Arc::clone(dir), has_applied, rng.next_u64())?;
             log_disk_lost(settings.config.id(), &error);
             Ok(Stored {
                 record: files.read_record(true)?,

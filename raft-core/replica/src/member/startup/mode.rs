@@ -2,11 +2,11 @@
 
 use std::sync::Arc;
 
-use raft_core::{HardState, Membership, Term};
+use raft_core::{HardState, LogIndex, Membership, Term};
 
 use crate::files::disk_identity::{DiskIdentity, DiskStatus};
 use crate::files::segments::{self, SegmentFiles};
-use crate::files::{Dir, Identity, StateFile, StoreError, aside};
+use crate::files::{Dir, Identity, StateFile, StoreError, aside, log_end, snapshots};
 use crate::log::Files;
 use crate::member::error::OpenError;
 use crate::member::settings::{Settings, Start};
@@ -131,14 +131,17 @@ pub(crate) fn check_status(
 }
 
 /// The state file for a member whose files are unusable. It keeps the cluster id if that is readable and may protect entries, so that the
-/// member joins no other cluster.
+/// member joins no other cluster. `has_applied` tells whether the state machine holds the effect of any entry.
 pub(crate) fn lost_state(
     settings: &Settings,
     dir: &Arc<dyn Dir>,
+    has_applied: bool,
     random: u64,
 ) -> Result<StateFile, OpenError> {
     let stored = StateFile::with_any_voters(Arc::clone(dir), identity(settings)?).ok();
-    let stored = stored.filter(|it| !has_only_bootstrapped(settings, it));
+    // The term alone proves nothing, because the state file may have been restored from an earlier copy.
+    let has_entries = has_applied || may_have_committed(&**dir);
+    let stored = stored.filter(|it| has_entries || !has_only_bootstrapped(settings, it));
     let mut state = StateFile::new(Arc::clone(dir), identity(settings)?);
     state.set_disk_identity(
         match stored
@@ -158,8 +161,16 @@ pub(crate) fn lost_state(
     Ok(state)
 }
 
-/// Whether a disk has finished a bootstrap, but has never had a term, and so has no entries. The other nodes may have repeated that
-/// bootstrap with another disk, and then no cluster has its cluster id.
+/// Whether the files beside the log show a committed entry, or cannot be read.
+fn may_have_committed(dir: &dyn Dir) -> bool {
+    let has_no_snapshot = dir.list(snapshots::FOLDER).is_ok_and(|it| it.is_empty());
+    let has_no_commit =
+        log_end::read(dir).is_ok_and(|it| it.is_none_or(|(_, commit)| commit.index == LogIndex(0)));
+    !(has_no_snapshot && has_no_commit)
+}
+
+/// Whether a disk has finished a bootstrap, but has never had a term. The other nodes may have repeated that bootstrap with another disk,
+/// and then no cluster has its cluster id.
 fn has_only_bootstrapped(settings: &Settings, state: &StateFile) -> bool {
     state.state().current_term == Term(0)
         && state.disk_identity().is_some_and(|it| {
