@@ -38,6 +38,8 @@ SHARED_LINKS = [Link(20, 20, 20), Link(20, 20, 75), Link(20, 20, 150), Link(2, 5
 VALUE = os.urandom(100_000)
 # A longer backlog could be sent as a snapshot.
 MAX_BACKLOG = 22e6
+# With random loss, the rate of one transfer depends on when its first packets are lost, and varies by a factor of ten.
+RUNS_WITH_LOSS = 9
 
 
 @contextmanager
@@ -223,19 +225,24 @@ def speed(network: Network, links: list[Link], seconds: float, systems: list[Cal
     row("link", "TCP, Mbit/s", "system", "bulk writes", "catch-up", "bytes received", "small write, ms", "elections", "no lease")
     print("|---|--:|---|--:|--:|--:|--:|--:|--:|")
     for link in links:
-        tcp = reference(network, link, seconds)
+        runs = range(RUNS_WITH_LOSS if link.loss else 1)
+        references = [reference(network, link, seconds) for _ in runs]
+        tcp_rate = statistics.mean(tcp.rate() for tcp in references)
         # A backlog that a follower at half of TCP's rate stores in time.
-        values = max(5, round(min(MAX_BACKLOG, 0.6 * seconds * tcp.rate()) / len(VALUE)))
+        values = max(5, round(min(MAX_BACKLOG, 0.6 * seconds * tcp_rate) / len(VALUE)))
+        # For transfers of one size, the harmonic mean is the total size over the total time.
+        tcp_catch_up = statistics.harmonic_mean([tcp.rate(values * len(VALUE)) for tcp in references])
         for system in systems:
-            cluster, stability = system(), Stability()
-            writes = bulk(network, cluster, link, seconds, stability) / tcp.rate()
-            rate, copies, latency = catch_up(network, system(), link, seconds, stability, values)
-            rate, latency = rate / tcp.rate(values * len(VALUE)), latency - link.rtt
+            clusters, stability = [system() for _ in runs], Stability()
+            writes = statistics.mean(bulk(network, it, link, seconds, stability) for it in clusters) / tcp_rate
+            rates, all_copies, latencies = zip(*(catch_up(network, system(), link, seconds, stability, values) for _ in runs))
+            rate = statistics.harmonic_mean(rates) / tcp_catch_up
+            cluster, copies, latency = clusters[0], max(all_copies), max(latencies) - link.rtt
             figures = (f"{writes:.2f}", f"{rate:.2f}", f"{copies:.2f}", f"{latency:.0f}", stability.elections)
             if not isinstance(cluster, Raft):
                 row("", "", cluster.name, *figures, "")
                 continue
-            row(link, mbit(tcp.rate()), cluster.name, *figures, f"{stability.percent_without_lease():.0f} %")
+            row(link, mbit(tcp_rate), cluster.name, *figures, f"{stability.percent_without_lease():.0f} %")
             required = {
                 "bulk writes reach 0.7 of TCP's rate": writes >= 0.7,
                 "a catch-up reaches 0.5 of TCP's rate": rate >= 0.5,
