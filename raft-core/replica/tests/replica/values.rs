@@ -2,6 +2,7 @@
 
 use std::collections::{BTreeMap, HashMap, HashSet};
 use std::fmt::Debug;
+use std::marker::PhantomData;
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 
 use raft_replica::Prepared;
@@ -39,6 +40,19 @@ impl<T: Value> StateMachine for Stack<T> {
     }
 }
 
+/// It only counts the values. Each type of state or result takes seconds to compile, so the tests of commands use this one.
+#[derive(Clone, Serialize, Deserialize)]
+struct Count<T>(usize, #[serde(skip)] PhantomData<T>);
+
+impl<T: Value> StateMachine for Count<T> {
+    type Command = Vec<T>;
+    type Answer = ();
+
+    fn apply(&mut self, values: Vec<T>, _: &At) {
+        self.0 += values.len();
+    }
+}
+
 const IP: IpAddr = IpAddr::V4(Ipv4Addr::LOCALHOST);
 
 fn flat<T>(value: T) -> Flat<Field<T>> {
@@ -58,8 +72,15 @@ fn log_of<T: Value>(values: Vec<T>) -> Log<Stack<T>> {
     }
 }
 
+fn counting_log<T: Value>() -> Log<Count<T>> {
+    Log {
+        entries: Vec::new(),
+        replica: Replica::open(Count(0, PhantomData)).unwrap(),
+    }
+}
+
 fn request_of<T: Value>(values: Vec<T>) -> Vec<u8> {
-    let mut session = log_of(Vec::new()).session(1);
+    let mut session = counting_log().session(1);
     session.submit(values);
     session.request().unwrap()
 }
@@ -199,11 +220,11 @@ fn take(more: u8, remove: bool) -> TakeMany {
 
 /// The field or variant of a request that stops a binary whose commands have the type `T`.
 fn unknown_part<T: Value>(request: &[u8]) -> Option<String> {
-    let mut log = log_of(Vec::<T>::new());
+    let mut log = counting_log::<T>();
     log.session(1);
     let applied = log.replica.apply(position(2), &at(0).entry(request));
-    assert_eq!(Replica::<Stack<T>>::can_read(request), applied.is_ok());
-    assert_eq!(log.replica.state().0.is_empty(), applied.is_err());
+    assert_eq!(Replica::<Count<T>>::can_read(request), applied.is_ok());
+    assert_eq!(log.replica.state().0 == 0, applied.is_err());
     applied.err().map(|error| match error {
         ApplyError::UnknownPart { name, .. } => name,
         error => panic!("{error}"),
@@ -311,7 +332,7 @@ fn an_unknown_field_with_bytes_is_not_ignored() {
 #[test]
 fn four_megabytes_fit_into_a_command_or_the_error_names_the_remedy() {
     fn submit<T: Value>(value: T) -> Result<(), Refusal> {
-        let mut member = super::caller::Member::bootstrap(1, Stack(Vec::<T>::new()));
+        let mut member = super::caller::Member::bootstrap(1, Count::<T>(0, PhantomData));
         let command = Prepared::new(&vec![value])?;
         member.caller.submit(command, Duration::ZERO).map(drop)
     }
