@@ -224,7 +224,7 @@ fn a_survivor_continues_alone_and_others_join_it() {
 
 #[test]
 fn a_read_replica_serves_the_store_heals_as_one_and_is_promoted() {
-    let hosts = Hosts::steady(4);
+    let hosts = Hosts::new(4);
     let store = |id| format!("--kv={}", hosts.address(id));
     let start = |id| {
         let mut command = raft(hosts.options(id));
