@@ -86,7 +86,8 @@ fn beta(a: i32, b: i32, x: f64) -> f64 {
 }
 
 #[test]
-fn timeouts_have_their_computed_distribution() {
+#[ignore = "slow: .ci/run runs it"]
+fn timeouts_have_their_computed_distribution_in_ci() {
     for protocol in [Protocol::Standard, Protocol::Plain] {
         for nodes in [2, 3, 5, 7] {
             let all: Vec<Vec<f64>> = (1..=SEEDS)
@@ -115,7 +116,8 @@ fn timeouts_have_their_computed_distribution() {
 /// Every message takes d. The first candidate gets the votes of all nodes that time out more than d after it. With a majority of m out of
 /// n, it loses if n - m + 1 others time out within d, that is, if the (n - m + 2)th node to time out does.
 #[test]
-fn split_votes_have_their_computed_frequency() {
+#[ignore = "slow: .ci/run runs it"]
+fn split_votes_have_their_computed_frequency_in_ci() {
     for (nodes, delay) in [(2, 0.1), (3, 0.2), (4, 0.2), (5, 0.3), (7, 0.4)] {
         let split = (1..=SEEDS)
             .filter(|seed| {

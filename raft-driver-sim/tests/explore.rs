@@ -186,7 +186,8 @@ fn on(network: Network) -> Options {
 }
 
 #[test]
-fn a_leader_is_found_with_broken_links() {
+#[ignore = "slow: .ci/run runs it"]
+fn a_leader_is_found_with_broken_links_in_ci() {
     let three = search(Bounds::standard(3, 1), on(Network::Every));
     assert!(three.recoveries.len() > 1);
 }
@@ -226,7 +227,8 @@ fn a_network_without_an_electable_node_is_refused() {
 }
 
 #[test]
-fn threads_and_symmetry_change_no_count() {
+#[ignore = "slow: .ci/run runs it"]
+fn threads_and_symmetry_change_no_count_in_ci() {
     let boxes = [
         Bounds::plain(4, 1),
         Bounds::plain(2, 3),
@@ -256,7 +258,8 @@ fn threads_and_symmetry_change_no_count() {
 }
 
 #[test]
-fn a_search_that_forgets_no_message_finds_no_violation() {
+#[ignore = "slow: .ci/run runs it"]
+fn a_search_that_forgets_no_message_finds_no_violation_in_ci() {
     let quiet = Bounds {
         crashes: false,
         transfers: false,

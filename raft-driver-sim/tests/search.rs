@@ -1,5 +1,5 @@
-//! The search over complete members: two scenarios exhaustively, and a sample of the others. `raft-sim explore --members` runs all of them
-//! exhaustively.
+//! The search over complete members. The default tests sample partitions in every scenario. `.ci/run` searches two scenarios
+//! exhaustively and samples every fault in the others, and `raft-sim explore --members` searches all of them exhaustively.
 
 use std::cell::Cell;
 
@@ -9,7 +9,7 @@ use raft_replica::{At, StateMachine};
 use serde::{Deserialize, Serialize};
 
 const EXHAUSTED: [&str; 2] = ["stop", "snapshot"];
-/// The sample has every fault at these points.
+/// A sample has faults at the multiples of this point.
 const STRIDE: usize = 40;
 
 fn exhaust(scenario: &str) {
@@ -19,17 +19,29 @@ fn exhaust(scenario: &str) {
 }
 
 #[test]
-fn an_orderly_stop_survives_every_fault() {
+fn every_scenario_survives_partitions_at_some_points() {
+    for search in Search::all() {
+        let search = search.only(&["partition"]).unwrap().stride(STRIDE);
+        let coverage = search.run().unwrap();
+        assert!(coverage.faults["partition"] > 0, "{coverage:?}");
+    }
+}
+
+#[test]
+#[ignore = "slow: .ci/run runs it"]
+fn an_orderly_stop_survives_every_fault_in_ci() {
     exhaust(EXHAUSTED[0]);
 }
 
 #[test]
-fn a_snapshot_transfer_survives_every_fault() {
+#[ignore = "slow: .ci/run runs it"]
+fn a_snapshot_transfer_survives_every_fault_in_ci() {
     exhaust(EXHAUSTED[1]);
 }
 
 #[test]
-fn the_other_scenarios_survive_every_fault_at_some_points() {
+#[ignore = "slow: .ci/run runs it"]
+fn the_other_scenarios_survive_every_fault_at_some_points_in_ci() {
     for search in Search::all().filter(|it| !EXHAUSTED.contains(&it.scenario())) {
         let coverage = search.stride(STRIDE).run().unwrap();
         assert!(coverage.runs > 10, "{coverage:?}");

@@ -139,7 +139,8 @@ fn an_edited_apply_is_reported_soon_after_the_start_and_stops_nothing() {
 }
 
 #[test]
-fn a_difference_that_arises_later_is_found_within_an_hour() {
+#[ignore = "slow: .ci/run runs it"]
+fn a_difference_that_arises_later_is_found_within_an_hour_in_ci() {
     let mut sums = Sums::new();
     sums.cluster.run_for(40 * T).unwrap();
     sums.builds[1].set(Build::Edited);

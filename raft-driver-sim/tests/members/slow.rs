@@ -74,7 +74,8 @@ fn equally_slow_disks_keep_their_leader_and_its_lease() {
 
 /// Deleting a segment takes a sync, and holds up the writes behind it.
 #[test]
-fn compactions_on_slow_disks_cause_no_election() {
+#[ignore = "slow: .ci/run runs it"]
+fn compactions_on_slow_disks_cause_no_election_in_ci() {
     let mut setup = Setup::default();
     setup.limits.log = 64 << 10;
     for seed in 1..=3 {

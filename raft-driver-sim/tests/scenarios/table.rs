@@ -4,7 +4,8 @@ use raft_driver_sim::scenario::bad_networks::Table;
 
 /// The table in `raft-core/docs/bad-networks.md` matches the simulation exactly.
 #[test]
-fn the_published_table_is_what_happens_and_the_defaults_are_as_good_as_the_best_known() {
+#[ignore = "slow: .ci/run runs it"]
+fn the_published_table_is_what_happens_and_the_defaults_are_as_good_as_the_best_known_in_ci() {
     let table = Table::measure(10).expect("no invariant breaks");
     let published = std::fs::read_to_string(concat!(
         env!("CARGO_MANIFEST_DIR"),

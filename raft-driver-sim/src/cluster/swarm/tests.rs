@@ -1,7 +1,8 @@
 use super::*;
 
 #[test]
-fn the_recorded_steps_of_a_seed_replay_exactly_from_their_file() {
+#[ignore = "slow: .ci/run runs it"]
+fn the_recorded_steps_of_a_seed_replay_exactly_from_their_file_in_ci() {
     for seed in 1..=3 {
         let swarm = Swarm::new(seed).brief();
         let (run, result) = swarm.play(None);
