@@ -198,7 +198,7 @@ fn load(args: &RestoreArgs) -> Result<u64, Failure> {
     }
     let written = write(&mut client, &file);
     written.map_err(|Failure { error, status }| {
-        let remedy = "the restore may be partial, so run the command again";
+        let remedy = "the restore may be partial, so remove the cause and run the command again";
         Failure::new(format!("{error}: {remedy}"), status)
     })
 }
