@@ -8,7 +8,8 @@ use std::time::{SystemTime, UNIX_EPOCH};
 use rustls::pki_types::{CertificateDer, PrivateKeyDer, pem::PemObject};
 use rustls::{Error, RootCertStore, ServerConfig};
 use x509_cert::certificate::{CertificateInner, Raw};
-use x509_cert::der::Decode;
+use x509_cert::der::{Any, Decode, Encode, Tag, Tagged};
+use x509_cert::time::Time;
 use zeroize::Zeroizing;
 
 const BEGIN: &str = "-----BEGIN CERTIFICATE-----";
@@ -42,12 +43,7 @@ impl Certificate {
     pub(in crate::kv) fn read(chain: &str, key: &str) -> Result<Certificate, String> {
         reject_other_formats(chain)?;
         let chain = read_certificates(chain)?;
-        let key = Zeroizing::new(key.replace("-----BEGIN ", "\n-----BEGIN "));
-        // The parser's error may quote the key.
-        let key = PrivateKeyDer::from_pem_slice(key.as_bytes());
-        let key = key.or(Err(
-            "no private key found: expected PEM without a passphrase",
-        ))?;
+        let key = read_key(key).ok_or("no private key found: expected PEM without a passphrase")?;
         let (provider, problem) = (rustls::crypto::ring::default_provider(), key_problem(&key));
         let server = ServerConfig::builder_with_provider(provider.into())
             .with_safe_default_protocol_versions()
@@ -70,6 +66,17 @@ impl Certificate {
             chain: chain.iter().map(|it| it.to_vec()).collect(),
         })
     }
+}
+
+/// Reads the first key that is not commented out. The parser's error is dropped, because it may quote the key.
+fn read_key(pem: &str) -> Option<PrivateKeyDer<'static>> {
+    let mut uncommented = Zeroizing::new(String::with_capacity(pem.len()));
+    uncommented.extend(lines(pem));
+    // The marker is on the line of a comment if `cat` has joined a file that lacks the final line break.
+    [&uncommented, pem].into_iter().find_map(|pem: &str| {
+        let pem = Zeroizing::new(pem.replace("-----BEGIN ", "\n-----BEGIN "));
+        PrivateKeyDer::from_pem_slice(pem.as_bytes()).ok()
+    })
 }
 
 /// What is wrong with a key, provided that ring rejects it. ring gives no reason.
@@ -143,9 +150,26 @@ pub(in crate::kv) fn read_certificates(pem: &str) -> Result<Vec<CertificateDer<'
 }
 
 fn validity(certificate: &CertificateDer) -> Option<RangeInclusive<SystemTime>> {
-    let certificate = CertificateInner::<Raw>::from_der(certificate).ok()?;
-    let dates = certificate.tbs_certificate().validity();
+    let dates = match CertificateInner::<Raw>::from_der(certificate) {
+        Ok(certificate) => {
+            let dates = certificate.tbs_certificate().validity();
+            [dates.not_before, dates.not_after].map(Some)
+        }
+        Err(_) => dates_alone(certificate)?,
+    };
     let [first, last] =
-        [dates.not_before, dates.not_after].map(|it| UNIX_EPOCH + it.to_unix_duration());
+        dates.map(|it| it.map_or(UNIX_EPOCH, |it| UNIX_EPOCH + it.to_unix_duration()));
     Some(first..=last)
+}
+
+/// The dates of a certificate that the parser refuses as a whole, as it does if one of them is before 1970. Such a date is `None`.
+fn dates_alone(certificate: &[u8]) -> Option<[Option<Time>; 2]> {
+    let fields = |sequence: Any| sequence.decode_as::<Vec<Any>>().ok();
+    let signed = Vec::<Any>::from_der(certificate).ok()?.into_iter().next()?;
+    // The first three sequences are the signature's algorithm, the issuer and the validity.
+    let mut sequences = fields(signed)?
+        .into_iter()
+        .filter(|it| it.tag() == Tag::Sequence);
+    let dates: [Any; 2] = fields(sequences.nth(2)?)?.try_into().ok()?;
+    Some(dates.map(|it| Time::from_der(&it.to_der().ok()?).ok()))
 }

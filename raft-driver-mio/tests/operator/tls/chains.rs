@@ -171,15 +171,19 @@ fn a_node_serves_a_whole_chain_warns_of_its_expiry_and_follows_a_renewal() {
 
 /// Creates NAME.crt for own.key. It is valid between these times, and has an extension that rustls does not know.
 fn issue_between(hosts: &Hosts, name: &str, times: [SystemTime; 2]) -> String {
-    let config = "[ca]\ndefault_ca=own\n[own]\ndatabase=index\nrand_serial=yes\nnew_certs_dir=.\ndefault_md=sha256\npolicy=any\n\
-                  x509_extensions=more\n[any]\ncommonName=supplied\n[more]\npolicyConstraints=critical,inhibitPolicyMapping:0\n";
-    fs::write(hosts.path("ca.cnf"), config).expect("a file");
-    fs::write(hosts.path("index"), "").expect("a file");
-    let [from, until] = times.map(|it| {
+    let dates = times.map(|it| {
         humantime::format_rfc3339_seconds(it)
             .to_string()
             .replace(['-', 'T', ':'], "")
     });
+    issue_with_dates(hosts, name, dates.each_ref().map(String::as_str))
+}
+
+fn issue_with_dates(hosts: &Hosts, name: &str, [from, until]: [&str; 2]) -> String {
+    let config = "[ca]\ndefault_ca=own\n[own]\ndatabase=index\nrand_serial=yes\nnew_certs_dir=.\ndefault_md=sha256\npolicy=any\n\
+                  x509_extensions=more\n[any]\ncommonName=supplied\n[more]\npolicyConstraints=critical,inhibitPolicyMapping:0\n";
+    fs::write(hosts.path("ca.cnf"), config).expect("a file");
+    fs::write(hosts.path("index"), "").expect("a file");
     openssl(
         hosts,
         &format!("req -new -key own.key -subj /CN={name} -out request"),
@@ -190,6 +194,34 @@ fn issue_between(hosts: &Hosts, name: &str, times: [SystemTime; 2]) -> String {
         &format!("{signer} -startdate {from} -enddate {until} -out {name}.crt"),
     );
     read(hosts, &format!("{name}.crt"))
+}
+
+#[test]
+fn a_date_before_1970_does_not_hide_the_expiry() {
+    let hosts = Hosts::new(1);
+    let ([own, _], key) = (issue(&hosts), read(&hosts, "own.key"));
+    for (until, seconds) in [("20010909014640Z", 1_000_000_000), ("19691231235959Z", 0)] {
+        let chain = own.clone() + &issue_with_dates(&hosts, "old", ["19600101000000Z", until]);
+        let mut access = Access::default();
+        access.set_certificate(&chain, &key).expect("a chain");
+        let expiry = UNIX_EPOCH + Duration::from_secs(seconds);
+        assert_eq!(access.certificate_expiry(), Some(expiry));
+    }
+}
+
+#[test]
+fn comments_in_a_key_file_are_skipped() {
+    let hosts = Hosts::new(1);
+    let ([own, _], key) = (issue(&hosts), read(&hosts, "own.key"));
+    let former = format!("# {}", read(&hosts, "root.key").replace('\n', "\n# "));
+    for file in [
+        format!("{former}\n{key}"),
+        format!("{key}{former}"),
+        format!("# renewed{key}"),
+    ] {
+        assert_eq!(length(&own, &file), Ok(1), "{file}");
+    }
+    assert!(length(&own, &former).is_err_and(|it| it.contains("no private key")));
 }
 
 #[test]
