@@ -98,6 +98,10 @@ pub(super) fn state_file_before_first_term<S: Storage>(
     hosts.run_for(2 * T).unwrap();
     assert_eq!(hosts.view(node).unwrap().term, Term(0));
     hosts.partition(&[]);
+    state_file(hosts, node)
+}
+
+pub(super) fn state_file<S: Storage>(hosts: &Cluster<'_, S>, node: NodeId) -> Vec<u8> {
     let file = hosts.disk(node).open("state").unwrap();
     let mut bytes = vec![0; file.length().unwrap() as usize];
     assert_eq!(file.read_at(0, &mut bytes).unwrap(), bytes.len());

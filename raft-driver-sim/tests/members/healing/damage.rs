@@ -5,7 +5,7 @@ use std::sync::Arc;
 use raft_driver_sim::{Random, Stream};
 
 use super::*;
-use crate::members::helpers::state_file_before_first_term;
+use crate::members::helpers::{state_file, state_file_before_first_term};
 
 fn corrupt(hosts: &mut Hosts, node: NodeId, name: &str) {
     hosts.crash(node, Crash::PowerCut);
@@ -80,6 +80,59 @@ fn a_damaged_disk_joins_no_other_cluster() {
     hosts.waive(Promise::EqualStates);
     corrupt(&mut hosts, C, "log/0000000001");
     expect_refusal_by_another_cluster(&mut hosts);
+}
+
+/// A cluster with one write, in which `C` has crashed, and has got back the state file that `copy` has returned at the start.
+fn with_old_state_file(copy: fn(&mut Hosts, NodeId) -> Vec<u8>) -> Hosts {
+    let mut hosts = started(3, Start::Auto);
+    let early = copy(&mut hosts, C);
+    let_a_lead(&mut hosts);
+    pass(&mut hosts, 6);
+    hosts.crash(C, Crash::Kill);
+    let file = hosts.disk(C).create("state").unwrap();
+    file.write_at(0, &early).and_then(|()| file.sync()).unwrap();
+    hosts
+}
+
+#[test]
+fn a_disk_whose_state_file_is_older_than_its_log_heals() {
+    let before_bootstrap = with_old_state_file(|hosts, node| state_file(hosts, node));
+    let before_first_term = with_old_state_file(state_file_before_first_term);
+    for mut hosts in [before_bootstrap, before_first_term] {
+        hosts.expect_error(C, "an older copy than the log");
+        hosts.settings_mut(C).start = Start::Restart;
+        hosts.start(C);
+        stops(&mut hosts, C, "an older copy than the log");
+        restart(&mut hosts, C, Start::Auto);
+        until(&mut hosts, 40, |it| is_ready(it, C));
+        assert_eq!(write(&mut hosts, C), 2);
+    }
+}
+
+#[test]
+fn a_survivor_whose_state_file_is_older_than_its_log_can_be_recovered() {
+    let mut hosts = with_old_state_file(state_file_before_first_term);
+    hosts.waive(Promise::OneLeader);
+    hosts.waive(Promise::EqualStates);
+    hosts.partition(&[C]);
+    let disk = Arc::new(hosts.disk(C).clone());
+    let random = Box::new(Random::new(1, Stream::Script));
+    assert!(raft_replica::member::recover(disk, random, Duration::ZERO, |_| true).unwrap());
+    hosts.start(C);
+    assert_eq!(write(&mut hosts, C), 2);
+}
+
+#[test]
+fn a_disk_with_an_old_state_file_joins_no_other_cluster_even_without_its_log() {
+    for has_log in [true, false] {
+        let mut hosts = with_old_state_file(state_file_before_first_term);
+        hosts.waive(Promise::OneLeader);
+        hosts.waive(Promise::EqualStates);
+        if !has_log {
+            hosts.disk(C).remove("log/0000000001").unwrap();
+        }
+        expect_refusal_by_another_cluster(&mut hosts);
+    }
 }
 
 #[test]

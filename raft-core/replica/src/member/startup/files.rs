@@ -9,7 +9,7 @@ use raft_core::{HardState, LogPosition, Membership, NodeId};
 use rand_core::Rng;
 use tracing::warn;
 
-use super::mode::{StartMode, lost_state, read_state_file};
+use super::mode::{StartMode, lost_state, may_have_committed, outdated, read_state_file};
 use crate::files::disk_identity::DiskIdentity;
 use crate::files::disk_record::{self, DiskRecord};
 use crate::files::quota::QuotaDir;
@@ -113,7 +113,9 @@ impl Opening {
                 match ReadLog::read(&dir, files(), &settings.cluster, settings.config.id()) {
                     Ok((log, entries)) => (entries, Some(UnopenedLog::Read(log))),
                     Err(StoreError::NoLog(_)) => match state.disk_identity().filter(|it| {
-                        it.cluster_id.is_some() && state.state() == HardState::first_boot()
+                        it.cluster_id.is_some()
+                            && state.state() == HardState::first_boot()
+                            && !may_have_committed(&*dir)
                     }) {
                         // A crash came between the admission and the new log.
                         Some(disk_identity) => {
@@ -185,8 +187,11 @@ impl Opening {
         Ok(record)
     }
 
-    /// Checks that the log, which ends with this entry, is at least as long as when the state file was written.
+    /// Checks that neither the state file nor the log, which ends with this entry, is an older copy than the other.
     pub(crate) fn check_end(&self, last: LogPosition) -> Result<(), StoreError> {
+        if last.term > self.state.state().current_term {
+            return Err(outdated(&self.state));
+        }
         match last < self.state.last_log {
             true => Err(StoreError::OldLog(
                 self.dir.path(segments::FOLDER),

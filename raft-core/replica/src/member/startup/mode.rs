@@ -84,6 +84,7 @@ pub(crate) fn read_state_file(
             .disk_identity()
             .filter(|it| it.status == DiskStatus::Empty)
         {
+            Some(_) if may_have_committed(&**dir) => return Err(outdated(&state).into()),
             // An empty disk has a log only if it was outranked after a bootstrap. That log has no entries.
             Some(blank) if start == Start::Auto && (!has_log || blank.rank.attempt > 0) => {
                 (state, StartMode::Empty)
@@ -103,6 +104,11 @@ pub(crate) fn read_state_file(
         ));
     }
     Ok((state, mode))
+}
+
+/// The error for a state file that the other files have outgrown. It may lack a vote, so the node must not use it.
+pub(super) fn outdated(state: &StateFile) -> StoreError {
+    StoreError::Damaged(state.path(), "it is an older copy than the log")
 }
 
 fn has_never_run(state: &StateFile) -> bool {
@@ -162,7 +168,7 @@ pub(crate) fn lost_state(
 }
 
 /// Whether the files beside the log show a committed entry, or cannot be read.
-fn may_have_committed(dir: &dyn Dir) -> bool {
+pub(super) fn may_have_committed(dir: &dyn Dir) -> bool {
     let has_no_snapshot = dir.list(snapshots::FOLDER).is_ok_and(|it| it.is_empty());
     let has_no_commit =
         log_end::read(dir).is_ok_and(|it| it.is_none_or(|(_, commit)| commit.index == LogIndex(0)));

@@ -16,13 +16,14 @@ use rand_core::Rng;
 use super::files::Opening;
 use crate::files::disk_record::{self, DiskRecord};
 use crate::files::snapshots::Snapshots;
-use crate::files::{Dir, StateFile, StoreError, segments};
+use crate::files::{Dir, MAX_TERM, StateFile, StoreError, segments};
 use crate::log::Batch;
 use crate::member::conflict::Conflict;
 use crate::member::error::OpenError;
 use crate::member::jobs::disk::mark;
 use crate::member::settings::{Settings, Start};
 use crate::member::turn::contents::stored;
+use crate::term_after_loss;
 
 /// A stopped member, as a recovery finds it.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -70,12 +71,12 @@ pub fn recover(
     if newest.as_ref().is_some_and(|it| it.is_placeholder()) {
         return Err(Conflict::SurvivorWithoutState.into());
     }
-    let (raft, actions) = Raft::restore_with_log(
-        settings.config,
-        files.state.state(),
-        stored(&entries, newest.as_ref())?,
-        rng,
-    )?;
+    let stored = stored(&entries, newest.as_ref())?;
+    // The state file may be an older copy than the log.
+    let mut raised = files.state.above_all_terms(unix);
+    let above_log = term_after_loss(stored.last().term, unix).min(MAX_TERM);
+    raised.current_term = raised.current_term.max(above_log);
+    let (raft, actions) = Raft::restore_with_log(settings.config, raised, stored, rng)?;
     let (members, last) = (raft.state().membership(), raft.state().last_log());
     if members.iter().next().is_none() {
         return Err(Conflict::SurvivorWithoutLog.into());
@@ -88,7 +89,6 @@ pub fn recover(
     }) {
         return Ok(false);
     }
-    let raised = files.state.above_all_terms(unix);
     let disk = files.accept()?;
     let folder = dir.path(segments::FOLDER);
     let (mut state, mut log) = disk

@@ -179,9 +179,9 @@ fn read_without_state(
     let newest = snapshots.reaching(entries.base())?.first().copied();
     let snapshot = newest.map(|it| snapshots.check(it)).transpose()?;
     let log = stored(&entries, snapshot.as_ref())?;
-    let (raft, _) = Raft::restore_with_log(settings.config.clone(), files.state.state(), log, rng)?;
-    let last = raft.state().last_log();
+    let last = log.last();
     files.check_end(last)?;
+    let _ = Raft::restore_with_log(settings.config.clone(), files.state.state(), log, rng)?;
     Ok((files, last))
 }
 
