@@ -125,11 +125,19 @@ fn a_survivor_whose_state_file_is_older_than_its_log_can_be_recovered() {
 #[test]
 fn a_disk_with_an_old_state_file_joins_no_other_cluster_even_without_its_log() {
     for has_log in [true, false] {
-        let mut hosts = with_old_state_file(state_file_before_first_term);
+        // A crash between an admission and the new log leaves the same state file.
+        let mut hosts = with_old_state_file(|hosts, node| {
+            until(hosts, 10, |it| !it.disk(node).files("log/").is_empty());
+            state_file(hosts, node)
+        });
         hosts.waive(Promise::OneLeader);
         hosts.waive(Promise::EqualStates);
         if !has_log {
             hosts.disk(C).remove("log/0000000001").unwrap();
+            hosts.expect_error(C, "the log is missing");
+            hosts.settings_mut(C).start = Start::Restart;
+            hosts.start(C);
+            stops(&mut hosts, C, "the log is missing");
         }
         expect_refusal_by_another_cluster(&mut hosts);
     }
