@@ -38,6 +38,11 @@ impl Reserve {
         }
     }
 
+    /// A leader accepts this much before its first commit. A full follower can store it, and a deletion behind it.
+    pub(crate) fn new_leader(self) -> u64 {
+        self.0 / 64
+    }
+
     /// Snapshots and the disk record leave this much. If another process takes whatever they free, a new leader can still store its
     /// first entry.
     pub(crate) fn elections(self) -> u64 {

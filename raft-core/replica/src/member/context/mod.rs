@@ -16,8 +16,8 @@ use std::time::Duration;
 
 use raft_core::trace::What;
 use raft_core::{
-    Action, Event, Message, Node, NodeId, Part, Progress, ProposalRefusal, Protocol, Role,
-    RoleKind, State,
+    Action, Event, LogIndex, Message, Node, NodeId, Part, Progress, ProposalRefusal, Protocol,
+    Role, RoleKind, State,
 };
 use rand_core::Rng;
 
@@ -128,6 +128,13 @@ impl Context {
             .as_ref()?
             .progress
             .get(self.state().membership().slot_of(id)?)
+    }
+
+    /// Whether an entry of the current term is committed.
+    pub(crate) fn is_term_committed(&self) -> bool {
+        let (state, commit) = (self.state(), self.state().commit());
+        commit > LogIndex(0)
+            && state.log().and_then(|log| log.term_at(commit)) == Some(state.current_term())
     }
 
     /// Whether this member leads, and the other one has responded within four election timeouts.

@@ -216,6 +216,16 @@ impl Requests {
         self.clear();
     }
 
+    /// Whether the next request may join the uncommitted entries. Until its first commit, a leader does not know which followers are full,
+    /// and may have inherited as many entries as they can store. A large write behind those would block every later deletion.
+    fn is_below_limit(&self, cx: &Context, space: &Space) -> bool {
+        if cx.is_term_committed() {
+            return self.uncommitted < space.peers.uncommitted_limit(cx);
+        }
+        let next = self.waiting.front().map_or(0, |(_, it)| it.bytes.len());
+        (self.uncommitted + next) as u64 <= cx.settings.limits.reserve().new_leader()
+    }
+
     /// Proposes as many waiting requests as the limits and the disk allow.
     pub(crate) fn propose(
         &mut self,
@@ -235,7 +245,7 @@ impl Requests {
         let is_hang_unnoticed = log.hangs(cx) && log.unsynced() == 0;
         let is_applying = applier.backlog() < cx.settings.limits.uncommitted;
         while contents.len() < MAX_PROPOSED
-            && (is_applying && self.uncommitted < space.peers.uncommitted_limit(cx)
+            && (is_applying && self.is_below_limit(cx, space)
                 || is_hang_unnoticed && contents.is_empty())
             && let Some((from, request)) = self.pop()
         {

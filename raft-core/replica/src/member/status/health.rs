@@ -43,12 +43,6 @@ pub(crate) struct Health {
     logged: Option<Cause>,
 }
 
-fn is_term_committed(cx: &Context) -> bool {
-    let (state, commit) = (cx.state(), cx.state().commit());
-    commit > LogIndex(0)
-        && state.log().and_then(|log| log.term_at(commit)) == Some(state.current_term())
-}
-
 fn peer_cannot_export(cx: &Context, id: NodeId) -> bool {
     cx.handshakes.get(&id).is_some_and(|(handshake, at)| {
         let is_recent = cx.since(*at) < HANDSHAKE_LIFETIME_TIMEOUTS * cx.election_timeout();
@@ -90,7 +84,7 @@ impl Health {
         let peers: Vec<NodeId> = state.membership().peers_of(cx.id).collect();
         self.blocked
             .retain(|id, _| peers.contains(id) || leader == Some(*id));
-        let waits = state.last_log().index > state.commit() || !is_term_committed(cx);
+        let waits = state.last_log().index > state.commit() || !cx.is_term_committed();
         if !waits || !reads_streams || self.commit != state.commit() || cx.is_joining() {
             self.stalled = Duration::ZERO;
         } else if leader.is_some() {
@@ -134,7 +128,7 @@ impl Health {
                 warn!(event = "cannot_commit", node = cx.id.0, %cause, remedy = cause.remedy())
             }
             // An election alone does not show that commits work again.
-            None if cx.known_leader().is_none() || !is_term_committed(cx) => return,
+            None if cx.known_leader().is_none() || !cx.is_term_committed() => return,
             None => info!(event = "can_commit", node = cx.id.0),
         }
         self.logged = diagnosis;
@@ -197,7 +191,7 @@ impl Health {
         mut status: LogStatus,
     ) -> LogStatus {
         status.cannot_commit = self.diagnosis(cx, space);
-        status.term_committed = is_term_committed(cx);
+        status.term_committed = cx.is_term_committed();
         let sentence = |(id, obstacle)| format!("node {id} cannot join: {obstacle}");
         status.refused_joins = scaling::refused(cx, directory)
             .into_iter()
