@@ -111,6 +111,7 @@ scripts! {
     an_oversized_write_ends_after_the_disks_have_shrunk: "oversized-write-on-a-shrunk-disk",
     a_follower_notices_that_its_database_has_used_up_a_known_quota: "database-grows-under-a-quota",
     new_leaders_pile_up_no_more_than_a_smaller_follower_can_store: "new-leaders-and-a-smaller-disk",
+    resent_entries_do_not_keep_a_dropped_export_alive: "export-dropped-halfway",
 }
 
 #[test]

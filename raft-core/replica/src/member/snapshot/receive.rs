@@ -86,6 +86,9 @@ struct Download {
     stage: Stage,
     /// The size of the chunks that are not on disk yet.
     unwritten: usize,
+    /// When the stream began, or a job last ended. Each chunk causes one.
+    advanced_at: Duration,
+    /// The same, but a part of any packet from the sender counts too.
     last_progress: Duration,
     /// The longest time for which the stream has delivered nothing, although all of it was written.
     longest_pause: Duration,
@@ -93,16 +96,25 @@ struct Download {
 
 impl Download {
     fn patience(&self, cx: &Context, timeouts: u32) -> Duration {
-        let limit = |doublings| cx.election_timeout() * (SILENCE_LIMIT << doublings);
-        (PAUSE_FACTOR * self.longest_pause).clamp(limit(timeouts), limit(MAX_DOUBLINGS))
+        let longest = silence_limit(cx, MAX_DOUBLINGS);
+        (PAUSE_FACTOR * self.longest_pause).clamp(silence_limit(cx, timeouts), longest)
     }
+
+    /// Whether the download has not advanced for longer than any patience, although it does not wait for the disk.
+    fn is_overdue(&self, cx: &Context) -> bool {
+        self.unwritten == 0 && cx.since(self.advanced_at) > silence_limit(cx, MAX_DOUBLINGS)
+    }
+}
+
+fn silence_limit(cx: &Context, doublings: u32) -> Duration {
+    cx.election_timeout() * (SILENCE_LIMIT << doublings)
 }
 
 #[derive(PartialEq)]
 enum Stage {
     Opening,
-    /// Waiting since this time for a stream with this header. Chunks of an earlier stream may still arrive.
-    Requested(Duration, Bytes),
+    /// Waiting for a stream with this header. Chunks of an earlier stream may still arrive.
+    Requested(Bytes),
     Receiving,
     Verifying,
 }
@@ -193,14 +205,30 @@ impl Receiver {
     /// Ends a download whose sender has fallen silent. It would otherwise hold up entries for ever.
     pub(super) fn expire(&mut self, cx: &Context) {
         if let State::Downloading(download) = &self.state
-            && matches!(download.stage, Stage::Requested(..) | Stage::Receiving)
+            && matches!(download.stage, Stage::Requested(_) | Stage::Receiving)
             && download.unwritten == 0
             && cx.since(download.last_progress) > download.patience(cx, self.timeouts)
         {
-            cx.mark(Marker::DownloadTimedOut);
-            self.state = READY;
-            self.timeouts = MAX_DOUBLINGS.min(self.timeouts + 1);
+            self.time_out(cx);
         }
+    }
+
+    /// Entries have arrived, so the [parts](Self::is_arriving) before them were not of the stream. A leader that has stopped sending the
+    /// stream resends the entries that this member drops for its sake, and would otherwise keep the download alive for ever.
+    pub(crate) fn entries_arrived(&mut self, cx: &Context, from: NodeId) {
+        if let State::Downloading(download) = &self.state
+            && download.offer.from == from
+            && download.stage == Stage::Receiving
+            && download.is_overdue(cx)
+        {
+            self.time_out(cx);
+        }
+    }
+
+    fn time_out(&mut self, cx: &Context) {
+        cx.mark(Marker::DownloadTimedOut);
+        self.state = READY;
+        self.timeouts = MAX_DOUBLINGS.min(self.timeouts + 1);
     }
 
     /// Ends a download that is not complete. Its file stays, so that the next attempt can resume.
@@ -304,6 +332,7 @@ impl Receiver {
             offer,
             stage: Stage::Opening,
             unwritten: 0,
+            advanced_at: cx.now,
             last_progress: cx.now,
             longest_pause: Duration::ZERO,
         });
@@ -330,10 +359,9 @@ impl Receiver {
 
     /// A part of a packet has arrived. It may belong to entries, so it must not keep a request alive for ever that the sender has dropped.
     pub(crate) fn is_arriving(&mut self, cx: &Context, from: NodeId) {
-        let patience = cx.election_timeout() * (SILENCE_LIMIT << MAX_DOUBLINGS);
         let is_ignored = matches!(
-            self.state,
-            State::Downloading(Download { stage: Stage::Requested(at, _), .. }) if cx.since(at) > patience
+            &self.state,
+            State::Downloading(it @ Download { stage: Stage::Requested(_), .. }) if it.is_overdue(cx)
         );
         if !is_ignored {
             self.progress(cx, from);
@@ -341,11 +369,15 @@ impl Receiver {
     }
 
     pub(crate) fn stream_began(&mut self, cx: &Context, from: NodeId, header: &Bytes) {
-        match self.progress(cx, from).map(|download| &mut download.stage) {
+        let Some(download) = self.progress(cx, from) else {
+            return;
+        };
+        match &download.stage {
             // The new stream replaces the one that was being received.
-            Some(Stage::Receiving) => self.abandon(),
-            Some(stage) if matches!(&*stage, Stage::Requested(_, it) if it == header) => {
-                *stage = Stage::Receiving
+            Stage::Receiving => self.abandon(),
+            Stage::Requested(requested) if requested == header => {
+                download.stage = Stage::Receiving;
+                download.advanced_at = cx.now;
             }
             _ => {}
         }
@@ -391,13 +423,14 @@ impl Receiver {
             _ => return,
         };
         let Offer { from, position, .. } = download.offer;
+        download.advanced_at = cx.now;
         download.last_progress = cx.now;
         match result {
             Ok(Received::Opened { offset }) => {
                 if offset > 0 {
                     cx.mark(Marker::DownloadResumed);
                 }
-                download.stage = Stage::Requested(cx.now, bulk_header(position, offset));
+                download.stage = Stage::Requested(bulk_header(position, offset));
                 links.send_note(cx, from, Note::SendSnapshot { position, offset });
             }
             Ok(Received::Appended { bytes }) => {

@@ -95,6 +95,9 @@ impl Replication {
         let bytes = contents.iter().flatten().map(|it| it.len() as u64).sum();
         let largest = contents.iter().flatten().map(|it| it.len()).max();
         self.requests.breaks.progressed(largest.unwrap_or(0));
+        if bytes > 0 {
+            self.snapshots.receiver.entries_arrived(cx, from);
+        }
         self.space.peers.observe_leader(message.leader_commit);
         let mut usage = self.usage(cx);
         if self.applier.awaits_space() && self.applier.backlog() >= cx.settings.limits.backlog {
