@@ -112,6 +112,7 @@ scripts! {
     a_follower_notices_that_its_database_has_used_up_a_known_quota: "database-grows-under-a-quota",
     new_leaders_pile_up_no_more_than_a_smaller_follower_can_store: "new-leaders-and-a-smaller-disk",
     resent_entries_do_not_keep_a_dropped_export_alive: "export-dropped-halfway",
+    a_download_that_hangs_does_not_keep_deleted_data_on_the_leader: "download-that-hangs",
 }
 
 #[test]

@@ -339,6 +339,9 @@ impl Snapshots {
         if self.compaction.has_export_just_failed(cx) {
             self.sender.release_unwanted(|_| true);
         }
+        if let Some(newest) = self.retention.shrunk_snapshot() {
+            self.sender.release_stalled(cx, newest);
+        }
         if let Some(newest) = self.compaction.position() {
             let in_use = || {
                 self.sender

@@ -127,6 +127,11 @@ impl Retention {
         self.release = Some(Release::Demanded);
     }
 
+    /// The last entry of the newest snapshot, if the state had shrunk before it.
+    pub(super) fn shrunk_snapshot(&self) -> Option<LogIndex> {
+        (self.release == Some(Release::Shrunk)).then_some(self.snapshot)
+    }
+
     pub(super) fn emptied(&self) -> LogIndex {
         self.emptied
     }

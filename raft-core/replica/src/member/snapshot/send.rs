@@ -18,12 +18,16 @@ use crate::member::wire::packet::{Channel, Packet};
 
 /// How long a snapshot stays pinned for a follower that is silent.
 const PIN_TIMEOUT: Duration = Duration::from_secs(10);
+/// A transfer has stalled if it has not advanced for that time plus this many election timeouts.
+const STALL_TIMEOUTS: u32 = 20;
 
 #[derive(Default)]
 pub(crate) struct Sender {
     uploads: BTreeMap<NodeId, Upload>,
     /// The members whose latest response showed that they have a log.
     with_log: BTreeSet<NodeId>,
+    /// How many transfers to each member have stalled in a row. Each doubles the limit, because the link may just be slow.
+    stalls: BTreeMap<NodeId, u32>,
     /// Numbers the streams, so that the job results of an abandoned one are ignored.
     attempts: u64,
     /// How many sent snapshots are being verified.
@@ -33,6 +37,8 @@ pub(crate) struct Sender {
 struct Upload {
     position: LogPosition,
     expires: Duration,
+    /// When the follower last asked for it, or was sent a chunk.
+    advanced_at: Duration,
     state: State,
     purpose: Purpose,
 }
@@ -220,6 +226,7 @@ impl Sender {
             Upload {
                 position,
                 expires,
+                advanced_at: cx.now,
                 state,
                 purpose,
             },
@@ -240,6 +247,9 @@ impl Sender {
             let is_installed = progress.is_some_and(|it| {
                 it.mode == SendMode::Stream && it.matched >= upload.position.index
             });
+            if is_installed {
+                self.stalls.remove(id);
+            }
             // Without the entries after it, the follower needs a newer snapshot anyway.
             upload.expires > cx.now && !is_installed && upload.position.index >= base
         });
@@ -289,6 +299,7 @@ impl Sender {
                 _ => continue,
             };
             upload.expires = cx.now + PIN_TIMEOUT;
+            upload.advanced_at = cx.now;
             if !chunk.is_empty() {
                 *offset += chunk.len() as u64;
                 *step = Step::ReadChunk;
@@ -332,9 +343,26 @@ impl Sender {
             .retain(|id, it| !is_doubtful(*id) || matches!(it.state, State::Sending { .. }));
     }
 
+    /// Releases the snapshots before `newest` whose transfer has stalled. A follower whose disk hangs during a download has no entries to
+    /// sync, so it never falls silent.
+    pub(super) fn release_stalled(&mut self, cx: &Context, newest: LogIndex) {
+        let limit = PIN_TIMEOUT + STALL_TIMEOUTS * cx.election_timeout();
+        self.uploads.retain(|id, it| {
+            let stalls = self.stalls.get(id).copied().unwrap_or(0);
+            let has_stalled = it.purpose == Purpose::CatchUp
+                && it.position.index < newest
+                && cx.since(it.advanced_at) > limit.saturating_mul(2u32.saturating_pow(stalls));
+            if has_stalled {
+                self.stalls.insert(*id, stalls + 1);
+            }
+            !has_stalled
+        });
+    }
+
     pub(crate) fn leadership_lost(&mut self) {
         self.uploads
             .retain(|_, it| it.purpose == Purpose::MissingDatabase);
         self.with_log.clear();
+        self.stalls.clear();
     }
 }
