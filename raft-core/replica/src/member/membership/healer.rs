@@ -12,7 +12,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use raft_core::{Change, Event, NodeId};
+use raft_core::{Change, Event, NodeId, SendMode};
 use tracing::{info, warn};
 
 use super::majorities::{self, Role};
@@ -143,7 +143,7 @@ impl Healer {
         let leaving = peers().filter_map(|id| {
             // A new disk is silent while it creates its files. If that takes too long, each further attempt gets twice the time.
             let doublings = self.doublings(id) * u32::from(self.is_unheard(contacts, id));
-            let silence = Some(self.silence(cx, contacts, id) / (1 << doublings));
+            let silence = Some(self.unexplained_silence(cx, contacts, id) / (1 << doublings));
             let silence = silence.filter(|it| *it >= SILENT_TIMEOUTS * cx.election_timeout())?;
             scaling::leave(cx, directory, id, silence)
         });
@@ -321,6 +321,19 @@ impl Healer {
             .into_iter()
             .chain(self.assigned.get(&id).copied());
         cx.since(signs.fold(self.leads_since, Duration::max))
+    }
+
+    /// A live node is silent while it creates its files or installs a snapshot, so the time of those syncs does not count. The leader
+    /// estimates it from its own disk.
+    fn unexplained_silence(&self, cx: &Context, contacts: &Contacts, id: NodeId) -> Duration {
+        let needs_snapshot = cx
+            .progress(id)
+            .is_some_and(|it| it.mode == SendMode::Snapshot);
+        let busy = match needs_snapshot || self.is_unheard(contacts, id) {
+            true => cx.rebuild_timeout(),
+            false => Duration::ZERO,
+        };
+        self.silence(cx, contacts, id).saturating_sub(busy)
     }
 
     /// Whether this leader has assigned a node id to a disk that has sent no message since.

@@ -34,6 +34,8 @@ const FOLLOWER_FACTOR: u32 = 5;
 const MAX_EXTRA_TIMEOUTS: u32 = 12;
 /// One job may make this many syncs, for example if it creates a segment.
 const SYNCS_PER_JOB: u32 = 8;
+/// A node may make this many syncs to replace its files or its log. Setting a directory aside and creating a new one takes about 40.
+const SYNCS_PER_REBUILD: u32 = 64;
 /// A follower takes up to this many syncs to acknowledge entries, except on rare occasions.
 const SYNCS_PER_ACKNOWLEDGEMENT: u32 = 4;
 /// A member's own syncs count up to this many election timeouts, so that earlier hangs do not excuse the next one for long.
@@ -159,6 +161,12 @@ impl Context {
         let timeout = self.election_timeout();
         let usual = self.usual_sync().min(MAX_OWN_SYNC_TIMEOUTS * timeout);
         (SYNCS_PER_JOB * usual).max(MIN_STALL_TIMEOUTS * timeout)
+    }
+
+    /// How long a node with a disk like this one may take to create its files or to install a snapshot.
+    pub(crate) fn rebuild_timeout(&self) -> Duration {
+        let timeout = self.election_timeout();
+        SYNCS_PER_REBUILD * self.steady_sync().min(MAX_OWN_SYNC_TIMEOUTS * timeout)
     }
 
     /// How long a follower has taken to acknowledge its latest entries, or how long it is taking now if that is longer. `None` if it
