@@ -547,3 +547,64 @@ fn a_node_that_creates_its_files_for_longer_than_the_silence_joins_in_the_end() 
     until(&mut hosts, 2 * SILENCE, |it| votes(it, A, D).is_none());
     until(&mut hosts, 10 * SILENCE, |it| is_ready(it, D));
 }
+
+/// The slowest sync with which a cluster must make progress, in election timeouts.
+const SLOW_SYNC: u32 = 4;
+
+/// Makes the disks of these nodes slow, and lets them measure that.
+fn slow_down(hosts: &mut Hosts, nodes: &[NodeId]) {
+    for &node in nodes {
+        hosts.set_sync_time(node, SLOW_SYNC * T..=SLOW_SYNC * T);
+    }
+    for _ in 0..4 {
+        let result = hosts.call(A, &Write::put(0, 10), 100 * SLOW_SYNC * T);
+        result.unwrap().unwrap();
+    }
+}
+
+#[test]
+fn on_slow_disks_a_node_is_not_removed_while_it_creates_its_files() {
+    let mut hosts = five();
+    hosts.crash(D, Crash::Kill);
+    reaches(&mut hosts, 2 * SILENCE, &[A, B, C, E]);
+    slow_down(&mut hosts, &[A, B, C, D, E]);
+    hosts.start(D);
+    until(&mut hosts, 100 * SLOW_SYNC, |it| votes(it, A, D).is_some());
+    until(&mut hosts, 200 * SLOW_SYNC, |it| {
+        votes(it, A, D) != Some(false)
+    });
+    assert_eq!(votes(&hosts, A, D), Some(true));
+}
+
+#[test]
+fn on_slow_disks_a_node_is_not_removed_while_it_installs_a_snapshot() {
+    let mut hosts = five();
+    let changed_at = |it: &Hosts| member(it, A).state().membership().since();
+    let (before, snapshots) = (changed_at(&hosts), hosts.counts(D).snapshots);
+    hosts.partition(&[D]);
+    write(&mut hosts, A);
+    pass(&mut hosts, 5);
+    hosts.admin(A, Admin::Compact);
+    pass(&mut hosts, 5);
+    hosts.partition(&[]);
+    // An installation that deletes several segments takes this long.
+    let installation = 8 * SLOW_SYNC * T;
+    hosts.set_job_time(D, Lane::Log, installation..=installation);
+    slow_down(&mut hosts, &[A, B, C, E]);
+    let goal = member(&hosts, A).state().commit();
+    until(&mut hosts, 200 * SLOW_SYNC, |it| {
+        member(it, D).state().commit() >= goal
+    });
+    assert_eq!(changed_at(&hosts), before, "the membership has changed");
+    assert!(hosts.counts(D).snapshots > snapshots);
+}
+
+#[test]
+fn on_slow_disks_a_stopped_node_is_removed_after_the_given_time() {
+    let mut hosts = five();
+    slow_down(&mut hosts, &[A, B, C, D, E]);
+    pass(&mut hosts, 10 * SLOW_SYNC);
+    let leader = hosts.leader().unwrap();
+    hosts.crash(D, Crash::Kill);
+    until(&mut hosts, SILENCE + 5, |it| votes(it, leader, D).is_none());
+}
