@@ -42,10 +42,11 @@ fn a_killed_leader_is_replaced_and_sigterm_transfers_leadership() {
     nodes.extend([again, second]);
     // Only a follower that has caught up can take over.
     leader(&nodes);
-    let (mut second, _) = take_leader(&mut nodes);
+    let (mut second, term) = take_leader(&mut nodes);
     second.signal(Signal::TERM);
     assert_eq!(second.wait(), Some(0));
-    let lost = second.line(&["event=leadership_lost"]);
+    // A slow disk may have cost it an earlier term.
+    let lost = second.line(&["event=leadership_lost", &format!("term={term} ")]);
     assert!(lost.contains("reason=transfer"), "{lost}");
     assert!(!second.state_dir.join("control.sock").exists());
     let (mut third, last) = take_leader(&mut nodes);
