@@ -21,7 +21,10 @@ use crate::member;
 /// start the others with --auto and empty data directories (or see raft add).
 ///
 /// The other nodes must list this one in --peer, and not in --learners, or they would bootstrap a second cluster without it. An extra node
-/// of --auto-scale need not be listed if it runs before they start. A read replica becomes a voter by this command.
+/// of --auto-scale need not be listed if it runs before they start, and if all of them start. A read replica becomes a voter by this command.
+///
+/// The other members exit for good when they reach this node at its address, even if they are healthy. To rehearse a recovery on a copy,
+/// start the copy with another key.
 ///
 /// If instead all nodes were restored from snapshots of one moment, use --term-only.
 #[derive(Debug, clap::Args)]
@@ -123,6 +126,10 @@ This is node {id} of {cluster}. Its log ends with entry {} of term {}.
 Later entries that only other members have will be lost.
 These members will be removed: {others}
 Stop them if you can: until they reach this node, they could still elect a leader.
+When they reach it, they exit for good, even if they are healthy. If this node
+has a new address, or if they have removed it, both clusters keep running, and
+report each other once they are in contact.
+To rehearse a recovery, use a copy of this directory, and start it with another key.
 ",
         last.index, last.term
     )

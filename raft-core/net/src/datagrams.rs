@@ -229,8 +229,7 @@ impl Datagrams {
             Opened::Probe { from, probe } => (from, Payload::Probe(probe)),
             Opened::Stale { from, .. } => {
                 self.respond_to_stale(now, from, source);
-                self.retire(now, from, source);
-                return None;
+                return self.respond_to_other_cluster(now, from, source);
             }
             Opened::Dropped(reason) => return self.reject(now, reason, source),
         };
@@ -455,6 +454,11 @@ impl Datagrams {
             self.peers.get(*id).is_none_or(|peer| peer.name != *name)
         };
         let new: Vec<NodeId> = peers.iter().filter(is_new).map(|(id, _)| *id).collect();
+        // Anyone with the key can call. That host must not pass for the one at the address that the member now has.
+        let is_replaced = |peer: &Peer| peer.is_caller && new.contains(&peer.id);
+        for id in self.peers.ids(is_replaced) {
+            self.transport.expire_challenges(id);
+        }
         let moved = self.peers.set(peers, self.listen);
         self.transport.set_peers(&self.peers.ids(|_| true));
         for peer in self.peers.iter_mut() {

@@ -27,8 +27,8 @@ pub(crate) use list::Peers;
 const MAX_RESPONSES_PER_SECOND: u32 = 10;
 /// Limits the reports and probe responses sent to each peer, and separately this node's own requests for reports.
 const MAX_REPORTS_PER_SECOND: u32 = 20;
-/// Limits the responses to handshakes of a former cluster, which go to an address that may be forged.
-const MAX_RETIREMENTS_PER_SECOND: u32 = 2;
+/// Limits the responses to handshakes from the other side of a recovery, which go to an address that may be forged.
+const MAX_NEWS_PER_SECOND: u32 = 2;
 const SECOND: Duration = Duration::from_secs(1);
 
 /// A peer, as an endpoint sees it.
@@ -67,9 +67,9 @@ pub struct Peer {
     /// Reassembles the peer's handshake. `None` until the first fragment arrives.
     pub(crate) handshake: Option<Reassembly>,
     pub(crate) recovery: Option<Recovery>,
-    /// Reassembles the handshakes in stale frames, which may come from a former cluster.
+    /// Reassembles the handshakes in stale frames, which may come from the other side of a recovery.
     stale_handshake: Reassembly,
-    retirements: RateLimit,
+    news: RateLimit,
     /// Limits the member's packets (index 0) and handshakes (index 1) while the peer is silent.
     pub(crate) while_silent: [RateLimit; 2],
     responses: RateLimit,
@@ -116,7 +116,7 @@ impl Peer {
             handshake: None,
             recovery: None,
             stale_handshake: Reassembly::default(),
-            retirements: RateLimit::default(),
+            news: RateLimit::default(),
             while_silent: Default::default(),
             responses: RateLimit::default(),
             reports: RateLimit::default(),
@@ -274,12 +274,12 @@ impl Peer {
         self.responses.allows(MAX_RESPONSES_PER_SECOND, SECOND, now)
     }
 
-    /// Adds a fragment from a stale frame. Returns the response if it completes a handshake from a former cluster.
-    pub(crate) fn retirement(&mut self, piece: Piece, now: Duration) -> Option<Bytes> {
+    /// Adds a fragment from a stale frame. Returns the response if it completes a handshake from the other side of a recovery.
+    pub(crate) fn news_of_recovery(&mut self, piece: Piece, now: Duration) -> Option<Bytes> {
         let recovery = self.recovery.as_ref()?;
         let response = recovery.response(self.id, &self.stale_handshake.add(piece)?)?;
-        self.retirements
-            .allows(MAX_RETIREMENTS_PER_SECOND, SECOND, now)
+        self.news
+            .allows(MAX_NEWS_PER_SECOND, SECOND, now)
             .then_some(response)
     }
 
@@ -294,10 +294,13 @@ impl Peer {
             return false;
         }
         self.name = name.clone();
-        self.is_caller = false;
         self.search = AddressSearch::default();
         self.is_unresolved = false;
         let before = self.address;
+        // A caller must not pass for the host with this name while that is unresolved.
+        if replace(&mut self.is_caller, false) {
+            self.set_route(None, Detour::None);
+        }
         if let PeerAddress::Address(address) = name {
             self.set_route(reachable_as(*address, listen), Detour::None);
         }

@@ -9,9 +9,11 @@ use std::net::SocketAddr;
 use std::time::Duration;
 
 use raft_core::NodeId;
+use raft_replica::member::LinkEvent;
 
 use super::Datagrams;
 use crate::address::reachable_as;
+use crate::io::Event;
 use crate::transport::Piece;
 
 impl Datagrams {
@@ -51,18 +53,21 @@ impl Datagrams {
         }
     }
 
-    /// Makes the sender of the latest stale frame exit if it belongs to a former cluster.
-    pub(super) fn retire(&mut self, now: Duration, from: NodeId, source: SocketAddr) {
-        if let Some(piece) = self.transport.take_stale_piece()
-            && let Some(peer) = self.peers.get_mut(from)
-            && let Some(response) = peer.retirement(piece, now)
-        {
-            for piece in Piece::split(&response) {
-                _ = self.transport.seal_to_stranger(from, piece);
-                let datagram = self.transport.take_encoded(take(&mut self.spare));
-                self.queue(source, datagram);
-            }
+    /// Responds to the sender of the latest stale frame if it belongs to a former cluster, or to one that was recovered from ours.
+    pub(super) fn respond_to_other_cluster(
+        &mut self,
+        now: Duration,
+        from: NodeId,
+        source: SocketAddr,
+    ) -> Option<Event> {
+        let piece = self.transport.take_stale_piece()?;
+        let response = self.peers.get_mut(from)?.news_of_recovery(piece, now)?;
+        for piece in Piece::split(&response) {
+            _ = self.transport.seal_to_stranger(from, piece);
+            let datagram = self.transport.take_encoded(take(&mut self.spare));
+            self.queue(source, datagram);
         }
+        Some(Event::link(from, LinkEvent::OtherCluster))
     }
 
     fn send_trial(&mut self, now: Duration, to: NodeId, address: SocketAddr, is_response: bool) {

@@ -136,6 +136,13 @@ impl DiskIdentity {
             .filter(|_| self.is_initial_disk(id))
     }
 
+    /// The node on which the cluster was last recovered. `None` also if a short handshake has left it out.
+    pub(crate) fn survivor(&self) -> Option<NodeId> {
+        let mut disks = self.bootstrap.0.iter();
+        let (id, _) = disks.find(|(_, rank)| rank.disk != DiskId::NONE)?;
+        (!self.former_cluster_ids.is_empty()).then_some(*id)
+    }
+
     /// The same directory under a new disk id, with files that must not be used.
     pub(crate) fn lost(&self, random: u64) -> DiskIdentity {
         DiskIdentity {

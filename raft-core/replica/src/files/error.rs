@@ -72,15 +72,17 @@ pub enum StoreError {
     Unfit(PathBuf, NodeId, &'static str),
     /// The cluster was recovered on another host.
     #[error(
-        "{0}: the cluster was recovered without this node, whose files may hold writes that the cluster does not have; move the \
-             directory away, and start the node with an empty one"
+        "{0}: the cluster was recovered without this node, whose files may hold writes that the recovered cluster does not have; if \
+         the recovery was intended, move the directory and any database away, and start the node without them; if it was a mistake, \
+         that would lose these writes: stop the nodes of both clusters, and run raft_driver_mio::recover on the node of this cluster \
+         that has the longest log"
     )]
     Retired(PathBuf),
     /// The cluster has replaced entries that this node has committed, because another node ran from an old copy of its directory.
     #[error(
         "{0}: the cluster has lost writes that it had acknowledged, and this directory may hold the only copy; to continue with \
-         these writes, stop all nodes and run raft_driver_mio::recover here; to continue without them, move the directory away, and start the \
-         node with an empty one"
+         these writes, stop all nodes and run raft_driver_mio::recover here; to continue without them, move the directory and any \
+         database away, and start the node again"
     )]
     Diverged(PathBuf),
     /// The state file has this version, which this release does not support.

@@ -86,6 +86,25 @@ fn a_call_does_not_change_the_address_of_a_configured_peer() {
 }
 
 #[test]
+fn a_caller_is_not_heard_once_the_member_has_another_address_for_its_id() {
+    for other in [
+        address(NodeId(8)).to_string(),
+        "absent.example:7400".to_owned(),
+    ] {
+        let mut pair = unknown_caller();
+        pair.pass(T * 2);
+        name_caller(&mut pair, address(A), false);
+        pair.pass(T / 10);
+        pair.assert_carries(b"heard");
+        let (datagrams, moved) = (&mut pair.b.endpoint.datagrams, pair.now);
+        datagrams.set_peers(moved, &[(A, other.parse().unwrap())], |_| {});
+        pair.pass(T * 4);
+        let peer = pair.b.endpoint.peers().next().unwrap();
+        assert!(peer.last_received <= Some(moved), "{other}");
+    }
+}
+
+#[test]
 fn a_call_needs_the_key_the_same_initial_members_and_a_unicast_address() {
     let mut pair = unknown_caller();
     let (mut thief, mut foreign) = (settings(A, &[B]), settings(A, &[B]));

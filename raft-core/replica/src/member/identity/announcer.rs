@@ -61,6 +61,7 @@ impl Announcer {
         directory: &Directory,
         history: impl Fn(&Context, NodeId) -> History,
         process: impl Fn(&Context) -> Process,
+        may_join: impl Fn(&Context, NodeId) -> bool,
     ) -> Option<Duration> {
         cx.handshakes
             .retain(|id, _| directory.of_peer(*id).is_some());
@@ -89,6 +90,7 @@ impl Announcer {
                 || self.awaited_peers.contains(&peer.id);
             if broadcasts || wants_response || self.waiting_peers.contains(&peer.id) {
                 let handshake = Handshake {
+                    asks_to_join: local.asks_to_join() && may_join(cx, peer.id),
                     wants_response,
                     history: Some(history(cx, peer.id)),
                     process: Some(process(cx)),
@@ -121,7 +123,7 @@ fn handshake_for(
     Handshake {
         disk_identity: local.disk_identity.clone(),
         configured_ids: configured_ids(&cx.settings),
-        asks_to_join: local.asks_to_join(),
+        asks_to_join: false,
         wants_response: false,
         echo: theirs.map_or(DiskId::NONE, |it| it.disk_identity.disk_id()),
         leader: cx.known_leader().map(|id| (id, address(id))),

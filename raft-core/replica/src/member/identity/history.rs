@@ -92,7 +92,11 @@ impl Admission {
             cannot_export,
         };
         let local = local_node(cx, &self.disk_identity);
-        self.announcer.send(cx, &local, directory, history, process)
+        let mut announcer = std::mem::take(&mut self.announcer);
+        let may_join = |cx: &Context, peer| self.may_join(cx, peer);
+        let due = announcer.send(cx, &local, directory, history, process, may_join);
+        self.announcer = announcer;
+        due
     }
 
     /// Tells the peers and the next process that this one stops in order. The handshake is sent twice, because no retry can follow.

@@ -41,6 +41,7 @@
 //!    may hold the only copy of acknowledged writes.
 //! 8. The core sees no message of a process whose handshake this member has not checked. Only 0.1.0, which sends none, is exempt.
 //! 9. A process at an unconfigured address takes part only if it [succeeds](moves) one that has stopped in order.
+//! 10. A member stops for a [recovered cluster](successors) only if that responds at the address of one of its current members.
 //!
 //! An old copy has the right disk id, so these rules do not stop it. [`rollback`] and [`restart`] detect most old copies, and
 //! [`divergence`] limits the damage of the others. `docs/healing.md` in raft-core lists what remains undetected.
@@ -55,6 +56,7 @@ mod reset;
 mod restart;
 pub(super) mod rollback;
 mod rules;
+mod successors;
 pub(super) mod survivors;
 #[cfg(test)]
 mod tests;
@@ -298,13 +300,22 @@ impl Admission {
         {
             return None;
         }
+        let theirs = &handshake.disk_identity;
         let decision = self
             .compare_histories(cx, from, &handshake)
-            .or_else(|| local_node(cx, &self.disk_identity).on_handshake(from, &handshake));
+            .or_else(|| local_node(cx, &self.disk_identity).on_handshake(from, &handshake))
+            .map(|decision| match decision {
+                Decision::Retired
+                    if route == Route::Detour
+                        || !successors::ends_this_cluster(cx, directory, from, theirs) =>
+                {
+                    Decision::ForeignPeer
+                }
+                decision => decision,
+            });
         if self.disk_identity.status == DiskStatus::Empty {
             self.survivors.received(from, &handshake);
         }
-        let theirs = &handshake.disk_identity;
         let is_foreign = decision == Some(Decision::ForeignPeer);
         self.warnings.peer_checked(cx, from, is_foreign);
         if theirs.is_admitted() {
@@ -327,7 +338,20 @@ impl Admission {
             cx.gate.expect(from, theirs.incarnation);
         }
         self.announcer.received(cx, from, handshake);
-        self.carry_out(cx, state_writer, directory, decision?)
+        let decision = decision.filter(|it| !it.joins(cx.id) || self.may_join(cx, from))?;
+        self.carry_out(cx, state_writer, directory, decision)
+    }
+
+    /// Whether this node may join the cluster of a peer, judging by its latest handshake.
+    fn may_join(&self, cx: &Context, peer: NodeId) -> bool {
+        cx.handshakes.get(&peer).is_some_and(|(handshake, _)| {
+            successors::may_join(cx, &self.disk_identity, &handshake.disk_identity)
+        })
+    }
+
+    /// A node of a former or a recovered cluster runs at another address than the one that this member has for its id.
+    pub(crate) fn stranger_heard(&mut self, cx: &Context, id: NodeId) {
+        self.warnings.stranger_heard(cx, id);
     }
 
     /// Takes the next step. Do not call it while the state file is being written: a handshake must report only durable state.

@@ -43,14 +43,21 @@ pub(super) enum Decision {
     Outranked { attempt: u32 },
     /// This directory must never vote again.
     GiveUpDisk(Unfit),
-    /// The cluster was recovered without this member.
+    /// The sender's cluster was recovered from that of this member, without it.
     Retired,
     /// The cluster has replaced entries that this member has committed.
     Diverged,
     /// An operator has removed this member.
     Removed,
-    /// The sender belongs to a cluster that was bootstrapped separately.
+    /// The sender belongs to a second cluster.
     ForeignPeer,
+}
+
+impl Decision {
+    /// Whether this makes the node a member of a running cluster, as opposed to an initial member of a new one.
+    pub(super) fn joins(&self, id: NodeId) -> bool {
+        matches!(self, Decision::CreateLog(it) if !it.is_initial_disk(id))
+    }
 }
 
 /// Why a directory must never vote again.

@@ -370,7 +370,6 @@ fn only_a_node_of_a_former_cluster_gets_the_news_of_a_recovery() {
         .into();
         disk
     };
-    assert_eq!(Recovery::of(survivor, &disk(1)), None);
     let recovered = disk(1).recovered(survivor, &[other], 6);
     let recovery = Recovery::of(survivor, &recovered).unwrap();
     let response = |to: &DiskIdentity| recovery.response(other, &handshake(to).encode());
@@ -387,6 +386,22 @@ fn only_a_node_of_a_former_cluster_gets_the_news_of_a_recovery() {
     assert_eq!(
         former.local().on_handshake(survivor, &news),
         Some(Decision::Retired)
+    );
+    assert_eq!(news.disk_identity.survivor(), Some(survivor));
+
+    // The response in the other direction stops nobody.
+    let recovery = Recovery::of(other, &former.disk_identity).unwrap();
+    let response = |to: &DiskIdentity| recovery.response(survivor, &handshake(to).encode());
+    assert_eq!(response(&disk(1)), None);
+    let news = Handshake::decode(&response(&recovered).unwrap()).unwrap();
+    let successor = Disk {
+        id: survivor,
+        disk_identity: recovered,
+        ..former
+    };
+    assert_eq!(
+        successor.local().on_handshake(other, &news),
+        Some(Decision::ForeignPeer)
     );
 }
 

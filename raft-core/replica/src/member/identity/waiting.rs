@@ -9,6 +9,7 @@ use tracing::{info, warn};
 
 use super::announcer::HANDSHAKE_TIMEOUTS;
 use super::rules::may_belong_to;
+use super::successors;
 use super::survivors::Survivors;
 use crate::files::disk_identity::{DiskIdentity, DiskStatus};
 use crate::member::context::Context;
@@ -17,7 +18,8 @@ use crate::member::membership::scaling;
 use crate::member::wire::handshake::{Handshake, Obstacle, Scaling, configured_ids, is_majority};
 use crate::member::wire::incarnations::{Leaving, Origin};
 
-const CHOOSE_CLUSTER: &str = "choose the cluster whose data you want to keep, and empty the data directories of the other one";
+const CHOOSE_CLUSTER: &str = "stop the nodes of the cluster that your clients should not use, and keep their files, because each \
+    cluster may hold writes that the other does not have. Give a rehearsal another key";
 
 /// For how many election timeouts the status names a node of another cluster. One that is on no list is heard only through its calls.
 const FOREIGN_TIMEOUTS: u32 = 20;
@@ -25,6 +27,8 @@ const FOREIGN_TIMEOUTS: u32 = 20;
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum Reason {
     ForeignPeer(NodeId),
+    /// The listed nodes do not [vouch](super::successors::may_join) for the recovered cluster of this node.
+    UnconfirmedRecovery(NodeId),
     CatchingUp,
     Rejoining,
     Joining,
@@ -45,7 +49,9 @@ pub(super) enum Reason {
 impl fmt::Display for Reason {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Reason::ForeignPeer(id) => write!(f, "node {id} belongs to a separately bootstrapped cluster: {CHOOSE_CLUSTER}"),
+            Reason::ForeignPeer(id) => write!(f, "node {id} belongs to a separately bootstrapped or recovered cluster: {CHOOSE_CLUSTER}"),
+            Reason::UnconfirmedRecovery(id) => write!(f, "node {id} belongs to a recovered cluster, which may be a rehearsal: to join it, \
+                 list that node in Settings::peers, and stop the nodes of the former cluster. Otherwise stop that node"),
             Reason::CatchingUp => f.write_str("this node is receiving the log, and will vote when it has caught up unless it is a read replica"),
             Reason::Rejoining => f.write_str("this node has asked to rejoin, and will be admitted when its previous disk has been silent \
                  for long enough, if this disk has space for the state"),
@@ -109,6 +115,12 @@ pub(super) fn reason(
     let obstacle = best.and_then(|it| it.obstacle).map(Reason::CannotJoin);
     if own.is_admitted() {
         return is_catching_up(cx, own, directory).then(|| obstacle.unwrap_or(Reason::CatchingUp));
+    }
+    let is_unconfirmed = |it: &Handshake| {
+        it.disk_identity.is_admitted() && !successors::may_join(cx, own, &it.disk_identity)
+    };
+    if let Some(id) = find(&is_unconfirmed) {
+        return Some(Reason::UnconfirmedRecovery(id));
     }
     let is_replica = cx.settings.learners.contains(&cx.id);
     if find(&|it| it.leader.is_some()).is_some() {
@@ -183,6 +195,8 @@ fn is_catching_up(cx: &Context, own: &DiskIdentity, directory: &Directory) -> bo
 pub(super) struct Warnings {
     /// The nodes of other clusters, and when each was last heard.
     foreign_peers: BTreeMap<NodeId, Duration>,
+    /// The latest such node that runs beside the peer with the same id, whose handshakes must not end the report.
+    stranger: Option<(NodeId, Duration)>,
     has_short_peer_list: bool,
     reason: Option<Reason>,
     /// When to log the reason. Most waits end before that. `None` once it is logged.
@@ -193,10 +207,20 @@ fn is_remembered(cx: &Context, heard: Duration) -> bool {
     cx.since(heard) <= FOREIGN_TIMEOUTS * cx.election_timeout()
 }
 
+fn warn_of_second_cluster(cx: &Context, peer: NodeId) {
+    warn!(
+        event = "other_founding",
+        node = cx.id.0,
+        peer = peer.0,
+        remedy = CHOOSE_CLUSTER
+    );
+}
+
 impl Warnings {
     pub(super) fn foreign_peer(&self, cx: &Context) -> Option<NodeId> {
-        let mut peers = self.foreign_peers.iter();
-        peers.find_map(|(id, at)| is_remembered(cx, *at).then_some(*id))
+        let peers = self.foreign_peers.iter().map(|(id, at)| (*id, *at));
+        let mut heard = peers.chain(self.stranger);
+        heard.find_map(|(id, at)| is_remembered(cx, at).then_some(id))
     }
 
     /// The same, or one that a peer has heard, so that it does not matter which member the operator asks.
@@ -213,12 +237,14 @@ impl Warnings {
         if !is_foreign {
             self.foreign_peers.remove(&peer);
         } else if self.foreign_peers.insert(peer, cx.now).is_none() {
-            warn!(
-                event = "other_founding",
-                node = cx.id.0,
-                peer = peer.0,
-                remedy = CHOOSE_CLUSTER
-            );
+            warn_of_second_cluster(cx, peer);
+        }
+    }
+
+    pub(super) fn stranger_heard(&mut self, cx: &Context, id: NodeId) {
+        let previous = self.stranger.replace((id, cx.now));
+        if !previous.is_some_and(|(_, at)| is_remembered(cx, at)) {
+            warn_of_second_cluster(cx, id);
         }
     }
 

@@ -43,6 +43,17 @@ impl Member {
                     self.receive_handshake(peer, Route::Detour, &bytes);
                 }
             }
+            (
+                Input::Link {
+                    peer,
+                    event: LinkEvent::OtherCluster,
+                },
+                _,
+            ) => {
+                if let Some(log) = &mut self.log {
+                    log.admission.stranger_heard(cx, peer);
+                }
+            }
             (Input::Done(Done(finished)), _) => return self.route_job_result(finished),
             (Input::Admin(token, admin), _) => self.execute(token, admin),
             (_, None) => {}

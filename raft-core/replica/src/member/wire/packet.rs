@@ -150,8 +150,8 @@ pub struct Peer {
     /// Whether it has just restarted in order, so that its name may still resolve to its former host. Only then may a transport reach it
     /// anywhere else, and must report its handshakes as [`LinkEvent::Detoured`]. A transport may ignore this.
     pub may_move: bool,
-    /// If the cluster was recovered, a former host of this node may still run at another address. A transport that drops the handshakes
-    /// from there should respond to them with this.
+    /// After a recovery, a host of the other cluster may run under this node id at another address. A transport that drops the
+    /// handshakes from there should respond to them with this, and report [`LinkEvent::OtherCluster`].
     pub recovery: Option<Recovery>,
 }
 
@@ -175,4 +175,7 @@ pub enum LinkEvent {
     Called(Option<String>),
     /// The content of a [`Packet::Hello`] from a peer that [may move](Peer::may_move), and is not at its address.
     Detoured(Bytes),
+    /// The transport has sent a [`Recovery::response`] to another host with this peer's id. The event is optional, and serves only the
+    /// [status](crate::member::LogStatus::other_cluster).
+    OtherCluster,
 }

@@ -1,7 +1,8 @@
-//! Tells a node of a former cluster that the cluster was recovered without it, wherever that node is.
+//! Lets a recovered cluster and its former cluster learn of each other, wherever their nodes are.
 //!
-//! Its node id usually belongs to a new host by then, so the transport never sends to it, and none of its frames is fresh. Without a
-//! response, a majority of such nodes would lead beside the recovered cluster for ever.
+//! The node id of a former node usually belongs to a new host, so the transport never sends to it, and none of its frames is fresh. Without
+//! a response, a majority of such nodes would lead beside the recovered cluster for ever. A survivor that has moved is a stranger to the
+//! former cluster in the same way. It stops nobody, but both clusters must report the other.
 
 use std::sync::Arc;
 
@@ -9,31 +10,37 @@ use bytes::Bytes;
 use raft_core::NodeId;
 
 use super::handshake::Handshake;
-use crate::files::disk_identity::{BootstrapRecord, DiskId, DiskIdentity, DiskStatus};
+use crate::files::disk_identity::{DiskId, DiskIdentity, DiskStatus};
 
-/// What a transport needs to stop the nodes of a cluster that was [recovered](crate::member::recover).
+/// What a transport needs to respond to a node on the other side of a [recovery](crate::member::recover).
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Recovery(Arc<(NodeId, DiskIdentity)>);
 
 impl Recovery {
-    /// `None` unless this disk is a member of a recovered cluster.
+    /// `None` unless this disk is a member of a cluster that has its id.
     pub(crate) fn of(id: NodeId, own: &DiskIdentity) -> Option<Recovery> {
-        (own.is_admitted() && !own.former_cluster_ids.is_empty())
+        (own.is_admitted() && own.cluster_id.is_some())
             .then(|| Recovery(Arc::new((id, own.clone()))))
     }
 
-    /// If this content of a [`Packet::Hello`](crate::member::Packet::Hello) comes from a former cluster, returns the content of one that
-    /// makes its sender exit. It is no longer than the request. The request may be a replay from any address, so limit the rate.
+    /// If this content of a [`Packet::Hello`](crate::member::Packet::Hello) comes from a former cluster, or from one that was
+    /// recovered from this cluster, returns the content of one that tells its sender so. It is no longer than the request. The request may be a replay from any address, so limit the rate.
     pub fn response(&self, from: NodeId, handshake: &[u8]) -> Option<Bytes> {
         let ((id, own), theirs) = (&*self.0, Handshake::decode(handshake)?.disk_identity);
-        if theirs.status == DiskStatus::Empty || !supersedes((*id, own), (from, &theirs), false) {
+        let is_former = supersedes((*id, own), (from, &theirs), false);
+        let is_successor = supersedes((from, &theirs), (*id, own), false);
+        if theirs.status == DiskStatus::Empty || !is_former && !is_successor {
             return None;
         }
+        let mut bootstrap = own.bootstrap.clone();
+        bootstrap.0.retain(|id, _| Some(*id) == own.survivor());
         // All releases with handshakes understand this.
         let response = Handshake {
             disk_identity: DiskIdentity {
-                bootstrap: BootstrapRecord::default(),
-                former_cluster_ids: vec![theirs.effective_cluster_id()],
+                bootstrap,
+                former_cluster_ids: Vec::from_iter(
+                    is_former.then(|| theirs.effective_cluster_id()),
+                ),
                 ..own.clone()
             },
             configured_ids: None,

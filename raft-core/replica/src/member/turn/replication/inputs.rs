@@ -178,8 +178,8 @@ impl Replication {
             LinkEvent::Receiving => self.snapshots.receiver.is_arriving(cx, peer),
             LinkEvent::Blocked(cause) => self.health.set_blocked(peer, cause),
             LinkEvent::Called(address) => self.directory.called(peer, address),
-            // It is routed like a packet.
-            LinkEvent::Detoured(_) => {}
+            // These are routed like handshakes.
+            LinkEvent::Detoured(_) | LinkEvent::OtherCluster => {}
         }
     }
 

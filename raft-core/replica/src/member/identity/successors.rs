@@ -1,0 +1,59 @@
+//! Decides how far a node believes a cluster that was recovered from another one.
+//!
+//! After a real disaster, the nodes of the former cluster must stop, and empty nodes must join the recovered one. But a rehearsal on a
+//! copy of a disk looks the same: it has the key, and its log has the addresses of the real members. So a *successor* gets its authority
+//! only from the addresses and the membership that the receiver itself holds. Any other successor is reported as a second cluster.
+
+use raft_core::NodeId;
+
+use super::announcer::HANDSHAKE_TIMEOUTS;
+use crate::files::disk_identity::{DiskIdentity, DiskStatus};
+use crate::member::context::Context;
+use crate::member::directory::Directory;
+use crate::member::wire::handshake::configured_ids;
+
+/// Whether the handshake of a successor, which has not come through a detour, is evidence that this node's cluster has ended.
+///
+/// The transport delivers a handshake only if it echoes a challenge that was sent to the peer's address. So that address must not be a
+/// hint, which any caller can supply. The survivor must be a member too, because the disk of a removed node can be recovered, and can
+/// then admit an empty node at the address of a member.
+pub(super) fn ends_this_cluster(
+    cx: &Context,
+    directory: &Directory,
+    from: NodeId,
+    theirs: &DiskIdentity,
+) -> bool {
+    let state = cx.state();
+    // While an addition is not committed, a handshake from the address of a caller may still be waiting in the inbox.
+    let committed = state.members_at(state.commit());
+    let is_member =
+        |id| cx.votes(id).is_some() && committed.is_some_and(|it| it.slot_of(id).is_some());
+    let has_address = cx.settings.peers.contains_key(&from) || directory.stored(from).is_some();
+    has_address && is_member(from) && theirs.survivor().is_none_or(is_member)
+}
+
+/// Whether a self-healing node that belongs to no cluster may join that of `theirs`.
+///
+/// A rehearsal has a vacant place for every other member, and would admit a wiped one sooner than its own cluster does. That node would
+/// then stop its former peers from a member's address. So the listed nodes must vouch for a recovered cluster: one of them is in it, or
+/// all of them are empty, as for a bootstrap.
+pub(super) fn may_join(cx: &Context, own: &DiskIdentity, theirs: &DiskIdentity) -> bool {
+    let is_open = own.cluster_id.is_none() && !theirs.former_cluster_ids.is_empty();
+    let Some(voters) = configured_ids(&cx.settings).filter(|_| is_open) else {
+        return true;
+    };
+    let heard = |id: &NodeId| {
+        let (handshake, at) = cx.handshakes.get(id)?;
+        let is_recent = cx.since(*at) <= 2 * HANDSHAKE_TIMEOUTS * cx.election_timeout();
+        is_recent.then_some(&handshake.disk_identity)
+    };
+    let listed = cx.settings.peers.keys().filter_map(heard);
+    let mut clusters = listed.filter_map(|it| it.cluster_id.filter(|_| it.is_admitted()));
+    let is_contested = clusters
+        .clone()
+        .any(|id| theirs.former_cluster_ids.contains(&id));
+    let is_empty =
+        |id: &NodeId| *id == cx.id || heard(id).is_some_and(|it| it.status == DiskStatus::Empty);
+    !is_contested
+        && (clusters.any(|id| Some(id) == theirs.cluster_id) || voters.iter().all(is_empty))
+}
