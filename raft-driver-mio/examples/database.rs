@@ -147,6 +147,13 @@ impl Database for Visits {
         })
     }
 
+    fn holds_data(&self) -> io::Result<Option<bool>> {
+        attempt(|| {
+            let visits = self.database.begin_read()?.open_table(VISITS)?;
+            Ok(Some(visits.first()?.is_some()))
+        })
+    }
+
     fn pin_fingerprint(&self) -> io::Result<Option<Fingerprinter>> {
         let visits = attempt(|| Ok(self.database.begin_read()?.open_table(VISITS)?))?;
         Ok(Some(Box::new(move || {

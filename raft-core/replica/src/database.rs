@@ -85,6 +85,15 @@ pub trait Database {
         Ok(None)
     }
 
+    /// Whether the database holds any data, not counting the progress and a schema that every new database gets. `None` means unknown.
+    ///
+    /// A node that joins a cluster overwrites its database. It asks this at its start if the database has applied no entry, and stops
+    /// instead if the result is `Some(true)`. That protects an existing database which was given to only one node. A new database must not
+    /// return `Some(true)`, and neither should the remains of an interrupted [`import`](Database::import).
+    fn holds_data(&self) -> io::Result<Option<bool>> {
+        Ok(None)
+    }
+
     /// By how many bytes the database can grow, if it is under a quota or not on the file system of the member's data directory. This is
     /// called after each batch.
     fn free_space(&self) -> Option<u64> {
@@ -175,6 +184,10 @@ impl<D: Database> Storage for OnDisk<D> {
 
     fn pin_fingerprint(&self) -> io::Result<Option<Fingerprinter>> {
         self.0.pin_fingerprint()
+    }
+
+    fn holds_data(&self) -> io::Result<Option<bool>> {
+        self.0.holds_data()
     }
 
     fn database(&self) -> Option<&dyn Transactions<D::Command, D::Answer>> {

@@ -86,6 +86,10 @@ impl fmt::Debug for Refusal {
     }
 }
 
+/// The remedy for initial states that differ. The member that stops is not necessarily the one that is wrong.
+pub(crate) const CHOOSE_INITIAL_STATE: &str = "if this member has the state that you want, stop all members, give each a copy of it, \
+    and bootstrap the cluster again with new data directories; if not, move its data directory and any database away, and let it join";
+
 /// Why a committed entry cannot be applied. The replica stops, because skipping the entry would make it diverge.
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
 #[non_exhaustive]
@@ -128,7 +132,7 @@ pub enum ApplyError {
     },
     /// This replica's initial state differs from the one that the cluster was bootstrapped with. No command has run on this replica.
     #[error(
-        "the initial state of this member differs from that of member {member}, on which the log is based: bootstrap the cluster again with equal states, or replace this member with a new node that joins"
+        "the initial state of this member differs from that of member {member}, on which the log is based: {CHOOSE_INITIAL_STATE}"
     )]
     FoundersDiffer {
         /// The initial member whose state the log is based on.

@@ -24,6 +24,13 @@ const SESSION_TIMEOUT: Duration = Duration::from_secs(3_600);
 /// The maximum number of sessions. Beyond it, a new session evicts the least recently used one.
 const MAX_SESSIONS: usize = 10_000;
 
+/// What ties saved progress to its data directory and to its cluster.
+#[derive(Clone, Copy, Debug, Default)]
+pub(crate) struct Owner {
+    pub(crate) disk: Option<u64>,
+    pub(crate) cluster: Option<u64>,
+}
+
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(crate) struct Progress<A> {
     pub(crate) applied: LogPosition,
@@ -43,6 +50,9 @@ pub(crate) struct Progress<A> {
     /// not save it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) disk: Option<u64>,
+    /// The id of the cluster whose entries the state has applied. It too appears only in saved progress. Releases before 0.1.4 drop it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) cluster: Option<u64>,
     /// The last entry that a database includes, with or without a request. It too never appears in an image.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) through: Option<LogPosition>,
@@ -85,9 +95,17 @@ impl<A: Serialize + for<'a> Deserialize<'a>> Progress<A> {
             founded: None,
             least_term: None,
             disk: None,
+            cluster: None,
             through: None,
             changed: None,
             parts: BTreeMap::new(),
+        }
+    }
+
+    pub(crate) fn take_owner(&mut self) -> Owner {
+        Owner {
+            disk: self.disk.take(),
+            cluster: self.cluster.take(),
         }
     }
 

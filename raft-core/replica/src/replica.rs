@@ -16,7 +16,7 @@ use crate::encoding::encode;
 use crate::error::ApplyError;
 use crate::fencing::term_after_loss;
 use crate::image::{ChunkReader, ChunkWriter};
-use crate::progress::Progress;
+use crate::progress::{Owner, Progress};
 use crate::request::{InitialState, Request};
 use crate::storage::{Storage, WriteImage};
 
@@ -31,8 +31,8 @@ pub struct Replica<S: StateMachine> {
     state: S,
     stopped: Option<ApplyError>,
     durability: Durability,
-    /// The disk id that is stored with the saved progress.
-    disk: Option<u64>,
+    /// What is stored with the saved progress.
+    owner: Owner,
     /// The last entry that a database has committed, with or without a request.
     through: LogPosition,
     /// The most bytes of a session that a database gets in one record.
@@ -71,7 +71,7 @@ impl<S: Storage> Replica<S> {
             ));
         }
         let mut replica = Replica {
-            disk: progress.disk.take(),
+            owner: progress.take_owner(),
             progress,
             state,
             stopped: None,
@@ -126,7 +126,8 @@ impl<S: Storage> Replica<S> {
     fn check_unused(&self) -> io::Result<()> {
         if self.is_used() {
             return Err(io::Error::other(
-                "the state machine has already applied entries of another log: remove its saved progress",
+                "the state machine has already applied entries of another log: restart it with its data directory, or take a backup \
+                 of it with `salvage`, and bootstrap the new cluster from that",
             ));
         }
         Ok(())
@@ -152,12 +153,27 @@ impl<S: Storage> Replica<S> {
     }
 
     pub(crate) fn disk(&self) -> Option<u64> {
-        self.disk
+        self.owner.disk
+    }
+
+    pub(crate) fn cluster(&self) -> Option<u64> {
+        self.owner.cluster
+    }
+
+    /// Sets the cluster id that future saves store with the progress, unless the state is not that of this member.
+    pub(crate) fn set_cluster(&mut self, cluster: Option<u64>) {
+        if self.has_contents() {
+            self.owner.cluster = cluster.or(self.owner.cluster);
+        }
+    }
+
+    pub(crate) fn has_saved_progress(&self) -> bool {
+        matches!(self.durability, Durability::Saved | Durability::Unsaved)
     }
 
     /// Sets the disk id that future saves store with the progress.
     pub(crate) fn set_disk(&mut self, disk: Option<u64>) {
-        self.disk = disk;
+        self.owner.disk = disk;
     }
 
     /// Discards the progress, so that the next image replaces the state regardless of how many entries it had applied.
@@ -167,6 +183,7 @@ impl<S: Storage> Replica<S> {
             ..Progress::new()
         };
         self.through = LogPosition::default();
+        self.owner.cluster = None;
         if self.durability != Durability::InMemory {
             self.durability = Durability::Foreign;
         }
@@ -297,15 +314,13 @@ impl<S: Storage> Replica<S> {
             return self.sync();
         }
         let mut chunks = ChunkReader::new(image)?;
-        let progress = Progress::read::<S>(&mut chunks)?;
+        let mut progress = Progress::read::<S>(&mut chunks)?;
         match S::images() {
             Some(images) => self.state = (images.read)(&mut chunks)?,
             None => self.state.restore(&mut chunks)?,
         }
-        self.progress = Progress {
-            disk: None,
-            ..progress
-        };
+        progress.take_owner();
+        self.progress = progress;
         self.stopped = None;
         self.changed();
         self.save()?;
@@ -335,9 +350,10 @@ impl<S: Storage> Replica<S> {
             self.commit(self.through)?;
             return self.sync().map(|()| true);
         }
-        self.progress.disk = self.disk;
+        self.progress.disk = self.owner.disk;
+        self.progress.cluster = self.owner.cluster;
         let progress = self.progress.write();
-        self.progress.disk = None;
+        self.progress.take_owner();
         // A cached result cannot be serialized. Skipping the save is safe, because the log still has the command, and the session's next
         // request drops the result.
         let Ok(progress) = progress else {

@@ -94,6 +94,15 @@ pub trait Storage: StateMachine {
         Ok(None)
     }
 
+    /// See [`Database::holds_data`](crate::Database::holds_data). Only a state machine on disk needs this.
+    ///
+    /// # Errors
+    ///
+    /// Any error from the underlying storage.
+    fn holds_data(&self) -> io::Result<Option<bool>> {
+        Ok(None)
+    }
+
     /// The database of an [`OnDisk`](crate::OnDisk). Not a stable interface.
     #[doc(hidden)]
     fn database(&self) -> Option<&dyn Transactions<Self::Command, Self::Answer>> {

@@ -215,6 +215,12 @@ impl Database for Sqlite {
         Ok(Some(Box::new(move || hash_rows(&db).map_err(failure))))
     }
 
+    fn holds_data(&self) -> io::Result<Option<bool>> {
+        let sql = "SELECT 1 FROM sqlite_schema WHERE tbl_name != 'raft_progress' LIMIT 1";
+        let found = select(&self.spare.lock().unwrap(), sql, |_| Ok(()));
+        found.map(|it| Some(!it.is_empty())).map_err(failure)
+    }
+
     fn needs(command: &Command) -> u32 {
         1 + u32::from(command.unix_millis.is_some())
     }

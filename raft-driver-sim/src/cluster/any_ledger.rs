@@ -121,6 +121,13 @@ impl Storage for AnyLedger {
         super::divergence::pin_fingerprint(self.ledger())
     }
 
+    fn holds_data(&self) -> io::Result<Option<bool>> {
+        match self {
+            AnyLedger::InMemory(..) => Ok(None),
+            AnyLedger::Database(database) => Storage::holds_data(&**database),
+        }
+    }
+
     fn database(&self) -> Option<&dyn Transactions<Write, Receipt>> {
         match self {
             AnyLedger::InMemory(..) => None,

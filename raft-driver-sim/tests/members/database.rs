@@ -148,11 +148,18 @@ fn is_ready(hosts: &Hosts, node: NodeId) -> bool {
 }
 
 #[test]
-fn a_node_that_joins_loads_the_state_of_the_cluster_whatever_its_database_holds() {
+fn a_node_that_joins_keeps_the_files_of_another_cluster_and_overwrites_those_of_its_own() {
     let (mut hosts, files) = cluster(1);
     insert(&mut hosts, 7, 3);
-    files[3].replace(foreign());
+    let foreign = foreign();
+    files[3].replace(foreign.clone());
+    hosts.expect_error(D, "written in another cluster");
     hosts.settings_mut(D).start = Start::Join;
+    hosts.start(D);
+    assert!(hosts.run_until(WITHIN, |it| it.view(D).is_none()).unwrap());
+    assert_eq!(*files[3].borrow(), foreign);
+    hosts.run_for(WITHIN / 10).unwrap();
+    files[3].replace(files[0].borrow().clone());
     hosts.start(D);
     let add = MemberChange::Add(D, address(D));
     hosts.change_members(A, &add, WITHIN).unwrap();
@@ -160,13 +167,15 @@ fn a_node_that_joins_loads_the_state_of_the_cluster_whatever_its_database_holds(
 }
 
 #[test]
-fn a_node_that_heals_does_so_too_even_if_it_crashes_before_the_load() {
+fn a_node_that_heals_overwrites_its_former_files_even_if_it_crashes_before_the_load() {
     let foreign = foreign();
     for crashes in [false, true] {
         let (mut hosts, files) = cluster(1);
         insert(&mut hosts, 7, 3);
+        hosts.run_for(WITHIN / 10).unwrap();
         hosts.wipe(C);
-        files[2].replace(foreign.clone());
+        files[2].borrow_mut().rows.push(8);
+        let former = files[2].borrow().clone();
         hosts.start(C);
         if crashes {
             let is_admitted = |it: &mut Hosts| it.member(C).unwrap().member().identity().is_some();
@@ -175,7 +184,7 @@ fn a_node_that_heals_does_so_too_even_if_it_crashes_before_the_load() {
             let has_snapshot = |it: &mut Hosts| snapshot(it, C) > LogIndex(0);
             assert!(hosts.run_until(WITHIN, has_snapshot).unwrap());
             hosts.run_for(WITHIN / 10).unwrap();
-            assert_eq!(*files[2].borrow(), foreign);
+            assert_eq!(*files[2].borrow(), former);
             hosts.crash(C, Crash::PowerCut);
             hosts.heal(C);
             hosts.start(C);
@@ -183,7 +192,7 @@ fn a_node_that_heals_does_so_too_even_if_it_crashes_before_the_load() {
         assert!(hosts.run_until(WITHIN, |it| is_ready(it, C)).unwrap());
         assert_eq!(hosts.read(C, WITHIN).unwrap().rows, [7; 3]);
 
-        // From now on, the same database is a mistake of the operator.
+        // A restart refuses the files of another cluster.
         hosts.run_for(WITHIN / 10).unwrap();
         hosts.expect_error(C, "disk id");
         hosts.crash(C, Crash::Kill);

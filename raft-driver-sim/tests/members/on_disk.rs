@@ -2,6 +2,7 @@
 
 mod exports;
 mod lost;
+mod origins;
 mod read_replicas;
 mod space;
 mod switch;
@@ -64,6 +65,8 @@ struct Files {
     export_error: Option<ExportError>,
     /// The size that the database reports.
     size_hint: Option<u64>,
+    /// Whether it says if it holds data.
+    reports_data: bool,
     mistake: Option<Mistake>,
 }
 
@@ -185,6 +188,11 @@ impl Database for List {
     fn fingerprint(&self) -> io::Result<Option<u64>> {
         let fold = |hash: u64, row| hash.wrapping_mul(257).wrapping_add(u64::from(row));
         Ok(Some(self.place.get().rows.into_iter().fold(1, fold)))
+    }
+
+    fn holds_data(&self) -> io::Result<Option<bool>> {
+        let reports_data = self.place.0.borrow().reports_data;
+        Ok(reports_data.then(|| !self.place.get().rows.is_empty()))
     }
 
     fn free_space(&self) -> Option<u64> {
@@ -437,7 +445,7 @@ fn a_deleted_or_outdated_database_is_fetched_with_its_initial_rows() {
 }
 
 #[test]
-fn a_foreign_database_is_refused_at_a_restart_and_replaced_by_healing() {
+fn a_foreign_database_is_refused_at_a_restart() {
     let mut other = Test::new(2);
     other.insert(A, MANY);
     let (foreign, mut test) = (other.place(A).get(), Test::with_rows(3));
@@ -445,8 +453,7 @@ fn a_foreign_database_is_refused_at_a_restart_and_replaced_by_healing() {
     test.restart_with(C, foreign.clone());
     assert_eq!(test.hosts.error(C).unwrap().matches("disk id").count(), 2);
     assert_eq!(test.place(C).get(), foreign);
-    test.hosts.wipe(C);
-    test.hosts.start(C);
+    test.restart_with(C, Tables::default());
     test.expect_rows(C, 3);
 }
 

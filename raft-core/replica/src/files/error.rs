@@ -35,8 +35,8 @@ pub enum StoreError {
     Exists(PathBuf),
     /// There is no log: the first start was interrupted, or the node has lost it.
     #[error(
-        "{0}: the log is missing; if the very first start of this node was interrupted, remove the state directory \
-         and repeat it; if not, {REPLACE}"
+        "{0}: the log is missing; if the very first start of this node was interrupted, move the state directory away \
+         and repeat it; if the node has ever run, that could start a second cluster, but {REPLACE}"
     )]
     NoLog(PathBuf),
     /// The state file or the lock file is not a regular file, but this.
@@ -85,6 +85,12 @@ pub enum StoreError {
          database away, and start the node again"
     )]
     Diverged(PathBuf),
+    /// The cluster would overwrite a state that does not come from it. The text gives the reason, and how to keep that state.
+    #[error(
+        "{0}: the cluster would overwrite the state of this node, and {1}; to join without that state, move the state machine's files \
+         and this directory away, and start the node again"
+    )]
+    ForeignState(PathBuf, &'static str),
     /// The state file has this version, which this release does not support.
     #[error(
         "{0}: the state has version {1}, which this release cannot read; use the release that wrote it, or a \
@@ -148,7 +154,8 @@ pub(crate) const ADDED_AGAIN: &str = "it dates from before the node was removed 
 fn unfit_remedy(reason: &str) -> &'static str {
     match reason {
         ADDED_AGAIN => {
-            "start the node with Start::Auto, or move the directory away and start it with Start::Join"
+            "start the node with Start::Auto, or move the directory away and start it with Start::Join; keep the directory if the \
+             other members have lost their data"
         }
         _ => REPLACE,
     }

@@ -31,7 +31,10 @@ pub enum ChangeError {
     )]
     IsReadReplica(NodeId),
     /// The node to add as a read replica is a voter.
-    #[error("node {0} is a voter: remove it, and add it again with an empty data directory")]
+    #[error(
+        "node {0} is a voter: remove it, and add it again with an empty data directory; keep its files until the removal is done, \
+         because the cluster may need them"
+    )]
     IsVoter(NodeId),
     /// This node uses [`Start::Auto`](super::Start::Auto), and its peers would no longer be a majority of the voters.
     #[error(

@@ -34,7 +34,7 @@ pub enum Conflict {
     /// A backup would overwrite the state machine's own files.
     #[error(
         "the state machine's files hold the data of an earlier cluster, which the backup would replace: move them away, and restore \
-         again"
+         again; keep them if they may be newer than the backup"
     )]
     BackupOverData,
     /// The node to recover from is waiting for a snapshot, and has no state.

@@ -13,7 +13,7 @@ use raft_core::{LogIndex, LogPosition};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
-use super::{Progress, SessionState};
+use super::{Owner, Progress, SessionState};
 use crate::outcome::SessionId;
 use crate::{StateMachine, value};
 
@@ -65,7 +65,8 @@ impl<A: Clone + Serialize + DeserializeOwned> Progress<A> {
         mut records: BTreeMap<u64, Vec<u8>>,
     ) -> io::Result<Option<Self>> {
         let Some(head) = records.remove(&HEAD) else {
-            let error = "the database has lost a part of its progress: move it away, and the node rebuilds it";
+            let error = "the database has lost a part of its progress: move it away, and the node rebuilds it from another member; \
+                keep it if no other member has a database";
             return match records.is_empty() {
                 true => Ok(None),
                 false => Err(io::Error::new(io::ErrorKind::InvalidData, error)),
@@ -94,7 +95,7 @@ impl<A: Clone + Serialize + DeserializeOwned> Progress<A> {
     pub(crate) fn changed_records(
         &self,
         through: LogPosition,
-        disk: Option<u64>,
+        Owner { disk, cluster }: Owner,
         part: usize,
     ) -> io::Result<Changes> {
         let head = Progress::<A> {
@@ -104,6 +105,7 @@ impl<A: Clone + Serialize + DeserializeOwned> Progress<A> {
             parts: BTreeMap::new(),
             through: Some(through),
             disk,
+            cluster,
             ..*self
         };
         let mut records = BTreeMap::from([(HEAD, Some(record(&head)?))]);
@@ -166,7 +168,7 @@ mod tests {
     const PART: usize = 200;
 
     fn commit(progress: &mut Progress<Answer>) -> Changes {
-        let records = progress.changed_records(progress.applied, None, PART);
+        let records = progress.changed_records(progress.applied, Owner::default(), PART);
         let records = records.unwrap();
         progress.records_stored(records.iter().map(|(key, it)| (*key, it.as_ref())));
         records

@@ -9,6 +9,7 @@ use raft_core::LogPosition;
 
 use super::{Durability, Replica};
 use crate::database::Transactions;
+use crate::error::CHOOSE_INITIAL_STATE;
 use crate::image::ChunkReader;
 use crate::progress::Progress;
 use crate::storage::Storage;
@@ -48,8 +49,9 @@ impl<S: Storage> Replica<S> {
         self.progress = stored.unwrap_or_else(Progress::new);
         self.progress.changed.get_or_insert_default();
         self.through = self.progress.through.take().unwrap_or_default();
-        let disk = self.progress.disk.take();
-        self.disk = self.disk.or(disk);
+        let saved = self.progress.take_owner();
+        self.owner.disk = self.owner.disk.or(saved.disk);
+        self.owner.cluster = self.owner.cluster.or(saved.cluster);
         Ok(())
     }
 
@@ -58,7 +60,7 @@ impl<S: Storage> Replica<S> {
         let through = through.max(self.position());
         let records = self
             .progress
-            .changed_records(through, self.disk, self.record_part)?;
+            .changed_records(through, self.owner, self.record_part)?;
         database(&mut self.state)?.commit(&records)?;
         self.progress
             .records_stored(records.iter().map(|(key, it)| (*key, it.as_ref())));
@@ -83,10 +85,20 @@ impl<S: Storage> Replica<S> {
     pub(crate) fn import(&mut self, image: impl Read, through: LogPosition) -> io::Result<()> {
         let mut chunks = ChunkReader::new(image)?;
         let mut progress = Progress::read::<S>(&mut chunks)?;
+        // The first request compares the initial states, but an import skips it.
+        if let Some((own, theirs)) = self.progress.founded.zip(progress.founded)
+            && own != theirs
+            && self.has_contents()
+            && !self.has_begun()
+        {
+            return Err(io::Error::other(format!(
+                "the initial state of this member differs from that of its cluster: {CHOOSE_INITIAL_STATE}"
+            )));
+        }
         progress.track_all_sessions();
         let through = through.max(progress.applied);
         let records = progress
-            .changed_records(through, self.disk, self.record_part)?
+            .changed_records(through, self.owner, self.record_part)?
             .into_iter();
         let records: BTreeMap<_, _> = records.filter_map(|(key, it)| Some((key, it?))).collect();
         database(&mut self.state)?.import(&mut chunks, &records)?;
@@ -98,8 +110,25 @@ impl<S: Storage> Replica<S> {
         Ok(())
     }
 
+    /// Takes the contents for the initial state of a new cluster, and forgets any earlier bootstrap in which no request was applied. This
+    /// writes nothing, because the node may yet find that its cluster is already running.
+    pub(crate) fn prepare_bootstrap(&mut self) -> io::Result<()> {
+        self.through = LogPosition::default();
+        self.owner.cluster = None;
+        // The fingerprint of a restored state includes the origin of its backup.
+        if !self.initial_state().is_restored {
+            self.progress.founded = self.state.fingerprint()?;
+        }
+        Ok(())
+    }
+
+    /// Discards a failed [`commit_initial_state`](Self::commit_initial_state), which can then be repeated.
+    pub(crate) fn roll_back_initial_state(&mut self) -> io::Result<()> {
+        database(&mut self.state)?.rollback()
+    }
+
     /// Stores the initial progress of a database.
-    pub(super) fn commit_initial_state(&mut self) -> io::Result<()> {
+    pub(crate) fn commit_initial_state(&mut self) -> io::Result<()> {
         self.commit(LogPosition::default())?;
         self.sync()
     }

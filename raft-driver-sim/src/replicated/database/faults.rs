@@ -117,6 +117,10 @@ impl<D: Database> Database for Faulty<D> {
         self.database.pin_fingerprint()
     }
 
+    fn holds_data(&self) -> io::Result<Option<bool>> {
+        self.database.holds_data()
+    }
+
     fn free_space(&self) -> Option<u64> {
         self.database.free_space()
     }

@@ -145,8 +145,16 @@ fn restores_a_backup<S: Storage<Command = u8, Answer = usize> + 'static>(wrap: f
         site.hosts.start(node);
     }
     site.insert(A, 1);
-    // The replica's directory is emptied, but its database is still ahead of the backup.
-    site.places[3].replace(lost.places[3].get());
+    // The replica's directory is emptied, but its database is still ahead of the backup, and may be the only copy of those rows.
+    let former = lost.places[3].get();
+    site.places[3].replace(former.clone());
+    site.hosts
+        .expect_error(REPLICA, "written in another cluster");
+    site.hosts.start(REPLICA);
+    site.hosts.run_for(SETTLE).unwrap();
+    assert!(site.hosts.error(REPLICA).is_some());
+    assert_eq!(site.places[3].get(), former);
+    site.delete_database(REPLICA);
     site.add_replica();
     site.expect_rows(REPLICA, 4);
 }

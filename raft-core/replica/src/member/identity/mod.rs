@@ -42,6 +42,7 @@
 //! 8. The core sees no message of a process whose handshake this member has not checked. Only 0.1.0, which sends none, is exempt.
 //! 9. A process at an unconfigured address takes part only if it [succeeds](moves) one that has stopped in order.
 //! 10. A member stops for a [recovered cluster](successors) only if that responds at the address of one of its current members.
+//! 11. A node joins no cluster that would [`overwrite`] a state of another origin.
 //!
 //! An old copy has the right disk id, so these rules do not stop it. [`rollback`] and [`restart`] detect most old copies, and
 //! [`divergence`] limits the damage of the others. `docs/healing.md` in raft-core lists what remains undetected.
@@ -52,6 +53,7 @@ mod announcer;
 pub(super) mod capacity;
 pub(super) mod divergence;
 mod history;
+pub(super) mod overwrite;
 mod reset;
 mod restart;
 pub(super) mod rollback;
@@ -87,6 +89,7 @@ use crate::files::disk_record::DiskRecord;
 use announcer::Announcer;
 use capacity::Capacity;
 use divergence::Conflicts;
+use overwrite::StateOrigin;
 use reset::DiskReset;
 use restart::RestartWait;
 use rollback::Rollback;
@@ -101,6 +104,7 @@ pub(crate) struct Admission {
     /// The data directory, for error messages.
     path: PathBuf,
     pending: Pending,
+    pub(crate) origin: StateOrigin,
     pub(crate) random: Random,
     announcer: Announcer,
     survivors: Survivors,
@@ -158,7 +162,7 @@ impl Admission {
     pub(crate) fn new(
         cx: &mut Context,
         (disk_identity, path): (DiskIdentity, PathBuf),
-        record: DiskRecord,
+        (record, origin): (DiskRecord, StateOrigin),
         state_writer: &StateWriter,
         seed: u64,
     ) -> Admission {
@@ -169,6 +173,7 @@ impl Admission {
             disk_identity,
             path,
             pending: Pending::Nothing,
+            origin,
             random: Random::new(seed),
             announcer: Announcer::default(),
             survivors: Survivors::default(),
@@ -199,7 +204,19 @@ impl Admission {
         ensure(
             !is_admitted || !matches!(self.pending, Pending::Reset(_)),
             "an admitted member keeps its files",
+        )?;
+        let overwrites = |it: &DiskIdentity| {
+            it.cluster_id.is_some() && !it.is_initial_disk(cx.id) && !self.origin.allows(cx.id, it)
+        };
+        ensure(
+            !matches!(&self.pending, Pending::Reset(reset) if overwrites(&reset.disk_identity)),
+            "a node joins only a cluster that may overwrite its state",
         )
+    }
+
+    /// Whether this node was started to join, and does not know yet that its cluster may overwrite its state.
+    pub(crate) fn protects_state(&self, cx: &Context) -> bool {
+        cx.is_joining() && !self.origin.allows(cx.id, &self.disk_identity)
     }
 
     /// When to call [`serve`](Self::serve) at the latest.
@@ -337,7 +354,14 @@ impl Admission {
         if theirs.cluster_id.is_some() && theirs.cluster_id == self.disk_identity.cluster_id {
             cx.gate.expect(from, theirs.incarnation);
         }
+        self.origin.follow(cx.id, &handshake);
+        let must_stop = !is_foreign && self.would_be_overwritten(cx, from, &handshake);
         self.announcer.received(cx, from, handshake);
+        if must_stop {
+            let error = StoreError::ForeignState(self.path.clone(), self.origin.refusal());
+            self.pending = Pending::Stop(error);
+            return None;
+        }
         let decision = decision.filter(|it| !it.joins(cx.id) || self.may_join(cx, from))?;
         self.carry_out(cx, state_writer, directory, decision)
     }
@@ -345,8 +369,24 @@ impl Admission {
     /// Whether this node may join the cluster of a peer, judging by its latest handshake.
     fn may_join(&self, cx: &Context, peer: NodeId) -> bool {
         cx.handshakes.get(&peer).is_some_and(|(handshake, _)| {
-            successors::may_join(cx, &self.disk_identity, &handshake.disk_identity)
+            let theirs = &handshake.disk_identity;
+            self.origin.allows(cx.id, theirs)
+                && successors::may_join(cx, &self.disk_identity, theirs)
         })
+    }
+
+    /// Whether a listed peer's cluster is running without this node, and must not overwrite its state. A stranger stops no node.
+    fn would_be_overwritten(&self, cx: &Context, from: NodeId, handshake: &Handshake) -> bool {
+        let theirs = &handshake.disk_identity;
+        let is_initial_member = self.disk_identity.status == DiskStatus::Empty
+            && theirs.bootstrap.disk(cx.id) == Some(self.disk_identity.disk_id());
+        cx.is_joining()
+            && cx.settings.peers.contains_key(&from)
+            && theirs.is_admitted()
+            && handshake.leader.is_some()
+            && !is_initial_member
+            && !self.origin.allows(cx.id, theirs)
+            && successors::is_uncontested(cx, theirs)
     }
 
     /// A node of a former or a recovered cluster runs at another address than the one that this member has for its id.
@@ -444,6 +484,7 @@ impl Admission {
     }
 
     fn reason_to_wait(&self, cx: &Context, directory: &Directory) -> Option<waiting::Reason> {
-        waiting::reason(cx, &self.disk_identity, &self.survivors, directory)
+        let own = (&self.disk_identity, self.origin);
+        waiting::reason(cx, own, &self.survivors, directory)
     }
 }

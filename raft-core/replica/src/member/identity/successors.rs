@@ -42,18 +42,30 @@ pub(super) fn may_join(cx: &Context, own: &DiskIdentity, theirs: &DiskIdentity) 
     let Some(voters) = configured_ids(&cx.settings).filter(|_| is_open) else {
         return true;
     };
-    let heard = |id: &NodeId| {
-        let (handshake, at) = cx.handshakes.get(id)?;
-        let is_recent = cx.since(*at) <= 2 * HANDSHAKE_TIMEOUTS * cx.election_timeout();
-        is_recent.then_some(&handshake.disk_identity)
+    let is_empty = |id: &NodeId| {
+        *id == cx.id || recently_heard(cx, *id).is_some_and(|it| it.status == DiskStatus::Empty)
     };
-    let listed = cx.settings.peers.keys().filter_map(heard);
-    let mut clusters = listed.filter_map(|it| it.cluster_id.filter(|_| it.is_admitted()));
-    let is_contested = clusters
-        .clone()
-        .any(|id| theirs.former_cluster_ids.contains(&id));
-    let is_empty =
-        |id: &NodeId| *id == cx.id || heard(id).is_some_and(|it| it.status == DiskStatus::Empty);
-    !is_contested
-        && (clusters.any(|id| Some(id) == theirs.cluster_id) || voters.iter().all(is_empty))
+    let has_listed_member = listed_clusters(cx).any(|id| Some(id) == theirs.cluster_id);
+    is_uncontested(cx, theirs) && (has_listed_member || voters.iter().all(is_empty))
+}
+
+/// Whether no listed node still runs a cluster from which that of `theirs` was recovered.
+pub(super) fn is_uncontested(cx: &Context, theirs: &DiskIdentity) -> bool {
+    let mut others = listed_clusters(cx).filter(|id| Some(*id) != theirs.cluster_id);
+    !others.any(|id| theirs.former_cluster_ids.contains(&id))
+}
+
+fn listed_clusters(cx: &Context) -> impl Iterator<Item = u64> {
+    let listed = cx.settings.peers.keys();
+    listed.filter_map(|id| {
+        recently_heard(cx, *id)
+            .filter(|it| it.is_admitted())?
+            .cluster_id
+    })
+}
+
+fn recently_heard(cx: &Context, id: NodeId) -> Option<&DiskIdentity> {
+    let (handshake, at) = cx.handshakes.get(&id)?;
+    let is_recent = cx.since(*at) <= 2 * HANDSHAKE_TIMEOUTS * cx.election_timeout();
+    is_recent.then_some(&handshake.disk_identity)
 }

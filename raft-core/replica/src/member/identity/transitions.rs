@@ -42,6 +42,9 @@ impl Admission {
         match decision {
             Decision::Save(disk_identity) => self.save(cx, state_writer, disk_identity),
             Decision::CreateLog(disk_identity) => {
+                if disk_identity.is_initial_disk(cx.id) {
+                    self.origin = self.origin.after_bootstrap();
+                }
                 let reset = DiskReset::new(cx.id, self.disk_identity.status, disk_identity);
                 self.pending = Pending::Reset(Box::new(reset));
             }

@@ -8,6 +8,7 @@ use raft_core::NodeId;
 use tracing::{info, warn};
 
 use super::announcer::HANDSHAKE_TIMEOUTS;
+use super::overwrite::StateOrigin;
 use super::rules::may_belong_to;
 use super::successors;
 use super::survivors::Survivors;
@@ -29,6 +30,7 @@ pub(super) enum Reason {
     ForeignPeer(NodeId),
     /// The listed nodes do not [vouch](super::successors::may_join) for the recovered cluster of this node.
     UnconfirmedRecovery(NodeId),
+    ProtectsState(NodeId, StateOrigin),
     CatchingUp,
     Rejoining,
     Joining,
@@ -52,6 +54,8 @@ impl fmt::Display for Reason {
             Reason::ForeignPeer(id) => write!(f, "node {id} belongs to a separately bootstrapped or recovered cluster: {CHOOSE_CLUSTER}"),
             Reason::UnconfirmedRecovery(id) => write!(f, "node {id} belongs to a recovered cluster, which may be a rehearsal: to join it, \
                  list that node in Settings::peers, and stop the nodes of the former cluster. Otherwise stop that node"),
+            Reason::ProtectsState(id, origin) => write!(f, "the cluster of node {id} would overwrite the state of this node, and {}; \
+                 to join without it, move the state machine's files away", origin.refusal()),
             Reason::CatchingUp => f.write_str("this node is receiving the log, and will vote when it has caught up unless it is a read replica"),
             Reason::Rejoining => f.write_str("this node has asked to rejoin, and will be admitted when its previous disk has been silent \
                  for long enough, if this disk has space for the state"),
@@ -67,7 +71,8 @@ impl fmt::Display for Reason {
             ),
             Reason::NoLeader => f.write_str(
                 "this node has no usable data, and there is no leader to admit it: start a majority of the previous voters, or see \
-                 raft_driver_mio::recover. If the cluster has never run, empty the damaged directories",
+                 raft_driver_mio::recover. If the cluster has never run, move the damaged directories away; if it has, they may hold the \
+                 only copy of its data",
             ),
             Reason::NoLeaderForDatabase => f.write_str(
                 "this node has no usable data directory, and there is no leader to admit it: start a majority of the previous voters, \
@@ -88,7 +93,7 @@ impl fmt::Display for Reason {
 /// `None` if the member is not waiting.
 pub(super) fn reason(
     cx: &Context,
-    own: &DiskIdentity,
+    (own, origin): (&DiskIdentity, StateOrigin),
     survivors: &Survivors,
     directory: &Directory,
 ) -> Option<Reason> {
@@ -106,6 +111,11 @@ pub(super) fn reason(
         find(&|it| it.disk_identity.is_admitted() && !may_belong_to(own, &it.disk_identity));
     if let Some(id) = foreign.filter(|_| cx.known_leader().is_none()) {
         return Some(Reason::ForeignPeer(id));
+    }
+    let would_overwrite =
+        |it: &Handshake| it.leader.is_some() && !origin.allows(cx.id, &it.disk_identity);
+    if let Some(id) = find(&would_overwrite).filter(|_| cx.is_joining()) {
+        return Some(Reason::ProtectsState(id, origin));
     }
     // A follower may not have heard of every member, so the leader's reason comes first.
     let histories = recent

@@ -211,20 +211,17 @@ impl<S: Storage> Machine<S> {
         self.replica.state().database()?.free_space()
     }
 
-    /// Writes the disk id into the database of an initial member, which has just called [`bind`](Self::bind).
+    /// Writes the first progress, with the disk id, into the database of an initial member, which has just called [`bind`](Self::bind).
     pub(super) fn store_disk_id(&mut self, record: DiskRecord) -> Result<Finished, Failure> {
         self.backlog = Backlog::default();
         if record.awaits_state {
             return Ok(Finished::Renewed);
         }
-        if !self.replica.has_contents() {
-            let error = "the database was lost during the bootstrap: restore its initial state, and start the node again";
-            return Err(Failure::State(io::Error::other(error)));
-        }
-        if has_fitted(self.replica.save().map(drop))? {
+        if has_fitted(self.replica.commit_initial_state())? {
             return Ok(Finished::Renewed);
         }
-        self.replica.roll_back().map_err(Failure::State)?;
+        let rolled_back = self.replica.roll_back_initial_state();
+        rolled_back.map_err(Failure::State)?;
         Ok(Finished::NoSpaceToRenew(Renew::Bind(record)))
     }
 }

@@ -218,6 +218,9 @@ impl<S: Storage> Machine<S> {
         task: ApplyTask,
         outcomes: &mut Outcomes<S::Answer>,
     ) -> Result<Finished, Failure> {
+        if let ApplyTask::Entries(committed) = &task {
+            self.replica.set_cluster(committed.cluster_id);
+        }
         if self.replica.is_database() {
             return self.carry_out_on_database(task, outcomes);
         }
@@ -287,10 +290,12 @@ impl<S: Storage> Machine<S> {
         })
     }
 
-    /// Ties the state to this data directory. A node that joins must load the cluster's state whatever it holds, because its own may come
-    /// from another cluster and still have the higher position.
+    /// Ties the state to this data directory. A node that joins must load the cluster's state whatever it holds, because its own may have
+    /// a higher position than the snapshot.
     pub(crate) fn bind(&mut self, record: &DiskRecord) {
-        if record.awaits_state && self.replica.disk() != Some(record.disk.0) {
+        // An interrupted bootstrap may have written this disk id into the initial state of a database.
+        let is_initial = self.replica.is_database() && !self.replica.is_used();
+        if record.awaits_state && (is_initial || self.replica.disk() != Some(record.disk.0)) {
             self.replica.disown();
             self.through = LogIndex(0);
         }
@@ -324,6 +329,7 @@ impl<S: Storage> Machine<S> {
             time: self.replica.time(),
             least_term: self.replica.least_term(),
             is_on_disk: self.replica.is_on_disk(),
+            has_begun: self.replica.has_begun(),
             size: self.replica.state().size_hint(),
             database_free: match self.backlog.is_empty() {
                 true => self.free_space(),
@@ -349,8 +355,7 @@ impl<S: Storage> Machine<S> {
         match outcome {
             Outcome::Upgraded { version } => info!(event = "version_raised", node, version),
             Outcome::FoundersDiffer { member } => {
-                let remedy =
-                    "replace the member that has the wrong initial state with a node that joins";
+                let remedy = "that member stops; follow its error message, and keep its files until you know which state is right";
                 error!(event = "founders_differ", node, peer = member.0, remedy);
             }
             _ => {}

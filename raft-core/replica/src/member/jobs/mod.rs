@@ -154,6 +154,8 @@ pub(crate) struct Committed {
     pub(crate) through: LogPosition,
     /// The members, if they have changed.
     pub(crate) members: Option<Membership>,
+    /// A state machine on disk saves this with its progress.
+    pub(crate) cluster_id: Option<u64>,
     /// Whether the backlog is so large that the member may be waiting for this job.
     pub(crate) is_awaited: bool,
     /// See [`Job::is_urgent`].
@@ -224,6 +226,7 @@ impl Job {
                 first.entries.append(&mut second.entries);
                 first.through = first.through.max(second.through);
                 first.members = second.members.take().or(first.members.take());
+                first.cluster_id = second.cluster_id.or(first.cluster_id);
                 first.is_awaited |= second.is_awaited;
                 first.may_wait &= second.may_wait;
                 None
@@ -320,6 +323,8 @@ pub(crate) struct Applied {
     pub(crate) least_term: Term,
     /// Whether the state machine keeps its state in its own files.
     pub(crate) is_on_disk: bool,
+    /// Whether the state includes a request, and is therefore known to come from the cluster's initial state.
+    pub(crate) has_begun: bool,
     pub(crate) is_awaited: bool,
 }
 

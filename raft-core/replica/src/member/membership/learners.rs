@@ -135,7 +135,8 @@ pub(super) fn promote(
         Some(false) => {}
         None if directory.node_ids(cx).contains(&id) => {
             return Err(Step::Waiting(format!(
-                "node {id} has to rejoin first: start it with Start::Auto and an empty data directory"
+                "node {id} has to rejoin first: start it with Start::Auto and an empty data directory; keep its previous files \
+                 if they are from before a recovery, because they may hold writes that the cluster does not have"
             )));
         }
         None => {

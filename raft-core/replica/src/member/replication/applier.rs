@@ -115,6 +115,7 @@ impl Applier {
                 entries,
                 through,
                 members,
+                cluster_id: cx.gate.cluster_id(),
                 is_awaited,
                 may_wait,
             },

@@ -6,14 +6,14 @@
 //! | reaches the newest snapshot, and the log has its last entry | continues with it |
 //! | has an entry that the log does not have | treats the directory as an old copy |
 //! | has no progress, or is behind the newest snapshot | imports that snapshot, or [fetches an export](crate::member::snapshot::missing) if it is a checkpoint |
-//! | names another disk id | refuses to start, unless it joins or heals, in which case it imports the cluster's state |
+//! | names another disk id | refuses to start, unless it joins or heals, and the [origin](super::origin) of the database allows an import |
 
 use std::io::Read;
 use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use raft_core::{LogIndex, Term};
+use raft_core::LogIndex;
 
 use super::files::Opening;
 use super::foreign_state;
@@ -28,9 +28,8 @@ use crate::member::context::backing::Backing;
 use crate::member::error::OpenError;
 use crate::member::jobs::machine::Machine;
 
-/// The disk id in the progress of a node that does not know yet whether it will bootstrap. If it joins instead, its initial state must
-/// not pass for the cluster's.
-const NO_DISK: u64 = 0;
+/// The disk id in the progress of a node that does not know yet whether it will bootstrap.
+pub(super) const NO_DISK: u64 = 0;
 
 /// Returns the newest snapshot. The member imports it later if necessary, so that it responds to its peers meanwhile.
 pub(super) fn read<S: Storage>(
@@ -87,7 +86,8 @@ pub(super) fn read<S: Storage>(
     Ok(snapshot)
 }
 
-/// Gives the database its progress at index 0, before there is a log. From then on, a database without progress is known to be lost.
+/// Gives the database its progress at index 0, before there is a log. From then on, a database without progress is known to be lost. A node
+/// that may still have to join leaves that to the [reset](crate::member::identity), unless it restores a backup.
 fn bootstrap<S: Storage>(
     machine: &mut Machine<S>,
     mode: StartMode,
@@ -99,9 +99,12 @@ fn bootstrap<S: Storage>(
     replica.set_disk(Some(if is_undecided { NO_DISK } else { record.disk.0 }));
     let initialized = match backup {
         Some((backup, unix)) => replica.found_from(backup, unix),
-        // An earlier start has restored a backup.
-        None if !replica.is_used() && replica.least_term() > Term(0) => replica.save().map(drop),
-        None => replica.found(),
+        // This fails, and names the remedy.
+        None if replica.has_begun() => replica.found(),
+        None if is_undecided => replica.prepare_bootstrap(),
+        None => replica
+            .prepare_bootstrap()
+            .and_then(|()| replica.commit_initial_state()),
     };
     Ok(initialized.map_err(|error| Conflict::InitialState(error.to_string()))?)
 }

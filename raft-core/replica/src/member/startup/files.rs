@@ -28,7 +28,7 @@ use crate::storage::WriteImage;
 /// Files that were read but not changed. So if the member or its driver refuses the start, the release that wrote them can still use them.
 #[must_use = "accept the files before the member runs"]
 pub struct Opening {
-    settings: Settings,
+    pub(super) settings: Settings,
     dir: Arc<dyn Dir>,
     quota: QuotaDir,
     pub(crate) state: StateFile,

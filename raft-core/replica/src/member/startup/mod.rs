@@ -21,6 +21,7 @@
 mod database;
 pub(super) mod files;
 mod mode;
+mod origin;
 pub(super) mod raise_term;
 pub(super) mod recover;
 pub(super) mod verify;
@@ -36,6 +37,7 @@ use rand_core::Rng;
 use super::conflict::Conflict;
 use super::error::OpenError;
 use super::identity::log_disk_lost;
+use super::identity::overwrite::StateOrigin;
 use super::jobs::machine::Machine;
 use super::replication::requests::RequestChecks;
 use super::settings::{Settings, Start};
@@ -48,6 +50,7 @@ use crate::log::Outline;
 use crate::{Caller, Replica, StateMachine, Storage};
 use files::{Opening, voters};
 use mode::{StartMode, check_status};
+use origin::SavedState;
 
 /// A caller repeats its requests after this many election timeouts without a result.
 const RETRY_TIMEOUTS: u32 = 4;
@@ -105,6 +108,7 @@ pub fn open_with_backup<S: Storage>(
         record,
         entries,
         snapshot,
+        origin,
     } = read_or_heal(&settings, &dir, &mut machine, backup, &mut *rng)?;
     if snapshot.is_some() {
         machine.replica.set_disk(Some(record.disk.0));
@@ -141,6 +145,7 @@ pub fn open_with_backup<S: Storage>(
     let log = LogContents {
         commit: commit.max(applied).unwrap_or_default(),
         backing,
+        origin,
         needs_import,
         entries,
         snapshot,
@@ -190,6 +195,7 @@ struct Stored {
     record: DiskRecord,
     entries: Outline<Bytes>,
     snapshot: Option<Snapshot>,
+    origin: StateOrigin,
 }
 
 /// As [`read`]. If the files are unusable, a member that heals starts as a new disk instead.
@@ -202,16 +208,20 @@ fn read_or_heal<S: Storage>(
 ) -> Result<Stored, OpenError> {
     // A member that heals would ignore the backup.
     let may_heal = settings.start == Start::Auto && backup.is_none();
-    match read(settings, dir, machine, backup, rng) {
+    let saved = SavedState::read(&machine.replica).map_err(OpenError::State)?;
+    match read(settings, dir, (machine, saved), backup, rng) {
         // A folder or a device in the place of a file is a mistake in the setup, not damage.
         Err(OpenError::Store(error))
             if may_heal && error.is_lost() && !matches!(error, StoreError::NotAFile(..)) =>
         {
             let has_applied = machine.replica.is_used();
             let mut files = Opening::lost(settings, Arc::clone(dir), has_applied, rng.next_u64())?;
+            let record = files.read_record(true)?;
+            let origin = saved.check(&**dir, &files, &record)?;
             log_disk_lost(settings.config.id(), &error);
             Ok(Stored {
-                record: files.read_record(true)?,
+                record,
+                origin,
                 files,
                 entries: Outline::new(None),
                 snapshot: None,
@@ -225,7 +235,7 @@ fn read_or_heal<S: Storage>(
 fn read<S: Storage>(
     settings: &Settings,
     dir: &Arc<dyn Dir>,
-    machine: &mut Machine<S>,
+    (machine, saved): (&mut Machine<S>, SavedState),
     backup: Option<(&mut dyn Read, Duration)>,
     rng: &mut dyn Rng,
 ) -> Result<Stored, OpenError> {
@@ -235,23 +245,33 @@ fn read<S: Storage>(
     if backup.is_some() && !bootstraps {
         return Err(Conflict::BackupWithoutBootstrap.into());
     }
-    if backup.is_some() && machine.replica.is_used() {
+    let has_own_data = matches!(
+        saved.origin,
+        StateOrigin::OwnData | StateOrigin::Bootstrapped
+    );
+    if backup.is_some() && (machine.replica.is_used() || has_own_data) {
         return Err(Conflict::BackupOverData.into());
     }
-    if files.mode == StartMode::Empty && machine.replica.is_used() {
+    if files.mode == StartMode::Empty && machine.replica.has_begun() {
         // A state machine on disk has outlived the directory.
         return Err(StoreError::Absent(files.state.path()).into());
     }
     let record = files.read_record(entries.is_joining() && !bootstraps)?;
+    let mut origin = saved.check(&**dir, &files, &record)?;
     let snapshot = match machine.replica.is_database() {
         true => database::read(dir, machine, (&files, &record, &entries), backup)?,
         false => read_state(dir, machine, (&mut files, &record, &entries), backup)?,
     };
+    if files.mode == StartMode::Empty && machine.replica.initial_state().is_restored {
+        let is_on_disk = machine.replica.is_on_disk();
+        origin = StateOrigin::Backup { is_on_disk };
+    }
     Ok(Stored {
         files,
         record,
         entries,
         snapshot,
+        origin,
     })
 }
 
@@ -325,7 +345,8 @@ fn check_owner<S: Storage>(
 fn foreign_state(other: u64, record: &DiskRecord, dir: &dyn Dir) -> OpenError {
     OpenError::State(std::io::Error::other(format!(
         "its files belong to a data directory with the disk id {other:016x}, but {} has the disk id {:016x}; \
-         pass the files that belong to this directory, or move them away, and the node rebuilds them",
+         pass the files that belong to this directory, or move them away, and the node rebuilds them from another member; keep \
+         them if they may be the only copy",
         dir.path("").display(),
         record.disk.0
     )))

@@ -13,6 +13,7 @@ use rand_core::Rng;
 
 use super::files::Opening;
 use super::mode::{check_status, identity};
+use super::origin::SavedState;
 use crate::files::disk_identity::DiskStatus;
 use crate::files::disk_record::{self, DiskRecord};
 use crate::files::snapshots::Snapshots;
@@ -143,7 +144,8 @@ fn read_as_start<S: Storage>(
         // `open` would heal instead of reporting the damage.
         let replica = Replica::open(state).map_err(OpenError::State)?;
         let mut machine = Machine::new(settings.config.id(), replica, Snapshots(Arc::clone(dir)));
-        let read = super::read(settings, dir, &mut machine, None, &mut *rng)?;
+        let saved = SavedState::read(&machine.replica).map_err(OpenError::State)?;
+        let read = super::read(settings, dir, (&mut machine, saved), None, &mut *rng)?;
         return Ok((read.files, read.entries.last()));
     }
     let parts = super::open(

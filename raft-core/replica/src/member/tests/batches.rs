@@ -15,6 +15,7 @@ fn job(index: u64, bytes: usize, members: Option<Membership>) -> Job {
         entries: vec![(at(1, index), vec![0; bytes].into())],
         through: at(1, index),
         members,
+        cluster_id: None,
         is_awaited: index == 1,
         may_wait: index == 1,
     })))

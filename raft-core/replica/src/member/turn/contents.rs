@@ -11,6 +11,7 @@ use crate::files::disk_record::DiskRecord;
 use crate::files::snapshots::Snapshot;
 use crate::log::Outline;
 use crate::member::context::backing::Backing;
+use crate::member::identity::overwrite::StateOrigin;
 use crate::member::jobs::Applied;
 use crate::member::replication::requests::RequestChecks;
 
@@ -34,6 +35,7 @@ pub(crate) struct LogContents {
     pub(crate) commit: LogPosition,
     pub(crate) applied: Applied,
     pub(crate) backing: Backing,
+    pub(crate) origin: StateOrigin,
     /// Whether the database has yet to import the snapshot.
     pub(crate) needs_import: bool,
     pub(crate) free: u64,

@@ -24,6 +24,7 @@ use rand_core::Rng;
 
 use super::context::{Context, Core};
 use super::error::{Failure, OpenError};
+use super::identity::overwrite::StateOrigin;
 use super::identity::{Admission, NewCore};
 use super::inbox::Inbox;
 use super::io::{Input, Output};
@@ -154,7 +155,13 @@ impl Member {
             .zip(contents.disk_identity.zip(contents.record));
         let log = files.map(|(log, (identity, record))| {
             Box::new(WithLog {
-                admission: Admission::new(&mut cx, identity, record, &state_writer, admission_seed),
+                admission: Admission::new(
+                    &mut cx,
+                    identity,
+                    (record, log.origin),
+                    &state_writer,
+                    admission_seed,
+                ),
                 empty_log: log.emptied(None),
                 replication: Replication::new(&mut cx, log, replication_seed),
             })
@@ -410,5 +417,8 @@ impl WithLog {
         let replication = &self.replication;
         self.admission
             .follow_log(replication.committed(), replication.applied());
+        if replication.has_begun() {
+            self.admission.origin = StateOrigin::Replaceable;
+        }
     }
 }

@@ -87,7 +87,9 @@ impl Member {
         // Only handshakes pass between disks that do not know each other.
         let packet = match packet {
             Packet::Hello(_) => packet,
-            _ if phase == Phase::NotAdmitted => return cx.count_drop("other_disk"),
+            _ if phase == Phase::NotAdmitted || log.admission.protects_state(cx) => {
+                return cx.count_drop("other_disk");
+            }
             _ => match cx.gate.admit(from, packet) {
                 Ok(packet) => packet,
                 Err(reason) => {

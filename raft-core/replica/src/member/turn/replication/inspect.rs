@@ -60,6 +60,11 @@ impl Replication {
         self.applier.applied().through
     }
 
+    /// Whether the state machine has applied a request of this log.
+    pub(crate) fn has_begun(&self) -> bool {
+        self.applied() > LogIndex(0) && self.applier.applied().has_begun
+    }
+
     /// Whether the state machine is a database that is missing, or is importing a snapshot.
     pub(crate) fn awaits_database(&self, cx: &Context) -> bool {
         cx.backing.is_missing()

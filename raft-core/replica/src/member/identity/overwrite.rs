@@ -1,0 +1,97 @@
+//! Decides whether a cluster may overwrite the state with which a node was started.
+//!
+//! A node that joins or heals receives the cluster's state. The files of its data directory are set aside first, but the files of a state
+//! machine on disk cannot be, and they may be the only copy of another application's data. So they are overwritten only if they are known
+//! to come from that cluster, or if nothing shows that they hold any data.
+//!
+//! The invariant is that a node asks no cluster to admit it, and accepts no packet of one, before its [`StateOrigin`] allows that cluster.
+
+use raft_core::NodeId;
+
+use crate::files::disk_identity::{DiskId, DiskIdentity};
+use crate::member::wire::handshake::Handshake;
+
+/// Where the state of a node comes from.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum StateOrigin {
+    /// Overwriting it loses nothing: it is in memory, says that it is empty, or belongs to the cluster of the data directory.
+    Replaceable,
+    /// Its files have no progress, and do not say whether they hold data.
+    Unused,
+    /// It has applied entries of the cluster with this id.
+    Cluster(u64),
+    /// It has applied entries on this disk, and its progress names no cluster. Releases before 0.1.4 save none.
+    Disk(DiskId),
+    /// It has applied nothing, and says that it holds data.
+    OwnData,
+    /// It was the initial state of a bootstrap, and was never compared with that of the other members.
+    Bootstrapped,
+    /// It was restored from a backup, which the operator would not expect to be dropped.
+    Backup { is_on_disk: bool },
+}
+
+impl StateOrigin {
+    /// The origin after this node has become an initial member.
+    pub(crate) fn after_bootstrap(self) -> StateOrigin {
+        match self {
+            StateOrigin::Replaceable | StateOrigin::Backup { is_on_disk: false } => {
+                StateOrigin::Replaceable
+            }
+            _ => StateOrigin::Bootstrapped,
+        }
+    }
+
+    /// Whether some cluster could be allowed to overwrite the state.
+    pub(crate) fn may_join_any(self) -> bool {
+        use StateOrigin::{Cluster, Disk, Replaceable, Unused};
+        matches!(self, Replaceable | Unused | Cluster(_) | Disk(_))
+    }
+
+    /// Whether the cluster of `member` may overwrite the state of the node `id`.
+    pub(crate) fn allows(self, id: NodeId, member: &DiskIdentity) -> bool {
+        match self {
+            StateOrigin::Cluster(own) => member.cluster_id == Some(own),
+            // A recovery leaves only the survivor's disk in the bootstrap record.
+            StateOrigin::Disk(disk) => {
+                disk != DiskId::NONE
+                    && member.cluster_id.is_some()
+                    && member.bootstrap.disk(id) == Some(disk)
+            }
+            other => other.may_join_any(),
+        }
+    }
+
+    /// Remembers the cluster that a handshake shows the state to come from. That cluster forgets the disk when it admits the new one.
+    pub(super) fn follow(&mut self, id: NodeId, handshake: &Handshake) {
+        let theirs = &handshake.disk_identity;
+        let (StateOrigin::Disk(disk), Some(cluster_id)) = (*self, theirs.cluster_id) else {
+            return;
+        };
+        // A node id that is vacant after a recovery may still name a disk of the former cluster.
+        let is_recorded = handshake.incarnation.is_some_and(|it| {
+            let is_current = it.leaving.is_none() || theirs.former_cluster_ids.is_empty();
+            it.disk == disk && disk != DiskId::NONE && is_current
+        });
+        if theirs.is_admitted() && (is_recorded || self.allows(id, theirs)) {
+            *self = StateOrigin::Cluster(cluster_id);
+        }
+    }
+
+    /// Why the state must not be overwritten, and how to keep it.
+    pub(crate) fn refusal(self) -> &'static str {
+        match self {
+            StateOrigin::Cluster(_) | StateOrigin::Disk(_) => {
+                "its files were written in another cluster, or before a recovery of this one, so they may hold writes that exist \
+                 nowhere else; check the path of the files, and save their data with the library's `salvage` if you need it"
+            }
+            StateOrigin::Backup { .. } => {
+                "it was restored from a backup, but this cluster is already running; to use the backup, restore it on all nodes under \
+                 a new cluster name or key, and with new data directories"
+            }
+            _ => {
+                "its files may hold data that the cluster does not have; to start a cluster from this data, stop all nodes, copy these \
+                 files to each of them, and start them with new data directories"
+            }
+        }
+    }
+}
