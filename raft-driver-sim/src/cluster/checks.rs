@@ -7,7 +7,6 @@ use super::exemptions::Exemption;
 use super::failure::Promise;
 use super::health::Untruth;
 use super::hosts::Hosts;
-use super::placement::Placement;
 
 impl Hosts<'_> {
     pub(super) fn compare(
@@ -18,7 +17,7 @@ impl Hosts<'_> {
         has_restarted: bool,
     ) {
         let explanation = match digest {
-            _ if self.host(node).placement == Placement::FormerSite => return,
+            _ if self.host(node).placement.has_own_history() => return,
             Ok(digest) if self.safety.agrees(index, digest) => return,
             Ok(_) if has_restarted => format!(
                 "after a crash the state differs from the one that was saved after entry {index}"
@@ -90,7 +89,7 @@ impl Hosts<'_> {
             self.fail(Promise::OneLeader, explanation);
         }
         let has_lease =
-            |id: &NodeId| self.host(*id).placement != Placement::FormerSite && self.has_lease(*id);
+            |id: &NodeId| !self.host(*id).placement.has_own_history() && self.has_lease(*id);
         let mut with_lease = self.node_ids().filter(has_lease);
         if let (Some(a), Some(b)) = (with_lease.next(), with_lease.next()) {
             self.fail(

@@ -15,6 +15,8 @@ use super::ledger::{Ledger, Receipt, Write};
 use crate::random::Random;
 
 const FILE: &str = "database";
+/// The error of an attempt to write to the database of another cluster.
+pub(super) const OVERWRITTEN: &str = "a database of another origin is overwritten";
 
 type Changes = BTreeMap<u64, Option<Vec<u8>>>;
 
@@ -22,6 +24,18 @@ type Changes = BTreeMap<u64, Option<Vec<u8>>>;
 struct Contents {
     ledger: Ledger,
     progress: BTreeMap<u64, Vec<u8>>,
+    origin: Origin,
+}
+
+/// Where the operator has taken a database from.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum Origin {
+    #[default]
+    Own,
+    /// Another directory of this cluster. A node may refuse it, or overwrite it.
+    ThisCluster,
+    /// Another cluster, or an application without replication. It must never change.
+    Foreign,
 }
 
 #[derive(Clone, Debug)]
@@ -66,17 +80,30 @@ impl Contents {
 impl Stored {
     /// A database that was deleted. It does not even have the cluster's initial state.
     pub(super) fn deleted() -> Stored {
-        Stored::default().with_other_rows()
+        Stored::default().with_other_rows(Origin::Own)
+    }
+
+    pub(super) fn origin(&self) -> Origin {
+        self.committed().origin
     }
 
     /// The same progress, with contents that no member of this cluster ever has.
-    pub(super) fn with_other_rows(&self) -> Stored {
+    pub(super) fn with_other_rows(&self, origin: Origin) -> Stored {
         let mut synced = self.committed();
         synced.ledger.tamper();
+        synced.origin = synced.origin.max(origin);
         Stored {
             synced,
             unsynced: Vec::new(),
         }
+    }
+
+    /// The same database, after it was kept elsewhere while its node may have got another disk, or its cluster another id.
+    pub(super) fn as_copy(&self) -> Stored {
+        let mut copy = self.clone();
+        copy.sync();
+        copy.synced.origin = copy.synced.origin.max(Origin::ThisCluster);
+        copy
     }
 
     pub(super) fn has_same_contents(&self, other: &Stored) -> bool {
@@ -174,6 +201,13 @@ impl SimDatabase {
         }
     }
 
+    fn check_origin(&self) -> io::Result<()> {
+        match self.committed.origin {
+            Origin::Foreign => Err(io::Error::other(OVERWRITTEN)),
+            Origin::Own | Origin::ThisCluster => Ok(()),
+        }
+    }
+
     fn store(&self, commit: Commit) {
         self.dir.with_database(|it| it.unsynced.push(commit));
     }
@@ -192,6 +226,7 @@ impl Database for SimDatabase {
     }
 
     fn commit(&mut self, progress: &Changes) -> io::Result<()> {
+        self.check_origin()?;
         if progress
             .values()
             .flatten()
@@ -242,9 +277,10 @@ impl Database for SimDatabase {
         export: &mut dyn Read,
         progress: &BTreeMap<u64, Vec<u8>>,
     ) -> io::Result<()> {
+        self.check_origin()?;
         let mut contents = Contents {
-            ledger: Ledger::default(),
             progress: progress.clone(),
+            ..Contents::default()
         };
         contents.ledger.restore(export)?;
         self.resize(0)?;
@@ -259,6 +295,13 @@ impl Database for SimDatabase {
 
     fn fingerprint(&self) -> io::Result<Option<u64>> {
         Ok(Storage::fingerprint(self.ledger())?.filter(|_| self.has_fingerprint))
+    }
+
+    fn holds_data(&self) -> io::Result<Option<bool>> {
+        Ok(match self.committed.origin {
+            Origin::Foreign if self.committed.progress.is_empty() => Some(true),
+            _ => (*self.ledger() == Ledger::default()).then_some(false),
+        })
     }
 
     fn free_space(&self) -> Option<u64> {

@@ -33,6 +33,8 @@ exemptions! {
     FlippedBit,
     /// A host that nobody has configured finds that it must not use its directory.
     StrayRefused,
+    /// The node was given a database that is not its own, and refuses it. The operator deletes that.
+    ForeignDatabase,
     /// The error has the text that a test or a step has announced.
     ExpectedExit,
 

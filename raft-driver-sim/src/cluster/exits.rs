@@ -6,11 +6,15 @@ use raft_core::NodeId;
 use raft_replica::files::{Dir, StoreError};
 use raft_replica::member::{Failure, OpenError, Start};
 
+use super::database::{OVERWRITTEN, Origin};
 use super::dir::{FILLED, INJECTED};
 use super::exemptions::Exemption;
 use super::failure::Promise;
 use super::hosts::Hosts;
 use super::placement::Placement;
+
+/// A part of the error of a start that finds the database of another data directory.
+const OTHER_DIRECTORY: &str = "belong to a data directory with the disk id";
 
 pub(super) enum Exit {
     Start(OpenError),
@@ -55,9 +59,15 @@ impl Hosts<'_> {
     /// Records that a member failed to start or exited by itself. This is a failure unless a fault explains it.
     pub(super) fn exited(&mut self, node: NodeId, exit: Exit) {
         let text = exit.text();
+        let is_mistake = matches!(exit.store_error(), Some(StoreError::Retired(_)))
+            || text.contains(OVERWRITTEN);
+        let invariant = match is_mistake {
+            true => Promise::SurvivesMistakes,
+            false => Promise::Runs,
+        };
         match self.cause_of(node, &exit, &text) {
             Some(cause) => _ = self.exempts(cause, true),
-            None => self.fail(Promise::Runs, format!("node {node} has stopped: {text}")),
+            None => self.fail(invariant, format!("node {node} has stopped: {text}")),
         }
         self.host_mut(node).error = Some(text);
     }
@@ -75,7 +85,14 @@ impl Hosts<'_> {
         let can_heal = host.settings.start == Start::Auto && !host.settings.peers.is_empty();
         let is_snapshot = |file: &String| file.starts_with("snapshots/");
         let is_retired = matches!(exit.store_error(), Some(StoreError::Retired(_)));
+        let refuses_database = matches!(exit.store_error(), Some(StoreError::ForeignState(..)))
+            || text.contains(OTHER_DIRECTORY);
         match exit {
+            _ if text.contains(OVERWRITTEN) => None,
+            _ if host.placement == Placement::Mistaken => Some(Exemption::StrayRefused),
+            _ if refuses_database && disk.with_database(|it| it.origin()) != Origin::Own => {
+                Some(Exemption::ForeignDatabase)
+            }
             _ if text.contains(INJECTED) => Some(Exemption::InjectedError),
             Exit::Stop(Failure::Persist(_)) if text.contains(FILLED) => Some(Exemption::FilledDisk),
             Exit::Start(_) if exit.lacks_space() && disk.is_filled() => Some(Exemption::FilledDisk),

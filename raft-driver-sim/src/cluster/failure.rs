@@ -62,6 +62,8 @@ pub enum Promise {
     KeepsLease,
     /// Members report states that differ, until they are equal again, and never report equal ones.
     ReportsDivergence,
+    /// A rehearsed recovery, the recovery of a removed node and a foreign database neither stop a member nor destroy a state.
+    SurvivesMistakes,
 }
 
 /// A violated invariant.

@@ -6,8 +6,8 @@
 use core::time::Duration;
 use std::collections::BTreeSet;
 
-use raft_core::NodeId;
-use raft_replica::member::{Admin, Member};
+use raft_core::{Config, NodeId};
+use raft_replica::member::{Admin, Member, MemberChange};
 
 use super::addresses::name;
 use super::host::Crash;
@@ -24,12 +24,19 @@ pub(super) enum Placement {
     Stray { disk: u64 },
     /// The cluster was recovered without it. It has a history and leases of its own.
     FormerSite,
+    /// The same for a cluster that the operator has recovered by mistake, and which must not affect the real one.
+    Mistaken,
 }
 
 impl Placement {
     /// Whether its votes and acknowledgements may count.
     pub(super) fn may_count(self) -> bool {
         matches!(self, Placement::Configured | Placement::Replaced)
+    }
+
+    /// Whether it belongs to another cluster than the one that is checked.
+    pub(super) fn has_own_history(self) -> bool {
+        matches!(self, Placement::FormerSite | Placement::Mistaken)
     }
 
     /// A stray may keep a disk that belonged to the cluster when its process started.
@@ -124,6 +131,26 @@ impl Hosts<'_> {
     pub(super) fn clone_host(&mut self, node: NodeId, machine: NodeId) {
         self.copy_settings(node, machine);
         self.swap_disk(machine, self.disk(node).copy());
+    }
+
+    /// Gives the first machine a copy of a node's disk, and the second an empty disk and its own node id. They list only each other.
+    /// Returns the request that adds the second one, once the first has been recovered.
+    pub(super) fn set_up_rehearsal(&mut self, node: NodeId, [first, second]: [NodeId; 2]) -> Admin {
+        self.clone_host(node, first);
+        self.copy_settings(node, second);
+        let address = |machine| self.wires.addresses.of(machine).to_string();
+        let (survivor, added) = ((node, address(first)), (second, address(second)));
+        for (machine, (id, address), peer) in
+            [(first, &survivor, &added), (second, &added, &survivor)]
+        {
+            let (options, host) = (self.setup.options, self.host_mut(machine));
+            host.placement = Placement::Mistaken;
+            host.settings.config = Config::new(*id, options).expect("the options are valid");
+            host.settings.address = Some(address.clone());
+            host.settings.peers = [peer.clone()].into();
+            host.settings.learners.clear();
+        }
+        Admin::ChangeMembers(MemberChange::Add(added.0, added.1))
     }
 
     /// Hands the address, the disk and the settings of a node to a stray machine. The node has an empty disk, and must be

@@ -36,6 +36,7 @@ fn run(seeds: impl IntoIterator<Item = u64>) -> Totals {
 #[test]
 fn random_clusters_keep_all_invariants() {
     let totals = run(1..=8);
+    assert_eq!(totals.stalls, 0, "the disks had to be enlarged");
     // The faults have effects.
     assert!(
         totals.leaderships > 16 && totals.snapshots > 2 && totals.changes > 0,
@@ -61,6 +62,7 @@ fn random_clusters_keep_all_invariants() {
 fn replay(script: &str) -> Totals {
     let (totals, result) = Swarm::from_script(script).unwrap().run(None);
     result.unwrap();
+    assert_eq!(totals.stalls, 0, "the disks had to be enlarged");
     totals
 }
 

@@ -19,6 +19,9 @@ type Outcome = (Totals, Result<(), Failure>);
 /// markers by chance.
 const FULL_CAMPAIGN_HOURS: f64 = 500.0;
 
+/// How many stalls on full disks a campaign may count in a thousand runs. A shorter campaign gets its share, rounded up.
+const STALLS_PER_THOUSAND_RUNS: u64 = 2;
+
 /// The workload and transport that a campaign tests.
 #[derive(Clone, Copy)]
 pub(crate) struct Mode {
@@ -58,6 +61,8 @@ pub(crate) struct Campaign {
     exempted_runs: BTreeMap<&'static str, u64>,
     /// The seeds that violated each invariant.
     failed: BTreeMap<String, Vec<u64>>,
+    /// The seed of each stall on full disks.
+    stalled: Vec<u64>,
 }
 
 impl Campaign {
@@ -67,7 +72,12 @@ impl Campaign {
 
     pub(crate) fn has_passed(&self) -> bool {
         self.failed.is_empty()
+            && self.totals.stalls <= self.allowed_stalls()
             && (self.hours() < FULL_CAMPAIGN_HOURS || self.unreached().is_empty())
+    }
+
+    fn allowed_stalls(&self) -> u64 {
+        (self.runs * STALLS_PER_THOUSAND_RUNS).div_ceil(1_000)
     }
 
     fn unreached(&self) -> Vec<&'static str> {
@@ -91,6 +101,7 @@ impl Campaign {
         for (cause, uses) in &totals.exemptions {
             *self.exempted_runs.entry(cause).or_default() += u64::from(*uses > 0);
         }
+        self.stalled.extend((0..totals.stalls).map(|_| seed));
         self.totals.add(totals);
         if let Err(failure) = result {
             eprintln!("FAILED: {failure}");
@@ -131,6 +142,24 @@ impl Campaign {
         }
     }
 
+    fn report_failures(&self) {
+        if !self.stalled.is_empty() {
+            say!(
+                "{} stalls on full disks ended when the disks were enlarged, and {} are allowed: seeds {:?}",
+                self.stalled.len(),
+                self.allowed_stalls(),
+                self.stalled
+            );
+        }
+        for (invariant, seeds) in &self.failed {
+            say!(
+                "{invariant} is violated in {} runs, first with seed {}",
+                seeds.len(),
+                seeds[0]
+            );
+        }
+    }
+
     pub(crate) fn report(&self, first_seed: u64, cpu: Option<Duration>, as_json: bool) {
         let Totals {
             commands,
@@ -153,7 +182,7 @@ impl Campaign {
                 "cluster_hours": hours, "cpu_minutes": minutes, "commands": commands, "reads": reads,
                 "leaderships": leaderships, "snapshots_sent": snapshots, "changes_of_members": changes, "healed": healed, "faults": faults,
                 "markers": markers, "exemptions": self.totals.exemptions, "runs_with_exemption": self.exempted_runs,
-                "checked_share": self.checked_shares(),
+                "checked_share": self.checked_shares(), "stalled": self.stalled,
             });
             say!("{report}");
             return;
@@ -183,13 +212,7 @@ impl Campaign {
             ),
         }
         self.report_coverage();
-        for (invariant, seeds) in &self.failed {
-            say!(
-                "{invariant} is violated in {} runs, first with seed {}",
-                seeds.len(),
-                seeds[0]
-            );
-        }
+        self.report_failures();
         if let Some(minutes) = minutes {
             say!(
                 "{minutes:.2} minutes of CPU: {:.0} cluster-hours a minute",
@@ -232,8 +255,11 @@ pub(crate) fn replay(file: &Path, trace: bool, page: Option<&Path>) -> Result<bo
     if let Some(page) = page {
         write_timeline(swarm.record(), replay_command(file), page)?;
     }
-    let (_, result) = traced(trace, |observer| swarm.run(observer));
+    let (totals, result) = traced(trace, |observer| swarm.run(observer));
     match &result {
+        Ok(()) if totals.stalls > 0 => {
+            say!("all invariants hold, but full disks had to be enlarged")
+        }
         Ok(()) => say!("all invariants hold"),
         Err(failure) => say!("FAILED: {failure}"),
     }

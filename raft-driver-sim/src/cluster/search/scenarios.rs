@@ -11,10 +11,12 @@ use super::fault::Nodes;
 use super::outages::Outage::{Down, Full, Moved, Paused, SlowDisks, SlowLink, Split, Stalled};
 use super::step::Step::{
     self, Add, AddLearner, Begin, Burst, CloneHost, Compact, CompactNow, CopyDirectory,
-    DeleteDatabase, End, Lead, Promote, Recover, RecoverBesideSite, Remove, RestoreCopy, ScaleDown,
-    ScaleUp, Settle, Shrink, SiteReturns, Stop, Submit, Wait, Wipe, Write,
+    DeleteDatabase, End, Lead, Promote, Recover, RecoverBesideSite, Rehearse, Remove, RestoreCopy,
+    ScaleDown, ScaleUp, Settle, Shrink, SiteReturns, Stop, Submit, Wait, Wipe, WipeDirectory,
+    Write,
 };
 use crate::cluster::any_ledger::Kind;
+use crate::cluster::database::Origin;
 use crate::cluster::setup::{Setup, Uplinks};
 
 /// The election timeout of all scenarios.
@@ -325,6 +327,13 @@ pub(super) const SCENARIOS: &[Scenario] = &[
         steps: &[Submit(A, SMALL), SiteReturns],
         ..RUNNING
     },
+    Scenario {
+        name: "rehearsal",
+        has_addresses: true,
+        before: &[Lead(A), Write(A, SMALL), Settle, Rehearse(C)],
+        steps: &[Wait(4), Write(B, SMALL)],
+        ..RUNNING
+    },
     // The leader's entries for both followers take two election timeouts on its uplink.
     Scenario {
         name: "thin-uplink",
@@ -378,6 +387,19 @@ pub(super) const SCENARIOS: &[Scenario] = &[
             Wait(1),
         ],
         steps: &[DeleteDatabase(A), End(Down(C)), Wait(8), Write(C, SMALL)],
+        ..ON_DATABASES
+    },
+    Scenario {
+        name: "database-without-directory",
+        before: &[Lead(A), Write(A, SMALL), Settle],
+        steps: &[WipeDirectory(B, Origin::Own), Wait(1), Settle],
+        ..ON_DATABASES
+    },
+    Scenario {
+        name: "database-foreign",
+        before: &[Lead(A), Write(A, SMALL), Settle],
+        steps: &[WipeDirectory(B, Origin::Foreign), Wait(12), Write(A, SMALL)],
+        after: &[DeleteDatabase(B)],
         ..ON_DATABASES
     },
     // Later checkpoints overtake the export.

@@ -14,7 +14,7 @@ use super::outages::{Outage, Until};
 use super::run::{Run, TICK};
 use super::scenarios::T;
 use super::step::Step;
-use crate::cluster::database::Stored;
+use crate::cluster::database::{Origin, Stored};
 use crate::cluster::{Crash, Failure, Promise, address};
 use crate::random::{Random, Stream};
 use crate::time::Time;
@@ -23,6 +23,9 @@ use crate::time::Time;
 const BURST_BYTES: usize = 400;
 /// Enough for a leader to append a command, but not to commit it.
 const APPEND_TIME: Duration = Duration::from_micros(100);
+
+/// Enough for the survivor of a rehearsal to lead, and to add a node.
+const REHEARSAL_TIMEOUTS: u32 = 8;
 
 /// What a step still waits for. `None` if it is done.
 type Missing = Option<String>;
@@ -77,7 +80,7 @@ impl Step {
             | Step::Remove(_)
             | Step::ScaleUp(_)
             | Step::ScaleDown(_) => Promise::ChangesMembers,
-            Step::Wipe(_) | Step::DeleteDatabase(_) => Promise::Heals,
+            Step::Wipe(_) | Step::DeleteDatabase(_) | Step::WipeDirectory(..) => Promise::Heals,
             Step::CompactNow(_) => Promise::FreesSpace,
             Step::Settle => Promise::CatchesUp,
             Step::Stop(_) => Promise::Runs,
@@ -120,11 +123,14 @@ impl<S: Storage> Run<'_, S> {
                 return Ok(Some("the wait is not over".to_owned()));
             }
             Step::Wait(_) => {}
-            Step::Wipe(node) | Step::DeleteDatabase(node) if !self.may_wipe(node) => {
+            Step::Wipe(node) | Step::DeleteDatabase(node) | Step::WipeDirectory(node, _)
+                if !self.may_wipe(node) =>
+            {
                 return Ok(Some(format!("nodes {:?} have not healed", self.wiped)));
             }
             Step::Wipe(node) => self.wipe(node),
             Step::DeleteDatabase(node) => self.delete_database(node),
+            Step::WipeDirectory(node, origin) => self.wipe_directory(node, origin),
             Step::CopyDirectory(node) => self.copy = Some(self.cluster.disk(node).copy()),
             Step::RestoreCopy(node) => self.restore_copy(node),
             Step::Submit(node, bytes) => {
@@ -136,6 +142,7 @@ impl<S: Storage> Run<'_, S> {
             Step::Recover | Step::RecoverBesideSite => self.recover(step)?,
             Step::SiteReturns => return Ok(self.site_returns()),
             Step::CloneHost(node) => self.clone_host(node),
+            Step::Rehearse(node) => self.rehearse(node)?,
             Step::Begin(outage) => self.begin(outage),
             Step::End(outage) => {
                 let ends = |until, other| until == Until::Step && other == outage;
@@ -170,6 +177,30 @@ impl<S: Storage> Run<'_, S> {
         let machine = machine.expect("the scenario has addresses");
         self.cluster.clone_host(node, machine);
         self.cluster.start(machine);
+    }
+
+    fn wipe_directory(&mut self, node: NodeId, origin: Origin) {
+        let database = match origin {
+            Origin::Own => self.cluster.disk(node).with_database(|it| it.clone()),
+            _ => Stored::default().with_other_rows(origin),
+        };
+        self.wipe(node);
+        self.cluster.disk(node).with_database(|it| *it = database);
+    }
+
+    fn rehearse(&mut self, node: NodeId) -> Result<(), Failure> {
+        let machines: Vec<_> = self.cluster.stray_machines().collect();
+        let machines = machines.try_into().expect("the scenario has addresses");
+        let add = self.cluster.set_up_rehearsal(node, machines);
+        // A fault may have wiped the node.
+        if self.try_recovery(machines[0], true).is_ok() {
+            machines.into_iter().for_each(|id| self.cluster.start(id));
+            for _ in 0..REHEARSAL_TIMEOUTS {
+                self.cluster.admin(machines[0], add.clone());
+                self.pass(T)?;
+            }
+        }
+        Ok(())
     }
 
     fn site_returns(&mut self) -> Missing {

@@ -3,6 +3,7 @@
 use raft_core::NodeId;
 
 use super::outages::Outage;
+use crate::cluster::database::Origin;
 
 /// An action of a client or an operator. The next step begins when this one is done.
 #[derive(Clone, Copy, Debug)]
@@ -41,6 +42,8 @@ pub(super) enum Step {
     RestoreCopy(NodeId),
     /// Restarts a node without its database, as soon as the cluster can survive that.
     DeleteDatabase(NodeId),
+    /// The same without its data directory. It keeps its database, or gets one with data that the cluster has never had.
+    WipeDirectory(NodeId, Origin),
     /// Limits the disk of a node to this many bytes, until the scenario ends.
     Shrink(NodeId, u64),
     /// Cuts the power of all nodes, recovers the one with the longest log, and gives the others empty disks.
@@ -51,6 +54,8 @@ pub(super) enum Step {
     SiteReturns,
     /// Starts a copy of a node's host on the machine `D`, at an address that nobody has configured.
     CloneHost(NodeId),
+    /// Recovers a copy of a node's disk on the machine `D`, and adds the next machine to that cluster.
+    Rehearse(NodeId),
     Begin(Outage),
     End(Outage),
     /// Waits for this many election timeouts.

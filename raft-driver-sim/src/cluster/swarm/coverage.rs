@@ -10,7 +10,7 @@ use crate::cluster::Promise::{self, *};
 use crate::time::Time;
 
 /// The invariants that hold at all times.
-const CONTINUOUS: [Promise; 13] = [
+const CONTINUOUS: [Promise; 14] = [
     OneLeader,
     Durable,
     EqualStates,
@@ -22,6 +22,7 @@ const CONTINUOUS: [Promise; 13] = [
     ReportsDivergence,
     StaysLearner,
     StaysOut,
+    SurvivesMistakes,
     BoundedMemory,
     BoundedDisk,
 ];

@@ -2,21 +2,23 @@
 //!
 //! A node that loses its database has lost the only copy of its compacted entries, so it counts as a [victim](super::healing).
 
+use core::time::Duration;
 use std::collections::{BTreeMap, BTreeSet};
 
 use raft_core::NodeId;
 
 use super::run::Run;
 use super::step::DatabaseFault;
-use crate::cluster::database::Stored;
+use crate::cluster::any_ledger::{AnyLedger, Kind};
+use crate::cluster::database::{Origin, Stored};
 use crate::cluster::exemptions::Exemption;
-use crate::cluster::{Crash, Failure, Promise};
+use crate::cluster::{Crash, Failure, Promise, Setup, Write};
 
 /// How many election timeouts a member has to get its database back. Its first choice of a peer may have no space for an export.
 const RESTORE_TIMEOUTS: u32 = 60;
 
-/// A part of the error of a start that finds the database of another node.
-const REFUSAL: &str = "disk id";
+/// Enough for a bootstrap, a command and a sync of the database, with the default timing.
+const OTHER_CLUSTER_TIME: Duration = Duration::from_secs(5);
 
 #[derive(Default)]
 pub(super) struct Databases {
@@ -52,6 +54,10 @@ impl Run<'_> {
                 DatabaseFault::Foreign(other) => {
                     can_refuse && other != node && self.machines().contains(&other)
                 }
+                DatabaseFault::Unreplicated => can_refuse,
+                DatabaseFault::WipeBesideUnreplicated | DatabaseFault::WipeBesideOtherCluster => {
+                    self.may_lose_disk(node)
+                }
                 DatabaseFault::WipeDirectory(other) => {
                     self.may_lose_disk(node) && self.machines().contains(&other)
                 }
@@ -70,21 +76,53 @@ impl Run<'_> {
                 return Ok(());
             }
             DatabaseFault::Delete => Stored::deleted(),
-            DatabaseFault::RestoreCopy => self.databases.copies[&node].clone(),
+            DatabaseFault::RestoreCopy => self.databases.copies[&node].as_copy(),
             DatabaseFault::WipeDirectory(other) if other == node => stored(self, node),
             DatabaseFault::Foreign(other) | DatabaseFault::WipeDirectory(other) => {
-                stored(self, other).with_other_rows()
+                stored(self, other).with_other_rows(Origin::ThisCluster)
             }
+            DatabaseFault::Unreplicated | DatabaseFault::WipeBesideUnreplicated => {
+                Stored::default().with_other_rows(Origin::Foreign)
+            }
+            DatabaseFault::WipeBesideOtherCluster => self.database_of_other_cluster()?,
         };
         self.cluster.crash(node, Crash::Kill);
-        if let DatabaseFault::WipeDirectory(_) = fault {
+        if let DatabaseFault::WipeDirectory(_)
+        | DatabaseFault::WipeBesideUnreplicated
+        | DatabaseFault::WipeBesideOtherCluster = fault
+        {
             self.upgrade(node);
             self.wipe(node);
         }
         self.add_victim(node);
         self.databases.lose(node);
         self.put_database(node, replacement.clone());
+        self.cluster.host_mut(node).error = None;
         self.start_beside(node, &replacement)
+    }
+
+    fn database_of_other_cluster(&mut self) -> Result<Stored, Failure> {
+        let setup = Setup {
+            founders: 1,
+            heals: true,
+            ..Setup::default()
+        };
+        let (seed, has_size_hint) = (self.dice.below(u32::MAX.into()), true);
+        let kind = move |_| Kind::Database { has_size_hint };
+        let mut other = AnyLedger::cluster(&setup, seed, kind, None).expect("a valid setup");
+        let result = other.call(NodeId(0), &Write::pad(0), OTHER_CLUSTER_TIME)?;
+        result.expect("a cluster without faults responds");
+        let disk = other.disk(NodeId(0));
+        Ok(disk.with_database(|it| it.with_other_rows(Origin::Foreign)))
+    }
+
+    /// A node that has exited beside a database that is not its own may have refused that.
+    pub(super) fn delete_refused_database(&self, node: NodeId) {
+        let is_refused = self.cluster.error(node).is_some()
+            && self.cluster.disk(node).with_database(|it| it.origin()) != Origin::Own;
+        if is_refused {
+            self.put_database(node, Stored::deleted());
+        }
     }
 
     pub(super) fn put_database(&self, node: NodeId, stored: Stored) {
@@ -93,15 +131,12 @@ impl Run<'_> {
 
     /// A start may refuse the database, but must then leave it as it is. The operator deletes it.
     fn start_beside(&mut self, node: NodeId, database: &Stored) -> Result<(), Failure> {
-        self.cluster.host_mut(node).expected_error = Some(REFUSAL.to_owned());
         self.start(node);
-        self.cluster.host_mut(node).expected_error = None;
         if self.cluster.view(node).is_some() {
             return Ok(());
         }
-        let error = self.cluster.error(node).unwrap_or_default();
         let disk = self.cluster.disk(node);
-        if error.contains(REFUSAL) && !disk.with_database(|it| it.has_same_contents(database)) {
+        if !disk.with_database(|it| it.has_same_contents(database)) {
             let text = format!("node {node} has changed a database that it has refused");
             return Err(self.cluster.broken(Promise::Durable, text));
         }

@@ -71,7 +71,11 @@ impl Run<'_> {
     }
 
     /// Only a confirmed recovery changes the files.
-    fn run_recover(&self, node: NodeId, confirms: bool) -> Result<Option<Survivor>, OpenError> {
+    pub(super) fn run_recover(
+        &self,
+        node: NodeId,
+        confirms: bool,
+    ) -> Result<Option<Survivor>, OpenError> {
         let (disk, mut found) = (self.cluster.disk(node).clone(), None);
         let random = Box::new(Random::new(self.cluster.now().as_nanos(), Stream::Script));
         recover(Arc::new(disk), random, Duration::ZERO, |survivor| {

@@ -208,7 +208,11 @@ impl Run<'_> {
     fn wait_until_complete(&mut self) -> Result<(), Failure> {
         self.repair_all();
         let (began, mut in_a_row) = (self.cluster.now(), 0);
-        for timeouts in 0..HEALING_TIMEOUTS {
+        for timeouts in 0.. {
+            if timeouts > 0 && timeouts % HEALING_TIMEOUTS == 0 {
+                let text = format!("{:?} are not the voters of one cluster", self.healthy());
+                self.enlarge_disks_or_fail(self.cluster.broken(Promise::Heals, text))?;
+            }
             if self.plan.disks != Disks::Ample
                 && timeouts > 0
                 && timeouts % INTERVENTION_TIMEOUTS == 0
@@ -233,12 +237,12 @@ impl Run<'_> {
                 0
             };
             if in_a_row == STABLE_TIMEOUTS {
-                self.was_checked(Promise::Heals, began);
-                return Ok(());
+                break;
             }
         }
-        let text = format!("{:?} are not the voters of one cluster", self.healthy());
-        Err(self.cluster.broken(Promise::Heals, text))
+        self.was_checked(Promise::Heals, began);
+        self.stalls.end();
+        Ok(())
     }
 
     /// An empty node that has heard a corrupt directory waits for a restart. That helps only after its last packets have arrived.

@@ -27,13 +27,13 @@ const STALE_RESPONSE_RATE: u64 = 10 * 104;
 #[derive(Default)]
 pub(super) struct Sites {
     /// The stray machines that the operator has switched on.
-    strays: BTreeSet<NodeId>,
+    pub(super) strays: BTreeSet<NodeId>,
     /// The nodes that have stopped in order since the cluster was last complete. A clone of one may look like a moved pod.
     pub(super) stopped: BTreeSet<NodeId>,
     /// Whether some nodes may still have an old address of another.
     pub(super) has_stale_addresses: bool,
     /// The survivor of a recovery beside a site that has not been seen to stop.
-    survivor: Option<NodeId>,
+    pub(super) survivor: Option<NodeId>,
 }
 
 impl Run<'_> {
@@ -167,6 +167,7 @@ impl Run<'_> {
 
     /// The cluster is complete, so every member has the current addresses, and has seen the current processes.
     pub(super) fn settle_hosts(&mut self) -> Result<(), Failure> {
+        self.end_rehearsal()?;
         for machine in self.cluster.stray_machines() {
             let host = self.cluster.host_mut(machine);
             if host.placement == Placement::Replaced {

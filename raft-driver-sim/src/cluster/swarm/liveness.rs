@@ -269,6 +269,12 @@ impl Run<'_> {
             (is_unaware && !it.cluster.exempts(Exemption::NoKnownPeer, !can_ask))
                 .then(|| format!("node {node} does not know that it was removed"))
         })?;
+        self.dispose_of_removed(node);
+        Ok(())
+    }
+
+    /// The operator is done with a removed node. With scaling it keeps asking to join, and otherwise its machine becomes a spare one.
+    pub(super) fn dispose_of_removed(&mut self, node: NodeId) {
         self.cluster.crash(node, Crash::Kill);
         self.operator.removed.retain(|id| *id != node);
         if self.plan.scales {
@@ -283,7 +289,6 @@ impl Run<'_> {
             self.disks.remove(&node);
             self.operator.spares.push(node);
         }
-        Ok(())
     }
 
     /// Waits for the delayed packets and leadership transfers of the fault phase to finish.

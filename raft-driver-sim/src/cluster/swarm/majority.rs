@@ -174,7 +174,7 @@ impl Run<'_> {
         timeouts: u32,
         missing: &mut dyn FnMut(&mut Self) -> Option<String>,
     ) -> Result<(), Failure> {
-        let (timeout, began) = (self.plan.timeout(), self.cluster.now());
+        let (timeout, mut began) = (self.plan.timeout(), self.cluster.now());
         let limit = timeout * timeouts + HOUSEKEEPING;
         let (mut idle, mut before, mut leaderless) = (Duration::ZERO, Vec::new(), Duration::ZERO);
         self.note(format!("waiting for {invariant:?}"));
@@ -187,10 +187,9 @@ impl Run<'_> {
                 || self.is_election_overdue(leaderless)
                 || waited > timeout * MAX_WAIT_TIMEOUTS
             {
-                return Err(self.cluster.broken(
-                    invariant,
-                    format!("{text} after {waited:?}, with T = {timeout:?}"),
-                ));
+                let text = format!("{text} after {waited:?}, with T = {timeout:?}");
+                self.enlarge_disks_or_fail(self.cluster.broken(invariant, text))?;
+                (began, idle, leaderless) = (step_began, Duration::ZERO, Duration::ZERO);
             }
             self.pass(timeout / 2)?;
             self.supervise()?;
@@ -207,6 +206,7 @@ impl Run<'_> {
             *clock += timeout / 2;
             self.was_checked(checked, step_began);
         }
+        self.stalls.end();
         Ok(())
     }
 

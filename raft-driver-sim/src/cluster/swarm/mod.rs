@@ -25,6 +25,7 @@ mod learners;
 mod lists;
 mod liveness;
 mod majority;
+mod mistakes;
 mod old_copies;
 mod operator;
 mod perform;
@@ -38,6 +39,7 @@ mod shrink;
 mod slow;
 mod small_disks;
 mod stability;
+mod stalls;
 mod step;
 mod stops;
 #[cfg(feature = "kv")]

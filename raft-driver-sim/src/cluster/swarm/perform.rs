@@ -42,6 +42,7 @@ impl Run<'_> {
             Step::OldCopy(node, delay) => self.restore_copy(node, delay)?,
             Step::LateOldCopy(node) => self.restore_copy_late(node)?,
             Step::Host(node, fault) => self.change_host(node, fault)?,
+            Step::Mistake(node, mistake) => self.make_mistake(node, mistake)?,
             Step::PowerOnStrays => self.power_on_strays(),
             Step::Split(machines) => self.split(machines),
             Step::ShortenLists(owners) => self.shorten_lists(owners)?,
@@ -81,6 +82,7 @@ impl Run<'_> {
             Step::Wait(time) => !time.is_zero(),
             Step::Load(_) | Step::Network(_) | Step::Split(_) | Step::PowerOnStrays => true,
             Step::Host(node, fault) => self.may_change_host(node, fault),
+            Step::Mistake(node, mistake) => self.may_make_mistake(node, mistake),
             Step::ShortenLists(_) => self.may_shorten_lists(),
             Step::Rebuild(_) => self.may_rebuild(),
             Step::Fault(Target::Node(node), fault) => self.may_inject(node, fault),
@@ -224,6 +226,7 @@ impl Run<'_> {
             Step::Loss(_, fault) => fault,
             Step::Lasting(_, fault) => fault,
             Step::Host(_, fault) => fault,
+            Step::Mistake(_, mistake) => mistake,
             Step::Recover(_, others @ (OtherHosts::Unreachable | OtherHosts::Returning)) => others,
             Step::Database(_, DatabaseFault::Copy) => return,
             Step::Database(..)

@@ -18,6 +18,7 @@ use super::old_copies::OldCopies;
 use super::operator::Operator;
 use super::plan::{ENTRY_OVERHEAD, Healing, Plan, QUEUED_REQUESTS};
 use super::script::Script;
+use super::stalls::Stalls;
 use super::step::{Load, Step};
 use super::totals::Totals;
 use crate::cluster::any_ledger::AnyLedger;
@@ -63,6 +64,7 @@ pub(super) struct Run<'a> {
     pub(super) old_copies: OldCopies,
     pub(super) databases: Databases,
     pub(super) sites: Sites,
+    pub(super) stalls: Stalls,
     pub(super) short_list: Option<ShortList>,
     pub(super) is_majority_at_risk: bool,
     /// Whether a step has left a cluster on which no further one makes sense.
@@ -124,6 +126,7 @@ impl<'a> Run<'a> {
             phase: Phase::Faults,
             minority: Minority::default(),
             sites: Sites::default(),
+            stalls: Stalls::default(),
             short_list: None,
             is_majority_at_risk: false,
             has_ended: false,
@@ -213,6 +216,7 @@ impl<'a> Run<'a> {
         if self.plan.unequal_settings && self.operator.learners.contains(&node) {
             self.cluster.settings_mut(node).learners.remove(&node);
         }
+        self.delete_refused_database(node);
         self.operator.start(&mut self.cluster, &mut self.dice, node);
     }
 
@@ -361,6 +365,7 @@ impl<'a> Run<'a> {
                 .sum(),
             changes: self.operator.finished,
             healed: self.healed,
+            stalls: self.stalls.count,
             faults: self.faults.clone(),
             exemptions: self.cluster.exemptions.by_name(),
             checked: self.checked.clone(),

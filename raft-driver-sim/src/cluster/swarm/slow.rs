@@ -145,7 +145,8 @@ impl Run<'_> {
             if waited > limit && !(self.cluster).exempts(Exemption::SnapshotOnSlowDisks, is_delayed)
             {
                 let text = format!("with slow disks, {text} in {limit:?}");
-                return Err(self.cluster.broken(Promise::Answers, text));
+                self.enlarge_disks_or_fail(self.cluster.broken(Promise::Answers, text))?;
+                since = self.cluster.now();
             }
             self.pass(self.plan.timeout())?;
             self.healthy()
@@ -153,6 +154,7 @@ impl Run<'_> {
                 .for_each(|node| self.revive(node));
         }
         self.was_checked(Promise::Answers, began);
+        self.stalls.end();
         Ok(())
     }
 

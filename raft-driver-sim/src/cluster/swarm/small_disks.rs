@@ -57,7 +57,10 @@ impl Run<'_> {
     pub(super) fn shrink_enlarged_disks(&self) {
         let members = self.operator.members();
         let is_empty = |id: &NodeId| self.applied(*id).0 > 0 && self.state_size(*id) == 0;
-        if self.plan.disks == Disks::Ample || !self.healthy().iter().all(is_empty) {
+        if self.plan.disks == Disks::Ample
+            || self.stalls.is_pending
+            || !self.healthy().iter().all(is_empty)
+        {
             return;
         }
         for node in members {

@@ -26,6 +26,7 @@ pub(super) enum Step {
     /// The same, but the copy is cut off until it has stopped waiting for handshakes, and then reaches only that peer.
     LateOldCopy(NodeId),
     Host(NodeId, HostFault),
+    Mistake(NodeId, Mistake),
     /// Switches the replaced hosts and the other strays on.
     PowerOnStrays,
     /// Cuts the links between the machines in this bit set and the rest.
@@ -65,6 +66,14 @@ pub(super) enum Step {
     Recover(u64, OtherHosts),
     /// A new cluster is bootstrapped from the database of this node alone, which ends the run.
     Salvage(NodeId, Restoring),
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Mistake {
+    /// A copy of the node's disk is recovered at another address, with the same key, and a second node joins it.
+    Rehearse,
+    /// The disk of this removed node is recovered, and runs at its configured address.
+    RecoverRemoved,
 }
 
 /// The initial members of the new cluster that get the backup.
@@ -230,6 +239,11 @@ pub(super) enum DatabaseFault {
     Foreign(NodeId),
     /// The data directory is emptied. The node keeps its database if it is named here, and gets a foreign one otherwise.
     WipeDirectory(NodeId),
+    /// The database has rows and no progress, and says that it holds data.
+    Unreplicated,
+    /// The data directory is emptied, and the node gets such a database, or one of another cluster.
+    WipeBesideUnreplicated,
+    WipeBesideOtherCluster,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

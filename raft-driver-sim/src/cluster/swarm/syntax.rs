@@ -6,8 +6,8 @@ use raft_core::NodeId;
 use raft_replica::member::{Lane, Work};
 
 use super::step::{
-    Check, DatabaseFault, Fault, File, HostFault, Lasting, Load, Loss, Network, OtherHosts,
-    Restoring, Slowness, Step, Stopping, Syncs, Target, Transfer,
+    Check, DatabaseFault, Fault, File, HostFault, Lasting, Load, Loss, Mistake, Network,
+    OtherHosts, Restoring, Slowness, Step, Stopping, Syncs, Target, Transfer,
 };
 use crate::cluster::Crash;
 use crate::cluster::database::ExportError;
@@ -73,6 +73,8 @@ syntax! {
         (Step::OldCopy(node, delay)) = ["node" node "restore-copy" "witness-after" delay],
         (Step::LateOldCopy(node)) = ["node" node "restore-copy" "and-connect-late"],
         (Step::Host(node, fault)) = ["host" "of" node fault],
+        (Step::Mistake(node, Mistake::Rehearse)) = ["rehearse-recovery" "on-copy-of" node],
+        (Step::Mistake(node, Mistake::RecoverRemoved)) = ["recover-removed" node],
         (Step::PowerOnStrays) = ["power-on-strays"],
         (Step::Split(machines)) = ["split" "machines" machines],
         (Step::ShortenLists(owners)) = ["shorten-lists" "on" owners],
@@ -186,6 +188,9 @@ syntax! {
         (DatabaseFault::Delete) = ["delete"],
         (DatabaseFault::Foreign(other)) = ["foreign" "like" other],
         (DatabaseFault::WipeDirectory(other)) = ["beside-empty-directory" "like" other],
+        (DatabaseFault::Unreplicated) = ["unreplicated"],
+        (DatabaseFault::WipeBesideUnreplicated) = ["beside-empty-directory" "unreplicated"],
+        (DatabaseFault::WipeBesideOtherCluster) = ["beside-empty-directory" "of-another-cluster"],
     }
     Lasting {
         (Lasting::Down(crash)) = ["down" "after" crash],

@@ -23,6 +23,8 @@ pub struct Totals {
     pub changes: u64,
     /// The voters whose disk had been replaced after a fault phase.
     pub healed: u64,
+    /// The missed deadlines at which a member reported a full disk, and which were met after the disks were enlarged.
+    pub stalls: u64,
     /// The faults, by kind.
     pub faults: BTreeMap<String, u64>,
     /// For each marked rare branch of the member, how many runs have taken it. Empty for the key/value store. The names may change
@@ -44,6 +46,7 @@ impl Totals {
         self.snapshots += other.snapshots;
         self.changes += other.changes;
         self.healed += other.healed;
+        self.stalls += other.stalls;
         for (name, runs) in other.markers {
             *self.markers.entry(name).or_default() += runs;
         }

@@ -125,3 +125,30 @@ fn rebuilt_hosts_wait_for_a_survivor_that_one_has_heard_and_report_a_second_clus
         }
     }
 }
+
+#[test]
+fn a_rehearsal_is_reported_and_neither_stops_a_member_nor_takes_a_wiped_one() {
+    let steps = [
+        "rehearse-recovery on-copy-of 2",
+        "wait 10s",
+        "node 1 wipe",
+        "wait 10s",
+        "expect responses",
+    ];
+    for settings in [NAMED, BY_ADDRESS] {
+        holds(settings, &steps, "Rehearse");
+    }
+}
+
+#[test]
+fn the_recovery_of_a_removed_node_stops_no_member() {
+    let steps = [
+        "remove-member 3",
+        "expect change at 0",
+        "wait 2s",
+        "recover-removed 3",
+        "expect responses",
+    ];
+    let settings = format!("{BY_ADDRESS}\ninitial_members = 4");
+    holds(&settings, &steps, "RecoverRemoved");
+}

@@ -5,6 +5,7 @@ mod damage;
 #[cfg(feature = "wire")]
 mod hosts;
 mod learners;
+mod mistakes;
 mod old_copies;
 mod replacements;
 mod scaling;

@@ -12,8 +12,8 @@ use super::dice::Dice;
 use super::plan::ENTRY_OVERHEAD;
 use super::run::{CRASHES, Phase, Run};
 use super::step::{
-    Check, DatabaseFault, Fault, File, HostFault, Load, Loss, Network, OtherHosts, Restoring, Step,
-    Stopping, Syncs, Target, Transfer,
+    Check, DatabaseFault, Fault, File, HostFault, Load, Loss, Mistake, Network, OtherHosts,
+    Restoring, Step, Stopping, Syncs, Target, Transfer,
 };
 use crate::cluster::Failure;
 use crate::cluster::database::ExportError;
@@ -166,6 +166,9 @@ impl<'r, 'a> Draw<'r, 'a> {
             if self.run.plan.real_transport && self.dice.one_in(12) {
                 self.change_host(node)?;
             }
+            if self.run.plan.heals() {
+                self.mistake(node)?;
+            }
             if self.run.plan.has_database(node) && self.dice.one_in(8) {
                 self.database_fault(node, other)?;
             }
@@ -190,6 +193,18 @@ impl<'r, 'a> Draw<'r, 'a> {
             self.run.perform(Step::Wait(self.dice.up_to(pause)))?;
         }
         Ok(())
+    }
+
+    /// Few removed nodes meet the conditions for their recovery, so that is tried more often.
+    fn mistake(&mut self, node: NodeId) -> Result<(), Failure> {
+        let step = match self.run.operator.removed.last() {
+            Some(removed) if self.dice.one_in(4) => {
+                Step::Mistake(*removed, Mistake::RecoverRemoved)
+            }
+            _ if self.dice.one_in(32) => Step::Mistake(node, Mistake::Rehearse),
+            _ => return Ok(()),
+        };
+        self.run.perform(step)
     }
 
     /// Something that the application or the operator does, and that the next fault then hits.
@@ -293,6 +308,10 @@ impl<'r, 'a> Draw<'r, 'a> {
             DatabaseFault::Delete,
             DatabaseFault::Foreign(other),
             DatabaseFault::WipeDirectory(other),
+            DatabaseFault::WipeDirectory(node),
+            DatabaseFault::Unreplicated,
+            DatabaseFault::WipeBesideUnreplicated,
+            DatabaseFault::WipeBesideOtherCluster,
         ]);
         self.run.perform(Step::Database(node, fault))
     }

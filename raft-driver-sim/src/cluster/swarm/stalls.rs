@@ -1,0 +1,47 @@
+//! Tells a stall that an operator can end from one that is a bug.
+//!
+//! On disks that are nearly full, a cluster can reach states in which nothing fits. A rule for each of them would cost more than it is
+//! worth, provided that the status names the full disk and that more space ends the stall. So such a stall is only counted.
+
+use raft_core::NodeId;
+use raft_replica::member::Cause;
+
+use super::run::Run;
+use crate::cluster::Failure;
+
+#[derive(Default)]
+pub(super) struct Stalls {
+    /// The stalls that have ended after the disks were enlarged.
+    pub(super) count: u64,
+    /// Whether the disks were enlarged for the present wait.
+    pub(super) is_pending: bool,
+}
+
+impl Stalls {
+    /// The awaited condition holds.
+    pub(super) fn end(&mut self) {
+        self.count += u64::from(std::mem::take(&mut self.is_pending));
+    }
+}
+
+impl Run<'_> {
+    /// A deadline has passed. If a member reports a full disk, this enlarges all disks, and the caller waits once more.
+    pub(super) fn enlarge_disks_or_fail(&mut self, mut failure: Failure) -> Result<(), Failure> {
+        if self.stalls.is_pending {
+            failure.explanation += ", although the disks were enlarged";
+            return Err(failure);
+        }
+        let reports_full_disk = |id: &NodeId| {
+            self.is_full(*id) || self.log_status(*id).cannot_commit == Some(Cause::DiskFull)
+        };
+        if !self.healthy().iter().any(reports_full_disk) {
+            return Err(failure);
+        }
+        self.note(format!("the disks are enlarged: {}", failure.explanation));
+        self.stalls.is_pending = true;
+        for node in self.operator.members() {
+            self.cluster.disk(node).set_capacity(u64::MAX);
+        }
+        Ok(())
+    }
+}
