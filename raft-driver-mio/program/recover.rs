@@ -80,7 +80,8 @@ fn confirm_and_recover(args: &Args) -> Result<u8, Failure> {
     }
     crate::output::print(
         "done: start this node, then start the others with --auto and empty data directories, or add nodes with raft add. \
-         They must list this node in --peer, unless it is an extra node\n",
+         They must list this node in --peer, unless it is an extra node. Keep their old directories until you have checked the data: \
+         if one of them has writes that you need, recover from that one instead\n",
     );
     Ok(0)
 }

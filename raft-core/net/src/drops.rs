@@ -97,7 +97,8 @@ fn remedy(reason: &str) -> &'static str {
         "other_timing" => "give all nodes the same heartbeat, election timeout and kill delay",
         "other_voters" => {
             "name the same voters on all nodes (each node plus its peers), because different lists can elect two leaders. If a node \
-             with the wrong list is still in term 0, remove its state directory and start it with Start::Found again"
+             with the wrong list is still in term 0, move its state directory away and start it with Start::Found again; in a later term it \
+             may hold writes, so correct the other nodes instead"
         }
         "cloned_id" | "stale_elsewhere" => {
             "correct the address of this peer; if it is already correct, two nodes use its id: start one of them with a new id and state"

@@ -180,7 +180,8 @@ fn replacement_steps(settings: &Settings) -> String {
     let state_dir = quoted(&settings.state_dir.to_string_lossy());
     format!(
         "run `raft replace {old} {new}={address} --state-dir {state_dir}` on another host (with its own --state-dir, if that differs), \
-         and start this one with --id {new}, --join and an empty --state-dir. If {new} is taken, that command suggests another id"
+         and start this one with --id {new}, --join and an empty --state-dir. If {new} is taken, that command suggests another id. \
+         If no majority of the other voters has its data, keep this directory, and see raft recover"
     )
 }
 
