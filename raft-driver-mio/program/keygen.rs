@@ -23,8 +23,8 @@ every host:
   raft keygen --id 2 /etc/raft/key.2
   cd /etc/raft && cp -p key key.1
 Then run the following three steps. Complete each on all hosts before the next:
-raft reload shows the keys that a node uses. A node encrypts with the first key
-in the file, and accepts all of them.
+raft reload must show the same key fingerprints on all of them. A node encrypts
+with the first key in the file, and accepts all of them.
   1. cat key.1 key.2 > key
   2. cat key.2 key.1 > key
   3. cat key.2 > key")]

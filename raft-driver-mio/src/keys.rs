@@ -37,6 +37,8 @@ const MAX_FILE_LEN: u64 = 16 * 1024;
 /// 2. Move it to the *first* line.
 /// 3. Remove the old key.
 ///
+/// Before step 2, check that the new key has the same [fingerprint](Keyring::fingerprints) on all nodes.
+///
 /// Pass the new keys to a running node with [`Handle::replace_keys`](crate::Handle::replace_keys). The `raft` binary reloads them when
 /// their file changes.
 #[derive(Clone, PartialEq, Eq)]
@@ -49,6 +51,12 @@ impl Keyring {
     /// The ids of the keys, starting with the one that encrypts.
     pub fn ids(&self) -> impl Iterator<Item = u8> {
         self.0.ids()
+    }
+
+    /// A fingerprint of each key, in the order of [`ids`](Keyring::ids). Compare them to check that all nodes have the same keys. They are
+    /// the same in every release, and are safe to log.
+    pub fn fingerprints(&self) -> impl Iterator<Item = u32> {
+        self.0.fingerprints()
     }
 
     /// Reads a [key file](Keyring#key-files).

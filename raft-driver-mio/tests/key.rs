@@ -174,3 +174,13 @@ fn other_files_are_refused() {
     let error = Keyring::read(&file.path).unwrap_err().to_string();
     assert!(error.contains("cannot be read"), "{error}");
 }
+
+/// Operators compare fingerprints between nodes that may run different releases.
+#[test]
+fn golden_fingerprints_depend_only_on_the_key() {
+    let other = "ab".repeat(32);
+    let file = key_file(&format!("7:{SECRET}\n1:{other}\n2:{SECRET}\n"), 0o600);
+    let keys = Keyring::read(&file.path).unwrap();
+    let fingerprints: Vec<_> = keys.fingerprints().collect();
+    assert_eq!(fingerprints, [0xde5a_4132, 0x9553_f61c, 0xde5a_4132]);
+}

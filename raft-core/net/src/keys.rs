@@ -2,11 +2,16 @@
 
 use std::fmt;
 
-use chacha20poly1305::{KeyInit, XChaCha20Poly1305};
+use chacha20poly1305::aead::AeadInOut;
+use chacha20poly1305::aead::inout::InOutBuf;
+use chacha20poly1305::{KeyInit, XChaCha20Poly1305, XNonce};
 use zeroize::Zeroizing;
 
 /// The length of a key, in bytes.
 pub const KEY_LEN: usize = 32;
+
+/// Datagrams have random nonces, so none shares its key stream with a fingerprint.
+const FINGERPRINT_NONCE: [u8; 24] = *b"raft key fingerprint v1\0";
 
 /// The keys that the nodes of a cluster share. The first key encrypts outgoing datagrams, and all keys are accepted for incoming ones,
 /// which allows rotation without downtime. The keys are wiped from memory when the keyring is dropped.
@@ -74,6 +79,18 @@ impl Keyring {
     /// The ids of the keys, starting with the one that encrypts.
     pub fn ids(&self) -> impl Iterator<Item = u8> {
         self.iter().map(|key| key.id)
+    }
+
+    /// A fingerprint of each key, in the order of [`ids`](Keyring::ids). It is the start of a key stream that encrypts nothing else, so it
+    /// is safe to show.
+    pub fn fingerprints(&self) -> impl Iterator<Item = u32> {
+        self.iter().map(|key| {
+            let (nonce, mut bytes) = (XNonce::from(FINGERPRINT_NONCE), [0; 4]);
+            // This fails only for a message of many gigabytes.
+            let _ =
+                (key.cipher).encrypt_inout_detached(&nonce, &[], InOutBuf::from(&mut bytes[..]));
+            u32::from_be_bytes(bytes)
+        })
     }
 
     /// The key for outgoing datagrams.

@@ -40,15 +40,25 @@ impl Values {
 
     /// What an operator needs in order to check a rotation. It reveals no secret.
     pub(super) fn describe(&self) -> Vec<String> {
-        let ids = self.keys.iter().flat_map(Keyring::ids);
-        let ids: Vec<_> = ids.map(|id| id.to_string()).collect();
-        let keys = ids
-            .first()
-            .map(|first| format!("keys: encrypts with {first}, accepts {}", ids.join(",")));
+        let keys = self.keys.iter().flat_map(describe_keys);
         let expiry = self.access.certificate_expiry();
         let certificate = expiry.map(|at| format!("certificate: valid until {}", date(at)));
-        keys.into_iter().chain(certificate).collect()
+        keys.chain(certificate).collect()
     }
+}
+
+/// The ids alone would look the same on hosts that have each generated their own key.
+fn describe_keys(keys: &Keyring) -> [String; 2] {
+    let ids: Vec<_> = keys.ids().map(|id| id.to_string()).collect();
+    let first = ids.first().map_or("", String::as_str);
+    let fingerprints = keys.ids().zip(keys.fingerprints());
+    let fingerprints: Vec<_> = fingerprints
+        .map(|(id, it)| format!("{id}={it:08x}"))
+        .collect();
+    [
+        format!("keys: encrypts with {first}, accepts {}", ids.join(",")),
+        format!("key fingerprints: {}", fingerprints.join(" ")),
+    ]
 }
 
 enum Files {

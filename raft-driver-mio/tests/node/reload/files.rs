@@ -172,7 +172,7 @@ fn a_reload_reports_exactly_what_changed() {
     let (hosts, node) = start_node(&[1]);
     write(&hosts, "key", &format!("# The same key.\n{}", keys(&[1])));
     write(&hosts, "password", "first\r\n");
-    let same = "nothing changed: the node was up to date\nkeys: encrypts with 1, accepts 1\n";
+    let same = "nothing changed: the node was up to date\nkeys: encrypts with 1, accepts 1\nkey fingerprints: 1=4a3c77c9\n";
     assert_eq!(reload(&hosts), (Some(0), same.to_owned()));
 
     // The password changes only in a reload that succeeds. While its file is open, it does not change by itself.
@@ -190,7 +190,9 @@ fn a_reload_reports_exactly_what_changed() {
 
     // Another key under the same id.
     write(&hosts, "key", &format!("1:{}\n", "ab".repeat(32)));
-    assert_eq!(reload(&hosts).0, Some(0));
+    let (status, text) = reload(&hosts);
+    assert_eq!(status, Some(0));
+    assert!(text.ends_with("\nkey fingerprints: 1=9553f61c\n"), "{text}");
     node.line(&["event=reloaded", "changed=keys"]);
 }
 
