@@ -13,6 +13,7 @@ use std::time::{Duration, Instant};
 
 use raft_driver_mio::duration;
 use raft_files::Owner;
+use raft_replica::files::file_system_remedy;
 use rustix::io::{FdFlags, fcntl_setfd};
 
 use crate::ask::Failure;
@@ -171,10 +172,8 @@ fn lock(state: &Path, wait: Option<Duration>) -> Result<File, Failure> {
     path.push(".lock");
     let path = PathBuf::from(path);
     let failed = |error: io::Error| {
-        let error = format!(
-            "state: {}: {error}: specify a writable file",
-            path.display()
-        );
+        let remedy = file_system_remedy(&error).unwrap_or("specify a writable file");
+        let error = format!("state: {}: {error}: {remedy}", path.display());
         Failure::new(error, FAILED)
     };
     let began = Instant::now();

@@ -9,6 +9,7 @@ use getrandom::SysRng;
 use raft_driver_mio::kv::Store;
 use raft_driver_mio::{StartError, StoreError};
 use raft_files::ReadOnlyDir;
+use raft_replica::files::file_system_remedy;
 use raft_replica::member::{self, Finding, OpenError, Verified};
 use rand_core::UnwrapErr;
 
@@ -116,7 +117,7 @@ fn explain(error: OpenError) -> String {
         OpenError::Store(StoreError::Io(path, action, error)) => {
             let remedy = match error.kind() {
                 ErrorKind::PermissionDenied => "run this command as its owner, or as root",
-                _ => "check the path and the disk",
+                _ => file_system_remedy(&error).unwrap_or("check the path and the disk"),
             };
             format!("cannot {action} {}: {error}: {remedy}", path.display())
         }

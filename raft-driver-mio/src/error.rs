@@ -7,7 +7,7 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use raft_core::{Config, ConfigError, NodeId, RestoreError};
-use raft_replica::files::StoreError;
+use raft_replica::files::{StoreError, file_system_remedy};
 use raft_replica::member::{Conflict, Failure, OpenError};
 
 use crate::settings::{MAX_CLUSTER_NAME, MIN_SCALING_TIMEOUTS};
@@ -42,12 +42,11 @@ pub enum StartError {
     #[error("listen: {0} cannot be bound: {1}: {remedy}", remedy = bind_remedy(.0))]
     Bind(SocketAddr, io::Error),
     /// The control socket cannot be created in this data directory.
-    #[error(
-        "{0}: cannot create the control socket: {1}: use a writable data directory whose path is shorter than about 90 bytes"
-    )]
+    #[error("{0}: cannot create the control socket: {1}: {remedy}", remedy = control_remedy(.1))]
     Control(PathBuf, io::Error),
     /// The trace cannot be written to this file.
-    #[error("{0}: the trace cannot be written: {1}: specify a file in a writable directory")]
+    #[error("{0}: the trace cannot be written: {1}: {remedy}",
+        remedy = file_system_remedy(.1).unwrap_or("specify a file in a writable directory"))]
     Trace(PathBuf, io::Error),
     /// The log cannot be used.
     #[error("{0}")]
@@ -238,6 +237,16 @@ impl From<Failure> for NodeError {
     }
 }
 
+fn control_remedy(error: &io::Error) -> &'static str {
+    file_system_remedy(error).unwrap_or(match error.kind() {
+        io::ErrorKind::InvalidInput => {
+            "use a data directory whose path is shorter than about 90 bytes"
+        }
+        // A file system without sockets returns EPERM.
+        _ => "use a writable data directory, on a file system that supports Unix sockets",
+    })
+}
+
 fn bind_remedy(address: &SocketAddr) -> &'static str {
     match address {
         SocketAddr::V6(it) if it.ip().is_unicast_link_local() && it.scope_id() == 0 => {
@@ -250,6 +259,17 @@ fn bind_remedy(address: &SocketAddr) -> &'static str {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn only_a_path_that_is_too_long_for_a_socket_is_told_to_be_shorter() {
+        use rustix::io::Errno;
+
+        let too_long = std::os::unix::net::SocketAddr::from_pathname("a".repeat(200));
+        assert!(control_remedy(&too_long.unwrap_err()).contains("shorter"));
+        for error in [Errno::PERM, Errno::OPNOTSUPP] {
+            assert!(control_remedy(&error.into()).contains("file system"));
+        }
+    }
 
     #[test]
     fn only_a_link_local_address_without_an_interface_is_told_to_name_one() {

@@ -7,6 +7,7 @@ use std::os::unix::fs::{MetadataExt, OpenOptionsExt, PermissionsExt};
 use std::path::{Path, PathBuf};
 
 use raft_net::KEY_LEN;
+use raft_replica::files::file_system_remedy;
 use zeroize::Zeroizing;
 
 /// Enough for eight keys and a page of comments.
@@ -150,9 +151,11 @@ impl Keyring {
                     "already exists; choose another name, or remove the file if no node uses it"
                         .to_owned()
                 }
-                _ => format!(
-                    "cannot be written: {source}; specify a file in an existing, writable directory"
-                ),
+                _ => {
+                    let remedy = file_system_remedy(&source)
+                        .unwrap_or("specify a file in an existing, writable directory");
+                    format!("cannot be written: {source}; {remedy}")
+                }
             };
             KeyError::new(path, problem)
         };

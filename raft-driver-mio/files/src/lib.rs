@@ -88,7 +88,7 @@ impl StateDir {
     ///
     /// [`StoreError::Locked`] if another process holds the lock, or an I/O error.
     pub fn create(path: &Path) -> Result<Arc<StateDir>, StoreError> {
-        create_with_parents(path, &mut sync_folder).map_err(failed("create directory", path))?;
+        create_with_parents(path, &mut sync_folder)?;
         is_file(&path.join("state"))?;
         StateDir::lock(path)
     }
@@ -336,14 +336,14 @@ fn parent(path: &Path) -> &Path {
 fn create_with_parents(
     path: &Path,
     sync: &mut dyn FnMut(&Path) -> io::Result<()>,
-) -> io::Result<()> {
+) -> Result<(), StoreError> {
     if path.is_dir() {
         return Ok(());
     }
     let parent = parent(path);
     create_with_parents(parent, sync)?;
-    create_folder(path, Owner::of(path))?;
-    sync(parent)
+    create_folder(path, Owner::of(path)).map_err(failed("create directory", path))?;
+    sync(parent).map_err(failed("sync directory", parent))
 }
 
 /// Whether `path` is a regular file or a link to one. Any other file type is an error, because opening a FIFO would block forever.
@@ -375,6 +375,43 @@ mod tests {
         };
         create_with_parents(&root.path().join("a/b"), &mut sync).unwrap();
         assert_eq!(synced, ["a", "b"]);
+    }
+
+    #[test]
+    fn a_file_system_that_cannot_sync_a_directory_is_named_as_the_cause() {
+        let root = tempfile::tempdir().unwrap();
+        let mut sync = |_: &Path| Err(Errno::INVAL.into());
+        let error = create_with_parents(&root.path().join("a"), &mut sync).unwrap_err();
+        let (text, start) = (error.to_string(), root.path().display());
+        assert!(
+            text.starts_with(&format!("cannot sync directory {start}: ")),
+            "{text}"
+        );
+        assert!(text.contains("this file system does not support"), "{text}");
+    }
+
+    #[test]
+    fn the_remedy_follows_the_cause() {
+        for (errors, remedy) in [
+            (&[Errno::NOSPC, Errno::DQUOT][..], "free some space"),
+            (&[Errno::ACCESS, Errno::PERM], "let this user"),
+            (&[Errno::ROFS], "mount the file system for writing"),
+            (
+                &[Errno::NOLCK, Errno::NOSYS, Errno::OPNOTSUPP, Errno::INVAL],
+                "this file system does not support",
+            ),
+            (
+                &[Errno::MFILE, Errno::NFILE],
+                "raise the limit on open files",
+            ),
+            (&[Errno::IO], "check the disk"),
+            (&[Errno::NOTDIR, Errno::LOOP], "check the path"),
+        ] {
+            for error in errors {
+                let text = failed("lock", Path::new("lock"))((*error).into()).to_string();
+                assert!(text.contains(&format!("; {remedy}")), "{text}");
+            }
+        }
     }
 
     #[test]

@@ -6,6 +6,7 @@ use std::os::unix::fs::OpenOptionsExt;
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 
+use raft_replica::files::file_system_remedy;
 use tempfile::{NamedTempFile, TempPath};
 
 use super::client::{Client, Target};
@@ -137,7 +138,7 @@ fn dump(
 
 fn save(client: &mut Client, path: &Path) -> Result<u64, Failure> {
     let failed = |error: io::Error| {
-        let remedy = "specify a file in a writable directory";
+        let remedy = file_system_remedy(&error).unwrap_or("specify a file in a writable directory");
         Failure::new(format!("{}: {error}: {remedy}", path.display()), NO)
     };
     // Renaming a file onto a device would replace the device.

@@ -1,5 +1,6 @@
 //! Why durable state cannot be used, and the remedy.
 
+use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
 use std::{fmt, io};
 
@@ -17,10 +18,7 @@ pub(super) const MAX_CLUSTER: usize = 255;
 #[non_exhaustive]
 pub enum StoreError {
     /// A system call failed: its purpose, and the system's reason.
-    #[error(
-        "cannot {1} {0}: {2}; check that the disk has free space and that this user can write there, or choose another \
-         directory"
-    )]
+    #[error("cannot {1} {0}: {2}; {remedy}", remedy = io_remedy(.2))]
     Io(PathBuf, &'static str, #[source] io::Error),
     /// There is no state.
     #[error(
@@ -142,6 +140,45 @@ impl StoreError {
     pub(crate) fn io(action: &'static str, path: &Path) -> impl Fn(io::Error) -> StoreError {
         move |source| StoreError::Io(path.to_owned(), action, source)
     }
+}
+
+/// For drivers: the remedy for a failed file operation, unless the path or the permissions are at fault, whose remedy depends on the file.
+/// Not a stable interface.
+#[doc(hidden)]
+pub fn file_system_remedy(error: &io::Error) -> Option<&'static str> {
+    // These have no `ErrorKind`. The first three are the same on every Unix.
+    const EIO: i32 = 5;
+    const ENFILE: i32 = 23;
+    const EMFILE: i32 = 24;
+    const ENOLCK: i32 = if cfg!(target_os = "linux") { 37 } else { 77 };
+    Some(
+        match (error.kind(), error.raw_os_error().filter(|_| cfg!(unix))) {
+            _ if super::is_full(error) => {
+                "free some space or inodes on that disk, or raise the quota"
+            }
+            (ErrorKind::ReadOnlyFilesystem, _) => {
+                "mount the file system for writing, or choose another directory"
+            }
+            // A file system that cannot sync a directory returns EINVAL.
+            (ErrorKind::Unsupported, _)
+            | (ErrorKind::InvalidInput, Some(_))
+            | (_, Some(ENOLCK)) => {
+                "this file system does not support the operation, so choose a directory on a local one, such as ext4 or XFS"
+            }
+            (_, Some(ENFILE | EMFILE)) => "raise the limit on open files",
+            (_, Some(EIO)) => "check the disk and the kernel's log",
+            _ => return None,
+        },
+    )
+}
+
+fn io_remedy(error: &io::Error) -> &'static str {
+    file_system_remedy(error).unwrap_or(match error.kind() {
+        ErrorKind::PermissionDenied => {
+            "let this user read and write there, or choose another directory"
+        }
+        _ => "check the path and the disk, or choose another directory",
+    })
 }
 
 /// The remedy for lost state.

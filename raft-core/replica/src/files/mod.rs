@@ -39,6 +39,8 @@ pub(crate) mod tests;
 pub use dir::{Dir, File};
 #[doc(hidden)]
 pub use disk_record::{has_seen_later_disk, stored_counter};
+#[doc(hidden)]
+pub use error::file_system_remedy;
 pub use error::{MAX_TERM, StoreError};
 pub use identity::Identity;
 pub use state_file::StateFile;
