@@ -9,7 +9,6 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Mutex, PoisonError};
 
 use rustix::fs::OFlags;
-use zeroize::Zeroizing;
 
 const MAX_LENGTH: usize = 1 << 20;
 const BYTE_ORDER_MARK: &[u8] = "\u{feff}".as_bytes();
@@ -40,21 +39,24 @@ fn open(path: &Path) -> io::Result<File> {
 
 /// Reads a file or a pipe as text, and removes any byte order mark.
 pub(crate) fn read(path: &Path) -> io::Result<String> {
-    String::from_utf8(read_bytes(path)?).map_err(|_| not_utf8())
+    String::from_utf8(read_bytes(path)?)
+        .map_err(|error| io::Error::other(not_utf8(error.as_bytes())))
 }
 
-/// Like [`read`], but accepts any encoding that extends ASCII. OpenSSL writes names in Latin-1 between the sections of a PEM file.
-pub(crate) fn read_pem(path: &Path) -> io::Result<String> {
-    let bytes = Zeroizing::new(read_bytes(path)?);
-    let text = String::from_utf8_lossy(&bytes);
-    match text.contains("-----BEGIN ") || str::from_utf8(&bytes).is_ok() {
-        true => Ok(text.into_owned()),
-        false => Err(not_utf8()),
+/// Says what is wrong with content that is not UTF-8. Only text may be told to be saved as UTF-8, because that destroys any other file.
+pub(crate) fn not_utf8(bytes: &[u8]) -> &'static str {
+    let is_control = |byte: &u8| byte.is_ascii_control() && !byte.is_ascii_whitespace();
+    match bytes {
+        [0xff, 0xfe, ..] | [0xfe, 0xff, ..] => "the file is UTF-16: save it as UTF-8",
+        // gzip, Zstandard, xz, bzip2 and ZIP.
+        [0x1f, 0x8b, ..]
+        | [0x28, 0xb5, 0x2f, 0xfd, ..]
+        | [0xfd, b'7', b'z', b'X', b'Z', ..]
+        | [b'B', b'Z', b'h', ..]
+        | [b'P', b'K', 3, 4, ..] => "the file is compressed: decompress it",
+        _ if bytes.iter().any(is_control) => "the file is binary, not text",
+        _ => "the file is not valid UTF-8: if it is text in another encoding, save a copy as UTF-8",
     }
-}
-
-fn not_utf8() -> io::Error {
-    io::Error::other("the file is not valid UTF-8: save it as UTF-8")
 }
 
 /// Like [`read`], for any content.
@@ -82,4 +84,21 @@ pub(crate) fn read_bytes(path: &Path) -> io::Result<Vec<u8>> {
 /// Reads a file in `/proc`. It may show any name of a mount or a process, and those need not be UTF-8.
 pub(crate) fn read_proc(path: impl AsRef<Path>) -> io::Result<String> {
     Ok(String::from_utf8_lossy(&std::fs::read(path)?).into_owned())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_text_is_told_to_be_saved_as_utf8() {
+        for (bytes, part) in [
+            (&b"\xff\xfea\0"[..], "UTF-16: save it as UTF-8"),
+            (b"caf\xe9\r\n", "save a copy as UTF-8"),
+            (b"\x1f\x8b\x08\0", "decompress"),
+            (b"\x30\x82\x01\x02", "binary"),
+        ] {
+            assert!(not_utf8(bytes).contains(part), "{bytes:?}");
+        }
+    }
 }

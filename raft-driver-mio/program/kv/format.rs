@@ -197,8 +197,9 @@ impl<R: BufRead> Reader<R> {
                 self.term = summary.term;
                 return Ok(None);
             }
-            None if str::from_utf8(&line).is_err() => {
-                "not UTF-8; decompress the file, or save it as UTF-8"
+            // A wrong encoding or a compression shows in the first line. Later, such bytes are damage.
+            None if self.lines == 1 && str::from_utf8(&line).is_err() => {
+                crate::input::file::not_utf8(&line)
             }
             None => "expected a key with a value",
         };

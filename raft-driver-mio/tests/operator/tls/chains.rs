@@ -6,7 +6,7 @@ use std::time::{Duration, SystemTime, UNIX_EPOCH};
 use raft_driver_mio::kv::Access;
 
 use super::{certify, check, openssl, serve};
-use crate::common::hosts::Hosts;
+use crate::common::hosts::{Hosts, said};
 use crate::operator::http::{ask, http_address};
 
 const NEW_KEY: &str = "-newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes";
@@ -100,6 +100,48 @@ fn a_chain_is_read_completely_or_refused() {
     let relabelled = own.clone() + &middle.replace("CERTIFICATE", "TRUSTED CERTIFICATE");
     assert!(length(&relabelled, &key).is_err_and(|it| it.starts_with("a TRUSTED CERTIFICATE")));
     assert!(length(&(middle + &own), &key).is_err_and(|it| it.contains("does not match")));
+}
+
+#[test]
+fn a_binary_file_is_refused_with_the_command_that_converts_it() {
+    let hosts = Hosts::new(1);
+    certify(&hosts, "own", 1);
+    for words in [
+        "x509 -in own.crt -outform der -out crt.der",
+        "pkey -in own.key -outform der -out key.der",
+        "crl2pkcs7 -nocrl -certfile own.crt -outform der -out crt.p7b",
+        "pkcs12 -export -in own.crt -inkey own.key -passout pass: -out both.pfx",
+    ] {
+        openssl(&hosts, words);
+    }
+    let check_config = |[certificate, key]: [&str; 2]| {
+        let mut command = hosts.member("check-config", 1, &["--kv", &hosts.address(1)]);
+        command.args(["--kv-tls-cert-file", certificate, "--kv-tls-key-file", key]);
+        said(command.current_dir(hosts.dir.path()))
+    };
+    for (place, name) in [
+        (0, "crt.der"),
+        (1, "key.der"),
+        (0, "crt.p7b"),
+        (0, "both.pfx"),
+        (1, "both.pfx"),
+    ] {
+        let mut files = ["own.crt", "own.key"];
+        files[place] = name;
+        let (_, _, error) = check_config(files);
+        assert!(!error.contains("UTF-8"), "{error}");
+        let command = error.split('`').find_map(|it| it.strip_prefix("openssl "));
+        let command = command.expect(&error).replace("FILE", name);
+        let password = if name == "both.pfx" {
+            " -passin pass:"
+        } else {
+            ""
+        };
+        openssl(&hosts, &(command + password));
+        files[place] = "NEW.pem";
+        let (status, _, error) = check_config(files);
+        assert_eq!(status, Some(0), "{name}: {error}");
+    }
 }
 
 #[test]

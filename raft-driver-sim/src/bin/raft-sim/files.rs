@@ -46,8 +46,9 @@ pub(crate) fn in_file(file: &Path, error: &dyn Display) -> String {
 /// The text of a file, without its byte order mark.
 pub(crate) fn read_text(file: &Path) -> Result<String, String> {
     let bytes = std::fs::read(file).map_err(|error| in_file(file, &error))?;
-    let text = str::from_utf8(&bytes)
-        .map_err(|_| in_file(file, &"the file is not valid UTF-8: save it as UTF-8"))?;
+    let problem =
+        "the file is not valid UTF-8: if it is text in another encoding, save a copy as UTF-8";
+    let text = str::from_utf8(&bytes).map_err(|_| in_file(file, &problem))?;
     Ok(text.trim_start_matches('\u{feff}').to_owned())
 }
 
