@@ -89,7 +89,7 @@ pub struct Status {
     pub bytes_received: u64,
     /// Dropped datagrams and messages, by reason.
     pub dropped: BTreeMap<String, u64>,
-    /// The other nodes.
+    /// The other nodes, except those that were removed.
     pub peers: Vec<PeerStatus>,
     /// The durations of writing and syncing the state file.
     pub sync_seconds: Timings,

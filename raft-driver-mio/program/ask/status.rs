@@ -98,7 +98,7 @@ fn show(args: &Args) -> Result<u8, Failure> {
 fn exit_status(status: &Status, all: bool) -> u8 {
     let members = status.log.iter().flat_map(|log| &log.members);
     let members: Vec<NodeId> = members.map(|member| member.id).collect();
-    // --peer may still name a node that was replaced.
+    // --peer may name a node that has not been added yet.
     let counts = |id| members.is_empty() || members.contains(&id);
     let silent = status
         .peers
@@ -174,7 +174,7 @@ fn describe_peers(status: &Status) -> String {
     status.peers.iter().map(describe).chain(refusals).collect()
 }
 
-/// The peers that the table leaves out. --peer may still name a node that was replaced.
+/// The peers that the table leaves out, such as a node in --peer that has not been added yet.
 fn describe_strangers(survey: &Survey) -> String {
     let peers = survey.status.peers.iter();
     let strangers = peers.filter(|peer| survey.ids().all(|id| id != peer.id));

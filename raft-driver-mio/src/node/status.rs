@@ -24,7 +24,8 @@ pub(super) fn of(member: &Member, network: &Network, started: Instant, turns: Ti
         own.address
             .get_or_insert_with(|| network.listen.to_string());
     }
-    let peers = network.endpoint.peers().map(|it| of_peer(member, it, now));
+    let peers = network.endpoint.peers();
+    let peers = peers.filter(|it| !member.is_former_member(it.id));
     // Even an idle peer sends a datagram at least every three election timeouts.
     let heard = network.endpoint.peers().filter(|peer| {
         state.membership().voters().any(|id| id == peer.id)
@@ -65,7 +66,7 @@ pub(super) fn of(member: &Member, network: &Network, started: Instant, turns: Ti
         bytes_sent: socket.sent.bytes,
         bytes_received: socket.received.bytes,
         dropped: network.endpoint.drops().counts(),
-        peers: peers.collect(),
+        peers: peers.map(|it| of_peer(member, it, now)).collect(),
         sync_seconds: stats.sync_seconds,
         loop_seconds: turns,
         voters: state.membership().voters().count(),

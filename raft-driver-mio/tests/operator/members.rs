@@ -79,11 +79,10 @@ fn a_host_that_lost_its_disk_comes_back_with_the_command_that_its_error_names() 
         row.contains(&hosts.address(3)) && (row.contains("voter") || row.contains("leader")),
         "{table}"
     );
-    // --peer still names node 3.
-    wait_until("all members answer", || {
+    // Node 3 leaves the status, and with it the metrics, although --peer still names it.
+    wait_until("the status names only the members", || {
         let (code, text, _) = hosts.ask(1, &["status", "--all"]);
-        assert!(text.contains("node 3 at"), "{text}");
-        code == Some(0)
+        code == Some(0) && !text.contains("node 3 at")
     });
 }
 

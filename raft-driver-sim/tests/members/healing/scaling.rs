@@ -201,6 +201,29 @@ fn a_node_that_an_operator_has_removed_stays_out_until_it_is_added_again() {
 }
 
 #[test]
+fn only_a_node_that_nobody_waits_for_is_a_former_member() {
+    let mut hosts = five();
+    let former = |hosts: &Hosts, node| -> Vec<NodeId> {
+        let is_former = |id: &NodeId| member(hosts, node).is_former_member(*id);
+        hosts.node_ids().filter(is_former).collect()
+    };
+    hosts.crash(E, Crash::Kill);
+    reaches(&mut hosts, 2 * SILENCE, &[A, B, C, D]);
+    let remove = MemberChange::Remove(D);
+    hosts.change_members(A, &remove, 10 * T).unwrap();
+    pass(&mut hosts, 2);
+    assert_eq!([A, B].map(|it| former(&hosts, it)), [[D, E], [D, E]]);
+
+    wipe(&mut hosts, C, Start::Auto);
+    until(&mut hosts, 40, |it| votes(it, A, C) != Some(true));
+    assert_eq!(former(&hosts, A), [D, E]);
+    reaches(&mut hosts, 40, &[A, B, C]);
+    hosts.start(E);
+    reaches(&mut hosts, 20, &[A, B, C, E]);
+    assert_eq!(former(&hosts, A), [D]);
+}
+
+#[test]
 fn growth_stops_while_the_bootstrap_nodes_are_a_majority() {
     let mut hosts = five();
     hosts.start(F);

@@ -228,7 +228,7 @@ impl Directory {
             .into_iter()
             .flat_map(|incarnations| incarnations.all.keys().copied());
         incarnations
-            .filter(|id| !self.was_removed(cx, *id) && !self.has_left(cx, *id))
+            .filter(|id| !self.is_former_member(cx, *id))
             .chain(cx.state().membership().iter())
             .collect()
     }
@@ -251,6 +251,11 @@ impl Directory {
     /// Whether a node is an extra node, and not a member at the moment. Nobody waits for its return.
     pub(crate) fn has_left(&self, cx: &Context, id: NodeId) -> bool {
         self.is_extra(cx, id) && self.is_vacant(cx, id)
+    }
+
+    /// Whether a node was a member, and nobody waits for its return.
+    pub(crate) fn is_former_member(&self, cx: &Context, id: NodeId) -> bool {
+        self.was_removed(cx, id) || self.has_left(cx, id)
     }
 
     /// Whether there is a mark that a leader of a release before 0.1.2 would drop.

@@ -112,6 +112,13 @@ impl Member {
         self.leadership.contacts.get(peer)
     }
 
+    /// Whether a node was removed, by an operator or by automatic scaling. It may remain a peer of the transport, so that it can learn of
+    /// its removal, but a status should leave it out. This is false for a node id that waits for a replacement disk.
+    pub fn is_former_member(&self, id: NodeId) -> bool {
+        self.replication()
+            .is_some_and(|it| it.directory.is_former_member(&self.cx, id))
+    }
+
     /// The size of the entries, requests and packets that the member holds in memory, in bytes. This iterates over entries.
     pub fn memory(&self) -> usize {
         self.inbox.bytes() + self.replication().map_or(0, Replication::memory)
