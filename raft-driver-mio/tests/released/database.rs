@@ -3,6 +3,7 @@
 //! Member 3 was wiped after three commands, and healed. All members were killed after five, and each has a checkpoint. The database of
 //! member 1 has lost its last commit, so its log must supply the fifth command. `export-of-3` is the data directory of member 3 while it
 //! still had the export that healed it. In `packets.txt`, member 2 restarts under leader 1, and receives a sixth command.
+//! The `packets.txt` of 0.1.3 was recorded from the same directories.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -15,7 +16,7 @@ use tempfile::TempDir;
 
 use super::packets::{open_inline, replay, run};
 use super::tables::{Rows, Tables};
-use super::{V0_1_2, copy};
+use super::{V0_1_2, V0_1_3, copy};
 use crate::common::cluster::{Cluster, when_free};
 use crate::common::directory;
 
@@ -136,4 +137,17 @@ fn a_member_exchanges_the_released_handshakes_and_trailers() {
     assert_has_the_frozen_commands(rows);
     assert_eq!(rows.values["wire"], b"sent by 0.1.2");
     assert_eq!(rows.commands, 6);
+}
+
+/// Level 3 names the process in each header. The recording also has wall clocks, a comparison and the orderly stop of member 3.
+#[test]
+fn a_member_exchanges_the_released_packets_of_level_3() {
+    let (_temporary, folder) = copy_of("2");
+    let mut member = open_inline(2, Start::Restart, &folder, database(&folder)).expect("a member");
+    replay(&mut member, V0_1_3);
+    let rows = &member.machine().state().expect("a state").rows;
+    assert_eq!(rows.values["wire"], b"sent by 0.1.3");
+    assert_eq!(rows.commands, 6);
+    let log = member.member().stats().log.expect("a log");
+    assert_eq!(log.comparison.expect("a result").members.len(), 3);
 }

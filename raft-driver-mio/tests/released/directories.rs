@@ -5,9 +5,9 @@ use std::io::{BufRead, BufReader, Read, Write};
 use std::net::TcpStream;
 use std::path::Path;
 
-use raft_driver_mio::raft_core::Term;
+use raft_driver_mio::raft_core::{NodeId, Term};
 
-use super::{Release, V0_1_0, V0_1_1, V0_1_2, copy};
+use super::{Release, V0_1_0, V0_1_1, V0_1_2, V0_1_3, copy};
 use crate::common::PATIENCE;
 use crate::common::hosts::{Hosts, Node, leader, raft, said};
 
@@ -121,6 +121,7 @@ fn a_log_opens_whole() {
     opens_whole(V0_1_0, "log", 1, &[1]);
     opens_whole(V0_1_1, "log", 1, &[1]);
     opens_whole(V0_1_2, "log", 1, &[1]);
+    opens_whole(V0_1_3, "log", 1, &[1]);
 }
 
 #[test]
@@ -128,6 +129,7 @@ fn a_snapshot_and_the_log_after_it_open_whole() {
     opens_whole(V0_1_0, "snapshot", 2, &[1]);
     opens_whole(V0_1_1, "snapshot", 2, &[1]);
     opens_whole(V0_1_2, "snapshot", 2, &[1]);
+    opens_whole(V0_1_3, "snapshot", 2, &[1]);
 }
 
 /// Member 4 received a snapshot when it replaced 1. In 0.1.0, member 2 took a snapshot and 3 has only its log.
@@ -136,6 +138,7 @@ fn a_cluster_with_changed_members_opens_whole() {
     opens_whole(V0_1_0, "members", 4, &[2, 3, 4]);
     opens_whole(V0_1_1, "members", 4, &[2, 3, 4]);
     opens_whole(V0_1_2, "members", 4, &[2, 3, 4]);
+    opens_whole(V0_1_3, "members", 4, &[2, 3, 4]);
 }
 
 /// Member 2 was wiped and has rejoined, so it is in its second incarnation.
@@ -143,11 +146,12 @@ fn a_cluster_with_changed_members_opens_whole() {
 fn a_cluster_with_a_healed_member_opens_whole() {
     opens_whole(V0_1_1, "healed", 3, &[1, 2, 3]);
     opens_whole(V0_1_2, "healed", 3, &[1, 2, 3]);
+    opens_whole(V0_1_3, "healed", 3, &[1, 2, 3]);
 }
 
 #[test]
 fn a_backup_is_restored_and_written_again_with_the_same_lines() {
-    for release in [V0_1_0, V0_1_1, V0_1_2] {
+    for release in [V0_1_0, V0_1_1, V0_1_2, V0_1_3] {
         let (hosts, backup) = (Hosts::new(1), release.file("snapshot/backup.jsonl"));
         let node = start(&hosts, 1);
         run(&hosts, 1, "restore", &backup);
@@ -167,21 +171,39 @@ fn stored_directories_and_backups_pass_verification() {
             "{text}"
         );
     };
-    for name in ["log/1", "snapshot/1", "members/4", "healed/2", "marks/5"] {
-        let hosts = Hosts::new(1);
-        copy(&V0_1_2.file(name), &hosts.state_dir(1));
-        verify(&hosts.state_dir(1));
+    for release in [V0_1_2, V0_1_3] {
+        for name in ["log/1", "snapshot/1", "members/4", "healed/2", "marks/5"] {
+            let hosts = Hosts::new(1);
+            copy(&release.file(name), &hosts.state_dir(1));
+            verify(&hosts.state_dir(1));
+        }
+        verify(&release.file("snapshot/backup.jsonl"));
     }
-    verify(&V0_1_2.file("snapshot/backup.jsonl"));
 }
 
 /// Member 3 ran on after the copy was taken. There is no leader, so the counters in the files `disk` are the only evidence.
 #[test]
 fn an_old_copy_is_recognized_by_the_stored_counters() {
-    let hosts = Hosts::new(5);
-    copy(&V0_1_2.file("marks/1"), &hosts.state_dir(1));
-    copy(&V0_1_2.file("marks/old-copy-of-3"), &hosts.state_dir(3));
-    let _peer = start(&hosts, 1);
-    let old_copy = hosts.start(3, &["--election-timeout=300ms"]);
-    old_copy.wait_for_log("a peer has seen it in a later state");
+    for release in [V0_1_2, V0_1_3] {
+        let hosts = Hosts::new(5);
+        copy(&release.file("marks/1"), &hosts.state_dir(1));
+        copy(&release.file("marks/old-copy-of-3"), &hosts.state_dir(3));
+        let _peer = start(&hosts, 1);
+        let old_copy = hosts.start(3, &["--election-timeout=300ms"]);
+        old_copy.wait_for_log("a peer has seen it in a later state");
+    }
+}
+
+/// One value in the snapshot of member 3 was altered. Each member runs alone, so that no new comparison can find that.
+#[test]
+fn a_stored_difference_is_reported() {
+    for id in [1, 3] {
+        let hosts = Hosts::new(3);
+        copy(
+            &V0_1_3.file(&format!("differences/{id}")),
+            &hosts.state_dir(id),
+        );
+        let status = start(&hosts, id).status().expect("a status");
+        assert_eq!(status.log.expect("a log").differing, [NodeId(3)]);
+    }
 }

@@ -1,17 +1,19 @@
-//! A cluster of 0.1.2 with `--auto-scale` (`.ci/freeze`). Nodes 1 to 3 bootstrapped it, 4 is a read replica, and 5 is an extra node.
+//! Released clusters with `--auto-scale` (`.ci/freeze`). Nodes 1 to 3 bootstrapped each, 4 is a read replica, and 5 is an extra node.
 //!
 //! A release that lost these marks would make the read replica a voter, or keep the extra node for ever.
 
 use std::fs;
 
 use super::directories::assert_whole;
-use super::{V0_1_2, copy};
+use super::{Release, V0_1_2, V0_1_3, copy};
 use crate::common::hosts::{Hosts, Node, leader};
 use crate::common::wait_until;
 
-fn start(hosts: &Hosts, id: u64) -> Node {
+const RELEASES: [Release; 2] = [V0_1_2, V0_1_3];
+
+fn start(release: Release, hosts: &Hosts, id: u64) -> Node {
     if !hosts.state_dir(id).exists() {
-        copy(&V0_1_2.file(&format!("marks/{id}")), &hosts.state_dir(id));
+        copy(&release.file(&format!("marks/{id}")), &hosts.state_dir(id));
     }
     let kv = format!("--kv={}", hosts.address(id));
     let node = hosts.start(id, &[&kv, "--auto", "--auto-scale=1h"]);
@@ -37,8 +39,8 @@ const ROLES: [(u64, bool, bool, bool); 5] = [
 ];
 
 /// Whether a stored folder has the members' addresses, which the marks follow. `.ci/freeze` uses the port 7400.
-fn has_addresses(folder: &str) -> bool {
-    let files = V0_1_2.file(folder).read_dir().into_iter().flatten();
+fn has_addresses(release: Release, folder: &str) -> bool {
+    let files = release.file(folder).read_dir().into_iter().flatten();
     let mut contents = files.map(|it| fs::read(it.expect("an entry").path()).expect("a file"));
     contents.any(|bytes| bytes.windows(5).any(|it| it == b":7400"))
 }
@@ -46,28 +48,39 @@ fn has_addresses(folder: &str) -> bool {
 /// The node runs alone, so that no peer can supply the marks.
 #[test]
 fn marks_are_read_from_a_log_entry() {
-    assert!(has_addresses("marks/1/log") && !has_addresses("marks/1/snapshots"));
-    assert_eq!(roles(&start(&Hosts::new(5), 1)), ROLES);
+    for (release, id) in [(V0_1_2, 1), (V0_1_3, 2)] {
+        let has_them = |folder| has_addresses(release, &format!("marks/{id}/{folder}"));
+        assert!(has_them("log") && !has_them("snapshots"));
+        assert_eq!(roles(&start(release, &Hosts::new(5), id)), ROLES);
+    }
 }
 
 #[test]
 fn marks_are_read_from_a_snapshot() {
-    assert!(has_addresses("marks/5/snapshots") && !has_addresses("marks/5/log"));
-    assert_eq!(roles(&start(&Hosts::new(5), 5)), ROLES);
+    for release in RELEASES {
+        assert!(
+            has_addresses(release, "marks/5/snapshots") && !has_addresses(release, "marks/5/log")
+        );
+        assert_eq!(roles(&start(release, &Hosts::new(5), 5)), ROLES);
+    }
 }
 
 #[test]
 fn a_cluster_with_a_read_replica_and_an_extra_node_opens_whole() {
+    RELEASES.into_iter().for_each(opens_whole);
+}
+
+fn opens_whole(release: Release) {
     let hosts = Hosts::new(5);
     // The second start reads old and new entries in one log.
     for _ in 0..2 {
-        let nodes: Vec<Node> = (1..=5).map(|id| start(&hosts, id)).collect();
+        let nodes: Vec<Node> = (1..=5).map(|id| start(release, &hosts, id)).collect();
         leader(&nodes);
         for node in &nodes {
             wait_until("it is ready", || {
                 node.status().is_some_and(|it| it.is_ready())
             });
-            assert_whole(&hosts, node.id, &V0_1_2.file("marks"));
+            assert_whole(&hosts, node.id, &release.file("marks"));
             assert_eq!(roles(node), ROLES, "member {}", node.id);
             // With --auto, a node that rejected its directory would also end up with the right data.
             assert!(!hosts.state_dir(node.id).join("aside").exists());

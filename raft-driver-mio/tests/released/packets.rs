@@ -15,7 +15,7 @@ use raft_driver_mio::raft_replica::member::{
 };
 use raft_files::StateDir;
 
-use super::{Release, V0_1_1};
+use super::{Release, V0_1_1, V0_1_3};
 use crate::common::cluster::Cluster;
 
 /// A handshake contains a random number. A constant keeps that number as it was recorded, whatever the order of the draws.
@@ -91,9 +91,15 @@ fn is_read_as(release: Release, sent: &[u8], recorded: &[u8]) -> bool {
     if release == V0_1_1 || !is_handshake {
         return sent.starts_with(recorded);
     }
+    let mut expected = recorded[..recorded.len() - 4].to_vec();
+    // From 0.1.3 on, a handshake states its level, which may rise. In that recording, seven fields of one byte follow it.
+    if release == V0_1_3 {
+        let at = expected.len() - 8;
+        assert_eq!(expected[at], 3);
+        expected[at] = sent.get(at).map_or(3, |level| 3.max(*level));
+    }
     sent.split_last_chunk().is_some_and(|(content, checksum)| {
-        content.starts_with(&recorded[..recorded.len() - 4])
-            && crc32fast::hash(&content[1..]).to_le_bytes() == *checksum
+        content.starts_with(&expected) && crc32fast::hash(&content[1..]).to_le_bytes() == *checksum
     })
 }
 
@@ -101,7 +107,7 @@ fn is_read_as(release: Release, sent: &[u8], recorded: &[u8]) -> bool {
 pub(super) fn replay<S: Storage>(member: &mut Inline<S>, release: Release) {
     let mut sent = run(member);
     let mut packets = recording(release);
-    // These releases responded to a heartbeat that had overtaken the leader's handshake. Now the handshake must come first.
+    // Releases before 0.1.3 responded to a heartbeat that had overtaken the leader's handshake. Now the handshake must come first.
     let from_leader = |(from, ..): &(NodeId, NodeId, Vec<u8>)| *from == NodeId(1);
     let is_handshake =
         |bytes: &[u8]| matches!(Packet::from_bytes(bytes.to_vec()), Some(Packet::Hello(_)));
