@@ -118,6 +118,10 @@ class Cluster:
 
         wait_until(f"member {member} serves", serves)
 
+    def has_logged(self, member: int, event: str) -> bool:
+        """Whether the member has logged an event since its latest start."""
+        return f"event={event}" in (self.directory / f"{member}.log").read_text()
+
     def stop(self, member: int, by: signal.Signals = signal.SIGTERM) -> None:
         self.running[member].send_signal(by)
         status = self.running[member].wait(PATIENCE)
