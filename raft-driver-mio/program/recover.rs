@@ -26,7 +26,7 @@ use crate::member;
 /// The other members exit for good when they reach this node at its address, even if they are healthy. To rehearse a recovery on a copy,
 /// start the copy with another key.
 ///
-/// If instead all nodes were restored from snapshots of one moment, use --term-only.
+/// After restoring all nodes from snapshots, run this on the newest copy. Use --term-only only if all copies are from one instant.
 #[derive(Debug, clap::Args)]
 #[command(after_help = "\
 Exit status:
