@@ -312,8 +312,8 @@ impl Datagrams {
         .then(|| Event::link(self.id, LinkEvent::Called(None)))
     }
 
-    /// Handles an authenticated call. It may introduce an unknown node or correct the address of a silent caller. It never changes the
-    /// address of any other peer, because it could be a replay.
+    /// Handles an authenticated call. It may introduce an unknown node, or report the new address of a silent caller or former member.
+    /// It never changes the address of any other peer, because it could be a replay.
     pub(crate) fn called(
         &mut self,
         now: Duration,
@@ -321,7 +321,7 @@ impl Datagrams {
         address: &PeerAddress,
     ) -> Option<Event> {
         let is_new_address = self.peers.get(from).is_none_or(|peer| {
-            peer.is_caller
+            (peer.is_caller || peer.is_former)
                 && peer.name != *address
                 && !peer.is_heard_within(self.silence_timeout(), now)
         });

@@ -139,7 +139,7 @@ impl Run<'_> {
     }
 
     /// Restarts a node at a new address. Only the nodes in the bit set `informed` learn it at once, from DNS or from the operator.
-    fn move_host(&mut self, node: NodeId, informed: u64) {
+    pub(super) fn move_host(&mut self, node: NodeId, informed: u64) {
         let (dice, longest) = (&mut self.dice, self.plan.timeout() * 60);
         let mut is_informed = (0..).map(|machine| informed >> machine & 1 == 1);
         self.cluster.move_host(node, || match is_informed.next() {

@@ -64,6 +64,7 @@ impl Run<'_> {
             Step::RemoveMember(node) => self.operator.change = Some(Change::Remove(node)),
             Step::Readmit(node) => self.readmit(node),
             Step::ScaleUp(node) => self.scale_up(node),
+            Step::ScaleUpElsewhere(node) => self.scale_up_elsewhere(node),
             Step::ScaleDown(node, crash) => self.scale_down(node, crash)?,
             Step::RequestChange(node) => self.operator.ask(&mut self.cluster, node),
             Step::EndFaults => self.end_faults()?,
@@ -107,6 +108,7 @@ impl Run<'_> {
             }
             Step::Readmit(node) => self.may_readmit(node) && self.short_list.is_none(),
             Step::ScaleUp(node) => self.may_scale_up(node),
+            Step::ScaleUpElsewhere(node) => self.may_scale_up_elsewhere(node),
             Step::ScaleDown(node, _) => self.may_scale_down(node),
             Step::AddAgain(node, at) => {
                 operator.learners.contains(&node)
@@ -239,6 +241,7 @@ impl Run<'_> {
             | Step::Recover(..)
             | Step::Salvage(..)
             | Step::ScaleUp(_)
+            | Step::ScaleUpElsewhere(_)
             | Step::ScaleDown(..) => &step,
             _ => return,
         };

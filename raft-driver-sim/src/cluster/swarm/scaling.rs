@@ -33,6 +33,21 @@ impl Run<'_> {
         self.repair(node);
     }
 
+    /// A node that is still a member is only reached at the address that it had.
+    pub(super) fn may_scale_up_elsewhere(&self, node: NodeId) -> bool {
+        let leader = self.cluster.leader().and_then(|id| self.cluster.member(id));
+        let has_left = leader.map(|it| it.member()).is_some_and(|it| {
+            it.is_former_member(node) && it.state().membership().since() <= it.state().commit()
+        });
+        self.plan.real_transport && !self.plan.has_names && self.may_scale_up(node) && has_left
+    }
+
+    /// The operator corrects the peer lists that name the node. The other members must learn its address from the node itself.
+    pub(super) fn scale_up_elsewhere(&mut self, node: NodeId) {
+        self.scale_up(node);
+        self.move_host(node, u64::MAX);
+    }
+
     /// All extra nodes may go at once, unless the majority also misses a disk or a database.
     pub(super) fn may_scale_down(&self, node: NodeId) -> bool {
         let mut missing = [&self.victims[..], &self.databases.lost].concat();

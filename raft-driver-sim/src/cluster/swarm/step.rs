@@ -55,6 +55,8 @@ pub(super) enum Step {
     /// With automatic scaling, starts a spare machine, or stops it again.
     ScaleUp(NodeId),
     ScaleDown(NodeId, Crash),
+    /// Starts an extra node that has left, at a new IP address.
+    ScaleUpElsewhere(NodeId),
     /// The operator repeats the pending membership change at this node.
     RequestChange(NodeId),
     /// Begins the recovery phase.

@@ -91,6 +91,7 @@ syntax! {
         (Step::AddAgain(node, at)) = ["add-again" node "at" at],
         (Step::RemoveMember(node)) = ["remove-member" node],
         (Step::Readmit(node)) = ["readmit" node],
+        (Step::ScaleUpElsewhere(node)) = ["scale-up" node "at-new-address"],
         (Step::ScaleUp(node)) = ["scale-up" node],
         (Step::ScaleDown(node, crash)) = ["scale-down" node "by" crash],
         (Step::RequestChange(node)) = ["request-change" "at" node],

@@ -82,6 +82,21 @@ fn a_pod_that_restarts_in_order_does_not_wait_for_dns_even_beside_strays() {
 }
 
 #[test]
+fn an_extra_node_that_has_left_returns_at_a_new_address() {
+    let steps = [
+        "shorten-lists on 127",
+        "scale-up 3",
+        "wait 20s",
+        "scale-down 3 by kill",
+        "wait 20s",
+        "scale-up 3 at-new-address",
+        "expect responses",
+    ];
+    let settings = format!("{BY_ADDRESS}\nscales = true\nspares = 4");
+    holds(&settings, &steps, "ScaleUpElsewhere");
+}
+
+#[test]
 fn a_former_site_stops_when_it_reaches_the_survivor() {
     for (site, fault) in [
         ("unreachable-site", "Unreachable"),

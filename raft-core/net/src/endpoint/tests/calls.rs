@@ -105,6 +105,21 @@ fn a_caller_is_not_heard_once_the_member_has_another_address_for_its_id() {
 }
 
 #[test]
+fn a_call_reports_the_new_address_of_a_former_member_once_it_is_silent() {
+    let mut pair = Pair::connected();
+    let datagrams = &mut pair.b.endpoint.datagrams;
+    datagrams.set_peers(pair.now, &[(A, address(A).into())], |it| {
+        it.is_former = true
+    });
+    let new = address(NodeId(8));
+    let call = call(&mut pair.a, new);
+    pair.b.receive(pair.now, &call, new);
+    assert_eq!(pair.b.count(&called(new)), 0);
+    pair.b.receive(pair.now + T * 20, &call, new);
+    assert_eq!(pair.b.count(&called(new)), 1);
+}
+
+#[test]
 fn a_call_needs_the_key_the_same_initial_members_and_a_unicast_address() {
     let mut pair = unknown_caller();
     let (mut thief, mut foreign) = (settings(A, &[B]), settings(A, &[B]));

@@ -1,7 +1,8 @@
 //! Keeps the transport's list of peers, and finds members that this one does not know.
 //!
 //! A member that was down for long may know none of the current members, and its log cannot catch up before it reaches one. So members
-//! also exchange addresses outside the log, as hints. An address in the settings overrides the log, and the log overrides a hint.
+//! also exchange addresses outside the log, as hints. An address in the settings overrides the log, and the log overrides a hint,
+//! except for an extra node that has left.
 
 use raft_core::{Membership, NodeId};
 use tracing::warn;
@@ -131,7 +132,10 @@ impl Directory {
             .leader()
             .and_then(|id| Some((id, self.of_peer(id)?.clone())));
         let mut addresses: Addresses = leader.into_iter().collect();
-        for better in [&self.hints, &self.latest().addresses, &cx.settings.peers] {
+        // An extra node that has left may return on another host, and would never be heard at its logged address.
+        let mut logged = self.latest().addresses.clone();
+        logged.retain(|id, _| !(self.hints.contains_key(id) && self.has_left(cx, *id)));
+        for better in [&self.hints, &logged, &cx.settings.peers] {
             addresses.extend(better.clone());
         }
         addresses.remove(&cx.id);

@@ -376,6 +376,9 @@ impl<'r, 'a> Draw<'r, 'a> {
                 Step::ScaleDown(node, dice.pick(&CRASHES)),
                 dice.pick(&[0, 10]),
             ),
+            false if run.may_scale_up_elsewhere(node) && dice.one_in(2) => {
+                (Step::ScaleUpElsewhere(node), 0)
+            }
             false => (Step::ScaleUp(node), 0),
         };
         run.perform(step)?;
