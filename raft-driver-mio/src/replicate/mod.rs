@@ -241,7 +241,8 @@ impl<S: Storage> Replicated<S> {
     }
 
     /// Compares the states of all members after the same entry. [`Comparison::differing`] names those that differ, and so does the
-    /// [status](crate::LogStatus::differing) of every member from then on. A difference changes nothing else.
+    /// [status](crate::LogStatus::differing) of every member from then on. A member that differs from a majority leads only if no other
+    /// voter can. A difference stops nothing and deletes nothing.
     ///
     /// This blocks while each member hashes a clone of its state, or a [pinned view](raft_replica::Database::pin_fingerprint) of its
     /// database. Commands continue meanwhile. Comparisons also run [by themselves](Settings::compare).

@@ -73,6 +73,10 @@ exemptions! {
     ErraticDisks,
     /// `KeepsLeader`: the preferred voter does not lead yet, so the leadership may go to it, and back if it cannot keep it.
     PreferredLeader,
+    /// `KeepsLeader`: the states differ, so a comparison may end the leadership at any time.
+    DifferingLeader,
+    /// `ReportsDivergence`: all healthy voters are reported, and a faulty one may have the only correct state.
+    NoTrustedVoter,
     /// `KeepsLease`: a large write overflows a short queue, as any loss-based sender must, and two lost heartbeats end the lease.
     ShortQueue,
     /// `FewSnapshots`: the state is too small to even out the bursts of the load, or the disk too small to keep entries.

@@ -1,4 +1,4 @@
-//! Members compare their states, report a difference, and change nothing because of it.
+//! Members compare their states, report a difference, and keep it from spreading.
 
 use std::cell::Cell;
 use std::io::{self, Read};
@@ -9,6 +9,7 @@ use raft_core::NodeId;
 use raft_driver_sim::cluster::{Cluster, Crash, Promise, Setup};
 use raft_replica::member::{
     Admin, CompareError, CompareSchedule, Compared, Comparison, Lane, LogStatus, Reply, Token,
+    TransferError,
 };
 use raft_replica::{At, Fingerprinter, StateMachine, Storage, WriteImage};
 
@@ -73,10 +74,14 @@ struct Sums {
 impl Sums {
     /// Each member holds 10.
     fn new() -> Sums {
+        Sums::with(&Setup::default())
+    }
+
+    fn with(setup: &Setup) -> Sums {
         let builds: [Rc<Cell<Build>>; 3] = Default::default();
         let hosts = builds.clone();
         let open = move |id: NodeId| Sum(0, hosts[id.0 as usize].clone());
-        let mut cluster = Cluster::new(&Setup::default(), 1, open, None).unwrap();
+        let mut cluster = Cluster::new(setup, 1, open, None).unwrap();
         cluster.waive(Promise::EqualStates);
         cluster.call(VOTERS[0], &10, TIMEOUT).unwrap().unwrap();
         cluster.run_for(4 * T).unwrap();
@@ -116,6 +121,48 @@ impl Sums {
 
     fn reports(&self) -> [Vec<NodeId>; 3] {
         VOTERS.map(|node| self.log(node).differing)
+    }
+
+    /// A cluster that heals, and compares only on request. The leader holds 12, and the others 11. The leader comes first.
+    fn with_differing_leader() -> (Sums, [NodeId; 3]) {
+        let mut setup = Setup::default();
+        setup.heals = true;
+        let mut sums = Sums::with(&setup);
+        for node in VOTERS {
+            sums.cluster.settings_mut(node).compare = CompareSchedule::Never;
+            sums.restart(node, Build::Right);
+        }
+        let roles = sums.roles();
+        sums.cluster.read(roles[0], TIMEOUT).unwrap();
+        sums.builds[roles[0].0 as usize].set(Build::Edited);
+        sums.add(roles[0]);
+        sums.builds[roles[0].0 as usize].set(Build::Right);
+        // The difference then survives a restart.
+        sums.compact(roles[0]);
+        (sums, roles)
+    }
+
+    fn add(&mut self, node: NodeId) {
+        self.cluster.call(node, &1, TIMEOUT).unwrap().unwrap();
+    }
+
+    fn compact(&mut self, node: NodeId) {
+        self.cluster.admin(node, Admin::Compact);
+        self.cluster.run_for(6 * T).unwrap();
+    }
+
+    fn value(&mut self, node: NodeId) -> u64 {
+        self.cluster.read(node, TIMEOUT).unwrap().0
+    }
+
+    fn replace_disk(&mut self, node: NodeId) {
+        self.cluster.wipe(node);
+        self.cluster.start(node);
+    }
+
+    fn leader_after(&mut self, time: Duration) -> Option<NodeId> {
+        self.cluster.run_for(time).unwrap();
+        self.cluster.leader()
     }
 
     /// The leader first.
@@ -285,4 +332,102 @@ fn no_comparison_begins_until_all_members_support_it() {
     sums.restart(VOTERS[2], Build::Right);
     sums.cluster.run_for(40 * T).unwrap();
     assert!(sums.log(VOTERS[0]).comparison.unwrap().is_equal());
+}
+
+#[test]
+fn a_differing_member_leaves_the_leadership_to_the_others_even_if_it_is_preferred() {
+    let (mut sums, [odd, first, second]) = Sums::with_differing_leader();
+    sums.compare(first);
+    assert_ne!(sums.leader_after(2 * T).unwrap(), odd);
+    let elections = sums.cluster.leaders().len();
+    for node in VOTERS {
+        sums.cluster.settings_mut(node).take_back = vec![odd];
+        sums.cluster.crash(node, Crash::PowerCut);
+    }
+    VOTERS.into_iter().for_each(|id| sums.cluster.start(id));
+    for _ in 0..5 {
+        let leader = sums.leader_after(30 * T).unwrap();
+        let token = sums.cluster.admin(leader, Admin::Transfer(Some(odd)));
+        sums.cluster.run_for(T).unwrap();
+        let refusal = Reply::Transfer(Err(TransferError::WouldNotCampaign(odd)));
+        assert_eq!(sums.cluster.reply(token), Some(refusal));
+        sums.restart(leader, Build::Right);
+    }
+    let mut leaders = sums.cluster.leaders().values().skip(elections);
+    assert!(leaders.all(|id| *id != odd));
+
+    sums.cluster.run_for(10 * T).unwrap();
+    sums.replace_disk(second);
+    sums.cluster.run_for(40 * T).unwrap();
+    assert_eq!([odd, first, second].map(|id| sums.value(id)), [12, 11, 11]);
+    assert_eq!(sums.reports(), [[odd]; 3]);
+}
+
+#[test]
+fn a_differing_leader_keeps_its_lease_but_heals_nobody_until_an_equal_voter_takes_over() {
+    let (mut sums, [odd, paused, wiped]) = Sums::with_differing_leader();
+    for node in [paused, wiped] {
+        sums.cluster.admin(node, Admin::SetPaused(true));
+    }
+    sums.compare(odd);
+    sums.replace_disk(wiped);
+    sums.cluster.run_for(T).unwrap();
+    // Two voters are no majority of equals, which must not end the rules.
+    sums.compare(odd);
+    assert_eq!(sums.leader_after(60 * T), Some(odd));
+    let view = sums.cluster.view(odd).unwrap();
+    assert!(view.lease_at(sums.cluster.local_time(odd)).is_some());
+    assert!(sums.log(wiped).members.is_empty());
+
+    sums.cluster.admin(paused, Admin::SetPaused(false));
+    assert_eq!(sums.leader_after(30 * T), Some(paused));
+    assert_eq!(sums.value(wiped), 11);
+}
+
+#[test]
+fn a_differing_state_that_must_be_sent_is_reported_and_outvotes_nobody() {
+    use Compared::{Differs, Equal};
+
+    let (mut sums, [odd, lagging, right]) = Sums::with_differing_leader();
+    sums.compare(odd);
+    sums.cluster.crash(lagging, Crash::Kill);
+    sums.add(right);
+    sums.compact(odd);
+    sums.cluster.crash(right, Crash::Kill);
+    sums.cluster.start(lagging);
+    assert_eq!(sums.leader_after(30 * T), Some(odd));
+    let view = sums.cluster.view(odd).unwrap();
+    assert!(view.lease_at(sums.cluster.local_time(odd)).is_some());
+    assert_eq!(sums.value(lagging), 13);
+
+    sums.restart(lagging, Build::Right);
+    sums.cluster.start(right);
+    assert_eq!(sums.leader_after(30 * T), Some(right));
+    let mut both = [odd, lagging];
+    both.sort();
+    assert_eq!(sums.reports(), [both; 3]);
+    let expected = VOTERS.map(|id| if id == right { Differs } else { Equal });
+    assert_eq!(sums.compare(right), expected);
+    assert_eq!(sums.reports(), [VOTERS; 3]);
+    assert_eq!(sums.leader_after(30 * T), Some(right));
+
+    for node in both {
+        sums.replace_disk(node);
+        sums.cluster.run_for(60 * T).unwrap();
+    }
+    assert_eq!(VOTERS.map(|id| sums.value(id)), [12; 3]);
+    assert_eq!(sums.compare(right), [Equal; 3]);
+    assert_eq!(sums.reports(), [[]; 3]);
+}
+
+#[test]
+fn without_a_majority_of_equal_voters_any_member_leads() {
+    let (mut sums, [odd, first, _]) = Sums::with_differing_leader();
+    sums.compare(odd);
+    sums.builds[first.0 as usize].set(Build::Edited);
+    sums.cluster.call(odd, &5, TIMEOUT).unwrap().unwrap();
+    assert_eq!(sums.compare(odd), [Compared::Differs; 3]);
+    let leader = sums.leader_after(6 * T).unwrap();
+    sums.cluster.admin(leader, Admin::Transfer(Some(odd)));
+    assert_eq!(sums.leader_after(30 * T), Some(odd));
 }

@@ -8,7 +8,7 @@
 //! |---|---|
 //! | `state` | the term, the vote, the disk id and the cluster id ([`StateFile`]) |
 //! | `disk` | the disk id that the state machine's progress names, and the evidence of old copies and lost writes |
-//! | `differences` | the members whose states differ, if a comparison has found any |
+//! | `differences`, `minority` | the members whose states differ, if a comparison has found any |
 //! | `founding` | the initial state of the cluster |
 //! | `log/` | the segments of the [log](crate::log) |
 //! | `log-end` | how long the log is at least, and how far it is committed |

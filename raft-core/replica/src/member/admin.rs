@@ -57,7 +57,8 @@ pub enum Admin {
         at: Duration,
     },
     /// Have all members hash their states after the same entry, and compare the results. The reply is [`Reply::Compared`]. A difference
-    /// is also reported in the [status](super::LogStatus::differing) of every member, and changes nothing else.
+    /// is also reported in the [status](super::LogStatus::differing) of every member. A member that differs from a majority leads only
+    /// if no other voter can.
     Compare,
 }
 
@@ -124,8 +125,8 @@ pub enum TransferError {
     Silent(NodeId),
     /// The named voter would not campaign.
     #[error(
-        "node {0} would not campaign, because it is paused, unfit or a witness: use Handle::unpause on it if it is paused, or \
-         name another voter"
+        "node {0} would not campaign, because it is paused, unfit or a witness, or its state differs: use Handle::unpause on it if it is \
+         paused, or name another voter"
     )]
     WouldNotCampaign(NodeId),
     /// The node has stopped.

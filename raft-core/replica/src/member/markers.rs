@@ -40,6 +40,8 @@ markers! {
     DatabaseOutOfSpace,
     // Comparisons.
     ComparisonRepeated,
+    DifferingLeaderTransfers,
+    DifferingStateReceived,
     // Full disks.
     LogWriteRetried,
     QuotaFound,

@@ -1,4 +1,4 @@
-//! Plants a divergence, which every healthy member must report until it is repaired.
+//! Plants a divergence, which every healthy member must report until it is repaired, and which must not stay in the leadership.
 
 use std::collections::BTreeSet;
 
@@ -8,6 +8,7 @@ use raft_replica::member::{Admin, Compared, Comparison, Reply};
 use super::run::Run;
 use super::step::Load;
 use crate::cluster::divergence::check_report;
+use crate::cluster::exemptions::Exemption;
 use crate::cluster::{Failure, Promise, Write};
 
 /// Time limits in election timeouts. A comparison may wait behind another one, and each waits for a slow member, in several attempts.
@@ -31,6 +32,24 @@ impl Run<'_> {
             checked.map_err(|text| self.cluster.broken(Promise::ReportsDivergence, text))?;
         }
         Ok(())
+    }
+
+    /// Whether a member is reported as differing, or a comparison could find one.
+    pub(super) fn may_differ(&self) -> bool {
+        let members = self
+            .machines()
+            .into_iter()
+            .filter_map(|id| self.cluster.member(id));
+        let (mut values, mut is_reported) = (BTreeSet::new(), false);
+        for member in members {
+            values.insert(member.machine().replica().state().ledger().divergence());
+            is_reported |= member
+                .member()
+                .stats()
+                .log
+                .is_some_and(|it| !it.differing.is_empty());
+        }
+        is_reported || values.len() > 1
     }
 
     pub(super) fn expect_report_of_divergence(&mut self, node: NodeId) -> Result<(), Failure> {
@@ -57,11 +76,47 @@ impl Run<'_> {
                 return Err(self.cluster.broken(Promise::ReportsDivergence, text));
             }
             self.expect_reports(&|reported| differing.iter().all(|id| reported.contains(id)))?;
+            self.expect_equal_leader(&comparison)?;
         }
         self.apply_everywhere(node, &Write::converge(), false)?;
         self.compare_healthy(node)?;
         let healthy = self.healthy();
+        let is_suspect = |id: &NodeId| {
+            let log = self.log_status(*id);
+            let (voters, faulty) = (
+                log.members.iter().filter(|it| it.votes),
+                &self.minority.faulty,
+            );
+            let (absent, present): (Vec<_>, Vec<_>) =
+                voters.map(|it| it.id).partition(|id| faulty.contains(id));
+            !absent.is_empty() && present.iter().all(|id| log.differing.contains(id))
+        };
+        if self
+            .cluster
+            .exempts(Exemption::NoTrustedVoter, healthy.iter().any(is_suspect))
+        {
+            return Ok(());
+        }
         self.expect_reports(&|reported| healthy.iter().all(|id| !reported.contains(id)))
+    }
+
+    /// If a majority of the voters is equal and not reported, one of them becomes the leader.
+    fn expect_equal_leader(&mut self, comparison: &Comparison) -> Result<(), Failure> {
+        self.wait(Promise::ReportsDivergence, WRITE_TIMEOUTS, &mut |it| {
+            let Some(leader) = it.leader() else {
+                return Some("there is no healthy leader".to_owned());
+            };
+            let (log, healthy) = (it.log_status(leader), it.healthy());
+            let voters = log.members.iter().filter(|it| it.votes).map(|it| it.id);
+            let is_equal = |id: &NodeId| {
+                let mut members = comparison.members.iter();
+                let is_equal = members.any(|it| it.id == *id && it.result == Compared::Equal);
+                is_equal && healthy.contains(id) && !log.differing.contains(id)
+            };
+            let has_majority = 2 * voters.clone().filter(is_equal).count() > voters.count();
+            (has_majority && log.differing.contains(&leader))
+                .then(|| format!("node {leader} leads after {comparison:?}"))
+        })
     }
 
     fn apply_everywhere(

@@ -137,6 +137,12 @@ impl Run<'_> {
     fn may_check(&self, check: Check) -> bool {
         let (operator, minority) = (&self.operator, &self.minority);
         match check {
+            // These need a certain leader or successor, which a differing member refuses to be.
+            Check::SlowLeader(_) | Check::BlockedExport(..) | Check::LastDatabase(_)
+                if self.may_differ() =>
+            {
+                false
+            }
             Check::Change(_) => operator.change.is_some(),
             Check::Removal(node) => {
                 operator.removed.contains(&node) && !minority.faulty.contains(&node)

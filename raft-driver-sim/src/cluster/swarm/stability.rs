@@ -22,6 +22,7 @@ pub(super) struct Tenure {
     since: Time,
     elections: usize,
     may_pass_to_node_0: bool,
+    may_differ: bool,
 }
 
 impl Run<'_> {
@@ -31,6 +32,7 @@ impl Run<'_> {
             since: self.cluster.now(),
             elections: self.cluster.leaders().len(),
             may_pass_to_node_0: self.plan.prefers_node_0 && self.leader() != Some(NodeId(0)),
+            may_differ: self.may_differ(),
         }
     }
 
@@ -52,6 +54,10 @@ impl Run<'_> {
             || self
                 .cluster
                 .exempts(Exemption::PreferredLeader, is_preferred)
+            || (self.cluster).exempts(
+                Exemption::DifferingLeader,
+                tenure.may_differ && elections <= PREFERRED_ELECTIONS,
+            )
         {
             return Ok(());
         }
@@ -85,6 +91,7 @@ impl Run<'_> {
             plan.real_transport
                 && !cluster.exempts(Exemption::ShortQueue, plan.overflows_a_queue())
                 && !cluster.exempts(Exemption::PreferredLeader, tenure.may_pass_to_node_0)
+                && !cluster.exempts(Exemption::DifferingLeader, tenure.may_differ)
         });
         // A small disk may refuse a large write.
         if self.plan.large_write() > 0 && self.plan.disks == Disks::Ample {

@@ -7,15 +7,14 @@
 //! | each member hashes its state as of that entry | [`participant`] |
 //! | each member learns which ones differ, and remembers it | [`result`](super::wire::compared), [`report`] |
 //!
-//! The invariant is that only states after the same entry, and of the same version, are compared. No decision of the member depends on a
-//! result, because an upgrade that adds a field can change a fingerprint.
+//! The invariant is that only states after the same entry, and of the same version, are compared. A result stops nothing and deletes
+//! nothing, because an upgrade that adds a field can change a fingerprint. It only decides who [should lead](super::context::standing).
 
 mod coordinator;
 mod participant;
 mod report;
 pub(super) mod requester;
 
-use std::collections::BTreeSet;
 use std::mem::take;
 use std::time::Duration;
 
@@ -49,14 +48,14 @@ pub(crate) struct Comparisons {
 }
 
 impl Comparisons {
-    pub(crate) fn new(differing: BTreeSet<NodeId>, seed: u64) -> Comparisons {
+    pub(crate) fn new(seed: u64) -> Comparisons {
         let mut random = Random::new(!seed);
         Comparisons {
             requester: Requester::new(random.next()),
             coordinator: Coordinator::default(),
             last_round: random.next(),
             participant: Participant::default(),
-            report: Report::new(differing),
+            report: Report::default(),
             outbox: Outbox::new(),
         }
     }
@@ -106,6 +105,11 @@ impl Comparisons {
             Message::Received { round } => self.coordinator.received(from, round),
             Message::Request { .. } | Message::Result { .. } => {}
         }
+    }
+
+    /// This member has received a snapshot from that one.
+    pub(crate) fn state_received(&mut self, cx: &mut Context, from: NodeId) {
+        self.report.state_received(cx, from);
     }
 
     /// The entry after which the state machine must be pinned. Call [`follow`](Self::follow) before it is given a later one.

@@ -1,22 +1,26 @@
 //! The members that are known to differ.
 //!
 //! A member stays in the report until a comparison finds it equal to a majority of the voters. A restart must not hide a difference, so
-//! the report is stored in the data directory.
+//! the report is stored in the data directory. The [`standing`](crate::member::context::standing) of each member follows from it.
 
 use std::collections::BTreeSet;
 
 use raft_core::NodeId;
-use tracing::{error, info};
+use tracing::{error, info, warn};
 
-use crate::files::differences::MAX_MEMBERS;
+use crate::files::differences::{Differences, MAX_MEMBERS};
 use crate::member::context::Context;
 use crate::member::jobs::Task;
+use crate::member::markers::Marker;
 use crate::member::report::stats::LogStatus;
 use crate::member::wire::compared::Comparison;
+use crate::member::wire::handshake::Standing;
+
+const REMEDY: &str =
+    "keep clients and backups away from these members, find the cause, and replace their data";
 
 #[derive(Default)]
 pub(super) struct Report {
-    differing: BTreeSet<NodeId>,
     /// The latest result, with its round.
     latest: Option<(u64, Comparison)>,
     file: File,
@@ -34,48 +38,101 @@ fn list<'a>(ids: impl IntoIterator<Item = &'a NodeId>) -> String {
     ids.join(", ")
 }
 
-impl Report {
-    pub(super) fn new(differing: BTreeSet<NodeId>) -> Report {
-        Report {
-            differing,
-            ..Report::default()
-        }
+fn log(cx: &Context, comparison: &Comparison, confirmed: &BTreeSet<NodeId>, found: &[NodeId]) {
+    let (node, index) = (cx.id.0, comparison.index.0);
+    let was_reported = |id: &&NodeId| cx.standing(**id) != Standing::Clear;
+    let cleared = list(confirmed.iter().filter(was_reported));
+    if !cleared.is_empty() {
+        info!(event = "replicas_equal", node, index, members = cleared);
     }
+    if !found.is_empty() {
+        error!(
+            event = "replicas_differ",
+            node,
+            index,
+            members = list(found),
+            remedy = REMEDY
+        );
+    }
+}
 
+impl Report {
     pub(super) fn compared(&mut self, cx: &mut Context, round: u64, comparison: &Comparison) {
         if self.latest.as_ref().is_some_and(|it| it.0 == round) {
             return;
         }
         self.latest = Some((round, comparison.clone()));
-        let confirmed = comparison.confirmed(&cx.state().membership().voters().collect());
-        let (node, index, found) = (cx.id.0, comparison.index.0, comparison.differing());
-        let cleared: Vec<_> = self.differing.intersection(&confirmed).collect();
-        if !cleared.is_empty() {
-            info!(
-                event = "replicas_equal",
-                node,
-                index,
-                members = list(cleared)
-            );
+        let voters = cx.state().membership().voters().collect();
+        let (mut confirmed, mut found) = (comparison.confirmed(&voters), comparison.differing());
+        // A state that has spread from the minority must not outvote the last correct copy.
+        let has_spread = !confirmed.is_empty()
+            && (confirmed.intersection(&voters)).all(|id| cx.should_not_lead(*id));
+        if has_spread {
+            found.extend(std::mem::take(&mut confirmed));
+            found.sort_unstable();
         }
-        if !found.is_empty() {
-            let remedy = "keep clients and backups away from these members, find the cause, and replace their data";
-            error!(
-                event = "replicas_differ",
-                node,
-                index,
-                members = list(&found),
-                remedy
-            );
-        }
-        let mut differing = &self.differing - &confirmed;
+        log(cx, comparison, &confirmed, &found);
+
+        let mut differing = &cx.differences.differing - &confirmed;
         differing.extend(found);
         // A former member is kept as long as there is space, because it may return with its state.
         if differing.len() > MAX_MEMBERS {
             differing.retain(|id| cx.votes(*id).is_some());
         }
-        if differing != self.differing {
-            self.differing = differing;
+        let is_compared = |id: &NodeId| {
+            let mut members = comparison.members.iter();
+            members.any(|it| it.id == *id && it.fingerprint.is_some())
+        };
+        let minority = if !confirmed.is_empty() {
+            differing.clone()
+        } else if has_spread || !voters.iter().all(is_compared) {
+            // While an equal voter is down or heals, the others are no majority. That is when the minority must not lead.
+            &cx.differences.minority & &differing
+        } else {
+            BTreeSet::new()
+        };
+        // What these peers have stated is older than this result.
+        for (id, (handshake, _)) in &mut cx.handshakes {
+            if let Some(process) = handshake
+                .process
+                .as_mut()
+                .filter(|_| confirmed.contains(id))
+            {
+                process.findings.standing = Standing::Clear;
+            }
+        }
+        self.update(
+            cx,
+            Differences {
+                differing,
+                minority,
+            },
+        );
+    }
+
+    /// The receiver of a snapshot has the standing of its sender, unless its own is worse.
+    pub(super) fn state_received(&mut self, cx: &mut Context, from: NodeId) {
+        let (standing, mut differences) = (cx.standing(from), cx.differences.clone());
+        if standing == Standing::Clear {
+            return;
+        }
+        cx.mark(Marker::DifferingStateReceived);
+        warn!(
+            event = "differing_state_received",
+            node = cx.id.0,
+            peer = from.0,
+            remedy = REMEDY
+        );
+        differences.differing.insert(cx.id);
+        if standing == Standing::Minority {
+            differences.minority.insert(cx.id);
+        }
+        self.update(cx, differences);
+    }
+
+    fn update(&mut self, cx: &mut Context, differences: Differences) {
+        if differences != cx.differences {
+            cx.differences = differences;
             self.file = File::Outdated;
             self.store(cx);
         }
@@ -83,7 +140,7 @@ impl Report {
 
     pub(super) fn store(&mut self, cx: &mut Context) {
         if std::mem::take(&mut self.file) == File::Outdated {
-            cx.run(Task::StoreDifferences(self.differing.clone()));
+            cx.run(Task::StoreDifferences(cx.differences.clone()));
         }
     }
 
@@ -92,8 +149,11 @@ impl Report {
     }
 
     pub(super) fn complete(&self, cx: &Context, status: &mut LogStatus) {
-        let differing = self.differing.iter().copied();
-        status.differing = differing.filter(|id| cx.votes(*id).is_some()).collect();
+        let members = cx.state().membership().iter();
+        status.differing = members
+            .filter(|id| cx.standing(*id) != Standing::Clear)
+            .collect();
+        status.differing.sort_unstable();
         status.comparison = self.latest.as_ref().map(|it| it.1.clone());
     }
 }

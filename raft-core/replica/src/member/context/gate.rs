@@ -152,6 +152,15 @@ impl Gate {
         [peer.fenced, peer.suspected].contains(&Some(peer.newest))
     }
 
+    /// Whether the packets of this disk are dropped.
+    pub(crate) fn excludes(&self, id: NodeId, disk: &DiskIdentity) -> bool {
+        let cluster_ids = self.cluster_id.zip(disk.cluster_id);
+        !disk.is_admitted()
+            || cluster_ids.map_or(self.foreign_peers.contains(&id), |(own, its)| own != its)
+            || !self.is_newest(id, disk.incarnation)
+            || self.is_fenced(id)
+    }
+
     /// Whether no later incarnation of this node is known.
     pub(crate) fn is_newest(&self, id: NodeId, incarnation: u32) -> bool {
         self.peer(id).newest <= incarnation

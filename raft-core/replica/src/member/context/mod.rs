@@ -1,7 +1,8 @@
 //! The core, the time and the outputs, which every part of a member uses.
 //!
 //! It also holds the few facts that components of several layers read: the [`gate`] and the [`moves`] of peers, their [`clocks`], the
-//! [`latency`] of the disks, the [`committed_terms`] and the [`backing`] of the state. None of these imports a component.
+//! [`latency`] of the disks, the [`committed_terms`], the [`backing`] of the state and its [`standing`]. None of these imports a
+//! component.
 
 pub(super) mod backing;
 pub(super) mod clocks;
@@ -9,6 +10,7 @@ pub(super) mod committed_terms;
 pub(super) mod gate;
 pub(super) mod latency;
 pub(super) mod moves;
+pub(super) mod standing;
 
 use std::cell::Cell;
 use std::collections::VecDeque;
@@ -28,6 +30,7 @@ use super::settings::Settings;
 use super::wire::frames::Contents;
 use super::wire::handshake::{Handshakes, Level};
 use super::wire::packet::Packet;
+use crate::files::differences::Differences;
 use backing::Backing;
 use clocks::Clocks;
 use committed_terms::CommittedTerms;
@@ -49,6 +52,7 @@ pub(crate) struct Context {
     pub(crate) committed_terms: CommittedTerms,
     pub(crate) latencies: Latencies,
     pub(crate) backing: Backing,
+    pub(crate) differences: Differences,
     pub(crate) outputs: VecDeque<Output>,
     /// A bit for each [`Marker`] that this process has reached.
     pub(crate) markers: Cell<u64>,
@@ -68,6 +72,7 @@ impl Context {
             committed_terms: CommittedTerms::default(),
             latencies: Latencies::default(),
             backing: Backing::IMAGES,
+            differences: Differences::default(),
             outputs: VecDeque::new(),
             markers: Cell::default(),
         }
@@ -92,6 +97,13 @@ impl Context {
     /// Whether a peer has this protocol level. `None` until its handshake has arrived, which never happens with 0.1.0.
     pub(crate) fn peer_has(&self, peer: NodeId, level: Level) -> Option<bool> {
         Some(self.handshakes.get(&peer)?.0.level() >= level)
+    }
+
+    /// Whether the latest handshake of a peer has come from a disk that takes no part in this cluster, because it is empty, was refused or
+    /// replaced, or belongs to another cluster.
+    pub(crate) fn is_excluded(&self, peer: NodeId) -> bool {
+        let handshake = self.handshakes.get(&peer);
+        handshake.is_some_and(|(it, _)| self.gate.excludes(peer, &it.disk_identity))
     }
 
     pub(crate) fn leads(&self) -> bool {

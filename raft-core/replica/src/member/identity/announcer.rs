@@ -12,7 +12,7 @@ use super::rules::LocalNode;
 use crate::files::disk_identity::DiskId;
 use crate::member::context::{Context, clocks};
 use crate::member::directory::Directory;
-use crate::member::wire::handshake::{Handshake, History, Process, configured_ids};
+use crate::member::wire::handshake::{Handshake, History, Process, Standing, configured_ids};
 use crate::member::wire::packet::Packet;
 
 /// The time between periodic handshakes, in election timeouts. After a change of identity, the fast rate lasts equally long.
@@ -30,6 +30,8 @@ pub(super) struct Announcer {
     last_broadcast: Option<Duration>,
     /// When the unsettled peers were last asked for a response.
     last_request: Duration,
+    /// The standing that was announced last. The peers must learn of a change before the next comparison.
+    standing: Standing,
 }
 
 impl Announcer {
@@ -67,7 +69,9 @@ impl Announcer {
             .retain(|id, _| directory.of_peer(*id).is_some());
         let period = HANDSHAKE_TIMEOUTS * cx.election_timeout();
         let heartbeat = cx.settings.config.heartbeat_interval();
-        let broadcasts = self.identity_announced.is_none()
+        let standing = cx.standing(cx.id);
+        let broadcasts = std::mem::replace(&mut self.standing, standing) != standing
+            || self.identity_announced.is_none()
             || self.last_broadcast.is_none_or(|at| cx.since(at) >= period);
         let is_new_identity = cx.since(*self.identity_announced.get_or_insert(cx.now)) < period;
         let requests = broadcasts || cx.since(self.last_request) >= heartbeat;

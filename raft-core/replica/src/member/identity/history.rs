@@ -11,7 +11,7 @@ use crate::member::directory::Directory;
 use crate::member::markers::Marker;
 use crate::member::membership::scaling;
 use crate::member::state_writer::StateWriter;
-use crate::member::wire::handshake::{Handshake, History, Level, Process};
+use crate::member::wire::handshake::{Findings, Handshake, History, Level, Process};
 
 impl Admission {
     /// Looks for an old copy at either end, and for replaced entries. Only two admitted members of one cluster can be compared.
@@ -90,6 +90,9 @@ impl Admission {
             foreign_peer: self.warnings.foreign_peer(cx),
             unix_millis: cx.clocks.unix_millis(cx.now),
             cannot_export,
+            findings: Findings {
+                standing: cx.standing(cx.id),
+            },
         };
         let local = local_node(cx, &self.disk_identity);
         let mut announcer = std::mem::take(&mut self.announcer);

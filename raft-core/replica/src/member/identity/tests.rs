@@ -53,6 +53,7 @@ fn process() -> Process {
         foreign_peer: None,
         unix_millis: None,
         cannot_export: false,
+        findings: Default::default(),
     }
 }
 

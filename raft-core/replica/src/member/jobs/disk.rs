@@ -89,8 +89,8 @@ impl Disk {
                 let is_written = self.write_small_file(|dir| record.write(dir));
                 Finished::Recorded(is_written.then_some(record))
             }
-            (Task::StoreDifferences(members), _) => {
-                match self.write_small_file(|dir| differences::write(dir, &members)) {
+            (Task::StoreDifferences(report), _) => {
+                match self.write_small_file(|dir| differences::write(dir, &report)) {
                     true => Finished::Nothing,
                     false => Finished::Comparison(ComparisonResult::NotStored),
                 }

@@ -11,7 +11,7 @@ pub(super) mod log_files;
 pub(super) mod machine;
 pub(super) mod read_log;
 
-use std::collections::{BTreeSet, VecDeque};
+use std::collections::VecDeque;
 use std::time::Duration;
 use std::{fmt, io};
 
@@ -21,6 +21,7 @@ use raft_core::{Entry, HardState, LogIndex, LogPosition, Membership, NodeId, Ter
 use super::error::Failure;
 use super::settings::Settings;
 use super::wire::comparison::Response;
+use crate::files::differences::Differences;
 use crate::files::disk_identity::DiskIdentity;
 use crate::files::disk_record::DiskRecord;
 use crate::files::snapshots::{CheckImage, Snapshot};
@@ -52,7 +53,7 @@ pub(crate) enum Task {
     Persist(HardState, LogPosition, Option<Box<DiskIdentity>>),
     Renew(Renew),
     Record(DiskRecord),
-    StoreDifferences(BTreeSet<NodeId>),
+    StoreDifferences(Differences),
     /// Measures what the directory could hold as a replacement disk in this cluster.
     MeasureCapacity {
         cluster_id: u64,

@@ -9,10 +9,12 @@
 //! Otherwise it waits for the time that [`takeover`] computes.
 //!
 //! [`contacts`] records how peers respond, [`preferred`] returns leadership to a preferred voter, [`slow`] moves it away from a slow
-//! leader, [`distance`] and [`slow_link`] tell whether its link is the cause, and [`candidacy`] gives slow voters time to respond.
+//! leader, [`distance`] and [`slow_link`] tell whether its link is the cause, [`differing`] moves it away from a leader whose state
+//! differs, and [`candidacy`] gives slow voters time to respond.
 
 pub(super) mod candidacy;
 pub(super) mod contacts;
+mod differing;
 pub(super) mod distance;
 mod preferred;
 pub(super) mod slow;
@@ -34,6 +36,7 @@ use super::report::view::Tenure;
 use super::settings::Settings;
 use candidacy::Candidacy;
 use contacts::Contacts;
+use differing::DifferingLeader;
 use distance::Distances;
 use preferred::PreferredLeaders;
 use slow::{Fitness, Reason, SlowLeader};
@@ -52,6 +55,7 @@ pub(crate) struct LeadershipState {
     pub(crate) candidacy: Candidacy,
     preferred: PreferredLeaders,
     slow: SlowLeader,
+    differing: DifferingLeader,
     /// A transfer that waits for the driver to stop its work.
     requested: Option<RequestedTransfer>,
     /// A transfer whose successor first receives the rest of the log, and the requests that wait for it.
@@ -100,6 +104,7 @@ impl LeadershipState {
             ),
             candidacy: Candidacy::default(),
             slow: SlowLeader::default(),
+            differing: DifferingLeader::default(),
             requested: None,
             pending: None,
             replies: Vec::new(),
@@ -301,11 +306,17 @@ impl LeadershipState {
         self.tenure.is_some() && cx.leads() && !is_ending
     }
 
-    /// Transfers leadership if this leader's state machine is stuck or its link is slow, or if a preferred voter is ready. Called once
-    /// per election timeout. `fitness` is `None` without a log.
+    /// Transfers leadership if this leader's state differs, its state machine is stuck or its link is slow, or if a preferred voter is
+    /// ready. Called once per election timeout. `fitness` is `None` without a log.
     pub(crate) fn tick(&mut self, cx: &mut Context, fitness: Option<&impl Fitness>) {
         self.contacts.retain_members(cx.state().membership());
         self.measure_links(cx);
+        if let Some(to) = fitness.and_then(|it| self.differing.successor(cx, it, &self.contacts))
+            && self.is_settled(cx)
+            && self.transfer(cx, Some(to)).is_ok()
+        {
+            self.differing.transfer_began(cx, to);
+        }
         if let Some(fitness) = fitness.filter(|_| self.is_settled(cx))
             && let Some(reason) = self.slow.tick(cx, fitness)
         {

@@ -110,8 +110,13 @@ impl Healer {
             }
             return;
         };
+        // A new disk would receive this leader's state, so it is admitted only if an operator has added it.
+        let differs = cx.should_not_lead(cx.id);
         let next_step = |id: &NodeId| {
-            let request = rejoin_requests.get(id).copied();
+            let request = rejoin_requests.get(id).map(|it| RejoinRequest {
+                heals: it.heals && !differs,
+                ..*it
+            });
             self.next_step(cx, contacts, directory, *id, request)
         };
         let steps = incarnations.all.keys().filter_map(next_step);
@@ -127,7 +132,12 @@ impl Healer {
         if let Some(step) = steps.into_iter().find(has_space) {
             return self.take_step(cx, directory, step);
         }
-        self.scale(cx, directory, space, contacts, rejoin_requests);
+        let joining = if differs {
+            &RejoinRequests::new()
+        } else {
+            rejoin_requests
+        };
+        self.scale(cx, directory, space, contacts, joining);
     }
 
     fn scale(

@@ -91,7 +91,7 @@ pub struct LogStatus {
     /// Whether this node is stopping. It finishes the commands that it has accepted, and refuses new ones.
     pub stopping: bool,
     /// The members whose states [differ](crate::member::Admin::Compare). Each stays listed, also after a restart of this node, until a
-    /// comparison finds it equal to a majority of the voters.
+    /// comparison finds it equal to a majority of the voters. So does a member that has received the state of one of them.
     pub differing: Vec<NodeId>,
     /// The latest comparison that this process has learned of.
     pub comparison: Option<Comparison>,

@@ -153,6 +153,10 @@ impl Receiver {
         matches!(self.state, State::Downloading(_))
     }
 
+    pub(crate) fn is_receiving_from(&self, from: NodeId) -> bool {
+        matches!(&self.state, State::Downloading(it) if it.offer.from == from && it.stage == Stage::Receiving)
+    }
+
     pub(super) fn is_out_of_space(&self) -> bool {
         self.too_large.is_some()
     }

@@ -151,7 +151,7 @@ pub fn open_with_backup<S: Storage>(
         snapshot,
         applied: machine.progress(),
         free,
-        differing: differences::read(&*dir),
+        differences: differences::read(&*dir),
         checks: RequestChecks::of::<S>(),
     };
     let member = Member::restore(

@@ -1,11 +1,11 @@
 //! What a start has read from the data directory.
 
-use std::collections::BTreeSet;
 use std::path::PathBuf;
 
 use bytes::Bytes;
-use raft_core::{HardState, LogError, LogIndex, LogPosition, Membership, NodeId, StoredLog};
+use raft_core::{HardState, LogError, LogIndex, LogPosition, Membership, StoredLog};
 
+use crate::files::differences::Differences;
 use crate::files::disk_identity::DiskIdentity;
 use crate::files::disk_record::DiskRecord;
 use crate::files::snapshots::Snapshot;
@@ -40,7 +40,7 @@ pub(crate) struct LogContents {
     pub(crate) needs_import: bool,
     pub(crate) free: u64,
     /// The members whose states were found to differ.
-    pub(crate) differing: BTreeSet<NodeId>,
+    pub(crate) differences: Differences,
     pub(crate) checks: RequestChecks,
 }
 
@@ -52,7 +52,7 @@ impl LogContents {
             snapshot: None,
             backing: self.backing.restored(),
             needs_import: false,
-            differing: BTreeSet::new(),
+            differences: Differences::default(),
             commit: LogPosition::default(),
             applied: Applied {
                 through: LogIndex(0),

@@ -54,6 +54,13 @@ impl Member {
         let Some(log) = &self.log else {
             return Ok(());
         };
+        ensure(
+            self.phase() != Phase::Running
+                || !cx.should_not_lead(cx.id)
+                || cx.leads()
+                || state.paused(),
+            "a member whose state differs from the majority's campaigns only as a last resort",
+        )?;
         log.admission.check(cx)?;
         log.replication.check(cx, is_settled)
     }

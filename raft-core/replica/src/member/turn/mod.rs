@@ -150,6 +150,9 @@ impl Member {
         let mut cx = Context::new(settings, node);
         cx.trace(|| What::Started {});
         let state_writer = StateWriter::new(state, contents.last_log);
+        if let Some(log) = &contents.log {
+            cx.differences = log.differences.clone();
+        }
         let files = contents
             .log
             .zip(contents.disk_identity.zip(contents.record));
@@ -246,13 +249,15 @@ impl Member {
         self.log.as_deref().is_none_or(WithLog::is_admitted)
     }
 
-    /// A member that is paused, unfit, about to stop or waiting for its database votes, but does not campaign.
+    /// A member that is paused, unfit, about to stop or waiting for its database votes, but does not campaign. Nor does one whose
+    /// state differs. If that is elected because no other voter can be, it takes the lease, because a difference must not stop any work.
     fn may_campaign(&self) -> bool {
         let awaits_database = |it: &Replication| it.awaits_database(&self.cx);
         !self.is_paused
             && self.is_fit
             && self.drain == Drain::NotStarted
             && !self.replication().is_some_and(awaits_database)
+            && (self.cx.leads() || !self.cx.should_not_lead(self.cx.id))
     }
 
     fn replication(&self) -> Option<&Replication> {
@@ -290,7 +295,7 @@ impl Member {
                 self.serve_core()
                     || self.serve_driver()
                     || self.raise_term()
-                    || self.follow_database()
+                    || self.follow_state()
                     || self.serve_timer()
                     || self.serve_admission()
                     || self.serve_input(phase)

@@ -133,10 +133,7 @@ impl Member {
                 .receiver
                 .chunk_received(cx, from, chunk),
             Packet::BulkEnded { complete } => {
-                replication
-                    .snapshots
-                    .receiver
-                    .stream_ended(cx, from, complete);
+                replication.snapshot_ended(cx, from, complete);
             }
         }
     }
@@ -153,8 +150,12 @@ impl Member {
         self.replace_core(new);
     }
 
-    fn receive_message(&mut self, from: NodeId, message: Message, trailer: Option<Trailer>) {
+    fn receive_message(&mut self, from: NodeId, mut message: Message, trailer: Option<Trailer>) {
         let cx = &mut self.cx;
+        // Every choice of a successor looks at this flag. The sender may have missed the comparison, or run 0.1.3.
+        if let Message::HeartbeatResponse(response) = &mut message {
+            response.can_campaign &= !cx.should_not_lead(from);
+        }
         // A node that has no log yet must not vote, because it may be a former voter that has lost its disk.
         let asks_for_vote = matches!(
             message,

@@ -38,9 +38,9 @@ impl Member {
         log.is_some_and(|log| log.replication.raise_term(&mut self.cx))
     }
 
-    /// Pauses the core while the database is missing or being imported.
-    pub(super) fn follow_database(&mut self) -> bool {
-        if !self.cx.backing.pauses_for_state() {
+    /// Pauses the core while the database is missing or being imported, or the state differs.
+    pub(super) fn follow_state(&mut self) -> bool {
+        if self.log.is_none() {
             return false;
         }
         wait_for_database(&mut self.cx);

@@ -28,7 +28,7 @@ impl Level {
     pub(crate) const PROCESS: Level = Level(3);
 }
 
-/// Everything in a handshake about the disk is durable at the sender. Later releases may append fields to its [`Process`].
+/// Everything in a handshake about the disk is durable at the sender. Later releases may append fields to its [`Findings`].
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Handshake {
     pub(crate) disk_identity: DiskIdentity,
@@ -70,6 +70,27 @@ pub(crate) struct Process {
     pub(crate) unix_millis: Option<u64>,
     /// Whether it could not export its database. This is only for the status.
     pub(crate) cannot_export: bool,
+    /// The default from 0.1.3, which ignores it. It follows the other fields.
+    #[serde(skip)]
+    pub(crate) findings: Findings,
+}
+
+/// What the sender has found out about itself. Later releases may append fields.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct Findings {
+    pub(crate) standing: Standing,
+}
+
+/// What is [known](crate::member::context::standing) about a member's state. Handshakes carry it, so the order of the variants is fixed.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub(crate) enum Standing {
+    /// No difference is known.
+    #[default]
+    Clear,
+    /// It differs from another one, but no majority has shown which one to keep.
+    Differs,
+    /// It differs from the state of a majority of the voters.
+    Minority,
 }
 
 /// The evidence for detecting old copies and lost writes. It follows the other fields. A handshake that has it ends with its
@@ -176,7 +197,8 @@ impl Handshake {
         if let Some(history) = &self.history {
             bytes = postcard::to_extend(history, bytes).unwrap_or_default();
             if let Some(process) = &self.process {
-                bytes = postcard::to_extend(process, bytes).unwrap_or_default();
+                let process = (process, process.findings);
+                bytes = postcard::to_extend(&process, bytes).unwrap_or_default();
             }
             bytes.extend(crc32fast::hash(&bytes).to_le_bytes());
         }
@@ -193,7 +215,12 @@ impl Handshake {
             let (history, rest) = postcard::take_from_bytes(rest.strip_suffix(checksum)?).ok()?;
             handshake.history = Some(history);
             if !rest.is_empty() {
-                handshake.process = Some(postcard::from_bytes(rest).ok()?);
+                let (process, rest) = postcard::take_from_bytes(rest).ok()?;
+                let findings = postcard::from_bytes(rest).unwrap_or_default();
+                handshake.process = Some(Process {
+                    findings,
+                    ..process
+                });
             }
         }
         (bytes.len() <= Packet::MAX_HELLO && handshake.disk_identity.disk_id() != DiskId::NONE)

@@ -1,6 +1,6 @@
 //! Connects [comparisons](crate::member::comparison) to the log: the state machine is pinned exactly after the chosen entry.
 
-use raft_core::LogPosition;
+use raft_core::{LogPosition, NodeId};
 
 use super::Replication;
 use crate::member::context::Context;
@@ -37,6 +37,15 @@ impl Replication {
         self.comparisons.serve(cx, &mut self.links);
         self.pin_if_reached(cx);
         self.comparisons.serve(cx, &mut self.links);
+    }
+
+    /// The stream of a snapshot has ended. The report is stored first, and in the lane that then completes the snapshot's file, so a crash
+    /// cannot leave this member with a differing state that it does not know of.
+    pub(crate) fn snapshot_ended(&mut self, cx: &mut Context, from: NodeId, is_complete: bool) {
+        if is_complete && self.snapshots.receiver.is_receiving_from(from) {
+            self.comparisons.state_received(cx, from);
+        }
+        self.snapshots.receiver.stream_ended(cx, from, is_complete);
     }
 
     /// Whether a snapshot must wait, because the memory may not hold a third copy of the state.

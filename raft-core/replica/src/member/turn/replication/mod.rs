@@ -104,7 +104,7 @@ impl Replication {
             directory,
             changes: Changes::default(),
             health: Health::default(),
-            comparisons: Comparisons::new(stored.differing, seed),
+            comparisons: Comparisons::new(seed),
             leader: None,
             served_at: Duration::ZERO,
         }
