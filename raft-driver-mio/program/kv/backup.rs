@@ -2,7 +2,8 @@
 
 use std::fs::File;
 use std::io::{self, BufRead, BufReader, BufWriter, IsTerminal, Seek, Write};
-use std::os::unix::fs::OpenOptionsExt;
+use std::os::fd::{AsFd, BorrowedFd};
+use std::os::unix::fs::{MetadataExt, OpenOptionsExt};
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 
@@ -85,9 +86,11 @@ pub(crate) struct RestoreArgs {
 pub(crate) fn backup(args: BackupArgs) -> ExitCode {
     let saved = match args.file == Path::new("-") {
         true => stream(&args.target).map(|()| 0),
-        false => (args.target.connect())
-            .and_then(|mut client| save(&mut client, &args.file))
-            .map(print_count),
+        false => args.target.connect().and_then(|mut client| {
+            let keys = save(&mut client, &args.file)?;
+            warn_if_differing(&mut client);
+            Ok(print_count(keys))
+        }),
     };
     ask::exit("backup", saved)
 }
@@ -101,7 +104,30 @@ fn print_count(keys: u64) -> u8 {
     0
 }
 
-/// Writes a backup to standard output, and nothing else: `kubectl exec` and `2>&1` can merge the two output streams.
+/// This is no error, because a differing member may have the only correct state. Nor does a failure to ask undo the complete backup.
+fn warn_if_differing(client: &mut Client) {
+    if matches!(fencing::field(client, "state_differs:"), Ok(Some(1))) {
+        let address = &client.address;
+        let warning = format!(
+            "warning: the state of the member at {address} differs (see raft compare): take the backup from another member, unless \
+             this one has the state that you want to keep"
+        );
+        crate::output::print_error("backup", &warning);
+    }
+}
+
+/// Whether standard error leads to the same file or pipe as standard output, as after `2>&1`.
+fn are_outputs_merged() -> bool {
+    let identify = |stream: BorrowedFd<'_>| {
+        let found = File::from(stream.try_clone_to_owned().ok()?)
+            .metadata()
+            .ok()?;
+        Some((found.dev(), found.ino()))
+    };
+    identify(io::stdout().as_fd()) == identify(io::stderr().as_fd())
+}
+
+/// Writes a backup to standard output. It prints no count, because `kubectl exec` and `2>&1` can merge the two output streams.
 fn stream(target: &Target) -> Result<(), Failure> {
     let output = io::stdout().lock();
     if output.is_terminal() {
@@ -112,7 +138,12 @@ fn stream(target: &Target) -> Result<(), Failure> {
         let remedy = "the backup is incomplete, so check what receives it";
         Failure::new(format!("standard output: {error}: {remedy}"), NO)
     };
-    dump(&mut target.connect()?, output, failed).map(drop)
+    let mut client = target.connect()?;
+    dump(&mut client, output, failed)?;
+    if !are_outputs_merged() {
+        warn_if_differing(&mut client);
+    }
+    Ok(())
 }
 
 /// Writes all lines, and returns the number of keys. The checksum comes last, so an output that an error has cut off is no valid backup.

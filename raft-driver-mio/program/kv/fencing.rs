@@ -48,7 +48,8 @@ pub(super) fn raise(client: &mut Client, known: Option<u64>) -> Result<bool, Fai
     ))
 }
 
-fn field(client: &mut Client, name: &str) -> Result<Option<u64>, Failure> {
+/// A number in `INFO server`, unless the release does not have it.
+pub(super) fn field(client: &mut Client, name: &str) -> Result<Option<u64>, Failure> {
     let text = client.ask(&["INFO", "server"])?.concat();
     let text = String::from_utf8_lossy(&text);
     Ok(text

@@ -232,6 +232,7 @@ impl Sockets {
         if !ids.is_empty() {
             self.service.set_member_ids(ids);
         }
+        self.service.set_differs(status.differs());
         let cause = status.log.as_ref().and_then(|log| log.cannot_commit);
         self.leader = status.leader;
         self.service.set_leader(match status.leader {

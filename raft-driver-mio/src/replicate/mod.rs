@@ -207,7 +207,8 @@ impl<S: Storage> Replicated<S> {
     /// Writes the state to a file for [`restore`], and returns the index of the last entry that it covers. The backup includes every
     /// command that completed before this call. Commands are blocked only while the [image](Storage::image) is taken.
     ///
-    /// The calling thread writes the file with mode 0600, syncs it and verifies it. Only then does it replace an existing file.
+    /// The calling thread writes the file with mode 0600, syncs it and verifies it. Only then does it replace an existing file. If this
+    /// member's state [differs](crate::LogStatus::differing), the backup is still written, and the warning `backup_differs` is logged.
     ///
     /// # Errors
     ///
@@ -219,6 +220,10 @@ impl<S: Storage> Replicated<S> {
         image
             .and_then(|image| backup::write(path, image, |image| Replica::<S>::check_image(image)))
             .map_err(|error| BackupError::Write(path.to_owned(), error))?;
+        if self.latest().differs() {
+            let remedy = "take the backup from another member, unless this one has the state that you want to keep";
+            tracing::warn!(event = "backup_differs", node = self.id().0, path = %path.display(), remedy);
+        }
         Ok(applied)
     }
 

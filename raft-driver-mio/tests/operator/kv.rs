@@ -10,6 +10,7 @@ use raft_driver_mio::control::Request;
 use super::QUICK;
 use crate::common::hosts::{Hosts, Lines, Node, Process, leader, raft, said, take_leader};
 use crate::common::redis::Client;
+use crate::common::wait_until;
 
 /// The option of a node and of its clients. TCP and UDP may have the same address.
 fn at(hosts: &Hosts, id: u64) -> String {
@@ -135,6 +136,33 @@ fn a_restore_says_that_keys_had_expired() {
     let (status, text) = run(&["restore", "--same-cluster", &file, &at]);
     assert!(status == 0 && text.contains("1 of 2 keys"), "{text}");
     assert!(!text.contains("differs"), "{text}");
+}
+
+#[test]
+fn a_backup_from_a_differing_member_warns_and_stays_valid() {
+    let (hosts, mut node, at) = one();
+    assert_eq!(run(&["kv", "set", "a", "1", &at]), done(""));
+    node.kill();
+    // The report of node 1, as 0.1.3 stores it. Without another member, no comparison clears it.
+    let id = 1_u64.to_le_bytes();
+    let report = [&id[..], &crc32fast::hash(&id).to_le_bytes()].concat();
+    fs::write(hosts.state_dir(1).join("differences"), report).expect("a file");
+    let node = hosts.start(1, &[&at, QUICK]);
+    node.line(&["kv_ready"]);
+    let file = hosts.path("backup");
+    for target in [&file, "-"] {
+        wait_until("the backup warns", || {
+            let (status, _, error) = said(&mut raft(["backup", target, &at]));
+            status == Some(0) && error.contains("warning: the state of the member")
+        });
+    }
+    let output = fs::File::create(&file).expect("a file");
+    let mut merged = raft(["backup", "-", &at]);
+    merged
+        .stderr(output.try_clone().expect("a file"))
+        .stdout(output);
+    assert!(merged.status().expect("a process").success());
+    assert_eq!(run(&["verify", &file]).0, 0);
 }
 
 #[test]

@@ -51,6 +51,8 @@ pub(crate) struct Load {
     pub(crate) evicted: u64,
     /// The [version](crate::Replica::version) that all members support.
     pub(crate) version: u32,
+    /// Whether this member's state is reported as differing.
+    pub(crate) differs: bool,
 }
 
 #[derive(Debug, Default)]
@@ -170,6 +172,7 @@ impl Shared {
             ("Server", "uptime_in_days", uptime / 86_400),
             ("Server", "store_version", load.version.into()),
             ("Server", "fencing_term", store.fencing_term()),
+            ("Server", "state_differs", load.differs.into()),
             ("Clients", "connected_clients", counters.connected.get()),
             ("Clients", "blocked_clients", counters.blocked.get()),
             ("Clients", "pubsub_clients", counters.subscribed.get()),

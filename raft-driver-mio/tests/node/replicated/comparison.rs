@@ -61,4 +61,17 @@ fn a_member_that_differs_is_named_and_keeps_running() {
         members[2].metrics().lines().any(is_raised)
     });
     assert_eq!(members[2].read(|sum| sum.value), Ok(20));
+
+    let dir = crate::common::directory();
+    let warns = |member: &Replicated<Sum>| {
+        let path = dir.path().join("log");
+        let log =
+            tracing_subscriber::fmt().with_writer(std::fs::File::create(&path).expect("a file"));
+        let backup = || member.backup(dir.path().join("backup"));
+        tracing::subscriber::with_default(log.finish(), backup).expect("a backup");
+        std::fs::read_to_string(path)
+            .expect("a log")
+            .contains("backup_differs")
+    };
+    assert!(warns(&members[2]) && !warns(&members[0]));
 }

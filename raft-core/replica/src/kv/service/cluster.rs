@@ -33,6 +33,12 @@ impl<H: Host, S: Read + Write> Service<H, S> {
         self.shared.set_member_ids(ids);
     }
 
+    /// Sets whether this member's state [differs](crate::member::LogStatus::differing). `INFO` shows it as `state_differs`, so that a
+    /// backup can warn.
+    pub fn set_differs(&mut self, differs: bool) {
+        self.load.differs = differs;
+    }
+
     /// The numbers of `INFO` by name, with `keys` and `expires`, as of this member's local state. Unlike `INFO`, this needs no leader. It is
     /// empty if the state machine has panicked.
     pub fn statistics(&self, host: &H) -> BTreeMap<&'static str, u64> {
