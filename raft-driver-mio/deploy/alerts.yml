@@ -52,6 +52,11 @@ groups:
         for: 10m
         labels: {severity: warning}
         annotations: {summary: The leader does not hear from a voter.}
+      - alert: RaftVotersCannotReachEachOther
+        expr: max by (cluster, node) (raft_unreachable_voters) > 0
+        for: 5m
+        labels: {severity: warning}
+        annotations: {summary: 'A follower does not hear a voter that the leader hears, so a failure of the leader may stop the cluster.'}
       - alert: RaftOneFailureLeft
         # A cluster of one or two voters never tolerates a failure, so that alone is no reason for an alert.
         expr: |

@@ -47,6 +47,14 @@ const FROM_LOG: [(&str, &str, &str, &str); 10] = [
     ("log_caught_up", "member", "caught_up", "Whether a member has applied the recent commits."),
 ];
 
+/// Metrics that count the nodes in a field of the log's status, as (name, field, help).
+#[rustfmt::skip]
+const COUNTED_IN_LOG: [(&str, &str, &str); 3] = [
+    ("missing_voters", "missing", "Number of permanent voters that have lost their vote with their disk."),
+    ("unreachable_voters", "unreachable", "Number of voters that this follower does not hear, while the leader hears more."),
+    ("differing_members", "differing", "Number of members whose states were found to differ."),
+];
+
 impl Handle {
     /// Returns the node's metrics in the Prometheus text format, for the content type `text/plain; version=0.0.4`. All names begin with
     /// `raft_`, so you can append your own metrics.
@@ -133,12 +141,10 @@ fn render(node: &Handle, status: Option<&Status>, hook_failures: Option<u64>) ->
         let learners = votes.iter().filter(|(_, votes)| **votes == false).count();
         let help = "Number of members without a vote: read replicas, and nodes that are joining.";
         text.value("learners", help, learners);
-        let missing = status["log"]["missing"].as_array().map_or(0, Vec::len);
-        let help = "Number of permanent voters that have lost their vote with their disk.";
-        text.value("missing_voters", help, missing);
-        let differing = status["log"]["differing"].as_array().map_or(0, Vec::len);
-        let help = "Number of members whose states were found to differ.";
-        text.value("differing_members", help, differing);
+        for (name, field, help) in COUNTED_IN_LOG {
+            let count = status["log"][field].as_array().map_or(0, Vec::len);
+            text.value(name, help, count);
+        }
         let help = "Whether this node or a peer hears a second cluster of the same name.";
         text.value(
             "other_cluster",

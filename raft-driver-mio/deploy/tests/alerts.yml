@@ -180,6 +180,20 @@ tests:
           - {labels: '{alertname="RaftCannotExport",node="2",severity="warning"}', value: 1}
       - {expr: 'ALERTS{alertstate="firing"}', eval_time: 11m, exp_samples: []}
 
+  - name: a firewall separates two followers, until it is opened
+    interval: 1m
+    input_series:
+      - {series: 'raft_is_leader{cluster="a",node="1"}', values: 1x20}
+      - {series: 'raft_unreachable_voters{cluster="a",node="1"}', values: 0x20}
+      - {series: 'raft_unreachable_voters{cluster="a",node="2"}', values: 1x9 0x10}
+    promql_expr_test:
+      - {expr: 'ALERTS{alertstate="firing"}', eval_time: 3m, exp_samples: []}
+      - expr: 'group by (alertname, node, severity) (ALERTS{alertstate="firing"})'
+        eval_time: 7m
+        exp_samples:
+          - {labels: '{alertname="RaftVotersCannotReachEachOther",node="2",severity="warning"}', value: 1}
+      - {expr: 'ALERTS{alertstate="firing"}', eval_time: 11m, exp_samples: []}
+
   - name: a member differs, until it is repaired
     interval: 1m
     input_series:

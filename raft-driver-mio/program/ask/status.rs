@@ -145,6 +145,9 @@ fn describe(status: &Status) -> String {
             let sentence = verdict::describe_differing(&log.differing);
             text += &format!("  {sentence} (see raft compare)\n");
         }
+        for id in &log.unreachable {
+            text += &format!("  this node does not hear node {id}: allow UDP between all voters\n");
+        }
         if let Some(sentence) = &log.cannot_export {
             text += &format!("  cannot export its database: {sentence}\n");
         }

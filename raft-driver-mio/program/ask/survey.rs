@@ -78,6 +78,14 @@ impl Survey {
         ids.into_iter()
     }
 
+    pub(super) fn votes(&self, id: NodeId) -> bool {
+        self.member(id).is_none_or(|member| member.votes)
+    }
+
+    pub(super) fn voters(&self) -> impl Iterator<Item = NodeId> {
+        self.ids().filter(|id| self.votes(*id))
+    }
+
     /// What a node says about itself, if it has responded.
     pub(super) fn report(&self, id: NodeId) -> Option<&Status> {
         match self.status.peers.iter().find(|peer| peer.id == id) {

@@ -1,7 +1,7 @@
 //! Sums up a [`Survey`] in one line, such as `healthy, tolerates 1 failure`.
 //!
 //! An operator stops a node on the strength of this line. So it never promises more than the reports show: a voter counts only if it has
-//! responded, follows the leader, accepts entries and has caught up.
+//! responded, follows the leader, accepts entries, has caught up, and hears the other voters.
 
 use std::fmt;
 
@@ -19,6 +19,8 @@ pub(super) enum Problem {
     CutOff,
     Trouble(Cause),
     Behind,
+    /// It hears fewer voters than the leader, so it may be of no help in electing a successor.
+    MissesVoters,
 }
 
 impl fmt::Display for Problem {
@@ -29,6 +31,7 @@ impl fmt::Display for Problem {
             Problem::CutOff => f.write_str("does not follow the leader"),
             Problem::Trouble(cause) => write!(f, "accepts no entries ({cause})"),
             Problem::Behind => f.write_str("has not caught up"),
+            Problem::MissesVoters => f.write_str("does not hear all other voters"),
         }
     }
 }
@@ -47,9 +50,14 @@ pub(super) fn problem(survey: &Survey, id: NodeId) -> Option<Problem> {
         Some(Problem::CutOff)
     } else if let Some(cause) = trouble {
         Some(Problem::Trouble(cause))
-    } else {
+    } else if is_behind {
         // Without a leader, there is nothing to catch up with.
-        (is_behind && leader.is_some()).then_some(Problem::Behind)
+        leader.map(|_| Problem::Behind)
+    } else {
+        // For a moment, the leader still counts a voter that has stopped.
+        let responding = survey.voters().filter(|id| survey.report(*id).is_some());
+        let expected = responding.count().min(leader?.1.voters_reachable);
+        (survey.votes(id) && report.voters_reachable < expected).then_some(Problem::MissesVoters)
     }
 }
 
@@ -76,8 +84,7 @@ pub(super) fn of(survey: &Survey) -> String {
             "unknown: this node has not joined a cluster yet".to_owned()
         }
         _ => {
-            let votes = |id: &NodeId| survey.member(*id).is_none_or(|member| member.votes);
-            let voters = survey.ids().filter(votes).collect();
+            let voters = survey.voters().collect();
             Voters { survey, voters }.verdict()
         }
     }
@@ -160,7 +167,8 @@ impl Voters<'_> {
             };
         };
         let problems = self.problems().join("; ");
-        let storing = self.count(|it| matches!(it, None | Some(Problem::Behind)));
+        let storing =
+            self.count(|it| matches!(it, None | Some(Problem::Behind | Problem::MissesVoters)));
         // The fault may be between this node and the silent ones.
         let may_commit = leader != status.node_id
             && report.voters_reachable >= majority

@@ -71,7 +71,10 @@ fn assert_log(log: &Value) {
             ("number", "last commit applied snapshot bytes refused"),
             ("bool", "has_room removed stopping term_committed"),
             ("object", "sync_seconds"),
-            ("array", "members lost refused_joins missing differing"),
+            (
+                "array",
+                "members lost refused_joins missing differing unreachable",
+            ),
             (
                 "null",
                 "waits_for cannot_commit cannot_export other_cluster comparison",

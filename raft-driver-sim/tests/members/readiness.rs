@@ -97,3 +97,40 @@ fn a_new_leader_does_not_know_the_lag_of_its_dead_predecessor() {
     let former = members.iter().find(|it| it.id == former).unwrap();
     assert_eq!((former.lacks, former.caught_up), (None, None));
 }
+
+#[test]
+fn a_follower_reports_a_voter_that_only_the_leader_hears() {
+    let mut setup = Setup::default();
+    setup.heals = true;
+    let mut cluster = bootstrap(&setup);
+    let (leader, _) = leader(&mut cluster);
+    let [deaf, other] = others(leader);
+    let unreachable = |it: &Nodes, id| {
+        it.member(id)
+            .unwrap()
+            .member()
+            .stats()
+            .log
+            .unwrap()
+            .unreachable
+    };
+    let is_reported = |it: &mut Nodes| {
+        [leader, deaf]
+            .iter()
+            .any(|id| !unreachable(it, *id).is_empty())
+    };
+
+    // A voter that is down is not heard by the leader either.
+    cluster.crash(other, Crash::Kill);
+    assert!(!cluster.run_until(40 * T, is_reported).unwrap());
+    cluster.start(other);
+    assert!(!cluster.run_until(40 * T, is_reported).unwrap());
+
+    cluster.set_cut(other, deaf, true);
+    cluster.run_for(20 * T).unwrap();
+    let reports = [leader, deaf, other].map(|id| unreachable(&cluster, id));
+    assert_eq!(reports, [vec![], vec![other], vec![]]);
+    cluster.set_cut(other, deaf, false);
+    cluster.run_for(6 * T).unwrap();
+    assert!(!is_reported(&mut cluster));
+}

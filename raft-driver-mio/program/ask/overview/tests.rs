@@ -191,6 +191,27 @@ fn the_leader_must_have_a_successor() {
 }
 
 #[test]
+fn followers_that_do_not_hear_each_other_cannot_replace_the_leader() {
+    let expected = "degraded, tolerates no failure: node 3 does not hear all other voters";
+    assert_verdict(3, |it| report(it, 3).voters_reachable = 2, expected);
+    let expected = "degraded, tolerates no failure: node 2 does not hear all other voters; node 3 does not hear all other voters";
+    let both = |it: &mut Survey| (2..=3).for_each(|id| report(it, id).voters_reachable = 2);
+    assert_verdict(3, both, expected);
+    // A voter that is down, and one that a read replica does not hear, are other matters.
+    let down = |it: &mut Survey| (both(it), silence(it, &[3])).1;
+    assert_verdict(
+        3,
+        down,
+        "degraded, tolerates no failure: node 3 does not respond",
+    );
+    assert_verdict(
+        3,
+        |it| report(it, 4).voters_reachable = 1,
+        "healthy, tolerates 1 failure",
+    );
+}
+
+#[test]
 fn a_cluster_without_a_leader_or_a_majority_is_unavailable() {
     let depose = |it: &mut Survey| {
         report(it, 1).role = RoleKind::Follower;

@@ -13,6 +13,12 @@ use crate::member::membership::scaling;
 use crate::member::state_writer::StateWriter;
 use crate::member::wire::handshake::{Findings, Handshake, History, Level, Process};
 
+fn voters_in_touch(cx: &Context) -> u8 {
+    let voters = cx.state().membership().voters();
+    let in_touch = voters.filter(|id| cx.leads() && (*id == cx.id || cx.is_in_touch(*id)));
+    u8::try_from(in_touch.count()).unwrap_or(u8::MAX)
+}
+
 impl Admission {
     /// Looks for an old copy at either end, and for replaced entries. Only two admitted members of one cluster can be compared.
     pub(super) fn compare_histories(
@@ -92,6 +98,7 @@ impl Admission {
             cannot_export,
             findings: Findings {
                 standing: cx.standing(cx.id),
+                voters_in_touch: voters_in_touch(cx),
             },
         };
         let local = local_node(cx, &self.disk_identity);

@@ -80,6 +80,9 @@ pub struct LogStatus {
     pub lost: Vec<NodeId>,
     /// The permanent voters that have no vote, because they wait for a new disk or have yet to catch up on it.
     pub missing: Vec<NodeId>,
+    /// The voters that this follower does not hear, while the leader hears at least one of them. If the leader fails, the others may be
+    /// unable to elect a successor.
+    pub unreachable: Vec<NodeId>,
     /// A node that belongs to a second cluster of the same name, and that this node or a peer has recently heard.
     pub other_cluster: Option<NodeId>,
     /// Why commands that are given to this node are not committed.

@@ -7,6 +7,7 @@ use raft_core::{LogIndex, NodeId};
 use tracing::{info, warn};
 
 use super::lag::Lag;
+use super::reach::Reach;
 use crate::member::context::Context;
 use crate::member::directory::Directory;
 use crate::member::links::Links;
@@ -15,6 +16,7 @@ use crate::member::report::stats::{LogStatus, MemberStatus};
 use crate::member::space::Space;
 use crate::member::wire::cause::Cause;
 use crate::member::wire::frames::Note;
+use crate::member::wire::handshake::Handshake;
 use crate::member::wire::packet::Channel;
 
 /// A stall is reported after this many election timeouts, and not before [`MIN_STALL_TIME`].
@@ -29,6 +31,7 @@ const HANDSHAKE_LIFETIME_TIMEOUTS: u32 = 12;
 #[derive(Default)]
 pub(crate) struct Health {
     pub(crate) lag: Lag,
+    reach: Reach,
     /// The peers whose links keep breaking before a request or an entry has got through.
     pub(crate) breaking: Vec<NodeId>,
     /// The peers that the transport cannot serve.
@@ -43,11 +46,14 @@ pub(crate) struct Health {
     logged: Option<Cause>,
 }
 
+pub(super) fn recent_handshake(cx: &Context, id: NodeId) -> Option<&Handshake> {
+    let (handshake, at) = cx.handshakes.get(&id)?;
+    (cx.since(*at) < HANDSHAKE_LIFETIME_TIMEOUTS * cx.election_timeout()).then_some(handshake)
+}
+
 fn peer_cannot_export(cx: &Context, id: NodeId) -> bool {
-    cx.handshakes.get(&id).is_some_and(|(handshake, at)| {
-        let is_recent = cx.since(*at) < HANDSHAKE_LIFETIME_TIMEOUTS * cx.election_timeout();
-        is_recent && (handshake.process.as_ref()).is_some_and(|it| it.cannot_export)
-    })
+    let process = recent_handshake(cx, id).and_then(|it| it.process.as_ref());
+    process.is_some_and(|it| it.cannot_export)
 }
 
 impl Health {
@@ -97,6 +103,7 @@ impl Health {
         self.commit = state.commit();
         let diagnosis = self.diagnosis(cx, space);
         self.log(cx, diagnosis);
+        self.reach.tick(cx);
         for peer in peers {
             // The transport notices an obstacle, and its end, only where it is asked for a connection.
             let is_needed =
@@ -191,6 +198,7 @@ impl Health {
         mut status: LogStatus,
     ) -> LogStatus {
         status.cannot_commit = self.diagnosis(cx, space);
+        status.unreachable.clone_from(&self.reach.unreachable);
         status.term_committed = cx.is_term_committed();
         let sentence = |(id, obstacle)| format!("node {id} cannot join: {obstacle}");
         status.refused_joins = scaling::refused(cx, directory)

@@ -11,3 +11,4 @@ pub(super) mod counters;
 pub(super) mod health;
 pub(super) mod lag;
 pub(super) mod publisher;
+mod reach;

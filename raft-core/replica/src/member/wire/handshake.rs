@@ -79,6 +79,8 @@ pub(crate) struct Process {
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Findings {
     pub(crate) standing: Standing,
+    /// If it leads, how many voters respond to it, including itself. Otherwise 0.
+    pub(crate) voters_in_touch: u8,
 }
 
 /// What is [known](crate::member::context::standing) about a member's state. Handshakes carry it, so the order of the variants is fixed.

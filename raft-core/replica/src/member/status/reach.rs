@@ -1,0 +1,67 @@
+//! Warns when a follower does not hear voters that the leader hears. The result is only for the status and the log.
+//!
+//! Followers need each other only for an election. So a firewall between them goes unnoticed until the leader fails, and then no successor
+//! is elected. All members exchange handshakes periodically, and those of the leader say how many voters respond to it.
+
+use raft_core::NodeId;
+use tracing::{info, warn};
+
+use super::health::recent_handshake;
+use crate::member::context::Context;
+
+/// For how many election timeouts the difference must last. When a voter stops or starts, the leader's count is up to four of them late.
+const LASTING_TIMEOUTS: u32 = 6;
+
+#[derive(Default)]
+pub(super) struct Reach {
+    /// For how many ticks in a row this member has heard fewer voters than its leader.
+    lasted: u32,
+    /// The voters that it does not hear, once that has lasted.
+    pub(super) unreachable: Vec<NodeId>,
+}
+
+/// The voters that this one does not hear, if the leader hears at least one of them.
+fn unheard(cx: &Context) -> Option<Vec<NodeId>> {
+    // Without a cluster id, a member may run 0.1.0, which sends no handshakes.
+    cx.gate
+        .cluster_id()
+        .filter(|_| cx.votes(cx.id) == Some(true))?;
+    let leader = recent_handshake(cx, cx.known_leader()?)?;
+    let in_touch = usize::from(leader.process.as_ref()?.findings.voters_in_touch);
+    let voters = || cx.state().membership().voters();
+    let is_unheard = |id: &NodeId| *id != cx.id && recent_handshake(cx, *id).is_none();
+    let unheard: Vec<_> = voters().filter(is_unheard).collect();
+    (voters().count() - unheard.len() < in_touch).then_some(unheard)
+}
+
+impl Reach {
+    /// Called once per election timeout.
+    pub(super) fn tick(&mut self, cx: &Context) {
+        let mut unheard = unheard(cx).unwrap_or_default();
+        self.lasted = match unheard.is_empty() {
+            true => 0,
+            false => self.lasted.saturating_add(1),
+        };
+        if self.lasted < LASTING_TIMEOUTS {
+            unheard.clear();
+        }
+        if unheard == self.unreachable {
+            return;
+        }
+        let is_heard = |id: &NodeId| recent_handshake(cx, *id).is_some();
+        if !unheard.is_empty() {
+            let peers: Vec<_> = unheard.iter().map(NodeId::to_string).collect();
+            let remedy = "allow UDP in both directions between all voters, and check their addresses: they need \
+                          each other to replace the leader";
+            warn!(
+                event = "voters_unreachable",
+                node = cx.id.0,
+                peers = peers.join(", "),
+                remedy
+            );
+        } else if self.unreachable.iter().all(is_heard) {
+            info!(event = "voters_reachable", node = cx.id.0);
+        }
+        self.unreachable = unheard;
+    }
+}
