@@ -105,7 +105,9 @@ fn exit_status(status: &Status, all: bool) -> u8 {
         .iter()
         .any(|peer| peer.reported.is_none() && counts(peer.id));
     let is_unhealthy = status.log.as_ref().is_some_and(|log| {
-        let has_trouble = !log.lost.is_empty() || log.members.iter().any(|it| it.trouble.is_some());
+        let has_trouble = !log.lost.is_empty()
+            || !log.excluded.is_empty()
+            || log.members.iter().any(|it| it.trouble.is_some());
         log.cannot_commit.is_some() || log.waits_for.is_some() || all && has_trouble
     });
     match status.leader {
@@ -231,7 +233,14 @@ fn describe_member(log: &LogStatus, id: NodeId) -> String {
                 ""
             };
             let lost = log.lost.contains(&id).then_some(Cause::EntriesLost);
-            let trouble = lost.or(member.trouble).map(|cause| format!(" ({cause})"));
+            let excluded = log
+                .excluded
+                .contains(&id)
+                .then(|| format!(", {}", verdict::Problem::Excluded));
+            let trouble = lost
+                .or(member.trouble)
+                .map(|cause| format!(" ({cause})"))
+                .or(excluded);
             role.to_owned() + &lag.unwrap_or_default() + behind + &trouble.unwrap_or_default()
         }
     }
@@ -300,6 +309,11 @@ mod tests {
                 json!({ "members": second(Some("disk_full")) }),
                 [0, NO],
                 "(a disk is full)",
+            ),
+            (
+                json!({ "members": second(None), "excluded": [2] }),
+                [0, NO],
+                "has no usable data",
             ),
             (
                 json!({ "members": second(None), "lost": [2] }),

@@ -86,8 +86,15 @@ impl Survey {
         self.ids().filter(|id| self.votes(*id))
     }
 
-    /// What a node says about itself, if it has responded.
+    /// What a member says about itself, if it has responded. An excluded disk does not speak for the member: it may even lead another
+    /// cluster.
     pub(super) fn report(&self, id: NodeId) -> Option<&Status> {
+        let is_excluded = self.status.log.iter().any(|log| log.excluded.contains(&id));
+        self.response(id).filter(|_| !is_excluded)
+    }
+
+    /// The response of whichever node is at the member's address.
+    pub(super) fn response(&self, id: NodeId) -> Option<&Status> {
         match self.status.peers.iter().find(|peer| peer.id == id) {
             Some(peer) => peer.reported.as_ref(),
             None => (id == self.status.node_id).then_some(&self.status),

@@ -14,6 +14,8 @@ use super::survey::Survey;
 #[derive(Clone, Copy, PartialEq)]
 pub(super) enum Problem {
     Silent,
+    /// A node responds, but its disk is empty, was refused, or belongs to another cluster.
+    Excluded,
     /// It waits to be admitted, for example with a new disk.
     Waiting,
     CutOff,
@@ -27,6 +29,7 @@ impl fmt::Display for Problem {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Problem::Silent => f.write_str("does not respond"),
+            Problem::Excluded => f.write_str("has no usable data of this cluster"),
             Problem::Waiting => f.write_str("is waiting to take part"),
             Problem::CutOff => f.write_str("does not follow the leader"),
             Problem::Trouble(cause) => write!(f, "accepts no entries ({cause})"),
@@ -38,7 +41,11 @@ impl fmt::Display for Problem {
 
 pub(super) fn problem(survey: &Survey, id: NodeId) -> Option<Problem> {
     let Some(report) = survey.report(id) else {
-        return Some(Problem::Silent);
+        return Some(
+            survey
+                .response(id)
+                .map_or(Problem::Silent, |_| Problem::Excluded),
+        );
     };
     let (log, member, leader) = (&survey.status.log, survey.member(id), survey.leader());
     let has_lost = log.as_ref().is_some_and(|log| log.lost.contains(&id));
@@ -140,6 +147,9 @@ impl Voters<'_> {
             )
         };
         problems.extend(log.other_cluster.map(second));
+        if log.cannot_commit == Some(Cause::MajorityLost) {
+            problems.push(Cause::MajorityLost.remedy().to_owned());
+        }
         if !log.differing.is_empty() {
             problems.push(format!(
                 "{} (see raft compare)",
@@ -151,10 +161,16 @@ impl Voters<'_> {
 
     fn verdict(&self) -> String {
         let (status, all, majority) = (&self.survey.status, self.voters.len(), self.majority());
-        let responding = self.count(|it| it != Some(Problem::Silent));
-        let no_majority = format!(
+        let silent = self.count(|it| it == Some(Problem::Silent));
+        let excluded = self.count(|it| it == Some(Problem::Excluded));
+        let responding = all - silent - excluded;
+        let mut no_majority = format!(
             "unavailable, no majority: this node reaches {responding} of {all} voters, and needs {majority}"
         );
+        // The operator can see that these nodes run, and needs to know why they do not count.
+        if excluded > 0 {
+            no_majority += &format!(": {}", self.problems().join("; "));
+        }
         let Some((leader, report)) = self.survey.leader() else {
             return match self.silent_leader() {
                 _ if responding < majority => no_majority,
@@ -172,7 +188,7 @@ impl Voters<'_> {
         // The fault may be between this node and the silent ones.
         let may_commit = leader != status.node_id
             && report.voters_reachable >= majority
-            && storing + (all - responding) >= majority;
+            && storing + silent >= majority;
         match self.obstacle(leader) {
             _ if storing < majority && may_commit => {
                 format!("unknown: the leader reaches a majority, but {problems}")

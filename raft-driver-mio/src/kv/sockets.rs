@@ -236,7 +236,7 @@ impl Sockets {
         let cause = status.log.as_ref().and_then(|log| log.cannot_commit);
         self.leader = status.leader;
         self.service.set_leader(match status.leader {
-            _ if cause == Some(Cause::NoLeader) => Leader::Lost,
+            _ if matches!(cause, Some(Cause::NoLeader | Cause::MajorityLost)) => Leader::Lost,
             Some(id) => Leader::Known(id),
             None => Leader::Pending,
         });

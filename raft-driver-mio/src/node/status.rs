@@ -29,6 +29,7 @@ pub(super) fn of(member: &Member, network: &Network, started: Instant, turns: Ti
     // Even an idle peer sends a datagram at least every three election timeouts.
     let heard = network.endpoint.peers().filter(|peer| {
         state.membership().voters().any(|id| id == peer.id)
+            && !stats.log.iter().any(|log| log.excluded.contains(&peer.id))
             && peer.is_heard_within(config.election_timeout() * 4, now.since_start())
     });
     let votes = state.membership().voters().any(|id| id == config.id());

@@ -73,7 +73,7 @@ fn assert_log(log: &Value) {
             ("object", "sync_seconds"),
             (
                 "array",
-                "members lost refused_joins missing differing unreachable",
+                "members lost refused_joins missing differing unreachable excluded",
             ),
             (
                 "null",

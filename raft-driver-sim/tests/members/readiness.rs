@@ -1,10 +1,12 @@
-//! Readiness under load: it depends on the age of a member's state, not on the number of entries in flight.
+//! Readiness under load: it depends on the age of a member's state, not on the number of entries in flight. And what a member
+//! reports about voters that it cannot count on.
 
 use std::time::Duration;
 
 use raft_core::NodeId;
 use raft_driver_sim::Conditions;
 use raft_driver_sim::cluster::{Crash, Setup, Write};
+use raft_replica::member::Cause;
 
 use super::helpers::{Nodes, T, VOTERS, bootstrap, leader, log_status, others, run_until};
 
@@ -105,15 +107,7 @@ fn a_follower_reports_a_voter_that_only_the_leader_hears() {
     let mut cluster = bootstrap(&setup);
     let (leader, _) = leader(&mut cluster);
     let [deaf, other] = others(leader);
-    let unreachable = |it: &Nodes, id| {
-        it.member(id)
-            .unwrap()
-            .member()
-            .stats()
-            .log
-            .unwrap()
-            .unreachable
-    };
+    let unreachable = |it: &Nodes, id| log_status(it, id).unreachable;
     let is_reported = |it: &mut Nodes| {
         [leader, deaf]
             .iter()
@@ -133,4 +127,30 @@ fn a_follower_reports_a_voter_that_only_the_leader_hears() {
     cluster.set_cut(other, deaf, false);
     cluster.run_for(6 * T).unwrap();
     assert!(!is_reported(&mut cluster));
+}
+
+#[test]
+fn a_survivor_counts_no_empty_disk_and_reports_a_lost_majority() {
+    let mut setup = Setup::default();
+    setup.heals = true;
+    let mut cluster = bootstrap(&setup);
+    let [first, second, survivor] = VOTERS;
+    let status = |it: &Nodes| log_status(it, survivor);
+    cluster.run_for(4 * T).unwrap();
+    cluster.crash(second, Crash::Kill);
+    cluster.wipe(first);
+    cluster.start(first);
+    cluster.run_for(20 * T).unwrap();
+    let log = status(&cluster);
+    assert_eq!(
+        (log.excluded, log.cannot_commit),
+        (vec![first], Some(Cause::NoLeader))
+    );
+
+    cluster.wipe(second);
+    cluster.start(second);
+    cluster.run_for(20 * T).unwrap();
+    let log = status(&cluster);
+    assert_eq!(log.excluded, [first, second]);
+    assert_eq!(log.cannot_commit, Some(Cause::MajorityLost));
 }

@@ -41,7 +41,7 @@ pub(super) fn of(survey: &Survey) -> String {
 }
 
 fn row(survey: &Survey, id: NodeId) -> Row {
-    let (status, report) = (&survey.status, survey.report(id));
+    let (status, report) = (&survey.status, survey.response(id));
     let peer = status.peers.iter().find(|peer| peer.id == id);
     let is_local = id == status.node_id;
     let address = (survey.member(id).and_then(|member| member.address.clone()))

@@ -229,6 +229,26 @@ fn a_cluster_without_a_leader_or_a_majority_is_unavailable() {
 }
 
 #[test]
+fn empty_disks_and_the_nodes_of_another_cluster_are_no_voters() {
+    let expected = "degraded, tolerates no failure: node 3 has no usable data of this cluster";
+    assert_verdict(3, |it| log(it).excluded = vec![NodeId(3)], expected);
+
+    // Node 1 leads the other cluster.
+    let mut survey = cluster(3, 3, 0);
+    survey.status.leader = None;
+    log(&mut survey).excluded = vec![NodeId(1), NodeId(2)];
+    let text = of(&survey);
+    let expected = "unavailable, no majority: this node reaches 1 of 3 voters, and needs 2: node 1 has no usable data";
+    assert!(
+        text.contains(expected) && !text.contains("leader"),
+        "{text}"
+    );
+    assert!(!text.contains("recover"), "{text}");
+    log(&mut survey).cannot_commit = Some(Cause::MajorityLost);
+    assert!(of(&survey).contains("recover"));
+}
+
+#[test]
 fn a_follower_does_not_judge_what_it_cannot_see() {
     let mut survey = cluster(4, 3, 1);
     silence(&mut survey, &[1]);

@@ -359,6 +359,22 @@ mod tests {
     }
 
     #[test]
+    fn empty_refused_replaced_and_foreign_disks_are_excluded() {
+        let (peer, (_, mut gate)) = (NodeId(2), node(1, 7, 0));
+        let disk = |status, cluster_id| DiskIdentity {
+            cluster_id,
+            ..DiskIdentity::new(status, 1)
+        };
+        let member = disk(DiskStatus::Admitted, Some(7));
+        assert!(!gate.excludes(peer, &member));
+        assert!(gate.excludes(peer, &disk(DiskStatus::Admitted, Some(8))));
+        assert!(gate.excludes(peer, &disk(DiskStatus::Lost, Some(7))));
+        assert!(gate.excludes(peer, &disk(DiskStatus::Empty, None)));
+        gate.expect(peer, 1);
+        assert!(gate.excludes(peer, &member));
+    }
+
+    #[test]
     fn only_packets_of_the_own_cluster_pass() {
         let mut own = node(1, 7, 0);
         for (sender, is_heard) in [

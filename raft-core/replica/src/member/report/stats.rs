@@ -80,6 +80,9 @@ pub struct LogStatus {
     pub lost: Vec<NodeId>,
     /// The permanent voters that have no vote, because they wait for a new disk or have yet to catch up on it.
     pub missing: Vec<NodeId>,
+    /// The members whose latest handshake has come from a disk that takes no part in this cluster, because it is empty, was refused, or
+    /// belongs to another cluster. They may respond, but do not count towards a majority.
+    pub excluded: Vec<NodeId>,
     /// The voters that this follower does not hear, while the leader hears at least one of them. If the leader fails, the others may be
     /// unable to elect a successor.
     pub unreachable: Vec<NodeId>,

@@ -56,6 +56,17 @@ fn peer_cannot_export(cx: &Context, id: NodeId) -> bool {
     process.is_some_and(|it| it.cannot_export)
 }
 
+/// Whether so many voters have empty or refused disks that no leader can be elected, whichever nodes are started.
+fn has_lost_majority(cx: &Context) -> bool {
+    let has_lost_disk = |id: &NodeId| {
+        let disk = cx.handshakes.get(id).map(|(it, _)| &it.disk_identity);
+        cx.gate.is_fenced(*id) || disk.is_some_and(|it| !it.is_admitted())
+    };
+    let members = cx.state().membership();
+    let remaining = members.voters().filter(|id| !has_lost_disk(id));
+    cx.known_leader().is_none() && remaining.count() < members.majority()
+}
+
 impl Health {
     /// The transport cannot serve a peer, or can again.
     pub(crate) fn set_blocked(&mut self, peer: NodeId, cause: Option<Cause>) {
@@ -169,10 +180,15 @@ impl Health {
         let reported = self.reported.filter(|(_, at)| {
             !cx.leads() && cx.since(*at) < REPORT_TIMEOUTS * cx.election_timeout()
         });
-        trouble(cx.id)
+        let cause = trouble(cx.id)
             .or(known)
             .or(reported.map(|(cause, _)| cause))
-            .or_else(|| self.long_wait(cx).map(|plain| suspect.unwrap_or(plain)))
+            .or_else(|| self.long_wait(cx).map(|plain| suspect.unwrap_or(plain)))?;
+        let is_unexplained = matches!(cause, Cause::NoLeader | Cause::EntriesLost);
+        Some(match is_unexplained && has_lost_majority(cx) {
+            true => Cause::MajorityLost,
+            false => cause,
+        })
     }
 
     fn long_wait(&self, cx: &Context) -> Option<Cause> {
@@ -199,6 +215,8 @@ impl Health {
     ) -> LogStatus {
         status.cannot_commit = self.diagnosis(cx, space);
         status.unreachable.clone_from(&self.reach.unreachable);
+        let members = cx.state().membership().iter();
+        status.excluded = members.filter(|id| cx.is_excluded(*id)).collect();
         status.term_committed = cx.is_term_committed();
         let sentence = |(id, obstacle)| format!("node {id} cannot join: {obstacle}");
         status.refused_joins = scaling::refused(cx, directory)

@@ -21,6 +21,8 @@ pub enum Cause {
     EntriesLost,
     /// A stream breaks whenever a request or an entry is sent, as it does if the transport cannot carry a packet of that size.
     StreamBreaks = 6,
+    /// No leader is known, and too many voters have empty or refused disks to elect one.
+    MajorityLost = 7,
     /// Entries are not committed for another reason, including any that only a later release reports.
     #[serde(other)]
     Stalled = 5,
@@ -44,6 +46,9 @@ impl Cause {
             Cause::StreamBreaks => {
                 "check the network; a custom transport must carry packets of `Limits::largest_packet` bytes"
             }
+            Cause::MajorityLost => {
+                "unless their disks can be brought back, stop all nodes, and run raft_driver_mio::recover on the one with the newest data"
+            }
             Cause::Stalled => {
                 "look for a slow disk or network, or a member that is still receiving a snapshot"
             }
@@ -58,6 +63,7 @@ impl fmt::Display for Cause {
             Cause::NoStream => "heartbeats arrive, but no stream",
             Cause::SmallMtu => "the MTU is too small for streams",
             Cause::DiskFull => "a disk is full",
+            Cause::MajorityLost => "too many voters have empty or refused disks",
             Cause::EntriesLost => "a member has lost entries",
             Cause::StreamBreaks => "a stream breaks whenever it carries commands",
             Cause::Stalled => "entries wait, and are not written",
