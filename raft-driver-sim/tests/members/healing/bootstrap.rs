@@ -10,6 +10,7 @@ fn the_bootstrap_waits_until_all_have_synced_its_record() {
     pass(&mut hosts, 10);
     assert_eq!(member(&hosts, A).identity(), None);
     assert!(waits_for(&hosts, A).contains("node 2 has not responded"));
+    assert!(waits_for(&hosts, A).contains("another address for this node"));
     restart(&mut hosts, C, Start::Auto);
     hosts.heal(C);
     assert_eq!(write(&mut hosts, C), 1);

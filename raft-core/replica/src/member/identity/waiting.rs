@@ -84,7 +84,8 @@ impl fmt::Display for Reason {
                  stop or empty the nodes with data and restart node {witness}"),
             Reason::OtherPeerList(id) => write!(f, "node {id} lists other members: give all initial members the same list"),
             Reason::SilentPeer(id) => write!(f, "node {id} has not responded, and a new cluster needs all listed nodes: \
-                 start it with Start::Auto"),
+                 start it with Start::Auto. If it is running, it may have another address for this node: correct that in its \
+                 configuration, and reload it"),
             Reason::Bootstrapping => f.write_str("the listed nodes are bootstrapping the cluster"),
         }
     }
