@@ -249,7 +249,7 @@ impl Run<'_> {
     fn stop_waiting_nodes(&mut self) {
         for node in self.operator.members() {
             let reason = self.log_status(node).waits_for;
-            let waits = reason.is_some_and(|it| it.ends_with(&format!("restart node {node}")));
+            let waits = reason.is_some_and(|it| it.contains(&format!("when node {node} heard it")));
             if self.cluster.exempts(Exemption::RestartsEmptyNode, waits) {
                 self.cluster.crash(node, Crash::Kill);
             }

@@ -385,6 +385,7 @@ fn empty_bootstrap_nodes_start_no_cluster_while_an_extra_node_has_the_data() {
     for node in [A, B, C] {
         assert_eq!(member(&hosts, node).identity(), None);
         assert!(waits_for(&hosts, node).contains("node 3 has data"));
+        assert!(waits_for(&hosts, node).ends_with("restart all nodes"));
     }
 }
 
