@@ -210,7 +210,13 @@ impl<'r, 'a> Draw<'r, 'a> {
     /// Something that the application or the operator does, and that the next fault then hits.
     fn request(&mut self, node: NodeId) -> Result<(), Failure> {
         let fault = match self.dice.below(40) {
-            0 => Fault::Diverge,
+            // The difference is found at once, so that the following faults hit a cluster that knows it.
+            0 => {
+                self.run
+                    .perform(Step::Fault(Target::Node(node), Fault::Diverge))?;
+                self.run.perform(Step::Wait(self.run.plan.timeout()))?;
+                Fault::Compare
+            }
             1 => Fault::LargeResults,
             2..7 => Fault::Compare,
             _ => return Ok(()),
