@@ -81,7 +81,7 @@ impl fmt::Display for Reason {
             ),
             Reason::Survivor(id, witness) => write!(f, "node {id} has data, or had it when node {witness} heard it, so the empty \
                  nodes start no new cluster: start a majority of the previous voters, run raft_driver_mio::recover on a node with data, \
-                 or, to start empty, stop or empty the nodes with data and then restart all nodes"),
+                 or, only if you do not need that data, stop or empty the nodes with data and then restart all nodes"),
             Reason::OtherPeerList(id) => write!(f, "node {id} lists other members: give all initial members the same list"),
             Reason::SilentPeer(id) => write!(f, "node {id} has not responded, and a new cluster needs all listed nodes: \
                  start it with Start::Auto. If it is running, it may have another address for this node: correct that in its \
