@@ -108,15 +108,9 @@ pub(super) fn reason(
             .find(|(_, (handshake, _))| matches(handshake))
             .map(|(id, _)| *id)
     };
-    let foreign =
-        find(&|it| it.disk_identity.is_admitted() && !may_belong_to(own, &it.disk_identity));
-    if let Some(id) = foreign.filter(|_| cx.known_leader().is_none()) {
-        return Some(Reason::ForeignPeer(id));
-    }
-    let would_overwrite =
-        |it: &Handshake| it.leader.is_some() && !origin.allows(cx.id, &it.disk_identity);
-    if let Some(id) = find(&would_overwrite).filter(|_| cx.is_joining()) {
-        return Some(Reason::ProtectsState(id, origin));
+    let mut peers = recent.clone();
+    if let Some(reason) = peers.find_map(|(id, (it, _))| distrust(cx, (own, origin), *id, it)) {
+        return Some(reason);
     }
     // A follower may not have heard of every member, so the leader's reason comes first.
     let histories = recent
@@ -126,12 +120,6 @@ pub(super) fn reason(
     let obstacle = best.and_then(|it| it.obstacle).map(Reason::CannotJoin);
     if own.is_admitted() {
         return is_catching_up(cx, own, directory).then(|| obstacle.unwrap_or(Reason::CatchingUp));
-    }
-    let is_unconfirmed = |it: &Handshake| {
-        it.disk_identity.is_admitted() && !successors::may_join(cx, own, &it.disk_identity)
-    };
-    if let Some(id) = find(&is_unconfirmed) {
-        return Some(Reason::UnconfirmedRecovery(id));
     }
     let is_replica = cx.settings.learners.contains(&cx.id);
     if find(&|it| it.leader.is_some()).is_some() {
@@ -181,6 +169,26 @@ pub(super) fn reason(
     let is_silent = |id: &NodeId| *id != cx.id && recent.clone().all(|(sender, _)| sender != id);
     let silent = configured.iter().copied().find(is_silent);
     Some(silent.map_or(Reason::Bootstrapping, Reason::SilentPeer))
+}
+
+/// Why this node keeps away from the cluster of a peer.
+fn distrust(
+    cx: &Context,
+    (own, origin): (&DiskIdentity, StateOrigin),
+    peer: NodeId,
+    handshake: &Handshake,
+) -> Option<Reason> {
+    let theirs = &handshake.disk_identity;
+    if !theirs.is_admitted() || cx.known_leader().is_some() {
+        None
+    } else if !may_belong_to(own, theirs) {
+        Some(Reason::ForeignPeer(peer))
+    } else if !own.is_admitted() && !successors::may_join(cx, own, theirs) {
+        Some(Reason::UnconfirmedRecovery(peer))
+    } else {
+        let would_overwrite = handshake.leader.is_some() && !origin.allows(cx.id, theirs);
+        (cx.is_joining() && would_overwrite).then_some(Reason::ProtectsState(peer, origin))
+    }
 }
 
 fn no_leader(cx: &Context) -> Reason {
