@@ -39,6 +39,17 @@ fn a_removed_node_that_is_recovered_stops_nobody_and_takes_no_wiped_member() {
     write(&mut hosts, C);
 }
 
+#[test]
+fn adding_a_node_that_still_has_its_recovered_directory_stops_nobody() {
+    let mut hosts = beside_recovered_removed_node();
+    for _ in 0..20 {
+        hosts.admin(A, Admin::ChangeMembers(MemberChange::Add(D, address(D))));
+        pass(&mut hosts, 1);
+    }
+    assert_eq!(votes(&hosts, A, D), Some(false));
+    write(&mut hosts, B);
+}
+
 /// An empty node that hears only the recovered one cannot tell this from a real recovery.
 #[test]
 fn a_wiped_member_that_it_has_taken_stops_nobody_either() {

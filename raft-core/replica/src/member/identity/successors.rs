@@ -26,8 +26,13 @@ pub(super) fn ends_this_cluster(
     let state = cx.state();
     // While an addition is not committed, a handshake from the address of a caller may still be waiting in the inbox.
     let committed = state.members_at(state.commit());
-    let is_member =
-        |id| cx.votes(id).is_some() && committed.is_some_and(|it| it.slot_of(id).is_some());
+    let is_member = |id| {
+        // A node that is being added is a stranger until it has been admitted. It may still have the directory of a rehearsal.
+        let is_admitted = !(directory.incarnation(cx, id)).is_some_and(|it| it.is_unassigned());
+        is_admitted
+            && cx.votes(id).is_some()
+            && committed.is_some_and(|it| it.slot_of(id).is_some())
+    };
     let has_address = cx.settings.peers.contains_key(&from) || directory.stored(from).is_some();
     has_address && is_member(from) && theirs.survivor().is_none_or(is_member)
 }
