@@ -160,11 +160,9 @@ impl<S: Storage> Replica<S> {
         self.owner.cluster
     }
 
-    /// Sets the cluster id that future saves store with the progress, unless the state is not that of this member.
+    /// Sets the cluster id that future saves store with the progress.
     pub(crate) fn set_cluster(&mut self, cluster: Option<u64>) {
-        if self.has_contents() {
-            self.owner.cluster = cluster.or(self.owner.cluster);
-        }
+        self.owner.cluster = cluster.or(self.owner.cluster);
     }
 
     pub(crate) fn has_saved_progress(&self) -> bool {

@@ -61,6 +61,21 @@ fn a_node_that_has_lost_only_its_directory_heals_each_time() {
 }
 
 #[test]
+fn an_import_saves_the_cluster_id() {
+    let mut test = Test::with_rows(3);
+    test.wipe_beside(C, Tables::default());
+    let place = test.place(C).clone();
+    let has_imported = |_: &mut Cluster<'_, _>| !place.get().progress.is_empty();
+    assert!(test.hosts.run_until(TIMEOUT, has_imported).unwrap());
+    // Only the cluster id lets this database pass on another node.
+    let imported = place.get();
+    test.expect_rows(C, 3);
+    test.hosts.run_for(SETTLE).unwrap();
+    test.wipe_beside(B, imported);
+    test.expect_rows(B, 3);
+}
+
+#[test]
 fn the_database_of_another_member_may_be_overwritten() {
     let mut test = Test::with_rows(3);
     test.wipe_beside(C, test.place(A).get());

@@ -84,7 +84,7 @@ impl<S: Storage> Machine<S> {
                 may_retry = !was_blocked;
                 self.backlog.push(batch);
             }
-            ApplyTask::Load(snapshot) => {
+            ApplyTask::Load(snapshot, _) => {
                 is_awaited = true;
                 // The snapshot includes them.
                 bytes = self.backlog.batches.drain(..).map(|it| size(&it)).sum();

@@ -218,8 +218,10 @@ impl<S: Storage> Machine<S> {
         task: ApplyTask,
         outcomes: &mut Outcomes<S::Answer>,
     ) -> Result<Finished, Failure> {
-        if let ApplyTask::Entries(committed) = &task {
-            self.replica.set_cluster(committed.cluster_id);
+        if let ApplyTask::Entries(Committed { cluster_id, .. }) | ApplyTask::Load(_, cluster_id) =
+            &task
+        {
+            self.replica.set_cluster(*cluster_id);
         }
         if self.replica.is_database() {
             return self.carry_out_on_database(task, outcomes);
@@ -239,7 +241,7 @@ impl<S: Storage> Machine<S> {
                 };
                 Finished::ImageTaken(image, |image| Replica::<S>::check_image(image))
             }
-            ApplyTask::Load(snapshot) => {
+            ApplyTask::Load(snapshot, _) => {
                 // Two states may not fit into the memory. If the load fails, nobody may read the empty one.
                 if self.replica.applied() < snapshot.position && self.replica.drop_state() {
                     self.is_intact = false;
@@ -397,7 +399,10 @@ mod tests {
             kind: Default::default(),
         };
         let mut run = |task| machine.run(Job(Task::Apply(task))).0.0;
-        assert!(matches!(run(ApplyTask::Load(missing)), Finished::Failed(_)));
+        assert!(matches!(
+            run(ApplyTask::Load(missing, None)),
+            Finished::Failed(_)
+        ));
         // These entries follow the snapshot that was not loaded.
         let entries = Committed {
             through: at(1, 6),

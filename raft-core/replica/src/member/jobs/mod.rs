@@ -133,7 +133,8 @@ pub(crate) enum ApplyTask {
     TakeImage,
     /// Syncs a database, and returns an empty image.
     Checkpoint,
-    Load(Snapshot),
+    /// With the cluster id, as in [`Committed`].
+    Load(Snapshot, Option<u64>),
     /// Pins the state for a round of a comparison. This entry is the last one that the state machine was given.
     Pin {
         round: u64,

@@ -143,7 +143,8 @@ impl Applier {
     pub(crate) fn load(&mut self, cx: &mut Context, snapshot: &Snapshot) {
         self.given = snapshot.position;
         self.loading.push(snapshot.position);
-        cx.run(Task::Apply(ApplyTask::Load(snapshot.clone())));
+        let cluster_id = cx.gate.cluster_id();
+        cx.run(Task::Apply(ApplyTask::Load(snapshot.clone(), cluster_id)));
     }
 
     /// Loads a snapshot from before the entries that were given, which must then be given again.
