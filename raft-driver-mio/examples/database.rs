@@ -16,7 +16,9 @@ use std::io::{self, Read};
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::path::{Path, PathBuf};
 
-use raft_driver_mio::raft_replica::{Database, Fingerprinter, OnDisk, WriteImage};
+use raft_driver_mio::raft_replica::{
+    CommandError, Database, Fingerprinter, OnDisk, Refusal, WriteImage,
+};
 use raft_driver_mio::{At, NodeId, Settings, Start, replicate};
 use redb::{Durability, ReadableDatabase, ReadableTable, TableDefinition, WriteTransaction};
 use serde::Deserializer;
@@ -208,7 +210,11 @@ pub(crate) fn run(id: u64, host: IpAddr) -> Result<(), Box<dyn Error>> {
     println!("type the name of a page");
     for page in std::io::stdin().lines() {
         let page = page?;
-        println!("{page} has {} visits", visits.propose(page.clone())?);
+        match visits.propose(page.clone()) {
+            // This says why, for example that the database belongs to another cluster.
+            Err(CommandError::Refused(Refusal::Stopped)) => return Ok(visits.join()?),
+            count => println!("{page} has {} visits", count?),
+        }
     }
     Ok(())
 }

@@ -93,7 +93,9 @@ fn remedy(reason: &str) -> &'static str {
         "unknown_peer" | "message_unknown_sender" => {
             "no action is needed if the sender is a new member (Handle::add_voter); otherwise add it to the peers of this node, or stop it"
         }
-        "unknown_key" | "unauthentic" => "copy the same key file to all nodes and reload them",
+        "unknown_key" | "unauthentic" => {
+            "copy the same key file to all nodes and reload them, unless the sender is a rehearsal, which must keep its own key"
+        }
         "other_timing" => "give all nodes the same heartbeat, election timeout and kill delay",
         "other_voters" => {
             "name the same voters on all nodes (each node plus its peers), because different lists can elect two leaders. If a node \

@@ -143,7 +143,7 @@ impl Voters<'_> {
         }
         let second = |id| {
             format!(
-                "node {id} belongs to a second cluster (stop one of the two, and keep its files)"
+                "a node with the id {id} belongs to a second cluster (stop one of the two clusters, and keep its files)"
             )
         };
         problems.extend(log.other_cluster.map(second));

@@ -181,7 +181,7 @@ fn replacement_steps(settings: &Settings) -> String {
     format!(
         "run `raft replace {old} {new}={address} --state-dir {state_dir}` on another host (with its own --state-dir, if that differs), \
          and start this one with --id {new}, --join and an empty --state-dir. If {new} is taken, that command suggests another id. \
-         If no majority of the other voters has its data, keep this directory, and see raft recover"
+         If {old} has never been a member, only add --join. If no majority of the other voters has its data, keep this directory, and see raft recover"
     )
 }
 

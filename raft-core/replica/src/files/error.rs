@@ -73,7 +73,7 @@ pub enum StoreError {
         "{0}: the cluster was recovered without this node, whose files may hold writes that the recovered cluster does not have; if \
          the recovery was intended, move the directory and any database away, and start the node without them; if it was a mistake, \
          that would lose these writes: stop the nodes of both clusters, and run raft_driver_mio::recover on the node of this cluster \
-         that has the longest log"
+         that has the most recent log"
     )]
     Retired(PathBuf),
     /// The cluster has replaced entries that this node has committed, because another node ran from an old copy of its directory.

@@ -110,7 +110,7 @@ fn a_missing_voter_or_a_second_cluster_is_not_healthy() {
     assert_verdict(2, |it| log(it).missing = vec![NodeId(7)], expected);
     let expected = "degraded, tolerates no failure: node 3 has not regained its vote";
     assert_verdict(2, |it| log(it).missing = vec![NodeId(3)], expected);
-    let expected = "degraded, tolerates 1 failure: node 7 belongs to a second cluster (stop one of the two, and keep its files)";
+    let expected = "degraded, tolerates 1 failure: a node with the id 7 belongs to a second cluster (stop one of the two clusters, and keep its files)";
     assert_verdict(3, |it| log(it).other_cluster = Some(NodeId(7)), expected);
 }
 
