@@ -32,7 +32,7 @@ struct Contents {
 pub(super) enum Origin {
     #[default]
     Own,
-    /// Another directory of this cluster. A node may refuse it, or overwrite it.
+    /// This cluster, but nothing may prove that. A node may refuse it, or overwrite it.
     ThisCluster,
     /// Another cluster, or an application without replication. It must never change.
     Foreign,
@@ -102,8 +102,12 @@ impl Stored {
     pub(super) fn as_copy(&self) -> Stored {
         let mut copy = self.clone();
         copy.sync();
-        copy.synced.origin = copy.synced.origin.max(Origin::ThisCluster);
+        copy.allow_refusal();
         copy
+    }
+
+    pub(super) fn allow_refusal(&mut self) {
+        self.synced.origin = self.synced.origin.max(Origin::ThisCluster);
     }
 
     pub(super) fn has_same_contents(&self, other: &Stored) -> bool {

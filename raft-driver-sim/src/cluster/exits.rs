@@ -13,8 +13,10 @@ use super::failure::Promise;
 use super::hosts::Hosts;
 use super::placement::Placement;
 
-/// A part of the error of a start that finds the database of another data directory.
-const OTHER_DIRECTORY: &str = "belong to a data directory with the disk id";
+pub(super) fn refuses_database(error: &str) -> bool {
+    error.contains("would overwrite the state of this node")
+        || error.contains("belong to a data directory with the disk id")
+}
 
 pub(super) enum Exit {
     Start(OpenError),
@@ -85,12 +87,10 @@ impl Hosts<'_> {
         let can_heal = host.settings.start == Start::Auto && !host.settings.peers.is_empty();
         let is_snapshot = |file: &String| file.starts_with("snapshots/");
         let is_retired = matches!(exit.store_error(), Some(StoreError::Retired(_)));
-        let refuses_database = matches!(exit.store_error(), Some(StoreError::ForeignState(..)))
-            || text.contains(OTHER_DIRECTORY);
         match exit {
             _ if text.contains(OVERWRITTEN) => None,
             _ if host.placement == Placement::Mistaken => Some(Exemption::StrayRefused),
-            _ if refuses_database && disk.with_database(|it| it.origin()) != Origin::Own => {
+            _ if refuses_database(text) && disk.with_database(|it| it.origin()) != Origin::Own => {
                 Some(Exemption::ForeignDatabase)
             }
             _ if text.contains(INJECTED) => Some(Exemption::InjectedError),

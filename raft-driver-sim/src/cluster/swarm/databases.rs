@@ -12,6 +12,7 @@ use super::step::DatabaseFault;
 use crate::cluster::any_ledger::{AnyLedger, Kind};
 use crate::cluster::database::{Origin, Stored};
 use crate::cluster::exemptions::Exemption;
+use crate::cluster::exits::refuses_database;
 use crate::cluster::{Crash, Failure, Promise, Setup, Write};
 
 /// How many election timeouts a member has to get its database back. Its first choice of a peer may have no space for an export.
@@ -116,9 +117,9 @@ impl Run<'_> {
         Ok(disk.with_database(|it| it.with_other_rows(Origin::Foreign)))
     }
 
-    /// A node that has exited beside a database that is not its own may have refused that.
+    /// The remedy that the error of such a node names.
     pub(super) fn delete_refused_database(&self, node: NodeId) {
-        let is_refused = self.cluster.error(node).is_some()
+        let is_refused = self.cluster.error(node).is_some_and(refuses_database)
             && self.cluster.disk(node).with_database(|it| it.origin()) != Origin::Own;
         if is_refused {
             self.put_database(node, Stored::deleted());

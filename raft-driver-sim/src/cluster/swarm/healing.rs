@@ -140,6 +140,9 @@ impl Run<'_> {
             let was_up = self.cluster.view(node).is_some();
             self.cluster.crash(node, Crash::Kill);
             self.cluster.set_drops_hellos(node, false);
+            // Without handshakes, no peer has recorded the disk that its database names.
+            let disk = self.cluster.disk(node);
+            disk.with_database(|it| it.allow_refusal());
             self.cluster.settings_mut(node).start = Start::Auto;
             self.list_all_peers(node);
             if was_up {

@@ -51,11 +51,9 @@ impl StateOrigin {
     pub(crate) fn allows(self, id: NodeId, member: &DiskIdentity) -> bool {
         match self {
             StateOrigin::Cluster(own) => member.cluster_id == Some(own),
-            // A recovery leaves only the survivor's disk in the bootstrap record.
+            // The bootstrap record may still be provisional. A recovery leaves only the survivor's disk in it.
             StateOrigin::Disk(disk) => {
-                disk != DiskId::NONE
-                    && member.cluster_id.is_some()
-                    && member.bootstrap.disk(id) == Some(disk)
+                disk != DiskId::NONE && member.bootstrap.disk(id) == Some(disk)
             }
             other => other.may_join_any(),
         }
