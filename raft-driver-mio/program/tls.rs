@@ -13,7 +13,7 @@ use rustls::crypto::ring::default_provider;
 use rustls::{ClientConfig, RootCertStore};
 use zeroize::Zeroizing;
 
-use crate::input::{file, path};
+use crate::input::{encoding, file, path};
 
 const KEY_OPTION: &str = "kv-tls-key-file";
 
@@ -62,7 +62,7 @@ fn read(option: &str, path: &Path) -> Result<Zeroizing<String>, String> {
                 format!("the file is {format}, not PEM: {remedy}"),
             )
         }
-        None => unusable(&file::not_utf8(&bytes)),
+        None => unusable(&encoding::not_utf8(&bytes)),
     })
 }
 

@@ -199,7 +199,7 @@ impl<R: BufRead> Reader<R> {
             }
             // A wrong encoding or a compression shows in the first line. Later, such bytes are damage.
             None if self.lines == 1 && str::from_utf8(&line).is_err() => {
-                crate::input::file::not_utf8(&line)
+                super::encoding::not_utf8(&line)
             }
             None => "expected a key with a value",
         };

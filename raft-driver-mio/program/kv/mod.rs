@@ -14,6 +14,7 @@ use std::time::Duration;
 use raft_driver_mio::duration;
 
 use crate::ask::{self, Failure, NO};
+use crate::input::encoding;
 use client::Target;
 
 const STATUSES: &str = "\
