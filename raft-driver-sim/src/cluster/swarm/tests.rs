@@ -56,3 +56,33 @@ fn a_search_without_budget_returns_the_shortest_run_so_far() {
     assert!(best.steps.len() >= script.steps.len() / 2);
     assert_eq!(best.replay(None).1.unwrap_err().promise, failure.promise);
 }
+
+/// Waits on three healthy members for a condition that depends only on the size of a disk.
+fn stall(is_full: bool, ends_with_space: bool) -> (u64, Result<(), Failure>) {
+    let script = Script::parse("seed = 1\nsteps = []").unwrap();
+    let (run, result) = Run::new(&script, None).play(|run| {
+        let nodes = run.operator.members();
+        nodes.iter().for_each(|node| run.start(*node));
+        run.set_load(step::Load::Light(1));
+        run.pass(run.plan.timeout() * 10)?;
+        for node in nodes.iter().filter(|_| is_full) {
+            run.cluster.disk(*node).fill(0);
+        }
+        run.wait(crate::cluster::Promise::Answers, 10, &mut |run| {
+            let has_space = run.cluster.disk(nodes[0]).is_unlimited();
+            (!(is_full && ends_with_space && has_space)).then(|| "stalled".to_owned())
+        })
+    });
+    (run.totals().stalls, result)
+}
+
+#[test]
+fn a_stall_is_only_counted_if_it_reports_a_full_disk_and_ends_with_more_space() {
+    assert_eq!(stall(true, true), (1, Ok(())));
+    for is_full in [false, true] {
+        let (count, result) = stall(is_full, false);
+        let text = result.unwrap_err().explanation;
+        assert!(count == 0 && text.starts_with("stalled"), "{text}");
+        assert_eq!(text.ends_with("the disks were enlarged"), is_full, "{text}");
+    }
+}

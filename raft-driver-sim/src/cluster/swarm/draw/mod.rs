@@ -382,13 +382,16 @@ impl<'r, 'a> Draw<'r, 'a> {
                 Step::ScaleDown(node, dice.pick(&CRASHES)),
                 dice.pick(&[0, 10]),
             ),
-            false if run.may_scale_up_elsewhere(node) && dice.one_in(2) => {
-                (Step::ScaleUpElsewhere(node), 0)
-            }
+            false if run.may_scale_up_elsewhere(node) => (Step::ScaleUpElsewhere(node), 0),
             false => (Step::ScaleUp(node), 0),
         };
         run.perform(step)?;
         let timeout = run.plan.timeout();
+        if timeouts > 0 && run.plan.real_transport && !run.plan.has_names {
+            // Independent steps rarely leave enough time for the removal.
+            run.perform(Step::Wait(timeout * 3 * timeouts))?;
+            return run.perform(Step::ScaleUpElsewhere(node));
+        }
         run.perform(Step::Wait(timeout * timeouts + dice.up_to(2 * timeout)))
     }
 
