@@ -9,7 +9,7 @@ use super::plan::Disks;
 use super::round_trips::{DISTANT_PERCENT, LEASELESS_PERCENT, MAX_ROUND_TRIP_PERCENT};
 use super::run::{Phase, Run};
 use super::slow::MAX_SYNC_PERCENT;
-use super::step::{Check, DatabaseFault, OtherHosts, Slowness, Step, Syncs, Target};
+use super::step::{Check, DatabaseFault, Lasting, OtherHosts, Slowness, Step, Syncs, Target};
 use super::syntax;
 use crate::cluster::Failure;
 
@@ -118,6 +118,8 @@ impl Run<'_> {
             Step::RequestChange(node) => {
                 operator.change.is_some() && self.machines().contains(&node)
             }
+            // The node behind the slow link may be the only one with a correct state, and must then lead.
+            Step::Lasting(_, Lasting::SlowLink(_)) if self.may_differ() => false,
             Step::Lasting(node, _) => {
                 let faulty = &self.minority.faulty;
                 is_live
