@@ -15,7 +15,8 @@ pub enum CommandError {
     #[error("the command has not run: {0}")]
     Refused(Refusal),
     /// The command may or may not have run. Use the ticket to ask for its [result](crate::Session::answer) later. There is no ticket if the
-    /// result can no longer be learned, for example because the session has expired after an idle hour.
+    /// result can no longer be learned, for example because the session has expired after an idle hour, or because it has
+    /// arrived in a snapshot from a binary with another [`Answer`](crate::StateMachine::Answer) type.
     #[error("the command may have run or not")]
     Unknown(Option<Ticket>),
 }

@@ -49,4 +49,12 @@ pub enum Outcome<A> {
         /// That member.
         member: NodeId,
     },
+    /// A command has run in an earlier entry, but this replica does not have its result. Either a binary with another
+    /// [`Answer`](crate::StateMachine::Answer) type has stored it, or it could not be serialized.
+    ResultLost {
+        /// The session.
+        session: SessionId,
+        /// The number of the command.
+        number: u64,
+    },
 }

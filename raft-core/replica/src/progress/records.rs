@@ -13,9 +13,10 @@ use raft_core::{LogIndex, LogPosition};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
+use super::foreign::write_verified;
 use super::{Owner, Progress, SessionState};
+use crate::StateMachine;
 use crate::outcome::SessionId;
-use crate::{StateMachine, value};
 
 /// The other keys are session ids. Those are log indexes, which begin at 1.
 const HEAD: u64 = 0;
@@ -30,30 +31,22 @@ fn split_part(record: &[u8]) -> Option<(SessionId, &[u8])> {
     Some((SessionId(LogIndex(u64::from_be_bytes(*id))), bytes))
 }
 
-/// Serializes a value, and verifies that the next start can read it.
-fn record<T: Serialize + DeserializeOwned>(value: &T) -> io::Result<Vec<u8>> {
-    let mut bytes = Vec::new();
-    value::write(&mut bytes, value)?;
-    value::read::<T>(&*bytes).map_err(value::not_read_back)?;
-    Ok(bytes)
-}
-
 impl<A: Clone + Serialize + DeserializeOwned> SessionState<A> {
     /// A result that cannot be serialized must not prevent the commit. Its command is recorded as having run.
     fn to_record(&self) -> io::Result<Vec<u8>> {
-        record(self).or_else(|_| {
+        self.encode().or_else(|_| {
             let mut session = self.clone();
             for (number, answer) in self.answers.iter() {
-                if record(answer).is_err() {
+                if write_verified(answer).is_err() {
                     session.answers.remove(number);
                     session.lost.insert(number);
                 }
             }
-            record(&session).or_else(|_| {
+            session.encode().or_else(|_| {
                 // Only the session around it has made a result too deep.
                 session.lost.extend(self.answers.iter().map(|it| it.0));
                 session.answers.remove_below(u64::MAX);
-                record(&session)
+                session.encode()
             })
         })
     }
@@ -81,7 +74,9 @@ impl<A: Clone + Serialize + DeserializeOwned> Progress<A> {
         }
         for (key, session) in records {
             let id = SessionId(LogIndex(key));
-            progress.sessions.insert(id, value::read(&*session)?);
+            progress
+                .sessions
+                .insert(id, SessionState::decode(&session)?);
         }
         Ok(Some(progress))
     }
@@ -99,16 +94,12 @@ impl<A: Clone + Serialize + DeserializeOwned> Progress<A> {
         part: usize,
     ) -> io::Result<Changes> {
         let head = Progress::<A> {
-            known: self.known.clone(),
-            sessions: BTreeMap::new(),
-            changed: None,
-            parts: BTreeMap::new(),
             through: Some(through),
             disk,
             cluster,
-            ..*self
+            ..self.without_sessions()
         };
-        let mut records = BTreeMap::from([(HEAD, Some(record(&head)?))]);
+        let mut records = BTreeMap::from([(HEAD, Some(head.encode()?))]);
         let mut keys = self
             .parts
             .keys()

@@ -7,7 +7,7 @@ use serde::{Deserialize, Deserializer, Serialize, forward_to_deserialize_any};
 use super::walk::{Fold, Group, Leaf};
 
 /// The variant names are stored in images, so they must never change.
-#[derive(Serialize, Deserialize)]
+#[derive(Clone, Debug, Serialize, Deserialize)]
 pub(super) enum Tree {
     Unit,
     None,
