@@ -9,6 +9,7 @@ use raft_core::NodeId;
 
 use crate::error::{CommandError, Refusal};
 use crate::outcome::{Outcome, SessionId, Ticket};
+use crate::progress::Progress;
 use crate::replica::Replica;
 use crate::request::{Prepared, Request, Submission};
 use crate::session::{MAX_REQUEST_BYTES, Session};
@@ -78,8 +79,14 @@ pub struct Caller<S: StateMachine> {
     displaced: Vec<Ticket>,
     /// Whether the members still cache results that have already arrived here. Those take up memory, and space in every snapshot.
     has_cached_results: bool,
-    /// The sessions of this member's earlier processes that have yet to be closed. `None` if the list must be read from the replica.
+    /// Whether the replica still showed results of this member when it was last seen. A release can be lost like any request.
+    awaits_release: bool,
+    /// When results were last released, and how often since the replica last showed none.
+    last_release: (Duration, u32),
+    /// The sessions of this member's earlier processes that still have results. `None` if the list must be read from the replica.
     predecessors: Option<Vec<SessionId>>,
+    /// Those of them that the next requests close.
+    closings: Vec<SessionId>,
     /// Set once the caller has stopped: the reason with which it rejects all commands.
     stop_reason: Option<Refusal>,
     intake: Intake,
@@ -134,7 +141,10 @@ impl<S: StateMachine> Caller<S> {
             too_large: (0, now),
             displaced: Vec::new(),
             has_cached_results: false,
+            awaits_release: false,
+            last_release: (now, 0),
             predecessors: None,
+            closings: Vec::new(),
             stop_reason: None,
             intake: Intake::Open,
         }
@@ -210,14 +220,17 @@ impl<S: StateMachine> Caller<S> {
         if self.stop_reason.is_some() {
             return None;
         }
-        if let Some(session) = self.predecessors.as_mut().and_then(Vec::pop) {
+        if self.release_due().is_some_and(|due| due <= now) {
+            self.has_cached_results = true;
+            self.release_results();
+            self.closings = self.predecessors.clone().unwrap_or_default();
+            self.last_release = (now, MAX_DOUBLINGS.min(self.last_release.1 + 1));
+        }
+        if let Some(session) = self.closings.pop() {
             return Some(Submission::unchecked(
                 Request::closing(session).into(),
                 None,
             ));
-        }
-        if self.release_due().is_some_and(|due| due <= now) {
-            self.release_results();
         }
         self.retry_if_late(now);
         self.window.next(&mut self.session, pipelines)
@@ -230,10 +243,12 @@ impl<S: StateMachine> Caller<S> {
 
     /// When to acknowledge the last results explicitly. The next command would do so, but an idle caller may never send one.
     fn release_due(&self) -> Option<Duration> {
-        let is_idle = self.has_cached_results
+        let is_idle = (self.has_cached_results || self.awaits_release)
             && self.stop_reason.is_none()
             && self.session.oldest().is_none();
-        is_idle.then(|| self.last_submit.saturating_add(self.retry_timeout))
+        let (released, doublings) = self.last_release;
+        let since = self.last_submit.max(released);
+        is_idle.then(|| since.saturating_add(self.retry_timeout.saturating_mul(1 << doublings)))
     }
 
     /// Schedules an empty request, which acknowledges the received results so that the members can drop them.
@@ -303,12 +318,28 @@ impl<S: StateMachine> Caller<S> {
             self.can_upgrade = can_upgrade;
             self.session.wants_empty_request = can_upgrade;
         }
-        if let (Some(session), None) = (self.session.id(), &self.predecessors) {
-            self.predecessors = Some(replica.agreed().predecessors(self.member, session));
-        }
+        self.follow_results(replica.agreed());
         // A delayed request from this member's previous binary has announced a different version. A new session announces the right one.
         if self.session.id().is_some() && replica.known_to([self.member]) != S::VERSION {
             self.session.renew();
+        }
+    }
+
+    /// Notes which of this member's sessions still hold results.
+    fn follow_results(&mut self, progress: &Progress<S::Answer>) {
+        let Some(own) = self.session.id() else {
+            self.awaits_release = false;
+            return;
+        };
+        let has_results = |id: &_| progress.sessions.get(id).is_some_and(|it| it.has_results());
+        let predecessors = self.predecessors.get_or_insert_with(|| {
+            self.closings = progress.predecessors(self.member, own);
+            self.closings.clone()
+        });
+        predecessors.retain(has_results);
+        self.awaits_release = has_results(&own) || !predecessors.is_empty();
+        if !self.awaits_release {
+            self.last_release.1 = 0;
         }
     }
 
@@ -324,6 +355,7 @@ impl<S: StateMachine> Caller<S> {
         if !tickets.is_empty() {
             self.window.results_arrived(&self.session, &tickets);
             self.has_cached_results = true;
+            self.last_release.1 = 0;
             self.doublings = 0;
         }
         if let Some(own) = self.alarm_ticket.take_if(|own| tickets.contains(own)) {
