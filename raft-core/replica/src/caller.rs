@@ -161,6 +161,11 @@ impl<S: StateMachine> Caller<S> {
         self
     }
 
+    pub(crate) fn with_max_version(mut self, limit: Option<u32>) -> Self {
+        self.session.announced = limit.map_or(S::VERSION, |it| it.max(1).min(S::VERSION));
+        self
+    }
+
     /// Whether less than 16 MiB of commands are pending. Otherwise, apply backpressure: submit a command only if its client blocks on the
     /// result, and [`withdraw`](Caller::withdraw) it if that client goes away.
     pub fn has_room(&self) -> bool {
@@ -320,7 +325,8 @@ impl<S: StateMachine> Caller<S> {
         }
         self.follow_results(replica.agreed());
         // A delayed request from this member's previous binary has announced a different version. A new session announces the right one.
-        if self.session.id().is_some() && replica.known_to([self.member]) != S::VERSION {
+        if self.session.id().is_some() && replica.known_to([self.member]) != self.session.announced
+        {
             self.session.renew();
         }
     }

@@ -4,7 +4,7 @@ use std::mem::take;
 use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
-use raft_core::LogIndex;
+use raft_core::{LogIndex, Term};
 use raft_replica::Refusal;
 use raft_replica::member::{Input, PendingReads, Token};
 
@@ -24,8 +24,11 @@ struct Progress {
     pending: PendingReads,
     /// The readers that are not ready, in the order of their tokens.
     reads: Waiting<Token>,
-    time: Duration,
-    /// When the last timestamped entry was applied, or when this node became leader. Cluster time does not advance without a leader.
+    /// The cluster time of the last entry.
+    entry_time: Duration,
+    /// The latest cluster time that is known, from an entry or a notice, with the term of its leader.
+    time: (Term, Duration),
+    /// When that was learned. `None` without a leader, because cluster time does not advance then.
     at: Option<Instant>,
     end: Option<Refusal>,
 }
@@ -51,6 +54,16 @@ fn wake_ready(mut progress: MutexGuard<'_, Progress>, mut ready: Vec<Supplier<Lo
     }
 }
 
+impl Progress {
+    /// A later leader may have an earlier time, and a node that catches up applies old entries.
+    fn learn_time(&mut self, term: Term, time: Duration) {
+        if (term, time) > self.time {
+            self.time = (term, time);
+            self.at = self.at.map(|_| Instant::now());
+        }
+    }
+}
+
 impl Readers {
     fn lock(&self) -> MutexGuard<'_, Progress> {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
@@ -60,14 +73,21 @@ impl Readers {
         self.lock().applied
     }
 
-    /// The cluster time: the timestamp of the last entry, plus the time since it was applied.
+    /// The cluster time: the latest one that is known, plus the time since.
     pub(super) fn time(&self) -> Duration {
         let progress = self.lock();
-        progress.time + progress.at.map_or(Duration::ZERO, |at| at.elapsed())
+        let elapsed = progress.at.map_or(Duration::ZERO, |at| at.elapsed());
+        progress.time.1.max(progress.entry_time) + elapsed
     }
 
-    pub(super) fn became_leader(&self) {
-        self.lock().at = Some(Instant::now());
+    pub(super) fn set_time(&self, term: Term, time: Duration) {
+        self.lock().learn_time(term, time);
+    }
+
+    pub(super) fn set_has_leader(&self, has_leader: bool) {
+        let mut progress = self.lock();
+        let since = std::mem::replace(&mut progress.at, has_leader.then(Instant::now));
+        progress.time.1 += since.map_or(Duration::ZERO, |at| at.elapsed());
     }
 
     /// The reason why a promise was closed without a value.
@@ -111,13 +131,11 @@ impl Readers {
         wake_ready(progress, Vec::new());
     }
 
-    pub(super) fn set(&self, applied: LogIndex, time: Duration) {
+    pub(super) fn set(&self, applied: LogIndex, term: Term, time: Duration) {
         let mut progress = self.lock();
-        if time != progress.time {
-            progress.at = Some(Instant::now());
-        }
+        progress.learn_time(term, time);
         progress.applied = applied;
-        progress.time = time;
+        progress.entry_time = time;
         progress.pending.set_applied(applied);
         let arrived = progress.waiting.extract_if(.., |(at, _)| *at <= applied);
         let arrived = arrived.map(|(_, supplier)| supplier).collect();
@@ -151,7 +169,7 @@ mod tests {
             drop(readers.reaches(LogIndex(1)));
         }
         assert!(readers.lock().waiting.len() < 10);
-        readers.set(LogIndex(1), Duration::ZERO);
+        readers.set(LogIndex(1), Term(1), Duration::ZERO);
         assert_eq!(waiter.take(), Some(LogIndex(1)));
     }
 }

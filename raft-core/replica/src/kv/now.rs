@@ -9,7 +9,7 @@ use raft_core::NodeId;
 pub struct Now<'a> {
     /// The time since the Unix epoch, for commands such as `TIME` and `EXPIREAT`.
     pub unix: Duration,
-    /// The cluster time: the time of the last entry ([`Replica::time`](crate::Replica::time)), plus the time elapsed since it was applied.
+    /// The cluster time: the latest one that the member has learned, from an entry or from its leader, plus the time elapsed since.
     pub cluster: Duration,
     /// The members, for clients that discover the leader with `SENTINEL`.
     pub members: Option<&'a Members>,

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
-use raft_core::NodeId;
+use raft_core::{NodeId, Term};
 use rand_core::Rng;
 
 use super::admin::{Admin, MemberChange, Reply, Token};
@@ -41,6 +41,8 @@ pub struct Inline<S: StateMachine> {
     returned: Token,
     change: Option<PendingChange>,
     stop_reason: Option<Refusal>,
+    /// The latest [`Notice::Time`].
+    time: (Term, Duration),
 }
 
 /// An unfinished membership change.
@@ -93,6 +95,7 @@ impl<S: Storage> Inline<S> {
             returned: Token(0),
             change: None,
             stop_reason: None,
+            time: Default::default(),
         })
     }
 
@@ -123,6 +126,7 @@ impl<S: Storage> Inline<S> {
                 Output::Notice(Notice::Read(token, index)) => {
                     self.reads.set_read_index(token, index)
                 }
+                Output::Notice(Notice::Time(term, time)) => self.time = (term, time),
                 Output::Notice(Notice::Caller(News::Removed)) => self.stop(Refusal::Removed),
                 Output::Notice(Notice::Caller(News::Rejoining)) => self.rejoin(),
                 Output::Notice(Notice::Caller(notification)) => {
@@ -317,6 +321,17 @@ impl<S: Storage> Inline<S> {
     /// The state machine, which may lag behind the others.
     pub fn machine(&self) -> &Machine<S> {
         &self.machine
+    }
+
+    /// The latest cluster time that this member has learned, from an entry or from a leader.
+    #[doc(hidden)]
+    pub fn time(&self) -> Duration {
+        let (term, time) = self.time;
+        let replica = self.machine.replica();
+        match term >= replica.applied().term {
+            true => time.max(replica.time()),
+            false => replica.time(),
+        }
     }
 
     fn rejoin(&mut self) {

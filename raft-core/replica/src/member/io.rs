@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use raft_core::trace::What;
-use raft_core::{LogIndex, NodeId, State};
+use raft_core::{LogIndex, NodeId, State, Term};
 
 use super::admin::{Admin, Reply, Token};
 use super::error::Failure;
@@ -98,6 +98,9 @@ pub enum Notice {
     Reply(Token, Reply),
     /// A notification for the [`Caller`].
     Caller(News),
+    /// The [cluster's time](crate::At::time) at this moment, according to the leader of this term. It comes about once in an election
+    /// timeout, so that a driver can estimate the time while no entries are applied.
+    Time(Term, Duration),
     /// A packet was dropped.
     Dropped {
         /// The name of the counter.

@@ -54,6 +54,9 @@ pub struct Settings {
     pub trace: bool,
     /// When this member asks for a [comparison](super::Admin::Compare) by itself.
     pub compare: CompareSchedule,
+    /// The highest [version](crate::StateMachine::VERSION) of the state machine that this member lets the cluster activate. The limit
+    /// holds once the [status](super::LogStatus::max_version) shows it. It cannot lower the active version.
+    pub max_version: Option<u32>,
     /// The sizes of the log and of all queues.
     pub limits: Limits,
 }
@@ -121,6 +124,7 @@ impl Settings {
             last_log: LogPosition::default(),
             trace: false,
             compare: CompareSchedule::Default,
+            max_version: None,
             limits: Limits::default(),
         }
     }

@@ -117,7 +117,7 @@ impl Host for Inline<Store> {
     }
 
     fn time(&self) -> Duration {
-        self.machine().replica().time()
+        Inline::time(self)
     }
 
     fn version(&self) -> u32 {

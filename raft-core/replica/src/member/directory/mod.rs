@@ -233,6 +233,16 @@ impl Directory {
             .collect()
     }
 
+    /// The node ids whose announcements limit the state machine's version: the members, and those that wait for a replacement disk,
+    /// which will run the same binary. An id that has had no disk since a recovery does not count, because its host may be gone.
+    pub(crate) fn version_holders(&self, cx: &Context) -> BTreeSet<NodeId> {
+        let all = self.incarnations(cx).into_iter().flat_map(|it| &it.all);
+        all.filter(|(id, it)| !it.is_left_by_recovery() && !self.is_former_member(cx, **id))
+            .map(|(id, _)| *id)
+            .chain(cx.state().membership().iter())
+            .collect()
+    }
+
     /// Whether a node is a read replica, also while it waits for a replacement disk.
     pub(crate) fn is_read_replica(&self, cx: &Context, id: NodeId) -> bool {
         self.latest_incarnations()

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use raft_core::{LogIndex, LogPosition, Membership};
+use raft_core::{LogIndex, LogPosition, Term};
 
 use super::batch_delay::BatchDelay;
 use super::log::Log;
@@ -17,11 +17,11 @@ const SAVE_INTERVAL: Duration = Duration::from_secs(1);
 pub(crate) struct Applier {
     /// The last entry that the state machine has been given.
     given: LogPosition,
+    /// No request up to that entry has a later term.
+    request_term: Term,
     applied: Applied,
     /// The size of the entries between the two.
     backlog: usize,
-    /// The membership that it has been given.
-    members: Option<Membership>,
     /// The snapshots that it has yet to load.
     loading: Vec<LogPosition>,
     unsaved_since: Option<Duration>,
@@ -35,9 +35,9 @@ impl Applier {
     pub(crate) fn new(given: LogPosition, applied: Applied) -> Applier {
         Applier {
             given,
+            request_term: given.term,
             applied,
             backlog: 0,
-            members: None,
             loading: Vec::new(),
             unsaved_since: None,
             sync_at: None,
@@ -50,8 +50,12 @@ impl Applier {
         self.given
     }
 
-    pub(crate) fn applied(&self) -> Applied {
-        self.applied
+    pub(super) fn request_term(&self) -> Term {
+        self.request_term
+    }
+
+    pub(crate) fn applied(&self) -> &Applied {
+        &self.applied
     }
 
     pub(crate) fn backlog(&self) -> usize {
@@ -90,14 +94,7 @@ impl Applier {
             .filter_map(request)
             .collect();
         let bytes = entries.iter().map(|(_, content)| content.len()).sum();
-        let members = cx
-            .state()
-            .members_at(through.index)
-            .filter(|members| self.members.as_ref() != Some(members))
-            .cloned();
-        if members.is_some() {
-            self.members.clone_from(&members);
-        }
+        self.request_term = entries.last().map_or(self.request_term, |it| it.0.term);
         let entry_at = |index| log.entries().entry(index);
         cx.committed_terms.commit(self.given, through, entry_at);
         self.backlog += bytes;
@@ -114,7 +111,6 @@ impl Applier {
             Committed {
                 entries,
                 through,
-                members,
                 cluster_id: cx.gate.cluster_id(),
                 is_awaited,
                 may_wait,
@@ -140,17 +136,13 @@ impl Applier {
         self.batch_delay.waits_until(now)
     }
 
+    /// If the snapshot is from before the entries that were given, those must be given again.
     pub(crate) fn load(&mut self, cx: &mut Context, snapshot: &Snapshot) {
         self.given = snapshot.position;
+        self.request_term = snapshot.position.term;
         self.loading.push(snapshot.position);
         let cluster_id = cx.gate.cluster_id();
         cx.run(Task::Apply(ApplyTask::Load(snapshot.clone(), cluster_id)));
-    }
-
-    /// Loads a snapshot from before the entries that were given, which must then be given again.
-    pub(crate) fn rewind(&mut self, cx: &mut Context, snapshot: &Snapshot) {
-        self.members = None;
-        self.load(cx, snapshot);
     }
 
     pub(crate) fn finished(&mut self, applied: Applied) {

@@ -5,6 +5,7 @@
 //! | step | module |
 //! |---|---|
 //! | a follower forwards a request; the leader proposes it | [`requests`], [`openings`] |
+//! | the leader adds the time and the version | [`cluster_clock`], [`activation`] |
 //! | the entry is kept in memory and written to disk | [`recent`], [`log`] |
 //! | the leader sends it to each follower, as fast as the link allows | [`batching`], [`send_queues`], [`links`](super::links), [`frames`](super::wire::frames) |
 //! | a link that keeps breaking is retried slowly, and reported | [`breaks`] |
@@ -14,11 +15,13 @@
 //! The invariants are that the core hears of a sync only after the entries are durable, that the state machine gets only committed
 //! entries and gets them in order, and that every queue has a limit. Anything that is dropped at a limit is retried by its sender.
 
+pub(super) mod activation;
 pub(super) mod alarm;
 pub(super) mod applier;
 mod batch_delay;
 pub(super) mod batching;
 mod breaks;
+pub(super) mod cluster_clock;
 pub(super) mod log;
 mod openings;
 pub(super) mod pending_reads;

@@ -6,11 +6,14 @@ use std::time::Duration;
 use raft_core::{LogIndex, NodeId};
 use tracing::warn;
 
+use super::activation::Activation;
 use super::applier::Applier;
 use super::breaks::Breaks;
+use super::cluster_clock::{ClusterClock, RESOLUTION};
 use super::log::Log;
 use super::openings::Openings;
 use crate::member::context::Context;
+use crate::member::directory::Directory;
 use crate::member::invariants::{MAX_RECOUNTED, Violation, ensure};
 use crate::member::io::{News, Notice};
 use crate::member::links::Links;
@@ -20,9 +23,9 @@ use crate::member::space::{Space, Verdict};
 use crate::member::wire::frames::{Frame, Note};
 use crate::member::wire::handshake::Level;
 use crate::member::wire::packet::Channel;
-use crate::request::Submission;
+use crate::request::{Request, Submission, opens_session};
 use crate::sequence::Proposed;
-use crate::stamp::{Clock, Stamp};
+use crate::stamp::Stamp;
 use crate::{Replica, Storage};
 
 /// How many requests share a proposal at most.
@@ -50,8 +53,11 @@ pub(crate) struct Requests {
     bytes: usize,
     /// The size of this leader's entries that are not committed yet.
     uncommitted: usize,
-    /// The cluster's time, as this leader continues it.
-    clock: Clock,
+    pub(crate) clock: ClusterClock,
+    pub(crate) activation: Activation,
+    /// When this leader adds an empty request, unless another one comes first, and the earliest time for that.
+    empty_request_at: Option<Duration>,
+    quiet_until: Duration,
     random: Random,
     checks: RequestChecks,
     proposed: Proposed,
@@ -101,7 +107,10 @@ impl Requests {
             waiting: VecDeque::new(),
             bytes: 0,
             uncommitted: 0,
-            clock: Clock::new(Duration::ZERO),
+            clock: ClusterClock::new(),
+            activation: Activation::default(),
+            empty_request_at: None,
+            quiet_until: Duration::ZERO,
             random: Random::new(seed),
             checks,
             proposed: Proposed::default(),
@@ -146,16 +155,43 @@ impl Requests {
         self.bytes = 0;
     }
 
-    pub(crate) fn leadership_gained(&mut self, cx: &Context, applier: &Applier) {
-        self.clock = Clock::new(cx.now);
+    pub(crate) fn leadership_gained(&mut self, cx: &Context, applier: &Applier, log: &Log) {
+        self.clock.leadership_gained(cx, applier, log);
+        self.activation.wait_for(cx.state().last_log().index);
         self.uncommitted = 0;
         self.openings = Openings::default();
-        self.cluster_time(cx, applier);
     }
 
-    /// The cluster time. It never goes back, so it jumps ahead if an entry of an earlier leader has a later time.
-    pub(crate) fn cluster_time(&mut self, cx: &Context, applier: &Applier) -> Duration {
-        self.clock.time(applier.applied().time, cx.now)
+    pub(crate) fn deadline(&self) -> Option<Duration> {
+        self.empty_request_at
+    }
+
+    /// On an idle leader, adds a request if the log needs the time or a new version. It must not be the log's first one, because that
+    /// decides the initial state.
+    pub(crate) fn add_empty_request(
+        &mut self,
+        cx: &Context,
+        directory: &Directory,
+        applier: &Applier,
+    ) {
+        let is_idle = cx.leads()
+            && self.waiting.is_empty()
+            && cx.state().commit() == cx.state().last_log().index;
+        let wait = match is_idle && applier.applied().has_begun {
+            true if self.activation.due(cx, directory, applier).is_some() => Some(Duration::ZERO),
+            true => self.clock.until_entry(cx, applier),
+            false => None,
+        };
+        self.empty_request_at = wait.map(|wait| (cx.now + wait).max(self.quiet_until));
+        if self.empty_request_at.take_if(|at| *at <= cx.now).is_some() {
+            // A full disk may reject it.
+            self.quiet_until = cx.now + RESOLUTION;
+            self.push(
+                cx,
+                cx.id,
+                Submission::unchecked(Request::empty().into(), None),
+            );
+        }
     }
 
     pub(crate) fn uncommitted(&self, cx: &Context) -> usize {
@@ -230,6 +266,7 @@ impl Requests {
     pub(crate) fn propose(
         &mut self,
         cx: &mut Context,
+        directory: &Directory,
         applier: &Applier,
         log: &Log,
         space: &mut Space,
@@ -277,21 +314,21 @@ impl Requests {
                 cx.warn_of_drop("request_unreadable", None);
                 continue;
             }
+            let last = cx.state().last_log().index;
+            let index = LogIndex(last.0.saturating_add(contents.len() as u64 + 1));
+            if opens_session(&request.bytes) {
+                self.activation.wait_for(index);
+            }
+            let raised = self.activation.due(cx, directory, applier);
+            raised.inspect(|_| self.activation.wait_for(index));
             let stamp = Stamp {
-                time: self.cluster_time(cx, applier),
+                time: self.clock.stamp(cx, applier),
                 seed: self.random.next(),
-                version: applier.applied().version,
+                version: raised.unwrap_or(applier.applied().versions.active),
             };
             let entry = stamp.entry(&request.bytes);
             self.uncommitted += entry.len();
             contents.push(Some(entry.into()));
-            let index = LogIndex(
-                cx.state()
-                    .last_log()
-                    .index
-                    .0
-                    .saturating_add(contents.len() as u64),
-            );
             self.openings.record(cx, from, &request.bytes, index);
             if let Some(sequence) = request.sequence {
                 self.proposed.record(term, from, sequence);

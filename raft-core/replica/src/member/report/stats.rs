@@ -101,6 +101,16 @@ pub struct LogStatus {
     pub differing: Vec<NodeId>,
     /// The latest comparison that this process has learned of.
     pub comparison: Option<Comparison>,
+    /// The active [version](crate::At::version) of the state machine, as of the last applied entry. It is 0 in the status of a release
+    /// before 0.1.4, as is the next field.
+    pub active_version: u32,
+    /// The highest [version](crate::StateMachine::VERSION) that this node's binary supports.
+    pub supported_version: u32,
+    /// This node's [limit](crate::member::Settings::max_version), once its announcement has committed, and unless it has come too late.
+    pub max_version: Option<u32>,
+    /// The members that keep a higher version from becoming active, because of their binary or their limit, or because they have never
+    /// started. It includes those that wait for a replacement disk. It is empty if this node knows of no higher version.
+    pub version_held_by: Vec<NodeId>,
 }
 
 impl LogStatus {

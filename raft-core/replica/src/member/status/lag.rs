@@ -10,10 +10,8 @@ use std::time::Duration;
 use raft_core::{LogIndex, Message, NodeId, Role, Round, Term};
 
 use crate::member::context::Context;
-use crate::member::io::Output;
 use crate::member::report::stats::{FEW_ENTRIES, MemberStatus};
 use crate::member::wire::handshake::Level;
-use crate::member::wire::packet::Packet;
 use crate::member::wire::trailer::{FollowerReport, Trailer};
 
 /// The unit of the following limits is a *period*: this many heartbeat intervals, and at least [`MIN_PERIOD`].
@@ -119,19 +117,24 @@ impl Lag {
         self.notes.push_back((cx.now, commit));
     }
 
-    /// Sends a message of the core. A heartbeat and its response get a [`Trailer`].
-    pub(crate) fn send(&self, cx: &mut Context, to: NodeId, message: Message, applied: LogIndex) {
-        let trailer = match (message, commit_as_leader(cx)) {
-            (Message::Heartbeat(_), Some(commit)) => Trailer::Leader {
+    /// The [`Trailer`] for a heartbeat or its response, without the cluster's time.
+    pub(crate) fn trailer(
+        &self,
+        cx: &Context,
+        message: &Message,
+        applied: LogIndex,
+    ) -> Option<Trailer> {
+        match (message, commit_as_leader(cx)) {
+            (Message::Heartbeat(_), Some(commit)) => Some(Trailer::Leader {
                 commit,
                 commit_time: self.commit_time,
-            },
+                reading: None,
+            }),
             (Message::HeartbeatResponse(_), None) => {
-                Trailer::Follower(self.own_report(cx, applied))
+                Some(Trailer::Follower(self.own_report(cx, applied)))
             }
-            _ => return cx.send(to, Packet::Message(message)),
-        };
-        send_with(cx, to, message, trailer);
+            _ => None,
+        }
     }
 
     /// Also sees the messages that the core ignores: a heartbeat whose round came first on the stream, or any while a sync is stalled.
@@ -154,6 +157,7 @@ impl Lag {
                 Some(Trailer::Leader {
                     commit,
                     commit_time,
+                    ..
                 }),
             ) => {
                 self.commit_time = commit_time;
@@ -233,13 +237,4 @@ fn is_older_release(cx: &Context, peer: NodeId) -> bool {
 fn commit_from_stream(cx: &Context) -> Option<LogIndex> {
     let log = cx.state().log()?;
     (log.verified() > LogIndex(0)).then(|| log.leader_commit())
-}
-
-/// Sends a message, with this trailer if the receiver can read it.
-fn send_with(cx: &mut Context, to: NodeId, message: Message, trailer: Trailer) {
-    let mut packet = cx.gate.add_header(to, Packet::Message(message));
-    if cx.peer_has(to, Level::HISTORY) == Some(true) {
-        trailer.append_to(&mut packet);
-    }
-    cx.outputs.push_back(Output::Send { to, packet });
 }

@@ -10,11 +10,10 @@ use crate::files::tests::{Text, at};
 use crate::member::jobs::{ApplyTask, Committed, Job, Task};
 use crate::{At, Caller, Database, OnDisk, Prepared, Replica, Stamp, Storage, WriteImage};
 
-fn job(index: u64, bytes: usize, members: Option<Membership>) -> Job {
+fn job(index: u64, bytes: usize) -> Job {
     Job(Task::Apply(ApplyTask::Entries(Committed {
         entries: vec![(at(1, index), vec![0; bytes].into())],
         through: at(1, index),
-        members,
         cluster_id: None,
         is_awaited: index == 1,
         may_wait: index == 1,
@@ -23,10 +22,9 @@ fn job(index: u64, bytes: usize, members: Option<Membership>) -> Job {
 
 #[test]
 fn only_small_jobs_with_entries_are_merged() {
-    let members = Membership::new(&[NodeId(1)]).ok();
-    let mut first = job(1, 1, members.clone());
-    assert!(first.merge(job(2, 1, None)).is_none());
-    assert!(first.merge(job(3, 1 << 20, None)).is_some());
+    let mut first = job(1, 1);
+    assert!(first.merge(job(2, 1)).is_none());
+    assert!(first.merge(job(3, 1 << 20)).is_some());
     assert!(first.merge(Job(Task::Apply(ApplyTask::Save))).is_some());
     assert!(first.is_urgent());
     let Task::Apply(ApplyTask::Entries(merged)) = first.0 else {
@@ -34,7 +32,7 @@ fn only_small_jobs_with_entries_are_merged() {
     };
     let positions = merged.entries.iter().map(|it| it.0);
     assert!(positions.eq([at(1, 1), at(1, 2)]) && merged.is_awaited);
-    assert_eq!((merged.through, merged.members), (at(1, 2), members));
+    assert_eq!(merged.through, at(1, 2));
 }
 
 struct Empty;

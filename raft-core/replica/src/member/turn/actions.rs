@@ -61,8 +61,8 @@ impl Member {
             }
             | Action::Log(_)
             | Action::Timer(_) => {}
-            Action::Send { to, message } => match self.log.as_ref().map(|log| &log.replication) {
-                Some(it) => it.health.lag.send(cx, to, message, it.applied()),
+            Action::Send { to, message } => match &mut self.log {
+                Some(log) => log.replication.send_message(cx, to, message),
                 None => cx.send(to, Packet::Message(message)),
             },
             Action::Leadership(change) => {

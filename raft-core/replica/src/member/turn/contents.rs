@@ -57,7 +57,7 @@ impl LogContents {
             applied: Applied {
                 through: LogIndex(0),
                 database_free: None,
-                ..self.applied
+                ..self.applied.clone()
             },
             ..*self
         }

@@ -104,8 +104,7 @@ impl Member {
         // A gap would spoil a snapshot transfer. The sender repeats everything else.
         if phase == Phase::Stalled && packet.channel() != Channel::Bulk {
             if let Packet::Message(message) = &packet {
-                let lag = &mut log.replication.health.lag;
-                lag.received(cx, from, message, trailer);
+                log.replication.receive_trailer(cx, from, message, trailer);
             }
             return;
         }
@@ -173,10 +172,7 @@ impl Member {
             .iter()
             .any(is_drop);
         if let Some(log) = &mut self.log {
-            log.replication
-                .health
-                .lag
-                .received(cx, from, &message, trailer);
+            log.replication.receive_trailer(cx, from, &message, trailer);
         }
         if is_dropped {
             return;

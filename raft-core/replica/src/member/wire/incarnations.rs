@@ -112,6 +112,11 @@ impl Incarnation {
         self.origin != Origin::Bootstrap && self.disk == disk
     }
 
+    /// Whether the node id has had no disk since a recovery.
+    pub(crate) fn is_left_by_recovery(&self) -> bool {
+        self.origin == Origin::Bootstrap && self.disk == DiskId::NONE
+    }
+
     /// Whether an operator has added the node id, and the first disk that asks will get it.
     pub(crate) fn is_unassigned(&self) -> bool {
         self.admits(DiskId::NONE)
@@ -149,7 +154,13 @@ impl Incarnations {
             .iter_mut()
             .filter(|(id, _)| members.slot_of(**id).is_none())
         {
-            incarnation.leaving.get_or_insert(Leaving::Vacated);
+            // A node that was healing at a recovery is treated like the members that it has removed.
+            if incarnation.leaving != Some(Leaving::Removed) {
+                *incarnation = Incarnation {
+                    leaving: Some(Leaving::Vacated),
+                    ..Incarnation::new(incarnation.number, DiskId::NONE, Origin::Bootstrap)
+                };
+            }
         }
         // The survivor of a recovery is a voter, whatever it was before.
         let mut marks = before.map_or_else(Marks::default, |it| it.marks.clone());

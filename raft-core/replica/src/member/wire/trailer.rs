@@ -1,11 +1,12 @@
-//! The bytes that follow a heartbeat or its response in the same datagram, and tell the receiver the sender's progress.
+//! The bytes that follow a heartbeat, its response or a vote in the same datagram. They tell the receiver the sender's progress, and the
+//! cluster's time.
 //!
 //! A follower that lags also lags in reading its stream, so the stream cannot tell it how far behind it is. Heartbeats are never queued.
 //! Releases before 0.1.2 drop a datagram with a trailer, so only a peer whose handshake shows a later release gets one.
 
 use std::time::Duration;
 
-use raft_core::{LogIndex, Message};
+use raft_core::{LogIndex, Message, Term};
 use serde::{Deserialize, Serialize};
 
 use super::header::Header;
@@ -19,8 +20,31 @@ pub(crate) enum Trailer {
         commit: LogIndex,
         /// How long the leader has recently taken to commit an entry.
         commit_time: Duration,
+        /// It follows the other fields, where releases before 0.1.4 ignore it.
+        #[serde(skip)]
+        reading: Option<Reading>,
     },
     Follower(FollowerReport),
+    /// No release before 0.1.4 gets this one.
+    Voter(Reading),
+}
+
+/// The cluster's time by the clock of one leader. Any reading of a later term counts as later.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub(crate) struct Reading {
+    pub(crate) term: Term,
+    micros: u64,
+}
+
+impl Reading {
+    pub(crate) fn new(term: Term, time: Duration) -> Reading {
+        let micros = time.as_micros().try_into().unwrap_or(u64::MAX);
+        Reading { term, micros }
+    }
+
+    pub(crate) fn time(self) -> Duration {
+        Duration::from_micros(self.micros)
+    }
 }
 
 /// A follower's own account of its state machine.
@@ -37,9 +61,15 @@ pub(crate) fn decode(datagram: &[u8]) -> Option<(Message, Option<(usize, Trailer
     let (message, rest) = postcard::take_from_bytes(datagram.get(length..)?).ok()?;
     match (message, rest) {
         (_, []) => Some((message, None)),
-        (Message::Heartbeat(_) | Message::HeartbeatResponse(_), _) => {
-            let start = datagram.len() - rest.len();
-            Some((message, Some((start, postcard::from_bytes(rest).ok()?))))
+        (
+            Message::Heartbeat(_) | Message::HeartbeatResponse(_) | Message::RequestVoteResponse(_),
+            _,
+        ) => {
+            let (mut trailer, appended) = postcard::take_from_bytes(rest).ok()?;
+            if let Trailer::Leader { reading, .. } = &mut trailer {
+                *reading = postcard::from_bytes(appended).ok();
+            }
+            Some((message, Some((datagram.len() - rest.len(), trailer))))
         }
         _ => None,
     }
@@ -47,10 +77,27 @@ pub(crate) fn decode(datagram: &[u8]) -> Option<(Message, Option<(usize, Trailer
 
 impl Trailer {
     pub(crate) fn append_to(self, packet: &mut Packet) {
-        if let Packet::Datagram(bytes) = packet
-            && let Ok(longer) = postcard::to_extend(&self, Vec::from(bytes.clone()))
-        {
+        let Packet::Datagram(bytes) = packet else {
+            return;
+        };
+        let before = Vec::from(bytes.clone());
+        let longer = match self {
+            Trailer::Leader {
+                reading: Some(reading),
+                ..
+            } => postcard::to_extend(&(self, reading), before),
+            _ => postcard::to_extend(&self, before),
+        };
+        if let Ok(longer) = longer {
             *bytes = longer.into();
+        }
+    }
+
+    pub(crate) fn reading(self) -> Option<Reading> {
+        match self {
+            Trailer::Leader { reading, .. } => reading,
+            Trailer::Follower(_) => None,
+            Trailer::Voter(reading) => Some(reading),
         }
     }
 
@@ -92,20 +139,27 @@ mod tests {
 
     #[test]
     fn golden_bytes() {
-        let leader = Trailer::Leader {
+        let leader = |reading| Trailer::Leader {
             commit: LogIndex(300),
             commit_time: Duration::new(2, 5),
+            reading,
         };
+        let reading = Reading::new(Term(3), Duration::from_micros(8));
         let follower = Trailer::Follower(FollowerReport {
             applied: LogIndex(7),
             lag: Some(3),
             is_caught_up: true,
         });
-        for (trailer, bytes) in [(leader, [0, 172, 2, 2, 5]), (follower, [1, 7, 1, 3, 1])] {
+        for (trailer, bytes) in [
+            (leader(None), &[0, 172, 2, 2, 5][..]),
+            (leader(Some(reading)), &[0, 172, 2, 2, 5, 3, 8]),
+            (follower, &[1, 7, 1, 3, 1]),
+            (Trailer::Voter(reading), &[2, 3, 8]),
+        ] {
             let (message, plain) = longest_response();
             let mut packet = plain.clone();
             trailer.append_to(&mut packet);
-            assert_eq!(packet.to_bytes(), [&plain.to_bytes()[..], &bytes].concat());
+            assert_eq!(packet.to_bytes(), [&plain.to_bytes()[..], bytes].concat());
             assert_eq!(packet.message(), Some(message));
             // A later release may append a field.
             let longer = Packet::from_bytes([&packet.to_bytes()[..], &[9]].concat());
@@ -123,6 +177,7 @@ mod tests {
         Trailer::Leader {
             commit,
             commit_time,
+            reading: Some(Reading::new(Term(u64::MAX), Duration::MAX)),
         }
         .append_to(&mut packet);
         assert!(packet.size() <= Packet::MAX_DATAGRAM);

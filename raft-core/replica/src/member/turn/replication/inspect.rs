@@ -6,6 +6,7 @@ use super::Replication;
 use crate::member::context::Context;
 use crate::member::invariants::{Violation, ensure};
 use crate::member::leadership::slow::Fitness;
+use crate::member::replication::activation;
 use crate::member::report::stats::LogStatus;
 
 impl Fitness for Replication {
@@ -84,6 +85,7 @@ impl Replication {
         let (state, given, last) = (cx.state(), self.applier.given(), self.log.entries().last());
         self.log.entries().check()?;
         self.requests.check()?;
+        self.requests.clock.check(cx)?;
         self.directory.check(last.index)?;
         ensure(
             self.applied() <= given.index,
@@ -149,6 +151,7 @@ impl Replication {
             ..LogStatus::default()
         };
         self.comparisons.complete(cx, &mut status);
+        activation::complete(cx, &self.directory, &self.applier, &mut status);
         self.health
             .complete(cx, &self.space, &self.directory, status)
     }

@@ -1,11 +1,13 @@
 //! [`Replication`] owns the components that depend on the log, and decides the order in which they run.
 //!
 //! A component imports only those below it. Work that involves several, or a higher one, is connected here: [`inputs`] delivers what
-//! arrives, [`comparing`] pins the state for a comparison, and [`inspect`] has the accessors and the invariants.
+//! arrives, [`comparing`] pins the state for a comparison, [`trailers`] extends heartbeats and votes, and [`inspect`] has the accessors and
+//! the invariants.
 
 mod comparing;
 mod inputs;
 mod inspect;
+mod trailers;
 
 use std::time::Duration;
 
@@ -84,6 +86,7 @@ impl Replication {
         for (after, command) in stored.entries.commands(given.index) {
             directory.write(after, [command]);
         }
+        let size = stored.applied.size;
         let mut applier = Applier::new(given, stored.applied);
         if let Some(snapshot) = snapshot.filter(|_| stored.needs_import) {
             applier.load(cx, snapshot);
@@ -99,7 +102,7 @@ impl Replication {
             healer: Healer::default(),
             links: Links::default(),
             reads: Reads::new(seed >> 1),
-            snapshots: Snapshots::new(cx, stored.snapshot, stored.applied.size),
+            snapshots: Snapshots::new(cx, stored.snapshot, size),
             space: Space::default(),
             directory,
             changes: Changes::default(),
@@ -176,7 +179,8 @@ impl Replication {
             Next::CarryOut(Action::Leadership(Leadership::Gained { .. })) => {
                 self.healer.begin_to_lead(cx);
                 cx.node.tell_commits_on_request();
-                self.requests.leadership_gained(cx, &self.applier);
+                self.requests
+                    .leadership_gained(cx, &self.applier, &self.log);
             }
             Next::CarryOut(Action::Leadership(Leadership::Lost { .. })) => {
                 self.send_queues.clear(cx, &mut self.links);
@@ -224,7 +228,7 @@ impl Replication {
             info!(event = "snapshot_installed", node, index);
             cx.mark(Marker::DatabaseRestored);
             cx.backing = cx.backing.restored();
-            self.applier.rewind(cx, &export);
+            self.applier.load(cx, &export);
             self.snapshots.installed(export);
             self.replay = Replay::default();
             self.replay.committed(given);
@@ -244,6 +248,7 @@ impl Replication {
             self.batching.deadline(self.served_at),
             self.applier.deadline(self.served_at),
             self.alarm.deadline(),
+            self.requests.deadline(),
         ];
         deadlines.into_iter().flatten().min()
     }
@@ -257,7 +262,8 @@ impl Replication {
         self.restore_database(cx);
         self.apply(cx);
         self.serve_comparisons(cx);
-        let time = self.requests.cluster_time(cx, &self.applier);
+        self.requests.clock.serve(cx, &self.applier);
+        let time = self.requests.clock.time(cx, &self.applier);
         self.alarm.serve(cx, self.applier.applied().alarm, time);
         for (to, message) in self.batching.serve(cx) {
             self.send_entries(cx, to, message);
@@ -282,10 +288,19 @@ impl Replication {
                 .compact(cx, &self.space, &self.directory, self.applier.given());
         }
 
+        self.requests
+            .add_empty_request(cx, &self.directory, &self.applier);
         match cx.leads() {
             true => {
                 let (space, links) = (&mut self.space, &mut self.links);
-                (self.requests).propose(cx, &self.applier, &self.log, space, links);
+                (self.requests).propose(
+                    cx,
+                    &self.directory,
+                    &self.applier,
+                    &self.log,
+                    space,
+                    links,
+                );
             }
             false => self.requests.forward(cx, &mut self.links),
         }
@@ -355,6 +370,7 @@ impl Replication {
                 .tick(cx, &mut self.links, &self.space, accepts_streams);
         }
         self.tick_comparisons(cx);
+        self.requests.activation.warn_if_too_late(cx, &self.applier);
         cx.notify(Notice::Caller(News::Tick));
     }
 

@@ -1,0 +1,51 @@
+//! Adds a [`Trailer`] to the messages of the core that carry one, and delivers those that arrive.
+
+use raft_core::{Message, NodeId};
+
+use super::Replication;
+use crate::member::context::Context;
+use crate::member::io::Output;
+use crate::member::wire::handshake::Level;
+use crate::member::wire::packet::Packet;
+use crate::member::wire::trailer::Trailer;
+
+impl Replication {
+    /// Sends a message of the core, with its trailer if the receiver can read that.
+    pub(crate) fn send_message(&mut self, cx: &mut Context, to: NodeId, message: Message) {
+        let (mut trailer, mut level) = (
+            self.health.lag.trailer(cx, &message, self.applied()),
+            Level::HISTORY,
+        );
+        let clock = &mut self.requests.clock;
+        match (&mut trailer, message) {
+            (Some(Trailer::Leader { reading, .. }), _) => {
+                clock.serve(cx, &self.applier);
+                *reading = clock.reading(cx).filter(|it| it.term == message.term());
+            }
+            (_, Message::RequestVoteResponse(_)) => {
+                (trailer, level) = (clock.reading(cx).map(Trailer::Voter), Level::CLOCK);
+            }
+            _ => {}
+        }
+        let mut packet = cx.gate.add_header(to, Packet::Message(message));
+        if let Some(trailer) = trailer.filter(|_| cx.peer_has(to, level) == Some(true)) {
+            trailer.append_to(&mut packet);
+        }
+        cx.outputs.push_back(Output::Send { to, packet });
+    }
+
+    /// Sees each message of the core, including those that it ignores.
+    pub(crate) fn receive_trailer(
+        &mut self,
+        cx: &mut Context,
+        from: NodeId,
+        message: &Message,
+        trailer: Option<Trailer>,
+    ) {
+        self.health.lag.received(cx, from, message, trailer);
+        if let Some(reading) = trailer.and_then(Trailer::reading) {
+            let is_heartbeat = matches!(message, Message::Heartbeat(_));
+            self.requests.clock.receive(cx, reading, is_heartbeat);
+        }
+    }
+}
