@@ -89,6 +89,15 @@ groups:
         expr: min by (cluster, node) (raft_kv_certificate_expiry_timestamp_seconds) - time() < 14 * 24 * 3600
         labels: {severity: warning}
         annotations: {summary: The store's certificate expires within 14 days.}
+      - alert: RaftUpgradeUnfinished
+        # Until it ends, new commands wait, and states are compared only among members of the same version. The range bridges
+        # a restart, which would otherwise begin the day anew.
+        expr: |
+          count by (cluster) (count_values by (cluster) ("supported", last_over_time(raft_supported_version[10m]))) > 1
+          or count by (cluster) (count by (cluster, version) (last_over_time(raft_build_info[10m]))) > 1
+        for: 1d
+        labels: {severity: warning}
+        annotations: {summary: The members have run binaries of different versions for a day.}
       - alert: RaftUnsettled
         # A rolling restart may move the leadership once for each voter.
         expr: max by (cluster) (increase(raft_leader_changes_total[10m])) > max by (cluster) (raft_quorum_voters) + 1

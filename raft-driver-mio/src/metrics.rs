@@ -34,7 +34,7 @@ const FROM_STATUS: [(&str, &str, &str, &str); 14] = [
 
 /// Likewise, for the fields of the log's status.
 #[rustfmt::skip]
-const FROM_LOG: [(&str, &str, &str, &str); 10] = [
+const FROM_LOG: [(&str, &str, &str, &str); 12] = [
     ("log_last_index", "", "last", "Last entry of the log."),
     ("log_commit_index", "", "commit", "Last committed entry that the node knows."),
     ("log_applied_index", "", "applied", "Last entry that the state machine has applied."),
@@ -45,6 +45,8 @@ const FROM_LOG: [(&str, &str, &str, &str); 10] = [
     ("log_refused_total", "", "refused", "Requests that the leader rejected for lack of space."),
     ("log_lacks", "member", "lacks", "Entries by which a member lags."),
     ("log_caught_up", "member", "caught_up", "Whether a member has applied the recent commits."),
+    ("active_version", "", "active_version", "Active version of the state machine."),
+    ("supported_version", "", "supported_version", "Highest version of the state machine that this binary supports."),
 ];
 
 /// Metrics that count the nodes in a field of the log's status, as (name, field, help).
@@ -131,31 +133,39 @@ fn render(node: &Handle, status: Option<&Status>, hook_failures: Option<u64>) ->
         for (name, label, field, help) in FROM_STATUS {
             text.family(name, help, &samples(&status, label, field));
         }
-        let is_stuck = !status["log"]["cannot_commit"].is_null();
-        let help = "Whether commands sent to this node cannot be committed.";
-        text.value("log_cannot_commit", help, is_stuck);
-        let cannot_export = !status["log"]["cannot_export"].is_null();
-        let help = "Whether this node could not export its database for another member.";
-        text.value("log_cannot_export", help, cannot_export);
-        let votes = samples(&status["log"], "member", "votes");
-        let learners = votes.iter().filter(|(_, votes)| **votes == false).count();
-        let help = "Number of members without a vote: read replicas, and nodes that are joining.";
-        text.value("learners", help, learners);
-        for (name, field, help) in COUNTED_IN_LOG {
-            let count = status["log"][field].as_array().map_or(0, Vec::len);
-            text.value(name, help, count);
-        }
-        let help = "Whether this node or a peer hears a second cluster of the same name.";
-        text.value(
-            "other_cluster",
-            help,
-            !status["log"]["other_cluster"].is_null(),
-        );
-        for (name, label, field, help) in FROM_LOG {
-            text.family(name, help, &samples(&status["log"], label, field));
-        }
+        render_log(&mut text, &status["log"]);
     }
     text.out
+}
+
+fn render_log(text: &mut Text, log: &Value) {
+    let is_stuck = !log["cannot_commit"].is_null();
+    let help = "Whether commands sent to this node cannot be committed.";
+    text.value("log_cannot_commit", help, is_stuck);
+    let cannot_export = !log["cannot_export"].is_null();
+    let help = "Whether this node could not export its database for another member.";
+    text.value("log_cannot_export", help, cannot_export);
+    let votes = samples(log, "member", "votes");
+    let learners = votes.iter().filter(|(_, votes)| **votes == false).count();
+    let help = "Number of members without a vote: read replicas, and nodes that are joining.";
+    text.value("learners", help, learners);
+    for (name, field, help) in COUNTED_IN_LOG {
+        let count = log[field].as_array().map_or(0, Vec::len);
+        text.value(name, help, count);
+    }
+    let help = "Whether this node or a peer hears a second cluster of the same name.";
+    text.value("other_cluster", help, !log["other_cluster"].is_null());
+    let (holders, one) = (log["version_held_by"].as_array(), json!(1));
+    let holders = holders.into_iter().flatten();
+    let holders: Vec<_> = holders
+        .map(|id| (format!(",member=\"{id}\""), &one))
+        .collect();
+    let help =
+        "1 for each member that keeps a higher version of the state machine from becoming active.";
+    text.family("version_held_by", help, &holders);
+    for (name, label, field, help) in FROM_LOG {
+        text.family(name, help, &samples(log, label, field));
+    }
 }
 
 /// The values of a metric, each with its labels.

@@ -206,6 +206,24 @@ tests:
           - {labels: '{alertname="RaftReplicasDiffer",cluster="a",severity="critical"}', value: 1}
       - {expr: 'ALERTS{alertstate="firing"}', eval_time: 11m, exp_samples: []}
 
+  - name: an upgrade stays unfinished, in the application or in the library, and one member restarts meanwhile
+    interval: 5m
+    input_series:
+      - {series: 'raft_supported_version{cluster="a",node="1"}', values: 2x320}
+      - {series: 'raft_supported_version{cluster="a",node="2"}', values: 1x100 stale 1x195 2x20}
+      - {series: 'raft_build_info{cluster="b",node="1",version="0.1.4"}', values: 1x320}
+      - {series: 'raft_build_info{cluster="b",node="2",version="0.1.3"}', values: 1x320}
+      - {series: 'raft_supported_version{cluster="c",node="1"}', values: 2x320}
+      - {series: 'raft_supported_version{cluster="c",node="2"}', values: 2x320}
+    promql_expr_test:
+      - {expr: 'ALERTS{alertname="RaftUpgradeUnfinished",alertstate="firing"}', eval_time: 23h, exp_samples: []}
+      - expr: 'group by (cluster) (ALERTS{alertname="RaftUpgradeUnfinished",alertstate="firing"})'
+        eval_time: 24h10m
+        exp_samples: [{labels: '{cluster="a"}', value: 1}, {labels: '{cluster="b"}', value: 1}]
+      - expr: 'group by (cluster) (ALERTS{alertname="RaftUpgradeUnfinished",alertstate="firing"})'
+        eval_time: 26h
+        exp_samples: [{labels: '{cluster="b"}', value: 1}]
+
   - name: all other alerts
     interval: 1m
     input_series:

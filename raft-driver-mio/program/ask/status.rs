@@ -129,6 +129,9 @@ fn describe(status: &Status) -> String {
     }
     if let Some(log) = &status.log {
         text += &format!("  log: {}\n", describe_log(log));
+        if let Some(sentence) = overview::describe_versions(log) {
+            text += &format!("  {sentence}\n");
+        }
         let own = log.members.iter().find(|it| it.id == status.node_id);
         if own.is_some_and(|it| it.learner) {
             text += "  this node is a read replica\n";

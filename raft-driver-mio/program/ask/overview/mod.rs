@@ -4,6 +4,7 @@
 mod tests;
 
 use raft_core::NodeId;
+use raft_driver_mio::LogStatus;
 
 use super::survey::Survey;
 use super::verdict;
@@ -37,7 +38,27 @@ pub(super) fn of(survey: &Survey) -> String {
     let table: String = rows.iter().map(line).collect();
     let refusals = survey.status.log.iter().flat_map(|log| &log.refused_joins);
     let refusals: String = refusals.map(|sentence| format!("{sentence}\n")).collect();
-    format!("{table}\n{refusals}{}\n", verdict::of(survey))
+    let versions = survey.status.log.as_ref().and_then(describe_versions);
+    let versions = versions.map_or(String::new(), |it| it + "\n");
+    format!("{table}\n{versions}{refusals}{}\n", verdict::of(survey))
+}
+
+/// `None` for a node of a release before 0.1.4.
+pub(super) fn describe_versions(log: &LogStatus) -> Option<String> {
+    let active = Some(log.active_version).filter(|it| *it > 0)?;
+    let mut text = format!("state machine: version {active} is active");
+    if log.supported_version > active || log.max_version.is_some() {
+        text += &format!(", this node supports {}", log.supported_version);
+    }
+    if let Some(limit) = log.max_version {
+        text += &format!(", its max_version of {limit} is committed");
+    }
+    let holders = Vec::from_iter(log.version_held_by.iter().map(NodeId::to_string));
+    Some(match &holders[..] {
+        [] => text,
+        [id] => format!("{text}; held back by node {id}"),
+        ids => format!("{text}; held back by nodes {}", ids.join(", ")),
+    })
 }
 
 fn row(survey: &Survey, id: NodeId) -> Row {
