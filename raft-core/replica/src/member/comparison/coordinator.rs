@@ -13,7 +13,7 @@ use super::Outbox;
 use crate::member::context::Context;
 use crate::member::markers::Marker;
 use crate::member::wire::compared::{Compared, Comparison};
-use crate::member::wire::comparison::{Message, Response};
+use crate::member::wire::comparison::{Hashing, Message, Response};
 use crate::member::wire::handshake::Level;
 
 /// How often a comparison is attempted while some member is [busy](Compared::Busy).
@@ -55,6 +55,7 @@ enum Stage {
 struct Round {
     number: u64,
     index: LogIndex,
+    hashing: Hashing,
     began: Duration,
     responses: BTreeMap<NodeId, Response>,
     /// When the latest response arrived.
@@ -70,6 +71,10 @@ struct Published {
 
 fn supports(cx: &Context, id: NodeId) -> bool {
     id == cx.id || cx.peer_has(id, Level::PROCESS) == Some(true)
+}
+
+fn hashes_bitwise(cx: &Context, id: NodeId) -> bool {
+    cx.peer_has(id, Level::CLOCK) == Some(false)
 }
 
 /// The members from which the leader can expect a response.
@@ -88,10 +93,16 @@ fn old_member(cx: &Context) -> Option<NodeId> {
 }
 
 impl Round {
-    fn ask(&self, members: impl Iterator<Item = NodeId>, outbox: &mut Outbox) {
+    fn ask(&self, cx: &Context, members: impl Iterator<Item = NodeId>, outbox: &mut Outbox) {
         let (round, index) = (self.number, self.index);
-        let missing = members.filter(|id| !self.responses.contains_key(id));
-        outbox.extend(missing.map(|id| (id, Message::Pin { round, index })));
+        for id in members.filter(|id| !self.responses.contains_key(id)) {
+            match self.hashing {
+                Hashing::Bitwise => outbox.push((id, Message::Pin { round, index })),
+                // It has been rolled back meanwhile, and misses this round.
+                Hashing::Portable if hashes_bitwise(cx, id) => {}
+                Hashing::Portable => outbox.push((id, Message::PinPortable { round, index })),
+            }
+        }
     }
 
     fn has_ended(&self, cx: &Context) -> bool {
@@ -186,7 +197,7 @@ impl Coordinator {
     /// Repeats the messages that have no response.
     pub(super) fn tick(&mut self, cx: &Context, outbox: &mut Outbox) {
         if let Some(round) = self.round() {
-            round.ask(reachable(cx), outbox);
+            round.ask(cx, reachable(cx), outbox);
         }
         if let Some(latest) = &mut self.latest {
             // A node that returns has a new disk, and needs the result again.
@@ -208,12 +219,21 @@ impl Coordinator {
             let round = Round {
                 number: *last_round,
                 index: cx.state().last_log().index,
+                hashing: match cx
+                    .state()
+                    .membership()
+                    .iter()
+                    .any(|id| hashes_bitwise(cx, id))
+                {
+                    true => Hashing::Bitwise,
+                    false => Hashing::Portable,
+                },
                 began: cx.now,
                 responses: BTreeMap::new(),
                 progressed: cx.now,
             };
             let members = cx.state().membership().iter();
-            round.ask(members.filter(|id| supports(cx, *id)), outbox);
+            round.ask(cx, members.filter(|id| supports(cx, *id)), outbox);
             running.attempts += 1;
             running.stage = Stage::Collecting(round);
         }

@@ -13,7 +13,7 @@ use super::{ComparisonResult, Finished};
 use crate::Storage;
 use crate::member::error::Failure;
 use crate::member::wire::compared::Compared;
-use crate::member::wire::comparison::{Fingerprint, Response};
+use crate::member::wire::comparison::{Fingerprint, Hashing, Response};
 
 /// Hashes a pinned state.
 pub(crate) type Hash = Box<dyn FnOnce() -> Response + Send>;
@@ -29,17 +29,22 @@ fn attempt<T>(node: NodeId, work: impl FnOnce() -> io::Result<T>) -> Result<T, C
 }
 
 impl<S: Storage> Machine<S> {
-    pub(super) fn pin(&mut self, round: u64, index: LogIndex) -> Result<Finished, Failure> {
+    pub(super) fn pin(
+        &mut self,
+        round: u64,
+        index: LogIndex,
+        hashing: Hashing,
+    ) -> Result<Finished, Failure> {
         if self.replica.has_unsaved_commands() {
             self.replica.save().map_err(Failure::State)?;
         }
-        Ok(Finished::Comparison(match self.pin_saved(index) {
+        Ok(Finished::Comparison(match self.pin_saved(index, hashing) {
             Ok(hash) => ComparisonResult::Pinned(round, hash),
             Err(reason) => ComparisonResult::Hashed(round, Err(reason)),
         }))
     }
 
-    fn pin_saved(&self, index: LogIndex) -> Result<Hash, Compared> {
+    fn pin_saved(&self, index: LogIndex, hashing: Hashing) -> Result<Hash, Compared> {
         let (node, replica) = (self.id, &self.replica);
         if !replica.has_begun() || !replica.has_contents() || !self.backlog.is_empty() {
             return Err(Compared::NoState);
@@ -50,7 +55,10 @@ impl<S: Storage> Machine<S> {
         }
         let pinned = attempt(node, || {
             replica.check_saved()?;
-            replica.state().pin_fingerprint()
+            match hashing {
+                Hashing::Bitwise => replica.state().pin_fingerprint(),
+                Hashing::Portable => replica.state().pin_portable_fingerprint(),
+            }
         })?;
         let (hash, version) = (pinned.ok_or(Compared::Unsupported)?, S::VERSION);
         Ok(Box::new(move || {
