@@ -31,7 +31,8 @@ const FINAL_SAVE_WAIT: Duration = Duration::from_secs(3);
 /// Runs a state machine on [simulated clusters](crate::cluster) of real members, one cluster per seed, while nodes crash, disks lose writes
 /// and the network drops, duplicates and reorders messages. It checks that
 ///
-/// - the state is the same on all nodes after the same entry, byte for byte;
+/// - the state is the same on all nodes after the same entry, as running members [compare](raft_replica::member::Admin::Compare) it: the
+///   order of maps and sets does not count, and all NaNs are equal;
 /// - each command is unchanged by serializing and deserializing it, and so is an image of the state with its stored results;
 /// - each command is applied once and gets one result, however often it is retried;
 /// - the history is linearizable: a command that began after another was acknowledged is applied after it.
@@ -82,7 +83,7 @@ pub fn check<S: Storage + Clone>(
     seeds: Range<u64>,
 ) -> Result<(), CheckFailure> {
     let plan = Plan {
-        comparison: Comparison::Image,
+        comparison: Comparison::AsMembers,
         open: &|(): &mut ()| initial.clone(),
         command: &command,
         inject: crash_or_disconnect,
@@ -128,16 +129,22 @@ struct Plan<'a, D, S: Storage> {
 /// How states are compared.
 #[derive(Clone, Copy)]
 enum Comparison {
-    Image,
+    /// A state that running members do not compare counts by its image.
+    AsMembers,
     Fingerprint,
 }
 
 impl Comparison {
     fn digest<S: Storage>(self, replica: &Replica<S>) -> Result<u64, String> {
-        Ok(match self {
-            Comparison::Image => hash(&image_of(replica)?),
-            Comparison::Fingerprint => hash(&replica.fingerprint().map_err(|it| it.to_string())?),
-        })
+        let state = match self {
+            Comparison::AsMembers => match replica.state().pin_portable_fingerprint().transpose() {
+                Some(pinned) => pinned.and_then(|hash| hash()).map(Some),
+                None => return Ok(hash(&image_of(replica)?)),
+            },
+            Comparison::Fingerprint => replica.state().fingerprint(),
+        };
+        let both = state.and_then(|state| Ok((state, replica.progress_fingerprint()?)));
+        both.map(|it| hash(&it)).map_err(|error| error.to_string())
     }
 
     /// Checks that an image of the replica restores `empty` to a state with this digest.
@@ -149,7 +156,7 @@ impl Comparison {
             return Ok(());
         }
         Err(match self {
-            Comparison::Image => "reads back differently: check that it skips no field, and replace any HashMap, whose order varies, with a BTreeMap",
+            Comparison::AsMembers => "reads back differently: check that it skips no field, and that no list is filled in the order of a HashMap",
             Comparison::Fingerprint => "reads back differently: check that the image contains the whole state, and that the fingerprint does not depend on the host",
         }
         .to_owned())

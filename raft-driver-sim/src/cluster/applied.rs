@@ -5,7 +5,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use raft_replica::{Outcome, SessionId};
+use raft_replica::{Outcome, SessionId, Shape};
 use serde::Serialize;
 
 use super::failure::Promise;
@@ -67,7 +67,8 @@ impl AppliedCommands {
     }
 }
 
-/// Encodes a result so that it can be compared, because its type need not implement `PartialEq`.
+/// Encodes a result so that it can be compared, because its type need not implement `PartialEq`. The order of a map does not count.
 pub(crate) fn encode_result(result: &impl Serialize) -> Result<Vec<u8>, (Promise, String)> {
-    rmp_serde::to_vec_named(result).map_err(|error| (Promise::Answers, error.to_string()))
+    let shape = Shape::of(result).map_err(|error| (Promise::Answers, error.to_string()))?;
+    Ok(shape.to_string().into_bytes())
 }
