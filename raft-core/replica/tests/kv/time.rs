@@ -150,3 +150,19 @@ fn the_replies_of_once_expire_without_any_client() {
     );
     assert_eq!(member.replica.state().alarm(), None);
 }
+
+/// A host without a battery boots in 1970, and sets a key before NTP has corrected its clock.
+#[test]
+fn a_scan_dates_a_key_from_its_remaining_lifetime() {
+    let mut member = Member::new();
+    let mut connection = member.connect();
+    member.now.unix = Duration::from_secs(20);
+    member.run(&mut connection, "SET a 1 EX 100");
+    let mut scan_at = |unix| {
+        member.now.unix = Duration::from_millis(unix);
+        let reply = member.run(&mut connection, "RAFT SCAN 0");
+        reply.trim_end().rsplit(':').next().unwrap().to_owned()
+    };
+    assert_eq!(scan_at(20_500), "120000", "the stored date agrees");
+    assert_eq!(scan_at(1_700_000_000_000), "1700000100000");
+}

@@ -48,7 +48,7 @@ pub(super) fn read(
         } => client
             .subscriptions
             .add(std::mem::take(names), *are_patterns, store),
-        Work::Scan(scan) => scan.read(&mut client.copy, store, shared, shared.time(now)),
+        Work::Scan(scan) => scan.read(&mut client.copy, store, shared, now),
         Work::Search(search) => return search.resume(),
         Work::Follow(follow) => {
             // One change may wake every client, and all their replies must fit into memory together.

@@ -8,6 +8,7 @@ use crate::kv::budget::{Budget, MAX_STEPS, STEPS_PER_SLICE};
 use crate::kv::bytes::Bytes;
 use crate::kv::call::{Call, Parsed};
 use crate::kv::limits::MAX_REPLY_BYTES;
+use crate::kv::now::Now;
 use crate::kv::parse::cursor;
 use crate::kv::reply::Reply;
 use crate::kv::shared::Shared;
@@ -122,7 +123,7 @@ impl Scan {
         copy: &mut Option<KeysView>,
         store: &Store,
         shared: &Arc<Shared>,
-        now: Duration,
+        now: &Now,
     ) -> Reply {
         if self.cursor == 0 {
             *copy = Some(KeysView::new(store, shared));
@@ -132,8 +133,8 @@ impl Scan {
                 "ERR this connection has no scan in progress, or it was idle for a minute: begin with cursor 0",
             );
         };
-        *used = now;
-        let (next, entries) = keys.part(self.cursor, &self.prefix);
+        *used = shared.time(now);
+        let (next, entries) = keys.part(self.cursor, &self.prefix, (now.cluster, now.unix));
         if next == 0 {
             *copy = None;
         }

@@ -79,7 +79,7 @@ pub(crate) fn compare(cx: &mut Context, from: NodeId, theirs: Option<u64>) {
         Some(Skew::Suspected { .. }) => {
             let seconds = difference.as_secs_f64();
             let remedy = "synchronize the clocks of the hosts, for example with NTP. Until then, absolute and restored expiry times \
-                          are wrong by this much on the host whose clock is off, and so are backups of the keys that it has written";
+                          are wrong by this much on the host whose clock is off, and so are those in its backups";
             warn!(
                 event = "clocks_differ",
                 node, peer, peer_is, seconds, remedy
