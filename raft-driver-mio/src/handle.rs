@@ -78,7 +78,7 @@ impl Handle {
     /// that, the resource that you write to must reject terms lower than the highest it has seen.
     ///
     /// Unlike [`lease`](Handle::lease), this returns `None` before [`Leadership::may_start`](crate::Leadership::may_start), while the
-    /// previous leader's work may still be running.
+    /// previous leader's work may still be running. It also returns `None` once [`shutdown`](Handle::shutdown) has been called.
     #[must_use]
     pub fn active(&self) -> Option<(Term, Duration)> {
         self.inner.shared.active()
@@ -344,6 +344,7 @@ impl Handle {
     /// member. It waits up to ten election timeouts, or 46 on slow disks, for the results of the commands that it has already accepted.
     /// A leader without a possible successor keeps its lease until then.
     pub fn shutdown(&self, work: Work) {
+        self.inner.shared.set_stopping();
         self.inner
             .requests
             .is_stopping
@@ -354,6 +355,7 @@ impl Handle {
     /// Stops the node as a crash would, without transferring leadership or finishing commands. The state machine completes the entry that
     /// it is applying and saves its state, and leaves later entries to the next start.
     pub fn abort(&self) {
+        self.inner.shared.set_stopping();
         self.inner.requests.stop(Admin::Abort);
     }
 

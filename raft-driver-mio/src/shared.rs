@@ -55,6 +55,8 @@ pub(crate) struct Shared {
     lease_changed: Condvar,
     /// Whether any thread has ever waited on `lease_changed`. Otherwise notifying would waste a system call per heartbeat.
     is_lease_watched: AtomicBool,
+    /// Whether the node was asked to stop. Its thread may not have ended the lease yet.
+    is_stopping: AtomicBool,
     watched: Mutex<Watched>,
     changed: Condvar,
 }
@@ -70,6 +72,7 @@ impl Shared {
             view: Mutex::default(),
             lease_changed: Condvar::new(),
             is_lease_watched: false.into(),
+            is_stopping: false.into(),
             watched: Mutex::new(Watched {
                 status: Status::default(),
                 written: StdInstant::now(),
@@ -113,7 +116,12 @@ impl Shared {
     }
 
     pub(crate) fn active(&self) -> Option<(Term, Duration)> {
-        self.with_view(View::active_at)
+        let is_stopping = self.is_stopping.load(Ordering::SeqCst);
+        self.with_view(View::active_at).filter(|_| !is_stopping)
+    }
+
+    pub(crate) fn set_stopping(&self) {
+        self.is_stopping.store(true, Ordering::SeqCst);
     }
 
     /// Like [`active`](Shared::active), but `None` while the application is idle or its child process is not running.

@@ -122,6 +122,11 @@ fn a_shutdown_transfers_leadership() {
     let (first, term) = leader(&nodes);
     let rest = others(&nodes, &first);
     first.shutdown(Work::Ended);
+    assert_eq!(
+        first.active(),
+        None,
+        "no work may begin after it was said to have ended"
+    );
     first.join().expect("an end in order");
     assert_eq!(first.lease(), None);
     let (second, next) = leader(&rest);
