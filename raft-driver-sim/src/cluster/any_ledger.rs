@@ -54,7 +54,11 @@ impl AnyLedger {
             database.max_record = max_record;
             AnyLedger::Database(Box::new(OnDisk::new(database)))
         };
-        let mut cluster = Cluster::on_disks(setup, seed, Box::new(open), observer)?;
+        let setup = Setup {
+            has_two_binaries: true,
+            ..setup.clone()
+        };
+        let mut cluster = Cluster::on_disks(&setup, seed, Box::new(open), observer)?;
         cluster.compare_by(|replica| Ok(replica.state().ledger().digest()));
         Ok(cluster)
     }
@@ -71,6 +75,8 @@ impl AnyLedger {
 impl StateMachine for AnyLedger {
     type Command = Write;
     type Answer = Receipt;
+
+    const VERSION: u32 = super::versions::NEW_VERSION;
 
     fn apply(&mut self, command: Write, at: &At) -> Receipt {
         match self {

@@ -64,6 +64,12 @@ pub enum Promise {
     ReportsDivergence,
     /// A rehearsed recovery, the recovery of a removed node and a foreign database neither stop a member nor destroy a state.
     SurvivesMistakes,
+    /// The version of the state machine never rises past a committed limit, and does rise once no member holds it back.
+    HoldsVersion,
+    /// The session of an idle member holds no results.
+    ReleasesResults,
+    /// The cluster's time never advances faster than the fastest clock of a member.
+    KeepsTime,
 }
 
 /// A violated invariant.

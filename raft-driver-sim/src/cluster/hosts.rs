@@ -23,6 +23,7 @@ use super::safety::Safety;
 use super::setup::Setup;
 use super::traffic::Traffic;
 use super::transport::{Transport, Wires};
+use super::versions::Versions;
 use crate::random::{Random, Stream};
 use crate::time::Time;
 use crate::world::{Network, Observation, ObservedFault, Observer};
@@ -45,6 +46,7 @@ pub struct Hosts<'a> {
     pub(super) exemptions: Uses,
     pub(super) agreement: Agreement,
     pub(super) health: Health,
+    pub(super) versions: Versions,
     admitted_disks: BTreeSet<u64>,
     observer: Option<&'a mut dyn Observer>,
     pub(super) seed: u64,
@@ -100,6 +102,7 @@ impl<'a> Hosts<'a> {
             exemptions: Uses::default(),
             agreement: Agreement::default(),
             health: Health::default(),
+            versions: Versions::default(),
             admitted_disks: BTreeSet::new(),
             observer,
             seed,
@@ -197,6 +200,7 @@ impl<'a> Hosts<'a> {
     /// Forgets which entries were committed, because the operator has chosen to continue from a log that may lack some.
     pub(super) fn forget_history(&mut self) {
         self.safety.forget_states();
+        self.versions.forget_history();
         self.agreement = Agreement::default();
         self.health = Health::default();
     }

@@ -8,6 +8,7 @@ use serde::{Deserialize, Serialize};
 
 use super::members::{Cluster, hash};
 use super::setup::Setup;
+use super::versions::is_old_binary;
 
 /// The key under which a [divergence](super::divergence) is planted.
 const DIVERGENT_KEY: u64 = u64::MAX;
@@ -37,12 +38,53 @@ enum Effect {
 
 /// The result of a [`Ledger`] command.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(try_from = "StoredReceipt", into = "StoredReceipt")]
 pub struct Receipt {
     pub(super) id: u64,
     /// How many commands have been applied, including this one.
     pub count: u64,
+    padding: Padding,
+}
+
+/// Only the [binary](super::versions) that has stored a receipt can decode it.
+#[derive(Serialize, Deserialize)]
+struct StoredReceipt {
+    id: u64,
+    count: u64,
     #[serde(default, skip_serializing_if = "Padding::is_empty")]
     padding: Padding,
+    #[serde(default, skip_serializing_if = "core::ops::Not::not")]
+    new: bool,
+}
+
+impl From<Receipt> for StoredReceipt {
+    fn from(Receipt { id, count, padding }: Receipt) -> StoredReceipt {
+        let new = !is_old_binary();
+        StoredReceipt {
+            id,
+            count,
+            padding,
+            new,
+        }
+    }
+}
+
+impl TryFrom<StoredReceipt> for Receipt {
+    type Error = &'static str;
+
+    fn try_from(
+        StoredReceipt {
+            id,
+            count,
+            padding,
+            new,
+        }: StoredReceipt,
+    ) -> Result<Receipt, Self::Error> {
+        let receipt = Receipt { id, count, padding };
+        (new != is_old_binary())
+            .then_some(receipt)
+            .ok_or("a result of the other binary")
+    }
 }
 
 /// This many bytes when it is serialized.

@@ -132,10 +132,11 @@ impl<'a, S: Storage> Cluster<'a, S> {
             self.disks[id.0 as usize] = None;
         }
         let (random, now) = (self.hosts.begin_start(node), self.local_time(node));
-        let (settings, dir) = (
+        let (mut settings, dir) = (
             self.settings_of_start(node),
             Arc::new(self.disk(node).clone()),
         );
+        self.hosts.load_binary(node, &mut settings);
         let (backup, mut opened) = (self.host_mut(node).backup.take(), None);
         let survives = self.hosts.survives(node, None, &mut || {
             let state = (self.open)(node, settings.config.id(), &dir);
@@ -183,6 +184,7 @@ impl<'a, S: Storage> Cluster<'a, S> {
         let turn = self.hosts.next_turn(until);
         let node = turn.as_ref().map(|(node, _)| *node);
         if let Some((node, item)) = turn {
+            self.hosts.enter(node);
             let survives = match item {
                 Some(LaneItem::Job(job)) if job.lane() == Lane::Apply => self.apply(node, job),
                 Some(LaneItem::Job(job)) => self.run_on_disk(node, job),
@@ -218,6 +220,10 @@ impl<'a, S: Storage> Cluster<'a, S> {
         if survives && comparable_at(replica).is_some_and(|position| Some(position) != before) {
             self.hosts
                 .compare(node, replica.applied().index, (self.digest)(replica), false);
+        }
+        if survives {
+            self.hosts
+                .check_version(node, member.member(), replica.version());
         }
         survives
     }

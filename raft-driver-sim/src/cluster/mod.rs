@@ -56,6 +56,7 @@ mod setup;
 pub mod swarm;
 mod traffic;
 mod transport;
+mod versions;
 #[cfg(feature = "wire")]
 mod wire;
 

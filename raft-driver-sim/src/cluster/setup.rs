@@ -47,6 +47,8 @@ pub struct Setup {
     pub jobs: RangeInclusive<Duration>,
     /// Whether each process gets [other settings](super::rollout).
     pub(crate) has_unequal_settings: bool,
+    /// Whether the state machine stands for [two binaries](super::versions).
+    pub(crate) has_two_binaries: bool,
     /// The number of further machines that are reserved for [strays](super::placement). This and the next fields need the real transport.
     pub(crate) strays: usize,
     /// Whether the settings hold host names instead of IP addresses.
@@ -90,6 +92,7 @@ impl Default for Setup {
             wire: false,
             jobs: Duration::from_micros(100)..=Duration::from_millis(2),
             has_unequal_settings: false,
+            has_two_binaries: false,
             strays: 0,
             has_names: false,
             has_key: false,

@@ -11,13 +11,14 @@ use super::fault::Nodes;
 use super::outages::Outage::{Down, Full, Moved, Paused, SlowDisks, SlowLink, Split, Stalled};
 use super::step::Step::{
     self, Add, AddLearner, Begin, Burst, CloneHost, Compact, CompactNow, CopyDirectory,
-    DeleteDatabase, End, Lead, Promote, Recover, RecoverBesideSite, Rehearse, Remove, RestoreCopy,
-    ScaleDown, ScaleUp, Settle, Shrink, SiteReturns, Stop, Submit, Wait, Wipe, WipeDirectory,
-    Write,
+    DeleteDatabase, End, Install, Lead, Promote, Recover, RecoverBesideSite, Rehearse, Remove,
+    RestoreCopy, ScaleDown, ScaleUp, Settle, Shrink, SiteReturns, Stop, Submit, Wait, Wipe,
+    WipeDirectory, Write,
 };
 use crate::cluster::any_ledger::Kind;
 use crate::cluster::database::Origin;
 use crate::cluster::setup::{Setup, Uplinks};
+use crate::cluster::versions::Binary::{Limited, New, Old};
 
 /// The election timeout of all scenarios.
 pub(super) const T: Duration = Duration::from_millis(500);
@@ -120,6 +121,29 @@ pub(super) const SCENARIOS: &[Scenario] = &[
             End(Down(A)),
             Settle,
         ],
+        ..RUNNING
+    },
+    // `C` holds the version back, also while it heals from a snapshot with results that it cannot decode.
+    Scenario {
+        name: "rollback",
+        log_limit: SHORT_LOG,
+        before: &[
+            Lead(A),
+            Install(C, Limited),
+            Write(C, SMALL),
+            Install(B, New),
+            Install(A, New),
+            Write(B, LARGE),
+            Settle,
+        ],
+        steps: &[
+            Install(C, Old),
+            Write(C, LARGE),
+            Wipe(C),
+            Write(A, LARGE),
+            Settle,
+        ],
+        after: &[Install(C, New), Write(C, SMALL)],
         ..RUNNING
     },
     Scenario {

@@ -143,6 +143,11 @@ impl<S: Storage> Run<'_, S> {
             Step::SiteReturns => return Ok(self.site_returns()),
             Step::CloneHost(node) => self.clone_host(node),
             Step::Rehearse(node) => self.rehearse(node)?,
+            Step::Install(node, binary) => {
+                self.cluster.versions.installed.insert(node, binary);
+                self.cluster.crash(node, Crash::Kill);
+                self.restart_members();
+            }
             Step::Begin(outage) => self.begin(outage),
             Step::End(outage) => {
                 let ends = |until, other| until == Until::Step && other == outage;

@@ -4,6 +4,7 @@ use raft_core::NodeId;
 
 use super::outages::Outage;
 use crate::cluster::database::Origin;
+use crate::cluster::versions::Binary;
 
 /// An action of a client or an operator. The next step begins when this one is done.
 #[derive(Clone, Copy, Debug)]
@@ -56,6 +57,8 @@ pub(super) enum Step {
     CloneHost(NodeId),
     /// Recovers a copy of a node's disk on the machine `D`, and adds the next machine to that cluster.
     Rehearse(NodeId),
+    /// Restarts a node with this binary of the application.
+    Install(NodeId, Binary),
     Begin(Outage),
     End(Outage),
     /// Waits for this many election timeouts.

@@ -11,8 +11,10 @@ use raft_replica::{CommandError, Outcome, Prepared, Ticket};
 
 use super::plan::MAX_PENDING_COMMANDS;
 use super::stops::Stop;
+use super::time::Lead;
 use crate::cluster::any_ledger::AnyLedger;
 use crate::cluster::{Cluster, Failure, Promise, Receipt, Write};
+use crate::time::Time;
 
 /// One command in this many allows later ones to overtake it.
 const ANY_ORDER_ONE_IN: u64 = 5;
@@ -30,6 +32,7 @@ pub(super) struct Clients {
     /// The members that have completed a command. `have_read` holds those that have served a read.
     pub(super) have_responded: BTreeSet<NodeId>,
     pub(super) have_read: BTreeSet<NodeId>,
+    pub(super) lead: Lead,
 }
 
 /// The unfinished operations in one process.
@@ -46,6 +49,7 @@ struct Command {
     /// The node, and how often it had been started.
     process: (NodeId, u32),
     keeps_order: bool,
+    submitted: Time,
     began_after: u64,
     ran_as: Option<u64>,
     is_refused: bool,
@@ -124,6 +128,7 @@ impl Clients {
             self.commands.push(Command {
                 process,
                 keeps_order,
+                submitted: cluster.now(),
                 began_after: self.count,
                 ran_as: None,
                 is_refused: false,
@@ -140,6 +145,7 @@ impl Clients {
 
     /// Stops requiring later operations to see the commands so far.
     pub(super) fn accept_loss(&mut self) {
+        self.lead.forget();
         self.forgotten += std::mem::take(&mut self.count);
         // A command in the survivor's log may have begun after others that are lost now, or have run at another place in the lost log.
         for command in &mut self.commands {
@@ -171,6 +177,12 @@ impl Clients {
     ) -> Result<(), Broken> {
         for outcome in cluster.outcomes() {
             if let Outcome::Answered { answer: result, .. } = outcome {
+                let command = &self.commands[result.id as usize];
+                if let Some(member) = cluster.member(node).filter(|_| command.ran_as.is_none()) {
+                    let time = member.machine().replica().time();
+                    let checked = self.lead.applied(command.submitted, cluster.now(), time);
+                    checked.map_err(|text| (Promise::KeepsTime, text))?;
+                }
                 self.ran(*result)?;
             }
         }

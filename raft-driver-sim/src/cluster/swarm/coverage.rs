@@ -10,7 +10,7 @@ use crate::cluster::Promise::{self, *};
 use crate::time::Time;
 
 /// The invariants that hold at all times.
-const CONTINUOUS: [Promise; 14] = [
+const CONTINUOUS: [Promise; 16] = [
     OneLeader,
     Durable,
     EqualStates,
@@ -23,12 +23,14 @@ const CONTINUOUS: [Promise; 14] = [
     StaysLearner,
     StaysOut,
     SurvivesMistakes,
+    HoldsVersion,
+    KeepsTime,
     BoundedMemory,
     BoundedDisk,
 ];
 
 /// These count while one of their deadlines runs.
-const WITH_DEADLINE: [Promise; 12] = [
+const WITH_DEADLINE: [Promise; 13] = [
     Elects,
     Answers,
     CatchesUp,
@@ -41,6 +43,7 @@ const WITH_DEADLINE: [Promise; 12] = [
     Heals,
     Latency,
     StopsPredecessor,
+    ReleasesResults,
 ];
 
 /// No time for each invariant, so that a report also shows those that were never checked.

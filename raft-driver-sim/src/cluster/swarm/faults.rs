@@ -73,6 +73,7 @@ impl Run<'_> {
             }
             Fault::Pause => cluster.set_paused(node, true),
             Fault::Drift(percent) => {
+                self.clients.lead.clock_changed(percent);
                 cluster.set_clock_rate(node, ClockRate::millionths(percent * 10_000))
             }
             Fault::Partition(other) => cluster.partition(&[node, other]),

@@ -98,6 +98,7 @@ impl Run<'_> {
             Check::BlockedExport(node, error) => self.expect_snapshot_from_successor(node, error),
             Check::LastDatabase(node) => self.expect_leader_with_last_database(node),
             Check::SmallReplacement(node) => self.expect_no_eviction(node),
+            Check::Idle => self.expect_idle_cluster(),
             Check::ExportWarnings => self.expect_export_warnings(),
         }
     }

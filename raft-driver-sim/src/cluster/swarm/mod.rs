@@ -47,7 +47,9 @@ mod store;
 mod syntax;
 #[cfg(test)]
 mod tests;
+mod time;
 mod totals;
+mod upgrades;
 
 use super::failure::Failure;
 use crate::timeline::{Recorder, Recording};
@@ -130,6 +132,7 @@ impl Swarm {
         // With dice of their own, these choices leave the runs of all other seeds as they are.
         plan.draw_scaling(&mut Dice::new(seed ^ 1 << 62, choices));
         plan.unequal_settings = Dice::new(seed ^ 1 << 57, choices).one_in(3);
+        plan.upgrades = Dice::new(seed ^ 1 << 56, choices).one_in(3);
         plan.hides_size = Dice::new(seed ^ 1 << 58, choices).one_in(3);
         Swarm {
             script: Script { seed, plan, steps },

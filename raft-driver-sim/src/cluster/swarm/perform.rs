@@ -49,6 +49,7 @@ impl Run<'_> {
             Step::Rebuild(listens) => self.rebuild(listens)?,
             Step::Database(node, fault) => self.change_database(node, fault)?,
             Step::Upgrade(node) => self.upgrade(node),
+            Step::Install(node, binary) => self.install(node, binary),
             Step::KeepTwin(node) => self.remove_twin(node, true),
             Step::RiskMajority => self.risk_majority(),
             Step::Repair(node) => self.repair(node),
@@ -102,7 +103,7 @@ impl Run<'_> {
             }
             Step::KeepTwin(node) => self.twin_of(node).is_some(),
             Step::RiskMajority => self.plan.heals() && is_live,
-            Step::Repair(node) => self.machines().contains(&node),
+            Step::Repair(node) | Step::Install(node, _) => self.machines().contains(&node),
             Step::AddMember | Step::AddLearner | Step::Promote(_) | Step::RemoveMember(_) => {
                 self.may_begin_change(step)
             }
@@ -195,6 +196,7 @@ impl Run<'_> {
             | Check::SmallReplacement(node) => self.may_check_exports(node, check),
             Check::CatchUp(_)
             | Check::Responses
+            | Check::Idle
             | Check::StableLeader(..)
             | Check::ExportWarnings => true,
         }
@@ -242,6 +244,7 @@ impl Run<'_> {
             Step::Database(..)
             | Step::OldCopy(..)
             | Step::Upgrade(_)
+            | Step::Install(..)
             | Step::LateOldCopy(_)
             | Step::Split(_)
             | Step::ShortenLists(_)

@@ -55,6 +55,8 @@ pub(super) struct Plan {
     pub(super) prefers_node_0: bool,
     /// Whether each process gets other values for the settings that may differ.
     pub(super) unequal_settings: bool,
+    /// Whether the operator upgrades the application and rolls it back.
+    pub(super) upgrades: bool,
     /// The next six settings need this one.
     pub(super) real_transport: bool,
     /// Whether the nodes know each other by host names.
@@ -131,6 +133,7 @@ impl Default for Plan {
             has_quota: false,
             prefers_node_0: false,
             unequal_settings: false,
+            upgrades: false,
             real_transport: false,
             has_names: false,
             has_key: false,
@@ -180,6 +183,7 @@ impl Plan {
             has_quota: false,
             prefers_node_0: dice.one_in(10),
             unequal_settings: false,
+            upgrades: false,
             real_transport: false,
             has_names: false,
             has_key: false,

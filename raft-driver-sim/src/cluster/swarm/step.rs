@@ -10,6 +10,7 @@ use raft_replica::member::{Lane, Work};
 
 use crate::cluster::Crash;
 use crate::cluster::database::ExportError;
+use crate::cluster::versions::Binary;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Step {
@@ -38,6 +39,8 @@ pub(super) enum Step {
     Database(NodeId, DatabaseFault),
     /// Restarts a node that behaved like a release without handshakes.
     Upgrade(NodeId),
+    /// Restarts a node with this binary of the application.
+    Install(NodeId, Binary),
     /// The twin's disk replaces that of this node, and the twin is switched off.
     KeepTwin(NodeId),
     /// From this step on, all voters but the first may lose their disks, so no progress is expected until [`Step::Recover`].
@@ -326,4 +329,6 @@ pub(super) enum Check {
     ExportWarnings,
     /// This member diverges, and is reported until it is equal again.
     Divergence(NodeId),
+    /// Without load, the members release their results, and activate a version that nobody holds back.
+    Idle,
 }

@@ -11,6 +11,7 @@ use super::step::{
 };
 use crate::cluster::Crash;
 use crate::cluster::database::ExportError;
+use crate::cluster::versions::Binary;
 use crate::scenario::Span;
 
 /// The longest duration in a step. It keeps an edited file from overflowing the clock.
@@ -82,6 +83,7 @@ syntax! {
         (Step::Rebuild(false)) = ["rebuild-listed-hosts"],
         (Step::Database(node, fault)) = ["node" node "database" fault],
         (Step::Upgrade(node)) = ["node" node "upgrade"],
+        (Step::Install(node, binary)) = ["node" node "install" binary],
         (Step::KeepTwin(node)) = ["node" node "keep-twin"],
         (Step::RiskMajority) = ["risk-majority"],
         (Step::Repair(node)) = ["node" node "repair"],
@@ -100,6 +102,11 @@ syntax! {
         (Step::Expect(check)) = ["expect" check],
         (Step::Recover(calls, others)) = ["recover" "crash-after-calls" calls others],
         (Step::Salvage(node, restoring)) = ["salvage" node restoring],
+    }
+    Binary {
+        (Binary::Old) = ["old-binary"],
+        (Binary::Limited) = ["new-binary-with-limit"],
+        (Binary::New) = ["new-binary"],
     }
     Restoring {
         (Restoring::AllBut(node)) = ["restore-all-but" node],
@@ -222,6 +229,7 @@ syntax! {
         (Check::LastDatabase(node)) = ["leader" "with-last-database" "on" node],
         (Check::SmallReplacement(node)) = ["no-eviction" "by-small-disk" "of" node],
         (Check::Divergence(node)) = ["report" "of-diverging" node],
+        (Check::Idle) = ["idle-cluster"],
         (Check::ExportWarnings) = ["export-warnings"],
     }
     ExportError {

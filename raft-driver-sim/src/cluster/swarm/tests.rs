@@ -31,12 +31,13 @@ fn every_pair_of_features_is_drawn() {
             plan.spares > 0,
             plan.prefers_node_0,
             plan.unequal_settings,
+            plan.upgrades,
             plan.large_write() > 0,
             plan.state != plan::State::InMemory,
         ]
     };
     let drawn: Vec<_> = (1..=500).map(features).collect();
-    for a in 0..7 {
+    for a in 0..8 {
         for b in 0..a {
             assert!(drawn.iter().any(|it| it[a] && it[b]), "{a} and {b}");
         }

@@ -18,6 +18,7 @@ use super::step::{
 use crate::cluster::Failure;
 use crate::cluster::database::ExportError;
 use crate::cluster::host::LANES;
+use crate::cluster::versions::Binary;
 
 /// The number of fault phases before the last one, in a full run and in a brief one.
 const ROUNDS: usize = 6;
@@ -180,6 +181,9 @@ impl<'r, 'a> Draw<'r, 'a> {
                 self.run.perform(Step::Fault(target, fault))?;
             }
             self.request(other)?;
+            if self.run.plan.upgrades && self.dice.one_in(4) {
+                self.roll_out(node)?;
+            }
             if self.run.plan.scales && self.dice.one_in(4) {
                 self.scale()?;
             }
@@ -191,6 +195,26 @@ impl<'r, 'a> Draw<'r, 'a> {
             }
             self.run.perform(Step::RequestChange(other))?;
             self.run.perform(Step::Wait(self.dice.up_to(pause)))?;
+        }
+        Ok(())
+    }
+
+    /// Often all other nodes get the new binary too, so that the limit of this one decides.
+    fn roll_out(&mut self, node: NodeId) -> Result<(), Failure> {
+        let binary = self.dice.pick(&[
+            Binary::Old,
+            Binary::Old,
+            Binary::Limited,
+            Binary::Limited,
+            Binary::New,
+        ]);
+        self.run.perform(Step::Install(node, binary))?;
+        if self.dice.one_in(4) {
+            for other in self.run.machines().into_iter().filter(|id| *id != node) {
+                self.run.perform(Step::Install(other, Binary::New))?;
+                self.run
+                    .perform(Step::Wait(self.dice.up_to(self.run.plan.timeout())))?;
+            }
         }
         Ok(())
     }

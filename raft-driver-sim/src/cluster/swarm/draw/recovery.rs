@@ -65,6 +65,9 @@ impl Draw<'_, '_> {
             let node = self.dice.pick(&self.run.healthy());
             self.run.perform(Step::Expect(Check::Divergence(node)))?;
         }
+        if self.run.plan.upgrades {
+            self.run.perform(Step::Expect(Check::Idle))?;
+        }
         self.slow_machines()?;
         if self.run.plan.has_names && self.dice.one_in(2) {
             let node = self.dice.pick(&self.run.healthy());
