@@ -41,6 +41,9 @@
 //! [`check_every_fault`] replaces random faults with a systematic search, which injects each kind of fault at each point of a few short
 //! scenarios.
 //!
+//! Before you ship a new version of your state machine, [`check_upgrade`] or [`check_database_upgrade`] tests that it can run beside the
+//! old one, and that you can go back.
+//!
 //! # For authors of drivers, and of Raft itself
 //!
 //! An application needs none of the remaining items. [`cluster`] runs complete nodes under faults that you script yourself.
@@ -96,7 +99,9 @@ pub use cluster::search::check_every_fault;
 pub use former::*;
 pub use linearizable::{NotLinearizable, Operation, linearizable};
 pub use random::{Chance, Random, Stream};
-pub use replicated::{CheckFailure, check, check_database, check_on_disk};
+pub use replicated::{
+    CheckFailure, check, check_database, check_database_upgrade, check_on_disk, check_upgrade,
+};
 pub use settings::{Conditions, DiskOptions, LogOptions, Settings, Syncing};
 pub use time::{LocalTime, Time};
 pub use world::{ClockRate, Entry, Observation, ObservedFault, Observer, Stats, Trace, World};

@@ -1,6 +1,7 @@
 //! Tests a user's state machine under faults. See [`check`].
 
 mod database;
+mod upgrade;
 
 use core::fmt;
 use core::ops::Range;
@@ -19,6 +20,7 @@ use crate::time::Time;
 use crate::timeline::{Recorder, Recording};
 use crate::world::Observer;
 pub use database::check_database;
+pub use upgrade::{check_database_upgrade, check_upgrade};
 
 /// The time between two commands.
 const COMMAND_INTERVAL: Duration = Duration::from_millis(75);
@@ -195,6 +197,18 @@ pub struct CheckFailure {
     pub explanation: String,
     /// Everything that happened, for a [timeline](crate::timeline).
     pub recording: Box<Recording>,
+}
+
+impl CheckFailure {
+    /// For a check that runs no cluster.
+    fn without_recording(seed: u64, explanation: String) -> CheckFailure {
+        let recording = Recorder::default().finish(setup(seed).header(seed), Time::default());
+        CheckFailure {
+            seed,
+            explanation,
+            recording: Box::new(recording),
+        }
+    }
 }
 
 impl fmt::Display for CheckFailure {

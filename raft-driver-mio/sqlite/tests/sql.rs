@@ -34,7 +34,7 @@ pub fn command(statements: &[&str]) -> Command {
     }
 }
 
-struct Place(TempDir);
+pub struct Place(pub TempDir);
 
 impl Default for Place {
     fn default() -> Place {

@@ -8,13 +8,14 @@ use std::{env, fs, process};
 use raft_driver_mio::raft_core::NodeId;
 use raft_driver_mio::raft_replica::{At, Database, OnDisk, WriteImage};
 use raft_driver_mio::{Replicated, Settings, Start, replicate};
+use raft_driver_sim::{Random, check_database_upgrade};
 use raft_sqlite::{Answer, Command, Sqlite, legacy};
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 use tempfile::TempDir;
 
 use crate::cluster::{Cluster, NODES, until};
-use crate::sql::{Db, command};
+use crate::sql::{Db, Place, command};
 
 type Statements = Vec<(String, Vec<Value>)>;
 type Progress = BTreeMap<u64, Vec<u8>>;
@@ -124,6 +125,26 @@ impl Database for Old {
     fn fingerprint(&self) -> io::Result<Option<u64>> {
         self.0.fingerprint()
     }
+}
+
+#[test]
+fn both_versions_work_side_by_side_until_the_activation() {
+    let old_command = |random: &mut Random| {
+        let sql = match (random.below(3), random.below(9)) {
+            (0, k) => format!("DELETE FROM t WHERE k = {k} RETURNING k"),
+            (_, k) => format!("INSERT INTO t VALUES({k})"),
+        };
+        OldCommand {
+            sql: command(&[CREATE, &sql]).sql,
+            max_steps: i32::MAX,
+        }
+    };
+    let new_command = |random: &mut Random| match random.below(2) {
+        0 => command(&[CREATE, NEW_SQL]),
+        _ => serde_json::from_value(json!(old_command(random))).unwrap(),
+    };
+    let open = |place: &mut Place| Sqlite::open(place.0.path()).unwrap();
+    check_database_upgrade(|it| Old(open(it)), old_command, open, new_command, 0..1).unwrap();
 }
 
 #[test]

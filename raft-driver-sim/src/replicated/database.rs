@@ -9,10 +9,8 @@ use std::io;
 
 use raft_replica::{Database, OnDisk};
 
-use super::{CheckFailure, Comparison, Plan, check_by, setup};
+use super::{CheckFailure, Comparison, Plan, check_by};
 use crate::random::Random;
-use crate::time::Time;
-use crate::timeline::Recorder;
 use faults::Faulty;
 use rules::Rules;
 
@@ -59,11 +57,6 @@ pub fn check_database<P: Default, D: Database>(
     })
 }
 
-/// A rule is tried without a cluster, so its recording is empty.
 fn failure(seed: u64) -> impl Fn(io::Error) -> CheckFailure {
-    move |error| CheckFailure {
-        seed,
-        explanation: error.to_string(),
-        recording: Box::new(Recorder::default().finish(setup(seed).header(seed), Time::default())),
-    }
+    move |error| CheckFailure::without_recording(seed, error.to_string())
 }

@@ -1,0 +1,423 @@
+//! `check_upgrade` passes correct upgrades, and names each planted mistake with its remedy.
+
+use std::cell::RefCell;
+use std::collections::{BTreeMap, HashMap};
+use std::io::{self, Read};
+use std::rc::Rc;
+use std::time::Duration;
+
+use raft_driver_sim::{CheckFailure, Random, check_database_upgrade, check_upgrade};
+use raft_replica::{At, Database, StateMachine, WriteImage};
+use serde::{Deserialize, Serialize};
+
+const SEEDS: std::ops::Range<u64> = 0..2;
+
+#[track_caller]
+fn assert_names(result: Result<(), CheckFailure>, parts: &[&str]) {
+    let text = result.expect_err("the mistake is missed").to_string();
+    assert!(parts.iter().all(|it| text.contains(it)), "{text}");
+}
+
+#[derive(Clone, Default, Serialize, Deserialize)]
+struct Old {
+    stock: HashMap<u8, u64>,
+    #[serde(default)]
+    deliveries: u64,
+}
+
+#[derive(Clone, Serialize, Deserialize)]
+enum OldCommand {
+    Deliver { item: u8, amount: u64 },
+    Sell { item: u8 },
+}
+
+impl StateMachine for Old {
+    type Command = OldCommand;
+    type Answer = u64;
+
+    fn apply(&mut self, command: OldCommand, _: &At) -> u64 {
+        match command {
+            OldCommand::Deliver { item, amount } => {
+                self.deliveries += 1;
+                *self.stock.entry(item).or_default() += amount;
+                self.stock[&item]
+            }
+            OldCommand::Sell { item } => self.stock.remove(&item).unwrap_or(0),
+        }
+    }
+}
+
+fn old_command(random: &mut Random) -> OldCommand {
+    let (item, amount) = (random.below(4) as u8, random.below(100));
+    match random.below(2) {
+        0 => OldCommand::Deliver { item, amount },
+        _ => OldCommand::Sell { item },
+    }
+}
+
+/// Version 2 counts the sales, limits deliveries, clears its shelves every night, and wraps its results. `MISTAKE` breaks one rule.
+#[derive(Clone, Default, Serialize, Deserialize)]
+struct New<const MISTAKE: u8> {
+    stock: BTreeMap<u8, u64>,
+    #[serde(default, skip_serializing_if = "is_dropped::<MISTAKE>")]
+    deliveries: u64,
+    #[serde(default)]
+    sales: u64,
+    #[serde(default)]
+    night: Duration,
+}
+
+const NONE: u8 = 0;
+const NO_NEEDS: u8 = 1;
+const SAME_VERSION: u8 = 2;
+const LIMITS_AT_ONCE: u8 = 3;
+const OTHER_RESULT: u8 = 4;
+const COUNTS_AT_ONCE: u8 = 5;
+const DROPS_A_FIELD: u8 = 6;
+const ALARM_WITHOUT_NEEDS: u8 = 7;
+
+fn is_dropped<const MISTAKE: u8>(_: &u64) -> bool {
+    MISTAKE == DROPS_A_FIELD
+}
+
+#[derive(Clone, Serialize, Deserialize)]
+enum NewCommand {
+    Deliver {
+        #[serde(rename = "item")]
+        article: u8,
+        amount: u64,
+        #[serde(default)]
+        is_gift: bool,
+    },
+    Sell {
+        item: u8,
+    },
+    Clear,
+}
+
+impl<const MISTAKE: u8> StateMachine for New<MISTAKE> {
+    type Command = NewCommand;
+    type Answer = Result<u64, String>;
+    const VERSION: u32 = if MISTAKE == SAME_VERSION { 1 } else { 2 };
+
+    fn needs(command: &NewCommand) -> u32 {
+        match command {
+            NewCommand::Deliver { is_gift: true, .. } if MISTAKE != NO_NEEDS => 2,
+            NewCommand::Clear if MISTAKE != ALARM_WITHOUT_NEEDS => 2,
+            _ => 1,
+        }
+    }
+
+    fn alarm(&self) -> Option<(Duration, NewCommand)> {
+        Some((self.night, NewCommand::Clear))
+    }
+
+    fn apply(&mut self, command: NewCommand, at: &At) -> Self::Answer {
+        let is_new = |mistake| at.version >= 2 || MISTAKE == mistake;
+        Ok(match command {
+            NewCommand::Deliver {
+                article, amount, ..
+            } => {
+                self.deliveries += 1;
+                *self.stock.entry(article).or_default() += if is_new(LIMITS_AT_ONCE) {
+                    amount.min(50)
+                } else {
+                    amount
+                };
+                self.stock[&article]
+            }
+            NewCommand::Sell { item } => {
+                self.sales += u64::from(is_new(COUNTS_AT_ONCE));
+                self.stock
+                    .remove(&item)
+                    .unwrap_or(is_new(OTHER_RESULT).into())
+            }
+            NewCommand::Clear => {
+                self.night = at.time + Duration::from_secs(86_400);
+                std::mem::take(&mut self.stock).len() as u64
+            }
+        })
+    }
+}
+
+fn upgrade<const MISTAKE: u8>() -> Result<(), CheckFailure> {
+    let new_command = |random: &mut Random| match old_command(random) {
+        OldCommand::Deliver { item, amount } => NewCommand::Deliver {
+            article: item,
+            amount,
+            is_gift: amount % 3 == 0,
+        },
+        OldCommand::Sell { item } => NewCommand::Sell { item },
+    };
+    check_upgrade(
+        Old::default(),
+        old_command,
+        New::<MISTAKE>::default(),
+        new_command,
+        SEEDS,
+    )
+}
+
+#[test]
+fn a_correct_upgrade_passes() {
+    upgrade::<NONE>().unwrap();
+}
+
+#[test]
+fn a_new_command_must_wait_for_a_new_version() {
+    assert_names(
+        upgrade::<NO_NEEDS>(),
+        &["`is_gift`", "return 2 for it from `needs`"],
+    );
+    assert_names(upgrade::<ALARM_WITHOUT_NEEDS>(), &["\"Clear\"", "`needs`"]);
+    assert_names(
+        upgrade::<SAME_VERSION>(),
+        &["needs version 2", "raise VERSION to 2"],
+    );
+}
+
+#[test]
+fn an_effect_or_a_result_may_change_only_with_the_version() {
+    assert_names(
+        upgrade::<LIMITS_AT_ONCE>(),
+        &["Deliver", "another effect", "`stock[", "At::version"],
+    );
+    assert_names(
+        upgrade::<OTHER_RESULT>(),
+        &["Sell", "the result 0", "At::version"],
+    );
+}
+
+#[test]
+fn the_old_binary_must_lose_no_data() {
+    assert_names(
+        upgrade::<COUNTS_AT_ONCE>(),
+        &["Sell", "`sales`", "loses that field"],
+    );
+    assert_names(
+        upgrade::<DROPS_A_FIELD>(),
+        &["loses data", "`deliveries` is 0 instead of 1"],
+    );
+}
+
+/// A state machine that ignores its commands.
+#[derive(Clone, Default, Serialize, Deserialize)]
+#[serde(transparent)]
+struct Inert<S, C>(S, #[serde(skip)] std::marker::PhantomData<fn(C)>);
+
+impl<S, C: Clone + Serialize + serde::de::DeserializeOwned> StateMachine for Inert<S, C> {
+    type Command = C;
+    type Answer = ();
+
+    fn apply(&mut self, _: C, _: &At) {}
+}
+
+macro_rules! structs {
+    ($($name:ident { $($field:tt)* })*) => {$(
+        #[derive(Clone, Default, Serialize, Deserialize)]
+        struct $name { $($field)* }
+    )*};
+}
+
+structs! {
+    One { size: u8 }
+    Two { size: u8, weight: u8 }
+    WithDefault { size: u8, #[serde(default = "ten")] weight: u8 }
+    Renamed { #[serde(default)] length: u8 }
+    WithAlias { #[serde(alias = "size")] length: u8 }
+}
+
+fn ten() -> u8 {
+    10
+}
+
+macro_rules! change_of_state {
+    ($old:ty, $new:ty) => {
+        check_upgrade(
+            Inert::<$old, ()>::default(),
+            |_| (),
+            Inert::<$new, ()>::default(),
+            |_| (),
+            SEEDS,
+        )
+    };
+}
+
+macro_rules! change_of_command {
+    ($old:expr, $new:expr) => {
+        check_upgrade(
+            Inert::<u8, _>::default(),
+            |_| $old,
+            Inert::<u8, _>::default(),
+            |_| $new,
+            SEEDS,
+        )
+    };
+}
+
+#[test]
+fn each_binary_must_load_the_other_s_state() {
+    assert_names(
+        change_of_state!(One, Two),
+        &["the new binary cannot load", "`weight`", "serde(default)"],
+    );
+    assert_names(
+        change_of_state!(Two, One),
+        &["the old binary cannot load", "`weight`", "remove none"],
+    );
+    assert_names(
+        change_of_state!(One, WithDefault),
+        &["reported as differing", "raise VERSION"],
+    );
+}
+
+#[test]
+fn a_command_must_keep_its_fields() {
+    let (one, two) = (One { size: 1 }, Two { size: 1, weight: 2 });
+    assert_names(
+        change_of_command!(two.clone(), one.clone()),
+        &["the new binary cannot read", "`weight`"],
+    );
+    assert_names(
+        change_of_command!(one.clone(), Renamed { length: 1 }),
+        &["`size`", "serde(rename"],
+    );
+    assert_names(
+        change_of_command!(one.clone(), WithAlias { length: 1 }),
+        &["the old binary cannot read", "serde(rename"],
+    );
+}
+
+/// The format number and the tables of a database, and its progress.
+type Place = Rc<RefCell<((u8, BTreeMap<String, u64>), BTreeMap<u64, Vec<u8>>)>>;
+
+#[derive(Clone, Copy, PartialEq)]
+enum Migration {
+    InApply,
+    /// It creates its table when it opens a database, so an import removes that again.
+    InOpen,
+    NewFileFormat,
+    NewExportFormat,
+}
+
+/// Each table has one number. Version 2 adds the table `largest`.
+struct Tables<const VERSION: u32> {
+    place: Place,
+    tables: BTreeMap<String, u64>,
+    migration: Migration,
+}
+
+impl<const VERSION: u32> Tables<VERSION> {
+    fn open(place: &Place, migration: Migration) -> Self {
+        let (format, tables) = &mut place.borrow_mut().0;
+        assert!(u32::from(*format) < VERSION, "unknown format");
+        tables.entry("sum".to_owned()).or_default();
+        match migration {
+            Migration::InOpen => _ = tables.entry("largest".to_owned()).or_default(),
+            Migration::NewFileFormat => *format = 1,
+            Migration::InApply | Migration::NewExportFormat => {}
+        }
+        Tables {
+            place: place.clone(),
+            tables: tables.clone(),
+            migration,
+        }
+    }
+}
+
+impl<const VERSION: u32> Database for Tables<VERSION> {
+    type Command = u64;
+    type Answer = ();
+    const VERSION: u32 = VERSION;
+
+    fn apply(&mut self, amount: u64, at: &At) -> io::Result<()> {
+        *self.tables.entry("sum".to_owned()).or_default() += amount;
+        if at.version >= 2 {
+            if self.migration != Migration::InOpen {
+                self.tables.entry("largest".to_owned()).or_default();
+            }
+            let largest = self
+                .tables
+                .get_mut("largest")
+                .ok_or(io::Error::other("no such table"))?;
+            *largest = amount.max(*largest);
+        }
+        Ok(())
+    }
+
+    fn commit(&mut self, changes: &BTreeMap<u64, Option<Vec<u8>>>) -> io::Result<()> {
+        let ((_, tables), progress) = &mut *self.place.borrow_mut();
+        tables.clone_from(&self.tables);
+        progress.retain(|key, _| !changes.contains_key(key));
+        progress.extend(
+            changes
+                .iter()
+                .filter_map(|(key, it)| Some((*key, it.clone()?))),
+        );
+        Ok(())
+    }
+
+    fn rollback(&mut self) -> io::Result<()> {
+        self.tables.clone_from(&self.place.borrow().0.1);
+        Ok(())
+    }
+
+    fn sync(&mut self) -> io::Result<()> {
+        Ok(())
+    }
+
+    fn progress(&self) -> io::Result<BTreeMap<u64, Vec<u8>>> {
+        Ok(self.place.borrow().1.clone())
+    }
+
+    fn export(&self) -> io::Result<WriteImage> {
+        let export = (
+            self.migration == Migration::NewExportFormat,
+            self.place.borrow().0.1.clone(),
+        );
+        Ok(Box::new(move |to| Ok(serde_json::to_writer(to, &export)?)))
+    }
+
+    fn import(&mut self, from: &mut dyn Read, progress: &BTreeMap<u64, Vec<u8>>) -> io::Result<()> {
+        let (is_new, tables): (bool, _) = serde_json::from_reader(from)?;
+        if is_new && VERSION == 1 {
+            return Err(io::Error::other("unknown format"));
+        }
+        self.tables = tables;
+        let stored = &mut *self.place.borrow_mut();
+        (stored.0.1, stored.1) = (self.tables.clone(), progress.clone());
+        Ok(())
+    }
+
+    fn fingerprint(&self) -> io::Result<Option<u64>> {
+        Ok(Some(self.place.borrow().0.1.values().sum()))
+    }
+}
+
+#[test]
+fn a_database_changes_its_schema_and_its_exports_only_with_the_version() {
+    let upgrade = |migration| {
+        let amount = |random: &mut Random| random.below(100);
+        let old = |place: &mut Place| Tables::<1>::open(place, Migration::InApply);
+        check_database_upgrade(
+            old,
+            amount,
+            |place| Tables::<2>::open(place, migration),
+            amount,
+            SEEDS,
+        )
+    };
+    upgrade(Migration::InApply).unwrap();
+    assert_names(
+        upgrade(Migration::InOpen),
+        &["no such table", "change the schema in `apply`"],
+    );
+    assert_names(
+        upgrade(Migration::NewFileFormat),
+        &["the old binary cannot open", "unknown format"],
+    );
+    assert_names(
+        upgrade(Migration::NewExportFormat),
+        &["the old binary cannot import", "format of exports"],
+    );
+}
