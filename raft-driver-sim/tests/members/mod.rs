@@ -1,5 +1,6 @@
 //! Complete members keep their invariants under random faults.
 
+mod clock;
 mod compaction;
 mod comparisons;
 mod database;
@@ -18,6 +19,7 @@ mod slow;
 mod slow_links;
 mod stops;
 mod transfers;
+mod versions;
 
 use raft_driver_sim::cluster::Promise;
 use raft_driver_sim::cluster::swarm::{Swarm, Totals};

@@ -127,10 +127,11 @@ fn every_future_is_pending_while_the_state_machine_is_busy() {
     let (_cluster, member, permit) = blocked();
     // No entry is waiting to be applied, so only the busy state delays this read.
     let read = Task::pending(member.reading(|state| state.count));
+    let peek = Task::pending(member.peeking(|state| state.count));
     let proposal = Task::pending(member.proposal(()));
     let changed = Task::pending(member.changed(member.applied()));
     drop(permit);
     assert_eq!(proposal.result(), Ok(2));
-    assert!(matches!(read.result(), Ok(1 | 2)));
+    assert!(matches!(read.result(), Ok(1 | 2)) && matches!(peek.result(), Ok(1 | 2)));
     changed.result().expect("an entry");
 }

@@ -213,3 +213,57 @@ fn a_peer_with_the_handshake_of_an_older_release_gets_no_trailer_and_is_followed
     assert_eq!(lag(&hosts, 1, 3), (Some(0), None));
     assert!(is_ready(&hosts, 3));
 }
+
+/// 0.1.3 drops a vote with a trailer, and hashes a NaN by its bits.
+#[test]
+fn a_peer_of_level_3_is_spared_the_messages_of_level_4() {
+    use crate::member::wire::comparison::Message::{Pin, PinPortable};
+    use crate::member::wire::frames::{Frame, Note};
+    use crate::member::wire::handshake::{Handshake, Level};
+    use crate::member::wire::header::Header;
+    use crate::member::wire::trailer::Trailer;
+
+    let mut hosts = Hosts::bootstrap(&[1, 2, 3]);
+    let pins = |hosts: &mut Hosts| {
+        hosts.host(1).outputs.clear();
+        hosts.ask(1, Admin::Compare);
+        hosts.pass(T);
+        [false, true].map(|portable| {
+            hosts.sent(1, |packet| {
+                let bytes = bytes::Bytes::from(packet.to_bytes());
+                let frame = (packet.channel() == crate::member::Channel::Ordered)
+                    .then(|| bytes.slice(1 + Header::LENGTH..));
+                match frame.and_then(|it| Frame::from_parts(&[it])) {
+                    Some(Frame::Note(Note::Comparison(Pin { .. }))) => !portable,
+                    Some(Frame::Note(Note::Comparison(PinPortable { .. }))) => portable,
+                    _ => false,
+                }
+            }) > 0
+        })
+    };
+    assert_eq!(pins(&mut hosts), [false, true]);
+    hosts.drops_handshakes = true;
+    let to_first = |it: &Output| match it {
+        Output::Send {
+            to: NodeId(1),
+            packet: Packet::Hello(bytes),
+        } => Handshake::decode(bytes),
+        _ => None,
+    };
+    let mut old = hosts
+        .host(3)
+        .outputs
+        .iter()
+        .rev()
+        .find_map(to_first)
+        .unwrap();
+    old.process.as_mut().unwrap().level = Level::PROCESS;
+    hosts.deliver(NodeId(3), NodeId(1), Packet::Hello(old.encode()));
+    assert_eq!(pins(&mut hosts), [true, false]);
+
+    hosts.ask(1, Admin::Transfer(Some(NodeId(3))));
+    hosts.until(|it| it.member(3).view().tenure.is_some());
+    let has_time =
+        |it: &Packet| matches!(Trailer::split_off(&mut it.clone()), Some(Trailer::Voter(_)));
+    assert!(hosts.sent(1, has_time) == 0 && hosts.sent(2, has_time) > 0);
+}

@@ -1,0 +1,207 @@
+//! The cluster's time survives leader changes and restarts, never runs ahead, and costs few entries.
+
+use std::time::Duration;
+
+use raft_core::NodeId;
+use raft_driver_sim::cluster::{Cluster, Crash, Setup};
+use raft_replica::member::Admin;
+use raft_replica::{At, StateMachine};
+use serde::{Deserialize, Serialize};
+
+use super::helpers::{T, TIMEOUT, VOTERS, others};
+
+const SECOND: Duration = Duration::from_secs(1);
+const MINUTE: Duration = Duration::from_secs(60);
+
+#[derive(Clone, Default, Serialize, Deserialize)]
+struct Timer(Option<Duration>);
+
+impl StateMachine for Timer {
+    /// Sets the timer to ring after this time.
+    type Command = Option<Duration>;
+    /// The cluster's time.
+    type Answer = Duration;
+
+    fn apply(&mut self, delay: Option<Duration>, at: &At) -> Duration {
+        let running = self.0.filter(|due| *due > at.time);
+        self.0 = delay.map(|it| at.time + it).or(running);
+        at.time
+    }
+
+    fn alarm(&self) -> Option<(Duration, Option<Duration>)> {
+        Some((self.0?, None))
+    }
+}
+
+struct Clocked {
+    cluster: Cluster<'static, Timer>,
+    /// The simulated time and the cluster's time of the latest command.
+    latest: (Duration, Duration),
+}
+
+impl Clocked {
+    fn new(setup: &Setup, alarm: Option<Duration>) -> Clocked {
+        let cluster = Cluster::new(setup, 1, |_| Timer::default(), None).unwrap();
+        let mut clocked = Clocked {
+            cluster,
+            latest: Default::default(),
+        };
+        clocked.run(10 * setup.options.election_timeout);
+        clocked.lost_after(alarm);
+        clocked
+    }
+
+    fn run(&mut self, time: Duration) {
+        self.cluster.run_for(time).unwrap();
+    }
+
+    fn leader(&mut self) -> NodeId {
+        self.cluster.elect(MINUTE).unwrap()
+    }
+
+    /// By how much the cluster's time has fallen behind since the previous command.
+    #[track_caller]
+    fn lost_after(&mut self, command: Option<Duration>) -> Duration {
+        let leader = self.leader();
+        let time = self
+            .cluster
+            .call(leader, &command, TIMEOUT)
+            .unwrap()
+            .unwrap();
+        let now = self.cluster.now().since(Default::default());
+        let before = std::mem::replace(&mut self.latest, (now, time));
+        // The previous result has taken a moment to arrive.
+        assert!(
+            time - before.1 <= now - before.0 + T / 10,
+            "the time has run ahead"
+        );
+        (now - before.0).saturating_sub(time - before.1)
+    }
+
+    /// The same, without the time that it takes from now until a leader has committed a command.
+    #[track_caller]
+    fn lost_beside_the_outage(&mut self) -> Duration {
+        let began = self.cluster.now();
+        self.lost_after(None)
+            .saturating_sub(self.cluster.now().since(began))
+    }
+
+    fn restart(&mut self, node: NodeId) {
+        self.cluster.crash(node, Crash::PowerCut);
+        self.cluster.start(node);
+    }
+
+    fn entries_in(&mut self, time: Duration) -> u64 {
+        let last = |it: &Clocked| {
+            it.cluster
+                .member(VOTERS[0])
+                .unwrap()
+                .member()
+                .state()
+                .last_log()
+                .index
+                .0
+        };
+        // The members first release their results.
+        self.run(10 * T);
+        let before = last(self);
+        self.run(time);
+        last(self) - before
+    }
+}
+
+#[test]
+fn a_transfer_loses_at_most_half_a_second_even_if_heartbeats_are_rare() {
+    for heartbeat in [T / 5, 3 * SECOND] {
+        let mut setup = Setup::default();
+        (
+            setup.options.heartbeat_interval,
+            setup.options.election_timeout,
+        ) = (heartbeat, 5 * heartbeat);
+        let mut clocked = Clocked::new(&setup, None);
+        for idle in [10_000, 11_300, 14_900].map(Duration::from_millis) {
+            clocked.run(idle);
+            let leader = clocked.leader();
+            clocked.cluster.admin(leader, Admin::Transfer(None));
+            clocked.run(SECOND);
+            assert_ne!(clocked.leader(), leader);
+            assert!(clocked.lost_after(None) <= SECOND / 2);
+        }
+    }
+}
+
+#[test]
+fn a_follower_that_was_cut_off_learns_the_time_from_its_voters() {
+    let mut clocked = Clocked::new(&Setup::default(), None);
+    clocked.run(10 * T);
+    let leader = clocked.leader();
+    let [stale, informed] = others(leader);
+    clocked.cluster.partition(&[stale]);
+    clocked.cluster.admin(informed, Admin::SetPaused(true));
+    clocked.run(MINUTE);
+    clocked.cluster.crash(leader, Crash::Kill);
+    clocked.cluster.partition(&[]);
+    assert!(clocked.lost_beside_the_outage() <= SECOND / 2);
+    assert_eq!(clocked.leader(), stale);
+}
+
+#[test]
+fn the_time_stops_without_a_leader() {
+    let mut clocked = Clocked::new(&Setup::default(), None);
+    let leader = clocked.leader();
+    clocked.cluster.crash(leader, Crash::Kill);
+    clocked.cluster.partition(&[others(leader)[0]]);
+    clocked.run(MINUTE);
+    clocked.cluster.partition(&[]);
+    assert!(clocked.lost_after(None) >= MINUTE);
+}
+
+/// The other two nodes forget a minute, and then commit a command. Continuing from the third one's time would end its timer early.
+#[test]
+fn a_time_from_before_the_last_command_is_ignored_although_it_is_later() {
+    let mut clocked = Clocked::new(&Setup::default(), None);
+    clocked.run(MINUTE);
+    let leader = clocked.leader();
+    let [informed, other] = others(leader);
+    clocked.cluster.partition(&[informed]);
+    [leader, other]
+        .into_iter()
+        .for_each(|node| clocked.restart(node));
+    assert!(clocked.lost_after(None) > MINUTE / 2);
+    clocked.run(T);
+    clocked.cluster.crash(leader, Crash::Kill);
+    clocked.restart(other);
+    clocked.cluster.partition(&[]);
+    clocked.lost_after(None);
+}
+
+#[test]
+fn a_restart_of_all_nodes_delays_an_alarm_by_little() {
+    for (alarm, idle) in [(10, 6), (200, 37), (3_600, 170), (2_600_000, 175)] {
+        let (alarm, idle) = (alarm * SECOND, idle * SECOND);
+        let mut clocked = Clocked::new(&Setup::default(), Some(alarm));
+        clocked.run(idle);
+        VOTERS.into_iter().for_each(|node| clocked.restart(node));
+        let (lost, limit) = (clocked.lost_beside_the_outage(), (alarm - idle) / 16);
+        assert!(
+            lost <= limit.clamp(SECOND / 2, 2 * MINUTE),
+            "{lost:?} of {alarm:?}"
+        );
+    }
+}
+
+#[test]
+fn an_idle_cluster_writes_only_for_an_alarm_and_rarely_unless_a_voter_is_older() {
+    let entries = |alarm| Clocked::new(&Setup::default(), alarm).entries_in(4 * MINUTE);
+    assert_eq!(entries(None), 0);
+    assert!((2..=4).contains(&entries(Some(60 * MINUTE))));
+
+    let mut cluster = Cluster::new(&Setup::default(), 1, |_| Timer::default(), None).unwrap();
+    cluster.set_drops_hellos(VOTERS[2], true);
+    let mut clocked = Clocked {
+        cluster,
+        latest: Default::default(),
+    };
+    clocked.lost_after(Some(60 * MINUTE));
+    assert!((38..=41).contains(&clocked.entries_in(10 * SECOND)));
+}
