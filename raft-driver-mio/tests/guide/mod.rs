@@ -1,17 +1,34 @@
-//! Runs the code of the embedding guide, which the other files here contain.
+//! Runs the code of the guides to the library, which the other files here contain.
 #![cfg(feature = "replication")]
 
 use crate::common::{directory, wait_until};
 
+mod recipes;
+mod upgrades;
+
 // These are never compiled as modules. Declaring them makes `cargo fmt` check the guide's code.
+#[cfg(any())]
+mod check_upgrade;
 #[cfg(any())]
 mod cluster;
 #[cfg(any())]
+mod feed;
+#[cfg(any())]
 mod grow;
+#[cfg(any())]
+mod idempotency;
 #[cfg(any())]
 mod logging;
 #[cfg(any())]
 mod outbox;
+#[cfg(any())]
+mod own_write;
+#[cfg(any())]
+mod timers;
+#[cfg(any())]
+mod version_1;
+#[cfg(any())]
+mod version_2;
 
 include!("cluster.rs");
 include!("grow.rs");
@@ -22,19 +39,24 @@ const GUIDE: &str = include_str!("../../../raft-core/docs/embedding.md");
 /// Set in the process that installs the global subscriber.
 const LOG: &str = "TEST_GUIDE_LOG";
 
+fn assert_shows(document: &str, files: &[&str]) {
+    for code in files {
+        assert!(
+            document.contains(&format!("```rust,ignore\n{code}```")),
+            "{code}"
+        );
+    }
+}
+
 #[test]
 fn the_guide_shows_the_tested_code() {
-    for code in [
+    let code = [
         include_str!("cluster.rs"),
         include_str!("grow.rs"),
         include_str!("logging.rs"),
         include_str!("outbox.rs"),
-    ] {
-        assert!(
-            GUIDE.contains(&format!("```rust,ignore\n{code}```")),
-            "{code}"
-        );
-    }
+    ];
+    assert_shows(GUIDE, &code);
 }
 
 #[test]

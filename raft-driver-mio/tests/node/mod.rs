@@ -4,7 +4,7 @@ mod cluster;
 mod duel;
 mod forgeries;
 #[cfg(feature = "replication")]
-mod futures;
+pub(crate) mod futures;
 mod handover;
 mod hostile;
 mod impostor;
