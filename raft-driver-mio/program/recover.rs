@@ -20,7 +20,7 @@ use crate::member;
 /// entry has the highest term, and then the highest index. The command removes all other members. Afterwards, start this node, and then
 /// start the others with --auto and empty data directories (or see raft add).
 ///
-/// The other nodes must list this one in --peer, and not in --learners, or they would bootstrap a second cluster without it. An extra node
+/// The other nodes must list this one in --peer, and not in --learners, or they may bootstrap a second cluster without it. An extra node
 /// of --auto-scale need not be listed if it runs before they start, and if all of them start. A read replica becomes a voter by this command.
 ///
 /// The other members exit for good when they reach this node at its address, even if they are healthy. To rehearse a recovery on a copy,
@@ -107,6 +107,11 @@ fn failure(error: StartError) -> Failure {
         StartError::Store(StoreError::Locked(_)) => {
             Failure::new("the node is running: stop it first".to_owned(), NO)
         }
+        // The remedies of a start would lead to an empty cluster.
+        StartError::Store(StoreError::NoLog(_)) => Failure::new(
+            "this node has no log to recover: delete nothing, and run this command on a node that has data".to_owned(),
+            member::status_of(&error),
+        ),
         error => Failure::new(member::explain(&error), member::status_of(&error)),
     }
 }

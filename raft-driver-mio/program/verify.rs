@@ -148,6 +148,8 @@ fn describe(path: &Path, verified: &Verified) -> String {
         "intact, except for a torn write that a start repairs"
     } else if has(|it| matches!(it, Finding::NoDiskRecord(_))) {
         "intact, except for a missing file"
+    } else if last.index.0 == 0 {
+        "empty: this node has no entries"
     } else {
         "intact"
     };

@@ -103,7 +103,8 @@ fn remedy(reason: &str) -> &'static str {
              may hold writes, so correct the other nodes instead"
         }
         "cloned_id" | "stale_elsewhere" => {
-            "correct the address of this peer; if it is already correct, two nodes use its id: start one of them with a new id and state"
+            "if the sender is a copy or a rehearsal, stop it; if this peer has moved, correct its address; otherwise two nodes use its \
+             id: start one of them with a new id and state"
         }
         "unconfigured_address" => {
             "another host uses the id of this peer: stop that host. If the peer has moved, it is reached when its name resolves there"

@@ -53,7 +53,7 @@ pub enum Finding {
     /// The given state machine cannot load the state, for this reason. So only the checksums of the state were verified, and a start needs
     /// the application that wrote it.
     OtherStateMachine(String),
-    /// This file, by which the other members recognize an old copy, is missing. A recovery removes it, and 0.1.1 does not write it.
+    /// This file, by which the other members recognize an old copy, is missing. A recovery removes a damaged one, and 0.1.1 does not write it.
     NoDiskRecord(PathBuf),
 }
 
@@ -74,7 +74,7 @@ impl fmt::Display for Finding {
             ),
             Finding::NoDiskRecord(path) => write!(
                 f,
-                "{}: no such file; that is normal after a recovery or if 0.1.1 ran last, but otherwise the other members will take this \
+                "{}: no such file; that is normal if 0.1.1 ran last, or a recovery found it damaged, but otherwise the other members will take this \
                  directory for an old copy",
                 path.display()
             ),
