@@ -51,7 +51,7 @@ impl SessionState<Opaque> {
 impl<A: Serialize + DeserializeOwned> SessionState<A> {
     pub(super) fn decode(bytes: &[u8]) -> io::Result<Self> {
         value::read(bytes).or_else(|_| {
-            let opaque: SessionState<Opaque> = value::read(bytes)?;
+            let opaque: SessionState<Opaque> = value::read_untyped(bytes)?;
             Ok(opaque.decode_results(value::is_tree(bytes)))
         })
     }
@@ -61,7 +61,7 @@ impl<A: Serialize + DeserializeOwned> SessionState<A> {
         if self.foreign.is_empty() {
             return Ok(bytes);
         }
-        let mut opaque: SessionState<Opaque> = value::read(&*bytes)?;
+        let mut opaque: SessionState<Opaque> = value::read_untyped(&*bytes)?;
         opaque.add_foreign_results(self);
         write_verified(&opaque)
     }
@@ -70,7 +70,7 @@ impl<A: Serialize + DeserializeOwned> SessionState<A> {
 impl<A: Serialize + DeserializeOwned> Progress<A> {
     pub(super) fn decode(bytes: &[u8]) -> io::Result<Self> {
         value::read(bytes).or_else(|_| {
-            let opaque: Progress<Opaque> = value::read(bytes)?;
+            let opaque: Progress<Opaque> = value::read_untyped(bytes)?;
             let mut progress = opaque.without_sessions();
             for (id, session) in opaque.sessions {
                 let session = session.decode_results(value::is_tree(bytes));
@@ -85,7 +85,7 @@ impl<A: Serialize + DeserializeOwned> Progress<A> {
         if self.sessions.values().all(|it| it.foreign.is_empty()) {
             return Ok(bytes);
         }
-        let mut opaque: Progress<Opaque> = value::read(&*bytes)?;
+        let mut opaque: Progress<Opaque> = value::read_untyped(&*bytes)?;
         for (session, own) in opaque.sessions.values_mut().zip(self.sessions.values()) {
             session.add_foreign_results(own);
         }
