@@ -91,7 +91,7 @@ impl ClusterClock {
 
     /// A reading has arrived, in a heartbeat or else in a vote.
     pub(crate) fn receive(&mut self, cx: &mut Context, reading: Reading, is_heartbeat: bool) {
-        if reading.term > cx.state().current_term() || Some(reading) <= self.reading(cx) {
+        if reading.term > cx.state().current_term() || Some(reading) < self.reading(cx) {
             return;
         }
         (self.latest, self.heard_at) = (Some(reading), is_heartbeat.then_some(cx.now));

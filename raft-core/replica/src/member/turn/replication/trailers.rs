@@ -20,7 +20,7 @@ impl Replication {
         match (&mut trailer, message) {
             (Some(Trailer::Leader { reading, .. }), _) => {
                 clock.serve(cx, &self.applier);
-                *reading = clock.reading(cx).filter(|it| it.term == message.term());
+                *reading = clock.reading(cx);
             }
             (_, Message::RequestVoteResponse(_)) => {
                 (trailer, level) = (clock.reading(cx).map(Trailer::Voter), Level::CLOCK);
