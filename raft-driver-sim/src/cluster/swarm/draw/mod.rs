@@ -133,7 +133,35 @@ impl<'r, 'a> Draw<'r, 'a> {
         Ok(())
     }
 
+    /// Among other faults, an extra node rarely gets the time to join and to leave before it returns.
+    fn move_extra_node(&mut self) -> Result<(), Failure> {
+        let (node, pause) = (
+            NodeId(self.run.plan.initial_members as u64),
+            Step::Wait(self.run.plan.timeout() * 40),
+        );
+        let down = Step::ScaleDown(node, self.dice.pick(&CRASHES));
+        let steps = [
+            Step::EndFaults,
+            Step::ScaleUp(node),
+            pause,
+            down,
+            pause,
+            Step::ScaleUpElsewhere(node),
+        ];
+        steps
+            .into_iter()
+            .try_for_each(|step| self.run.perform(step))
+    }
+
     fn fault_phase(&mut self) -> Result<(), Failure> {
+        let plan = &self.run.plan;
+        if self.run.phase == Phase::Recovered
+            && plan.scales
+            && plan.real_transport
+            && !plan.has_names
+        {
+            self.move_extra_node()?;
+        }
         if self.run.phase == Phase::Recovered && self.run.plan.heals() && self.dice.one_in(4) {
             self.shorten_lists()?;
         }
@@ -411,11 +439,6 @@ impl<'r, 'a> Draw<'r, 'a> {
         };
         run.perform(step)?;
         let timeout = run.plan.timeout();
-        if timeouts > 0 && run.plan.real_transport && !run.plan.has_names {
-            // Independent steps rarely leave enough time for the removal.
-            run.perform(Step::Wait(timeout * 3 * timeouts))?;
-            return run.perform(Step::ScaleUpElsewhere(node));
-        }
         run.perform(Step::Wait(timeout * timeouts + dice.up_to(2 * timeout)))
     }
 
