@@ -9,6 +9,7 @@ use raft_replica::{Outcome, SessionId, Shape};
 use serde::Serialize;
 
 use super::failure::Promise;
+use super::versions::as_old_binary;
 
 #[derive(Default)]
 pub(crate) struct AppliedCommands {
@@ -69,6 +70,7 @@ impl AppliedCommands {
 
 /// Encodes a result so that it can be compared, because its type need not implement `PartialEq`. The order of a map does not count.
 pub(crate) fn encode_result(result: &impl Serialize) -> Result<Vec<u8>, (Promise, String)> {
-    let shape = Shape::of(result).map_err(|error| (Promise::Answers, error.to_string()))?;
+    let shape = as_old_binary(|| Shape::of(result))
+        .map_err(|error| (Promise::Answers, error.to_string()))?;
     Ok(shape.to_string().into_bytes())
 }

@@ -33,6 +33,14 @@ pub(super) fn is_old_binary() -> bool {
     CURRENT.get() == Binary::Old
 }
 
+/// Runs a check whose result must not depend on the binary that has had its turn.
+pub(super) fn as_old_binary<T>(check: impl FnOnce() -> T) -> T {
+    let current = CURRENT.replace(Binary::Old);
+    let result = check();
+    CURRENT.set(current);
+    result
+}
+
 #[derive(Default)]
 pub(super) struct Versions {
     /// The binary with which each node id starts.
