@@ -68,16 +68,19 @@ fn assert_log(log: &Value) {
     assert_fields(
         &log,
         &[
-            ("number", "last commit applied snapshot bytes refused"),
+            (
+                "number",
+                "last commit applied snapshot bytes refused active_version supported_version",
+            ),
             ("bool", "has_room removed stopping term_committed"),
             ("object", "sync_seconds"),
             (
                 "array",
-                "members lost refused_joins missing differing unreachable excluded",
+                "members lost refused_joins missing differing unreachable excluded version_held_by",
             ),
             (
                 "null",
-                "waits_for cannot_commit cannot_export other_cluster comparison",
+                "waits_for cannot_commit cannot_export max_version other_cluster comparison",
             ),
         ],
     );

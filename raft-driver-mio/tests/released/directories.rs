@@ -60,10 +60,19 @@ fn assert_same_backup(hosts: &Hosts, id: u64, released: &Path) {
     let file = hosts.dir.path().join("backup");
     run(hosts, id, "backup", &file);
     let [new, old] = [&file, released].map(|path| fs::read_to_string(path).expect("a backup"));
-    // The last line of a backup of 0.1.1 or later ends with the fencing term, which grows with each election.
-    let term = ",\"term\":";
-    let (new, _) = new.rsplit_once(term).expect("a term in the last line");
-    let (old, _) = (old.rsplit_once(term).or(old.rsplit_once('}'))).expect("a last line");
+    // The last line has the checksum and the term.
+    let entries = |text: &str| -> Vec<serde_json::Value> {
+        let lines = text.lines().rev().skip(1);
+        lines
+            .map(|it| serde_json::from_str(it).expect("JSON"))
+            .collect()
+    };
+    let [mut new, mut old] = [&new, &old].map(|it| entries(it));
+    // A date follows from the remaining lifetime, which has not run down while the cluster was stored.
+    for (new, old) in new.iter_mut().zip(&mut old) {
+        let [new, old] = [new, old].map(|it| it["expires"].take().as_u64());
+        assert!(new.is_some() == old.is_some() && new >= old, "{new:?}");
+    }
     assert!(new == old, "the backup of member {id} differs");
 }
 

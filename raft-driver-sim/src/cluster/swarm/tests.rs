@@ -67,7 +67,8 @@ fn stall(is_full: bool, ends_with_space: bool) -> (u64, Result<(), Failure>) {
         run.set_load(step::Load::Light(1));
         run.pass(run.plan.timeout() * 10)?;
         for node in nodes.iter().filter(|_| is_full) {
-            run.cluster.disk(*node).fill(0);
+            let disk = run.cluster.disk(*node);
+            disk.set_capacity(disk.used());
         }
         run.wait(crate::cluster::Promise::Answers, 10, &mut |run| {
             let has_space = run.cluster.disk(nodes[0]).is_unlimited();

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::io::{self, Read};
 use std::time::Duration;
 
-use raft_core::{Membership, NodeId};
+use raft_core::NodeId;
 
 use crate::files::tests::{Text, at};
 use crate::member::jobs::{ApplyTask, Committed, Job, Task};
