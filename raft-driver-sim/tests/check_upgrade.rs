@@ -421,3 +421,99 @@ fn a_database_changes_its_schema_and_its_exports_only_with_the_version() {
         &["the old binary cannot import", "format of exports"],
     );
 }
+
+#[derive(Clone, Serialize, Deserialize)]
+struct Level {
+    left: u64,
+}
+
+/// Version 2 doubles each amount.
+#[derive(Clone, Default, Serialize, Deserialize)]
+struct Sum<const VERSION: u32, const MISTAKE: u8>(u64, u64);
+
+const DROPS_THE_OLD_BRANCH: u8 = 8;
+const DELAYS_AN_OLD_COMMAND: u8 = 9;
+const CHANGES_LATE: u8 = 10;
+
+impl<const VERSION: u32, const MISTAKE: u8> StateMachine for Sum<VERSION, MISTAKE> {
+    type Command = u64;
+    type Answer = Result<u64, String>;
+    const VERSION: u32 = VERSION;
+
+    fn needs(_: &u64) -> u32 {
+        if MISTAKE == DELAYS_AN_OLD_COMMAND {
+            VERSION
+        } else {
+            1
+        }
+    }
+
+    fn apply(&mut self, amount: u64, at: &At) -> Self::Answer {
+        let is_new = at.version >= 2
+            || MISTAKE == DROPS_THE_OLD_BRANCH
+            || MISTAKE == CHANGES_LATE && self.1 >= 1_000;
+        (self.0, self.1) = (self.0 + (amount << u8::from(is_new)), self.1 + 1);
+        Ok(self.0)
+    }
+}
+
+/// The same with a struct inside its result.
+#[derive(Clone, Default, Serialize, Deserialize)]
+struct Wrapped<const MISTAKE: u8>(Sum<1, NONE>);
+
+impl<const MISTAKE: u8> StateMachine for Wrapped<MISTAKE> {
+    type Command = u64;
+    type Answer = Result<Level, String>;
+
+    fn apply(&mut self, amount: u64, at: &At) -> Self::Answer {
+        let left = self.0.apply(amount, at)? + u64::from(MISTAKE == OTHER_RESULT);
+        Ok(Level { left })
+    }
+}
+
+fn upgrade_sum<const FROM: u32, New>(seed: u64) -> Result<(), CheckFailure>
+where
+    New: StateMachine<Command = u64>
+        + Clone
+        + Default
+        + Serialize
+        + serde::de::DeserializeOwned
+        + Send
+        + 'static,
+{
+    let (old, amount) = (Sum::<FROM, NONE>::default(), |it: &mut Random| it.below(9));
+    check_upgrade(old, amount, New::default(), amount, seed..seed + 1)
+}
+
+#[test]
+fn version_3_keeps_the_branch_of_version_1() {
+    upgrade_sum::<2, Sum<3, NONE>>(0).unwrap();
+    let result = upgrade_sum::<2, Sum<3, DROPS_THE_OLD_BRANCH>>(0);
+    assert_names(
+        result,
+        &["another effect", "branches of all earlier versions"],
+    );
+}
+
+#[test]
+fn an_old_command_must_not_need_the_new_version() {
+    let result = upgrade_sum::<1, Sum<2, DELAYS_AN_OLD_COMMAND>>(0);
+    assert_names(result, &["refused during the rollout", "`needs`"]);
+}
+
+#[test]
+fn a_long_run_finds_a_change_after_a_thousand_commands() {
+    assert_names(
+        upgrade_sum::<1, Sum<2, CHANGES_LATE>>(19),
+        &["another effect"],
+    );
+}
+
+#[test]
+fn a_result_is_compared_inside_a_new_struct() {
+    upgrade_sum::<1, Wrapped<NONE>>(0).unwrap();
+    assert_names(
+        upgrade_sum::<1, Wrapped<OTHER_RESULT>>(0),
+        &["has the result"],
+    );
+}

@@ -9,7 +9,7 @@ mod v2 {
         pub(crate) pages: BTreeMap<String, u64>,
         // Snapshots of version 1 do not have this field.
         #[serde(default)]
-        latest: Option<String>,
+        is_migrated: bool,
     }
 
     #[derive(Clone, Serialize, Deserialize)]
@@ -31,18 +31,25 @@ mod v2 {
         }
 
         fn apply(&mut self, command: Command, at: &At) -> u64 {
+            // Until version 2 is active, do exactly what version 1 does.
+            let name = |page: String| match at.version {
+                1 => page,
+                _ => page.to_lowercase(),
+            };
+            // The first command after the activation migrates the existing data.
+            if at.version >= 2 && !self.is_migrated {
+                for (page, count) in std::mem::take(&mut self.pages) {
+                    *self.pages.entry(name(page)).or_default() += count;
+                }
+                self.is_migrated = true;
+            }
             match command {
-                Command::Visit { mut page } => {
-                    // Until version 2 is active, do exactly what version 1 does.
-                    if at.version >= 2 {
-                        page.make_ascii_lowercase();
-                        self.latest = Some(page.clone());
-                    }
-                    let count = self.pages.entry(page).or_default();
+                Command::Visit { page } => {
+                    let count = self.pages.entry(name(page)).or_default();
                     *count += 1;
                     *count
                 }
-                Command::Reset { page } => self.pages.remove(&page).unwrap_or(0),
+                Command::Reset { page } => self.pages.remove(&name(page)).unwrap_or(0),
             }
         }
     }

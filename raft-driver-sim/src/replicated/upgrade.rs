@@ -28,6 +28,7 @@ use binary::{Binary, Typed};
 /// - a new field of the state without a default;
 /// - a field or variant of a command that was renamed or removed;
 /// - an `apply` whose effect or result has changed without branching on [`At::version`](raft_replica::At::version);
+/// - a branch for an earlier version that was removed, and an old command that now `needs` the new version;
 /// - a new state that the old binary cannot load, or loses data from, before the activation.
 ///
 /// ```
@@ -56,9 +57,10 @@ use binary::{Binary, Typed};
 /// assert!(failure.to_string().contains("`sum`") && failure.to_string().contains("At::version"), "{failure}");
 /// ```
 ///
-/// It sees only what the generators produce, so let them produce every variant, and values other than the default in every field. The type
-/// of the results may change. Results that neither binary can decode from the other are not compared. Run [`check`](crate::check) on the
-/// new version too, because this injects no faults.
+/// It sees only what the generators produce, so let them produce every variant, and values other than the default in every field. Before
+/// the activation, a run has 100 commands in about five hours, and every twentieth has 1,250, so test larger limits with smaller values.
+/// The type of the results may change. Results that neither binary can decode from the other are not compared. Run
+/// [`check`](crate::check) on the new version too, because this injects no faults.
 ///
 /// # Errors
 ///

@@ -17,6 +17,8 @@ pub(super) trait Binary<P> {
     fn start(&self, place: &mut P, nonce: u64) -> Result<Box<dyn Process + '_>, String>;
     /// A state without a replica, into which snapshots are loaded to look at them.
     fn open(&self, place: &mut P) -> Result<Box<dyn Scratch + '_>, String>;
+    /// The version that a command of the other binary needs, if this one can decode it.
+    fn needs(&self, command: &[u8]) -> Option<u32>;
     /// A result, as this binary decodes it.
     fn decode_result(&self, bytes: &[u8]) -> Option<Shape>;
 }
@@ -58,6 +60,7 @@ pub(super) trait Process: State {
 
 pub(super) struct Command {
     pub(super) shape: Shape,
+    pub(super) bytes: Vec<u8>,
     pub(super) needs: u32,
 }
 
@@ -122,6 +125,10 @@ impl<P, S: Storage> Binary<P> for Typed<'_, P, S> {
             attempt(|| Ok((self.open)(place)))?,
             self.shape,
         )))
+    }
+
+    fn needs(&self, command: &[u8]) -> Option<u32> {
+        Some(S::needs(&rmp_serde::from_slice(command).ok()?))
     }
 
     fn decode_result(&self, bytes: &[u8]) -> Option<Shape> {
@@ -250,11 +257,16 @@ impl<P, S: Storage> Process for Running<'_, P, S> {
             Shape::of(&command).map_err(|it| it.to_string())?,
             S::needs(&command),
         );
+        let bytes = rmp_serde::to_vec_named(&command).unwrap_or_default();
         if needs <= active {
             self.session.know(active);
             self.session.submit(command);
         }
-        Ok(Some(Command { shape, needs }))
+        Ok(Some(Command {
+            shape,
+            bytes,
+            needs,
+        }))
     }
 
     fn request(&mut self) -> Option<Vec<u8>> {

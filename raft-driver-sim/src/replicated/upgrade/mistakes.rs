@@ -31,6 +31,7 @@ pub(super) struct Situation {
     pub(super) versions: [u32; 2],
     pub(super) is_database: bool,
     pub(super) is_activated: bool,
+    pub(super) active: u32,
     /// The latest one.
     pub(super) command: Option<Sent>,
 }
@@ -44,6 +45,10 @@ impl Situation {
     /// The remedy for any change in behaviour.
     fn once_active(&self) -> String {
         match self.versions {
+            [old, _] if self.active < old => format!(
+                "only if At::version is above {}: keep the branches of all earlier versions, because a restart replays their entries",
+                self.active
+            ),
             [old, new] if new > old => format!("only if At::version is at least {new}"),
             [old, _] => format!(
                 "only if At::version is at least {0}, and raise VERSION to {0}",
@@ -72,6 +77,14 @@ impl Situation {
             "{} needs version {needs}, but the VERSION of {sender} is {}, so it would wait for ever: raise VERSION to {needs}",
             self.command(),
             self.versions[sender as usize]
+        )
+    }
+
+    pub(super) fn old_command_waits(&self, needs: u32) -> String {
+        format!(
+            "the old binary accepts {}, but in the new one it needs version {needs}, so it would be refused during the rollout: return \
+             {needs} from `needs` only for what is new, and omit the default of a new field with #[serde(skip_serializing_if)]",
+            self.command()
         )
     }
 
@@ -106,8 +119,8 @@ impl Situation {
             ),
             (Some(Side::New), Side::Old) => format!(
                 "the old binary cannot read {command} of the new one ({reason}), which is sent before the activation: if it is new, \
-                 {raise}return {needed} for it from `needs`; if it was only renamed, keep the stored name with #[serde(rename = \"old \
-                 name\")]"
+                 {raise}return {needed} for it from `needs`; if it is the default of a new field, omit that with \
+                 #[serde(skip_serializing_if)]; if it was only renamed, keep the stored name with #[serde(rename = \"old name\")]"
             ),
             _ => format!("{side} cannot read {command} ({reason}): {RUN_CHECK}"),
         }
@@ -120,7 +133,8 @@ impl Situation {
             (true, _) => ("import an export", format!("{KEEP_SCHEMA}, {}", self.once_active())),
             (false, Side::New) => (
                 "load a snapshot",
-                "give each new field of the state #[serde(default)], and keep the names and types of the others".to_owned(),
+                "give each new field of the state #[serde(default)], and keep the names and types of the others; to rename one, use \
+                 #[serde(rename = \"old name\")]".to_owned(),
             ),
             (false, Side::Old) => (
                 "load a snapshot",
@@ -149,7 +163,7 @@ impl Situation {
         let Some(difference) = difference else {
             return format!(
                 "after {command}, the new binary's database differs from the one that it imports from the old binary: change the \
-                 effect of a command, or fill a new table or column, {once_active}"
+                 effect of a command, or fill a new table or column, {once_active}, and change nothing in `open` or `import`"
             );
         };
         let (place, [computed, loaded]) = (difference.place(), &difference.values);
@@ -168,7 +182,8 @@ impl Situation {
     pub(super) fn result_differs(&self, [old, new]: [String; 2]) -> String {
         let (command, once_active) = (self.command(), self.once_active());
         format!(
-            "{command} has the result {old} in the old binary, and {new} in the new one: change the result {once_active}"
+            "{command} has the result {old} in the old binary, and {new} in the new one: change the result {once_active}. If only its type \
+             has changed, keep the encoded form, as with #[serde(rename)]"
         )
     }
 
@@ -208,7 +223,7 @@ impl Situation {
             }
         };
         format!(
-            "after {}, {side} has {detail} {origin} than without a restart: {remedy}; otherwise {RUN_CHECK}",
+            "{side} has {detail} {origin} than without a restart, as seen after {}: {remedy}",
             self.command()
         )
     }

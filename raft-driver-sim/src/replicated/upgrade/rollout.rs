@@ -24,6 +24,11 @@ const STAGES: [[Side; 3]; 5] = [
     [New, New, New],
 ];
 const COMMANDS_PER_STAGE: u32 = 20;
+/// The last of every twenty seeds has longer stages, which reach limits such as the length of a queue.
+const SEEDS_PER_LONG_RUN: u64 = 20;
+const COMMANDS_PER_LONG_STAGE: u32 = 250;
+/// A run begins with version 1, and with this many versions below that of the old binary.
+const EARLIER_VERSIONS: u32 = 3;
 /// The time between two commands is one of these, so that it also passes the time limits of the application.
 const PAUSE_MILLIS: [u64; 12] = [
     0, 1, 1, 10, 10, 100, 100, 1_000, 1_000, 10_000, 60_000, 2_000_000,
@@ -59,6 +64,7 @@ struct Rollout<'a, P> {
     nodes: Vec<Node<'a, P>>,
     /// Each entry, with its command.
     log: Vec<(Vec<u8>, Option<Sent>)>,
+    commands_per_stage: u32,
     time: Duration,
     random: Random,
     at: Situation,
@@ -93,9 +99,31 @@ fn content_of_variant(bytes: &[u8]) -> Option<&[u8]> {
     }
 }
 
+/// A result as it is, without a wrapper around it, and without one inside its variant.
+fn forms_of(bytes: &[u8]) -> impl Iterator<Item = Vec<u8>> {
+    let content = content_of_variant(bytes);
+    let variant = &bytes[..bytes.len() - content.map_or(0, <[u8]>::len)];
+    let unwrapped = content
+        .and_then(content_of_variant)
+        .map(|it| [variant, it].concat());
+    [Some(bytes), content]
+        .into_iter()
+        .flatten()
+        .map(<[u8]>::to_vec)
+        .chain(unwrapped)
+}
+
 pub(super) fn run<P: Default>(binaries: [&dyn Binary<P>; 2], seed: u64) -> Result<(), String> {
     let mut rollout = Rollout::bootstrap(binaries, seed)?;
     rollout.compare_references()?;
+    // Every cluster begins at version 1, and its log may still hold those entries.
+    let [old, new] = rollout.at.versions;
+    let recent = old.saturating_sub(EARLIER_VERSIONS).max(2)..old;
+    for version in (1..old).take(1).chain(recent) {
+        rollout.at.active = version;
+        rollout.serve()?;
+    }
+    rollout.at.active = old;
     for stage in STAGES {
         for (node, side) in stage.into_iter().enumerate() {
             if rollout.nodes[node].side != side {
@@ -107,7 +135,7 @@ pub(super) fn run<P: Default>(binaries: [&dyn Binary<P>; 2], seed: u64) -> Resul
     // One node meets the activation with a state that comes straight from the old binary.
     let snapshot = rollout.references[Old as usize].content.snapshot();
     rollout.install(2, (snapshot.map_err(fails(Old))?, Old))?;
-    rollout.at.is_activated = true;
+    (rollout.at.is_activated, rollout.at.active) = (true, new);
     rollout.serve()?;
     rollout.serve()
 }
@@ -124,6 +152,7 @@ impl<'a, P: Default> Rollout<'a, P> {
             versions: binaries.map(|it| it.version()),
             is_database: old.content.is_database(),
             is_activated: false,
+            active: 1,
             command: None,
         };
         if at.versions[1] < at.versions[0] {
@@ -155,14 +184,14 @@ impl<'a, P: Default> Rollout<'a, P> {
             references: [old, new],
             scratches: [open(Old)?, open(New)?],
             log: Vec::new(),
+            commands_per_stage: match seed % SEEDS_PER_LONG_RUN == SEEDS_PER_LONG_RUN - 1 {
+                true => COMMANDS_PER_LONG_STAGE,
+                false => COMMANDS_PER_STAGE,
+            },
             time: Duration::ZERO,
             random: Random::new(seed, Stream::Script),
             at,
         })
-    }
-
-    fn active(&self) -> u32 {
-        self.at.versions[usize::from(self.at.is_activated)]
     }
 
     fn any_node(&mut self) -> usize {
@@ -171,7 +200,7 @@ impl<'a, P: Default> Rollout<'a, P> {
 
     /// The commands of one stage, with snapshots and restarts among them.
     fn serve(&mut self) -> Result<(), String> {
-        for _ in 0..COMMANDS_PER_STAGE {
+        for _ in 0..self.commands_per_stage {
             let (sender, node, source) = (self.any_node(), self.any_node(), self.any_node());
             self.send(self.nodes[sender].side)?;
             match self.random.below(8) {
@@ -189,7 +218,7 @@ impl<'a, P: Default> Rollout<'a, P> {
     }
 
     fn send(&mut self, sender: Side) -> Result<(), String> {
-        let (active, pause) = (self.active(), self.random.below(PAUSE_MILLIS.len() as u64));
+        let (active, pause) = (self.at.active, self.random.below(PAUSE_MILLIS.len() as u64));
         self.time += Duration::from_millis(PAUSE_MILLIS[pause as usize]);
         let client = &mut self.references[sender as usize].content;
         // An alarm that lies centuries ahead stands for "never".
@@ -208,6 +237,10 @@ impl<'a, P: Default> Rollout<'a, P> {
         if command.needs > active {
             self.at.command = before;
             return Ok(());
+        }
+        let needs = self.binaries[New as usize].needs(&command.bytes);
+        if let Some(needs) = needs.filter(|it| sender == Old && *it > self.at.versions[0]) {
+            return Err(self.at.old_command_waits(needs));
         }
         while let Some(request) = self.references[sender as usize].content.request() {
             let stamp = Stamp {
@@ -260,17 +293,14 @@ impl<'a, P: Default> Rollout<'a, P> {
         Ok(())
     }
 
-    /// The type of the results may change. So they are compared as either binary decodes the other's, also from inside a new `Ok`.
+    /// The type of the results may change. So they are compared as either binary decodes the other's, also from inside a new wrapper.
     fn results_differ(&self, old: &CommandResult, new: &CommandResult) -> bool {
         let views =
             [(Old, old, new), (New, new, old)]
                 .into_iter()
                 .flat_map(|(side, own, other)| {
-                    let forms = [Some(&*other.bytes), content_of_variant(&other.bytes)]
-                        .into_iter()
-                        .flatten();
-                    forms.filter_map(move |it| {
-                        Some(self.binaries[side as usize].decode_result(it)? == own.shape)
+                    forms_of(&other.bytes).filter_map(move |it| {
+                        Some(self.binaries[side as usize].decode_result(&it)? == own.shape)
                     })
                 });
         old.shape != new.shape && views.max() == Some(false)
