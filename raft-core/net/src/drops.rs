@@ -102,7 +102,15 @@ fn remedy(reason: &str) -> &'static str {
              with the wrong list is still in term 0, move its state directory away and start it with Start::Found again; in a later term it \
              may hold writes, so correct the other nodes instead"
         }
-        "cloned_id" | "stale_elsewhere" => {
+        "stale" => {
+            "this peer does not hear this node: check its address, and allow UDP to it. If only TCP passes, set Settings::tcp on all nodes"
+        }
+        "stale_elsewhere" => {
+            "the sender does not hear this node. If it is a copy or a rehearsal, stop it; if this peer has moved, correct its address; if UDP \
+             does not reach it, as after the restart of a container with a published port, set Settings::tcp on all nodes; otherwise two \
+             nodes use its id: start one of them with a new id and state"
+        }
+        "cloned_id" => {
             "if the sender is a copy or a rehearsal, stop it; if this peer has moved, correct its address; otherwise two nodes use its \
              id: start one of them with a new id and state"
         }

@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use raft_core::NodeId;
 use raft_replica::member::{Input, LinkEvent, Packet};
+use serde::{Deserialize, Serialize};
 
 use crate::drops::Drops;
 
@@ -36,9 +37,25 @@ pub struct Lookup {
     pub(crate) began: Duration,
     /// The host name.
     pub host: String,
-    /// The peer's UDP port.
+    /// The peer's port.
     pub port: u16,
 }
+
+/// The protocol by which a node sends to a peer.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+#[non_exhaustive]
+pub enum Carrier {
+    /// UDP, which applies whenever TCP does not.
+    #[default]
+    Udp,
+    /// The peer has greeted this node on a TCP connection.
+    Tcp,
+}
+
+/// Identifies a TCP connection. An endpoint never uses a value twice.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
+pub struct Connection(pub(crate) u64);
 
 /// One datagram, or several consecutive datagrams for the same destination, as used by segmentation offload (GSO).
 #[derive(Clone, Copy, Debug)]
@@ -68,6 +85,19 @@ pub trait Sink {
     fn max_joined(&self) -> usize {
         1
     }
+
+    /// Starts to open a TCP connection, without waiting. If that fails, call [`closed`](crate::Endpoint::closed) after the flush. This and
+    /// the next two methods are called only with [`Settings::tcp`](crate::Settings::tcp).
+    fn connect(&mut self, _connection: Connection, _to: SocketAddr) {}
+
+    /// Writes to a connection without waiting or delaying (`TCP_NODELAY`), and returns the number of bytes written. That is 0 while the
+    /// connection is being opened. If bytes remain, flush again once it is writable.
+    fn write(&mut self, _connection: Connection, _bytes: &[u8]) -> usize {
+        0
+    }
+
+    /// Closes a connection, unless it is closed already.
+    fn close(&mut self, _connection: Connection) {}
 }
 
 impl Sink for Vec<(SocketAddr, Vec<u8>)> {

@@ -38,6 +38,9 @@ pub struct Settings {
     /// How many unread bytes of streams are buffered for each peer, which also limits the bytes per round trip. The default is half of the
     /// member's [backlog limit](raft_replica::member::Limits::backlog), from 2 to 8 MiB.
     pub receive_window: u32,
+    /// Whether to send by TCP to peers that accept it. The driver must then [serve connections](crate#for-authors-of-drivers). Default:
+    /// false.
+    pub tcp: bool,
 }
 
 impl Settings {
@@ -58,6 +61,7 @@ impl Settings {
             epoch,
             may_fragment: true,
             receive_window: MAX_RECEIVE_WINDOW,
+            tcp: false,
         }
     }
 

@@ -13,35 +13,49 @@ use raft_replica::member::LinkEvent;
 
 use super::Datagrams;
 use crate::address::reachable_as;
-use crate::io::Event;
+use crate::io::{Carrier, Event};
 use crate::transport::Piece;
 
 impl Datagrams {
-    pub(super) fn respond_to_stale(&mut self, now: Duration, from: NodeId, source: SocketAddr) {
+    pub(super) fn respond_to_stale(
+        &mut self,
+        now: Duration,
+        from: NodeId,
+        source: SocketAddr,
+        carrier: Carrier,
+    ) {
         let silence_timeout = self.silence_timeout();
         let Some(peer) = self.peers.get_mut(from) else {
             return;
         };
         peer.record_stale(now);
         self.lookups.extend(peer.hint(source, silence_timeout, now));
-        let series = peer
-            .is_elsewhere(source)
-            .then(|| peer.record_stale_from_elsewhere(silence_timeout, now));
-        match series {
-            None => self.drops.count("stale"),
-            // A few are normal after each start of a peer that has moved or is behind NAT.
-            Some(time) if time < 2 * silence_timeout => self.drops.count("stale_elsewhere"),
-            Some(_) => self
-                .drops
-                .warn(now, "stale_elsewhere", Some(from), Some(source), None),
+        let is_heard = peer.is_heard_within(silence_timeout, now);
+        let is_elsewhere = match carrier {
+            Carrier::Udp => peer.is_elsewhere(source),
+            // The source of a connection says nothing. But a peer whose frames are fresh does not keep sending stale ones.
+            Carrier::Tcp => is_heard,
+        };
+        let series = peer.continue_stale_series(is_elsewhere, silence_timeout, now);
+        let reason = if is_elsewhere {
+            "stale_elsewhere"
+        } else {
+            "stale"
+        };
+        // A few are normal after each start of a peer.
+        match series < 2 * silence_timeout {
+            true => self.drops.count(reason),
+            false => self.drops.warn(now, reason, Some(from), Some(source), None),
         }
         if !peer.may_get_response(now) {
             return;
         }
         // A peer behind NAT receives the response at its configured address, and is heard again before it gets a trial.
+        // Over TCP, a frame from elsewhere implies that the peer is heard, so there is never a trial.
         let needs_trial = peer.may_try(source, self.interval, now)
-            && series.is_some_and(|time| time >= self.interval)
-            && !peer.is_heard_within(silence_timeout, now);
+            && is_elsewhere
+            && series >= self.interval
+            && !is_heard;
         // This response does not count as having delivered our challenge. If the stale frame came from a clone of the peer, the response
         // echoes the clone's challenge, and the real peer rejects it.
         if let Some(address) = peer.response_address(source) {
@@ -59,13 +73,17 @@ impl Datagrams {
         now: Duration,
         from: NodeId,
         source: SocketAddr,
+        carrier: Carrier,
     ) -> Option<Event> {
         let piece = self.transport.take_stale_piece()?;
         let response = self.peers.get_mut(from)?.news_of_recovery(piece, now)?;
         for piece in Piece::split(&response) {
             _ = self.transport.seal_to_stranger(from, piece);
             let datagram = self.transport.take_encoded(take(&mut self.spare));
-            self.queue(source, datagram);
+            match carrier {
+                Carrier::Udp => self.queue(source, datagram),
+                Carrier::Tcp => self.responses.push(datagram),
+            }
         }
         Some(Event::link(from, LinkEvent::OtherCluster))
     }

@@ -7,6 +7,7 @@ mod cost;
 mod handshakes;
 mod moves;
 mod pair;
+mod tcp;
 
 use std::time::Duration;
 

@@ -35,6 +35,7 @@ fn node(id: NodeId, keys: &[u8]) -> Streams {
             election_timeout: Duration::from_millis(500),
             window: 2 << 20,
             may_fragment: false,
+            may_use_tcp: false,
         },
         [id.0 as u8; 32],
     )

@@ -28,6 +28,7 @@ const DATAGRAM: u8 = 0x83;
 const HANDSHAKE: u8 = 0x84;
 const PROBE: u8 = 0x85;
 const REFERRAL: u8 = 0x86;
+const GREETING: u8 = 0x87;
 
 /// The payload of a frame.
 #[derive(Clone, Debug, PartialEq)]
@@ -42,6 +43,8 @@ pub(super) enum Content {
     Probe(Probe),
     /// The address at which the sender reaches another node.
     Referral(NodeId, SocketAddr),
+    /// Begins a TCP connection.
+    Greeting,
 }
 
 /// An MTU probe, or the response to one, which has the same length.
@@ -60,15 +63,18 @@ impl Content {
             Content::Call(_) => CALL_PREFIX,
             Content::Referral(..) => REFERRAL_PREFIX,
             Content::Handshake(_) | Content::Probe(_) => DISGUISE_PREFIX,
-            Content::Nothing | Content::Message(_) | Content::Report(_) | Content::Datagram(_) => {
-                &[]
-            }
+            Content::Nothing
+            | Content::Message(_)
+            | Content::Report(_)
+            | Content::Datagram(_)
+            | Content::Greeting => &[],
         }
     }
 
     pub(super) fn write(&self, to: &mut Vec<u8>) {
         match self {
             Content::Nothing => {}
+            Content::Greeting => to.push(GREETING),
             Content::Probe(probe) => to.extend([PROBE, probe.is_answer.into()]),
             Content::Message(message) => {
                 to.extend_from_slice(wire::encode(message, &mut [0; wire::MAX_LEN]))
@@ -98,6 +104,8 @@ impl Content {
 pub(super) fn read_content(bytes: &[u8]) -> Result<Content, DropReason> {
     match bytes {
         [] => return Ok(Content::Nothing),
+        // A later release may append fields.
+        [GREETING, ..] => return Ok(Content::Greeting),
         [DATAGRAM, rest @ ..] if rest.len() <= Packet::MAX_DATAGRAM => {
             return Ok(Content::Datagram(Bytes::copy_from_slice(rest)));
         }

@@ -243,7 +243,7 @@ impl Peer {
     }
 }
 
-fn first(random: &mut dyn FnMut(&mut [u8])) -> Challenge {
+pub(super) fn first(random: &mut dyn FnMut(&mut [u8])) -> Challenge {
     let mut challenge = NONE;
     random(&mut challenge);
     not_none(challenge)

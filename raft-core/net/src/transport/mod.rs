@@ -177,6 +177,13 @@ impl Transport {
         self.seal_fresh(to, Content::Probe(probe))
     }
 
+    /// Whether a datagram has QUIC's fixed bit, and is no frame that only pretends to be QUIC.
+    pub(crate) fn is_quic(datagram: &[u8]) -> bool {
+        datagram.first().is_some_and(|first| first & 0x40 != 0)
+            && !Transport::is_disguised(datagram)
+            && !datagram.starts_with(CALL_PREFIX)
+    }
+
     /// Whether a datagram belongs to [`open`](Transport::open) even though it starts like a QUIC packet.
     pub(crate) fn is_disguised(datagram: &[u8]) -> bool {
         datagram.starts_with(DISGUISE_PREFIX) || datagram.starts_with(REFERRAL_PREFIX)
@@ -229,7 +236,9 @@ impl Transport {
                 Content::Nothing => Opened::Empty { from },
                 Content::Report(ReportMessage::Request) => Opened::Question { from },
                 Content::Report(ReportMessage::Response(report)) => Opened::Report { from, report },
-                Content::Call(_) | Content::Referral(..) => Opened::Dropped(DropReason::Malformed),
+                Content::Call(_) | Content::Referral(..) | Content::Greeting => {
+                    Opened::Dropped(DropReason::Malformed)
+                }
             },
         }
     }
@@ -273,6 +282,27 @@ impl Transport {
             Content::Referral(id, address) => Ok((id, address)),
             _ => Err(DropReason::Malformed),
         }))
+    }
+
+    pub(crate) fn draw_nonce(&mut self) -> Challenge {
+        freshness::first(&mut *self.random)
+    }
+
+    /// Encodes the greeting of a TCP connection. Its nonces take the place of the challenges.
+    pub(crate) fn seal_greeting(&mut self, to: NodeId, nonce: Challenge, echo: Challenge) -> &[u8] {
+        self.seal_body(to, Content::Greeting, nonce, echo)
+    }
+
+    /// Authenticates a greeting, whose sender need not be a peer. Returns the sender, its nonce and its echo.
+    pub(crate) fn open_greeting(
+        &mut self,
+        record: &[u8],
+    ) -> Result<(NodeId, Challenge, Challenge), DropReason> {
+        let frame = self.authenticate(record, true)?;
+        match frame.content {
+            Content::Greeting => Ok((frame.from, frame.body.challenge, frame.body.echo)),
+            _ => Err(DropReason::Malformed),
+        }
     }
 
     /// Encodes an empty frame with the [trial challenge](crate::detour). A response echoes the stale frame that was opened last.

@@ -150,7 +150,7 @@ fn a_release_without_calls_drops_them_without_a_warning_or_response() {
     let mut pair = Pair::connected();
     pair.pass(T / 2);
     let (call, old) = (call(&mut pair.a, address(A)), &mut pair.b.endpoint);
-    assert!(crate::streams::Streams::has_quic_bit(&call));
+    assert_ne!(call[0] & 0x40, 0, "QUIC's fixed bit");
     old.channels
         .receive(pair.now, &call, address(A), &mut old.datagrams);
     let mut sent = Vec::new();

@@ -63,7 +63,7 @@ fn a_release_without_handshakes_mistakes_them_for_quic_and_still_gets_challenges
         pair.pass(T / 2);
     }
     let sent = || pair.a.sent.iter().map(|(_, datagram)| datagram);
-    let is_quic = |it: &&Vec<u8>| crate::streams::Streams::has_quic_bit(it);
+    let is_quic = |it: &&Vec<u8>| it[0] & 0x40 != 0;
     assert_eq!(
         sent()
             .filter(is_quic)

@@ -78,7 +78,7 @@ pub(super) struct Node {
 }
 
 pub(super) fn is_quic(datagram: &[u8]) -> bool {
-    crate::streams::Streams::has_quic_bit(datagram) && !crate::Transport::is_disguised(datagram)
+    crate::Transport::is_quic(datagram)
 }
 
 impl Node {
@@ -109,7 +109,7 @@ impl Node {
         }
     }
 
-    fn record(&mut self, event: Event) {
+    pub(super) fn record(&mut self, event: Event) {
         match event {
             Event::Input(Input::Packet { packet, .. }) => self.packets.push(packet),
             Event::Input(Input::Link { event, .. }) => self.events.push(event),

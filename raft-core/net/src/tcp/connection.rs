@@ -1,0 +1,180 @@
+//! One TCP connection: its greetings, its signs of life and its deadlines.
+//!
+//! Three greetings begin a connection. The opener sends a nonce, the acceptor echoes it and sends its own, and the opener echoes that. The
+//! nonces are separate from the challenges of frames, which must reach only a peer's configured address.
+//!
+//! A sign of life is an empty record. The acceptor sends one only in response to bytes, so it shows that both directions work.
+
+use std::net::SocketAddr;
+use std::time::Duration;
+
+use raft_core::NodeId;
+
+use super::records::{MAX_RECORD, Queue, Reader};
+use crate::io::{Connection, Sink};
+use crate::transport::{Challenge, DropReason, MAX_DATAGRAM, Transport};
+
+/// After how many election timeouts without a byte each end closes. The opener sends a sign of life in each.
+const OPENER_TIMEOUTS: u32 = 3;
+const ACCEPTOR_TIMEOUTS: u32 = 4;
+/// The greetings must end within this many election timeouts, or within the minimum, which lets the kernel repeat a lost SYN.
+const GREETING_TIMEOUTS: u32 = 4;
+const MIN_GREETING_TIME: Duration = Duration::from_secs(2);
+
+/// A node opens one connection of each kind to a peer, so that heartbeats never wait behind entries.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Lane {
+    Frames,
+    Streams,
+}
+
+impl Lane {
+    pub(super) const ALL: [Lane; 2] = [Lane::Frames, Lane::Streams];
+
+    /// How many bytes may wait for the socket.
+    pub(super) const fn limit(self) -> usize {
+        match self {
+            Lane::Frames => 32 << 10,
+            Lane::Streams => 1 << 20,
+        }
+    }
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Phase {
+    /// An accepted connection awaits its first greeting.
+    Anonymous,
+    /// This end awaits the echo of its nonce from this node.
+    Greeting(NodeId, Challenge),
+    Fresh(NodeId),
+}
+
+#[derive(Debug)]
+pub(super) struct End {
+    pub(super) id: Connection,
+    pub(super) address: SocketAddr,
+    /// `None` if the connection was accepted.
+    pub(super) lane: Option<Lane>,
+    pub(super) phase: Phase,
+    /// Whether the socket has taken a byte, which shows that the connection is established.
+    pub(super) has_written: bool,
+    pub(super) began: Duration,
+    heard: Duration,
+    next_sign: Duration,
+    pub(super) reader: Reader,
+    pub(super) queue: Queue,
+}
+
+impl End {
+    pub(super) fn accepted(id: Connection, now: Duration, address: SocketAddr) -> End {
+        End {
+            id,
+            address,
+            lane: None,
+            phase: Phase::Anonymous,
+            has_written: false,
+            began: now,
+            heard: now,
+            next_sign: now,
+            reader: Reader::default(),
+            queue: Queue::default(),
+        }
+    }
+
+    pub(super) fn peer(&self) -> Option<NodeId> {
+        match self.phase {
+            Phase::Anonymous => None,
+            Phase::Greeting(id, _) | Phase::Fresh(id) => Some(id),
+        }
+    }
+
+    pub(super) fn is_fresh(&self) -> bool {
+        matches!(self.phase, Phase::Fresh(_))
+    }
+
+    pub(super) fn max_record(&self) -> usize {
+        match self.is_fresh() {
+            true => MAX_RECORD,
+            false => MAX_DATAGRAM,
+        }
+    }
+
+    pub(super) fn limit(&self) -> usize {
+        self.lane.unwrap_or(Lane::Frames).limit()
+    }
+
+    /// Queues a record, and returns whether it fits.
+    pub(super) fn push(&mut self, now: Duration, record: &[u8]) -> bool {
+        self.queue.push(now, record, self.limit())
+    }
+
+    /// Sends a greeting with a new nonce.
+    pub(super) fn greet(
+        &mut self,
+        now: Duration,
+        to: NodeId,
+        echo: Challenge,
+        transport: &mut Transport,
+    ) {
+        let nonce = transport.draw_nonce();
+        self.phase = Phase::Greeting(to, nonce);
+        self.push(now, transport.seal_greeting(to, nonce, echo));
+    }
+
+    /// Handles a record before the connection is fresh.
+    pub(super) fn greeted(
+        &mut self,
+        now: Duration,
+        record: &[u8],
+        transport: &mut Transport,
+    ) -> Result<(), DropReason> {
+        let (from, nonce, echo) = transport.open_greeting(record)?;
+        match self.phase {
+            Phase::Anonymous => self.greet(now, from, nonce, transport),
+            Phase::Greeting(peer, own) if (from, echo) == (peer, own) => {
+                self.phase = Phase::Fresh(peer);
+                if self.lane.is_some() {
+                    self.push(now, transport.seal_greeting(peer, own, nonce));
+                }
+            }
+            Phase::Greeting(..) | Phase::Fresh(_) => return Err(DropReason::Unauthentic),
+        }
+        Ok(())
+    }
+
+    /// Notes that bytes have arrived.
+    pub(super) fn hear(&mut self, now: Duration, timeout: Duration) {
+        self.heard = now;
+        if self.lane.is_none() {
+            self.send_sign(now, now + timeout / 2);
+        }
+    }
+
+    /// Sends a sign of life if one is due, and no other before `next`.
+    pub(super) fn send_sign(&mut self, now: Duration, next: Duration) {
+        if self.is_fresh() && self.next_sign <= now {
+            self.next_sign = next;
+            if self.queue.len() == 0 {
+                self.queue.shrink();
+                self.push(now, &[]);
+            }
+        }
+    }
+
+    /// When the connection is closed. Bytes postpone that only if it `is_trusted`.
+    pub(super) fn expires(&self, is_trusted: bool, timeout: Duration) -> Duration {
+        match (is_trusted, self.lane) {
+            (false, _) => self.began + MIN_GREETING_TIME.max(timeout * GREETING_TIMEOUTS),
+            (true, Some(_)) => self.heard + timeout * OPENER_TIMEOUTS,
+            (true, None) => self.heard + timeout * ACCEPTOR_TIMEOUTS,
+        }
+    }
+
+    pub(super) fn write(&mut self, sink: &mut dyn Sink) {
+        self.queue.write(|bytes| {
+            let taken = sink.write(self.id, bytes);
+            self.has_written |= taken > 0;
+            taken
+        });
+    }
+}

@@ -1,0 +1,399 @@
+//! Carries the endpoint's datagrams over TCP.
+//!
+//! The layers above still send datagrams to addresses. A datagram takes a [connection](connection) if this node has opened one to that
+//! address and the expected peer has greeted it there, and UDP otherwise. Connections are opened only to configured addresses, and only
+//! while datagrams go there, so the rules about who may be contacted apply unchanged.
+//!
+//! Challenges therefore never travel on an accepted connection, whose other end could be any host.
+
+mod connection;
+mod records;
+
+use std::mem::take;
+use std::net::SocketAddr;
+use std::time::Duration;
+
+use raft_core::NodeId;
+
+use crate::datagrams::Datagrams;
+use crate::drops::Drops;
+use crate::io::{Carrier, Connection, Sink, Transmit};
+use crate::rate::RateLimit;
+use crate::transport::{Challenge, DropReason, Transport};
+use connection::{End, Lane, Phase};
+
+/// The limit on accepted connections that are not fresh, or not from a peer.
+const MAX_STRANGERS: usize = 64;
+/// The limit on the other accepted connections of each node id. A peer needs two, and the rest is for its former ones and for clones.
+const MAX_PER_PEER: usize = 8;
+/// For how many election timeouts an address keeps its connections after a datagram. Even an idle peer gets one within three.
+const WANTED_TIMEOUTS: u32 = 5;
+/// A connection that has worked is opened again at most this often in an election timeout, and any other once.
+const REOPENINGS_PER_TIMEOUT: u32 = 8;
+
+#[derive(Debug)]
+pub(crate) struct Tcp {
+    /// The election timeout.
+    timeout: Duration,
+    /// The time of the latest call that had one.
+    now: Duration,
+    /// By ascending id, and so by age.
+    ends: Vec<End>,
+    next_id: u64,
+    /// In the order of the peers.
+    routes: Vec<Route>,
+    /// The connections that the driver has yet to close.
+    closing: Vec<Connection>,
+    deadline: Duration,
+}
+
+/// The way to one peer.
+#[derive(Debug)]
+struct Route {
+    peer: NodeId,
+    address: Option<SocketAddr>,
+    wanted_until: Duration,
+    /// For each lane, when it may next be opened.
+    next_attempts: [Duration; 2],
+    /// Limits how often a greeting, which may be a replay, restarts the attempts.
+    restarts: RateLimit,
+}
+
+/// A datagram that has arrived over TCP.
+pub(crate) struct Arrival<'a> {
+    pub(crate) datagram: &'a [u8],
+    pub(crate) from: NodeId,
+    pub(crate) source: SocketAddr,
+}
+
+impl Tcp {
+    pub(crate) fn new(now: Duration, timeout: Duration) -> Tcp {
+        Tcp {
+            timeout,
+            now,
+            ends: Vec::new(),
+            next_id: 0,
+            routes: Vec::new(),
+            closing: Vec::new(),
+            deadline: Duration::MAX,
+        }
+    }
+
+    pub(crate) fn set_time(&mut self, now: Duration) {
+        self.now = now;
+    }
+
+    pub(crate) fn deadline(&self) -> Duration {
+        self.deadline
+    }
+
+    fn new_end(&mut self, address: SocketAddr) -> End {
+        self.next_id += 1;
+        End::accepted(Connection(self.next_id), self.now, address)
+    }
+
+    fn end_mut(&mut self, id: Connection) -> Option<&mut End> {
+        self.ends.iter_mut().find(|it| it.id == id)
+    }
+
+    fn is_trusted(&self, end: &End) -> bool {
+        matches!(end.phase, Phase::Fresh(id) if self.routes.iter().any(|it| it.peer == id))
+    }
+
+    fn strangers(&self) -> impl Iterator<Item = &End> {
+        let accepted = self.ends.iter().filter(|it| it.lane.is_none());
+        accepted.filter(|it| !self.is_trusted(it))
+    }
+
+    fn accepted_from(&self, peer: NodeId) -> impl Iterator<Item = &End> {
+        let accepted = self.ends.iter().filter(|it| it.lane.is_none());
+        accepted.filter(move |it| it.phase == Phase::Fresh(peer))
+    }
+
+    pub(crate) fn accept(
+        &mut self,
+        now: Duration,
+        source: SocketAddr,
+        drops: &mut Drops,
+    ) -> Connection {
+        self.now = now;
+        // Whoever lacks the key cannot greet, and so cannot displace a member that has.
+        let rank = |end: &&End| (end.phase != Phase::Anonymous, end.id);
+        while self.strangers().count() >= MAX_STRANGERS
+            && let Some(oldest) = self.strangers().min_by_key(rank).map(|it| it.id)
+        {
+            drops.count("connection_evicted");
+            self.close(oldest);
+        }
+        let end = self.new_end(source);
+        let id = end.id;
+        self.ends.push(end);
+        id
+    }
+
+    /// Forgets a connection, and has the driver close it.
+    pub(crate) fn close(&mut self, id: Connection) {
+        let Some(end) = self.ends.extract_if(.., |it| it.id == id).next() else {
+            return;
+        };
+        self.closing.push(id);
+        if let (Some(lane), Phase::Fresh(peer)) = (end.lane, end.phase)
+            && let Some(route) = self.routes.iter_mut().find(|it| it.peer == peer)
+            && let Some(next) = route.next_attempts.get_mut(lane as usize)
+        {
+            *next = end.began + self.timeout / REOPENINGS_PER_TIMEOUT;
+        }
+    }
+
+    fn close_matching(&mut self, which: impl Fn(&Tcp, &End) -> bool) {
+        while let Some(id) = self.ends.iter().find(|it| which(self, it)).map(|it| it.id) {
+            self.close(id);
+        }
+    }
+
+    /// Takes one record off `bytes`, and returns it if it is a datagram. It takes all bytes if they hold no record, or if the connection is
+    /// closed.
+    pub(crate) fn receive<'a, 'b: 'a>(
+        &mut self,
+        now: Duration,
+        id: Connection,
+        bytes: &mut &'b [u8],
+        spare: &'a mut Vec<u8>,
+        datagrams: &mut Datagrams,
+    ) -> Option<Arrival<'a>> {
+        self.now = now;
+        let timeout = self.timeout;
+        let Some(end) = self.end_mut(id) else {
+            *bytes = &[];
+            return None;
+        };
+        end.hear(now, timeout);
+        let source = end.address;
+        let (reason, sender) = match (end.reader.next(bytes, end.max_record(), spare), end.phase) {
+            (Err(_), _) => (DropReason::Malformed, None),
+            (Ok(None), _) | (Ok(Some([])), Phase::Fresh(_)) => return None,
+            (Ok(Some(datagram)), Phase::Fresh(from)) => {
+                return Some(Arrival {
+                    datagram,
+                    from,
+                    source,
+                });
+            }
+            (Ok(Some(record)), _) => match end.greeted(now, record, &mut datagrams.transport) {
+                Ok(()) => {
+                    let (phase, lane) = (end.phase, end.lane);
+                    self.follow_greeting(phase, lane, datagrams);
+                    return None;
+                }
+                Err(reason) => (reason, datagrams.transport.sender()),
+            },
+        };
+        (datagrams.drops).warn(now, reason.name(), sender, Some(source), None);
+        self.close(id);
+        None
+    }
+
+    fn follow_greeting(&mut self, phase: Phase, lane: Option<Lane>, datagrams: &mut Datagrams) {
+        match (phase, lane) {
+            // The peer is back, so waiting for the next attempt or the kernel's next SYN would only lose time.
+            (Phase::Greeting(peer, _), None) => {
+                if let Some(route) = self.routes.iter_mut().find(|it| it.peer == peer)
+                    && route.restarts.allows(1, self.timeout, self.now)
+                {
+                    route.next_attempts = [self.now; 2];
+                    route.wanted_until = match datagrams.sends_to(self.now, peer) {
+                        true => self.now + self.timeout * WANTED_TIMEOUTS,
+                        false => route.wanted_until,
+                    };
+                    self.close_matching(|_, it| {
+                        it.lane.is_some() && it.peer() == Some(peer) && !it.has_written
+                    });
+                }
+            }
+            (Phase::Fresh(peer), None) => {
+                let oldest = self.accepted_from(peer).next().map(|it| it.id);
+                if let Some(id) = oldest.filter(|_| self.accepted_from(peer).count() > MAX_PER_PEER)
+                {
+                    datagrams.drops.count("connection_evicted");
+                    self.close(id);
+                }
+            }
+            // What was sent so far took UDP, which may be blocked.
+            (Phase::Fresh(peer), Some(Lane::Frames)) => {
+                datagrams.send_challenge_to_new_address(self.now, peer);
+            }
+            _ => {}
+        }
+    }
+
+    /// Sends the news of a recovery back on the connection on which a former cluster has spoken.
+    pub(crate) fn respond(&mut self, id: Connection, datagram: &[u8], drops: &mut Drops) {
+        let now = self.now;
+        if !self.end_mut(id).is_some_and(|end| end.push(now, datagram)) {
+            drops.count("send_would_block");
+        }
+    }
+
+    /// Follows changes of the peers and their addresses.
+    fn follow_peers(&mut self, datagrams: &Datagrams) {
+        let current = datagrams.peers.iter().map(|it| (it.id, it.configured()));
+        if (self.routes.iter().map(|it| (it.peer, it.address))).eq(current) {
+            return;
+        }
+        let mut before = take(&mut self.routes);
+        for peer in datagrams.peers.iter() {
+            let is_kept = |it: &mut Route| (it.peer, it.address) == (peer.id, peer.configured());
+            let kept = before.extract_if(.., is_kept).next();
+            self.routes.push(kept.unwrap_or(Route {
+                peer: peer.id,
+                address: peer.configured(),
+                wanted_until: Duration::ZERO,
+                next_attempts: Default::default(),
+                restarts: RateLimit::default(),
+            }));
+        }
+        self.close_matching(|tcp, end| end.lane.is_some() && tcp.route_of(end).is_none());
+    }
+
+    fn route_of(&self, end: &End) -> Option<&Route> {
+        let is_its = |it: &&Route| (Some(it.peer), it.address) == (end.peer(), Some(end.address));
+        self.routes.iter().find(is_its)
+    }
+
+    /// A sink that takes the datagrams for which a connection exists, and passes the others to `udp`.
+    pub(crate) fn router<'a>(
+        &'a mut self,
+        datagrams: &Datagrams,
+        udp: &'a mut dyn Sink,
+    ) -> Router<'a> {
+        self.follow_peers(datagrams);
+        Router { tcp: self, udp }
+    }
+
+    /// Closes and opens connections, and queues the signs of life.
+    pub(crate) fn serve(&mut self, datagrams: &mut Datagrams, sink: &mut dyn Sink) {
+        let (now, timeout) = (self.now, self.timeout);
+        self.close_matching(|tcp, end| {
+            end.expires(tcp.is_trusted(end), timeout) <= now
+                || end.lane.is_some() && tcp.route_of(end).is_none_or(|it| it.wanted_until <= now)
+        });
+        self.closing.drain(..).for_each(|id| sink.close(id));
+        self.deadline = Duration::MAX;
+        for index in 0..self.routes.len() {
+            for lane in Lane::ALL {
+                self.open(index, lane, &mut datagrams.transport, sink);
+            }
+        }
+        for end in &mut self.ends {
+            if end.queue.drop_stale(now, timeout) {
+                datagrams.drops.count("send_would_block");
+            }
+            if end.lane.is_some() {
+                // This adds no wakeup to those of an idle driver.
+                end.send_sign(now, datagrams.next_maintenance);
+            }
+        }
+        let expiries = self.ends.iter();
+        let expiries = expiries.map(|it| it.expires(self.is_trusted(it), timeout));
+        self.deadline = expiries.fold(self.deadline, Duration::min);
+        for peer in datagrams.peers.iter_mut() {
+            let is_its = |it: &End| {
+                (it.phase, it.lane) == (Phase::Fresh(peer.id), Some(Lane::Frames))
+                    && Some(it.address) == peer.address
+            };
+            peer.carrier = match self.ends.iter().any(is_its) {
+                true => Carrier::Tcp,
+                false => Carrier::Udp,
+            };
+        }
+        debug_assert_eq!(self.check(), Ok(()));
+    }
+
+    fn open(&mut self, route: usize, lane: Lane, transport: &mut Transport, sink: &mut dyn Sink) {
+        let now = self.now;
+        let Some(route) = self.routes.get_mut(route) else {
+            return;
+        };
+        let peer = route.peer;
+        let is_open = |it: &End| it.lane == Some(lane) && it.peer() == Some(peer);
+        let (Some(address), Some(next)) =
+            (route.address, route.next_attempts.get_mut(lane as usize))
+        else {
+            return;
+        };
+        if route.wanted_until <= now || self.ends.iter().any(is_open) {
+            return;
+        }
+        if now < *next {
+            self.deadline = self.deadline.min(*next);
+            return;
+        }
+        *next = now + self.timeout;
+        let mut end = self.new_end(address);
+        end.lane = Some(lane);
+        end.greet(now, peer, Challenge::default(), transport);
+        sink.connect(end.id, address);
+        self.ends.push(end);
+    }
+
+    pub(crate) fn write(&mut self, sink: &mut dyn Sink) {
+        self.ends.iter_mut().for_each(|end| end.write(sink));
+    }
+
+    /// Returns the invariant that does not hold.
+    fn check(&self) -> Result<(), &'static str> {
+        let ensure = |holds: bool, invariant| holds.then_some(()).ok_or(invariant);
+        for end in &self.ends {
+            ensure(
+                end.lane.is_none() || self.route_of(end).is_some(),
+                "an opened connection leads to its peer's configured address",
+            )?;
+            let is_twin = |it: &&End| (it.lane, it.peer()) == (end.lane, end.peer());
+            ensure(
+                end.lane.is_none() || self.ends.iter().filter(is_twin).count() == 1,
+                "a peer has one connection in each lane",
+            )?;
+            ensure(end.queue.len() <= 2 * end.limit(), "queues are bounded")?;
+        }
+        let mut counts = self.routes.iter().map(|it| self.accepted_from(it.peer));
+        ensure(
+            counts.all(|it| it.count() <= MAX_PER_PEER),
+            "the connections of a peer are limited",
+        )
+    }
+}
+
+pub(crate) struct Router<'a> {
+    tcp: &'a mut Tcp,
+    udp: &'a mut dyn Sink,
+}
+
+impl Sink for Router<'_> {
+    fn send(&mut self, transmit: Transmit<'_>, drops: &mut Drops) -> bool {
+        let (now, tcp) = (self.tcp.now, &mut *self.tcp);
+        for route in &mut tcp.routes {
+            if route.address == Some(transmit.to) {
+                route.wanted_until = now + tcp.timeout * WANTED_TIMEOUTS;
+            }
+        }
+        let lane = match Transport::is_quic(transmit.bytes) {
+            true => Lane::Streams,
+            false => Lane::Frames,
+        };
+        let leads_there =
+            |it: &&mut End| it.address == transmit.to && it.lane == Some(lane) && it.is_fresh();
+        let Some(end) = tcp.ends.iter_mut().find(leads_there) else {
+            return self.udp.send(transmit, drops);
+        };
+        for datagram in transmit.datagrams() {
+            if !end.push(now, datagram) {
+                drops.count("send_would_block");
+            }
+        }
+        true
+    }
+
+    fn max_joined(&self) -> usize {
+        self.udp.max_joined()
+    }
+}
