@@ -55,11 +55,23 @@ pub struct Setup {
     pub(crate) has_names: bool,
     pub(crate) has_key: bool,
     pub(crate) behind_nat: Option<NodeId>,
+    pub(crate) carriers: Carriers,
     pub(crate) uplinks: Uplinks,
     /// Whether each datagram has a delay of its own, so that many overtake each other.
     pub(crate) reorders: bool,
     /// If the hosts are neighbours on one segment, the bytes of each socket's send buffer.
     pub(crate) send_buffer: Option<usize>,
+}
+
+/// The protocols that the nodes use.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, serde::Serialize, serde::Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub(crate) enum Carriers {
+    Udp,
+    /// All nodes have TCP, and UDP is blocked.
+    Tcp,
+    /// UDP passes, and each process may have TCP.
+    Mixed,
 }
 
 /// Where the datagrams of a host queue.
@@ -97,6 +109,7 @@ impl Default for Setup {
             has_names: false,
             has_key: false,
             behind_nat: None,
+            carriers: Carriers::Udp,
             uplinks: Uplinks::Separate,
             reorders: false,
             send_buffer: None,

@@ -5,6 +5,7 @@
 
 mod links;
 mod socket;
+mod tcp;
 #[cfg(test)]
 mod tests;
 
@@ -18,13 +19,14 @@ use raft_core::NodeId;
 use raft_net::{Endpoint, Event, Keyring, Settings};
 use raft_replica::member::{Channel, Input, LinkOrder, Member, Packet};
 
-use super::setup::Setup;
+use super::setup::{Carriers, Setup};
 use super::traffic::{Flow, PacketFault};
 use super::transport::{Agenda, Transport, Wires};
 use crate::random::{Random, Stream};
 use crate::time::Time;
 use links::Links;
 use socket::{SendBuffer, Socket};
+use tcp::{Connections, News, Side};
 
 /// How many datagrams are buffered for a suspended process.
 const SOCKET_BUFFER_DATAGRAMS: usize = 512;
@@ -35,6 +37,8 @@ pub(super) struct Endpoints {
     ends: Vec<Option<End>>,
     keys: Option<Keyring>,
     links: Links,
+    carriers: Carriers,
+    connections: Connections,
     send_buffer: Option<usize>,
     /// A bit for each machine whose process runs. The others are switched off.
     present: u64,
@@ -48,6 +52,8 @@ struct End {
     endpoint: Endpoint,
     socket: VecDeque<(SocketAddr, Vec<u8>)>,
     send_buffer: Option<SendBuffer>,
+    /// What has happened to its TCP connections. `None` if it has no TCP.
+    news: Option<VecDeque<(Side, News)>>,
     /// When the endpoint's timer fires. `None` means that it must be flushed in the next turn.
     timer: Option<Time>,
 }
@@ -69,6 +75,16 @@ fn is_quic(datagram: &[u8]) -> bool {
     datagram[0] & 0x40 != 0 && !prefixes.iter().any(|it| datagram.starts_with(*it))
 }
 
+/// The machine that a sender reaches at an address. A twin has the address of its original, and each sender reaches one of the two.
+fn receiver_at(wires: &Wires, from: usize, address: SocketAddr) -> Option<usize> {
+    let sender = NodeId(from as u64);
+    let receiver = wires
+        .names
+        .machine(sender, wires.addresses.machine_at(address)?);
+    (receiver != sender && wires.addresses.connects(sender, receiver))
+        .then_some(receiver.0 as usize)
+}
+
 impl Endpoints {
     pub(super) fn new(setup: &Setup, seed: u64) -> Self {
         let nodes = setup.nodes();
@@ -77,6 +93,8 @@ impl Endpoints {
             ends: (0..nodes).map(|_| None).collect(),
             keys: setup.has_key.then(keys),
             links: Links::new(setup),
+            carriers: setup.carriers,
+            connections: Connections::new(setup.options.election_timeout),
             send_buffer: setup.send_buffer,
             present: 0,
             agenda: Agenda::new(),
@@ -99,6 +117,8 @@ impl Endpoints {
                 machine.is_some_and(|it| self.present >> it.0 & 1 == 1)
             },
             sent: &mut sent,
+            machine: node,
+            connections: &mut self.connections,
         };
         match flush {
             Flush::Datagrams => end.endpoint.flush_datagrams(&mut socket),
@@ -112,26 +132,60 @@ impl Endpoints {
                 end.timer = Some(writable.map_or(due, |at| at.min(due)));
             }
         }
-        self.transmit(wires, node, sent);
+        if self.carriers != Carriers::Tcp {
+            self.transmit(wires, node, sent);
+        }
+        self.connections.transmit(wires, &mut self.links, node);
+        self.deliver_news(wires);
+    }
+
+    fn deliver_news(&mut self, wires: &mut Wires) {
+        for (node, side, news) in self.connections.news.drain(..) {
+            if let News::Bytes(bytes) = &news {
+                (wires.now.as_nanos(), side, bytes.len()).hash(&mut self.digest);
+            }
+            if let Some(queue) = self.ends[node].as_mut().and_then(|it| it.news.as_mut()) {
+                queue.push_back((side, news));
+                wires.wake(node);
+            }
+        }
+    }
+
+    fn next_tcp_event(&mut self, now: Duration, node: usize) -> Option<Event> {
+        let end = self.ends[node].as_mut()?;
+        let queue = end.news.as_mut()?;
+        while let Some((side, news)) = queue.pop_front() {
+            end.timer = None;
+            match (news, self.connections.name(side)) {
+                (News::Accepted(source), Some(name)) => {
+                    *name = Some(end.endpoint.accepted(now, source));
+                }
+                (News::Closed, Some(Some(name))) => end.endpoint.closed(*name),
+                (News::Bytes(bytes), Some(Some(name))) => {
+                    let mut rest = &bytes[..];
+                    if let Some(event) = end.endpoint.receive_on(now, *name, &mut rest) {
+                        queue.push_front((side, News::Bytes(rest.to_vec())));
+                        return Some(event);
+                    }
+                }
+                _ => {}
+            }
+        }
+        None
     }
 
     fn transmit(&mut self, wires: &mut Wires, from: usize, sent: Vec<(SocketAddr, Vec<u8>)>) {
-        // A twin has the address of its original, and each sender reaches one of the two.
         let sender = NodeId(from as u64);
         let source = wires.addresses.source_of(wires.names.node_id(sender));
         for (address, bytes) in sent {
             (wires.now.as_nanos(), from, address, bytes.len()).hash(&mut self.digest);
-            let receiver = wires.addresses.machine_at(address);
-            let receiver = receiver.map(|it| wires.names.machine(sender, it));
-            let is_reached = |it: &NodeId| *it != sender && wires.addresses.connects(sender, *it);
-            let Some(receiver) = receiver.filter(is_reached) else {
+            let Some(to) = receiver_at(wires, from, address) else {
                 continue;
             };
-            let (to, is_stream) = (receiver.0 as usize, is_quic(&bytes));
             match wires.fault_of(Flow {
                 from: sender,
-                to: receiver,
-                is_stream,
+                to: NodeId(to as u64),
+                is_stream: is_quic(&bytes),
             }) {
                 None => {}
                 Some(PacketFault::Drop) => continue,
@@ -148,6 +202,9 @@ impl Endpoints {
     }
 
     fn next_event(&mut self, wires: &mut Wires, node: usize, member: &Member) -> Option<Event> {
+        if let Some(event) = self.next_tcp_event(clock(wires), node) {
+            return Some(event);
+        }
         let (now, end) = (clock(wires), self.ends[node].as_mut()?);
         while let Some((source, bytes)) = end.socket.pop_front() {
             end.timer = None;
@@ -178,6 +235,11 @@ impl Transport for Endpoints {
         let settings = Settings::of(member, listen, Instant::now());
         let mut settings = settings.expect("the setup has valid initial members");
         settings.may_fragment = false;
+        settings.tcp = match self.carriers {
+            Carriers::Udp => false,
+            Carriers::Tcp => true,
+            Carriers::Mixed => self.seeds.below(3) > 0,
+        };
         settings.keys.clone_from(&self.keys);
         let random = Random::new(self.seeds.below(u64::MAX), Stream::Network);
         let mut endpoint = Endpoint::new(clock(wires), &settings, Box::new(random));
@@ -187,12 +249,17 @@ impl Transport for Endpoints {
             endpoint,
             socket: VecDeque::new(),
             send_buffer: self.send_buffer.map(SendBuffer::new),
+            news: settings.tcp.then(VecDeque::new),
             timer: None,
         });
     }
 
-    fn stop(&mut self, _: &mut Wires, node: usize) {
-        self.ends[node] = None;
+    fn stop(&mut self, wires: &mut Wires, node: usize) {
+        if self.ends[node].take().is_some_and(|it| it.news.is_some()) {
+            // The kernel closes the connections of a process, unless the host has failed too.
+            self.connections.stop(node, self.seeds.below(2) == 0);
+            self.connections.transmit(wires, &mut self.links, node);
+        }
         self.present &= !(1 << node);
     }
 
@@ -230,6 +297,8 @@ impl Transport for Endpoints {
     }
 
     fn disconnect(&mut self, wires: &mut Wires, a: usize, b: usize) {
+        self.connections.reset_between(a, b);
+        self.deliver_news(wires);
         for (node, peer) in [(a, b), (b, a)] {
             let peer = wires.names.node_id(NodeId(peer as u64));
             self.order(wires, node, LinkOrder::Reset(peer));
@@ -239,7 +308,10 @@ impl Transport for Endpoints {
 
     fn due(&self) -> Option<Time> {
         let timers = self.ends.iter().flatten().filter_map(|end| end.timer);
-        timers.chain(self.agenda.due()).min()
+        timers
+            .chain(self.agenda.due())
+            .chain(self.connections.due())
+            .min()
     }
 
     fn advance(&mut self, wires: &mut Wires) {
@@ -250,6 +322,9 @@ impl Transport for Endpoints {
                 wires.wake(node);
             }
         }
+        let listens = |node: usize| Some(self.ends[node].as_ref()?.news.is_some());
+        self.connections.advance(wires, &mut self.links, listens);
+        self.deliver_news(wires);
         while self.agenda.due().is_some_and(|at| at <= wires.now)
             && let Some((source, to, bytes)) = self.agenda.pop()
         {

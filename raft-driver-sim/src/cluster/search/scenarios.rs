@@ -17,7 +17,7 @@ use super::step::Step::{
 };
 use crate::cluster::any_ledger::Kind;
 use crate::cluster::database::Origin;
-use crate::cluster::setup::{Setup, Uplinks};
+use crate::cluster::setup::{Carriers, Setup, Uplinks};
 use crate::cluster::versions::Binary::{Limited, New, Old};
 
 /// The election timeout of all scenarios.
@@ -38,6 +38,7 @@ pub(super) struct Scenario {
     pub(super) has_database: bool,
     /// Whether it uses the real transport with host names, and has two machines for strays.
     pub(super) has_addresses: bool,
+    carriers: Carriers,
     uplinks: Uplinks,
     /// Faults are injected during `steps` only, but may last through `after`.
     pub(super) before: &'static [Step],
@@ -68,6 +69,7 @@ const RUNNING: Scenario = Scenario {
     log_limit: 8_000,
     has_database: false,
     has_addresses: false,
+    carriers: Carriers::Udp,
     uplinks: Uplinks::Separate,
     before: &[Lead(A), Write(A, SMALL), Write(B, SMALL)],
     steps: &[],
@@ -368,6 +370,14 @@ pub(super) const SCENARIOS: &[Scenario] = &[
         log_limit: THIN_UPLINK,
         ..RUNNING
     },
+    // UDP is blocked. A lost packet resets a connection, and a delayed one stalls it.
+    Scenario {
+        name: "tcp",
+        has_addresses: true,
+        carriers: Carriers::Tcp,
+        steps: &[Submit(A, SMALL), Stop(A), End(Down(A)), Write(B, SMALL)],
+        ..RUNNING
+    },
     Scenario {
         name: "database-bootstrap",
         before: &[],
@@ -499,6 +509,7 @@ impl Scenario {
         // A snapshot travels in several pieces.
         setup.limits.packet = self.log_limit as usize;
         setup.has_names = self.has_addresses;
+        setup.carriers = self.carriers;
         setup.uplinks = self.uplinks;
         match self.has_addresses {
             true => setup.on_wire(2),

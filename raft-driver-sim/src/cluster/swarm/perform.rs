@@ -185,7 +185,7 @@ impl Run<'_> {
             }
             // A full disk cannot record the stop, and the leader may remove an extra node meanwhile.
             Check::MovedPod(node) => {
-                self.plan.has_names
+                self.plan.has_detours()
                     && self.plan.disks == Disks::Ample
                     && minority.faulty.is_empty()
                     && self.healthy().contains(&node)

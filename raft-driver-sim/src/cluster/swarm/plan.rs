@@ -10,7 +10,7 @@ use super::dice::Dice;
 use crate::cluster::SimDir;
 use crate::cluster::any_ledger::Kind;
 use crate::cluster::rollout::smaller_log;
-use crate::cluster::setup::{Setup, Uplinks};
+use crate::cluster::setup::{Carriers, Setup, Uplinks};
 use crate::settings::Conditions;
 
 /// An upper bound on the bytes of an entry, without its value.
@@ -57,10 +57,11 @@ pub(super) struct Plan {
     pub(super) unequal_settings: bool,
     /// Whether the operator upgrades the application and rolls it back.
     pub(super) upgrades: bool,
-    /// The next six settings need this one.
+    /// The next seven settings need this one.
     pub(super) real_transport: bool,
     /// Whether the nodes know each other by host names.
     pub(super) has_names: bool,
+    pub(super) carriers: Carriers,
     has_key: bool,
     behind_nat: Option<u64>,
     /// Whether the peers of a host share one uplink with a deep queue.
@@ -136,6 +137,7 @@ impl Default for Plan {
             upgrades: false,
             real_transport: false,
             has_names: false,
+            carriers: Carriers::Udp,
             has_key: false,
             behind_nat: None,
             shares_uplinks: false,
@@ -186,6 +188,7 @@ impl Plan {
             upgrades: false,
             real_transport: false,
             has_names: false,
+            carriers: Carriers::Udp,
             has_key: false,
             behind_nat: None,
             shares_uplinks: false,
@@ -235,6 +238,14 @@ impl Plan {
         if self.shares_uplinks && dice.one_in(2) {
             self.large_write_timeouts = 6;
         }
+        if dice.one_in(5) {
+            self.carriers = dice.pick(&[Carriers::Tcp, Carriers::Tcp, Carriers::Mixed]);
+        }
+    }
+
+    /// Whether a node is reached at a new address before its name resolves there.
+    pub(super) fn has_detours(&self) -> bool {
+        self.has_names && self.carriers == Carriers::Udp
     }
 
     pub(super) fn to_table(&self) -> toml::Table {
@@ -311,6 +322,7 @@ impl Plan {
             has_unequal_settings: self.unequal_settings,
             has_names: self.has_names,
             has_key: self.has_key,
+            carriers: self.carriers,
             behind_nat: self.behind_nat.map(NodeId),
             uplinks: match self.shares_uplinks {
                 true => Uplinks::Shared(peers * self.bandwidth()),

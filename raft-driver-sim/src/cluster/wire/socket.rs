@@ -7,8 +7,9 @@ use core::net::{IpAddr, SocketAddr};
 use core::time::Duration;
 use std::collections::BTreeMap;
 
-use raft_net::{Drops, Sink, Transmit};
+use raft_net::{Connection, Drops, Sink, Transmit};
 
+use super::tcp::Connections;
 use crate::time::Time;
 
 /// What the kernel charges for a datagram in addition to its length.
@@ -83,6 +84,8 @@ pub(super) struct Socket<'a> {
     pub(super) buffer: Option<&'a mut SendBuffer>,
     pub(super) is_present: &'a dyn Fn(SocketAddr) -> bool,
     pub(super) sent: &'a mut Vec<(SocketAddr, Vec<u8>)>,
+    pub(super) machine: usize,
+    pub(super) connections: &'a mut Connections,
 }
 
 impl Sink for Socket<'_> {
@@ -97,5 +100,17 @@ impl Sink for Socket<'_> {
             }
         }
         self.sent.send(transmit, drops)
+    }
+
+    fn connect(&mut self, connection: Connection, to: SocketAddr) {
+        self.connections.connect(self.machine, connection, to);
+    }
+
+    fn write(&mut self, connection: Connection, bytes: &[u8]) -> usize {
+        self.connections.write(self.machine, connection, bytes)
+    }
+
+    fn close(&mut self, connection: Connection) {
+        self.connections.close(self.machine, connection);
     }
 }

@@ -4,7 +4,7 @@ use core::time::Duration;
 
 use raft_core::NodeId;
 
-use crate::cluster::setup::Uplinks;
+use crate::cluster::setup::{Carriers, Uplinks};
 use crate::cluster::{Cluster, Crash, Ledger, Setup, Write};
 use crate::settings::Conditions;
 
@@ -216,4 +216,44 @@ fn a_follower_catches_up_over_a_link_that_flaps() {
         led.pass(3 * SECOND);
     }
     assert!(led.has_caught_up(follower), "{}", led.applied(follower));
+}
+
+fn over_tcp(setup: Setup) -> Setup {
+    let carriers = Carriers::Tcp;
+    Setup { carriers, ..setup }
+}
+
+#[test]
+fn over_tcp_alone_followers_fill_a_thin_uplink_and_cost_no_lease() {
+    for (members, round_trip, mbit) in [(3, 20, 10), (5, 150, 4), (3, 2, 2)] {
+        let mut led = Led::new(&over_tcp(setup(members, round_trip, mbit)));
+        let count = (10 * mbit * MBIT) as usize / (members - 1) / VALUE;
+        let took = led.write(count, VALUE);
+        assert!(took < 14 * SECOND, "{members}, {mbit}: {took:?}");
+    }
+}
+
+/// The kernel would repeat its last segment only after seconds.
+#[test]
+fn a_stalled_connection_is_replaced_soon_after_its_link_returns() {
+    for outage in [5, 9, 17].map(|it| it * SECOND) {
+        let mut led = Led::new(&over_tcp(setup(3, 20, 100)));
+        let follower = led.leave_behind(1);
+        led.pass(outage);
+        led.cluster.partition(&[]);
+        led.pass(2 * SECOND);
+        assert!(led.has_caught_up(follower), "{outage:?}");
+    }
+}
+
+#[test]
+fn resets_of_all_connections_cost_no_lease() {
+    let mut led = Led::new(&over_tcp(setup(3, 20, 100)));
+    for _ in 0..10 {
+        for follower in led.followers() {
+            led.cluster.disconnect(led.leader, follower);
+        }
+        led.write(1, VALUE);
+        led.pass(ms(200));
+    }
 }

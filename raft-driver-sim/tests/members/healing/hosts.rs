@@ -3,6 +3,7 @@
 use raft_driver_sim::cluster::swarm::Swarm;
 
 const NAMED: &str = "real_transport = true\nhas_names = true";
+const OVER_TCP: &str = "real_transport = true\ncarriers = \"tcp\"";
 const BY_ADDRESS: &str = "real_transport = true";
 /// The first stray machine of three nodes, and node 2.
 const STRAY_AND_NODE_2: &str = "split machines 36";
@@ -29,7 +30,7 @@ fn a_clone_gets_no_vote_in_a_partition() {
         STRAY_AND_NODE_2,
         "wait 20s",
     ];
-    for settings in [NAMED, BY_ADDRESS] {
+    for settings in [NAMED, BY_ADDRESS, OVER_TCP] {
         holds(settings, &steps, "Clone");
     }
 }
@@ -103,7 +104,9 @@ fn a_former_site_stops_when_it_reaches_the_survivor() {
         ("returning-site", "Returning"),
     ] {
         let recover = format!("recover crash-after-calls 100 beside {site}");
-        holds(BY_ADDRESS, &[&recover, "expect responses"], fault);
+        for settings in [BY_ADDRESS, OVER_TCP] {
+            holds(settings, &[&recover, "expect responses"], fault);
+        }
     }
 }
 
