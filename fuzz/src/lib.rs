@@ -15,6 +15,7 @@ pub mod node;
 mod number;
 mod picture;
 pub mod state_file;
+pub mod tcp;
 
 use arbitrary::{Arbitrary, Unstructured};
 use raft_driver_sim::timeline::Recording;
@@ -35,11 +36,12 @@ pub struct Target {
 }
 
 /// All targets.
-pub const TARGETS: [Target; 11] = [
+pub const TARGETS: [Target; 12] = [
     scene::<node::Run>("node"),
     scene::<cluster::Run>("cluster"),
     scene::<figure2::Run>("figure2"),
     other("frame", |bytes| check(bytes, frame::Run::check)),
+    other("tcp", |bytes| check(bytes, tcp::Run::check)),
     other("state_file", |bytes| check(bytes, state_file::Run::check)),
     other("log", |bytes| check(bytes, log::Run::check)),
     other("protocol", kv::protocol::check),

@@ -88,7 +88,7 @@ fn run_made_inputs(name: &str) {
     let mut random = Random::new(0, Stream::Script);
     let count = match name {
         // Each input of these runs many commands, in code that is not optimized.
-        "protocol" | "commands" | "scripts" => MADE / 10,
+        "protocol" | "commands" | "scripts" | "tcp" => MADE / 10,
         // An input is a whole run of a cluster.
         "member" => MADE / 50,
         _ => MADE,
@@ -138,7 +138,7 @@ macro_rules! tests {
     };
 }
 
-tests! { node cluster figure2 frame state_file log protocol commands scripts backup member }
+tests! { node cluster figure2 frame tcp state_file log protocol commands scripts backup member }
 
 /// When the format of an input changes, the committed ones may do nothing any more.
 #[test]
