@@ -9,7 +9,7 @@ ENV RAFT_STATE_DIR=/var/lib/raft
 # For `raft restore -`. There is no /tmp.
 ENV TMPDIR=/var/lib/raft
 VOLUME /var/lib/raft
-EXPOSE 7400/udp 7401 6379
+EXPOSE 7400/udp 7400/tcp 7401 6379
 HEALTHCHECK --interval=5s --timeout=5s --start-period=30s CMD ["/usr/bin/raft", "wait", "--ready", "--timeout=2s"]
 ENTRYPOINT ["/usr/bin/raft"]
 CMD ["node", "--auto"]

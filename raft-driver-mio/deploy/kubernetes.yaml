@@ -10,6 +10,7 @@ spec:
   selector: {app: raft}
   ports:
     - {name: peers, port: 7400, protocol: UDP}
+    - {name: tcp-peers, port: 7400, protocol: TCP}
 ---
 # For clients. Any ready member accepts any command.
 apiVersion: v1
@@ -81,6 +82,7 @@ spec:
             - {name: RAFT_HTTP_PUBLIC, value: "true"}
           ports:
             - {name: peers, containerPort: 7400, protocol: UDP}
+            - {name: tcp-peers, containerPort: 7400, protocol: TCP}
             - {name: http, containerPort: 7401}
             - {name: kv, containerPort: 6379}
           # A large state takes a while to load.

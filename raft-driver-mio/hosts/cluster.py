@@ -38,10 +38,10 @@ def wait_until(what, condition, pace=0.005):
 class Cluster:
     """Times are in seconds."""
 
-    def __init__(self, base, network, raft, instance, heartbeat, election_timeout, faketime):
+    def __init__(self, base, network, raft, instance, heartbeat, election_timeout, faketime, tcp=False):
         self.base, self.raft, self.instance = base, raft, instance
         self.heartbeat, self.election_timeout = heartbeat, election_timeout
-        self.network = network
+        self.network, self.tcp = network, tcp
         self.ledger = Ledger(f"{base}/ledger")
         self.members, self.faketime = {}, faketime
         # The number of the member on each host.
@@ -63,7 +63,7 @@ class Cluster:
                 f'cluster = "{CLUSTER}"\nid = {self.ids[host]}\nlisten = "{self.address(host)}"\n'
                 f'peer = [{", ".join(peers)}]\nstate-dir = "{self.state_dir(host)}"\n'
                 f'key-file = "{self.base}/{host}.key"\nheartbeat = "{self.heartbeat * 1000:.0f}ms"\n'
-                f'kv = "127.0.0.1:{KV_PORT}"\n'
+                f'kv = "127.0.0.1:{KV_PORT}"\ntcp = {json.dumps(self.tcp)}\n'
                 f'election-timeout = "{self.election_timeout * 1000:.0f}ms"\n'
             )
 

@@ -50,6 +50,11 @@ class Network:
         """The prefix of a command that runs on a host."""
         return ["nsenter", f"--net=/run/netns/h{host}", "--"]
 
+    def block_udp(self, port: int) -> None:
+        """Drops the datagrams that any host sends from this port."""
+        for host in self.hosts:
+            run("ip", "-n", f"h{host}", "rule", "add", "ipproto", "udp", "sport", str(port), "blackhole")
+
     def harm(self, **how):
         """Replaces the bridge by a switch. `how`: the arguments of Switch."""
         switch = Switch([(host, self.port(host)) for host in self.hosts], **how)

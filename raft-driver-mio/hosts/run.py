@@ -31,6 +31,7 @@ def options():
     parse.add_argument("--only", action="append", metavar="FAULT", help="this fault; may be given several times")
     parse.add_argument("--heartbeat", type=int, default=50, metavar="MS", help="default: 50")
     parse.add_argument("--election-timeout", type=int, default=500, metavar="MS", help="default: 500")
+    parse.add_argument("--tcp", action="store_true", help="run the members with --tcp, and block their UDP")
     parse.add_argument("--nice", type=int, default=0, help="the priority of all of it, as nice(1) has it (default: 0)")
     parse.add_argument("--bin", default="target/release", metavar="DIR", help="where cargo put raft (default: target/release)")
     parse.add_argument("--list", action="store_true", help="print the names of the faults")
@@ -146,18 +147,20 @@ def report(rows):
 
 def all_faults(arguments, faults):
     from clients import Clients
-    from cluster import SPARE, Cluster
+    from cluster import PORT, SPARE, Cluster
     from net import Network
 
     try:
         network = Network(SPARE)
+        if arguments.tcp:
+            network.block_udp(PORT)
     except RuntimeError as error:
         missing(f"no network can be made here: {error}")
     os.makedirs("/run/hosts")
     binary = os.path.abspath(arguments.bin)
     cluster = Cluster(
         "/run/hosts", network, f"{binary}/raft", f"{binary}/examples/hosts",
-        arguments.heartbeat / 1000, arguments.election_timeout / 1000, faketime(),
+        arguments.heartbeat / 1000, arguments.election_timeout / 1000, faketime(), arguments.tcp,
     )
     cluster.clients, cluster.notes, rows = Clients(cluster), [], []
     signal.signal(signal.SIGALRM, too_long)

@@ -133,6 +133,11 @@ class Network:
         self.relay = subprocess.Popen(["nice", "-n", "-10", SCRATCH / "relay"], stdin=tun, stdout=other_end.fileno())
         self.set(UNLIMITED)
 
+    def block_udp(self) -> None:
+        for host in HOSTS:
+            with on(host):
+                ip("rule add ipproto udp blackhole")
+
     def set(self, link: Link, isolated: int = 0) -> None:
         numbers = (link.rtt / 2e3, link.bytes_per_second, link.buffer / 1e3, link.reorder / 1e3, link.loss / 100, isolated)
         self.request = " ".join(map(str, numbers)).encode()

@@ -243,8 +243,9 @@ def speed(network: Network, links: list[Link], seconds: float, systems: list[Cal
                 row("", "", cluster.name, *figures, "")
                 continue
             row(link, mbit(tcp_rate), cluster.name, *figures, f"{stability.percent_without_lease():.0f} %")
+            least = 0.8 if "--tcp" in cluster.options else 0.7
             required = {
-                "bulk writes reach 0.7 of TCP's rate": writes >= 0.7,
+                f"bulk writes reach {least} of TCP's rate": writes >= least,
                 "a catch-up reaches 0.5 of TCP's rate": rate >= 0.5,
                 "a follower receives at most 1.1 bytes per byte of backlog": copies <= 1.1,
                 "a small write takes at most 80 ms above the round trip": latency <= 80,
@@ -292,18 +293,24 @@ def main() -> None:
     parser.add_argument("links", nargs="*", type=link, metavar="LINK", help=f"{', '.join(LINKS)}, or {LINK_SYNTAX} with times in ms")
     parser.add_argument("--seconds", type=float, help="of each measurement (default: 8 for speed, 20 for fairness)")
     parser.add_argument("--no-etcd", action="store_true", help="measure only the speed of raft")
+    parser.add_argument("--tcp", action="store_true", help="measure the speed of raft --tcp, with its UDP blocked")
     parser.add_argument("--check", action="store_true", help="fail if raft misses a required figure")
     options = parser.parse_intermixed_args()
     if options.seconds is not None and not 1 <= options.seconds < math.inf:
         parser.error("--seconds must be at least 1")
+    if options.tcp and options.table != "speed":
+        parser.error("--tcp applies only to speed")
     program = binary("RAFT", "release")
     etcd = ["etcd"] if options.table == "speed" and not options.no_etcd else []
     enter(*etcd)
+    network, raft_options = Network(), ["--tcp"] if options.tcp else []
+    if options.tcp:
+        network.block_udp()
     if options.table == "speed":
-        systems: list[Callable[[], Cluster]] = [partial(Raft, program), *(partial(Etcd, name) for name in etcd)]
-        missed = list(speed(Network(), options.links or list(LINKS.values()), options.seconds or 8, systems))
+        systems: list[Callable[[], Cluster]] = [partial(Raft, program, *raft_options), *(partial(Etcd, name) for name in etcd)]
+        missed = list(speed(network, options.links or list(LINKS.values()), options.seconds or 8, systems))
     else:
-        missed = list(fairness(Network(), options.links or SHARED_LINKS, options.seconds or 20, program))
+        missed = list(fairness(network, options.links or SHARED_LINKS, options.seconds or 20, program))
     if options.check and missed:
         sys.exit("\n  ".join(["FAILED: these requirements are not met:", *missed]))
 

@@ -5,7 +5,7 @@
 //! the text, just before it is printed. `tests/messages.rs` checks that the table covers every name.
 
 /// The name in the library, and the option or command that does the same. A name comes before any other that it starts with.
-pub(crate) const NAMES: [(&str, &str); 22] = [
+pub(crate) const NAMES: [(&str, &str); 23] = [
     ("Start::Auto", "--auto"),
     ("Start::Found", "--init"),
     ("Start::Join", "--join"),
@@ -18,6 +18,7 @@ pub(crate) const NAMES: [(&str, &str); 22] = [
     ("Settings::peers", "--peer"),
     ("Settings::prefer", "--prefer"),
     ("Settings::take_back", "--take-back"),
+    ("Settings::tcp", "--tcp"),
     ("Handle::add_read_replica", "raft add --learner"),
     ("Handle::add_voter", "raft add"),
     ("Handle::promote_member", "raft promote"),

@@ -41,6 +41,11 @@ pub enum StartError {
     /// This address cannot be bound.
     #[error("listen: {0} cannot be bound: {1}: {remedy}", remedy = bind_remedy(.0))]
     Bind(SocketAddr, io::Error),
+    /// This address cannot be bound for [TCP](crate::Settings::tcp).
+    #[error(
+        "listen: {0} cannot be bound for TCP: {1}: with Settings::tcp, the node needs this port for both UDP and TCP, so give it one that nothing else uses"
+    )]
+    BindTcp(SocketAddr, io::Error),
     /// The control socket cannot be created in this data directory.
     #[error("{0}: cannot create the control socket: {1}: {remedy}", remedy = control_remedy(.1))]
     Control(PathBuf, io::Error),
@@ -238,13 +243,9 @@ impl From<Failure> for NodeError {
 }
 
 fn control_remedy(error: &io::Error) -> &'static str {
-    file_system_remedy(error).unwrap_or(match error.kind() {
-        io::ErrorKind::InvalidInput => {
-            "use a data directory whose path is shorter than about 90 bytes"
-        }
-        // A file system without sockets returns EPERM.
-        _ => "use a writable data directory, on a file system that supports Unix sockets",
-    })
+    file_system_remedy(error).unwrap_or(
+        "use a writable data directory. If its file system cannot hold a Unix socket, set TMPDIR to a writable folder that can",
+    )
 }
 
 fn bind_remedy(address: &SocketAddr) -> &'static str {
@@ -259,17 +260,6 @@ fn bind_remedy(address: &SocketAddr) -> &'static str {
 #[cfg(test)]
 mod tests {
     use super::*;
-
-    #[test]
-    fn only_a_path_that_is_too_long_for_a_socket_is_told_to_be_shorter() {
-        use rustix::io::Errno;
-
-        let too_long = std::os::unix::net::SocketAddr::from_pathname("a".repeat(200));
-        assert!(control_remedy(&too_long.unwrap_err()).contains("shorter"));
-        for error in [Errno::PERM, Errno::OPNOTSUPP] {
-            assert!(control_remedy(&error.into()).contains("file system"));
-        }
-    }
 
     #[test]
     fn only_a_link_local_address_without_an_interface_is_told_to_name_one() {

@@ -83,9 +83,9 @@ pub struct Status {
     pub datagrams_sent: u64,
     /// Datagrams received, including dropped ones.
     pub datagrams_received: u64,
-    /// Bytes sent, excluding UDP and IP headers.
+    /// Bytes sent, excluding UDP, TCP and IP headers.
     pub bytes_sent: u64,
-    /// Bytes received, excluding UDP and IP headers.
+    /// Bytes received, excluding UDP, TCP and IP headers.
     pub bytes_received: u64,
     /// Dropped datagrams and messages, by reason.
     pub dropped: BTreeMap<String, u64>,
@@ -277,6 +277,9 @@ pub struct PeerStatus {
     pub name: String,
     /// Its address. `None` until the host name is resolved.
     pub address: Option<SocketAddr>,
+    /// The protocol by which this node sends to it.
+    #[serde(default)]
+    pub carrier: crate::Carrier,
     /// The time since its last authenticated datagram that was not a replay.
     pub last_received_seconds: Option<f64>,
     /// The time since it last acknowledged a heartbeat from this node.

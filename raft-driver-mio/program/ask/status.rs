@@ -6,14 +6,15 @@ use std::time::Duration;
 use raft_core::NodeId;
 use raft_driver_mio::control::client::{self, AskError};
 use raft_driver_mio::duration;
-use raft_driver_mio::{Cause, LogStatus, PeerStatus, ProgramEnd, ProgramStatus, Status};
+use raft_driver_mio::{Carrier, Cause, LogStatus, PeerStatus, ProgramEnd, ProgramStatus, Status};
 
 use super::survey::Survey;
 use super::{Failure, NO, NO_LEADER, Target, overview, verdict};
 
 /// The reasons for which healthy clusters drop datagrams too, for example during a restart or a membership change. Only JSON shows them.
-const NORMAL_DROPS: [&str; 16] = [
+const NORMAL_DROPS: [&str; 17] = [
     "busy",
+    "connection_evicted",
     "isolated",
     "message_stale",
     "message_unknown_sender",
@@ -151,7 +152,9 @@ fn describe(status: &Status) -> String {
             text += &format!("  {sentence} (see raft compare)\n");
         }
         for id in &log.unreachable {
-            text += &format!("  this node does not hear node {id}: allow UDP between all voters\n");
+            text += &format!(
+                "  this node does not hear node {id}: allow UDP between all voters, or use --tcp\n"
+            );
         }
         if let Some(sentence) = &log.cannot_export {
             text += &format!("  cannot export its database: {sentence}\n");
@@ -175,7 +178,14 @@ fn describe_peers(status: &Status) -> String {
         };
         let member = status.log.as_ref().map(|log| describe_member(log, peer.id));
         let member = member.unwrap_or_default();
-        format!("  node {} at {}: {heard}{member}\n", peer.id, peer.name)
+        let carrier = match peer.carrier {
+            Carrier::Tcp => ", over TCP",
+            _ => "",
+        };
+        format!(
+            "  node {} at {}: {heard}{carrier}{member}\n",
+            peer.id, peer.name
+        )
     };
     let refusals = status.log.iter().flat_map(|log| &log.refused_joins);
     let refusals = refusals.map(|sentence| format!("  {sentence}\n"));

@@ -8,6 +8,7 @@ use std::net::UdpSocket;
 use std::thread;
 use std::time::Duration;
 
+use raft_driver_mio::control::Starting;
 use raft_driver_mio::{Settings, StartError};
 use signal_hook::consts::{SIGINT, SIGQUIT, SIGTERM};
 use signal_hook::iterator::Signals;
@@ -52,6 +53,9 @@ pub(super) fn wait(
         let valid = settings.validate().map_err(StartError::Settings);
         valid.map_err(|error| explain(&error))?;
         let remedy = "the node starts as soon as this host has the address. If it never will, correct the option";
+        let mut control = Starting::new(settings);
+        let sentence =
+            format!("node {node} is waiting for the address {address} of --{option}: {remedy}");
         warn!(event = "waiting_for_address", node, option, %address, remedy);
         systemd::waiting_for(address);
         while is_missing(address) {
@@ -62,7 +66,10 @@ pub(super) fn wait(
                 let error = format!("stopped while waiting for the address {address}");
                 return Err(Refusal { error, status: 0 });
             }
-            thread::sleep(POLL_INTERVAL);
+            match &mut control {
+                Some(control) => control.serve(POLL_INTERVAL, &sentence),
+                None => thread::sleep(POLL_INTERVAL),
+            }
         }
         info!(event = "address_appeared", node, option, %address);
     }

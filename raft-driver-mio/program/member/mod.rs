@@ -93,6 +93,7 @@ pub(crate) fn start(
     let (version, cluster) = (env!("CARGO_PKG_VERSION"), settings.cluster.as_str());
     info!(event = "starting", node = settings.id.0, version, cluster);
     variables::warn_about_unknown(settings.id);
+    let _starting = systemd::feed_watchdog_while_starting().map_err(thread)?;
     late_address::wait(options, &mut settings, if_missing)?;
     let http_failed = |error| {
         let address = options.http.as_ref().map(ToString::to_string);

@@ -34,10 +34,14 @@ pub(crate) struct Options {
     /// Id of this node, a number that is unique in the cluster [default: the id of the --peer with this host's name]
     #[arg(long, value_parser = parse_id, env = "RAFT_ID")]
     pub(crate) id: Option<u64>,
-    /// UDP address to listen on. A non-loopback address requires --key-file [default: this node's --peer address, unless that is a host
+    /// Address to listen on for other nodes. A non-loopback address requires --key-file [default: this node's --peer address, unless that is a host
     /// name]
     #[arg(long, value_name = "ADDRESS:PORT", value_parser = address::listen, env = "RAFT_LISTEN")]
     listen: Option<Listen>,
+    /// Also listen for TCP on that address, and send by TCP instead of UDP to nodes that have this option too. Use it on all nodes where UDP
+    /// does not pass
+    #[arg(long, env = "RAFT_TCP")]
+    tcp: bool,
     /// Id and address of a member. Repeat the option, or separate members with commas. The list may include this node, so that all nodes
     /// can share it. Required at the first start. After that, the log determines the membership, and this option only overrides addresses
     #[arg(long, value_name = "ID=HOST:PORT", value_parser = |text: &str| input::list(text, parse_peer), env = "RAFT_PEER")]
@@ -171,6 +175,7 @@ impl Options {
         settings.kill_delay = self.kill_delay;
         settings.prefer = self.prefer.iter().flatten().copied().map(NodeId).collect();
         settings.take_back = self.take_back;
+        settings.tcp = self.tcp;
         settings.keep_slow_leader = self.keep_slow_leader;
         settings.control_socket = true;
         let trace = self.trace.as_ref().map(|file| path::expand("trace", file));
@@ -197,7 +202,7 @@ impl Options {
         }
     }
 
-    /// The UDP address of node `id`, which is this one.
+    /// The listen address of node `id`, which is this one.
     pub(super) fn listen(&self, id: NodeId, peers: &[Peer]) -> Result<Listen, String> {
         let mut own = peers.iter().filter(|(it, _)| *it == id);
         let listed = own.find_map(|(_, address)| Listen::of_peer(address));

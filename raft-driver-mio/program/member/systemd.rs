@@ -7,6 +7,7 @@ use std::io;
 #[cfg(target_os = "linux")]
 use std::os::linux::net::SocketAddrExt;
 use std::os::unix::net::{SocketAddr, UnixDatagram};
+use std::sync::mpsc::{RecvTimeoutError, Sender, channel};
 use std::thread;
 use std::time::Duration;
 
@@ -55,9 +56,24 @@ pub(crate) fn reloading<T>(reload: impl FnOnce() -> T) -> T {
     result
 }
 
+/// Sends READY although the node waits, because systemd would otherwise kill it after `TimeoutStartSec`.
 pub(super) fn waiting_for(address: impl Display) {
     let status = format!("waiting for the address {address}");
-    let _ = notify(&[NotifyState::Status(&status)]);
+    let _ = notify(&[NotifyState::Ready, NotifyState::Status(&status)]);
+}
+
+/// Sends WATCHDOG until the result is dropped. This covers the wait for an address and the opening of the files, which has no time limit.
+pub(super) fn feed_watchdog_while_starting() -> io::Result<Sender<()>> {
+    let (guard, dropped) = channel();
+    if let Some(timeout) = sd_notify::watchdog_enabled() {
+        let watchdog = thread::Builder::new().name("raft-starting".to_owned());
+        watchdog.spawn(move || {
+            while dropped.recv_timeout(timeout / 4) == Err(RecvTimeoutError::Timeout) {
+                let _ = notify(&[NotifyState::Watchdog]);
+            }
+        })?;
+    }
+    Ok(guard)
 }
 
 pub(crate) fn stopping() {

@@ -10,7 +10,7 @@ use rustix::net::{AddressFamily, SocketAddrUnix, SocketFlags, SocketType, socket
 use serde::de::DeserializeOwned;
 use serde_json::Value;
 
-use super::{Request, SOCKET_NAME};
+use super::{Request, place};
 use crate::status::Status;
 
 /// The default timeout for a request.
@@ -38,10 +38,17 @@ pub fn ask_within(
         Some(response) => response,
         None => return Err(node.silent()),
     };
-    match (response.get("ok"), response.get("error")) {
-        (Some(Value::Bool(true)), _) => Ok(response),
-        (_, Some(Value::String(error))) => Err(AskError::Refused(error.clone())),
-        _ => Err(AskError::Incomprehensible),
+    match response.get("ok") {
+        Some(Value::Bool(true)) => Ok(response),
+        _ => Err(error_in(&response)),
+    }
+}
+
+fn error_in(response: &Value) -> AskError {
+    match (response["error"].as_str(), response["starting"].as_bool()) {
+        (Some(error), Some(true)) => AskError::Starting(error.to_owned()),
+        (Some(error), _) => AskError::Refused(error.to_owned()),
+        (None, _) => AskError::Incomprehensible,
     }
 }
 
@@ -99,8 +106,8 @@ impl Watch {
     fn open(state_dir: &Path, request: &Request, timeout: Duration) -> Result<Watch, AskError> {
         // Zero would mean no timeout.
         let timeout = timeout.max(Duration::from_micros(1));
-        let path = state_dir.join(SOCKET_NAME);
-        match send(&path, request, deadline_after(timeout)) {
+        let path = place::find(state_dir);
+        match place::with_short_path(&path, |it| send(it, request, deadline_after(timeout))) {
             Ok(stream) => Ok(Watch {
                 path,
                 stream: BufReader::new(stream),
@@ -149,13 +156,9 @@ impl Watch {
         }
         self.has_received = true;
         let line = std::mem::take(&mut self.line);
-        serde_json::from_slice(&line).map(Some).map_err(|_| {
-            let response: Value = serde_json::from_slice(&line).unwrap_or_default();
-            match response["error"].as_str() {
-                Some(error) => AskError::Refused(error.to_owned()),
-                None => AskError::Incomprehensible,
-            }
-        })
+        serde_json::from_slice(&line)
+            .map(Some)
+            .map_err(|_| error_in(&serde_json::from_slice(&line).unwrap_or_default()))
     }
 }
 
@@ -240,4 +243,7 @@ pub enum AskError {
     /// The response cannot be parsed, probably because the node runs another release.
     #[error("cannot parse the node's response: check that the node runs the same release")]
     Incomprehensible,
+    /// The process runs, but the node has not started. The text says what it waits for.
+    #[error("{0}")]
+    Starting(String),
 }

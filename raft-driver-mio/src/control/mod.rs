@@ -1,20 +1,23 @@
 //! The control socket, through which commands such as `raft status` talk to a running node.
 //!
-//! It is a Unix socket in the data directory, which only its owner can open. Requests and responses are JSON objects, one per line. The
-//! node's event loop serves the socket, so the server never blocks, and it limits the memory and time that clients can use.
+//! It is a Unix socket that only its owner can open. It is in the data directory, unless that cannot hold one. Requests and responses are
+//! JSON objects, one per line. The node's event loop serves the socket, so the server never blocks, and it limits the memory and time
+//! that clients can use.
 
 pub mod client;
 mod connection;
+mod place;
 mod reload;
+mod starting;
 
 pub use crate::former::in_control::*;
 #[doc(hidden)]
 pub use reload::ReloadRequest;
 pub(crate) use reload::request_reload;
+#[doc(hidden)]
+pub use starting::Starting;
 
-use std::fs;
 use std::io::{self, ErrorKind};
-use std::os::unix::fs::{DirBuilderExt, PermissionsExt};
 use std::path::{Path, PathBuf};
 use std::sync::mpsc::Receiver;
 
@@ -22,6 +25,7 @@ use mio::event::Event;
 use mio::net::UnixListener;
 use mio::{Interest, Registry, Token};
 use raft_core::NodeId;
+use raft_files::Owner;
 use serde::{Deserialize, Serialize};
 
 use crate::status::Status;
@@ -111,7 +115,7 @@ pub(crate) fn error_response(error: &str) -> String {
 /// Serves the control socket, and removes it when dropped.
 #[derive(Debug)]
 pub(crate) struct Control {
-    path: PathBuf,
+    dir: PathBuf,
     listener: UnixListener,
     acceptable: bool,
     first_token: usize,
@@ -119,24 +123,19 @@ pub(crate) struct Control {
 }
 
 impl Control {
-    /// Creates the socket in `dir`, using tokens from `first_token` upwards. This replaces any socket left by a killed node, so the caller
+    /// Creates the socket of `dir`, using tokens from `first_token` upwards. This replaces any socket left by a killed node, so the caller
     /// must hold the directory's lock.
-    pub(crate) fn bind(dir: &Path, registry: &Registry, first_token: usize) -> io::Result<Control> {
-        let path = dir.join(SOCKET_NAME);
-        // Bind in a private directory, so that no other user can connect before the mode is set. The temporary path is as long as the final
-        // one, so if it fits into a socket address, clients can connect too.
-        let (private, unready) = (dir.join("control"), dir.join("control/sock"));
-        ignore_missing(fs::remove_file(&unready))?;
-        ignore_missing(fs::remove_dir(&private))?;
-        fs::DirBuilder::new().mode(0o700).create(&private)?;
-        let mut listener = UnixListener::bind(&unready)?;
-        fs::set_permissions(&unready, fs::Permissions::from_mode(0o600))?;
-        fs::rename(&unready, &path)?;
-        fs::remove_dir(&private)?;
+    pub(crate) fn bind(
+        dir: &Path,
+        owner: Owner,
+        registry: &Registry,
+        first_token: usize,
+    ) -> io::Result<Control> {
+        let mut listener = place::bind(dir, owner)?;
         registry.register(&mut listener, Token(first_token), Interest::READABLE)?;
         let clients = (0..MAX_CLIENTS).map(|_| None).collect();
         Ok(Control {
-            path,
+            dir: dir.to_owned(),
             listener,
             acceptable: true,
             first_token,
@@ -241,17 +240,9 @@ impl Control {
     }
 }
 
-/// Ignores that a file is already gone.
-fn ignore_missing(removed: io::Result<()>) -> io::Result<()> {
-    match removed {
-        Err(error) if error.kind() != ErrorKind::NotFound => Err(error),
-        Ok(()) | Err(_) => Ok(()),
-    }
-}
-
 impl Drop for Control {
     fn drop(&mut self) {
         // The directory may have been removed. If the socket is left behind, the next start replaces it.
-        let _ = fs::remove_file(&self.path);
+        place::remove(&self.dir);
     }
 }

@@ -8,7 +8,7 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 
 use getrandom::SysRng;
-use mio::net::UdpSocket;
+use mio::net::{TcpListener, UdpSocket};
 use mio::{Interest, Registry, Waker};
 use raft_core::NodeId;
 use raft_net::{Endpoint, Event, Settings};
@@ -17,6 +17,7 @@ use rand_core::UnwrapErr;
 
 use super::resolve::Resolver;
 use super::socket::{SOCKET, Socket};
+use super::tcp::Tcp;
 use crate::address::{PeerAddress, check_peer};
 use crate::clock::now;
 use crate::error::ReplaceError;
@@ -26,6 +27,9 @@ const MAX_BYTES_PER_TURN: usize = 256 << 10;
 /// The fixed cost of a datagram, in bytes, which is charged against the limit in addition to its length.
 const DATAGRAM_COST: usize = 1 << 10;
 
+/// The bound sockets of a node.
+pub(crate) type Sockets = (std::net::UdpSocket, Option<TcpListener>);
+
 pub(crate) struct Network {
     pub(crate) listen: SocketAddr,
     pub(super) socket: Socket,
@@ -33,18 +37,21 @@ pub(crate) struct Network {
     pub(super) resolver: Resolver,
     /// The bytes charged since `receive` last returned `None`.
     taken: usize,
+    taken_by_tcp: usize,
 }
 
 impl Network {
     pub(crate) fn new(
         mut settings: Settings,
-        socket: std::net::UdpSocket,
+        (socket, listener): Sockets,
         registry: &Registry,
         waker: Arc<Waker>,
     ) -> io::Result<Network> {
         let mut socket = UdpSocket::from_std(socket);
         registry.register(&mut socket, SOCKET, Interest::READABLE)?;
-        let socket = Socket::new(socket);
+        let mut socket = Socket::new(socket);
+        socket.tcp = listener.map(|it| Tcp::new(it, registry)).transpose()?;
+        settings.tcp = socket.tcp.is_some();
         socket.request_buffers(settings.receive_window as usize / 2);
         settings.may_fragment = socket.may_fragment();
         Ok(Network {
@@ -53,12 +60,27 @@ impl Network {
             endpoint: Endpoint::new(now(), &settings, Box::new(UnwrapErr(SysRng))),
             resolver: Resolver::new(waker, settings.listen),
             taken: 0,
+            taken_by_tcp: 0,
         })
     }
 
     /// Returns the next incoming event, or `None` if there is none or this turn's limit is reached.
     pub(super) fn receive(&mut self, reads_streams: bool) -> Option<Event> {
         let is_isolated = self.socket.is_isolated;
+        // TCP comes first, so that a flood of datagrams cannot starve it.
+        if let Some(tcp) = &mut self.socket.tcp {
+            if is_isolated {
+                tcp.close_all();
+            }
+            while self.taken_by_tcp < MAX_BYTES_PER_TURN
+                && let Some((bytes, event)) = tcp.receive(&mut self.endpoint)
+            {
+                self.taken_by_tcp += DATAGRAM_COST + bytes;
+                if event.is_some() {
+                    return event;
+                }
+            }
+        }
         while self.taken < MAX_BYTES_PER_TURN
             && let Some((datagram, source)) = self.socket.receive(self.endpoint.drops_mut())
         {
@@ -79,7 +101,7 @@ impl Network {
             }
             return Some(event);
         }
-        self.taken = 0;
+        (self.taken, self.taken_by_tcp) = (0, 0);
         None
     }
 
@@ -99,6 +121,9 @@ impl Network {
         let now = now();
         while let Some((lookup, result)) = self.resolver.finished() {
             self.endpoint.resolved(now, lookup, result);
+        }
+        if let Some(tcp) = &mut self.socket.tcp {
+            tcp.serve(&mut self.endpoint);
         }
         let is_full = !self.endpoint.flush(now, &mut self.socket);
         if let Err(error) = self.socket.set_writable_interest(registry, is_full) {

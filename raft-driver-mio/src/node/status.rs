@@ -33,7 +33,7 @@ pub(super) fn of(member: &Member, network: &Network, started: Instant, turns: Ti
             && peer.is_heard_within(config.election_timeout() * 4, now.since_start())
     });
     let votes = state.membership().voters().any(|id| id == config.id());
-    let socket = &network.socket;
+    let (socket, tcp) = (&network.socket, network.socket.tcp.as_ref());
     Status {
         cluster: member.settings().cluster.clone(),
         node_id: config.id(),
@@ -64,8 +64,8 @@ pub(super) fn of(member: &Member, network: &Network, started: Instant, turns: Ti
         uptime_seconds: now.saturating_duration_since(started).as_secs_f64(),
         datagrams_sent: socket.sent.datagrams,
         datagrams_received: socket.received.datagrams,
-        bytes_sent: socket.sent.bytes,
-        bytes_received: socket.received.bytes,
+        bytes_sent: socket.sent.bytes + tcp.map_or(0, |it| it.bytes_sent),
+        bytes_received: socket.received.bytes + tcp.map_or(0, |it| it.bytes_received),
         dropped: network.endpoint.drops().counts(),
         peers: peers.map(|it| of_peer(member, it, now)).collect(),
         sync_seconds: stats.sync_seconds,
@@ -87,6 +87,7 @@ fn of_peer(member: &Member, peer: &Peer, now: Instant) -> PeerStatus {
         id: peer.id,
         name: peer.name.to_string(),
         address: peer.address,
+        carrier: peer.carrier,
         last_received_seconds: peer.last_received.map(seconds_since),
         last_ack_seconds: contact.and_then(|it| it.acknowledged).map(seconds_since),
         rtt_seconds: contact.map(|it| it.round_trips).unwrap_or_default(),

@@ -10,7 +10,7 @@ use std::process::Stdio;
 
 use raft_driver_mio::control::{Request, client};
 use raft_driver_mio::raft_core::NodeId;
-use raft_driver_mio::{Settings, Start, StartError, Status};
+use raft_driver_mio::{Settings, Start, Status};
 use rustix::process::{Pid, Signal, kill_process};
 
 use crate::common::hosts::{
@@ -349,7 +349,7 @@ fn the_control_socket_takes_requests_of_its_owner_and_withstands_the_rest() {
 }
 
 #[test]
-fn a_control_socket_that_can_be_made_can_be_reached() {
+fn a_long_data_directory_has_its_control_socket() {
     let hosts = Hosts::new(3);
     let start = |dir: &Path| {
         let listen: SocketAddr = "127.0.0.1:0".parse().expect("an address");
@@ -358,21 +358,14 @@ fn a_control_socket_that_can_be_made_can_be_reached() {
         settings.control_socket = true;
         raft_driver_mio::start(settings)
     };
-    // The longest path of a socket is within this range: 107 bytes on Linux.
-    let mut refused = 0;
-    for length in 104..=110 {
+    // A socket address holds 107 bytes on Linux.
+    for length in (104..=110).chain([250]) {
         let rest = length - hosts.path("").len() - "/control.sock".len();
         let dir = PathBuf::from(hosts.path("x".repeat(rest)));
-        match start(&dir) {
-            Ok(_node) => {
-                client::status(&dir).expect("a status");
-                assert!(!dir.join("control").exists());
-            }
-            Err(StartError::Control { .. }) => refused += 1,
-            Err(error) => panic!("{}: {error}", dir.display()),
-        }
+        let _node = start(&dir).expect("a node");
+        client::status(&dir).expect("a status");
+        assert!(dir.join("control.sock").exists() && !dir.join("control").exists());
     }
-    assert_eq!(refused, 3);
 }
 
 #[test]

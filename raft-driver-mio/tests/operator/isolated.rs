@@ -100,6 +100,9 @@ fn a_missing_address_delays_neither_a_stop_nor_an_error() {
     };
     let mut node = network.start(1, "node --alone --listen=192.0.2.1:7400");
     node.line(&["waiting_for_address"]);
+    let (status, _, error) = said(&mut network.command(RAFT, "status --state-dir=1"));
+    assert_eq!(status, Some(3), "{error}");
+    assert!(error.contains("waiting for the address 192.0.2.1:7400 of --listen"));
     node.signal(Signal::TERM);
     assert_eq!(node.wait(), Some(0));
     for (words, status) in [("node", 78), ("node --alone --exit", 1)] {

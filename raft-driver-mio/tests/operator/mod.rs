@@ -19,6 +19,7 @@ mod root;
 mod status;
 mod syncs;
 mod systemd;
+mod tcp;
 mod tls;
 mod tokens;
 mod verify;

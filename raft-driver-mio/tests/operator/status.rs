@@ -137,7 +137,7 @@ fn the_fields_of_the_status_are_documented() {
         peer,
         &[
             ("number", "id last_received_seconds last_ack_seconds"),
-            ("string", "name address"),
+            ("string", "name address carrier"),
             ("object", "rtt_seconds reported"),
         ],
     );

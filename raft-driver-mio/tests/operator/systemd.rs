@@ -109,6 +109,22 @@ fn the_watchdog_is_notified_while_the_node_responds() {
     while manager.socket.recv(&mut buffer).is_ok() {}
 }
 
+/// The address is reserved for documentation, and a node without peers sends nothing.
+#[test]
+fn a_node_that_waits_for_its_address_has_started_and_feeds_the_watchdog() {
+    let manager = Manager::new();
+    let mut command =
+        raft("node --id=1 --alone --auto --insecure --listen=192.0.2.99:7400".split(' '));
+    command.arg("--state-dir").arg(manager.hosts.state_dir(1));
+    command.env("NOTIFY_SOCKET", manager.hosts.path("notify"));
+    command
+        .env_remove("WATCHDOG_PID")
+        .env("WATCHDOG_USEC", "200000");
+    let _node = Node::spawn(command, 1, manager.hosts.path(1));
+    manager.wait_for("READY=1\nSTATUS=waiting for the address 192.0.2.99:7400\n");
+    manager.wait_for("WATCHDOG=1\n");
+}
+
 #[test]
 fn lines_for_the_journal_have_a_priority_and_no_time() {
     let hosts = Hosts::steady(1);

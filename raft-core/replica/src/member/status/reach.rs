@@ -51,7 +51,7 @@ impl Reach {
         let is_heard = |id: &NodeId| recent_handshake(cx, *id).is_some();
         if !unheard.is_empty() {
             let peers: Vec<_> = unheard.iter().map(NodeId::to_string).collect();
-            let remedy = "allow UDP in both directions between all voters, and check their addresses: they need \
+            let remedy = "allow UDP in both directions between all voters or set Settings::tcp on all, and check their addresses: they need \
                           each other to replace the leader";
             warn!(
                 event = "voters_unreachable",

@@ -37,8 +37,8 @@ impl Cause {
                  majority have lost their disks, see raft_driver_mio::recover"
             }
             Cause::NoStream => {
-                "allow all UDP in both directions between the members, including QUIC and packets of 1280 bytes, or raise the election \
-                 timeout if the round trip exceeds it"
+                "allow all UDP in both directions between the members, including QUIC and packets of 1280 bytes, or set Settings::tcp \
+                 on all nodes; raise the election timeout if the round trip exceeds it"
             }
             Cause::SmallMtu => "raise the MTU between the members to at least 1280",
             Cause::DiskFull => "free disk space or inodes, raise the quota, or delete data",

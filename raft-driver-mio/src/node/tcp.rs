@@ -1,0 +1,193 @@
+//! The node's TCP listener and connections. The endpoint decides when they are opened and closed.
+
+use std::io::{self, ErrorKind, Read, Write};
+use std::net::SocketAddr;
+
+use mio::event::Event as Readiness;
+use mio::net::{TcpListener, TcpStream};
+use mio::{Interest, Registry, Token};
+use raft_net::{Connection, Endpoint, Event};
+
+use crate::clock::now;
+
+/// The token of the listener. The connections use the following ones.
+pub(crate) const LISTENER: Token = Token(1 << 16);
+const READ_SIZE: usize = 1 << 16;
+/// Each connection is read before this many more are accepted, so a flood cannot displace one whose greeting has arrived.
+const MAX_ACCEPTS_PER_TURN: usize = 16;
+
+pub(crate) struct Tcp {
+    listener: TcpListener,
+    /// Whether the kernel may hold connections to accept.
+    pub(super) is_acceptable: bool,
+    registry: Registry,
+    /// Indexed by token.
+    streams: Vec<Option<Stream>>,
+    /// The slot that was read last, so that connections take turns.
+    turn: usize,
+    buffer: Vec<u8>,
+    /// The part of `buffer` that the endpoint has yet to process, and its connection.
+    unread: Option<(Connection, usize, usize)>,
+    /// The connections whose end the endpoint has yet to learn.
+    failed: Vec<Connection>,
+    pub(super) bytes_sent: u64,
+    pub(super) bytes_received: u64,
+}
+
+struct Stream {
+    id: Connection,
+    socket: TcpStream,
+    is_readable: bool,
+    is_writable: bool,
+    /// Whether a read will report the end of the connection, so that a short one does not imply that there is no more.
+    is_ending: bool,
+}
+
+impl Tcp {
+    pub(super) fn new(mut listener: TcpListener, registry: &Registry) -> io::Result<Tcp> {
+        registry.register(&mut listener, LISTENER, Interest::READABLE)?;
+        Ok(Tcp {
+            listener,
+            is_acceptable: true,
+            registry: registry.try_clone()?,
+            streams: Vec::new(),
+            turn: 0,
+            buffer: vec![0; READ_SIZE],
+            unread: None,
+            failed: Vec::new(),
+            bytes_sent: 0,
+            bytes_received: 0,
+        })
+    }
+
+    pub(super) fn ready(&mut self, event: &Readiness) {
+        let Some(slot) = event.token().0.checked_sub(LISTENER.0 + 1) else {
+            return self.is_acceptable = true;
+        };
+        if let Some(Some(stream)) = self.streams.get_mut(slot) {
+            stream.is_ending |= event.is_read_closed() || event.is_error();
+            stream.is_readable |= event.is_readable() || stream.is_ending;
+            stream.is_writable |= event.is_writable();
+        }
+    }
+
+    /// Whether there is work that no readiness event will announce.
+    pub(super) fn has_more(&self) -> bool {
+        self.is_acceptable
+            || self.unread.is_some()
+            || !self.failed.is_empty()
+            || self.streams.iter().flatten().any(|it| it.is_readable)
+    }
+
+    fn add(&mut self, id: Connection, mut socket: TcpStream, is_open: bool) -> io::Result<()> {
+        let free = self.streams.iter().position(Option::is_none);
+        let slot = free.unwrap_or(self.streams.len());
+        let interest = Interest::READABLE | Interest::WRITABLE;
+        socket.set_nodelay(true)?;
+        (self.registry).register(&mut socket, Token(LISTENER.0 + 1 + slot), interest)?;
+        let stream = Some(Stream {
+            id,
+            socket,
+            is_readable: is_open,
+            is_writable: is_open,
+            is_ending: false,
+        });
+        match self.streams.get_mut(slot) {
+            Some(place) => *place = stream,
+            None => self.streams.push(stream),
+        }
+        Ok(())
+    }
+
+    /// Accepts connections, and reports those that have failed.
+    pub(super) fn serve(&mut self, endpoint: &mut Endpoint) {
+        for _ in 0..MAX_ACCEPTS_PER_TURN {
+            if !self.is_acceptable {
+                break;
+            }
+            match self.listener.accept() {
+                Ok((socket, source)) => {
+                    let id = endpoint.accepted(now(), source);
+                    let added = self.add(id, socket, true);
+                    self.failed.extend(added.is_err().then_some(id));
+                }
+                Err(error) if error.kind() == ErrorKind::ConnectionAborted => {}
+                Err(error) => {
+                    if error.kind() != ErrorKind::WouldBlock {
+                        let drops = endpoint.drops_mut();
+                        drops.warn(now(), "receive_failed", None, None, Some(&error));
+                    }
+                    self.is_acceptable = false;
+                }
+            }
+        }
+        self.failed.drain(..).for_each(|id| endpoint.closed(id));
+    }
+
+    /// Passes bytes to the endpoint, up to its next event. Returns their number and the event, or `None` if nothing is readable.
+    pub(super) fn receive(&mut self, endpoint: &mut Endpoint) -> Option<(usize, Option<Event>)> {
+        let (id, start, end) = self.unread.take().or_else(|| self.read())?;
+        let mut bytes = self.buffer.get(start..end)?;
+        let event = endpoint.receive_on(now(), id, &mut bytes);
+        let next = end - bytes.len();
+        self.unread = (next < end).then_some((id, next, end));
+        Some((next - start, event))
+    }
+
+    fn read(&mut self) -> Option<(Connection, usize, usize)> {
+        for _ in 0..self.streams.len() {
+            self.turn = (self.turn + 1) % self.streams.len();
+            let place = self.streams.get_mut(self.turn)?;
+            let Some(stream) = place.as_mut().filter(|it| it.is_readable) else {
+                continue;
+            };
+            match stream.socket.read(&mut self.buffer) {
+                Ok(length @ 1..) => {
+                    stream.is_readable = length == READ_SIZE || stream.is_ending;
+                    self.bytes_received += length as u64;
+                    return Some((stream.id, 0, length));
+                }
+                Err(error) if error.kind() == ErrorKind::WouldBlock => stream.is_readable = false,
+                Err(error) if error.kind() == ErrorKind::Interrupted => {}
+                Ok(0) | Err(_) => self.failed.extend(place.take().map(|it| it.id)),
+            }
+        }
+        None
+    }
+
+    pub(super) fn connect(&mut self, id: Connection, mut to: SocketAddr) {
+        // The UDP socket of a dual-stack node needs mapped addresses, which not every system accepts for TCP.
+        to.set_ip(to.ip().to_canonical());
+        let added = TcpStream::connect(to).and_then(|socket| self.add(id, socket, false));
+        self.failed.extend(added.is_err().then_some(id));
+    }
+
+    pub(super) fn write(&mut self, id: Connection, bytes: &[u8]) -> usize {
+        let mut streams = self.streams.iter_mut().flatten();
+        let Some(stream) = streams.find(|it| it.id == id && it.is_writable) else {
+            return 0;
+        };
+        let written = stream.socket.write(bytes).unwrap_or_else(|error| {
+            // The connection is closed when a read has found its end, so that the peer's last bytes are not lost.
+            if !matches!(error.kind(), ErrorKind::WouldBlock | ErrorKind::Interrupted) {
+                (stream.is_ending, stream.is_readable) = (true, true);
+            }
+            0
+        });
+        stream.is_writable = written == bytes.len();
+        self.bytes_sent += written as u64;
+        written
+    }
+
+    pub(super) fn close(&mut self, id: Connection) {
+        for place in &mut self.streams {
+            place.take_if(|it| it.id == id);
+        }
+    }
+
+    /// Closes all connections, for a node that is isolated.
+    pub(super) fn close_all(&mut self) {
+        self.unread = None;
+        (self.failed).extend(self.streams.drain(..).flatten().map(|it| it.id));
+    }
+}
