@@ -517,3 +517,39 @@ fn a_result_is_compared_inside_a_new_struct() {
         &["has the result"],
     );
 }
+
+#[derive(Clone, Serialize, Deserialize)]
+enum Counted {
+    Denied,
+    Count(u64),
+}
+
+#[derive(Clone, Default, Serialize, Deserialize)]
+struct Echo<A>(std::marker::PhantomData<A>);
+
+impl From<u64> for Counted {
+    fn from(count: u64) -> Counted {
+        Counted::Count(count)
+    }
+}
+
+impl<A: From<u64> + Clone + Send + Serialize + serde::de::DeserializeOwned + 'static> StateMachine
+    for Echo<A>
+{
+    type Command = u64;
+    type Answer = A;
+
+    fn apply(&mut self, number: u64, _: &At) -> A {
+        number.into()
+    }
+}
+
+#[test]
+fn a_number_that_the_new_type_takes_for_a_variant_is_another_result() {
+    let (old, new) = (
+        Echo::<u64>::default(),
+        Echo::<Counted>(std::marker::PhantomData),
+    );
+    let result = check_upgrade(old, |_| 0, new, |_| 0, SEEDS);
+    assert_names(result, &["has the result", "encoded form"]);
+}

@@ -141,6 +141,23 @@ fn a_member_that_heals_holds_the_version_back_until_it_is_removed() {
 }
 
 #[test]
+fn an_extra_node_holds_the_version_back_while_it_heals_and_not_after_it_has_left() {
+    let (mut setup, extra) = (Setup::default(), NodeId(3));
+    (setup.heals, setup.auto_scale) = (true, Some(40 * T));
+    let mut cluster = Cluster::new(&setup, 1, |_| Mean::default(), None).unwrap();
+    restart(&mut cluster, C, Some(1));
+    restart(&mut cluster, extra, Some(1));
+    assert_eq!(version(&mut cluster, extra), 1);
+    restart(&mut cluster, C, None);
+    until(&mut cluster, |it| status(it, A).version_held_by == [extra]);
+    cluster.wipe(extra);
+    cluster.start(extra);
+    assert_eq!(version(&mut cluster, extra), 1);
+    cluster.crash(extra, Crash::Kill);
+    until(&mut cluster, |it| status(it, A).active_version == 2);
+}
+
+#[test]
 fn a_recovery_releases_the_version() {
     let mut cluster = with_a_vacant_id();
     [A, B]

@@ -7,7 +7,7 @@
 use core::time::Duration;
 
 use raft_core::{LogIndex, LogPosition, Term};
-use raft_replica::Stamp;
+use raft_replica::{Shape, Stamp};
 
 use super::binary::{Binary, CommandResult, Process, Scratch};
 use super::difference::{Difference, show};
@@ -303,7 +303,15 @@ impl<'a, P: Default> Rollout<'a, P> {
                         Some(self.binaries[side as usize].decode_result(&it)? == own.shape)
                     })
                 });
-        old.shape != new.shape && views.max() == Some(false)
+        // A number also decodes as the variant with that index, and a client would get that from a snapshot.
+        let is_misread = |side: Side, own: &CommandResult, other: &CommandResult| {
+            let decoded = self.binaries[side as usize].decode_result(&other.bytes);
+            matches!(other.shape, Shape::Scalar(_)) && decoded.is_some_and(|it| it != own.shape)
+        };
+        old.shape != new.shape
+            && (views.max() == Some(false)
+                || is_misread(Old, old, new)
+                || is_misread(New, new, old))
     }
 
     /// Whether one binary loads from the other's snapshot what it has computed itself. If not, returns the difference, if it has a name.

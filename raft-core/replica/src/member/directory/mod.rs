@@ -235,12 +235,19 @@ impl Directory {
 
     /// The node ids whose announcements limit the state machine's version: the members, and those that wait for a replacement disk,
     /// which will run the same binary. An id that has had no disk since a recovery does not count, because its host may be gone.
+    /// In the log, an extra node that heals looks like one that has left, so its requests to join tell them apart.
     pub(crate) fn version_holders(&self, cx: &Context) -> BTreeSet<NodeId> {
         let all = self.incarnations(cx).into_iter().flat_map(|it| &it.all);
-        all.filter(|(id, it)| !it.is_left_by_recovery() && !self.is_former_member(cx, **id))
-            .map(|(id, _)| *id)
-            .chain(cx.state().membership().iter())
-            .collect()
+        let heals = |id| {
+            let handshake = cx.recent_handshake(id);
+            self.has_left(cx, id) && handshake.is_some_and(|it| !it.disk_identity.is_admitted())
+        };
+        all.filter(|(id, it)| {
+            !it.is_left_by_recovery() && (!self.is_former_member(cx, **id) || heals(**id))
+        })
+        .map(|(id, _)| *id)
+        .chain(cx.state().membership().iter())
+        .collect()
     }
 
     /// Whether a node is a read replica, also while it waits for a replacement disk.

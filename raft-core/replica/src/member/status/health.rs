@@ -16,7 +16,6 @@ use crate::member::report::stats::{LogStatus, MemberStatus};
 use crate::member::space::Space;
 use crate::member::wire::cause::Cause;
 use crate::member::wire::frames::Note;
-use crate::member::wire::handshake::Handshake;
 use crate::member::wire::packet::Channel;
 
 /// A stall is reported after this many election timeouts, and not before [`MIN_STALL_TIME`].
@@ -24,8 +23,6 @@ const STALL_TIMEOUTS: u32 = 8;
 const MIN_STALL_TIME: Duration = Duration::from_secs(4);
 /// For how many election timeouts the leader's diagnosis stays valid. The leader repeats it in each.
 const REPORT_TIMEOUTS: u32 = 3;
-/// The same for what a handshake says. Peers repeat it in every fourth.
-const HANDSHAKE_LIFETIME_TIMEOUTS: u32 = 12;
 
 /// Durations grow with each tick, not with the clock, so that a process that was suspended raises no alarm.
 #[derive(Default)]
@@ -46,13 +43,8 @@ pub(crate) struct Health {
     logged: Option<Cause>,
 }
 
-pub(super) fn recent_handshake(cx: &Context, id: NodeId) -> Option<&Handshake> {
-    let (handshake, at) = cx.handshakes.get(&id)?;
-    (cx.since(*at) < HANDSHAKE_LIFETIME_TIMEOUTS * cx.election_timeout()).then_some(handshake)
-}
-
 fn peer_cannot_export(cx: &Context, id: NodeId) -> bool {
-    let process = recent_handshake(cx, id).and_then(|it| it.process.as_ref());
+    let process = cx.recent_handshake(id).and_then(|it| it.process.as_ref());
     process.is_some_and(|it| it.cannot_export)
 }
 

@@ -6,7 +6,6 @@
 use raft_core::NodeId;
 use tracing::{info, warn};
 
-use super::health::recent_handshake;
 use crate::member::context::Context;
 
 /// For how many election timeouts the difference must last. When a voter stops or starts, the leader's count is up to four of them late.
@@ -26,10 +25,10 @@ fn unheard(cx: &Context) -> Option<Vec<NodeId>> {
     cx.gate
         .cluster_id()
         .filter(|_| cx.votes(cx.id) == Some(true))?;
-    let leader = recent_handshake(cx, cx.known_leader()?)?;
+    let leader = cx.recent_handshake(cx.known_leader()?)?;
     let in_touch = usize::from(leader.process.as_ref()?.findings.voters_in_touch);
     let voters = || cx.state().membership().voters();
-    let is_unheard = |id: &NodeId| *id != cx.id && recent_handshake(cx, *id).is_none();
+    let is_unheard = |id: &NodeId| *id != cx.id && cx.recent_handshake(*id).is_none();
     let unheard: Vec<_> = voters().filter(is_unheard).collect();
     (voters().count() - unheard.len() < in_touch).then_some(unheard)
 }
@@ -48,7 +47,7 @@ impl Reach {
         if unheard == self.unreachable {
             return;
         }
-        let is_heard = |id: &NodeId| recent_handshake(cx, *id).is_some();
+        let is_heard = |id: &NodeId| cx.recent_handshake(*id).is_some();
         if !unheard.is_empty() {
             let peers: Vec<_> = unheard.iter().map(NodeId::to_string).collect();
             let remedy = "allow UDP in both directions between all voters or set Settings::tcp on all, and check their addresses: they need \
