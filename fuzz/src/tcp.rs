@@ -50,7 +50,7 @@ impl Sink for Sockets {
         true
     }
 
-    fn connect(&mut self, connection: Connection, _: SocketAddr) {
+    fn connect(&mut self, connection: Connection, _: SocketAddr, _: Option<u16>) {
         self.0.entry(connection).or_default().is_opened = true;
     }
 
@@ -96,7 +96,9 @@ impl Node {
 
     fn pick(&self, number: u8) -> Option<Connection> {
         let all = &self.sockets.0;
-        all.keys().nth(usize::from(number) % all.len().max(1)).copied()
+        all.keys()
+            .nth(usize::from(number) % all.len().max(1))
+            .copied()
     }
 
     fn accept(&mut self, now: Duration, other_end: Option<Connection>) -> Connection {
@@ -156,7 +158,11 @@ impl Run {
         let ticks = |count| (0..count).flat_map(|_| [(true, Step::Send), (false, Step::Tick)]);
         let steps = ticks(5).chain(self.0.into_iter().take(MAX_STEPS));
         for (is_a, step) in steps.chain(ticks(RECOVERY_TICKS)) {
-            let (own, other) = if is_a { (&mut a, &mut b) } else { (&mut b, &mut a) };
+            let (own, other) = if is_a {
+                (&mut a, &mut b)
+            } else {
+                (&mut b, &mut a)
+            };
             match step {
                 Step::Send => own.send(now),
                 Step::Tick => {
@@ -179,7 +185,10 @@ impl Run {
                         own.endpoint.closed(id);
                     }
                 }
-                Step::Reset(number) => own.pick(number).into_iter().for_each(|id| own.endpoint.closed(id)),
+                Step::Reset(number) => own
+                    .pick(number)
+                    .into_iter()
+                    .for_each(|id| own.endpoint.closed(id)),
                 Step::Strangers(count) => (0..count).for_each(|_| _ = own.accept(now, None)),
             }
             own.flush(now);

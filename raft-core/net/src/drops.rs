@@ -82,7 +82,9 @@ impl Drops {
 /// The advice to the operator that accompanies the warning.
 fn remedy(reason: &str) -> &'static str {
     match reason {
-        "malformed" => "another program is sending to this port: stop it, or choose another port",
+        "malformed" => {
+            "another program is sending to this port: stop it, or choose another port. A TCP proxy must not use the PROXY protocol"
+        }
         "version" => "run the same release on all nodes",
         "unsealed" => "give the sender the key file of this node",
         "sealed" => "give this node the key file of the sender",
@@ -103,7 +105,7 @@ fn remedy(reason: &str) -> &'static str {
              may hold writes, so correct the other nodes instead"
         }
         "stale" => {
-            "this peer does not hear this node: check its address, and allow UDP to it. If only TCP passes, set Settings::tcp on all nodes"
+            "this peer does not hear this node: check its address, and the firewall or proxy on the way. If only TCP passes, set Settings::tcp on all nodes"
         }
         "stale_elsewhere" => {
             "the sender does not hear this node. If it is a copy or a rehearsal, stop it; if this peer has moved, correct its address; if UDP \
@@ -125,6 +127,7 @@ fn remedy(reason: &str) -> &'static str {
         "message_impossible" | "stream_malformed" => {
             "run the same release on all nodes, and check that no node has been cloned"
         }
+        "accept_failed" => "raise the limit on open files",
         "send_failed" | "receive_failed" => "check the network and the firewall of this host",
         _ => "compare the versions and the options of all nodes",
     }

@@ -88,7 +88,9 @@ pub trait Sink {
 
     /// Starts to open a TCP connection, without waiting. If that fails, call [`closed`](crate::Endpoint::closed) after the flush. This and
     /// the next two methods are called only with [`Settings::tcp`](crate::Settings::tcp).
-    fn connect(&mut self, _connection: Connection, _to: SocketAddr) {}
+    ///
+    /// `max_segment` is the value for `TCP_MAXSEG`. Ignoring it matters only on a path that silently drops large packets.
+    fn connect(&mut self, _connection: Connection, _to: SocketAddr, _max_segment: Option<u16>) {}
 
     /// Writes to a connection without waiting or delaying (`TCP_NODELAY`), and returns the number of bytes written. That is 0 while the
     /// connection is being opened. If bytes remain, flush again once it is writable.

@@ -7,6 +7,8 @@ use mio::event::Event as Readiness;
 use mio::net::{TcpListener, TcpStream};
 use mio::{Interest, Registry, Token};
 use raft_net::{Connection, Endpoint, Event};
+use rustix::io::Errno;
+use socket2::{Domain, Socket, Type};
 
 use crate::clock::now;
 
@@ -41,6 +43,17 @@ struct Stream {
     is_writable: bool,
     /// Whether a read will report the end of the connection, so that a short one does not imply that there is no more.
     is_ending: bool,
+}
+
+fn open(to: SocketAddr, max_segment: Option<u16>) -> io::Result<TcpStream> {
+    let socket = Socket::new(Domain::for_address(to), Type::STREAM, None)?;
+    socket.set_nonblocking(true)?;
+    // Some systems allow this only on an established connection.
+    let _ = max_segment.map(|it| socket.set_tcp_mss(it.into()));
+    match socket.connect(&to.into()) {
+        Err(error) if Errno::from_io_error(&error) != Some(Errno::INPROGRESS) => Err(error),
+        Ok(()) | Err(_) => Ok(TcpStream::from_std(socket.into())),
+    }
 }
 
 impl Tcp {
@@ -115,7 +128,7 @@ impl Tcp {
                 Err(error) => {
                     if error.kind() != ErrorKind::WouldBlock {
                         let drops = endpoint.drops_mut();
-                        drops.warn(now(), "receive_failed", None, None, Some(&error));
+                        drops.warn(now(), "accept_failed", None, None, Some(&error));
                     }
                     self.is_acceptable = false;
                 }
@@ -155,10 +168,10 @@ impl Tcp {
         None
     }
 
-    pub(super) fn connect(&mut self, id: Connection, mut to: SocketAddr) {
+    pub(super) fn connect(&mut self, id: Connection, mut to: SocketAddr, max_segment: Option<u16>) {
         // The UDP socket of a dual-stack node needs mapped addresses, which not every system accepts for TCP.
         to.set_ip(to.ip().to_canonical());
-        let added = TcpStream::connect(to).and_then(|socket| self.add(id, socket, false));
+        let added = open(to, max_segment).and_then(|socket| self.add(id, socket, false));
         self.failed.extend(added.is_err().then_some(id));
     }
 
@@ -180,6 +193,8 @@ impl Tcp {
     }
 
     pub(super) fn close(&mut self, id: Connection) {
+        // The listener may have been waiting for a descriptor.
+        self.is_acceptable = true;
         for place in &mut self.streams {
             place.take_if(|it| it.id == id);
         }

@@ -59,7 +59,7 @@ pub(super) struct End {
     /// Whether the socket has taken a byte, which shows that the connection is established.
     pub(super) has_written: bool,
     pub(super) began: Duration,
-    heard: Duration,
+    pub(super) heard: Duration,
     next_sign: Duration,
     pub(super) reader: Reader,
     pub(super) queue: Queue,

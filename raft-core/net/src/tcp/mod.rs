@@ -30,6 +30,8 @@ const MAX_PER_PEER: usize = 8;
 const WANTED_TIMEOUTS: u32 = 5;
 /// A connection that has worked is opened again at most this often in an election timeout, and any other once.
 const REOPENINGS_PER_TIMEOUT: u32 = 8;
+/// A segment of this size fits into the MTU of 1,280 bytes that the transport requires.
+const SMALL_SEGMENT: u16 = 1_220;
 
 #[derive(Debug)]
 pub(crate) struct Tcp {
@@ -57,6 +59,8 @@ struct Route {
     next_attempts: [Duration; 2],
     /// Limits how often a greeting, which may be a replay, restarts the attempts.
     restarts: RateLimit,
+    /// Whether the streams have stalled while frames passed. The path may drop large packets without a word, which TCP does not survive.
+    needs_small_segments: bool,
 }
 
 /// A datagram that has arrived over TCP.
@@ -250,6 +254,7 @@ impl Tcp {
                 wanted_until: Duration::ZERO,
                 next_attempts: Default::default(),
                 restarts: RateLimit::default(),
+                needs_small_segments: false,
             }));
         }
         self.close_matching(|tcp, end| end.lane.is_some() && tcp.route_of(end).is_none());
@@ -273,6 +278,17 @@ impl Tcp {
     /// Closes and opens connections, and queues the signs of life.
     pub(crate) fn serve(&mut self, datagrams: &mut Datagrams, sink: &mut dyn Sink) {
         let (now, timeout) = (self.now, self.timeout);
+        for route in &mut self.routes {
+            let end = |lane| {
+                let is_it =
+                    |it: &&End| (it.lane, it.phase) == (Some(lane), Phase::Fresh(route.peer));
+                self.ends.iter().find(is_it)
+            };
+            if let (Some(frames), Some(streams)) = (end(Lane::Frames), end(Lane::Streams)) {
+                route.needs_small_segments |=
+                    streams.expires(true, timeout) <= now && now < frames.heard + 2 * timeout;
+            }
+        }
         self.close_matching(|tcp, end| {
             end.expires(tcp.is_trusted(end), timeout) <= now
                 || end.lane.is_some() && tcp.route_of(end).is_none_or(|it| it.wanted_until <= now)
@@ -329,10 +345,11 @@ impl Tcp {
             return;
         }
         *next = now + self.timeout;
+        let is_small = lane == Lane::Frames || route.needs_small_segments;
         let mut end = self.new_end(address);
         end.lane = Some(lane);
         end.greet(now, peer, Challenge::default(), transport);
-        sink.connect(end.id, address);
+        sink.connect(end.id, address, is_small.then_some(SMALL_SEGMENT));
         self.ends.push(end);
     }
 

@@ -102,7 +102,7 @@ impl Sink for Socket<'_> {
         self.sent.send(transmit, drops)
     }
 
-    fn connect(&mut self, connection: Connection, to: SocketAddr) {
+    fn connect(&mut self, connection: Connection, to: SocketAddr, _: Option<u16>) {
         self.connections.connect(self.machine, connection, to);
     }
 

@@ -23,6 +23,7 @@ struct Sockets {
     datagrams: Vec<(SocketAddr, Vec<u8>)>,
     open: BTreeMap<Connection, Stream>,
     opened: usize,
+    segments: Vec<Option<u16>>,
 }
 
 #[derive(Default)]
@@ -40,7 +41,8 @@ impl Sink for Sockets {
         self.datagrams.send(transmit, drops)
     }
 
-    fn connect(&mut self, connection: Connection, to: SocketAddr) {
+    fn connect(&mut self, connection: Connection, to: SocketAddr, max_segment: Option<u16>) {
+        self.segments.push(max_segment);
         self.opened += 1;
         self.open.entry(connection).or_default().to = Some(to);
     }
@@ -264,7 +266,8 @@ fn heartbeats_pass_a_stalled_stream_and_silent_connections_are_replaced() {
     net.a.streams(true).last().unwrap().is_stalled = true;
     assert!(!net.carries_frame() && net.carries_heartbeat());
     net.pass(3 * T);
-    assert_eq!(net.a.sockets.opened, 3);
+    // Large packets may have been the cause.
+    assert_eq!(net.a.sockets.segments, [Some(1_220), None, Some(1_220)]);
 
     // Only the way back is dead.
     net.b.streams(false).for_each(|it| it.is_stalled = true);
@@ -273,6 +276,17 @@ fn heartbeats_pass_a_stalled_stream_and_silent_connections_are_replaced() {
     assert!(net.carries_heartbeat());
     net.pass(5 * T);
     assert_eq!(net.b.streams(false).count(), 2);
+}
+
+#[test]
+fn a_partition_does_not_make_the_segments_small() {
+    let mut net = Net::over_tcp();
+    net.a.streams(true).for_each(|it| it.is_stalled = true);
+    net.pass(4 * T);
+    assert_eq!(
+        net.a.sockets.segments,
+        [Some(1_220), None, Some(1_220), None]
+    );
 }
 
 #[test]
