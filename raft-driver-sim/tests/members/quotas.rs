@@ -32,6 +32,30 @@ fn change_leader(cluster: &mut Nodes) {
     cluster.run_for(4 * T).unwrap();
 }
 
+/// A log file takes the last bytes little by little, and again whenever some are freed.
+#[test]
+fn members_vote_read_and_delete_on_disks_that_have_filled_slowly() {
+    let mut cluster = cluster();
+    let leave = |cluster: &mut Nodes, free: u64| {
+        for disk in VOTERS.map(|id| cluster.disk(id)) {
+            disk.set_capacity(disk.used() + free);
+        }
+        cluster.run_for(12 * T).unwrap();
+    };
+    for free in [RESERVE / 4, RESERVE / 8, 0, 0] {
+        leave(&mut cluster, free);
+    }
+    for _ in 0..2 {
+        let (node, _) = leader(&mut cluster);
+        let deleted = cluster.call(node, &Write::clear(), TIMEOUT);
+        deleted.unwrap().unwrap();
+        leave(&mut cluster, 0);
+        cluster.crash(node, Crash::Kill);
+        cluster.start(node);
+        VOTERS.into_iter().for_each(|id| _ = read(&mut cluster, id));
+    }
+}
+
 #[test]
 fn members_vote_read_and_delete_in_a_sudden_shortage_and_write_again_after_it() {
     for (shortage, restarts) in SHORTAGES
@@ -108,9 +132,16 @@ fn the_log_does_not_fill_a_quota_that_holds_the_state() {
 #[test]
 fn snapshots_leave_space_for_a_first_entry_if_another_program_takes_what_they_free() {
     let mut cluster = cluster();
-    VOTERS
-        .iter()
-        .for_each(|id| cluster.disk(*id).fill(RESERVE / 8));
+    // Such a program has taken the spare files at an earlier failure.
+    for node in VOTERS {
+        cluster.crash(node, Crash::Kill);
+        let disk = cluster.disk(node);
+        (1..=4).for_each(|it| {
+            raft_replica::files::Dir::remove(disk, &format!("reserve/{it}")).unwrap()
+        });
+        disk.fill(RESERVE / 8);
+        cluster.start(node);
+    }
     cluster.run_for(4 * T).unwrap();
     let (node, _) = leader(&mut cluster);
     while cluster.call(node, &Write::clear(), 4 * T).unwrap().is_ok() {

@@ -3,7 +3,8 @@
 //! The disk-space policy plans with the free space, but a write can fail although the file system reports plenty.
 //! [`QuotaDir`] wraps the driver's directory, and takes the size of the log and the snapshots at such a failure as their *limit*. From
 //! then on it reports no more free space than that limit leaves. Each failure also releases the [spare files](super::spares), so that
-//! there is space for votes and deletions even then.
+//! there is space for votes and deletions even then. On a disk that is visibly full, a write gets only as much of them as it needs,
+//! because the program that has filled the disk would take the rest.
 //!
 //! A [probe](QuotaDir::probe) finds a limit before the log reaches it, and notices when it has changed. The limit is only an
 //! estimate, and no write is refused here because of it. So the lanes may update it in any order.
@@ -26,8 +27,7 @@ const PROBE_STEPS: u64 = 64;
 /// The sizes that the policy gives to a [`QuotaDir`], in bytes.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Margins {
-    /// The spare files are filled while this much is free, and emptied below half of it. A limit is forgotten once it has risen by
-    /// this much.
+    /// The spare files are filled while this much is free. A limit is forgotten once it has risen by this much.
     pub(crate) ample: u64,
     /// The total length of the spare files.
     pub(crate) spare: u64,
@@ -163,15 +163,14 @@ impl QuotaDir {
         self.0.spares.release_compaction();
     }
 
-    /// Fills the spare files while space is ample, and gives their space to the log when it is not.
+    /// Fills the spare files while space is ample, and keeps what is left of them when it is not.
     pub(crate) fn restock(&self) {
         let (spares, margins) = (&self.0.spares, self.0.margins);
         let bytes = match self.free() {
             Ok(free) if free >= margins.ample => margins.spare,
             // They were released, and their inodes may be needed.
             Ok(_) if spares.held().is_none() && self.has_limit() => return,
-            Ok(free) if free >= margins.ample / 2 => spares.held().unwrap_or(0),
-            Ok(_) => 0,
+            Ok(_) => spares.held().unwrap_or_else(|| spares.measure()),
             Err(_) => return,
         };
         let is_new = spares.held().is_none();
@@ -297,14 +296,23 @@ impl File for QuotaFile {
 
     fn write_at(&self, offset: u64, bytes: &[u8]) -> io::Result<()> {
         let write = || self.file.write_at(offset, bytes);
-        let failed = |error: &io::Error| {
+        let Shared {
+            spares, margins, ..
+        } = &*self.dir.0;
+        loop {
+            let error = match write() {
+                Err(error) if is_full(&error) => error,
+                result => return result,
+            };
             let end = offset + bytes.len() as u64;
             let missing = end.saturating_sub(self.file.length().unwrap_or(offset));
-            self.dir.write_failed(missing, error) >= missing + self.dir.0.margins.floor
-        };
-        match write() {
-            Err(error) if is_full(&error) && failed(&error) => write(),
-            result => result,
+            let needed = missing + margins.floor;
+            if needed == 0 || self.dir.is_hidden(missing) || !spares.give(needed) {
+                return match self.dir.write_failed(missing, &error) >= needed {
+                    true => write(),
+                    false => Err(error),
+                };
+            }
         }
     }
 

@@ -1,13 +1,13 @@
 //! The folder `reserve/`, whose files only occupy space.
 //!
 //! Leaving space free is no protection against a limit that the member cannot see, or that it shares with other programs. So it holds
-//! some bytes and inodes in files, and deletes those when a write fails. No content is ever read, and any of the files may be missing.
+//! some bytes and inodes in files, and gives them up when a write fails. No content is ever read, and any of the files may be missing.
 
 use std::io::{self, ErrorKind};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 
-use super::dir::{Dir, File};
+use super::dir::{Dir, File, length};
 
 const FOLDER: &str = "reserve";
 /// An inode each for a segment, a snapshot, and the temporary files of the state and of the disk record.
@@ -64,6 +64,18 @@ impl Spares {
     /// Whether all files exist, with any length.
     pub(super) fn exist(&self) -> bool {
         SPARES.iter().all(|name| self.dir.open(name).is_ok())
+    }
+
+    /// The total length of the files that an earlier process has left, as far as [`hold`](Self::hold) can keep it without growing one.
+    pub(super) fn measure(&self) -> u64 {
+        let lengths = SPARES.iter().map(|name| length(&*self.dir, name));
+        lengths.min().unwrap_or(0) * SPARES.len() as u64
+    }
+
+    /// Frees this many bytes and keeps the rest. Returns false if fewer are held.
+    pub(super) fn give(&self, bytes: u64) -> bool {
+        let rest = self.held().and_then(|held| held.checked_sub(bytes));
+        rest.is_some_and(|rest| self.hold(rest).is_ok())
     }
 
     fn open(&self, name: &str) -> io::Result<Box<dyn File>> {
