@@ -97,6 +97,8 @@ exemptions! {
     EmptiesBeforeBootstrap,
     /// Restarts an empty node that has heard such a directory, and therefore does not bootstrap.
     RestartsEmptyNode,
+    /// Reduces the load, because the leader reports that its disk is too small for a follower to catch up.
+    PausesWrites,
     /// Deletes data, because a replacement disk cannot hold the state.
     DeletesData,
     /// Deletes the former database of a replacement disk, beside which no import fits.

@@ -69,54 +69,72 @@ fn replay(script: &str) -> Totals {
 }
 
 /// Runs the scripts in `scripts/`. Each has a comment that describes it.
+///
+/// A step that cannot apply is skipped, so a change of timing could make a script pass without testing anything. Each therefore names a
+/// marker, an exemption or a fault that it must reach. If it no longer does, find another seed.
 macro_rules! scripts {
-    ($($name:ident: $file:literal,)*) => {$(
+    ($($name:ident: $file:literal reaches $marker:ident,)*) => {$(
         #[test]
         fn $name() {
-            replay(include_str!(concat!("scripts/", $file, ".toml")));
+            replay_to(include_str!(concat!("scripts/", $file, ".toml")), stringify!($marker));
         }
     )*};
 }
 
+#[track_caller]
+fn replay_to(script: &str, name: &str) {
+    let totals = replay(script);
+    let counts = [
+        totals.markers.get(name),
+        totals.exemptions.get(name),
+        totals.faults.get(name),
+    ];
+    assert!(
+        counts.into_iter().flatten().any(|it| *it > 0),
+        "{name} is not reached"
+    );
+}
+
 scripts! {
-    a_follower_whose_disk_a_snapshot_has_filled_asks_for_a_smaller_one: "full-after-snapshot",
-    an_export_that_a_full_member_asks_for_makes_way_for_a_newer_one: "export-for-a-full-disk",
-    a_comparison_during_a_replay_skips_no_entry: "comparison-during-replay",
-    large_results_fit_into_the_records_of_a_database: "large-results",
-    deletions_from_a_slow_log_do_not_hold_up_its_writes: "deletions-on-slow-disks",
-    a_transfer_to_an_old_copy_loses_no_write: "transfer-to-old-copy",
-    a_permanent_voter_returns_after_a_recovery_without_it: "recovery-with-a-vacant-id",
-    a_leader_accepts_only_what_a_smaller_follower_can_store: "unequal-disks",
-    a_replaced_node_notices_that_its_quota_is_gone: "replacement-after-a-quota",
-    a_database_without_a_hint_is_exported_again_for_a_full_follower: "full-follower-without-hint",
-    a_read_replica_stays_one_whatever_its_settings: "rollout",
-    overload_starves_the_clients_of_no_member: "overload",
-    a_failed_export_is_repeated_as_soon_as_it_fits: "export-after-deletion",
-    the_warning_about_exports_ends_when_a_quota_is_gone: "warning-after-a-quota",
-    a_follower_on_a_thin_link_needs_few_snapshots: "thin-link",
-    a_candidate_whose_disk_has_hung_does_not_hold_up_the_election: "candidate-after-a-hang",
-    a_snapshot_that_was_sent_for_a_lost_database_makes_way_for_entries: "sent-snapshot-in-the-way",
-    a_hung_export_does_not_prolong_the_pause_before_the_next_one: "export-after-a-hang",
-    an_export_that_fails_after_a_hang_is_repeated_soon: "retry-after-a-hang",
-    the_end_of_a_detour_behind_nat_does_not_interrupt_the_lease: "detour-behind-nat",
-    a_wrong_estimate_of_an_export_does_not_keep_entries: "overestimated-export",
-    followers_get_time_for_the_entries_that_a_slow_disk_has_held_back: "held-entries-on-slow-disks",
-    an_export_that_a_full_follower_never_fetches_makes_way_for_entries: "export-that-is-never-fetched",
-    a_full_follower_opens_a_session_although_its_leader_cannot_write_a_snapshot: "session-on-full-disks",
-    an_export_that_is_not_fetched_makes_way_for_a_later_one: "export-that-blocks-a-later-one",
-    a_log_that_a_full_database_cannot_apply_makes_way_for_an_export: "log-in-the-way-of-an-export",
-    a_link_that_has_become_thin_carries_no_jumbo_frames: "thinned-link",
-    the_operator_deletes_files_from_before_the_cluster_id: "aside-without-cluster-id",
-    the_operator_deletes_files_from_before_a_recovery: "aside-before-recovery",
-    a_large_write_is_not_retried_while_it_is_in_transit: "large-write-on-a-slow-link",
-    a_node_that_is_added_again_is_not_told_of_its_earlier_removal: "removal-note-for-a-new-disk",
-    a_slow_leader_is_replaced_during_a_long_deletion: "long-deletion-on-a-slow-leader",
-    a_comparison_that_begins_during_a_transfer_does_not_continue_in_a_later_term: "comparison-during-a-transfer",
-    an_oversized_write_ends_after_the_disks_have_shrunk: "oversized-write-on-a-shrunk-disk",
-    a_follower_notices_that_its_database_has_used_up_a_known_quota: "database-grows-under-a-quota",
-    new_leaders_pile_up_no_more_than_a_smaller_follower_can_store: "new-leaders-and-a-smaller-disk",
-    resent_entries_do_not_keep_a_dropped_export_alive: "export-dropped-halfway",
-    a_download_that_hangs_does_not_keep_deleted_data_on_the_leader: "download-that-hangs",
+    a_follower_whose_disk_a_snapshot_has_filled_asks_for_a_smaller_one: "full-after-snapshot" reaches StuckFollower,
+    an_export_that_a_full_member_asks_for_makes_way_for_a_newer_one: "export-for-a-full-disk" reaches ExportDeleted,
+    a_comparison_during_a_replay_skips_no_entry: "comparison-during-replay" reaches ComparisonSplitsReplay,
+    large_results_fit_into_the_records_of_a_database: "large-results" reaches LargeResults,
+    deletions_from_a_slow_log_do_not_hold_up_its_writes: "deletions-on-slow-disks" reaches SlowSyncTolerated,
+    a_transfer_to_an_old_copy_loses_no_write: "transfer-to-old-copy" reaches OldCopyRefused,
+    a_permanent_voter_returns_after_a_recovery_without_it: "recovery-with-a-vacant-id" reaches ExtraNodeReturned,
+    a_leader_accepts_only_what_a_smaller_follower_can_store: "unequal-disks" reaches FollowerIsTight,
+    a_replaced_node_notices_that_its_quota_is_gone: "replacement-after-a-quota" reaches QuotaFound,
+    a_database_without_a_hint_is_exported_again_for_a_full_follower: "full-follower-without-hint" reaches DownloadFailed,
+    a_read_replica_stays_one_whatever_its_settings: "rollout" reaches PowerCutOfAll,
+    overload_starves_the_clients_of_no_member: "overload" reaches RetryBackoff,
+    a_failed_export_is_repeated_as_soon_as_it_fits: "export-after-deletion" reaches ExportFailed,
+    the_warning_about_exports_ends_when_a_quota_is_gone: "warning-after-a-quota" reaches QuotaFound,
+    a_follower_on_a_thin_link_needs_few_snapshots: "thin-link" reaches EntriesKeptForFollower,
+    a_candidate_whose_disk_has_hung_does_not_hold_up_the_election: "candidate-after-a-hang" reaches HungVoteDiscounted,
+    a_snapshot_that_was_sent_for_a_lost_database_makes_way_for_entries: "sent-snapshot-in-the-way" reaches DatabaseRestored,
+    a_hung_export_does_not_prolong_the_pause_before_the_next_one: "export-after-a-hang" reaches LongAttemptDiscounted,
+    an_export_that_fails_after_a_hang_is_repeated_soon: "retry-after-a-hang" reaches LongAttemptDiscounted,
+    the_end_of_a_detour_behind_nat_does_not_interrupt_the_lease: "detour-behind-nat" reaches DetourUsed,
+    a_wrong_estimate_of_an_export_does_not_keep_entries: "overestimated-export" reaches DownloadOutdated,
+    followers_get_time_for_the_entries_that_a_slow_disk_has_held_back: "held-entries-on-slow-disks" reaches SlowSyncTolerated,
+    an_export_that_a_full_follower_never_fetches_makes_way_for_entries: "export-that-is-never-fetched" reaches DownloadFailed,
+    a_full_follower_opens_a_session_although_its_leader_cannot_write_a_snapshot: "session-on-full-disks" reaches FollowerUsesReserve,
+    an_export_that_is_not_fetched_makes_way_for_a_later_one: "export-that-blocks-a-later-one" reaches ExportFailed,
+    a_log_that_a_full_database_cannot_apply_makes_way_for_an_export: "log-in-the-way-of-an-export" reaches DatabaseOutOfSpace,
+    a_link_that_has_become_thin_carries_no_jumbo_frames: "thinned-link" reaches EntryInTransit,
+    the_operator_deletes_files_from_before_the_cluster_id: "aside-without-cluster-id" reaches DeletesAside,
+    the_operator_deletes_files_from_before_a_recovery: "aside-before-recovery" reaches DeletesAside,
+    a_large_write_is_not_retried_while_it_is_in_transit: "large-write-on-a-slow-link" reaches EntryInTransit,
+    a_node_that_is_added_again_is_not_told_of_its_earlier_removal: "removal-note-for-a-new-disk" reaches RemovedMemberRejoins,
+    a_slow_leader_is_replaced_during_a_long_deletion: "long-deletion-on-a-slow-leader" reaches SlowDeletionNotExcused,
+    a_comparison_that_begins_during_a_transfer_does_not_continue_in_a_later_term: "comparison-during-a-transfer" reaches ComparisonRepeated,
+    an_oversized_write_ends_after_the_disks_have_shrunk: "oversized-write-on-a-shrunk-disk" reaches RequestFitsNowhere,
+    a_follower_notices_that_its_database_has_used_up_a_known_quota: "database-grows-under-a-quota" reaches QuotaFound,
+    new_leaders_pile_up_no_more_than_a_smaller_follower_can_store: "new-leaders-and-a-smaller-disk" reaches FollowerUsesReserve,
+    resent_entries_do_not_keep_a_dropped_export_alive: "export-dropped-halfway" reaches DownloadTimedOut,
+    a_leader_reports_that_its_disk_is_too_small_for_a_catch_up: "starved-follower" reaches FollowerStarved,
+    a_download_that_hangs_does_not_keep_deleted_data_on_the_leader: "download-that-hangs" reaches ShrunkStateKeepsEntries,
 }
 
 #[test]

@@ -18,6 +18,7 @@ macro_rules! markers {
 markers! {
     // Requests.
     PredecessorNotProposed,
+    EntryInTransit,
     // Snapshots.
     DownloadResumed,
     DownloadOutdated,
@@ -30,6 +31,8 @@ markers! {
     CorruptEntriesReplaced,
     CompactedOnDemand,
     ShrunkStateKeepsEntries,
+    EntriesKeptForFollower,
+    LongAttemptDiscounted,
     // Databases.
     ExportDeleted,
     ExportFailed,
@@ -40,6 +43,7 @@ markers! {
     DatabaseOutOfSpace,
     // Comparisons.
     ComparisonRepeated,
+    ComparisonSplitsReplay,
     DifferingLeaderTransfers,
     DifferingStateReceived,
     // Full disks.
@@ -51,9 +55,13 @@ markers! {
     FollowerUsesReserve,
     FullLeaderTransfers,
     RequestFitsNowhere,
+    FollowerStarved,
+    FollowerIsTight,
     // Slow machines.
     SlowSyncTolerated,
     ElectionBacksOff,
+    HungVoteDiscounted,
+    SlowDeletionNotExcused,
     SlowDiskTransfers,
     SlowStateMachineTransfers,
     SlowLinkTransfers,
@@ -88,4 +96,4 @@ markers! {
     DiskRecordNotWritten,
 }
 
-const _: () = assert!(NAMES.len() <= u64::BITS as usize);
+const _: () = assert!(NAMES.len() <= u128::BITS as usize);

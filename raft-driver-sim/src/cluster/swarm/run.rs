@@ -79,7 +79,7 @@ pub(super) struct Run<'a> {
     /// The leader that must keep its lease for now.
     pub(super) lease_holder: Option<NodeId>,
     /// The names of the member's rare branches, and a bit for each one that any member has taken.
-    markers: (&'static [&'static str], u64),
+    markers: (&'static [&'static str], u128),
     pub(super) load: Load,
     /// Separate, so that removing a step does not change the load.
     load_dice: Dice,
@@ -371,7 +371,7 @@ impl<'a> Run<'a> {
             checked: self.checked.clone(),
             markers: (0..)
                 .zip(names)
-                .map(|(bit, name)| (*name, bits >> bit & 1))
+                .map(|(bit, name)| (*name, u64::from(bits >> bit & 1 == 1)))
                 .collect(),
         }
     }

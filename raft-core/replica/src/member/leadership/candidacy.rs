@@ -43,6 +43,9 @@ impl Candidacy {
                 let previous = self.requested_at.replace(cx.now).map(|at| cx.since(at));
                 let credible = std::mem::replace(&mut self.previous_write, vote_time)
                     .max(MAX_SINGLE_WRITE_TIMEOUTS * cx.election_timeout());
+                if vote_time > credible {
+                    cx.mark(Marker::HungVoteDiscounted);
+                }
                 let vote_time = vote_time.min(credible);
                 self.votes_due = cx.now + 2 * vote_time + vote_time.min(*after);
                 if previous.is_some() {

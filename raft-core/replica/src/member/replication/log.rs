@@ -325,9 +325,11 @@ impl Log {
         if matches!(task, LogTask::Delete { .. } | LogTask::Install(..)) {
             // Removing a segment takes a sync, and some segments are not full.
             let segments = 2 * self.bytes / cx.settings.limits.segment().max(1);
-            let time = cx
-                .excusable(cx.steady_sync())
-                .saturating_mul(segments.try_into().unwrap_or(u32::MAX));
+            let sync = cx.excusable(cx.steady_sync());
+            if 2 * sync < cx.steady_sync() && segments > 2 {
+                cx.mark(Marker::SlowDeletionNotExcused);
+            }
+            let time = sync.saturating_mul(segments.try_into().unwrap_or(u32::MAX));
             self.report_progress(cx, cx.now.saturating_add(time));
         }
         self.is_probing = probe.is_some();

@@ -6,6 +6,7 @@ use std::time::Duration;
 use raft_core::{LogPosition, Membership};
 
 use crate::member::context::Context;
+use crate::member::invariants::{Violation, ensure};
 use crate::member::jobs::ImageTask;
 
 /// Each member uses at most one snapshot.
@@ -30,6 +31,13 @@ struct Kept {
 }
 
 impl Pruning {
+    pub(super) fn check(&self, newest: LogPosition) -> Result<(), Violation> {
+        ensure(
+            self.kept.newest.index <= newest.index,
+            "a snapshot is deleted only after a later one is durable",
+        )
+    }
+
     pub(super) fn is_running(&self) -> bool {
         self.is_running
     }

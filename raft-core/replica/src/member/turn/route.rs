@@ -353,7 +353,10 @@ fn route_note(
         Note::Full => space.leader_is_full(cx, links, from),
         Note::HasSpace => space.transfer_leadership(cx, leadership, from),
         Note::TooLarge { bytes } => cx.notify(Notice::Caller(News::TooLarge(bytes))),
-        Note::FollowerIsTight => space.peers.follower_is_tight(from),
+        Note::FollowerIsTight => {
+            cx.mark(Marker::FollowerIsTight);
+            space.peers.follower_is_tight(from);
+        }
         Note::FollowerIsFull => space.peers.follower_is_full(cx, from),
         Note::CannotCommit(cause) => replication.health.leader_reported(cx, from, cause),
         Note::Comparison(message) => replication.comparisons.receive(cx, from, message),

@@ -23,6 +23,8 @@ pub enum Cause {
     StreamBreaks = 6,
     /// No leader is known, and too many voters have empty or refused disks to elect one.
     MajorityLost = 7,
+    /// A follower does not catch up, because the leader has no space for the entries that are written meanwhile.
+    LeaderDiskTooSmall = 8,
     /// Entries are not committed for another reason, including any that only a later release reports.
     #[serde(other)]
     Stalled = 5,
@@ -49,6 +51,9 @@ impl Cause {
             Cause::MajorityLost => {
                 "unless their disks can be brought back, stop all nodes, and run raft_driver_mio::recover on the one with the newest data"
             }
+            Cause::LeaderDiskTooSmall => {
+                "enlarge the disks, or pause writes until that member has caught up"
+            }
             Cause::Stalled => {
                 "look for a slow disk or network, or a member that is still receiving a snapshot"
             }
@@ -64,6 +69,9 @@ impl fmt::Display for Cause {
             Cause::SmallMtu => "the MTU is too small for streams",
             Cause::DiskFull => "a disk is full",
             Cause::MajorityLost => "too many voters have empty or refused disks",
+            Cause::LeaderDiskTooSmall => {
+                "the leader's disk is too small for it to catch up under this load"
+            }
             Cause::EntriesLost => "a member has lost entries",
             Cause::StreamBreaks => "a stream breaks whenever it carries commands",
             Cause::Stalled => "entries wait, and are not written",

@@ -132,8 +132,7 @@ impl Draw<'_, '_> {
                 run.perform(Step::Lasting(node, fault))?;
             }
         }
-        // A small disk has no space for the entries that busy clients write during a snapshot transfer.
-        let load = self.steady_load(self.run.plan.disks == Disks::Ample);
+        let load = self.steady_load(self.run.plan.disks != Disks::TooSmall);
         self.run.perform(Step::Expect(Check::CatchUp(load)))
     }
 

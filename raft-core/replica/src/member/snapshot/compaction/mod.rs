@@ -15,6 +15,7 @@ use super::exports::Exports;
 use crate::files::StoreError;
 use crate::files::snapshots::Snapshot;
 use crate::member::context::Context;
+use crate::member::invariants::{Violation, ensure};
 use crate::member::markers::Marker;
 use crate::member::space::Space;
 
@@ -96,6 +97,29 @@ impl Compaction {
             exports: cx.backing.sends_exports().then(Exports::default),
             ..Compaction::default()
         }
+    }
+
+    pub(super) fn check(&self, cx: &Context) -> Result<(), Violation> {
+        if let State::Writing(Attempt { snapshot, .. }) = &self.state
+            && !snapshot.is_placeholder()
+        {
+            let (state, position) = (cx.state(), snapshot.position);
+            let term = state.log().and_then(|log| log.term_at(position.index));
+            ensure(
+                position.index <= state.commit() && term.is_none_or(|it| it == position.term),
+                "a snapshot is written of a committed entry",
+            )?;
+            ensure(
+                state
+                    .members_at(position.index)
+                    .is_none_or(|it| *it == snapshot.members),
+                "a snapshot holds the members as of its last entry",
+            )?;
+        }
+        ensure(
+            self.newest().is_none_or(|it| !it.is_placeholder()),
+            "a placeholder never counts as a state",
+        )
     }
 
     /// The newest snapshot, unless it is corrupt or discarded.

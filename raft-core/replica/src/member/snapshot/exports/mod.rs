@@ -74,6 +74,13 @@ struct Measured {
 }
 
 impl Exports {
+    fn record_cost(&mut self, cx: &Context, took: Duration) {
+        self.cost.record(took);
+        if took > self.cost.speculative_pause() {
+            cx.mark(Marker::LongAttemptDiscounted);
+        }
+    }
+
     pub(super) fn current(&self) -> Option<&Snapshot> {
         self.current.as_ref()
     }
@@ -206,7 +213,7 @@ impl Exports {
             return;
         };
         let (LogPosition { term, index }, bytes) = (export.position, export.length);
-        self.cost.record(writing.duration(cx));
+        self.record_cost(cx, writing.duration(cx));
         info!(
             event = "snapshot_written",
             node = cx.id.0,
@@ -238,7 +245,7 @@ impl Exports {
             return;
         };
         cx.mark(Marker::ExportFailed);
-        self.cost.record(writing.duration(cx));
+        self.record_cost(cx, writing.duration(cx));
         let earlier = self.failed.as_ref().map(|it| it.errors);
         let (errors, remedy) = match is_full(error) {
             true => (

@@ -4,6 +4,7 @@ use raft_core::{LogPosition, NodeId};
 
 use super::Replication;
 use crate::member::context::Context;
+use crate::member::markers::Marker;
 use crate::member::wire::compared::Compared;
 
 impl Replication {
@@ -16,6 +17,9 @@ impl Replication {
             && index < through.index
             && let Some(term) = self.log.entries().entry(index).map(|it| it.term)
         {
+            if self.replay.is_under_way() {
+                cx.mark(Marker::ComparisonSplitsReplay);
+            }
             self.give(cx, LogPosition { term, index });
         }
         self.pin_if_reached(cx);

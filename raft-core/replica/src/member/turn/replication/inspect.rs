@@ -87,6 +87,8 @@ impl Replication {
         self.requests.check()?;
         self.requests.clock.check(cx)?;
         self.directory.check(last.index)?;
+        self.snapshots.check(cx)?;
+        self.space.check()?;
         ensure(
             self.applied() <= given.index,
             "the state machine applies only entries that it was given",
@@ -152,7 +154,10 @@ impl Replication {
         };
         self.comparisons.complete(cx, &mut status);
         activation::complete(cx, &self.directory, &self.applier, &mut status);
-        self.health
-            .complete(cx, &self.space, &self.directory, status)
+        let mut status = (self.health).complete(cx, &self.space, &self.directory, status);
+        for member in &mut status.members {
+            member.trouble = member.trouble.or(self.snapshots.starved.cause(member.id));
+        }
+        status
     }
 }

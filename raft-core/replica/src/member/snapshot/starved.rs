@@ -1,0 +1,49 @@
+//! Reports a follower that cannot catch up because the leader's disk is too small.
+//!
+//! A transfer needs its snapshot and all entries that are written meanwhile. If those do not fit, writes win:
+//! [`retention`](super::retention) deletes the entries, and the follower starts over. That may repeat for as long as the load lasts.
+
+use std::collections::BTreeMap;
+
+use raft_core::{NodeId, SendMode};
+use tracing::warn;
+
+use crate::member::context::Context;
+use crate::member::markers::Marker;
+use crate::member::wire::cause::Cause;
+
+/// The first attempt may have begun with an old snapshot, so only a second loss shows that the space does not suffice.
+const LOSSES_BEFORE_REPORT: u32 = 2;
+
+#[derive(Default)]
+pub(crate) struct Starved {
+    /// How often each follower has lost the entries that it needed, since it last had all.
+    losses: BTreeMap<NodeId, u32>,
+}
+
+impl Starved {
+    /// Entries that this follower needs were deleted for lack of space.
+    pub(super) fn entries_lost(&mut self, cx: &Context, follower: NodeId) {
+        let losses = self.losses.entry(follower).or_default();
+        *losses = losses.saturating_add(1);
+        if *losses == LOSSES_BEFORE_REPORT {
+            cx.mark(Marker::FollowerStarved);
+            let (node, peer, cause) = (cx.id.0, follower.0, Cause::LeaderDiskTooSmall);
+            warn!(event = "disk_too_small", node, peer, %cause, remedy = cause.remedy());
+        }
+    }
+
+    /// Forgets the followers that have caught up or are gone, and all if this member does not lead.
+    pub(super) fn serve(&mut self, cx: &Context) {
+        self.losses.retain(|id, _| {
+            let progress = cx.progress(*id).filter(|_| cx.is_in_touch(*id));
+            progress
+                .is_some_and(|it| it.mode != SendMode::Stream || it.matched < cx.state().commit())
+        });
+    }
+
+    pub(crate) fn cause(&self, follower: NodeId) -> Option<Cause> {
+        let losses = self.losses.get(&follower)?;
+        (*losses >= LOSSES_BEFORE_REPORT).then_some(Cause::LeaderDiskTooSmall)
+    }
+}
