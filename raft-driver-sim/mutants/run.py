@@ -50,6 +50,8 @@ LAYERS = {
     "simulated-member": (SIM + ["--test", "all"], ["members::"]),
     "simulated-links": (SIM + ["--test", "unit"], ["wire::"]),
     "searched-member": (SIM + ["--test", "all"], ["search::"]),
+    "replicated": (DRIVER + ["--test", "all"], ["node::"]),
+    "descriptors": (["-p", "raft-files"], []),
     "threads": (["--manifest-path", "raft-driver-mio/threads/Cargo.toml"], []),
     "system-calls": (DRIVER + ["--test", "all"], ["syncs::"]),
     "reload": (DRIVER + ["--test", "all"], ["reload::"]),

@@ -346,3 +346,18 @@ fn a_shutdown_takes_at_most_a_second() {
     server.pass(SECOND);
     assert!(server.service.has_shut_down());
 }
+
+#[test]
+fn a_client_gets_its_own_reply_after_an_earlier_one_in_its_batch_was_evicted() {
+    let (mut server, mut settings) = (Server::new(false), Settings::default());
+    settings.limits.clients = 200_000;
+    server.service = Service::new(settings, usize::MAX, 1_000 * SECOND);
+    let endless = "INCRBY a 111\n*3\r\n$3\r\nSET\r\n$1\r\nk\r\n$900000\r\n";
+    server.send(&[&(endless.to_owned() + &"v".repeat(16_000)), "INCRBY b 222"]);
+    while server.is_open(0) {
+        server.send(&[&"v".repeat(4_000)]);
+    }
+    server.host.has_leader = true;
+    server.pass(Duration::ZERO);
+    assert_eq!(server.output(1), ":222\r\n");
+}

@@ -450,3 +450,43 @@ fn members_are_upgraded_one_after_another_and_then_run_new_commands() {
     let error = second.replica.restore(&*image).unwrap_err();
     assert!(error.to_string().contains("upgrade it"), "{error}");
 }
+
+/// A command is the version that it needs, and its result is large.
+#[derive(Clone, Default, Serialize, Deserialize)]
+struct Verbose;
+
+impl StateMachine for Verbose {
+    type Command = u32;
+    type Answer = String;
+    const VERSION: u32 = 2;
+
+    fn needs(version: &u32) -> u32 {
+        *version
+    }
+
+    fn apply(&mut self, _: u32, _: &At) -> String {
+        "x".repeat(100)
+    }
+}
+
+#[test]
+fn results_are_released_after_a_command_has_waited_for_its_version() {
+    let (mut log, mut session) = (Log::<Verbose>::new(), Session::new(None, 7));
+    let held = session.submit(2);
+    for version in [1; 3].into_iter().chain([2; 100]) {
+        let (ticket, stamp) = (
+            session.submit(1),
+            Stamp {
+                version,
+                ..Stamp::default()
+            },
+        );
+        while let Some(request) = session.request() {
+            log.commit(&stamp.entry(&request), &mut [&mut session]);
+        }
+        assert!(session.answer(ticket).unwrap().is_ok());
+    }
+    assert!(session.answer(held).unwrap().is_ok());
+    let cached = log.replica.fingerprint().unwrap().0.len();
+    assert!(cached < 1_000, "{cached} bytes");
+}

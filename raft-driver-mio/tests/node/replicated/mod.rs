@@ -3,6 +3,7 @@
 mod backup;
 mod comparison;
 mod initial_state;
+mod kinds;
 mod slow;
 
 use std::collections::BTreeMap;

@@ -7,7 +7,7 @@ use raft_driver_sim::{Random, Stream};
 use super::*;
 use crate::members::helpers::{state_file, state_file_before_first_term};
 
-fn corrupt(hosts: &mut Hosts, node: NodeId, name: &str) {
+pub(super) fn corrupt(hosts: &mut Hosts, node: NodeId, name: &str) {
     hosts.crash(node, Crash::PowerCut);
     let file = hosts.disk(node).open(name).unwrap();
     // A log gets over damage to its first frame, which holds only names.

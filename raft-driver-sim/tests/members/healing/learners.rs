@@ -318,3 +318,35 @@ fn a_slow_read_replica_delays_no_write_and_no_change() {
         }
     }
 }
+
+#[test]
+fn empty_nodes_do_not_bootstrap_beside_a_damaged_read_replica() {
+    let mut hosts = with_read_replica();
+    assert_eq!(write(&mut hosts, D), 2);
+    for node in [A, B, C] {
+        hosts.crash(node, Crash::Kill);
+    }
+    super::damage::corrupt(&mut hosts, D, "state");
+    hosts.start(D);
+    for node in [A, B, C] {
+        let settings = hosts.settings_mut(node);
+        settings.learners.insert(D);
+        settings.peers.insert(D, address(D));
+        wipe(&mut hosts, node, Start::Auto);
+    }
+    pass(&mut hosts, 60);
+    assert_eq!(hosts.leader(), None);
+}
+
+#[test]
+fn a_snapshot_from_the_middle_of_a_removal_can_be_installed() {
+    let mut hosts = with_read_replica();
+    hosts.crash(C, Crash::Kill);
+    write(&mut hosts, A);
+    pass(&mut hosts, 10);
+    hosts.admin(A, Admin::ChangeMembers(MemberChange::Remove(D)));
+    hosts.admin(A, Admin::Compact);
+    pass(&mut hosts, 10);
+    hosts.start(C);
+    until(&mut hosts, 40, |it| votes(it, C, D).is_none());
+}
