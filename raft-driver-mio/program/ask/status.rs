@@ -189,7 +189,18 @@ fn describe_peers(status: &Status) -> String {
     };
     let refusals = status.log.iter().flat_map(|log| &log.refused_joins);
     let refusals = refusals.map(|sentence| format!("  {sentence}\n"));
-    status.peers.iter().map(describe).chain(refusals).collect()
+    let is_unheard = |peer: &PeerStatus| peer.last_received_seconds.is_none();
+    let hint = (!status.peers.is_empty() && status.peers.iter().all(is_unheard)).then(|| {
+        "  no peer is heard: start them, and allow UDP between the nodes or use --tcp on all\n"
+            .to_owned()
+    });
+    status
+        .peers
+        .iter()
+        .map(describe)
+        .chain(refusals)
+        .chain(hint)
+        .collect()
 }
 
 /// The peers that the table leaves out, such as a node in --peer that has not been added yet.

@@ -52,7 +52,7 @@ pub(super) fn wait(
         // No address would fix these errors.
         let valid = settings.validate().map_err(StartError::Settings);
         valid.map_err(|error| explain(&error))?;
-        let remedy = "the node starts as soon as this host has the address. If it never will, correct the option";
+        let remedy = "the node starts as soon as this host has the address. If it never will, correct the option and restart the node";
         let mut control = Starting::new(settings);
         let sentence =
             format!("node {node} is waiting for the address {address} of --{option}: {remedy}");
