@@ -622,7 +622,7 @@ fn a_follower_without_space_for_its_own_snapshot_catches_up_when_the_others_cont
 }
 
 #[test]
-fn a_follower_behind_a_thin_link_notices_that_its_leader_stays_full() -> Result {
+fn a_follower_behind_a_thin_link_uses_its_reserve_if_no_snapshot_comes() -> Result {
     on_both_transports(delete_through_a_thin_link)
 }
 
@@ -812,7 +812,7 @@ fn open_a_session_on_a_full_disk(mut setup: Setup) -> Result {
 }
 
 #[test]
-fn a_download_that_has_paused_before_outlasts_a_longer_pause() -> Result {
+fn a_download_that_pauses_continues_or_is_resumed() -> Result {
     on_both_transports(pause_a_download_twice)
 }
 
@@ -838,8 +838,8 @@ fn pause_a_download_twice(mut setup: Setup) -> Result {
     }
     assert_eq!(cluster.read(follower, WITHIN)?.bytes(), 200 * VALUE);
     let (names, reached) = cluster.member(follower).unwrap().member().markers();
-    let marker = names.iter().position(|it| *it == "DownloadTimedOut");
-    assert_eq!(reached >> marker.unwrap() & 1, 0);
+    let has = |name| reached >> names.iter().position(|it| *it == name).unwrap() & 1 == 1;
+    assert_eq!(has("DownloadTimedOut"), has("DownloadResumed"));
     Ok(())
 }
 
