@@ -3,7 +3,7 @@
 use core::time::Duration;
 
 use raft_core::NodeId;
-use raft_replica::member::{Admin, Cause, CompactError, MemberStatus, Reply};
+use raft_replica::member::{Admin, Cause, CompactError, Reply};
 
 use super::plan::{Disks, ENTRY_OVERHEAD, MAX_PENDING_COMMANDS};
 use super::run::{Phase, Run};
@@ -114,19 +114,9 @@ impl Run<'_> {
     fn catch_up(&mut self, load: Load) -> Result<(), Failure> {
         self.set_load(load);
         let applied = self.cluster.node_ids().map(|id| self.applied(id));
-        let (goal, mut is_paused) = (applied.max().unwrap_or_default(), false);
+        let goal = applied.max().unwrap_or_default();
         self.wait(Promise::CatchesUp, CATCH_UP_TIMEOUTS, &mut |it| {
             let node = it.healthy().into_iter().find(|id| it.applied(*id) < goal)?;
-            // The operator follows the remedy.
-            let members = it.leader().map(|id| it.log_status(id).members);
-            let is_starved =
-                |member: MemberStatus| member.trouble == Some(Cause::LeaderDiskTooSmall);
-            let is_reported =
-                it.plan.disks != Disks::Ample && members.into_iter().flatten().any(is_starved);
-            if !is_paused && it.cluster.exempts(Exemption::PausesWrites, is_reported) {
-                is_paused = true;
-                it.set_load(QUIET_LOAD);
-            }
             Some(format!("node {node} has not applied entry {goal}"))
         })
     }

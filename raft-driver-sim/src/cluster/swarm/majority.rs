@@ -191,6 +191,7 @@ impl Run<'_> {
                 self.enlarge_disks_or_fail(self.cluster.broken(invariant, text))?;
                 (began, idle, leaderless) = (step_began, Duration::ZERO, Duration::ZERO);
             }
+            self.pause_writes_if_advised();
             self.pass(timeout / 2)?;
             self.supervise()?;
             let progress = self.progress();

@@ -6,8 +6,11 @@
 use raft_core::NodeId;
 use raft_replica::member::Cause;
 
+use super::plan::Disks;
 use super::run::Run;
+use super::step::Load;
 use crate::cluster::Failure;
+use crate::cluster::exemptions::Exemption;
 
 #[derive(Default)]
 pub(super) struct Stalls {
@@ -25,6 +28,19 @@ impl Stalls {
 }
 
 impl Run<'_> {
+    /// The operator follows the remedy for a follower that the leader's small disk starves.
+    pub(super) fn pause_writes_if_advised(&mut self) {
+        if self.plan.disks == Disks::Ample || !matches!(self.load, Load::Busy | Load::Queue) {
+            return;
+        }
+        let members = self.leader().map(|id| self.log_status(id).members);
+        let mut troubles = members.into_iter().flatten().map(|it| it.trouble);
+        let is_advised = troubles.any(|it| it == Some(Cause::LeaderDiskTooSmall));
+        if self.cluster.exempts(Exemption::PausesWrites, is_advised) {
+            self.set_load(Load::Light(4));
+        }
+    }
+
     /// A deadline has passed. If a member reports a full disk, this enlarges all disks, and the caller waits once more.
     pub(super) fn enlarge_disks_or_fail(&mut self, mut failure: Failure) -> Result<(), Failure> {
         if self.stalls.is_pending {
