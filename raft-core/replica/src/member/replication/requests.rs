@@ -83,6 +83,19 @@ fn checks_order(cx: &Context, leader: NodeId) -> bool {
     leader == cx.id || cx.peer_has(leader, Level::HISTORY) == Some(true)
 }
 
+/// Whether a request may join a full queue. The client retries a request that is dropped, and backs off. Under overload the others would
+/// then keep the queue full, and it would starve. So each member always has a place for one request. One that follows a dropped request is
+/// useless, so it does not keep the retry out.
+fn has_own_place(
+    waiting: &VecDeque<(NodeId, Submission)>,
+    from: NodeId,
+    request: &Submission,
+) -> bool {
+    let follows = |it: &Submission| it.sequence.is_some_and(|it| it.follows);
+    let mut own = waiting.iter().filter(|(other, _)| *other == from);
+    own.all(|(_, earlier)| follows(earlier) && !follows(request))
+}
+
 fn report_too_large(cx: &mut Context, links: &mut Links, from: NodeId, bytes: usize) {
     cx.mark(Marker::RequestFitsNowhere);
     let remedy = "give the nodes more disk space, or send smaller commands";
@@ -134,10 +147,8 @@ impl Requests {
     }
 
     pub(crate) fn push(&mut self, cx: &Context, from: NodeId, request: Submission) {
-        // The client retries a request that is dropped here, and backs off. Under overload the others would then keep the queue full, and
-        // it would starve. So each member always has a place for one request.
-        let has_place = self.bytes < cx.settings.limits.backlog
-            || self.waiting.iter().all(|(other, _)| *other != from);
+        let has_place =
+            self.bytes < cx.settings.limits.backlog || has_own_place(&self.waiting, from, &request);
         if has_place && !request.bytes.is_empty() {
             self.bytes += request.bytes.len();
             self.waiting.push_back((from, request));
@@ -338,5 +349,31 @@ impl Requests {
         if !contents.is_empty() && cx.propose(contents).is_err() {
             self.proposed = Proposed::default();
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::sequence::Sequence;
+
+    #[test]
+    fn a_full_queue_takes_one_request_of_each_member_and_a_retry_behind_a_successor() {
+        let mut waiting = VecDeque::new();
+        let taken = [
+            (1, true),
+            (1, true),
+            (1, false),
+            (1, false),
+            (2, false),
+            (2, true),
+        ]
+        .map(|(id, follows)| {
+            let request = Submission::unchecked("a".into(), Some(Sequence { number: 0, follows }));
+            let has_place = has_own_place(&waiting, NodeId(id), &request);
+            waiting.extend(has_place.then_some((NodeId(id), request)));
+            has_place
+        });
+        assert_eq!(taken, [true, false, true, false, true, false]);
     }
 }
