@@ -118,7 +118,11 @@ impl Run<'_> {
         self.wait(Promise::CatchesUp, CATCH_UP_TIMEOUTS, &mut |it| {
             let node = it.healthy().into_iter().find(|id| it.applied(*id) < goal)?;
             Some(format!("node {node} has not applied entry {goal}"))
-        })
+        })?;
+        if self.plan.disks != Disks::Ample {
+            self.set_load(QUIET_LOAD);
+        }
+        Ok(())
     }
 
     /// Waits for the commands that are pending on healthy members, which may date from the fault phase. Then abandons any later ones.

@@ -5,6 +5,7 @@ use core::time::Duration;
 use raft_core::{LogIndex, NodeId};
 
 use super::operator::Change;
+use super::plan::Disks;
 use super::run::{Phase, Run};
 use super::step::{Lasting, Load};
 use crate::cluster::exemptions::Exemption;
@@ -135,8 +136,16 @@ impl Run<'_> {
     /// undoes what the operator no longer needs.
     pub(super) fn supervise(&mut self) -> Result<(), Failure> {
         let leaders = self.cluster.leaders().len();
+        // On a small disk, writes win over a transfer, so a follower may need any number of snapshots until they pause.
+        let writes_win = self.phase == Phase::Recovering
+            && self.load == Load::Busy
+            && self.plan.disks != Disks::Ample;
         let before = match self.minority.received.take() {
-            Some((known, counts)) if known == leaders => counts,
+            Some((known, counts))
+                if known == leaders && !self.cluster.exempts(Exemption::UnevenLoad, writes_win) =>
+            {
+                counts
+            }
             _ => self
                 .cluster
                 .node_ids()

@@ -58,6 +58,12 @@ impl Run<'_> {
         for node in self.operator.members() {
             self.cluster.disk(node).set_capacity(u64::MAX);
         }
+        // The disk that the status names may also be one that another program fills.
+        let leader = self.cluster.leader();
+        if let Some(leader) = leader.filter(|id| self.cluster.disk(*id).is_filled()) {
+            self.cluster.disk(leader).end_faults();
+            self.minority.faulty.retain(|id| *id != leader);
+        }
         Ok(())
     }
 }
