@@ -109,8 +109,8 @@ impl Node {
 
     fn send(&mut self, now: Duration) {
         self.sent += 1;
-        let (term, round) = (Term(1), Round(self.sent));
-        let packet = Packet::Message(Message::Heartbeat(Heartbeat { term, round }));
+        let (term, round, lease) = (Term(1), Round(self.sent), Duration::ZERO);
+        let packet = Packet::Message(Message::Heartbeat(Heartbeat { term, round, lease }));
         self.endpoint.send(now, self.peer, packet);
     }
 

@@ -91,7 +91,9 @@ fn bind_in(dir: &Path, owner: Owner) -> io::Result<UnixListener> {
 }
 
 fn bind_elsewhere(dir: &Path, place: &Path, owner: Owner) -> io::Result<UnixListener> {
-    let name = format!("{FOLDER_PREFIX}{:016x}", getrandom::u64()?);
+    let mut random = [0; 8];
+    getrandom::fill(&mut random)?;
+    let name = format!("{FOLDER_PREFIX}{:016x}", u64::from_le_bytes(random));
     let folder = std::path::absolute(place)?.join(name);
     let (socket, pointer) = (folder.join(SOCKET_NAME), dir.join(POINTER_NAME));
     DirBuilder::new().mode(0o700).create(&folder)?;
