@@ -3,8 +3,9 @@
 use core::time::Duration;
 
 use raft_core::NodeId;
-use raft_replica::member::{Admin, Cause, CompactError, Reply};
+use raft_replica::member::{Admin, Cause, CompactError, MemberStatus, Reply};
 
+use super::operator::Change;
 use super::plan::{Disks, ENTRY_OVERHEAD, MAX_PENDING_COMMANDS};
 use super::run::{Phase, Run};
 use super::step::{Check, Load};
@@ -246,6 +247,23 @@ impl Run<'_> {
         self.call(&Write::clear(), "a deletion")
     }
 
+    /// Whether the leader is to be removed, and only a faulty voter could follow it, because the healthy ones differ.
+    fn leader_has_no_successor(&self) -> bool {
+        let Some(Change::Remove(leader)) = self.operator.change else {
+            return false;
+        };
+        let log = self.log_status(leader);
+        let is_unfit = |it: &MemberStatus| {
+            !it.votes
+                || it.id == leader
+                || log.differing.contains(&it.id)
+                || self.minority.faulty.contains(&it.id)
+        };
+        self.leader() == Some(leader)
+            && !self.minority.faulty.is_empty()
+            && log.members.iter().all(is_unfit)
+    }
+
     /// Repeats the pending membership change at the `preferred` node, or else at another healthy one.
     pub(super) fn complete_change(&mut self, preferred: Option<NodeId>) -> Result<(), Failure> {
         if self.operator.change.is_none() {
@@ -256,6 +274,9 @@ impl Run<'_> {
             .filter(|id| healthy.contains(id))
             .unwrap_or(healthy[0]);
         self.wait(Promise::ChangesMembers, CHANGE_TIMEOUTS, &mut |it| {
+            if (it.cluster).exempts(Exemption::NoTrustedVoter, it.leader_has_no_successor()) {
+                it.repair_all();
+            }
             it.operator.ask(&mut it.cluster, node);
             Some(format!("{:?} is not done", it.operator.change.as_ref()?))
         })

@@ -5,7 +5,7 @@
 
 use std::convert::identity;
 
-use raft_core::{Change, ChangeRefusal, Event, NodeId, ProposalRefusal};
+use raft_core::{Change, ChangeRefusal, Event, NodeId, ProposalRefusal, TransferRefusal};
 
 use super::learners;
 use super::majorities::{self, Role};
@@ -307,6 +307,9 @@ fn remove(
         cx.mark(Marker::LeaderAskedToRemoveItself);
         // A leader does not remove itself. Its successor does.
         return match leadership.transfer(cx, None) {
+            Err(TransferError::Refused(TransferRefusal::NobodyAnswered)) => waiting(
+                "the leader is removed once another voter can lead: start those that are down, and repair any that is paused or differs",
+            ),
             Ok(_) | Err(TransferError::Refused(_)) => {
                 waiting("the leader is transferring leadership before it is removed")
             }
