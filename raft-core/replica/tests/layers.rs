@@ -28,7 +28,7 @@ const LAYERS: &[&[&str]] = &[
     &["context", "inbox"],
     &["links", "plausibility", "state_writer"],
     // The components.
-    &["directory", "leadership"],
+    &["address_book", "leadership"],
     &["space"],
     &["comparison", "replication"],
     &["snapshot"],

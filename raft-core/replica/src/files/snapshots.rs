@@ -37,7 +37,7 @@ pub(crate) struct Snapshot {
     /// The members as of this entry.
     pub(crate) members: Membership,
     /// The initial members, addresses and incarnations as of this entry.
-    pub(crate) directory: Vec<u8>,
+    pub(crate) addresses: Vec<u8>,
     /// The length of the file.
     #[serde(skip)]
     pub(crate) length: u64,

@@ -17,13 +17,13 @@
 //! The member does all the waiting. For example, it sends no vote before the vote is durable, and deletes no entry before a snapshot
 //! covers it. So it is safe whichever threads run the lanes, and however long they take. It logs through `tracing`.
 
+mod address_book;
 mod admin;
 mod change_error;
 mod change_plan;
 mod comparison;
 mod conflict;
 mod context;
-mod directory;
 mod error;
 mod identity;
 mod inbox;

@@ -18,7 +18,7 @@ fn header(index: u64) -> Snapshot {
     Snapshot {
         position: at(2, index),
         members: members(),
-        directory: b"addresses".to_vec(),
+        addresses: b"addresses".to_vec(),
         length: 0,
         awaits: None,
         kind: Default::default(),
@@ -160,7 +160,7 @@ fn a_snapshot_travels_in_pieces() {
     assert!(receiver.reaching(at(0, 0)).unwrap().is_empty());
     assert!(receiver.receive(at(2, 9), 0).unwrap().offset() > 1_000_000);
     assert_eq!(
-        receive(&receiver, &file, None).unwrap().directory,
+        receive(&receiver, &file, None).unwrap().addresses,
         b"addresses"
     );
     let mut replica = Replica::open(Text::default()).unwrap();

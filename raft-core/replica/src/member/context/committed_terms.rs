@@ -1,5 +1,5 @@
 //! The starts of the terms that this member has committed. They outlive compaction, so that it can still
-//! [compare its history](crate::member::identity::divergence) with that of a peer. No snapshot may overwrite them before that comparison.
+//! [compare its history](crate::member::identity::lost_writes) with that of a peer. No snapshot may overwrite them before that comparison.
 
 use bytes::Bytes;
 use raft_core::{Entry, LogIndex, LogPosition, NodeId};

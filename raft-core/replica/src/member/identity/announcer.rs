@@ -10,8 +10,8 @@ use raft_core::NodeId;
 
 use super::rules::LocalNode;
 use crate::files::disk_identity::DiskId;
+use crate::member::address_book::AddressBook;
 use crate::member::context::{Context, clocks};
-use crate::member::directory::Directory;
 use crate::member::wire::handshake::{Handshake, History, Process, Standing, configured_ids};
 use crate::member::wire::packet::Packet;
 
@@ -60,13 +60,12 @@ impl Announcer {
         &mut self,
         cx: &mut Context,
         local: &LocalNode<'_>,
-        directory: &Directory,
+        book: &AddressBook,
         history: impl Fn(&Context, NodeId) -> History,
         process: impl Fn(&Context) -> Process,
         may_join: impl Fn(&Context, NodeId) -> bool,
     ) -> Option<Duration> {
-        cx.handshakes
-            .retain(|id, _| directory.of_peer(*id).is_some());
+        cx.handshakes.retain(|id, _| book.of_peer(*id).is_some());
         let period = HANDSHAKE_TIMEOUTS * cx.election_timeout();
         let heartbeat = cx.settings.config.heartbeat_interval();
         let standing = cx.standing(cx.id);
@@ -76,13 +75,13 @@ impl Announcer {
         let is_new_identity = cx.since(*self.identity_announced.get_or_insert(cx.now)) < period;
         let requests = broadcasts || cx.since(self.last_request) >= heartbeat;
         // Each handshake of a learner makes the leader check whether it can be promoted.
-        let stays_learner = directory.is_read_replica(cx, cx.id) && !local.asks_to_join();
-        let awaits_vote = !local.votes && !stays_learner && !directory.is_removed();
+        let stays_learner = book.is_read_replica(cx, cx.id) && !local.asks_to_join();
+        let awaits_vote = !local.votes && !stays_learner && !book.is_removed();
         self.awaited_peers
             .extend(cx.committed_terms.awaited_leader.take());
         let cluster_id = local.disk_identity.effective_cluster_id();
         let mut is_urgent = awaits_vote;
-        for peer in directory.peers() {
+        for peer in book.peers() {
             let is_fenced = cx.gate.is_fenced(peer.id) && !peer.is_former;
             let theirs = cx.handshakes.get(&peer.id).map(|(it, _)| &it.disk_identity);
             let is_unchecked = local.disk_identity.is_admitted() && !cx.gate.is_checked(peer.id);
@@ -98,7 +97,7 @@ impl Announcer {
                     wants_response,
                     history: Some(history(cx, peer.id)),
                     process: Some(process(cx)),
-                    ..handshake_for(cx, local, directory, peer.id)
+                    ..handshake_for(cx, local, book, peer.id)
                 };
                 cx.send(peer.id, Packet::Hello(handshake.encode()));
             }
@@ -115,15 +114,10 @@ impl Announcer {
     }
 }
 
-fn handshake_for(
-    cx: &Context,
-    local: &LocalNode<'_>,
-    directory: &Directory,
-    to: NodeId,
-) -> Handshake {
+fn handshake_for(cx: &Context, local: &LocalNode<'_>, book: &AddressBook, to: NodeId) -> Handshake {
     let theirs = cx.handshakes.get(&to).map(|(handshake, _)| handshake);
     let asks_to_join = theirs.is_some_and(|it| it.asks_to_join);
-    let address = |id| directory.of_peer(id).filter(|_| asks_to_join).cloned();
+    let address = |id| book.of_peer(id).filter(|_| asks_to_join).cloned();
     Handshake {
         disk_identity: local.disk_identity.clone(),
         configured_ids: configured_ids(&cx.settings),
@@ -131,7 +125,7 @@ fn handshake_for(
         wants_response: false,
         echo: theirs.map_or(DiskId::NONE, |it| it.disk_identity.disk_id()),
         leader: cx.known_leader().map(|id| (id, address(id))),
-        incarnation: directory.committed_incarnation(cx, to),
+        incarnation: book.committed_incarnation(cx, to),
         fenced: cx.gate.fenced(to),
         history: None,
         process: None,

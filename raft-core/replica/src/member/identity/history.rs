@@ -1,13 +1,13 @@
-//! Sends and checks the [`History`] in handshakes, which connects [`rollback`](super::rollback) and [`divergence`] with the peers.
+//! Sends and checks the [`History`] in handshakes, which connects [`rollback`](super::rollback) and [`lost_writes`] with the peers.
 
 use std::time::Duration;
 
 use raft_core::{LogIndex, NodeId};
 
 use super::rules::{Decision, Unfit};
-use super::{Admission, divergence, local_node};
+use super::{Admission, local_node, lost_writes};
+use crate::member::address_book::AddressBook;
 use crate::member::context::Context;
-use crate::member::directory::Directory;
 use crate::member::markers::Marker;
 use crate::member::membership::scaling;
 use crate::member::state_writer::StateWriter;
@@ -49,7 +49,7 @@ impl Admission {
         }
         let history = history?;
         if let Some(own) = self.committed
-            && divergence::has_diverged(cx, own, history)
+            && lost_writes::are_shown_by(cx, own, history)
         {
             return Some(Decision::Diverged);
         }
@@ -64,7 +64,7 @@ impl Admission {
     pub(super) fn send_handshakes(
         &mut self,
         cx: &mut Context,
-        directory: &Directory,
+        book: &AddressBook,
         cannot_export: bool,
     ) -> Option<Duration> {
         let history = |cx: &Context, to: NodeId| {
@@ -79,12 +79,12 @@ impl Admission {
                 commit: self.committed.unwrap_or_default().index,
                 committed: self
                     .committed
-                    .and_then(|own| divergence::committed_at(cx, own, their_commit)),
+                    .and_then(|own| lost_writes::committed_at(cx, own, their_commit)),
                 leads: cx.leads().then(|| cx.state().current_term()),
                 term_starts: cx.committed_terms.starts().to_vec(),
                 capacity: self.capacity.bytes(),
                 scaling: scaling::part_of(&cx.settings, self.disk_identity.is_admitted()),
-                obstacle: scaling::obstacle(cx, directory, to),
+                obstacle: scaling::obstacle(cx, book, to),
             }
         };
         let process = |cx: &Context| Process {
@@ -104,7 +104,7 @@ impl Admission {
         let local = local_node(cx, &self.disk_identity);
         let mut announcer = std::mem::take(&mut self.announcer);
         let may_join = |cx: &Context, peer| self.may_join(cx, peer);
-        let due = announcer.send(cx, &local, directory, history, process, may_join);
+        let due = announcer.send(cx, &local, book, history, process, may_join);
         self.announcer = announcer;
         due
     }
@@ -113,13 +113,13 @@ impl Admission {
     pub(crate) fn announce_stop(
         &mut self,
         cx: &mut Context,
-        directory: &Directory,
+        book: &AddressBook,
         cannot_export: bool,
     ) {
         self.rollback.record_stop(cx);
         for _ in 0..2 {
             self.announcer.broadcast_now();
-            self.send_handshakes(cx, directory, cannot_export);
+            self.send_handshakes(cx, book, cannot_export);
         }
     }
 
@@ -128,13 +128,13 @@ impl Admission {
         &mut self,
         cx: &mut Context,
         state_writer: &StateWriter,
-        directory: &Directory,
+        book: &AddressBook,
     ) -> Option<Duration> {
         // The files of an empty or lost member stay as they are.
         if !self.disk_identity.is_admitted() {
             return None;
         }
-        let is_peer = |id| directory.of_peer(id).is_some();
+        let is_peer = |id| book.of_peer(id).is_some();
         self.rollback
             .serve(cx, state_writer.persisted_state(), is_peer)
     }

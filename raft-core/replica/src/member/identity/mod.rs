@@ -45,14 +45,14 @@
 //! 11. A node joins no cluster that would [`overwrite`] a state of another origin.
 //!
 //! An old copy has the right disk id, so these rules do not stop it. [`rollback`] and [`restart`] detect most old copies, and
-//! [`divergence`] limits the damage of the others. `docs/healing.md` in raft-core lists what remains undetected.
+//! [`lost_writes`] limits the damage of the others. `docs/healing.md` in raft-core lists what remains undetected.
 //!
 //! [`Admission`] holds the state. The pure functions in [`rules`] decide, and [`transitions`] carries their decisions out.
 
 mod announcer;
 pub(super) mod capacity;
-pub(super) mod divergence;
 mod history;
+pub(super) mod lost_writes;
 pub(super) mod overwrite;
 mod reset;
 mod restart;
@@ -70,9 +70,9 @@ use std::time::Duration;
 
 use raft_core::{LogIndex, LogPosition, Membership, NodeId};
 
+use super::address_book::AddressBook;
 use super::context::committed_terms::CommittedTerms;
 use super::context::{Context, moves};
-use super::directory::Directory;
 use super::error::Failure;
 use super::invariants::{Violation, ensure};
 use super::jobs::Renew;
@@ -88,7 +88,7 @@ use crate::files::disk_identity::{DiskIdentity, DiskStatus};
 use crate::files::disk_record::DiskRecord;
 use announcer::Announcer;
 use capacity::Capacity;
-use divergence::Conflicts;
+use lost_writes::Conflicts;
 use overwrite::StateOrigin;
 use reset::DiskReset;
 use restart::RestartWait;
@@ -300,7 +300,7 @@ impl Admission {
         &mut self,
         cx: &mut Context,
         state_writer: &mut StateWriter,
-        directory: &mut Directory,
+        book: &mut AddressBook,
         (from, route): (NodeId, Route),
         bytes: &[u8],
     ) -> Option<NewCore> {
@@ -312,8 +312,7 @@ impl Admission {
             return None;
         }
         self.wake();
-        if route == Route::Detour
-            && !moves::admit(cx, from, &handshake, |cx| directory.follow_moves(cx))
+        if route == Route::Detour && !moves::admit(cx, from, &handshake, |cx| book.follow_moves(cx))
         {
             return None;
         }
@@ -324,7 +323,7 @@ impl Admission {
             .map(|decision| match decision {
                 Decision::Retired
                     if route == Route::Detour
-                        || !successors::ends_this_cluster(cx, directory, from, theirs) =>
+                        || !successors::ends_this_cluster(cx, book, from, theirs) =>
                 {
                     Decision::ForeignPeer
                 }
@@ -339,17 +338,17 @@ impl Admission {
             cx.gate.set_foreign(from, is_foreign);
         }
         if let Some((leader, Some(address))) = &handshake.leader
-            && directory.of_peer(*leader).is_none()
+            && book.of_peer(*leader).is_none()
             && cx.is_joining()
         {
-            directory.hint([(*leader, address.clone())].into());
+            book.hint([(*leader, address.clone())].into());
         }
         // A node that has to wait stays a peer, so that it keeps learning why.
         if let Some(address) = scaling::requested_address(cx, &handshake)
             && self.disk_identity.is_admitted()
             && cx.votes(from).is_none()
         {
-            directory.hint([(from, address.clone())].into());
+            book.hint([(from, address.clone())].into());
         }
         if theirs.cluster_id.is_some() && theirs.cluster_id == self.disk_identity.cluster_id {
             cx.gate.expect(from, theirs.incarnation);
@@ -363,7 +362,7 @@ impl Admission {
             return None;
         }
         let decision = decision.filter(|it| !it.joins(cx.id) || self.may_join(cx, from))?;
-        self.carry_out(cx, state_writer, directory, decision)
+        self.carry_out(cx, state_writer, book, decision)
     }
 
     /// Whether this node may join the cluster of a peer, judging by its latest handshake.
@@ -399,7 +398,7 @@ impl Admission {
         &mut self,
         cx: &mut Context,
         state_writer: &mut StateWriter,
-        directory: &mut Directory,
+        book: &mut AddressBook,
         cannot_export: bool,
     ) -> Result<Option<NewCore>, Failure> {
         self.restart.start(cx);
@@ -415,31 +414,31 @@ impl Admission {
             pending => self.pending = pending,
         }
         let new_core = self
-            .check_local_state(cx, directory)
-            .and_then(|decision| self.carry_out(cx, state_writer, directory, decision));
+            .check_local_state(cx, book)
+            .and_then(|decision| self.carry_out(cx, state_writer, book, decision));
         if !state_writer.is_writing() && !matches!(self.pending, Pending::Reset(_)) {
             let (now, delay) = (cx.now, cx.election_timeout());
-            let is_peer = |id| directory.of_peer(id).is_some();
+            let is_peer = |id| book.of_peer(id).is_some();
             cx.moves.expire(now, delay, &mut cx.gate, is_peer);
-            directory.follow_members(cx);
-            directory.follow_moves(cx);
+            book.follow_members(cx);
+            book.follow_moves(cx);
             if !self.disk_identity.is_admitted() {
                 self.capacity.serve(cx);
             }
             let due = [
-                self.send_handshakes(cx, directory, cannot_export),
-                self.write_record(cx, state_writer, directory),
+                self.send_handshakes(cx, book, cannot_export),
+                self.write_record(cx, state_writer, book),
             ];
             self.due = due.into_iter().flatten().min().unwrap_or(Duration::MAX);
-            let reason = self.reason_to_wait(cx, directory);
-            self.warnings.serve(cx, reason, directory);
+            let reason = self.reason_to_wait(cx, book);
+            self.warnings.serve(cx, reason, book);
         }
         Ok(new_core)
     }
 
     /// The decision that needs no new handshake: an empty member continues its bootstrap, and any other one compares its state file with
     /// its log.
-    fn check_local_state(&mut self, cx: &Context, directory: &Directory) -> Option<Decision> {
+    fn check_local_state(&mut self, cx: &Context, book: &AddressBook) -> Option<Decision> {
         let local = local_node(cx, &self.disk_identity);
         if self.disk_identity.status == DiskStatus::Empty {
             // A read replica is not on its own list. It waits until a cluster admits it.
@@ -450,8 +449,8 @@ impl Admission {
             return decision.filter(|_| !waits);
         }
         let has_peers = cx.state().membership().peers_of(cx.id).next().is_some();
-        let latest = directory.latest_incarnations().filter(|_| has_peers);
-        local.on_log(latest, directory.committed_incarnations())
+        let latest = book.latest_incarnations().filter(|_| has_peers);
+        local.on_log(latest, book.committed_incarnations())
     }
 
     /// The disks that have recently asked to join this cluster, and that respond at the address of their node id.
@@ -475,16 +474,16 @@ impl Admission {
     }
 
     /// Why this member does not vote yet, for the operator.
-    pub(crate) fn waits_for(&self, cx: &Context, directory: &Directory) -> Option<String> {
-        Some(self.reason_to_wait(cx, directory)?.to_string())
+    pub(crate) fn waits_for(&self, cx: &Context, book: &AddressBook) -> Option<String> {
+        Some(self.reason_to_wait(cx, book)?.to_string())
     }
 
     pub(crate) fn other_cluster(&self, cx: &Context) -> Option<NodeId> {
         self.warnings.other_cluster(cx)
     }
 
-    fn reason_to_wait(&self, cx: &Context, directory: &Directory) -> Option<waiting::Reason> {
+    fn reason_to_wait(&self, cx: &Context, book: &AddressBook) -> Option<waiting::Reason> {
         let own = (&self.disk_identity, self.origin);
-        waiting::reason(cx, own, &self.survivors, directory)
+        waiting::reason(cx, own, &self.survivors, book)
     }
 }

@@ -8,8 +8,8 @@ use raft_core::NodeId;
 
 use super::announcer::HANDSHAKE_TIMEOUTS;
 use crate::files::disk_identity::{DiskIdentity, DiskStatus};
+use crate::member::address_book::AddressBook;
 use crate::member::context::Context;
-use crate::member::directory::Directory;
 use crate::member::wire::handshake::configured_ids;
 
 /// Whether the handshake of a successor, which has not come through a detour, is evidence that this node's cluster has ended.
@@ -19,7 +19,7 @@ use crate::member::wire::handshake::configured_ids;
 /// then admit an empty node at the address of a member.
 pub(super) fn ends_this_cluster(
     cx: &Context,
-    directory: &Directory,
+    book: &AddressBook,
     from: NodeId,
     theirs: &DiskIdentity,
 ) -> bool {
@@ -28,12 +28,12 @@ pub(super) fn ends_this_cluster(
     let committed = state.members_at(state.commit());
     let is_member = |id| {
         // A node that is being added is a stranger until it has been admitted. It may still have the directory of a rehearsal.
-        let is_admitted = !(directory.incarnation(cx, id)).is_some_and(|it| it.is_unassigned());
+        let is_admitted = !(book.incarnation(cx, id)).is_some_and(|it| it.is_unassigned());
         is_admitted
             && cx.votes(id).is_some()
             && committed.is_some_and(|it| it.slot_of(id).is_some())
     };
-    let has_address = cx.settings.peers.contains_key(&from) || directory.stored(from).is_some();
+    let has_address = cx.settings.peers.contains_key(&from) || book.stored(from).is_some();
     has_address && is_member(from) && theirs.survivor().is_none_or(is_member)
 }
 

@@ -13,9 +13,9 @@ use super::rules::{Decision, LocalLog, Unfit};
 use super::{Admission, NewCore, Pending, local_node};
 use crate::files::StoreError;
 use crate::files::disk_identity::{BootstrapRecord, DiskIdentity, DiskStatus};
+use crate::member::address_book::AddressBook;
 use crate::member::context::Context;
 use crate::member::context::committed_terms::CommittedTerms;
-use crate::member::directory::Directory;
 use crate::member::io::{News, Notice};
 use crate::member::markers::Marker;
 use crate::member::settings::Start;
@@ -36,7 +36,7 @@ impl Admission {
         &mut self,
         cx: &mut Context,
         state_writer: &mut StateWriter,
-        directory: &mut Directory,
+        book: &mut AddressBook,
         decision: Decision,
     ) -> Option<NewCore> {
         match decision {
@@ -51,7 +51,7 @@ impl Admission {
             Decision::Outranked { attempt } => self.outranked(cx, attempt),
             Decision::GiveUpDisk(unfit) => {
                 let error = StoreError::Unfit(self.path.clone(), cx.id, unfit.reason());
-                return Some(self.lose(cx, state_writer, directory, error));
+                return Some(self.lose(cx, state_writer, book, error));
             }
             Decision::Retired => {
                 let error = StoreError::Retired(self.path.clone());
@@ -63,7 +63,7 @@ impl Admission {
             }
             Decision::Removed => {
                 cx.mark(Marker::RemovalLearnedFromHandshake);
-                directory.removed(cx);
+                book.removed(cx);
             }
             Decision::ForeignPeer => {}
         }
@@ -125,7 +125,7 @@ impl Admission {
         &mut self,
         cx: &mut Context,
         state_writer: &mut StateWriter,
-        directory: &Directory,
+        book: &AddressBook,
         error: StoreError,
     ) -> NewCore {
         cx.mark(Marker::DiskGivenUp);
@@ -144,13 +144,13 @@ impl Admission {
         match error {
             // This is routine: the cluster has removed the node while it was away.
             StoreError::Unfit(.., reason)
-                if reason == Unfit::Replaced.reason() && directory.is_extra(cx, cx.id) =>
+                if reason == Unfit::Replaced.reason() && book.is_extra(cx, cx.id) =>
             {
                 info!(event = "node_returns", node = cx.id.0)
             }
             _ => log_disk_lost(cx.id, &error),
         }
-        if directory.is_removed() {
+        if book.is_removed() {
             cx.mark(Marker::RemovedMemberRejoins);
             cx.notify(Notice::Caller(News::Rejoining));
         }

@@ -13,8 +13,8 @@ use super::rules::may_belong_to;
 use super::successors;
 use super::survivors::Survivors;
 use crate::files::disk_identity::{DiskIdentity, DiskStatus};
+use crate::member::address_book::AddressBook;
 use crate::member::context::Context;
-use crate::member::directory::Directory;
 use crate::member::membership::scaling;
 use crate::member::wire::handshake::{Handshake, Obstacle, Scaling, configured_ids, is_majority};
 use crate::member::wire::incarnations::{Leaving, Origin};
@@ -96,7 +96,7 @@ pub(super) fn reason(
     cx: &Context,
     (own, origin): (&DiskIdentity, StateOrigin),
     survivors: &Survivors,
-    directory: &Directory,
+    book: &AddressBook,
 ) -> Option<Reason> {
     let recent = cx
         .handshakes
@@ -119,7 +119,7 @@ pub(super) fn reason(
     let best = histories.max_by_key(|it| (it.leads, it.obstacle.is_some()));
     let obstacle = best.and_then(|it| it.obstacle).map(Reason::CannotJoin);
     if own.is_admitted() {
-        return is_catching_up(cx, own, directory).then(|| obstacle.unwrap_or(Reason::CatchingUp));
+        return is_catching_up(cx, own, book).then(|| obstacle.unwrap_or(Reason::CatchingUp));
     }
     let is_replica = cx.settings.learners.contains(&cx.id);
     if find(&|it| it.leader.is_some()).is_some() {
@@ -198,15 +198,15 @@ fn no_leader(cx: &Context) -> Reason {
     }
 }
 
-fn is_catching_up(cx: &Context, own: &DiskIdentity, directory: &Directory) -> bool {
+fn is_catching_up(cx: &Context, own: &DiskIdentity, book: &AddressBook) -> bool {
     let is_new = own.cluster_id.is_some() && cx.is_joining()
-        || directory
+        || book
             .incarnation(cx, cx.id)
             .is_some_and(|it| it.origin != Origin::Bootstrap);
     // After a restart, a voter learns only from a leader that its promotion is committed.
     let is_leaderless_voter = cx.known_leader().is_none() && cx.votes(cx.id) == Some(true);
-    let has_its_role = directory.is_promoted(cx) || directory.is_read_replica(cx, cx.id);
-    is_new && !is_leaderless_voter && !has_its_role && !directory.is_removed()
+    let has_its_role = book.is_promoted(cx) || book.is_read_replica(cx, cx.id);
+    is_new && !is_leaderless_voter && !has_its_role && !book.is_removed()
 }
 
 /// Logs each condition once, when it begins.
@@ -267,7 +267,7 @@ impl Warnings {
         }
     }
 
-    pub(super) fn serve(&mut self, cx: &Context, reason: Option<Reason>, directory: &Directory) {
+    pub(super) fn serve(&mut self, cx: &Context, reason: Option<Reason>, book: &AddressBook) {
         if reason != self.reason {
             self.reason = reason;
             self.log_at = Some(cx.now + HANDSHAKE_TIMEOUTS * cx.election_timeout());
@@ -282,9 +282,8 @@ impl Warnings {
             );
         }
         let is_short = !cx.is_joining()
-            && configured_ids(&cx.settings).is_some_and(|ids| {
-                ids.contains(&cx.id) && !is_majority(&ids, &directory.voter_ids(cx))
-            });
+            && configured_ids(&cx.settings)
+                .is_some_and(|ids| ids.contains(&cx.id) && !is_majority(&ids, &book.voter_ids(cx)));
         if is_short && !self.has_short_peer_list {
             let remedy = "list all voters as peers: the listed nodes would bootstrap a second cluster if they lost their disks";
             warn!(event = "short_peer_list", node = cx.id.0, remedy);

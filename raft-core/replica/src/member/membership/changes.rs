@@ -10,10 +10,10 @@ use raft_core::{Change, ChangeRefusal, Event, NodeId, ProposalRefusal, TransferR
 use super::learners;
 use super::majorities::{self, Role};
 use crate::files::disk_identity::DiskId;
+use crate::member::address_book::AddressBook;
 use crate::member::admin::TransferError;
 use crate::member::change_error::ChangeError;
 use crate::member::context::Context;
-use crate::member::directory::Directory;
 use crate::member::leadership::LeadershipState;
 use crate::member::leadership::contacts::Contacts;
 use crate::member::links::Links;
@@ -43,11 +43,11 @@ impl Changes {
         &mut self,
         cx: &mut Context,
         links: &mut Links,
-        directory: &Directory,
+        book: &AddressBook,
         change: &Goal,
     ) -> Step {
         // A follower may lag, so only the leader can say that an id was never used.
-        if matches!(change, Goal::Known(id) if directory.known_ids(cx).contains(id)) {
+        if matches!(change, Goal::Known(id) if book.known_ids(cx).contains(id)) {
             return Step::Done;
         }
         let Some(leader) = cx.known_leader() else {
@@ -60,9 +60,7 @@ impl Changes {
         }
         let is_done = match change {
             Goal::Add(id, _) | Goal::Promote(id) => cx.votes(*id) == Some(true),
-            Goal::AddLearner(id, _) => {
-                cx.votes(*id).is_some() && directory.is_read_replica(cx, *id)
-            }
+            Goal::AddLearner(id, _) => cx.votes(*id).is_some() && book.is_read_replica(cx, *id),
             Goal::Remove(id) => cx.votes(*id).is_none(),
             Goal::Known(_) => true,
         };
@@ -80,7 +78,7 @@ impl Changes {
         // Do not queue the request behind a blocked link: the operator may have given up by the time it arrives.
         if links.request_credit(cx, leader, Channel::Ordered) {
             let note = match cx.gate.cluster_id() {
-                Some(_) => Note::ChangeAt(change.clone(), revision(cx, directory, change)),
+                Some(_) => Note::ChangeAt(change.clone(), revision(cx, book, change)),
                 None => Note::Change(change.clone()),
             };
             links.send_frame(cx, leader, &Frame::Note(note));
@@ -93,9 +91,8 @@ impl Changes {
     }
 }
 
-fn revision(cx: &Context, directory: &Directory, change: &Goal) -> u64 {
-    directory
-        .incarnation(cx, change.id())
+fn revision(cx: &Context, book: &AddressBook, change: &Goal) -> u64 {
+    book.incarnation(cx, change.id())
         .map_or(0, |incarnation| incarnation.revision())
 }
 
@@ -104,22 +101,22 @@ fn revision(cx: &Context, directory: &Directory, change: &Goal) -> u64 {
 pub(crate) fn respond(
     cx: &mut Context,
     leadership: &mut LeadershipState,
-    directory: &mut Directory,
+    book: &mut AddressBook,
     space: &Space,
     change: Goal,
     seen: u64,
 ) -> Note {
-    let is_late = seen < revision(cx, directory, &change)
+    let is_late = seen < revision(cx, book, &change)
         && match change {
             Goal::Add(id, _) => cx.votes(id).is_none(),
-            Goal::Remove(id) => !directory.was_removed(cx, id),
+            Goal::Remove(id) => !book.was_removed(cx, id),
             Goal::Known(_) => false,
-            Goal::AddLearner(id, _) => !directory.is_read_replica(cx, id),
+            Goal::AddLearner(id, _) => !book.is_read_replica(cx, id),
             Goal::Promote(id) => cx.votes(id) != Some(true),
         };
     let step = match is_late {
         true => waiting("this member has not seen the latest change of that node: ask the leader"),
-        false => lead(cx, leadership, directory, space, &change),
+        false => lead(cx, leadership, book, space, &change),
     };
     Note::ChangeIs(change, step)
 }
@@ -128,53 +125,46 @@ pub(crate) fn respond(
 pub(crate) fn lead(
     cx: &mut Context,
     leadership: &mut LeadershipState,
-    directory: &mut Directory,
+    book: &mut AddressBook,
     space: &Space,
     change: &Goal,
 ) -> Step {
     if cx.node.is_stalled(cx.now) {
         return waiting("the leader's disk is stalled");
     }
-    let awaits_bootstrap_record =
-        cx.gate.cluster_id().is_some() && directory.incarnations(cx).is_none();
-    if (awaits_bootstrap_record || !directory.is_settled(cx)) && !matches!(change, Goal::Known(_)) {
+    let awaits_bootstrap_record = cx.gate.cluster_id().is_some() && book.incarnations(cx).is_none();
+    if (awaits_bootstrap_record || !book.is_settled(cx)) && !matches!(change, Goal::Known(_)) {
         return refusal(ChangeRefusal::Pending);
     }
     if let Goal::Add(id, _) = change
-        && directory.is_read_replica(cx, *id)
+        && book.is_read_replica(cx, *id)
     {
         return refused(ChangeError::IsReadReplica(*id));
     }
     match change {
         Goal::Add(id, address) => {
-            add(cx, &leadership.contacts, directory, *id, address).unwrap_or_else(identity)
+            add(cx, &leadership.contacts, book, *id, address).unwrap_or_else(identity)
         }
         Goal::AddLearner(id, address) => {
-            learners::add(cx, &leadership.contacts, directory, *id, address)
-                .unwrap_or_else(identity)
+            learners::add(cx, &leadership.contacts, book, *id, address).unwrap_or_else(identity)
         }
-        Goal::Promote(id) => learners::promote(cx, directory, *id).unwrap_or_else(identity),
-        Goal::Remove(id) => match check(cx, directory, *id, Role::NoPlace) {
+        Goal::Promote(id) => learners::promote(cx, book, *id).unwrap_or_else(identity),
+        Goal::Remove(id) => match check(cx, book, *id, Role::NoPlace) {
             Err(step) => step,
             Ok(()) if space.needs_voter(cx, *id) => waiting(
                 "without this node, no majority has room on its disks: free the full disks, or delete data",
             ),
-            Ok(()) => remove(cx, leadership, directory, space, *id),
+            Ok(()) => remove(cx, leadership, book, space, *id),
         },
-        Goal::Known(id) if directory.known_ids(cx).contains(id) => Step::Done,
+        Goal::Known(id) if book.known_ids(cx).contains(id) => Step::Done,
         Goal::Known(id) => refused(ChangeError::UnknownId(*id)),
     }
 }
 
 /// Words the [decision](majorities) on an operator's change.
-pub(super) fn check(
-    cx: &Context,
-    directory: &Directory,
-    id: NodeId,
-    role: Role,
-) -> Result<(), Step> {
-    let is_extra = directory.is_extra(cx, id) && cx.votes(id).is_some();
-    majorities::check(cx, directory, id, role, is_extra).map_err(|obstacle| match obstacle {
+pub(super) fn check(cx: &Context, book: &AddressBook, id: NodeId, role: Role) -> Result<(), Step> {
+    let is_extra = book.is_extra(cx, id) && cx.votes(id).is_some();
+    majorities::check(cx, book, id, role, is_extra).map_err(|obstacle| match obstacle {
         Obstacle::ShortPeerList(id) => refused(ChangeError::ShortPeerList(id)),
         Obstacle::NoPermanentMajority(_) => refused(ChangeError::NoPermanentMajority(id)),
         _ => Step::Waiting(obstacle.to_string()),
@@ -185,24 +175,24 @@ pub(super) fn check(
 fn add(
     cx: &mut Context,
     contacts: &Contacts,
-    directory: &mut Directory,
+    book: &mut AddressBook,
     id: NodeId,
     address: &String,
 ) -> Result<Step, Step> {
-    check_id(cx, directory, id, address)?;
+    check_id(cx, book, id, address)?;
     match cx.votes(id) {
         Some(true) => Ok(Step::Done),
         Some(false) => {
-            learners::check_voter(cx, directory, id)?;
+            learners::check_voter(cx, book, id)?;
             let change = Change::Promote(id);
-            check(cx, directory, id, Role::Voter)?;
+            check(cx, book, id, Role::Voter)?;
             let checked = cx.node.raft().check_change(change, None);
             checked.map_err(|reason| not_caught_up(contacts, id, address, reason))?;
             Ok(start_change(cx, change))
         }
         None => {
-            check(cx, directory, id, Role::Waiting)?;
-            admit(cx, directory, id, address, Purpose::Voter)
+            check(cx, book, id, Role::Waiting)?;
+            admit(cx, book, id, address, Purpose::Voter)
         }
     }
 }
@@ -210,17 +200,17 @@ fn add(
 /// Fails if another node has, or had, this id.
 pub(super) fn check_id(
     cx: &Context,
-    directory: &Directory,
+    book: &AddressBook,
     id: NodeId,
     address: &String,
 ) -> Result<(), Step> {
-    let free_id = directory
+    let free_id = book
         .known_ids(cx)
         .last()
         .map_or(0, |id| id.0)
         .saturating_add(1);
-    let addresses = directory.addresses(cx);
-    let is_stored = directory.stored(id) == Some(address);
+    let addresses = book.addresses(cx);
+    let is_stored = book.stored(id) == Some(address);
     // A second node with the id of a member would vote in its name.
     if !is_stored
         && cx.votes(id).is_some()
@@ -229,7 +219,7 @@ pub(super) fn check_id(
         return Err(refused(ChangeError::IdInUse(id, NodeId(free_id))));
     }
     // Without a cluster id there are no incarnations, so nothing would distinguish the new node from the removed one.
-    if directory.incarnations(cx).is_none() && directory.was_removed(cx, id) {
+    if book.incarnations(cx).is_none() && book.was_removed(cx, id) {
         return Err(Step::Refused(format!(
             "node {id} was removed: choose another id, such as {free_id}"
         )));
@@ -240,7 +230,7 @@ pub(super) fn check_id(
 /// Makes a node that is not a member a learner.
 pub(super) fn admit(
     cx: &mut Context,
-    directory: &mut Directory,
+    book: &mut AddressBook,
     id: NodeId,
     address: &String,
     purpose: Purpose,
@@ -248,14 +238,13 @@ pub(super) fn admit(
     (cx.settings.check_address)(address).map_err(Step::Refused)?;
     let change = Change::AddLearner(id);
     cx.node.raft().check_change(change, None).map_err(refusal)?;
-    let incarnation = directory
+    let incarnation = book
         .incarnations(cx)
-        .map(|_| match directory.incarnation(cx, id) {
+        .map(|_| match book.incarnation(cx, id) {
             Some(last) if last.leaving.is_some() => last.successor(DiskId::NONE, Origin::Added),
             incarnation => incarnation.unwrap_or(Incarnation::new(0, DiskId::NONE, Origin::Added)),
         });
-    directory
-        .propose_purpose(cx, id, incarnation, Some(address), purpose)
+    book.propose_purpose(cx, id, incarnation, Some(address), purpose)
         .map_err(not_proposed)?;
     Ok(start_change(cx, change))
 }
@@ -282,19 +271,17 @@ pub(super) fn not_caught_up(
 fn remove(
     cx: &mut Context,
     leadership: &mut LeadershipState,
-    directory: &mut Directory,
+    book: &mut AddressBook,
     space: &Space,
     id: NodeId,
 ) -> Step {
-    let removed = directory
-        .incarnation(cx, id)
-        .map(|incarnation| Incarnation {
-            leaving: Some(Leaving::Removed),
-            ..incarnation
-        });
+    let removed = book.incarnation(cx, id).map(|incarnation| Incarnation {
+        leaving: Some(Leaving::Removed),
+        ..incarnation
+    });
     let Some(is_voter) = cx.votes(id) else {
-        return match directory.propose_incarnation(cx, id, removed, None) {
-            Ok(()) if directory.is_settled(cx) => Step::Done,
+        return match book.propose_incarnation(cx, id, removed, None) {
+            Ok(()) if book.is_settled(cx) => Step::Done,
             Ok(()) => refusal(ChangeRefusal::Pending),
             Err(reason) => Step::Waiting(reason.to_string()),
         };
@@ -323,9 +310,9 @@ fn remove(
         cx.mark(Marker::RemovalWaitsForFollowers);
         return refusal(ChangeRefusal::NoMajority);
     }
-    let addresses = directory.addresses(cx);
+    let addresses = book.addresses(cx);
     let proposed = match removed {
-        None if is_voter => directory.propose(
+        None if is_voter => book.propose(
             cx,
             &Update {
                 addresses,
@@ -333,7 +320,7 @@ fn remove(
                 incarnations: None,
             },
         ),
-        incarnation => directory.propose_incarnation(cx, id, incarnation, None),
+        incarnation => book.propose_incarnation(cx, id, incarnation, None),
     };
     if let Err(reason) = proposed {
         return Step::Waiting(reason.to_string());

@@ -18,8 +18,8 @@ use tracing::{info, warn};
 use super::majorities::{self, Role};
 use super::scaling::{self};
 use crate::files::disk_identity::{DiskId, DiskIdentity};
+use crate::member::address_book::AddressBook;
 use crate::member::context::Context;
-use crate::member::directory::Directory;
 use crate::member::leadership::contacts::Contacts;
 use crate::member::markers::Marker;
 use crate::member::snapshot::compaction::Compaction;
@@ -81,7 +81,7 @@ impl Healer {
     pub(crate) fn serve(
         &mut self,
         cx: &mut Context,
-        directory: &mut Directory,
+        book: &mut AddressBook,
         (compaction, space): (&mut Compaction, &Space),
         contacts: &Contacts,
         disk_identity: &DiskIdentity,
@@ -89,10 +89,10 @@ impl Healer {
     ) {
         self.vacated
             .retain(|_, it| cx.since(it.latest) < BACKOFF_WINDOW);
-        if !directory.is_settled(cx) {
+        if !book.is_settled(cx) {
             return;
         }
-        let Some(incarnations) = directory.incarnations(cx) else {
+        let Some(incarnations) = book.incarnations(cx) else {
             let is_lost = |id| {
                 rejoin_requests
                     .get(&id)
@@ -106,7 +106,7 @@ impl Healer {
                 .iter()
                 .all(|id| disk_identity.bootstrap.disk(id).is_some() || is_lost(id))
             {
-                propose_cluster_id(cx, directory, disk_identity);
+                propose_cluster_id(cx, book, disk_identity);
             }
             return;
         };
@@ -117,12 +117,10 @@ impl Healer {
                 heals: it.heals && !differs,
                 ..*it
             });
-            self.next_step(cx, contacts, directory, *id, request)
+            self.next_step(cx, contacts, book, *id, request)
         };
         let steps = incarnations.all.keys().filter_map(next_step);
-        let steps: Vec<_> = steps
-            .filter(|it| it.is_possible(cx, directory, space))
-            .collect();
+        let steps: Vec<_> = steps.filter(|it| it.is_possible(cx, book, space)).collect();
         let has_space = |step: &Transition| match (step.change, rejoin_requests.get(&step.id)) {
             (Some(Change::Remove(id)), Some(request)) => {
                 self.has_space(cx, compaction, id, request)
@@ -130,53 +128,53 @@ impl Healer {
             _ => true,
         };
         if let Some(step) = steps.into_iter().find(has_space) {
-            return self.take_step(cx, directory, step);
+            return self.take_step(cx, book, step);
         }
         let joining = if differs {
             &RejoinRequests::new()
         } else {
             rejoin_requests
         };
-        self.scale(cx, directory, space, contacts, joining);
+        self.scale(cx, book, space, contacts, joining);
     }
 
     fn scale(
         &mut self,
         cx: &mut Context,
-        directory: &mut Directory,
+        book: &mut AddressBook,
         space: &Space,
         contacts: &Contacts,
         rejoin_requests: &RejoinRequests,
     ) {
-        self.report_refusals(cx, directory);
+        self.report_refusals(cx, book);
         let peers = || cx.state().membership().peers_of(cx.id);
         let leaving = peers().filter_map(|id| {
             // A new disk is silent while it creates its files. If that takes too long, each further attempt gets twice the time.
             let doublings = self.doublings(id) * u32::from(self.is_unheard(contacts, id));
             let silence = Some(self.unexplained_silence(cx, contacts, id) / (1 << doublings));
             let silence = silence.filter(|it| *it >= SILENT_TIMEOUTS * cx.election_timeout())?;
-            scaling::leave(cx, directory, id, silence)
+            scaling::leave(cx, book, id, silence)
         });
         let joining = rejoin_requests
             .iter()
-            .filter_map(|(id, request)| scaling::join(cx, directory, *id, request));
+            .filter_map(|(id, request)| scaling::join(cx, book, *id, request));
         let reclassified = peers().filter_map(|id| {
-            scaling::promote(cx, directory, id).or_else(|| scaling::reclassify(cx, directory, id))
+            scaling::promote(cx, book, id).or_else(|| scaling::reclassify(cx, book, id))
         });
         let step = leaving
             .chain(joining)
             .chain(reclassified)
-            .find(|it| it.is_possible(cx, directory, space));
+            .find(|it| it.is_possible(cx, book, space));
         if let Some(step) = step {
             if matches!(step.change, Some(Change::Remove(id)) if self.is_unheard(contacts, id)) {
                 self.count_eviction(cx, step.id);
             }
-            self.take_scaling_step(cx, directory, step);
+            self.take_scaling_step(cx, book, step);
         }
     }
 
-    fn report_refusals(&mut self, cx: &Context, directory: &Directory) {
-        let mut refused = scaling::refused(cx, directory);
+    fn report_refusals(&mut self, cx: &Context, book: &AddressBook) {
+        let mut refused = scaling::refused(cx, book);
         // Right after a start, this only means that a handshake is under way.
         refused.retain(|(_, obstacle)| !matches!(obstacle, Obstacle::UnknownRelease(_)));
         for (id, obstacle) in refused.iter().filter(|it| !self.refused.contains(it)) {
@@ -186,8 +184,8 @@ impl Healer {
         self.refused = refused;
     }
 
-    fn take_scaling_step(&mut self, cx: &mut Context, directory: &mut Directory, step: Transition) {
-        if !step.propose(cx, directory) {
+    fn take_scaling_step(&mut self, cx: &mut Context, book: &mut AddressBook, step: Transition) {
+        if !step.propose(cx, book) {
             return;
         }
         let event = match (step.change, step.purpose) {
@@ -245,12 +243,12 @@ impl Healer {
         &self,
         cx: &Context,
         contacts: &Contacts,
-        directory: &Directory,
+        book: &AddressBook,
         id: NodeId,
         request: Option<RejoinRequest>,
     ) -> Option<Transition> {
-        let mut incarnation = directory.incarnation(cx, id)?;
-        let is_read_replica = directory.is_read_replica(cx, id);
+        let mut incarnation = book.incarnation(cx, id)?;
+        let is_read_replica = book.is_read_replica(cx, id);
         // No leader of any release promotes an incarnation of this origin by itself.
         let origin = match is_read_replica {
             true => Origin::Added,
@@ -262,7 +260,7 @@ impl Healer {
         let change = match (cx.votes(id), incarnation.leaving) {
             (_, Some(Leaving::Removed)) => return None,
             // It returns only if the cluster may grow.
-            _ if directory.has_left(cx, id) => return None,
+            _ if book.has_left(cx, id) => return None,
             (_, Some(Leaving::Vacated)) => {
                 incarnation = incarnation.successor(replacement?, origin);
                 Some(Change::AddLearner(id))
@@ -284,13 +282,13 @@ impl Healer {
             id,
             incarnation,
             address: None,
-            purpose: directory.purpose(cx, id),
+            purpose: book.purpose(cx, id),
             change,
         })
     }
 
-    fn take_step(&mut self, cx: &mut Context, directory: &mut Directory, step: Transition) {
-        if !step.propose(cx, directory) {
+    fn take_step(&mut self, cx: &mut Context, book: &mut AddressBook, step: Transition) {
+        if !step.propose(cx, book) {
             return;
         }
         let (id, change) = (step.id, step.change);
@@ -308,7 +306,7 @@ impl Healer {
                 "seat_healed"
             }
             Some(Change::AddLearner(_)) | None => {
-                if change.is_some() && directory.is_read_replica(cx, id) {
+                if change.is_some() && book.is_read_replica(cx, id) {
                     cx.mark(Marker::ReadReplicaHealed);
                 }
                 self.assigned.insert(id, cx.now);
@@ -370,7 +368,7 @@ impl Healer {
 }
 
 impl Transition {
-    fn is_possible(&self, cx: &Context, directory: &Directory, space: &Space) -> bool {
+    fn is_possible(&self, cx: &Context, book: &AddressBook, space: &Space) -> bool {
         let role = match self.change {
             Some(Change::Promote(_)) => Role::Voter,
             None if cx.votes(self.id) == Some(true) => Role::Voter,
@@ -383,14 +381,13 @@ impl Transition {
                 && !matches!(change, Change::Remove(id) if !space.peers.is_stored_without(cx, id))
         };
         self.change.is_none_or(can_commit)
-            && majorities::check(cx, directory, self.id, role, self.purpose == Purpose::Extra)
-                .is_ok()
+            && majorities::check(cx, book, self.id, role, self.purpose == Purpose::Extra).is_ok()
     }
 
     /// Returns false if the core has refused the entry.
-    fn propose(&self, cx: &mut Context, directory: &mut Directory) -> bool {
+    fn propose(&self, cx: &mut Context, book: &mut AddressBook) -> bool {
         let (incarnation, address) = (Some(self.incarnation), self.address.as_ref());
-        let proposed = directory.propose_purpose(cx, self.id, incarnation, address, self.purpose);
+        let proposed = book.propose_purpose(cx, self.id, incarnation, address, self.purpose);
         if let (Ok(()), Some(change)) = (proposed, self.change) {
             cx.step(Event::ChangeMembers {
                 change,
@@ -402,7 +399,7 @@ impl Transition {
 }
 
 /// Writes the bootstrap record and the cluster id to the log.
-fn propose_cluster_id(cx: &mut Context, directory: &mut Directory, disk_identity: &DiskIdentity) {
+fn propose_cluster_id(cx: &mut Context, book: &mut AddressBook, disk_identity: &DiskIdentity) {
     let (mut bootstrap, members) = (disk_identity.bootstrap.clone(), cx.state().membership());
     members
         .iter()
@@ -411,7 +408,7 @@ fn propose_cluster_id(cx: &mut Context, directory: &mut Directory, disk_identity
         disk_identity.cluster_id.unwrap_or(bootstrap.hash()),
         bootstrap,
         members,
-        directory.latest_incarnations(),
+        book.latest_incarnations(),
     );
-    directory.propose_bootstrap_record(cx, incarnations);
+    book.propose_bootstrap_record(cx, incarnations);
 }

@@ -14,9 +14,9 @@ use raft_core::{Change, ChangeRefusal, NodeId};
 
 use super::changes::{self, not_proposed, refusal, refused, start_change};
 use super::majorities::Role;
+use crate::member::address_book::AddressBook;
 use crate::member::change_error::ChangeError;
 use crate::member::context::Context;
-use crate::member::directory::Directory;
 use crate::member::leadership::contacts::Contacts;
 use crate::member::markers::Marker;
 use crate::member::wire::goal::{Goal, Step};
@@ -56,9 +56,9 @@ pub(super) fn check_forwarding(cx: &Context, leader: NodeId, goal: &Goal) -> Res
 }
 
 /// Fails if a node would, as a leader, forget the cluster's read replicas or extra nodes.
-pub(super) fn check_voter(cx: &Context, directory: &Directory, id: NodeId) -> Result<(), Step> {
+pub(super) fn check_voter(cx: &Context, book: &AddressBook, id: NodeId) -> Result<(), Step> {
     match cx.peer_has(id, Level::HISTORY) {
-        Some(false) if directory.has_marks(cx) => Err(older_release(id)),
+        Some(false) if book.has_marks(cx) => Err(older_release(id)),
         _ => Ok(()),
     }
 }
@@ -67,21 +67,20 @@ pub(super) fn check_voter(cx: &Context, directory: &Directory, id: NodeId) -> Re
 pub(super) fn add(
     cx: &mut Context,
     contacts: &Contacts,
-    directory: &mut Directory,
+    book: &mut AddressBook,
     id: NodeId,
     address: &String,
 ) -> Result<Step, Step> {
-    changes::check_id(cx, directory, id, address)?;
-    if !directory.is_read_replica(cx, id) {
-        check_new_mark(cx, contacts, directory, id)?;
+    changes::check_id(cx, book, id, address)?;
+    if !book.is_read_replica(cx, id) {
+        check_new_mark(cx, contacts, book, id)?;
     }
     if cx.votes(id).is_none() {
-        return changes::admit(cx, directory, id, address, Purpose::ReadReplica);
+        return changes::admit(cx, book, id, address, Purpose::ReadReplica);
     }
-    if !directory.is_read_replica(cx, id) {
+    if !book.is_read_replica(cx, id) {
         // An unfinished addition or promotion has left this learner behind.
-        directory
-            .propose_purpose(cx, id, None, None, Purpose::ReadReplica)
+        book.propose_purpose(cx, id, None, None, Purpose::ReadReplica)
             .map_err(not_proposed)?;
         return Ok(refusal(ChangeRefusal::Pending));
     }
@@ -95,20 +94,18 @@ pub(super) fn add(
 fn check_new_mark(
     cx: &Context,
     contacts: &Contacts,
-    directory: &Directory,
+    book: &AddressBook,
     id: NodeId,
 ) -> Result<(), Step> {
-    let is_healing = directory
-        .incarnation(cx, id)
-        .is_some_and(|it| match it.leaving {
-            Some(leaving) => leaving == Leaving::Vacated && !directory.has_left(cx, id),
-            None => it.origin == Origin::Healed,
-        });
+    let is_healing = book.incarnation(cx, id).is_some_and(|it| match it.leaving {
+        Some(leaving) => leaving == Leaving::Vacated && !book.has_left(cx, id),
+        None => it.origin == Origin::Healed,
+    });
     if is_healing || cx.votes(id) == Some(true) {
         return Err(refused(ChangeError::IsVoter(id)));
     }
     // After the first mark, a silent member is no obstacle. It may be the one that the operator is replacing.
-    let needs_proof = !directory.has_marks(cx);
+    let needs_proof = !book.has_marks(cx);
     let mut waiting = None;
     for peer in cx.state().membership().peers_of(cx.id) {
         match check_release(cx, peer, contacts.get(peer).is_some()) {
@@ -118,22 +115,18 @@ fn check_new_mark(
         }
     }
     // The marks are stored with the incarnations, which begin with the cluster id.
-    let has_no_place = directory.incarnations(cx).is_none();
+    let has_no_place = book.incarnations(cx).is_none();
     let step = waiting.or(has_no_place.then(|| refusal(ChangeRefusal::Pending)));
     step.map_or(Ok(()), Err)
 }
 
 /// The leader's next step in making a member a permanent voter.
-pub(super) fn promote(
-    cx: &mut Context,
-    directory: &mut Directory,
-    id: NodeId,
-) -> Result<Step, Step> {
-    let is_read_replica = directory.is_read_replica(cx, id);
+pub(super) fn promote(cx: &mut Context, book: &mut AddressBook, id: NodeId) -> Result<Step, Step> {
+    let is_read_replica = book.is_read_replica(cx, id);
     match cx.votes(id) {
-        Some(true) => return make_permanent(cx, directory, id),
+        Some(true) => return make_permanent(cx, book, id),
         Some(false) => {}
-        None if directory.node_ids(cx).contains(&id) => {
+        None if book.node_ids(cx).contains(&id) => {
             return Err(Step::Waiting(format!(
                 "node {id} has to rejoin first: start it with Start::Auto and an empty data directory; keep its previous files \
                  if they are from before a recovery, because they may hold writes that the cluster does not have"
@@ -143,18 +136,17 @@ pub(super) fn promote(
             return Err(refused(ChangeError::NotAMember(id)));
         }
     }
-    check_voter(cx, directory, id)?;
+    check_voter(cx, book, id)?;
     let change = Change::Promote(id);
-    changes::check(cx, directory, id, Role::Voter)?;
+    changes::check(cx, book, id, Role::Voter)?;
     cx.node.raft().check_change(change, None).map_err(refusal)?;
     if is_read_replica {
         // The promotion is a second entry, which may be lost. With this origin, any later leader repeats it.
-        let incarnation = directory.incarnation(cx, id).map(|it| Incarnation {
+        let incarnation = book.incarnation(cx, id).map(|it| Incarnation {
             origin: Origin::Healed,
             ..it
         });
-        directory
-            .propose_purpose(cx, id, incarnation, None, Purpose::Voter)
+        book.propose_purpose(cx, id, incarnation, None, Purpose::Voter)
             .map_err(not_proposed)?;
         cx.mark(Marker::ReadReplicaPromoted);
     }
@@ -162,17 +154,16 @@ pub(super) fn promote(
 }
 
 /// With [scaling](super::scaling), a voter that no other one lists is or would become an extra node.
-fn make_permanent(cx: &mut Context, directory: &mut Directory, id: NodeId) -> Result<Step, Step> {
-    let needs_mark = match directory.purpose(cx, id) {
+fn make_permanent(cx: &mut Context, book: &mut AddressBook, id: NodeId) -> Result<Step, Step> {
+    let needs_mark = match book.purpose(cx, id) {
         Purpose::Extra => true,
-        Purpose::Voter => cx.settings.auto_scale.is_some() && directory.incarnations(cx).is_some(),
+        Purpose::Voter => cx.settings.auto_scale.is_some() && book.incarnations(cx).is_some(),
         Purpose::ReadReplica | Purpose::Permanent => false,
     };
     if !needs_mark {
         return Ok(Step::Done);
     }
-    directory
-        .propose_purpose(cx, id, None, None, Purpose::Permanent)
+    book.propose_purpose(cx, id, None, None, Purpose::Permanent)
         .map_err(not_proposed)?;
     Ok(refusal(ChangeRefusal::Pending))
 }

@@ -11,8 +11,8 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use raft_core::NodeId;
 
+use crate::member::address_book::AddressBook;
 use crate::member::context::Context;
-use crate::member::directory::Directory;
 use crate::member::wire::handshake::{Obstacle, configured_ids};
 
 type Ids = BTreeSet<NodeId>;
@@ -49,21 +49,21 @@ pub(super) fn list_of(cx: &Context, id: NodeId) -> Option<Ids> {
 /// Whether a node may get this role, as an extra node or a permanent one.
 pub(super) fn check(
     cx: &Context,
-    directory: &Directory,
+    book: &AddressBook,
     id: NodeId,
     role: Role,
     is_extra: bool,
 ) -> Result<(), Obstacle> {
-    let places = directory.voter_ids(cx);
+    let places = book.voter_ids(cx);
     // A node that is not on its own list never bootstraps.
     let list = |id| Some((id, list_of(cx, id).filter(|list| list.contains(&id))?));
-    let owners = directory.node_ids(cx).into_iter().chain([id]);
+    let owners = book.node_ids(cx).into_iter().chain([id]);
     let view = View {
         voters: cx.state().membership().voters().collect(),
         extra: places
             .iter()
             .copied()
-            .filter(|id| directory.is_extra(cx, *id))
+            .filter(|id| book.is_extra(cx, *id))
             .collect(),
         places,
         lists: owners.filter_map(list).collect(),

@@ -20,8 +20,8 @@ use raft_core::{Change, Membership, NodeId};
 
 use super::healer::{RejoinRequest, Transition};
 use super::majorities::{self, Role};
+use crate::member::address_book::AddressBook;
 use crate::member::context::Context;
-use crate::member::directory::Directory;
 use crate::member::leadership::contacts::Contacts;
 use crate::member::settings::{Settings, Start};
 use crate::member::wire::handshake::{Handshake, Level, Obstacle, Scaling};
@@ -107,45 +107,41 @@ pub(crate) fn requested_address<'a>(cx: &Context, handshake: &'a Handshake) -> O
 }
 
 /// Why this member, as the leader, would not let a node join or vote. `None` also if that node does not ask for it.
-pub(crate) fn obstacle(cx: &Context, directory: &Directory, id: NodeId) -> Option<Obstacle> {
+pub(crate) fn obstacle(cx: &Context, book: &AddressBook, id: NodeId) -> Option<Obstacle> {
     let (handshake, _) = cx.handshakes.get(&id)?;
-    directory.incarnations(cx)?;
-    let is_read_replica = directory.is_read_replica(cx, id);
+    book.incarnations(cx)?;
+    let is_read_replica = book.is_read_replica(cx, id);
     let waits_for = |role| {
-        let checked = majorities::check(cx, directory, id, role, directory.is_extra(cx, id));
+        let checked = majorities::check(cx, book, id, role, book.is_extra(cx, id));
         checked.err().filter(|_| !is_read_replica)
     };
     if handshake.disk_identity.is_admitted() {
         return (cx.votes(id) == Some(false)).then(|| waits_for(Role::Voter))?;
     }
     match requested_address(cx, handshake) {
-        _ if directory.node_ids(cx).contains(&id) => waits_for(Role::Waiting),
-        Some(_) => check_join(cx, directory, id).err(),
-        None => directory.has_left(cx, id).then_some(Obstacle::Off(id)),
+        _ if book.node_ids(cx).contains(&id) => waits_for(Role::Waiting),
+        Some(_) => check_join(cx, book, id).err(),
+        None => book.has_left(cx, id).then_some(Obstacle::Off(id)),
     }
 }
 
 /// The nodes that have recently asked to join, and cannot.
-pub(crate) fn refused(cx: &Context, directory: &Directory) -> Vec<(NodeId, Obstacle)> {
+pub(crate) fn refused(cx: &Context, book: &AddressBook) -> Vec<(NodeId, Obstacle)> {
     let is_recent = |at| cx.since(at) <= WAITING_TIMEOUTS * cx.election_timeout();
     let recent = cx.handshakes.iter().filter(|(_, (_, at))| is_recent(*at));
     recent
-        .filter_map(|(id, _)| Some((*id, obstacle(cx, directory, *id)?)))
+        .filter_map(|(id, _)| Some((*id, obstacle(cx, book, *id)?)))
         .collect()
 }
 
 /// The voter to which an extra leader transfers leadership when it stops. Extra nodes tend to stop together, and a transfer to one that is
 /// stopping ends in an election timeout. The permanent voters are a majority, so the best of them has all committed entries.
-pub(crate) fn successor(
-    cx: &Context,
-    directory: &Directory,
-    contacts: &Contacts,
-) -> Option<NodeId> {
-    if !directory.is_extra(cx, cx.id) {
+pub(crate) fn successor(cx: &Context, book: &AddressBook, contacts: &Contacts) -> Option<NodeId> {
+    if !book.is_extra(cx, cx.id) {
         return None;
     }
     let voters = cx.state().membership().voters();
-    let permanent = voters.filter(|id| !directory.is_extra(cx, *id) && cx.is_in_touch(*id));
+    let permanent = voters.filter(|id| !book.is_extra(cx, *id) && cx.is_in_touch(*id));
     let ranked = permanent.filter_map(|id| {
         let progress = cx.progress(id).filter(|it| it.can_campaign)?;
         // In an idle cluster, a dead voter may also have the whole log.
@@ -154,28 +150,28 @@ pub(crate) fn successor(
     ranked.max().map(|(.., id)| id)
 }
 
-fn check_join(cx: &Context, directory: &Directory, id: NodeId) -> Result<(), Obstacle> {
-    if directory.was_removed(cx, id) {
+fn check_join(cx: &Context, book: &AddressBook, id: NodeId) -> Result<(), Obstacle> {
+    if book.was_removed(cx, id) {
         return Err(Obstacle::Removed);
     }
     timeout(&cx.settings).ok_or(Obstacle::Off(cx.id))?;
-    majorities::check(cx, directory, id, Role::Waiting, true)?;
-    if directory.node_ids(cx).len() >= Membership::MAX_MEMBERS {
+    majorities::check(cx, book, id, Role::Waiting, true)?;
+    if book.node_ids(cx).len() >= Membership::MAX_MEMBERS {
         return Err(Obstacle::TooManyMembers);
     }
-    let known = directory.known_ids(cx);
+    let known = book.known_ids(cx);
     if known.len() >= MAX_KNOWN_IDS && !known.contains(&id) {
         return Err(Obstacle::TooManyIds);
     }
-    check_releases(cx, directory)
+    check_releases(cx, book)
 }
 
 /// After the first mark, a silent member is no obstacle: it has shown its release before.
-fn check_releases(cx: &Context, directory: &Directory) -> Result<(), Obstacle> {
+fn check_releases(cx: &Context, book: &AddressBook) -> Result<(), Obstacle> {
     for peer in cx.state().membership().peers_of(cx.id) {
         match cx.peer_has(peer, Level::HISTORY) {
             Some(false) => return Err(Obstacle::OlderRelease(peer)),
-            None if !directory.has_marks(cx) => return Err(Obstacle::UnknownRelease(peer)),
+            None if !book.has_marks(cx) => return Err(Obstacle::UnknownRelease(peer)),
             Some(true) | None => {}
         }
     }
@@ -185,18 +181,18 @@ fn check_releases(cx: &Context, directory: &Directory) -> Result<(), Obstacle> {
 /// Makes a node that asks for it a learner. The healer promotes it.
 pub(super) fn join(
     cx: &Context,
-    directory: &Directory,
+    book: &AddressBook,
     id: NodeId,
     request: &RejoinRequest,
 ) -> Option<Transition> {
     let address = requested_address(cx, &cx.handshakes.get(&id)?.0)?;
-    if !request.heals || directory.node_ids(cx).contains(&id) {
+    if !request.heals || book.node_ids(cx).contains(&id) {
         return None;
     }
-    check_join(cx, directory, id).ok()?;
+    check_join(cx, book, id).ok()?;
     Some(Transition {
         id,
-        incarnation: match directory.incarnation(cx, id) {
+        incarnation: match book.incarnation(cx, id) {
             Some(last) => last.successor(request.disk, Origin::Healed),
             None => Incarnation::new(0, request.disk, Origin::Healed),
         },
@@ -209,15 +205,15 @@ pub(super) fn join(
 /// Removes an extra node that has been silent for this long.
 pub(super) fn leave(
     cx: &Context,
-    directory: &Directory,
+    book: &AddressBook,
     id: NodeId,
     silence: Duration,
 ) -> Option<Transition> {
     // A leader that has been away has not missed any responses to its heartbeats.
     let is_gone = silence >= timeout(&cx.settings)? && !cx.is_in_touch(id);
-    let mut incarnation = directory.incarnation(cx, id)?;
+    let mut incarnation = book.incarnation(cx, id)?;
     incarnation.leaving = Some(Leaving::Vacated);
-    (is_gone && directory.is_extra(cx, id)).then_some(Transition {
+    (is_gone && book.is_extra(cx, id)).then_some(Transition {
         id,
         incarnation,
         address: None,
@@ -227,13 +223,13 @@ pub(super) fn leave(
 }
 
 /// Finishes an interrupted `raft add` of a node that scales. It would otherwise hold a place without ever voting or leaving.
-pub(super) fn promote(cx: &Context, directory: &Directory, id: NodeId) -> Option<Transition> {
+pub(super) fn promote(cx: &Context, book: &AddressBook, id: NodeId) -> Option<Transition> {
     timeout(&cx.settings)?;
     let scales = *scaling_of(&cx.handshakes.get(&id)?.0) == Scaling::On;
-    let is_waiting = cx.votes(id) == Some(false) && directory.purpose(cx, id) == Purpose::Voter;
+    let is_waiting = cx.votes(id) == Some(false) && book.purpose(cx, id) == Purpose::Voter;
     (scales && is_waiting).then_some(Transition {
         id,
-        incarnation: directory.incarnation(cx, id)?,
+        incarnation: book.incarnation(cx, id)?,
         address: None,
         purpose: Purpose::Voter,
         change: Some(Change::Promote(id)),
@@ -242,9 +238,9 @@ pub(super) fn promote(cx: &Context, directory: &Directory, id: NodeId) -> Option
 
 /// Corrects the mark of a member. One that no longer scales could not return after a removal, so it becomes permanent. One that an operator
 /// has added becomes an extra node if it scales and no other member lists it, as after `raft remove` and `raft add` of a pod.
-pub(super) fn reclassify(cx: &Context, directory: &Directory, id: NodeId) -> Option<Transition> {
+pub(super) fn reclassify(cx: &Context, book: &AddressBook, id: NodeId) -> Option<Transition> {
     let (handshake, _) = cx.handshakes.get(&id)?;
-    let (theirs, incarnation) = (&handshake.disk_identity, directory.incarnation(cx, id)?);
+    let (theirs, incarnation) = (&handshake.disk_identity, book.incarnation(cx, id)?);
     if cx.votes(id).is_none() || !theirs.is_admitted() || theirs.incarnation != incarnation.number {
         return None;
     }
@@ -252,14 +248,14 @@ pub(super) fn reclassify(cx: &Context, directory: &Directory, id: NodeId) -> Opt
         let mut others = cx.state().membership().voters().filter(|it| *it != id);
         others.all(|other| majorities::list_of(cx, other).is_some_and(|list| !list.contains(&id)))
     };
-    let purpose = match (directory.purpose(cx, id), scaling_of(handshake)) {
+    let purpose = match (book.purpose(cx, id), scaling_of(handshake)) {
         (Purpose::Extra, Scaling::Off) => Purpose::Voter,
         (Purpose::Voter, Scaling::On)
             if timeout(&cx.settings).is_some()
                 && cx.votes(id) == Some(true)
-                && !directory.initial_members().contains(&id)
+                && !book.initial_members().contains(&id)
                 && is_unlisted()
-                && check_releases(cx, directory).is_ok() =>
+                && check_releases(cx, book).is_ok() =>
         {
             Purpose::Extra
         }

@@ -1,15 +1,15 @@
 //! Decides when the cluster activates a new [version](crate::StateMachine::VERSION) of the state machine, which cannot be undone.
 //!
 //! Each process announces in the log which version it supports and allows. The invariant is that no entry raises the version above the
-//! latest earlier announcement of any [holder](Directory::version_holders). Replicas cannot enforce that, because earlier releases would
+//! latest earlier announcement of any [holder](AddressBook::version_holders). Replicas cannot enforce that, because earlier releases would
 //! apply the same entry differently. So the leader raises the version only when it has applied every announcement in its log.
 
 use raft_core::{LogIndex, NodeId};
 use tracing::warn;
 
 use super::applier::Applier;
+use crate::member::address_book::AddressBook;
 use crate::member::context::Context;
-use crate::member::directory::Directory;
 use crate::member::jobs::Versions;
 use crate::member::report::stats::LogStatus;
 
@@ -31,18 +31,13 @@ impl Activation {
     }
 
     /// The version that this leader's next entry activates, if any.
-    pub(super) fn due(
-        &self,
-        cx: &Context,
-        directory: &Directory,
-        applier: &Applier,
-    ) -> Option<u32> {
+    pub(super) fn due(&self, cx: &Context, book: &AddressBook, applier: &Applier) -> Option<u32> {
         let (applied, versions) = (applier.applied().through, &applier.applied().versions);
         // The first test spares a leader the others, except during an upgrade.
         if announced_by(versions, cx.id) <= versions.active || applied < self.pending {
             return None;
         }
-        let holders = directory.version_holders(cx).into_iter();
+        let holders = book.version_holders(cx).into_iter();
         // This process has perhaps not announced its limit yet, but need not wait for that to respect it.
         let allowed = holders
             .map(|id| announced_by(versions, id))
@@ -70,14 +65,12 @@ impl Activation {
 /// Adds the versions to a status.
 pub(crate) fn complete(
     cx: &Context,
-    directory: &Directory,
+    book: &AddressBook,
     applier: &Applier,
     status: &mut LogStatus,
 ) {
     let versions = &applier.applied().versions;
-    let (holders, announced) = (directory.version_holders(cx), |id| {
-        announced_by(versions, id)
-    });
+    let (holders, announced) = (book.version_holders(cx), |id| announced_by(versions, id));
     status.active_version = versions.active;
     status.supported_version = versions.supported;
     let holds = |limit: &u32| versions.is_own_applied && announced(cx.id) <= *limit;

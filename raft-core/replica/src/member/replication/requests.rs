@@ -12,8 +12,8 @@ use super::breaks::Breaks;
 use super::cluster_clock::{ClusterClock, RESOLUTION};
 use super::log::Log;
 use super::openings::Openings;
+use crate::member::address_book::AddressBook;
 use crate::member::context::Context;
-use crate::member::directory::Directory;
 use crate::member::invariants::{MAX_RECOUNTED, Violation, ensure};
 use crate::member::io::{News, Notice};
 use crate::member::links::Links;
@@ -182,14 +182,14 @@ impl Requests {
     pub(crate) fn add_empty_request(
         &mut self,
         cx: &Context,
-        directory: &Directory,
+        book: &AddressBook,
         applier: &Applier,
     ) {
         let is_idle = cx.leads()
             && self.waiting.is_empty()
             && cx.state().commit() == cx.state().last_log().index;
         let wait = match is_idle && applier.applied().has_begun {
-            true if self.activation.due(cx, directory, applier).is_some() => Some(Duration::ZERO),
+            true if self.activation.due(cx, book, applier).is_some() => Some(Duration::ZERO),
             true => self.clock.until_entry(cx, applier),
             false => None,
         };
@@ -277,7 +277,7 @@ impl Requests {
     pub(crate) fn propose(
         &mut self,
         cx: &mut Context,
-        directory: &Directory,
+        book: &AddressBook,
         applier: &Applier,
         log: &Log,
         space: &mut Space,
@@ -330,7 +330,7 @@ impl Requests {
             if opens_session(&request.bytes) {
                 self.activation.wait_for(index);
             }
-            let raised = self.activation.due(cx, directory, applier);
+            let raised = self.activation.due(cx, book, applier);
             raised.inspect(|_| self.activation.wait_for(index));
             let stamp = Stamp {
                 time: self.clock.stamp(cx, applier),

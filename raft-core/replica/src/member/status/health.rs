@@ -8,8 +8,8 @@ use tracing::{info, warn};
 
 use super::lag::Lag;
 use super::reach::Reach;
+use crate::member::address_book::AddressBook;
 use crate::member::context::Context;
-use crate::member::directory::Directory;
 use crate::member::links::Links;
 use crate::member::membership::scaling;
 use crate::member::report::stats::{LogStatus, MemberStatus};
@@ -202,7 +202,7 @@ impl Health {
         &self,
         cx: &Context,
         space: &Space,
-        directory: &Directory,
+        book: &AddressBook,
         mut status: LogStatus,
     ) -> LogStatus {
         status.cannot_commit = self.diagnosis(cx, space);
@@ -211,17 +211,17 @@ impl Health {
         status.excluded = members.filter(|id| cx.is_excluded(*id)).collect();
         status.term_committed = cx.is_term_committed();
         let sentence = |(id, obstacle)| format!("node {id} cannot join: {obstacle}");
-        status.refused_joins = scaling::refused(cx, directory)
+        status.refused_joins = scaling::refused(cx, book)
             .into_iter()
             .map(sentence)
             .collect();
-        let mut addresses = directory.addresses(cx);
+        let mut addresses = book.addresses(cx);
         for id in cx.state().membership().iter() {
             let mut member = MemberStatus {
                 id,
                 votes: cx.votes(id) == Some(true),
-                learner: directory.is_read_replica(cx, id),
-                extra: directory.is_extra(cx, id),
+                learner: book.is_read_replica(cx, id),
+                extra: book.is_extra(cx, id),
                 address: addresses.remove(&id),
                 lacks: None,
                 caught_up: None,

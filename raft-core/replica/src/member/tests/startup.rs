@@ -202,7 +202,7 @@ fn an_unreadable_snapshot_blocks_no_start_while_the_log_has_its_entries() {
     let snapshot = crate::files::snapshots::Snapshot {
         position: state.last_log(),
         members: state.membership().clone(),
-        directory: Vec::new(),
+        addresses: Vec::new(),
         length: 0,
         awaits: None,
         kind: Default::default(),

@@ -21,7 +21,7 @@ impl Member {
             return;
         };
         let (cx, state_writer) = (&mut self.cx, &mut self.state_writer);
-        if let Err(failure) = log.replication.carry_out(cx, next, state_writer) {
+        if let Err(failure) = log.components.carry_out(cx, next, state_writer) {
             return self.stop(Err(failure));
         }
         match action {
@@ -62,7 +62,7 @@ impl Member {
             | Action::Log(_)
             | Action::Timer(_) => {}
             Action::Send { to, message } => match &mut self.log {
-                Some(log) => log.replication.send_message(cx, to, message),
+                Some(log) => log.components.send_message(cx, to, message),
                 None => cx.send(to, Packet::Message(message)),
             },
             Action::Leadership(change) => {

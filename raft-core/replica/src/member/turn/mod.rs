@@ -6,13 +6,13 @@
 //!
 //! `steps.rs` has the steps, `route.rs` delivers each input to the component that owns it, `actions.rs` carries out the actions of the
 //! core, and `inspect.rs` has the accessors and the invariants. `drain.rs` delays an orderly stop until the pending commands have finished.
-//! [`replication`] owns the components that depend on the log, and builds them from the [`contents`] of the data directory.
+//! [`components`] owns the components that depend on the log, and builds them from the [`contents`] of the data directory.
 
 mod actions;
+mod components;
 pub(super) mod contents;
 mod drain;
 mod inspect;
-mod replication;
 mod route;
 mod steps;
 
@@ -39,9 +39,9 @@ use super::state_writer::StateWriter;
 use super::status::counters::Counters;
 use super::status::publisher::Publisher;
 use super::wire::packet::{Channel, LinkOrder, Peer};
+use components::Components;
 use contents::{DiskContents, LogContents, stored};
 use drain::Drain;
-use replication::Replication;
 
 /// Housekeeping has no timers of its own, and relies on a turn at least this often.
 const LONGEST_WAIT: Duration = Duration::from_secs(1);
@@ -60,7 +60,7 @@ pub struct Member {
     is_paused: bool,
     is_fit: bool,
     next_tick: Duration,
-    /// Whether anything has happened since the latest [`Replication::serve`].
+    /// Whether anything has happened since the latest [`Components::serve`].
     needs_serving: bool,
     drain: Drain,
     has_stopped: bool,
@@ -69,7 +69,7 @@ pub struct Member {
 
 /// The components that only a member with a log has.
 struct WithLog {
-    replication: Replication,
+    components: Components,
     admission: Admission,
     /// The template for a new log, in case the member starts over as a new disk.
     empty_log: LogContents,
@@ -166,7 +166,7 @@ impl Member {
                     admission_seed,
                 ),
                 empty_log: log.emptied(None),
-                replication: Replication::new(&mut cx, log, replication_seed),
+                components: Components::new(&mut cx, log, replication_seed),
             })
         });
         // A disk that is not admitted starts over in term 0, so its stored term would be published only to be taken back.
@@ -203,8 +203,8 @@ impl Member {
     #[doc(alias = "backpressure")]
     pub fn takes(&self, channel: Channel) -> bool {
         let has_capacity = self.inbox.bytes() < self.cx.settings.limits.backlog;
-        let keeps_up = |it: &Replication| it.accepts_streams(&self.cx);
-        channel == Channel::Datagram || has_capacity && self.replication().is_none_or(keeps_up)
+        let keeps_up = |it: &Components| it.accepts_streams(&self.cx);
+        channel == Channel::Datagram || has_capacity && self.components().is_none_or(keeps_up)
     }
 
     /// The next thing for the driver to do. `now` reads a monotonic clock that also advances while the machine sleeps. It must not
@@ -236,7 +236,7 @@ impl Member {
             Phase::Persisting
         } else if !self.is_admitted() {
             Phase::NotAdmitted
-        } else if self.replication().is_some_and(Replication::is_installing) {
+        } else if self.components().is_some_and(Components::is_installing) {
             Phase::Installing
         } else if self.cx.node.is_stalled(self.cx.now) {
             Phase::Stalled
@@ -252,16 +252,16 @@ impl Member {
     /// A member that is paused, unfit, about to stop or waiting for its database votes, but does not campaign. Nor does one whose
     /// state differs. If that is elected because no other voter can be, it takes the lease, because a difference must not stop any work.
     fn may_campaign(&self) -> bool {
-        let awaits_database = |it: &Replication| it.awaits_database(&self.cx);
+        let awaits_database = |it: &Components| it.awaits_database(&self.cx);
         !self.is_paused
             && self.is_fit
             && self.drain == Drain::NotStarted
-            && !self.replication().is_some_and(awaits_database)
+            && !self.components().is_some_and(awaits_database)
             && (self.cx.leads() || !self.cx.should_not_lead(self.cx.id))
     }
 
-    fn replication(&self) -> Option<&Replication> {
-        self.log.as_ref().map(|log| &log.replication)
+    fn components(&self) -> Option<&Components> {
+        self.log.as_ref().map(|log| &log.components)
     }
 
     /// Does the most urgent thing that the phase allows.
@@ -290,7 +290,7 @@ impl Member {
             }
             Phase::Running => {
                 self.start_log_job();
-                // Timers come before inputs, so that a flood of packets cannot delay a heartbeat or an election. Replication comes
+                // Timers come before inputs, so that a flood of packets cannot delay a heartbeat or an election. The components come
                 // after them, so that all requests of a turn share one proposal.
                 self.serve_core()
                     || self.serve_driver()
@@ -299,7 +299,7 @@ impl Member {
                     || self.serve_timer()
                     || self.serve_admission()
                     || self.serve_input(phase)
-                    || self.serve_replication()
+                    || self.serve_components()
             }
         };
         match is_busy {
@@ -317,7 +317,7 @@ impl Member {
                 self.cx.node.deadlines().earliest(),
                 // The deadline of a transfer may have passed while the member still waits for its commands.
                 self.drain.deadline().or(self.leadership.deadline()),
-                self.replication().and_then(Replication::deadline),
+                self.components().and_then(Components::deadline),
             ],
             // Only an input ends the other phases.
             _ => return self.cx.now + self.cx.election_timeout(),
@@ -328,7 +328,7 @@ impl Member {
 
     fn start_log_job(&mut self) {
         if let Some(log) = &mut self.log {
-            log.replication.start_log_job(&mut self.cx);
+            log.components.start_log_job(&mut self.cx);
         }
     }
 
@@ -350,7 +350,7 @@ impl Member {
             self.leadership
                 .carry_out(cx, Leadership::Lost { term, reason });
         }
-        log.replication
+        log.components
             .start_over(cx, empty, log.admission.random.next());
         if !may_campaign {
             cx.step(Event::Pause);
@@ -361,7 +361,7 @@ impl Member {
     /// Gives the transport the current addresses of the peers.
     fn announce_peers(&mut self) {
         if let Some(log) = &mut self.log {
-            return log.replication.directory.announce(&mut self.cx);
+            return log.components.book.announce(&mut self.cx);
         }
         let peers = self.cx.settings.peers.clone().into_iter();
         let peers = peers.map(|(id, address)| Peer {
@@ -378,7 +378,7 @@ impl Member {
 
     fn publish(&mut self) {
         let is_stored = self.is_admitted() && self.state_writer.holds(self.cx.state().hard_state());
-        let is_removed = self.replication().is_some_and(Replication::is_removed);
+        let is_removed = self.components().is_some_and(Components::is_removed);
         self.publisher.follow(
             &mut self.cx,
             is_stored,
@@ -395,14 +395,11 @@ impl Member {
         if self.is_admitted()
             && let Some(log) = &mut self.log
         {
-            log.replication.stop(&mut self.cx);
+            log.components.stop(&mut self.cx);
             if result.is_ok() {
-                let cannot_export = log.replication.snapshots.compaction.reports_no_exports();
-                log.admission.announce_stop(
-                    &mut self.cx,
-                    &log.replication.directory,
-                    cannot_export,
-                );
+                let cannot_export = log.components.snapshots.compaction.reports_no_exports();
+                log.admission
+                    .announce_stop(&mut self.cx, &log.components.book, cannot_export);
             }
         }
         if result.is_ok() {
@@ -419,10 +416,10 @@ impl WithLog {
 
     /// Admission compares this member's history with those of its peers, so it needs the current positions before each call.
     fn update_admission(&mut self) {
-        let replication = &self.replication;
+        let components = &self.components;
         self.admission
-            .follow_log(replication.committed(), replication.applied());
-        if replication.has_begun() {
+            .follow_log(components.committed(), components.applied());
+        if components.has_begun() {
             self.admission.origin = StateOrigin::Replaceable;
         }
     }

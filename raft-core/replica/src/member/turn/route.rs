@@ -4,8 +4,8 @@ use bytes::Bytes;
 use raft_core::{Action, Event, Message, NodeId, Report};
 use tracing::info;
 
+use super::components::Components;
 use super::drain::Drain;
-use super::replication::Replication;
 use super::{Member, Phase};
 use crate::files::StoreError;
 use crate::member::admin::{Admin, CompactError, Reply, Token};
@@ -30,7 +30,7 @@ use crate::request::Submission;
 impl Member {
     pub(super) fn route(&mut self, input: Input, phase: Phase) -> Result<(), Failure> {
         let (is_admitted, cx) = (self.is_admitted(), &mut self.cx);
-        match (input, self.log.as_mut().map(|log| &mut log.replication)) {
+        match (input, self.log.as_mut().map(|log| &mut log.components)) {
             (Input::Packet { from, packet }, _) => self.route_packet(from, packet, phase),
             (
                 Input::Link {
@@ -58,18 +58,18 @@ impl Member {
             (Input::Admin(token, admin), _) => self.execute(token, admin),
             (_, None) => {}
             // Reads and addresses outlast the wait for admission.
-            (Input::Read(token), Some(replication)) => replication.read(cx, token),
-            (Input::Link { peer, event }, Some(replication)) => {
+            (Input::Read(token), Some(components)) => components.read(cx, token),
+            (Input::Link { peer, event }, Some(components)) => {
                 if is_admitted || matches!(event, LinkEvent::Called(_)) {
-                    replication.link_changed(cx, peer, event);
+                    components.link_changed(cx, peer, event);
                 }
             }
             (Input::Request(_) | Input::Checked(_), _) if !is_admitted => {}
-            (Input::Request(request), Some(replication)) => {
-                replication.submit(cx, Submission::unchecked(request, None))
+            (Input::Request(request), Some(components)) => {
+                components.submit(cx, Submission::unchecked(request, None))
             }
-            (Input::Checked(Checked(request)), Some(replication)) => {
-                replication.submit(cx, request);
+            (Input::Checked(Checked(request)), Some(components)) => {
+                components.submit(cx, request);
             }
         }
         Ok(())
@@ -104,13 +104,13 @@ impl Member {
         // A gap would spoil a snapshot transfer. The sender repeats everything else.
         if phase == Phase::Stalled && packet.channel() != Channel::Bulk {
             if let Packet::Message(message) = &packet {
-                log.replication.receive_trailer(cx, from, message, trailer);
+                log.components.receive_trailer(cx, from, message, trailer);
             }
             return;
         }
-        let replication = &mut log.replication;
+        let components = &mut log.components;
         if packet.channel() != Channel::Datagram {
-            replication.health.stream_received(cx, from);
+            components.health.stream_received(cx, from);
         }
         match packet {
             Packet::Hello(bytes) => self.receive_handshake(from, Route::Configured, &bytes),
@@ -120,19 +120,17 @@ impl Member {
             Packet::Message(message) => self.receive_message(from, message, trailer),
             // The gate has turned every other valid datagram into a message.
             Packet::Datagram(probe) => self.leadership.distances.receive(cx, from, &probe),
-            Packet::Frame(parts) => {
-                route_frame(cx, replication, &mut self.leadership, from, &parts)
-            }
-            Packet::BulkBegan(header) => replication
+            Packet::Frame(parts) => route_frame(cx, components, &mut self.leadership, from, &parts),
+            Packet::BulkBegan(header) => components
                 .snapshots
                 .receiver
                 .stream_began(cx, from, &header),
-            Packet::Bulk(chunk) => replication
+            Packet::Bulk(chunk) => components
                 .snapshots
                 .receiver
                 .chunk_received(cx, from, chunk),
             Packet::BulkEnded { complete } => {
-                replication.snapshot_ended(cx, from, complete);
+                components.snapshot_ended(cx, from, complete);
             }
         }
     }
@@ -142,10 +140,10 @@ impl Member {
             return;
         };
         log.update_admission();
-        let (cx, directory) = (&mut self.cx, &mut log.replication.directory);
-        let new =
-            log.admission
-                .receive(cx, &mut self.state_writer, directory, (from, route), bytes);
+        let (cx, book) = (&mut self.cx, &mut log.components.book);
+        let new = log
+            .admission
+            .receive(cx, &mut self.state_writer, book, (from, route), bytes);
         self.replace_core(new);
     }
 
@@ -172,14 +170,14 @@ impl Member {
             .iter()
             .any(is_drop);
         if let Some(log) = &mut self.log {
-            log.replication.receive_trailer(cx, from, &message, trailer);
+            log.components.receive_trailer(cx, from, &message, trailer);
         }
         if is_dropped {
             return;
         }
         self.leadership.note(from, &message, cx.now);
         if let Some(log) = &mut self.log {
-            log.replication.message_accepted(cx, from, &message);
+            log.components.message_accepted(cx, from, &message);
         }
     }
 
@@ -202,13 +200,13 @@ impl Member {
             // The job belongs to a log that the member has given up.
             _ if !is_admitted => {}
             (Finished::Received(_, Err(error @ StoreError::LostVoter(..))), Some(log)) => {
-                let directory = &log.replication.directory;
-                let new = log.admission.lose(cx, state_writer, directory, error);
+                let book = &log.components.book;
+                let new = log.admission.lose(cx, state_writer, book, error);
                 self.replace_core(Some(new));
             }
             (finished, Some(log)) => {
                 return log
-                    .replication
+                    .components
                     .finished(cx, state_writer, &mut self.leadership, finished);
             }
         }
@@ -244,17 +242,17 @@ impl Member {
             Admin::SetLastLog(position) => _ = cx.step(Event::LogTailMoved(position)),
             Admin::SetWallClock { unix, at } => cx.clocks.set(unix, at),
             Admin::ShutDown(work) => {
-                let directory = self.log.as_ref().map(|log| &log.replication.directory);
-                let to = directory.and_then(|it| scaling::successor(cx, it, &leadership.contacts));
+                let book = self.log.as_ref().map(|log| &log.components.book);
+                let to = book.and_then(|it| scaling::successor(cx, it, &leadership.contacts));
                 leadership.shut_down(cx, to, work);
                 self.start_drain();
             }
             Admin::Compact => match self.log.as_mut().filter(|_| is_admitted) {
-                Some(log) => log.replication.snapshots.demand(cx, token),
+                Some(log) => log.components.snapshots.demand(cx, token),
                 None => on_demand::reply(cx, token, Err(CompactError::NoState)),
             },
             Admin::Compare => match self.log.as_mut() {
-                Some(log) if is_admitted => log.replication.comparisons.demand(cx, token),
+                Some(log) if is_admitted => log.components.comparisons.demand(cx, token),
                 Some(_) => requester::reply(cx, token, Err(CompareError::NoLeader)),
                 None => requester::reply(cx, token, Err(CompareError::NoLog)),
             },
@@ -269,7 +267,7 @@ impl Member {
     fn change_members(&mut self, token: Token, goal: &Goal) {
         let (cx, leadership) = (&mut self.cx, &mut self.leadership);
         let step = match &mut self.log {
-            Some(log) => log.replication.change_members(cx, leadership, goal),
+            Some(log) => log.components.change_members(cx, leadership, goal),
             None => Step::Refused("this node has no log".to_owned()),
         };
         cx.notify(Notice::Reply(token, Reply::Step(step)));
@@ -300,20 +298,20 @@ impl Member {
 
 fn route_frame(
     cx: &mut Context,
-    replication: &mut Replication,
+    components: &mut Components,
     leadership: &mut LeadershipState,
     from: NodeId,
     parts: &[Bytes],
 ) {
     match Frame::from_parts(parts) {
         Some(Frame::Entries(message, contents)) => {
-            replication.receive_entries(cx, from, message, contents);
+            components.receive_entries(cx, from, message, contents);
         }
         Some(Frame::Request(bytes, sequence)) => {
-            replication.receive_request(cx, from, Submission::unchecked(bytes, sequence));
+            components.receive_request(cx, from, Submission::unchecked(bytes, sequence));
         }
         Some(Frame::Note(note)) => {
-            route_note(cx, replication, leadership, from, note);
+            route_note(cx, components, leadership, from, note);
         }
         // Later frames are still in order, and Raft repairs the loss.
         None => cx.warn_of_drop("stream_malformed", Some(from)),
@@ -322,21 +320,21 @@ fn route_frame(
 
 fn route_note(
     cx: &mut Context,
-    replication: &mut Replication,
+    components: &mut Components,
     leadership: &mut LeadershipState,
     from: NodeId,
     note: Note,
 ) {
-    let Replication {
+    let Components {
         links,
         snapshots,
         space,
-        directory,
+        book,
         ..
-    } = replication;
+    } = components;
     match note {
-        Note::ReadIndex { request } => replication.begin_read_for(cx, from, request),
-        Note::ReadIndexIs { request, index } => replication.reads.responded(cx, request, index),
+        Note::ReadIndex { request } => components.begin_read_for(cx, from, request),
+        Note::ReadIndexIs { request, index } => components.reads.responded(cx, request, index),
 
         Note::NeedSnapshot { at_least } => snapshots.offer(cx, links, space, from, at_least),
         Note::SnapshotSize { position, bytes } => {
@@ -344,10 +342,10 @@ fn route_note(
         }
         Note::HaveSnapshot { position } => snapshots.offered(cx, from, position),
         Note::SendSnapshot { position, offset } => snapshots.send(cx, from, position, offset),
-        Note::NeedExport { at_least } => replication.offer_export(cx, from, at_least),
+        Note::NeedExport { at_least } => components.offer_export(cx, from, at_least),
         Note::ExportPending => snapshots.search.responded(from),
         Note::HaveExport { position, term } => snapshots.export_offered(cx, from, position, term),
-        Note::CommittedBy { position, term } => replication.learn_commit(cx, from, position, term),
+        Note::CommittedBy { position, term } => components.learn_commit(cx, from, position, term),
         Note::Committed(position) => _ = cx.node.learn_commit(position),
 
         Note::Full => space.leader_is_full(cx, links, from),
@@ -358,16 +356,16 @@ fn route_note(
             space.peers.follower_is_tight(from);
         }
         Note::FollowerIsFull => space.peers.follower_is_full(cx, from),
-        Note::CannotCommit(cause) => replication.health.leader_reported(cx, from, cause),
-        Note::Comparison(message) => replication.comparisons.receive(cx, from, message),
+        Note::CannotCommit(cause) => components.health.leader_reported(cx, from, cause),
+        Note::Comparison(message) => components.comparisons.receive(cx, from, message),
 
-        Note::Change(change) => replication.change_members_for(cx, leadership, from, change, 0),
+        Note::Change(change) => components.change_members_for(cx, leadership, from, change, 0),
         Note::ChangeAt(change, age) => {
-            replication.change_members_for(cx, leadership, from, change, age);
+            components.change_members_for(cx, leadership, from, change, age);
         }
-        Note::ChangeIs(change, step) => replication.changes.leader_responded(change, step),
-        Note::FindMembers => directory.send_members(cx, links, from),
-        Note::MembersAre(addresses) => directory.hint(addresses),
-        Note::Removed => directory.removed(cx),
+        Note::ChangeIs(change, step) => components.changes.leader_responded(change, step),
+        Note::FindMembers => book.send_members(cx, links, from),
+        Note::MembersAre(addresses) => book.hint(addresses),
+        Note::Removed => book.removed(cx),
     }
 }

@@ -35,7 +35,7 @@ impl Member {
     /// fencing tokens were already used.
     pub(super) fn raise_term(&mut self) -> bool {
         let log = self.log.as_ref();
-        log.is_some_and(|log| log.replication.raise_term(&mut self.cx))
+        log.is_some_and(|log| log.components.raise_term(&mut self.cx))
     }
 
     /// Pauses the core while the database is missing or being imported, or the state differs.
@@ -80,10 +80,10 @@ impl Member {
         if phase == Phase::Running {
             self.needs_serving = true;
             if let Some(log) = &mut self.log {
-                log.replication.tick(cx, &mut self.leadership);
+                log.components.tick(cx, &mut self.leadership);
             }
-            let replication = self.log.as_ref().map(|log| &log.replication);
-            self.leadership.tick(cx, replication);
+            let components = self.log.as_ref().map(|log| &log.components);
+            self.leadership.tick(cx, components);
         }
         true
     }
@@ -96,13 +96,13 @@ impl Member {
         log.update_admission();
         let WithLog {
             admission,
-            replication,
+            components,
             ..
         } = &mut **log;
-        let cannot_export = replication.snapshots.compaction.reports_no_exports();
-        let directory = &mut replication.directory;
-        match admission.serve(cx, &mut self.state_writer, directory, cannot_export) {
-            Ok(None) if cx.leads() && !self.state_writer.is_writing() => replication.heal(
+        let cannot_export = components.snapshots.compaction.reports_no_exports();
+        let book = &mut components.book;
+        match admission.serve(cx, &mut self.state_writer, book, cannot_export) {
+            Ok(None) if cx.leads() && !self.state_writer.is_writing() => components.heal(
                 cx,
                 &self.leadership,
                 admission.disk_identity(),
@@ -125,12 +125,12 @@ impl Member {
         true
     }
 
-    pub(super) fn serve_replication(&mut self) -> bool {
+    pub(super) fn serve_components(&mut self) -> bool {
         let Some(log) = self.log.as_mut().filter(|_| self.needs_serving) else {
             return false;
         };
         self.needs_serving = false;
-        log.replication.serve(&mut self.cx);
+        log.components.serve(&mut self.cx);
         true
     }
 }

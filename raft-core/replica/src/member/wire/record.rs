@@ -1,4 +1,4 @@
-//! The encoding of the [directory](crate::member::directory) in entries and snapshots. It is postcard, so the order of the fields is fixed.
+//! The encoding of the [address book](crate::member::address_book) in entries and snapshots. It is postcard, so the order of the fields is fixed.
 
 use std::collections::{BTreeMap, BTreeSet};
 

@@ -9,8 +9,8 @@ use super::triggers::Reason;
 use super::{Attempt, Compaction, State};
 use crate::files::snapshots::{CheckImage, Kind, Snapshot};
 use crate::image::empty_image;
+use crate::member::address_book::AddressBook;
 use crate::member::context::Context;
-use crate::member::directory::Directory;
 use crate::member::jobs::{ImageTask, Task};
 use crate::member::markers::Marker;
 use crate::member::space::Space;
@@ -22,7 +22,7 @@ impl Compaction {
         &mut self,
         cx: &mut Context,
         space: &Space,
-        directory: &Directory,
+        book: &AddressBook,
         position: LogPosition,
     ) {
         let reason = self
@@ -38,7 +38,7 @@ impl Compaction {
         let mut snapshot = Snapshot {
             position,
             members,
-            directory: directory.store(),
+            addresses: book.store(),
             length: 0,
             awaits: self.awaits(),
             kind: Kind::Image,

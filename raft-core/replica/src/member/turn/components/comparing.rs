@@ -2,12 +2,12 @@
 
 use raft_core::{LogPosition, NodeId};
 
-use super::Replication;
+use super::Components;
 use crate::member::context::Context;
 use crate::member::markers::Marker;
 use crate::member::wire::compared::Compared;
 
-impl Replication {
+impl Components {
     /// Splits the entries up to `through` if a comparison needs the state in between, and gives the state machine the first part.
     pub(super) fn give_compared_entries(&mut self, cx: &mut Context, through: LogPosition) {
         let Some(index) = self.comparisons.awaited() else {

@@ -2,12 +2,12 @@
 
 use raft_core::{LogIndex, LogPosition, NodeId, ProposalRefusal};
 
-use super::Directory;
+use super::AddressBook;
 use crate::member::context::Context;
 use crate::member::wire::incarnations::{Incarnation, Incarnations, Purpose};
 use crate::member::wire::record::Update;
 
-impl Directory {
+impl AddressBook {
     pub(crate) fn leadership_ended(&mut self) {
         self.awaits_incarnations = false;
     }

@@ -2,14 +2,14 @@
 
 use raft_core::{Message, NodeId};
 
-use super::Replication;
+use super::Components;
 use crate::member::context::Context;
 use crate::member::io::Output;
 use crate::member::wire::handshake::Level;
 use crate::member::wire::packet::Packet;
 use crate::member::wire::trailer::Trailer;
 
-impl Replication {
+impl Components {
     /// Sends a message of the core, with its trailer if the receiver can read that.
     pub(crate) fn send_message(&mut self, cx: &mut Context, to: NodeId, message: Message) {
         let (mut trailer, mut level) = (

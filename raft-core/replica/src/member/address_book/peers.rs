@@ -7,7 +7,7 @@
 use raft_core::{Membership, NodeId};
 use tracing::warn;
 
-use super::Directory;
+use super::AddressBook;
 use crate::member::context::Context;
 use crate::member::io::{News, Notice, Output};
 use crate::member::links::Links;
@@ -23,7 +23,7 @@ const HINT_TICKS: u32 = 20;
 /// After this many election timeouts without a leader, a member asks whether the cluster has moved on without it.
 const LEADERLESS_TICKS: u32 = 3;
 
-impl Directory {
+impl AddressBook {
     /// The address to which the transport sends.
     pub(crate) fn of_peer(&self, id: NodeId) -> Option<&String> {
         self.peers

@@ -1,10 +1,10 @@
-//! What [`Replication`] does with each input: a client's request, a peer's message, a change of a link, or a finished job.
+//! What [`Components`] does with each input: a client's request, a peer's message, a change of a link, or a finished job.
 
 use std::time::Duration;
 
 use raft_core::{AppendEntries, AppendResult, Entries, LogPosition, Message, NodeId, Term};
 
-use super::Replication;
+use super::Components;
 use crate::files::StoreError;
 use crate::member::admin::Token;
 use crate::member::context::Context;
@@ -22,7 +22,7 @@ use crate::member::wire::frames::Contents;
 use crate::member::wire::packet::LinkEvent;
 use crate::request::Submission;
 
-impl Replication {
+impl Components {
     pub(super) fn has_state(&self, cx: &Context) -> bool {
         !cx.is_joining() && !cx.backing.is_missing() && self.snapshots.has_state()
     }
@@ -128,7 +128,7 @@ impl Replication {
         let result = match message {
             Message::AppendEntriesResponse(response) => response.result,
             Message::RequestPreVote(_) | Message::RequestVote(_) => {
-                return self.directory.notify_if_removed(cx, &mut self.links, from);
+                return self.book.notify_if_removed(cx, &mut self.links, from);
             }
             Message::Heartbeat(_) if cx.sync_wait() > cx.election_timeout() / 2 => {
                 return send_queues::send_keepalive(cx, from);
@@ -174,7 +174,7 @@ impl Replication {
             }
             LinkEvent::Receiving => {}
             LinkEvent::Blocked(cause) => self.health.set_blocked(peer, cause),
-            LinkEvent::Called(address) => self.directory.called(peer, address),
+            LinkEvent::Called(address) => self.book.called(peer, address),
             // These are routed like handshakes.
             LinkEvent::Detoured(_) | LinkEvent::OtherCluster => {}
         }

@@ -1,15 +1,15 @@
-//! The accessors of [`Replication`], and the check of its invariants.
+//! The accessors of [`Components`], and the check of its invariants.
 
 use raft_core::{LogIndex, LogPosition, NodeId};
 
-use super::Replication;
+use super::Components;
 use crate::member::context::Context;
 use crate::member::invariants::{Violation, ensure};
 use crate::member::leadership::slow::Fitness;
 use crate::member::replication::activation;
 use crate::member::report::stats::LogStatus;
 
-impl Fitness for Replication {
+impl Fitness for Components {
     fn is_caught_up(&self, cx: &Context, id: NodeId) -> Option<bool> {
         self.health.lag.is_caught_up(cx, id, self.applied())
     }
@@ -27,7 +27,7 @@ impl Fitness for Replication {
     }
 }
 
-impl Replication {
+impl Components {
     /// Whether the member reads from its streams. A follower stops while its disk or its state machine is behind, which slows the leader.
     ///
     /// A database without space may never catch up, and only an export from the streams can then help. So that follower reads on, and
@@ -47,8 +47,8 @@ impl Replication {
 
     /// `None` for a placeholder, whose record is older than its position.
     pub(crate) fn committed_record(&self, after: LogIndex) -> Option<(LogIndex, Vec<u8>)> {
-        let is_new = self.directory.is_committed(LogIndex(after.0 + 1));
-        (is_new && self.snapshots.has_state()).then(|| self.directory.committed_record())
+        let is_new = self.book.is_committed(LogIndex(after.0 + 1));
+        (is_new && self.snapshots.has_state()).then(|| self.book.committed_record())
     }
 
     /// The last entry that is known to be committed. The position of a placeholder may never have been.
@@ -77,7 +77,7 @@ impl Replication {
     }
 
     pub(crate) fn is_removed(&self) -> bool {
-        self.directory.is_removed()
+        self.book.is_removed()
     }
 
     /// `is_settled` means that the member has carried out all actions of the core, except those that wait for a write of the log.
@@ -86,7 +86,7 @@ impl Replication {
         self.log.entries().check()?;
         self.requests.check()?;
         self.requests.clock.check(cx)?;
-        self.directory.check(last.index)?;
+        self.book.check(last.index)?;
         self.snapshots.check(cx)?;
         self.space.check()?;
         ensure(
@@ -153,8 +153,8 @@ impl Replication {
             ..LogStatus::default()
         };
         self.comparisons.complete(cx, &mut status);
-        activation::complete(cx, &self.directory, &self.applier, &mut status);
-        let mut status = (self.health).complete(cx, &self.space, &self.directory, status);
+        activation::complete(cx, &self.book, &self.applier, &mut status);
+        let mut status = (self.health).complete(cx, &self.space, &self.book, status);
         for member in &mut status.members {
             member.trouble = member.trouble.or(self.snapshots.starved.cause(member.id));
         }

@@ -1,4 +1,4 @@
-//! [`Replication`] owns the components that depend on the log, and decides the order in which they run.
+//! [`Components`] owns the components that depend on the log, and decides the order in which they run.
 //!
 //! A component imports only those below it. Work that involves several, or a higher one, is connected here: [`inputs`] delivers what
 //! arrives, [`comparing`] pins the state for a comparison, [`trailers`] extends heartbeats and votes, and [`inspect`] has the accessors and
@@ -19,10 +19,10 @@ use tracing::{info, warn};
 
 use super::contents::LogContents;
 use crate::files::disk_identity::DiskIdentity;
+use crate::member::address_book::AddressBook;
 use crate::member::admin::CompactError;
 use crate::member::comparison::Comparisons;
 use crate::member::context::Context;
-use crate::member::directory::Directory;
 use crate::member::error::Failure;
 use crate::member::io::{News, Notice};
 use crate::member::jobs::{ApplyTask, Task};
@@ -48,7 +48,7 @@ use crate::member::wire::frames::Contents;
 use crate::member::wire::goal::{Goal, Step};
 
 /// The components that depend on the log. They are replaced together when the member starts over as a new disk.
-pub(crate) struct Replication {
+pub(crate) struct Components {
     log: Log,
     send_queues: SendQueues,
     batching: Batching,
@@ -61,7 +61,7 @@ pub(crate) struct Replication {
     pub(super) reads: Reads,
     pub(super) snapshots: Snapshots,
     pub(super) space: Space,
-    pub(super) directory: Directory,
+    pub(super) book: AddressBook,
     pub(super) changes: Changes,
     pub(super) health: Health,
     pub(super) comparisons: Comparisons,
@@ -70,8 +70,8 @@ pub(crate) struct Replication {
     served_at: Duration,
 }
 
-impl Replication {
-    pub(crate) fn new(cx: &mut Context, stored: LogContents, seed: u64) -> Replication {
+impl Components {
+    pub(crate) fn new(cx: &mut Context, stored: LogContents, seed: u64) -> Components {
         cx.backing = stored.backing;
         if cx.backing.is_missing() {
             let remedy = "none: the node fetches a copy from another member";
@@ -79,19 +79,19 @@ impl Replication {
         }
         let snapshot = stored.snapshot.as_ref();
         let given = snapshot.map_or(stored.entries.base(), |it| it.position);
-        let mut directory = Directory::default();
-        let addresses = snapshot.map_or(&[][..], |it| &it.directory);
-        directory.load(addresses, cx.state().members_at(LogIndex(0)));
-        directory.commit(given.index);
+        let mut book = AddressBook::default();
+        let addresses = snapshot.map_or(&[][..], |it| &it.addresses);
+        book.load(addresses, cx.state().members_at(LogIndex(0)));
+        book.commit(given.index);
         for (after, command) in stored.entries.commands(given.index) {
-            directory.write(after, [command]);
+            book.write(after, [command]);
         }
         let size = stored.applied.size;
         let mut applier = Applier::new(given, stored.applied);
         if let Some(snapshot) = snapshot.filter(|_| stored.needs_import) {
             applier.load(cx, snapshot);
         }
-        Replication {
+        Components {
             log: Log::new(stored.entries.last(), stored.commit, stored.free),
             send_queues: SendQueues::default(),
             batching: Batching::default(),
@@ -104,7 +104,7 @@ impl Replication {
             reads: Reads::new(seed >> 1),
             snapshots: Snapshots::new(cx, stored.snapshot, size),
             space: Space::default(),
-            directory,
+            book,
             changes: Changes::default(),
             health: Health::default(),
             comparisons: Comparisons::new(seed),
@@ -116,7 +116,7 @@ impl Replication {
     /// Starts over with an empty log. Pending reads and known addresses are kept.
     pub(crate) fn start_over(&mut self, cx: &mut Context, empty: LogContents, seed: u64) {
         self.snapshots.refuse_demands(cx, CompactError::NoState);
-        let former = std::mem::replace(self, Replication::new(cx, empty, seed));
+        let former = std::mem::replace(self, Components::new(cx, empty, seed));
         self.snapshots
             .compaction
             .keep_report_of(&former.snapshots.compaction);
@@ -124,10 +124,10 @@ impl Replication {
         if let Some(token) = former.reads.latest() {
             self.reads.add(token);
         }
-        let peers = former.directory.peers().iter();
-        self.directory
+        let peers = former.book.peers().iter();
+        self.book
             .hint(peers.map(|peer| (peer.id, peer.address.clone())).collect());
-        self.directory.announce(cx);
+        self.book.announce(cx);
     }
 
     /// Carries out the part of an action of the core that concerns the log.
@@ -139,9 +139,9 @@ impl Replication {
     ) -> Result<(), Failure> {
         match next {
             Next::Write(append, contents) => {
-                self.directory.write(append.after, &contents);
+                self.book.write(append.after, &contents);
                 self.log.write(&append, contents);
-                self.directory.follow_members(cx);
+                self.book.follow_members(cx);
             }
             Next::Sync => self.log.sync(cx, state_writer),
             Next::CarryOut(Action::Send {
@@ -168,9 +168,9 @@ impl Replication {
                     index = position.index.0
                 );
                 self.log.install(cx, state_writer, &snapshot);
-                self.directory.load(&snapshot.directory, None);
-                self.directory.commit(position.index);
-                self.directory.follow_members(cx);
+                self.book.load(&snapshot.addresses, None);
+                self.book.commit(position.index);
+                self.book.follow_members(cx);
                 self.replay = Replay::default();
                 cx.backing.install(&snapshot);
                 self.applier.load(cx, &snapshot);
@@ -185,7 +185,7 @@ impl Replication {
             Next::CarryOut(Action::Leadership(Leadership::Lost { .. })) => {
                 self.send_queues.clear(cx, &mut self.links);
                 self.snapshots.sender.leadership_lost();
-                self.directory.leadership_ended();
+                self.book.leadership_ended();
                 self.comparisons.leadership_lost();
                 self.batching = Batching::default();
                 cx.latencies.leadership_lost();
@@ -209,8 +209,8 @@ impl Replication {
         let after = self.applier.given().index;
         let bytes = self.applier.commit(cx, &self.log, through);
         // After an import, a database gets entries a second time.
-        if !self.directory.is_committed(through.index) {
-            self.directory.commit(through.index);
+        if !self.book.is_committed(through.index) {
+            self.book.commit(through.index);
         }
         self.snapshots.committed(cx, after, bytes);
         if through.term == cx.state().current_term() {
@@ -256,7 +256,7 @@ impl Replication {
     /// Continues all pending work. It runs after the inputs of a turn, so that their requests share one proposal.
     pub(crate) fn serve(&mut self, cx: &mut Context) {
         self.served_at = cx.now;
-        self.directory.follow_members(cx);
+        self.book.follow_members(cx);
         self.requests.announce_pipelining(cx);
         self.follow_leader(cx);
         self.restore_database(cx);
@@ -276,31 +276,19 @@ impl Replication {
         self.snapshots.prune(cx, &self.applier, &self.space);
         let usage = self.usage(cx);
         self.space.update(cx, &mut self.links, usage);
-        self.snapshots.serve(
-            cx,
-            &mut self.log,
-            &self.space,
-            &self.applier,
-            &self.directory,
-        );
+        self.snapshots
+            .serve(cx, &mut self.log, &self.space, &self.applier, &self.book);
         if !self.replay.is_under_way() && !self.holds_copy_for_comparison(cx) {
             self.snapshots
-                .compact(cx, &self.space, &self.directory, self.applier.given());
+                .compact(cx, &self.space, &self.book, self.applier.given());
         }
 
         self.requests
-            .add_empty_request(cx, &self.directory, &self.applier);
+            .add_empty_request(cx, &self.book, &self.applier);
         match cx.leads() {
             true => {
                 let (space, links) = (&mut self.space, &mut self.links);
-                (self.requests).propose(
-                    cx,
-                    &self.directory,
-                    &self.applier,
-                    &self.log,
-                    space,
-                    links,
-                );
+                (self.requests).propose(cx, &self.book, &self.applier, &self.log, space, links);
             }
             false => self.requests.forward(cx, &mut self.links),
         }
@@ -334,7 +322,7 @@ impl Replication {
             self.snapshots.receiver.abandon();
             self.retry_requests(cx);
             if cx.leads() {
-                self.directory.propose_if_changed(cx);
+                self.book.propose_if_changed(cx);
             }
         }
     }
@@ -348,7 +336,7 @@ impl Replication {
 
     /// The periodic work, once in each election timeout.
     pub(crate) fn tick(&mut self, cx: &mut Context, leadership: &mut LeadershipState) {
-        let is_peer = |id| self.directory.of_peer(id).is_some();
+        let is_peer = |id| self.book.of_peer(id).is_some();
         self.links.tick(is_peer);
         self.send_queues.retain(is_peer);
         self.reads.tick();
@@ -363,7 +351,7 @@ impl Replication {
         if let Some(exports) = &mut self.snapshots.compaction.exports {
             exports.transfer_leadership_if_blocked(cx, leadership, &self.space);
         }
-        self.directory.tick(cx, &mut self.links);
+        self.book.tick(cx, &mut self.links);
         if !self.is_removed() {
             let accepts_streams = self.accepts_streams(cx);
             self.health
@@ -382,10 +370,8 @@ impl Replication {
         change: &Goal,
     ) -> Step {
         match cx.leads() {
-            true => changes::lead(cx, leadership, &mut self.directory, &self.space, change),
-            false => self
-                .changes
-                .ask(cx, &mut self.links, &self.directory, change),
+            true => changes::lead(cx, leadership, &mut self.book, &self.space, change),
+            false => self.changes.ask(cx, &mut self.links, &self.book, change),
         }
     }
 
@@ -399,14 +385,8 @@ impl Replication {
         age: u64,
     ) {
         if cx.leads() {
-            let response = changes::respond(
-                cx,
-                leadership,
-                &mut self.directory,
-                &self.space,
-                change,
-                age,
-            );
+            let response =
+                changes::respond(cx, leadership, &mut self.book, &self.space, change, age);
             self.links.send_note(cx, follower, response);
         }
     }
@@ -420,7 +400,7 @@ impl Replication {
     ) {
         self.healer.serve(
             cx,
-            &mut self.directory,
+            &mut self.book,
             (&mut self.snapshots.compaction, &self.space),
             &leadership.contacts,
             disk_identity,

@@ -1,4 +1,4 @@
-//! The address book of the cluster, with the incarnation of each node id. It has nothing to do with the data directory.
+//! The address book of the cluster, with the incarnation of each node id.
 //!
 //! It mirrors the log: a truncation undoes the updates in the removed entries, and a snapshot holds the record as of its last entry.
 //! [`proposals`] writes updates, and [`peers`] derives the transport's list of peers.
@@ -20,7 +20,7 @@ use crate::member::wire::packet::Peer;
 use crate::member::wire::record::{Addresses, Record, Update, read};
 
 #[derive(Default)]
-pub(crate) struct Directory {
+pub(crate) struct AddressBook {
     committed: Record,
     /// The last committed entry. The core's own index is no proof: it counts a leader's entries before they are synced.
     through: LogIndex,
@@ -52,8 +52,8 @@ fn own_address<'a>(set: Option<&'a String>, stored: Option<&'a String>) -> Optio
         .or(stored)
 }
 
-impl Directory {
-    /// Resets the directory to the record of a snapshot, or to the initial members at the start of the log.
+impl AddressBook {
+    /// Resets the book to the record of a snapshot, or to the initial members at the start of the log.
     pub(crate) fn load(&mut self, stored: &[u8], initial_members: Option<&Membership>) {
         self.committed = read(stored).unwrap_or_default();
         if self.committed.initial_members.is_empty() {

@@ -55,7 +55,7 @@ pub(super) fn committed_at(cx: &Context, own: LogPosition, index: LogIndex) -> O
 ///
 /// Of two members that disagree only one should stop, so that the cluster continues. That is the one with the earlier term, or the one
 /// that disagrees with its leader.
-pub(super) fn has_diverged(cx: &Context, own: LogPosition, theirs: &History) -> bool {
+pub(super) fn are_shown_by(cx: &Context, own: LogPosition, theirs: &History) -> bool {
     let starts = &theirs.term_starts;
     let mut entries = starts.iter().map(TermStart::first).chain(theirs.committed);
     let contradicts = |start: &TermStart| {

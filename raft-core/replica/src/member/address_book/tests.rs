@@ -20,48 +20,48 @@ fn golden_bytes() {
         *entry_of(&at("a:1"), Some(NodeId(2))),
         *b"\xc1\x01\x01\x03a:1\x01\x02"
     );
-    let mut directory = Directory::default();
+    let mut book = AddressBook::default();
     // 0.1.0 wrote no removed ids.
-    directory.load(b"\x02\x01\x02\x01\x01\x03a:1", None);
-    assert_eq!(directory.initial_members(), [NodeId(1), NodeId(2)]);
-    assert_eq!(directory.latest().addresses, at("a:1"));
-    directory.write(
+    book.load(b"\x02\x01\x02\x01\x01\x03a:1", None);
+    assert_eq!(book.initial_members(), [NodeId(1), NodeId(2)]);
+    assert_eq!(book.latest().addresses, at("a:1"));
+    book.write(
         LogIndex(0),
         &[Some(Bytes::from_static(b"\xc1\x01\x01\x03b:1"))],
     );
-    assert_eq!(directory.latest().addresses, at("b:1"));
-    directory.write(LogIndex(1), &[Some(entry_of(&at("c:1"), Some(NodeId(2))))]);
-    directory.commit(LogIndex(2));
-    assert_eq!(directory.store(), b"\x02\x01\x02\x01\x01\x03c:1\x01\x02");
+    assert_eq!(book.latest().addresses, at("b:1"));
+    book.write(LogIndex(1), &[Some(entry_of(&at("c:1"), Some(NodeId(2))))]);
+    book.commit(LogIndex(2));
+    assert_eq!(book.store(), b"\x02\x01\x02\x01\x01\x03c:1\x01\x02");
 }
 
 #[test]
 fn a_truncation_restores_addresses_and_a_snapshot_has_those_of_its_position() {
-    let mut directory = Directory::default();
+    let mut book = AddressBook::default();
     let entries = [
         entry_of(&at("old"), None),
         entry_of(&at("new"), Some(NodeId(7))),
     ];
-    directory.write(LogIndex(0), &entries.map(Some));
-    directory.commit(LogIndex(1));
-    assert_eq!(directory.latest().addresses, at("new"));
+    book.write(LogIndex(0), &entries.map(Some));
+    book.commit(LogIndex(1));
+    assert_eq!(book.latest().addresses, at("new"));
     let old = Record {
         addresses: at("old"),
         ..Record::default()
     };
-    assert_eq!(read(&directory.store()), Some(old.clone()));
-    directory.write(LogIndex(1), &[None]);
-    assert_eq!(*directory.latest(), old);
+    assert_eq!(read(&book.store()), Some(old.clone()));
+    book.write(LogIndex(1), &[None]);
+    assert_eq!(*book.latest(), old);
 }
 
 #[test]
 fn a_truncation_takes_back_every_record_after_it() {
     let entries = ["a", "b", "c"].map(|address| Some(entry_of(&at(address), None)));
     for (kept, address) in [(0, None), (1, Some("a")), (2, Some("b"))] {
-        let mut directory = Directory::default();
-        directory.write(LogIndex(0), &entries);
-        directory.write(LogIndex(kept), [&None]);
-        assert_eq!(directory.stored(NodeId(1)).map(String::as_str), address);
+        let mut book = AddressBook::default();
+        book.write(LogIndex(0), &entries);
+        book.write(LogIndex(kept), [&None]);
+        assert_eq!(book.stored(NodeId(1)).map(String::as_str), address);
     }
 }
 
