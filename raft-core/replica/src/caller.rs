@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use raft_core::NodeId;
 
+use crate::backoff::Backoff;
 use crate::error::{CommandError, Refusal};
 use crate::outcome::{Outcome, SessionId, Ticket};
 use crate::progress::Progress;
@@ -63,7 +64,7 @@ pub struct Caller<S: StateMachine> {
     /// The retry timer. It also runs while the session waits to be opened, or for a version upgrade.
     retry_timer: Option<RetryTimer>,
     /// Each unsuccessful retry doubles the timeout, so that a slow link is not flooded with duplicates.
-    doublings: u32,
+    backoff: Backoff<MAX_DOUBLINGS>,
     /// Whether all members support a version that the log has not activated yet.
     can_upgrade: bool,
     /// The state machine's alarm: when it is due, and the command to submit then.
@@ -82,7 +83,7 @@ pub struct Caller<S: StateMachine> {
     /// Whether the replica still showed results of this member when it was last seen. A release can be lost like any request.
     awaits_release: bool,
     /// When results were last released, and how often since the replica last showed none.
-    last_release: (Duration, u32),
+    last_release: (Duration, Backoff<MAX_DOUBLINGS>),
     /// The sessions of this member's earlier processes that still have results. `None` if the list must be read from the replica.
     predecessors: Option<Vec<SessionId>>,
     /// Those of them that the next requests close.
@@ -132,7 +133,7 @@ impl<S: StateMachine> Caller<S> {
             window: Window::new(nonce, replica.is_database()),
             pipelines: false,
             retry_timer: None,
-            doublings: 0,
+            backoff: Backoff::default(),
             can_upgrade: false,
             alarm: None,
             alarm_ticket: None,
@@ -142,7 +143,7 @@ impl<S: StateMachine> Caller<S> {
             displaced: Vec::new(),
             has_cached_results: false,
             awaits_release: false,
-            last_release: (now, 0),
+            last_release: (now, Backoff::default()),
             predecessors: None,
             closings: Vec::new(),
             stop_reason: None,
@@ -229,7 +230,8 @@ impl<S: StateMachine> Caller<S> {
             self.has_cached_results = true;
             self.release_results();
             self.closings = self.predecessors.clone().unwrap_or_default();
-            self.last_release = (now, MAX_DOUBLINGS.min(self.last_release.1 + 1));
+            self.last_release.0 = now;
+            self.last_release.1.double();
         }
         if let Some(session) = self.closings.pop() {
             return Some(Submission::unchecked(
@@ -251,9 +253,9 @@ impl<S: StateMachine> Caller<S> {
         let is_idle = (self.has_cached_results || self.awaits_release)
             && self.stop_reason.is_none()
             && self.session.oldest().is_none();
-        let (released, doublings) = self.last_release;
+        let (released, backoff) = self.last_release;
         let since = self.last_submit.max(released);
-        is_idle.then(|| since.saturating_add(self.retry_timeout.saturating_mul(1 << doublings)))
+        is_idle.then(|| since.saturating_add(backoff.of(self.retry_timeout)))
     }
 
     /// Schedules an empty request, which acknowledges the received results so that the members can drop them.
@@ -267,7 +269,7 @@ impl<S: StateMachine> Caller<S> {
             Duration::from_secs((self.session.waiting_bytes() / self.bandwidth) as u64);
         Some(
             since
-                .saturating_add(self.retry_timeout.saturating_mul(1 << self.doublings))
+                .saturating_add(self.backoff.of(self.retry_timeout))
                 .saturating_add(transfer_time),
         )
     }
@@ -278,16 +280,16 @@ impl<S: StateMachine> Caller<S> {
         if oldest.is_none() && self.session.id().is_some() && !awaits_outcome {
             self.retry_timer = None;
             self.session.request_limit = MAX_REQUEST_BYTES;
-            self.doublings = 0;
+            self.backoff.reset();
         } else if self.retry_timer.is_none_or(|timer| timer.oldest != oldest) {
             self.retry_timer = Some(RetryTimer { since: now, oldest });
-            self.doublings = 0;
+            self.backoff.reset();
         } else if self.retry_due().is_some_and(|due| due <= now) {
             self.retry_timer = Some(RetryTimer { since: now, oldest });
-            self.doublings = MAX_DOUBLINGS.min(self.doublings + 1);
+            self.backoff.double();
             if now < self.full_until {
                 // The full disk explains the delay, not a slow link, so do not back off.
-                self.doublings = 0;
+                self.backoff.reset();
                 self.displaced.extend(self.session.drop_growing_commands());
             }
             self.send_again();
@@ -345,7 +347,7 @@ impl<S: StateMachine> Caller<S> {
         predecessors.retain(has_results);
         self.awaits_release = has_results(&own) || !predecessors.is_empty();
         if !self.awaits_release {
-            self.last_release.1 = 0;
+            self.last_release.1.reset();
         }
     }
 
@@ -361,8 +363,8 @@ impl<S: StateMachine> Caller<S> {
         if !tickets.is_empty() {
             self.window.results_arrived(&self.session, &tickets);
             self.has_cached_results = true;
-            self.last_release.1 = 0;
-            self.doublings = 0;
+            self.last_release.1.reset();
+            self.backoff.reset();
         }
         if let Some(own) = self.alarm_ticket.take_if(|own| tickets.contains(own)) {
             self.session.answer(own);

@@ -9,6 +9,7 @@ use std::time::Duration;
 use raft_core::NodeId;
 
 use super::Outbox;
+use crate::backoff::Backoff;
 use crate::member::admin::{Reply, Token};
 use crate::member::context::Context;
 use crate::member::io::Notice;
@@ -32,7 +33,7 @@ pub(super) struct Requester {
     since: Option<Duration>,
     /// The time until the next scheduled comparison, unless the interval is shorter. It doubles while this member is left out of them, and
     /// is `None` once it has been included.
-    delay: Option<Duration>,
+    delay: Option<Backoff>,
 }
 
 struct Asked {
@@ -53,7 +54,7 @@ impl Requester {
             queued: Vec::new(),
             last_ticket: random,
             since: None,
-            delay: Some(FIRST_DELAY),
+            delay: Some(Backoff::default()),
         }
     }
 
@@ -108,9 +109,10 @@ impl Requester {
         outbox: &mut Outbox,
     ) {
         let waited = cx.since(*self.since.get_or_insert(cx.now));
+        let delay = self.delay.map_or(Duration::MAX, |it| it.of(FIRST_DELAY));
         if self.asked.is_some() {
             self.send(cx, outbox);
-        } else if interval.is_some_and(|it| waited >= it.min(self.delay.unwrap_or(it))) {
+        } else if interval.is_some_and(|it| waited >= it.min(delay)) {
             self.ask(cx, outbox);
         }
     }
@@ -157,7 +159,8 @@ impl Requester {
 
     fn back_off(&mut self, cx: &Context) {
         self.since = Some(cx.now);
-        self.delay = Some(self.delay.map_or(FIRST_DELAY, |it| it.saturating_mul(2)));
+        self.delay.iter_mut().for_each(Backoff::double);
+        self.delay.get_or_insert_default();
     }
 
     fn fail(&mut self, cx: &mut Context, error: CompareError, outbox: &mut Outbox) {

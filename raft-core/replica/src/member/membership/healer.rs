@@ -17,6 +17,7 @@ use tracing::{info, warn};
 
 use super::majorities::{self, Role};
 use super::scaling::{self};
+use crate::backoff::Backoff;
 use crate::files::disk_identity::{DiskId, DiskIdentity};
 use crate::member::address_book::AddressBook;
 use crate::member::context::Context;
@@ -60,7 +61,7 @@ pub(crate) struct Healer {
 #[derive(Default)]
 struct Evictions {
     latest: Duration,
-    count: u32,
+    backoff: Backoff,
 }
 
 /// An incarnation to write to the log, and the change of membership that follows it.
@@ -150,10 +151,14 @@ impl Healer {
         let peers = || cx.state().membership().peers_of(cx.id);
         let leaving = peers().filter_map(|id| {
             // A new disk is silent while it creates its files. If that takes too long, each further attempt gets twice the time.
-            let doublings = self.doublings(id) * u32::from(self.is_unheard(contacts, id));
-            let silence = Some(self.unexplained_silence(cx, contacts, id) / (1 << doublings));
-            let silence = silence.filter(|it| *it >= SILENT_TIMEOUTS * cx.election_timeout())?;
-            scaling::leave(cx, book, id, silence)
+            let backoff = match self.is_unheard(contacts, id) {
+                true => self.backoff(id),
+                false => Backoff::default(),
+            };
+            let limit =
+                scaling::timeout(&cx.settings)?.max(SILENT_TIMEOUTS * cx.election_timeout());
+            let is_gone = self.unexplained_silence(cx, contacts, id) >= backoff.of(limit);
+            is_gone.then(|| scaling::leave(cx, book, id))?
         });
         let joining = rejoin_requests
             .iter()
@@ -294,10 +299,11 @@ impl Healer {
         let (id, change) = (step.id, step.change);
         let event = match change {
             Some(Change::Remove(_)) => {
-                cx.mark(match self.count_eviction(cx, id) {
-                    1 => Marker::PreviousDiskRemoved,
-                    _ => Marker::PreviousDiskRemovedAgain,
+                cx.mark(match self.vacated.contains_key(&id) {
+                    false => Marker::PreviousDiskRemoved,
+                    true => Marker::PreviousDiskRemovedAgain,
                 });
+                self.count_eviction(cx, id);
                 "seat_vacated"
             }
             Some(Change::Promote(_)) if step.purpose == Purpose::Extra => "node_promoted",
@@ -350,20 +356,22 @@ impl Healer {
         self.assigned.get(&id).is_some_and(is_later)
     }
 
-    fn count_eviction(&mut self, cx: &Context, id: NodeId) -> u32 {
+    fn count_eviction(&mut self, cx: &Context, id: NodeId) {
         let evictions = self.vacated.entry(id).or_default();
         evictions.latest = cx.now;
-        evictions.count += 1;
-        evictions.count
+        evictions.backoff.double();
     }
 
-    fn doublings(&self, id: NodeId) -> u32 {
-        self.vacated.get(&id).map_or(0, |it| it.count).min(16)
+    fn backoff(&self, id: NodeId) -> Backoff {
+        self.vacated
+            .get(&id)
+            .map(|it| it.backoff)
+            .unwrap_or_default()
     }
 
     fn is_silent(&self, cx: &Context, contacts: &Contacts, id: NodeId) -> bool {
-        let doublings = self.doublings(id);
-        self.silence(cx, contacts, id) >= cx.election_timeout() * (SILENT_TIMEOUTS << doublings)
+        self.silence(cx, contacts, id)
+            >= self.backoff(id).of(SILENT_TIMEOUTS * cx.election_timeout())
     }
 }
 

@@ -87,7 +87,7 @@ impl fmt::Display for Obstacle {
 }
 
 /// The silence after which an extra node is removed. `None` if this member does not scale.
-fn timeout(settings: &Settings) -> Option<Duration> {
+pub(super) fn timeout(settings: &Settings) -> Option<Duration> {
     settings
         .auto_scale
         .filter(|_| settings.start == Start::Auto)
@@ -202,18 +202,12 @@ pub(super) fn join(
     })
 }
 
-/// Removes an extra node that has been silent for this long.
-pub(super) fn leave(
-    cx: &Context,
-    book: &AddressBook,
-    id: NodeId,
-    silence: Duration,
-) -> Option<Transition> {
-    // A leader that has been away has not missed any responses to its heartbeats.
-    let is_gone = silence >= timeout(&cx.settings)? && !cx.is_in_touch(id);
+/// Removes an extra node that has been silent for long enough.
+pub(super) fn leave(cx: &Context, book: &AddressBook, id: NodeId) -> Option<Transition> {
     let mut incarnation = book.incarnation(cx, id)?;
     incarnation.leaving = Some(Leaving::Vacated);
-    (is_gone && book.is_extra(cx, id)).then_some(Transition {
+    // A leader that has been away has not missed any responses to its heartbeats.
+    (!cx.is_in_touch(id) && book.is_extra(cx, id)).then_some(Transition {
         id,
         incarnation,
         address: None,

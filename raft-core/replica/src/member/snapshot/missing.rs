@@ -12,6 +12,7 @@
 
 use raft_core::{Event, LogPosition, NodeId, Term};
 
+use crate::backoff::Backoff;
 use crate::member::context::Context;
 use crate::member::links::Links;
 use crate::member::markers::Marker;
@@ -22,7 +23,6 @@ use crate::member::wire::handshake::Level;
 const MAX_UNANSWERED: u32 = 3;
 /// A peer that responds gets this many election timeouts for its export. That doubles each time, because the database may be large.
 const FIRST_PATIENCE: u32 = 8;
-const MAX_DOUBLINGS: u32 = 12;
 
 #[derive(Default)]
 pub(crate) struct ExportSearch {
@@ -30,7 +30,7 @@ pub(crate) struct ExportSearch {
     /// The requests to that peer, and those since its latest response.
     requests: u32,
     unanswered: u32,
-    doublings: u32,
+    patience: Backoff,
     /// How many peers in a row have not responded.
     silent_peers: usize,
 }
@@ -70,22 +70,13 @@ impl ExportSearch {
     /// Call this in each election timeout without a download.
     pub(super) fn ask(&mut self, cx: &mut Context, links: &mut Links, at_least: LogPosition) {
         let is_silent = self.unanswered >= MAX_UNANSWERED;
-        let is_slow = self.requests >= FIRST_PATIENCE << self.doublings;
-        if self.peer.is_none() || is_silent || is_slow {
-            // Earlier releases send no history in their handshakes, and do not know the request.
-            let can_export = |id: &NodeId| cx.peer_has(*id, Level::HISTORY) == Some(true);
-            let peers = || cx.state().membership().peers_of(cx.id).filter(can_export);
-            // Voters come first, because a read replica may be far away. Members whose states differ come last.
-            let rank = |id: &NodeId| (cx.standing(*id), cx.votes(*id) != Some(true), *id);
-            let later = peers().filter(|id| Some(rank(id)) > self.peer.as_ref().map(rank));
-            let next = later.min_by_key(rank);
-            *self = ExportSearch {
-                peer: next.or_else(|| peers().min_by_key(rank)),
-                requests: 0,
-                unanswered: 0,
-                doublings: MAX_DOUBLINGS.min(self.doublings + u32::from(is_slow)),
-                silent_peers: self.silent_peers.saturating_add(is_silent.into()),
-            };
+        let timeout = cx.election_timeout();
+        if self.requests * timeout >= self.patience.of(FIRST_PATIENCE * timeout) {
+            self.patience.double();
+            self.turn_to_next_peer(cx);
+        } else if self.peer.is_none() || is_silent {
+            self.silent_peers = self.silent_peers.saturating_add(is_silent.into());
+            self.turn_to_next_peer(cx);
         }
         if let Some(peer) = self.peer {
             self.requests += 1;
@@ -96,6 +87,17 @@ impl ExportSearch {
             }
             links.send_note(cx, peer, Note::NeedExport { at_least });
         }
+    }
+
+    fn turn_to_next_peer(&mut self, cx: &Context) {
+        // Earlier releases send no history in their handshakes, and do not know the request.
+        let can_export = |id: &NodeId| cx.peer_has(*id, Level::HISTORY) == Some(true);
+        let peers = || cx.state().membership().peers_of(cx.id).filter(can_export);
+        // Voters come first, because a read replica may be far away. Members whose states differ come last.
+        let rank = |id: &NodeId| (cx.standing(*id), cx.votes(*id) != Some(true), *id);
+        let later = peers().filter(|id| Some(rank(id)) > self.peer.as_ref().map(rank));
+        self.peer = later.min_by_key(rank).or_else(|| peers().min_by_key(rank));
+        (self.requests, self.unanswered) = (0, 0);
     }
 
     pub(crate) fn responded(&mut self, from: NodeId) {
