@@ -8,17 +8,17 @@
 //! The invariant is that a new leader starts its work at once only if its predecessor has confirmed that all earlier work has ended.
 //! Otherwise it waits for the time that [`takeover`] computes.
 //!
-//! [`contacts`] records how peers respond, [`preferred`] returns leadership to a preferred voter, [`slow`] moves it away from a slow
-//! leader, [`distance`] and [`slow_link`] tell whether its link is the cause, [`differing`] moves it away from a leader whose state
-//! differs, and [`candidacy`] gives slow voters time to respond.
+//! [`succession`] decides when leadership moves without an operator. [`preferred`] and [`slow`] report reasons for that, and [`distance`]
+//! and [`slow_link`] tell whether a link is the cause. [`contacts`] records how peers respond, and [`candidacy`] gives slow voters time to
+//! respond.
 
 pub(super) mod candidacy;
 pub(super) mod contacts;
-mod differing;
 pub(super) mod distance;
 mod preferred;
 pub(super) mod slow;
 mod slow_link;
+pub(super) mod succession;
 pub(super) mod takeover;
 
 use std::time::Duration;
@@ -30,16 +30,17 @@ use tracing::info;
 
 use super::admin::{Reply, Token, TransferError, Work};
 use super::context::Context;
+use super::invariants::Violation;
 use super::markers::Marker;
 use super::report::names::LogName;
 use super::report::view::Tenure;
 use super::settings::Settings;
 use candidacy::Candidacy;
 use contacts::Contacts;
-use differing::DifferingLeader;
 use distance::Distances;
 use preferred::PreferredLeaders;
-use slow::{Fitness, Reason, SlowLeader};
+use slow::{Fitness, SlowLeader};
+use succession::{Attempts, Reason};
 use takeover::takeover_wait;
 
 type Successor = Result<NodeId, TransferError>;
@@ -55,7 +56,7 @@ pub(crate) struct LeadershipState {
     pub(crate) candidacy: Candidacy,
     preferred: PreferredLeaders,
     slow: SlowLeader,
-    differing: DifferingLeader,
+    attempts: Attempts,
     /// A transfer that waits for the driver to stop its work.
     requested: Option<RequestedTransfer>,
     /// A transfer whose successor first receives the rest of the log, and the requests that wait for it.
@@ -91,20 +92,15 @@ fn outcome(action: &Action) -> Option<Successor> {
 
 impl LeadershipState {
     pub(crate) fn new(settings: &Settings) -> LeadershipState {
-        let config = &settings.config;
         LeadershipState {
             tenure: None,
             lost: None,
             contacts: Contacts::default(),
-            distances: Distances::new(config),
-            preferred: PreferredLeaders::new(
-                config.id(),
-                &settings.take_back,
-                config.election_timeout(),
-            ),
+            distances: Distances::new(&settings.config),
+            preferred: PreferredLeaders::default(),
             candidacy: Candidacy::default(),
             slow: SlowLeader::default(),
-            differing: DifferingLeader::default(),
+            attempts: Attempts::default(),
             requested: None,
             pending: None,
             replies: Vec::new(),
@@ -112,12 +108,16 @@ impl LeadershipState {
         }
     }
 
+    pub(crate) fn check(&self, cx: &Context) -> Result<(), Violation> {
+        self.attempts.check(cx)
+    }
+
     /// Records a message that the core has accepted.
-    pub(crate) fn note(&mut self, from: NodeId, message: &Message, now: Duration) {
-        if let Some(round_trip) = self.contacts.note(from, message, now) {
-            self.distances.measured(from, now, round_trip);
+    pub(crate) fn note(&mut self, cx: &Context, from: NodeId, message: &Message) {
+        if let Some(round_trip) = self.contacts.note(from, message, cx.now) {
+            self.distances.measured(from, cx.now, round_trip);
         }
-        self.preferred.note(from, message, now);
+        self.preferred.note(cx, from, message);
     }
 
     pub(crate) fn carry_out(&mut self, cx: &Context, change: Leadership) {
@@ -134,7 +134,7 @@ impl LeadershipState {
                     predecessor_stopped
                 );
                 self.contacts.forget_responses();
-                self.preferred.forget_responses();
+                self.preferred = PreferredLeaders::default();
                 self.slow.leadership_gained(cx.now);
                 let may_start = match predecessor_stopped {
                     true => cx.now,
@@ -306,45 +306,33 @@ impl LeadershipState {
         self.tenure.is_some() && cx.leads() && !is_ending
     }
 
-    /// Transfers leadership if this leader's state differs, its state machine is stuck or its link is slow, or if a preferred voter is
-    /// ready. Called once per election timeout. `fitness` is `None` without a log.
+    /// Looks for a reason to transfer leadership. Called once per election timeout. `fitness` is `None` without a log.
     pub(crate) fn tick(&mut self, cx: &mut Context, fitness: Option<&impl Fitness>) {
         self.contacts.retain_members(cx.state().membership());
         self.measure_links(cx);
-        if let Some(to) = fitness.and_then(|it| self.differing.successor(cx, it, &self.contacts))
-            && self.is_settled(cx)
-            && self.transfer(cx, Some(to)).is_ok()
-        {
-            self.differing.transfer_began(cx, to);
+        self.attempts.tick(cx, self.is_settled(cx));
+        if !self.is_settled(cx) {
+            return;
         }
-        if let Some(fitness) = fitness.filter(|_| self.is_settled(cx))
-            && let Some(reason) = self.slow.tick(cx, fitness)
-        {
-            self.give_way(cx, fitness, reason);
+        let slowness = fitness.map(|it| {
+            [
+                self.slow.watch_exports(cx, it),
+                self.slow.tick(cx, it),
+                self.slow.compare_links(cx, &self.distances),
+            ]
+        });
+        if self.slow.is_healthy(cx) {
+            self.attempts.forget_slowness();
         }
-        if let Some(fitness) = fitness.filter(|_| self.is_settled(cx))
-            && let Some(reason) = self.slow.compare_links(cx, &self.distances)
+        let differs = cx.should_not_lead(cx.id).then_some(Reason::Differs);
+        let is_preferred =
+            self.preferred.has_candidate(cx) && cx.node.lease().valid_at(cx.now).is_some();
+        let reasons = [differs].into_iter().chain(slowness.into_iter().flatten());
+        for reason in reasons
+            .flatten()
+            .chain(is_preferred.then_some(Reason::Preferred))
         {
-            self.give_way(cx, fitness, reason);
-        }
-        // The preferred voter may have left because it cannot export, and its return would end the transfer each time.
-        let is_fit = |id| {
-            fitness
-                .is_none_or(|it| !it.is_exporting() && !slow::is_unfit(cx, it, id, &self.contacts))
-                && slow_link::may_take_back(cx, &self.distances, id)
-        };
-        if let Some(term) = cx
-            .node
-            .lease()
-            .valid_at(cx.now)
-            .filter(|_| self.is_settled(cx))
-            && let Some(to) = self.preferred.successor(cx.now, is_fit)
-        {
-            info!(event = "giving_way", node = cx.id.0, to = to.0);
-            // After a refusal the next tick tries again.
-            if self.transfer(cx, Some(to)).is_ok() {
-                self.preferred.asked(to, term);
-            }
+            self.consider(cx, fitness, reason);
         }
     }
 
@@ -352,9 +340,7 @@ impl LeadershipState {
     fn measure_links(&mut self, cx: &mut Context) {
         self.distances.retain_members(cx);
         let is_needed = match cx.leads() {
-            true => {
-                slow_link::is_distant(cx, &self.distances) || self.preferred.has_candidate(cx.now)
-            }
+            true => slow_link::is_distant(cx, &self.distances) || self.preferred.has_candidate(cx),
             false => cx.known_leader().is_none(),
         };
         if is_needed {
@@ -373,15 +359,7 @@ impl LeadershipState {
         if self.is_settled(cx)
             && let Some(reason) = self.slow.synced(cx, &self.contacts, took)
         {
-            self.give_way(cx, fitness, reason);
-        }
-    }
-
-    fn give_way(&mut self, cx: &mut Context, fitness: &impl Fitness, reason: Reason) {
-        if let Some(to) = self.slow.successor(cx, fitness, &self.distances, reason)
-            && self.transfer(cx, Some(to)).is_ok()
-        {
-            self.slow.transfer_began(cx, to, reason);
+            self.consider(cx, Some(fitness), reason);
         }
     }
 

@@ -1,24 +1,22 @@
-//! Decides when a leader that is much slower than its followers transfers leadership.
+//! Reports a leader that is much slower than its followers.
 //!
 //! A leader reports a commit only after its own sync, and proposes nothing while too many entries wait for its state machine. So its
 //! slow disk or its stuck state machine delays the clients of all members, although a healthy majority exists. So does its
 //! [slow link](super::slow_link).
 //!
-//! A transfer interrupts the leader's work, so it needs evidence that it will help: the slowness must last for seconds, and the
-//! followers must have shown that they are much faster. If the slowness comes with the leadership itself, each member waits twice as
-//! long before its next transfer.
+//! A [transfer](super::succession) interrupts the leader's work, so it needs evidence that it will help: the slowness must last for
+//! seconds, and the followers must have shown that they are much faster.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
 
 use raft_core::NodeId;
-use tracing::warn;
 
 use super::contacts::Contacts;
 use super::distance::Distances;
 use super::slow_link;
+use super::succession::{MIN_PAUSE, Reason};
 use crate::member::context::Context;
-use crate::member::markers::Marker;
 
 /// One member is slower than another if it takes this many times as long, and this much more.
 const SLOW_FACTOR: u32 = 4;
@@ -36,11 +34,6 @@ const MIN_BEHIND_TIME: Duration = Duration::from_secs(2);
 const MIN_CAUGHT_UP_TIME: Duration = Duration::from_secs(10);
 /// For how many survey periods a voter must have been closer to a majority. The leader's own distance is already a minimum over three.
 const MIN_CLOSER_PERIODS: u32 = 2;
-/// The bounds of the pause between two transfers by one member.
-const MIN_PAUSE: Duration = Duration::from_secs(10);
-const MAX_PAUSE: Duration = Duration::from_secs(3_600);
-/// A leader that is still fast after this time in office is not slowed down by its role, so its pause ends.
-const HEALTHY_TENURE: Duration = Duration::from_secs(10);
 
 /// What a leader knows about the state machines and disks of the members.
 pub(crate) trait Fitness {
@@ -49,15 +42,10 @@ pub(crate) trait Fitness {
     fn has_space(&self, id: NodeId) -> bool;
     /// Whether the leader is writing or sending an export of its database.
     fn is_exporting(&self) -> bool;
+    /// Whether a member waits for an export that hangs or keeps failing.
+    fn is_export_blocked(&self, cx: &Context) -> bool;
     /// The size of the entries that wait for the leader's state machine.
     fn backlog(&self) -> usize;
-}
-
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Reason {
-    Disk,
-    StateMachine,
-    Link,
 }
 
 #[derive(Debug, Default)]
@@ -71,10 +59,7 @@ pub(crate) struct SlowLeader {
     closer: BTreeMap<NodeId, (Duration, Duration)>,
     /// Since when this leader has shown no sign of slowness.
     healthy_since: Duration,
-    /// When this member last transferred leadership for slowness, and how long it waits from then.
-    pause: Option<(Duration, Duration)>,
-    /// Why it did so.
-    last_reason: Option<Reason>,
+    is_latest_sync_slow: bool,
 }
 
 /// A period in which most syncs of the leader were slow.
@@ -101,19 +86,12 @@ fn is_slow_sync(cx: &Context, contacts: &Contacts, took: Duration) -> bool {
         .is_some_and(|(commit, sync)| took > 2 * commit && is_slower(took, sync))
 }
 
-/// Whether a follower would soon have to give the leadership away again.
-pub(super) fn is_unfit(
-    cx: &Context,
-    fitness: &impl Fitness,
-    id: NodeId,
-    contacts: &Contacts,
-) -> bool {
+/// Whether a follower's disk is much slower than the leader's.
+pub(super) fn has_slower_disk(cx: &Context, contacts: &Contacts, id: NodeId) -> bool {
     let sync = cx
         .usual_latency_of(id)
         .saturating_sub(contacts.round_trip(id));
-    !fitness.has_space(id)
-        || fitness.is_caught_up(cx, id) == Some(false)
-        || is_slower(sync, cx.usual_sync())
+    is_slower(sync, cx.usual_sync())
 }
 
 impl SlowLeader {
@@ -131,14 +109,12 @@ impl SlowLeader {
         contacts: &Contacts,
         took: Duration,
     ) -> Option<Reason> {
-        if took <= SLOW_MARGIN || !is_slow_sync(cx, contacts, took) {
+        self.is_latest_sync_slow = took > SLOW_MARGIN && is_slow_sync(cx, contacts, took);
+        if !self.is_latest_sync_slow {
             self.streak = self.streak.filter(|it| it.surplus > 1).map(|it| Streak {
                 surplus: it.surplus - 1,
                 ..it
             });
-            if self.behind_since.is_none() && cx.since(self.healthy_since) >= HEALTHY_TENURE {
-                self.pause = None;
-            }
             return None;
         }
         let gap = STREAK_GAP_TIMEOUTS * cx.election_timeout();
@@ -152,7 +128,7 @@ impl SlowLeader {
         self.healthy_since = cx.now;
         let has_lasted =
             streak.surplus >= MIN_SLOW_SYNCS && cx.since(streak.began) >= MIN_SLOW_TIME;
-        has_lasted.then_some(Reason::Disk)
+        has_lasted.then_some(Reason::SlowDisk)
     }
 
     /// Checks the leader's state machine. It delays only the leader's own clients until its backlog nears the limit.
@@ -169,7 +145,7 @@ impl SlowLeader {
         self.healthy_since = cx.now;
         let has_lasted = cx.since(*self.behind_since.get_or_insert(cx.now)) >= MIN_BEHIND_TIME;
         (has_lasted && fitness.backlog() >= cx.settings.limits.uncommitted / 2)
-            .then_some(Reason::StateMachine)
+            .then_some(Reason::StuckStateMachine)
     }
 
     /// Compares the leader's links with those of the other voters. Called once per election timeout.
@@ -181,85 +157,40 @@ impl SlowLeader {
         };
         let others = cx.state().membership().voters().filter(|id| *id != cx.id);
         self.closer = others.filter_map(closer).collect();
-        if !self.closer.is_empty() {
-            self.healthy_since = cx.now;
-            return Some(Reason::Link);
-        }
-        // An idle leader shows nothing about its disk, but its heartbeats do show that its link has recovered.
-        if self.last_reason == Some(Reason::Link) && cx.since(self.healthy_since) >= HEALTHY_TENURE
-        {
-            self.pause = None;
-        }
-        None
-    }
-
-    /// The fastest voter that does not share the leader's problem, unless the previous transfer is too recent.
-    pub(super) fn successor(
-        &self,
-        cx: &Context,
-        fitness: &impl Fitness,
-        distances: &Distances,
-        reason: Reason,
-    ) -> Option<NodeId> {
-        if cx.settings.keep_slow_leader
-            || self.pause.is_some_and(|(at, pause)| cx.since(at) < pause)
-        {
+        if self.closer.is_empty() {
             return None;
         }
-        let keeps_up = |id| match (reason, fitness.is_caught_up(cx, id)) {
-            (Reason::Disk | Reason::Link, is_caught_up) => is_caught_up != Some(false),
-            (Reason::StateMachine, is_caught_up) => {
-                is_caught_up == Some(true) && !self.lagging.contains_key(&id)
-            }
-        };
-        let is_fit = |id: &NodeId| {
-            let is_willing = *id != cx.id && cx.progress(*id).is_some_and(|it| it.can_campaign);
-            is_willing && cx.is_in_touch(*id) && fitness.has_space(*id) && keeps_up(*id)
-        };
-        let voters = cx.state().membership().voters().filter(is_fit);
-        if reason == Reason::Link {
-            let distance = |id| {
-                let (since, distance) = *self.closer.get(&id)?;
-                let has_lasted = cx.since(since) >= MIN_CLOSER_PERIODS * distances.period;
-                has_lasted.then_some((slow_link::rank(cx, id), distance, id))
-            };
-            return voters.filter_map(distance).min().map(|(.., id)| id);
-        }
-        let latency = |id| cx.latency_of(id).unwrap_or(Duration::MAX);
-        let fastest = voters.min_by_key(|id| latency(*id))?;
-        let others = cx.latency_without_leader(|id| cx.latency_of(id));
-        (reason == Reason::StateMachine || others.is_some_and(|others| latency(fastest) <= others))
-            .then_some(fastest)
+        self.healthy_since = cx.now;
+        Some(Reason::SlowLink)
     }
 
-    pub(super) fn transfer_began(&mut self, cx: &Context, to: NodeId, reason: Reason) {
-        let pause = self
-            .pause
-            .map_or(MIN_PAUSE, |(_, pause)| MAX_PAUSE.min(2 * pause));
-        self.pause = Some((cx.now, pause));
-        self.last_reason = Some(reason);
-        let (marker, reason) = match reason {
-            Reason::Disk => (
-                Marker::SlowDiskTransfers,
-                "its disk syncs much more slowly than those of its followers",
-            ),
-            Reason::StateMachine => (
-                Marker::SlowStateMachineTransfers,
-                "its state machine does not keep up with the log",
-            ),
-            Reason::Link => (
-                Marker::SlowLinkTransfers,
-                "its round trip to a majority is much longer than that of another voter",
-            ),
-        };
-        cx.mark(marker);
-        let sync_seconds = cx.usual_sync().as_secs_f64();
-        warn!(
-            event = "slow_leader",
-            node = cx.id.0,
-            to = to.0,
-            reason,
-            sync_seconds
-        );
+    /// Checks the leader's exports. One that is under way may still turn out to hang.
+    pub(super) fn watch_exports(&mut self, cx: &Context, fitness: &impl Fitness) -> Option<Reason> {
+        let is_blocked = fitness.is_export_blocked(cx);
+        if is_blocked || fitness.is_exporting() {
+            self.healthy_since = cx.now;
+        }
+        is_blocked.then_some(Reason::BlockedExport)
+    }
+
+    /// Whether this leader has shown no sign of slowness for a while. An idle one shows nothing about its disk, so its latest sync counts.
+    pub(super) fn is_healthy(&self, cx: &Context) -> bool {
+        !self.is_latest_sync_slow && cx.since(self.healthy_since) >= MIN_PAUSE
+    }
+
+    /// Whether a follower's state machine is faster than the leader's.
+    pub(super) fn has_kept_up(&self, cx: &Context, fitness: &impl Fitness, id: NodeId) -> bool {
+        fitness.is_caught_up(cx, id) == Some(true) && !self.lagging.contains_key(&id)
+    }
+
+    /// The distance of a voter that has been closer to a majority for long enough.
+    pub(super) fn lasting_advantage(
+        &self,
+        cx: &Context,
+        distances: &Distances,
+        id: NodeId,
+    ) -> Option<Duration> {
+        let (since, distance) = *self.closer.get(&id)?;
+        (cx.since(since) >= MIN_CLOSER_PERIODS * distances.period).then_some(distance)
     }
 }

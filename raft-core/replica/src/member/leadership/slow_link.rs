@@ -42,9 +42,11 @@ pub(super) fn catch_up_time(cx: &Context, distances: &Distances) -> Duration {
 }
 
 /// Orders successors by the operator's preference, so that `--take-back` does not cause a second transfer.
-pub(super) fn rank(cx: &Context, id: NodeId) -> usize {
+pub(super) fn rank(cx: &Context, id: NodeId) -> u64 {
     let mut preferred = cx.settings.prefer.iter().chain(&cx.settings.take_back);
-    preferred.position(|it| *it == id).unwrap_or(usize::MAX)
+    preferred
+        .position(|it| *it == id)
+        .map_or(u64::MAX, |it| it as u64)
 }
 
 /// Whether the operator prefers this leader to that voter.

@@ -22,7 +22,7 @@ use super::healer::{RejoinRequest, Transition};
 use super::majorities::{self, Role};
 use crate::member::address_book::AddressBook;
 use crate::member::context::Context;
-use crate::member::leadership::contacts::Contacts;
+use crate::member::leadership::LeadershipState;
 use crate::member::settings::{Settings, Start};
 use crate::member::wire::handshake::{Handshake, Level, Obstacle, Scaling};
 use crate::member::wire::incarnations::{Incarnation, Leaving, Origin, Purpose};
@@ -136,18 +136,16 @@ pub(crate) fn refused(cx: &Context, book: &AddressBook) -> Vec<(NodeId, Obstacle
 
 /// The voter to which an extra leader transfers leadership when it stops. Extra nodes tend to stop together, and a transfer to one that is
 /// stopping ends in an election timeout. The permanent voters are a majority, so the best of them has all committed entries.
-pub(crate) fn successor(cx: &Context, book: &AddressBook, contacts: &Contacts) -> Option<NodeId> {
+pub(crate) fn successor(
+    cx: &Context,
+    book: &AddressBook,
+    leadership: &LeadershipState,
+) -> Option<NodeId> {
     if !book.is_extra(cx, cx.id) {
         return None;
     }
     let voters = cx.state().membership().voters();
-    let permanent = voters.filter(|id| !book.is_extra(cx, *id) && cx.is_in_touch(*id));
-    let ranked = permanent.filter_map(|id| {
-        let progress = cx.progress(id).filter(|it| it.can_campaign)?;
-        // In an idle cluster, a dead voter may also have the whole log.
-        Some((progress.matched, contacts.get(id)?.heard, id))
-    });
-    ranked.max().map(|(.., id)| id)
+    leadership.best_of(cx, voters.filter(|id| !book.is_extra(cx, *id)))
 }
 
 fn check_join(cx: &Context, book: &AddressBook, id: NodeId) -> Result<(), Obstacle> {

@@ -16,6 +16,7 @@ use crate::member::identity::Route;
 use crate::member::io::{Checked, Input, News, Notice};
 use crate::member::jobs::{Done, Finished};
 use crate::member::leadership::LeadershipState;
+use crate::member::leadership::succession::Reason;
 use crate::member::markers::Marker;
 use crate::member::membership::scaling;
 use crate::member::plausibility::accepts_term;
@@ -175,7 +176,7 @@ impl Member {
         if is_dropped {
             return;
         }
-        self.leadership.note(from, &message, cx.now);
+        self.leadership.note(cx, from, &message);
         if let Some(log) = &mut self.log {
             log.components.message_accepted(cx, from, &message);
         }
@@ -243,7 +244,7 @@ impl Member {
             Admin::SetWallClock { unix, at } => cx.clocks.set(unix, at),
             Admin::ShutDown(work) => {
                 let book = self.log.as_ref().map(|log| &log.components.book);
-                let to = book.and_then(|it| scaling::successor(cx, it, &leadership.contacts));
+                let to = book.and_then(|it| scaling::successor(cx, it, leadership));
                 leadership.shut_down(cx, to, work);
                 self.start_drain();
             }
@@ -349,7 +350,10 @@ fn route_note(
         Note::Committed(position) => _ = cx.node.learn_commit(position),
 
         Note::Full => space.leader_is_full(cx, links, from),
-        Note::HasSpace => space.transfer_leadership(cx, leadership, from),
+        Note::HasSpace if space.is_full() => {
+            leadership.consider(cx, Some(components), Reason::FullDisk(from))
+        }
+        Note::HasSpace => {}
         Note::TooLarge { bytes } => cx.notify(Notice::Caller(News::TooLarge(bytes))),
         Note::FollowerIsTight => {
             cx.mark(Marker::FollowerIsTight);

@@ -80,7 +80,7 @@ impl Member {
         if phase == Phase::Running {
             self.needs_serving = true;
             if let Some(log) = &mut self.log {
-                log.components.tick(cx, &mut self.leadership);
+                log.components.tick(cx);
             }
             let components = self.log.as_ref().map(|log| &log.components);
             self.leadership.tick(cx, components);

@@ -8,9 +8,8 @@
 //! [`Lane::Image`](crate::member::Lane::Image) to itself, and checkpoints continue beside it. Each export begins with a checkpoint of the
 //! same entry, whose file it replaces in the end. Later checkpoints therefore have other file names, and cannot overwrite it.
 //!
-//! [`size`] tells whether an export would fit on a disk, and [`blocked`] replaces a leader that cannot export.
+//! [`size`] tells whether an export would fit on a disk.
 
-mod blocked;
 mod size;
 mod writing;
 
@@ -26,7 +25,6 @@ use crate::files::snapshots::{CheckImage, Snapshot};
 use crate::member::context::Context;
 use crate::member::markers::Marker;
 use crate::storage::WriteImage;
-use blocked::Blocked;
 use size::Size;
 use writing::Writing;
 
@@ -53,7 +51,6 @@ pub(crate) struct Exports {
     measured: Option<Measured>,
     cost: Cost,
     pub(super) size: Size,
-    blocked: Blocked,
     /// Whether the latest tick has found a reason for the [status](Self::status).
     pub(super) is_unable: bool,
 }
@@ -142,6 +139,11 @@ impl Exports {
         (is_recent || self.writing.is_some()).then_some(&failed.reason)
     }
 
+    /// Whether a member waits for an export that hangs or keeps failing.
+    pub(crate) fn is_blocked(&self, cx: &Context) -> bool {
+        cx.now < self.awaited_until && (self.hangs() || self.lasting_error(cx).is_some())
+    }
+
     /// Why this member could not serve another one, for the operator.
     pub(crate) fn status(&self, cx: &Context) -> Option<String> {
         if self.hangs() {
@@ -221,9 +223,6 @@ impl Exports {
             term = term.0,
             bytes
         );
-        if !writing.has_hung() {
-            self.blocked = Blocked::default();
-        }
         self.failed = None;
         self.measured = Some(Measured {
             index,
@@ -274,11 +273,8 @@ impl Exports {
         if let Some(writing) = &mut self.writing {
             writing.tick(cx);
         }
-        let is_blocked = self.hangs() || self.lasting_error(cx).is_some();
-        self.blocked
-            .tick(cx, is_blocked && cx.now < self.awaited_until);
         let was_unable = self.is_unable;
-        self.is_unable = is_blocked || self.size.shortfall().is_some();
+        self.is_unable = self.status(cx).is_some();
         // The pause after a long export is long, too. It is pointless once the space that was missing has appeared.
         if let Some(failed) = self.failed.as_mut().filter(|it| it.errors == 0)
             && was_unable

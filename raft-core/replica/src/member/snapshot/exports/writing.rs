@@ -24,7 +24,6 @@ pub(super) struct Writing {
     stage: Stage,
     /// How many bytes the job has tried to write. It cannot return a result before it ends.
     bytes: Arc<AtomicU64>,
-    has_hung: bool,
 }
 
 enum Stage {
@@ -70,7 +69,6 @@ impl Writing {
             began: cx.now,
             stage: Stage::Pinning,
             bytes: Arc::default(),
-            has_hung: false,
         }
     }
 
@@ -92,10 +90,6 @@ impl Writing {
 
     pub(super) fn hangs(&self) -> bool {
         matches!(self.stage, Stage::Hanging { .. })
-    }
-
-    pub(super) fn has_hung(&self) -> bool {
-        self.has_hung
     }
 
     pub(super) fn pinned(&mut self, image: WriteImage, check: CheckImage) {
@@ -128,7 +122,6 @@ impl Writing {
                 warn!(event = "export_hangs", node, bytes, seconds, remedy);
                 cx.mark(Marker::ExportHangs);
                 self.stage = Stage::Hanging { seen: bytes };
-                self.has_hung = true;
             }
             Stage::Pinning | Stage::Pinned(..) | Stage::Hanging { .. } => {}
         }

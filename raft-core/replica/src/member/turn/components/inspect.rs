@@ -22,6 +22,11 @@ impl Fitness for Components {
         self.snapshots.is_exporting()
     }
 
+    fn is_export_blocked(&self, cx: &Context) -> bool {
+        let exports = self.snapshots.compaction.exports.as_ref();
+        exports.is_some_and(|it| it.is_blocked(cx))
+    }
+
     fn backlog(&self) -> usize {
         self.applier.backlog()
     }

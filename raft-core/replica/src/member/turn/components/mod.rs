@@ -335,7 +335,7 @@ impl Components {
     }
 
     /// The periodic work, once in each election timeout.
-    pub(crate) fn tick(&mut self, cx: &mut Context, leadership: &mut LeadershipState) {
+    pub(crate) fn tick(&mut self, cx: &mut Context) {
         let is_peer = |id| self.book.of_peer(id).is_some();
         self.links.tick(is_peer);
         self.send_queues.retain(is_peer);
@@ -348,9 +348,6 @@ impl Components {
         cx.adapt_timeouts();
         self.space.peers.tick(cx);
         self.snapshots.tick(cx, &mut self.links, &self.space);
-        if let Some(exports) = &mut self.snapshots.compaction.exports {
-            exports.transfer_leadership_if_blocked(cx, leadership, &self.space);
-        }
         self.book.tick(cx, &mut self.links);
         if !self.is_removed() {
             let accepts_streams = self.accepts_streams(cx);

@@ -1,0 +1,271 @@
+//! Decides every transfer of leadership that no operator has asked for.
+//!
+//! Components only report a [`Reason`]. A transfer interrupts the leader's work, and may fail or move the problem to the successor. So
+//! [`LeadershipState::consider`] applies the same three rules to all of them:
+//!
+//! - The successor responds, would campaign, has free space and keeps up with the log. It does not share the leader's problem.
+//! - A member pauses between two transfers for the same reason, and the pause doubles until a transfer has helped.
+//! - A voter that has failed to take over is the last choice the next time.
+
+use std::mem::discriminant;
+use std::time::Duration;
+
+use raft_core::{NodeId, SendMode};
+use tracing::{info, warn};
+
+use super::contacts::Contacts;
+use super::slow::{self, Fitness};
+use super::{LeadershipState, slow_link};
+use crate::backoff::Backoff;
+use crate::member::context::Context;
+use crate::member::invariants::{Violation, ensure};
+use crate::member::markers::Marker;
+
+/// The first pause if the leader cannot do its work, in election timeouts.
+const URGENT_PAUSE: u32 = 3;
+/// The first pause otherwise, and the longest one.
+pub(super) const MIN_PAUSE: Duration = Duration::from_secs(10);
+const MAX_PAUSE: Duration = Duration::from_secs(3_600);
+
+/// Why another voter should lead.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Reason {
+    /// The leader's state [differs](crate::member::context::standing) from the majority's, and each node that heals would copy it.
+    Differs,
+    /// The leader's disk is full, and this follower has offered to take over.
+    FullDisk(NodeId),
+    /// A member waits for an export that hangs or keeps failing. A follower accepts snapshots only from its leader.
+    BlockedExport,
+    SlowDisk,
+    StuckStateMachine,
+    SlowLink,
+    /// The operator [prefers](super::preferred) another voter.
+    Preferred,
+}
+
+/// The latest transfer for each reason.
+#[derive(Debug, Default)]
+pub(super) struct Attempts(Vec<Attempt>);
+
+#[derive(Clone, Copy, Debug)]
+struct Attempt {
+    reason: Reason,
+    to: NodeId,
+    at: Duration,
+    backoff: Backoff,
+    outcome: Outcome,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Outcome {
+    Unknown,
+    Failed,
+    HasLed,
+}
+
+/// The voter with the lowest rank is the successor.
+type Rank = (u64, Duration);
+
+impl Reason {
+    /// Slowness may come with the leadership itself, so a successor that takes over does not show that the transfer has helped.
+    fn is_slowness(self) -> bool {
+        !matches!(
+            self,
+            Reason::Differs | Reason::FullDisk(_) | Reason::Preferred
+        )
+    }
+
+    fn log(self, cx: &Context, to: NodeId) {
+        let (node, to) = (cx.id.0, to.0);
+        let (marker, reason) = match self {
+            Reason::Preferred => return info!(event = "giving_way", node, to),
+            Reason::FullDisk(_) => {
+                cx.mark(Marker::FullLeaderTransfers);
+                return info!(event = "giving_way", node, to);
+            }
+            Reason::Differs => {
+                cx.mark(Marker::DifferingLeaderTransfers);
+                return warn!(event = "differing_leader", node, to);
+            }
+            Reason::BlockedExport => (
+                Marker::BlockedExporterTransfers,
+                "it cannot export its database, and another member waits for that",
+            ),
+            Reason::SlowDisk => (
+                Marker::SlowDiskTransfers,
+                "its disk syncs much more slowly than those of its followers",
+            ),
+            Reason::StuckStateMachine => (
+                Marker::SlowStateMachineTransfers,
+                "its state machine does not keep up with the log",
+            ),
+            Reason::SlowLink => (
+                Marker::SlowLinkTransfers,
+                "its round trip to a majority is much longer than that of another voter",
+            ),
+        };
+        cx.mark(marker);
+        let sync_seconds = cx.usual_sync().as_secs_f64();
+        warn!(event = "slow_leader", node, to, reason, sync_seconds);
+    }
+}
+
+impl Attempt {
+    fn pause(&self, cx: &Context) -> Duration {
+        let first = match self.reason {
+            Reason::Differs | Reason::FullDisk(_) => URGENT_PAUSE * cx.election_timeout(),
+            _ => MIN_PAUSE,
+        };
+        self.backoff.of(first).min(MAX_PAUSE)
+    }
+}
+
+impl Attempts {
+    pub(super) fn check(&self, cx: &Context) -> Result<(), Violation> {
+        let is_allowed = |it: &Attempt| !(it.reason.is_slowness() && cx.settings.keep_slow_leader);
+        ensure(
+            self.0.iter().all(is_allowed),
+            "a slow leader stays if the operator wants that",
+        )
+    }
+
+    fn place_of(&self, reason: Reason) -> Option<usize> {
+        let mut reasons = self.0.iter().map(|it| discriminant(&it.reason));
+        reasons.position(|it| it == discriminant(&reason))
+    }
+
+    /// Notes how the transfers have ended. `is_settled` means that this member leads, and is not ending that.
+    pub(super) fn tick(&mut self, cx: &Context, is_settled: bool) {
+        for attempt in &mut self.0 {
+            if cx.known_leader() == Some(attempt.to) {
+                attempt.outcome = Outcome::HasLed;
+            } else if is_settled && attempt.outcome == Outcome::Unknown {
+                attempt.outcome = Outcome::Failed;
+                let (peer, wait) = (attempt.to.0, attempt.pause(cx).as_secs_f64());
+                info!(event = "did_not_take_over", node = cx.id.0, peer, wait);
+            }
+        }
+    }
+
+    /// This member has led for a while without being slow, so its role is not what slowed it down.
+    pub(super) fn forget_slowness(&mut self) {
+        self.0.retain(|it| !it.reason.is_slowness());
+    }
+}
+
+/// Whether a voter would campaign if this leader asked it now.
+fn is_willing(cx: &Context, contacts: &Contacts, id: NodeId) -> bool {
+    let contact = contacts.get(id).filter(|it| !it.is_unwilling);
+    let acknowledged = contact.and_then(|it| it.acknowledged);
+    acknowledged.is_some_and(|at| cx.since(at) <= cx.election_timeout())
+        && !cx.should_not_lead(id)
+        && !cx.is_excluded(id)
+}
+
+/// Puts the longest log first, and then the latest sign of life, because in an idle cluster a dead voter may also have the whole log.
+fn by_log(cx: &Context, contacts: &Contacts, id: NodeId) -> Option<Rank> {
+    let matched = cx.progress(id)?.matched;
+    Some((u64::MAX - matched.0, cx.since(contacts.get(id)?.heard)))
+}
+
+impl LeadershipState {
+    /// Transfers leadership for this reason, if the rules allow it. `fitness` is `None` without a log.
+    pub(crate) fn consider(
+        &mut self,
+        cx: &mut Context,
+        fitness: Option<&impl Fitness>,
+        reason: Reason,
+    ) {
+        let place = self.attempts.place_of(reason);
+        let previous = place.map(|place| self.attempts.0[place]);
+        if !self.is_settled(cx)
+            || reason.is_slowness() && cx.settings.keep_slow_leader
+            || previous.is_some_and(|it| cx.since(it.at) < it.pause(cx))
+        {
+            return;
+        }
+        let failed = previous.filter(|it| it.outcome != Outcome::HasLed);
+        let ranked = cx.state().membership().voters().filter_map(|id| {
+            let rank = self.rank(cx, fitness, reason, id)?;
+            Some((failed.is_some_and(|it| it.to == id), rank, id))
+        });
+        let Some((.., to)) = ranked.min() else {
+            return;
+        };
+        if self.transfer(cx, Some(to)).is_err() {
+            return;
+        }
+        reason.log(cx, to);
+        let mut backoff = Backoff::default();
+        if let Some(useless) = failed.or(previous.filter(|_| reason.is_slowness())) {
+            backoff = useless.backoff;
+            backoff.double();
+        }
+        if let Some(place) = place {
+            self.attempts.0.remove(place);
+        }
+        let (at, outcome) = (cx.now, Outcome::Unknown);
+        self.attempts.0.push(Attempt {
+            reason,
+            to,
+            at,
+            backoff,
+            outcome,
+        });
+    }
+
+    /// `None` if a voter is not fit to lead, or would be no better.
+    fn rank(
+        &self,
+        cx: &Context,
+        fitness: Option<&impl Fitness>,
+        reason: Reason,
+        id: NodeId,
+    ) -> Option<Rank> {
+        let is_fit = is_willing(cx, &self.contacts, id)
+            && cx
+                .progress(id)
+                .is_none_or(|it| it.mode != SendMode::Snapshot)
+            && fitness.is_none_or(|it| it.has_space(id) && it.is_caught_up(cx, id) != Some(false));
+        let latency = cx.latency_of(id).unwrap_or(Duration::MAX);
+        match reason {
+            _ if !is_fit => None,
+            Reason::Differs => by_log(cx, &self.contacts, id),
+            Reason::FullDisk(offered) => (id == offered).then(Rank::default),
+            // The exports of the others may be no better, so the leadership moves through all voters in turn.
+            Reason::BlockedExport => Some((id.0.wrapping_sub(cx.id.0), Duration::ZERO)),
+            Reason::SlowDisk => (latency <= cx.latency_without_leader(|id| cx.latency_of(id))?)
+                .then_some((0, latency)),
+            Reason::StuckStateMachine => self
+                .slow
+                .has_kept_up(cx, fitness?, id)
+                .then_some((0, latency)),
+            Reason::SlowLink => {
+                let distance = self.slow.lasting_advantage(cx, &self.distances, id)?;
+                Some((slow_link::rank(cx, id), distance))
+            }
+            // It would soon give the leadership away again if its disk or its link is slow. It may also have left because it cannot
+            // export, and its return would then end the transfer to another member each time.
+            Reason::Preferred => {
+                let would_stay = fitness.is_none_or(|it| {
+                    !it.is_exporting() && !slow::has_slower_disk(cx, &self.contacts, id)
+                }) && slow_link::may_take_back(cx, &self.distances, id);
+                Some((
+                    self.preferred.rank(cx, id).filter(|_| would_stay)?,
+                    Duration::ZERO,
+                ))
+            }
+        }
+    }
+
+    /// The one of these voters that can take over soonest.
+    pub(crate) fn best_of(
+        &self,
+        cx: &Context,
+        voters: impl Iterator<Item = NodeId>,
+    ) -> Option<NodeId> {
+        let willing = voters.filter(|id| is_willing(cx, &self.contacts, *id));
+        let ranked = willing.filter_map(|id| Some((by_log(cx, &self.contacts, id)?, id)));
+        ranked.min().map(|(_, id)| id)
+    }
+}
