@@ -41,19 +41,8 @@ impl AddressBook {
         );
     }
 
-    /// Writes a node's incarnation and address to the log, unless they are there already.
-    pub(crate) fn propose_incarnation(
-        &mut self,
-        cx: &mut Context,
-        id: NodeId,
-        incarnation: Option<Incarnation>,
-        address: Option<&String>,
-    ) -> Result<(), ProposalRefusal> {
-        self.propose_purpose(cx, id, incarnation, address, self.purpose(cx, id))
-    }
-
-    /// The same, and changes the node's mark.
-    pub(crate) fn propose_purpose(
+    /// Writes a node's incarnation, address and mark to the log, unless they are there already.
+    pub(crate) fn propose_node(
         &mut self,
         cx: &mut Context,
         id: NodeId,

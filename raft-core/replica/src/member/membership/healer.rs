@@ -1,7 +1,7 @@
 //! The leader's part of self-healing: it commits the cluster id, and moves node ids to replacement disks.
 //!
 //! When a replacement disk asks to rejoin and the previous disk is silent, the leader takes three steps. It removes the node id, adds it
-//! again as a learner of the next incarnation, and promotes it unless it is a [read replica](super::learners). Each step follows from
+//! again as a learner of the next incarnation, and promotes it unless it is a [read replica](super::goals). Each step follows from
 //! the log and the repeated request, so any later leader can continue.
 //!
 //! The steps of [automatic scaling](super::scaling) go the same way, after those of healing.
@@ -12,11 +12,11 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use raft_core::{Change, Event, NodeId, SendMode};
+use raft_core::{Change, NodeId, SendMode};
 use tracing::{info, warn};
 
-use super::majorities::{self, Role};
-use super::scaling::{self};
+use super::scaling;
+use super::transition::Transition;
 use crate::backoff::Backoff;
 use crate::files::disk_identity::{DiskId, DiskIdentity};
 use crate::member::address_book::AddressBook;
@@ -26,7 +26,7 @@ use crate::member::markers::Marker;
 use crate::member::snapshot::compaction::Compaction;
 use crate::member::space::Space;
 use crate::member::wire::handshake::Obstacle;
-use crate::member::wire::incarnations::{Incarnation, Incarnations, Leaving, Origin, Purpose};
+use crate::member::wire::incarnations::{Incarnations, Leaving, Origin, Purpose};
 
 /// How many election timeouts the previous disk must be silent before it is removed.
 const SILENT_TIMEOUTS: u32 = 10;
@@ -62,15 +62,6 @@ pub(crate) struct Healer {
 struct Evictions {
     latest: Duration,
     backoff: Backoff,
-}
-
-/// An incarnation to write to the log, and the change of membership that follows it.
-pub(super) struct Transition {
-    pub(super) id: NodeId,
-    pub(super) incarnation: Incarnation,
-    pub(super) address: Option<String>,
-    pub(super) purpose: Purpose,
-    pub(super) change: Option<Change>,
 }
 
 impl Healer {
@@ -121,7 +112,9 @@ impl Healer {
             self.next_step(cx, contacts, book, *id, request)
         };
         let steps = incarnations.all.keys().filter_map(next_step);
-        let steps: Vec<_> = steps.filter(|it| it.is_possible(cx, book, space)).collect();
+        let steps: Vec<_> = steps
+            .filter(|it| it.check(cx, book, space).is_ok())
+            .collect();
         let has_space = |step: &Transition| match (step.change, rejoin_requests.get(&step.id)) {
             (Some(Change::Remove(id)), Some(request)) => {
                 self.has_space(cx, compaction, id, request)
@@ -160,16 +153,18 @@ impl Healer {
             let is_gone = self.unexplained_silence(cx, contacts, id) >= backoff.of(limit);
             is_gone.then(|| scaling::leave(cx, book, id))?
         });
-        let joining = rejoin_requests
-            .iter()
-            .filter_map(|(id, request)| scaling::join(cx, book, *id, request));
+        let joining = rejoin_requests.iter().filter_map(|(id, request)| {
+            request
+                .heals
+                .then(|| scaling::join(cx, book, *id, request.disk))?
+        });
         let reclassified = peers().filter_map(|id| {
             scaling::promote(cx, book, id).or_else(|| scaling::reclassify(cx, book, id))
         });
         let step = leaving
             .chain(joining)
             .chain(reclassified)
-            .find(|it| it.is_possible(cx, book, space));
+            .find(|it| it.check(cx, book, space).is_ok());
         if let Some(step) = step {
             if matches!(step.change, Some(Change::Remove(id)) if self.is_unheard(contacts, id)) {
                 self.count_eviction(cx, step.id);
@@ -190,7 +185,7 @@ impl Healer {
     }
 
     fn take_scaling_step(&mut self, cx: &mut Context, book: &mut AddressBook, step: Transition) {
-        if !step.propose(cx, book) {
+        if step.propose(cx, book).is_err() {
             return;
         }
         let event = match (step.change, step.purpose) {
@@ -201,7 +196,8 @@ impl Healer {
             (Some(Change::Promote(_)), _) => "node_promoted",
             (Some(Change::AddLearner(_)), _) => {
                 self.assigned.insert(step.id, cx.now);
-                cx.mark(match step.incarnation.number {
+                let number = step.incarnation.map_or(0, |it| it.number);
+                cx.mark(match number {
                     0 => Marker::ExtraNodeJoined,
                     _ => Marker::ExtraNodeReturned,
                 });
@@ -284,16 +280,13 @@ impl Healer {
             _ => return None,
         };
         Some(Transition {
-            id,
-            incarnation,
-            address: None,
-            purpose: book.purpose(cx, id),
-            change,
+            incarnation: Some(incarnation),
+            ..Transition::of(cx, book, id, change)
         })
     }
 
     fn take_step(&mut self, cx: &mut Context, book: &mut AddressBook, step: Transition) {
-        if !step.propose(cx, book) {
+        if step.propose(cx, book).is_err() {
             return;
         }
         let (id, change) = (step.id, step.change);
@@ -323,7 +316,7 @@ impl Healer {
             event,
             node = cx.id.0,
             peer = id.0,
-            generation = step.incarnation.number
+            generation = step.incarnation.map(|it| it.number)
         );
     }
 
@@ -372,37 +365,6 @@ impl Healer {
     fn is_silent(&self, cx: &Context, contacts: &Contacts, id: NodeId) -> bool {
         self.silence(cx, contacts, id)
             >= self.backoff(id).of(SILENT_TIMEOUTS * cx.election_timeout())
-    }
-}
-
-impl Transition {
-    fn is_possible(&self, cx: &Context, book: &AddressBook, space: &Space) -> bool {
-        let role = match self.change {
-            Some(Change::Promote(_)) => Role::Voter,
-            None if cx.votes(self.id) == Some(true) => Role::Voter,
-            _ if self.purpose == Purpose::ReadReplica => Role::NoPlace,
-            _ => Role::Waiting,
-        };
-        // If a voter that lags is full, the removal is never committed, and the previous disk cannot help even if it returns.
-        let can_commit = |change| {
-            cx.node.raft().check_change(change, None).is_ok()
-                && !matches!(change, Change::Remove(id) if !space.peers.is_stored_without(cx, id))
-        };
-        self.change.is_none_or(can_commit)
-            && majorities::check(cx, book, self.id, role, self.purpose == Purpose::Extra).is_ok()
-    }
-
-    /// Returns false if the core has refused the entry.
-    fn propose(&self, cx: &mut Context, book: &mut AddressBook) -> bool {
-        let (incarnation, address) = (Some(self.incarnation), self.address.as_ref());
-        let proposed = book.propose_purpose(cx, self.id, incarnation, address, self.purpose);
-        if let (Ok(()), Some(change)) = (proposed, self.change) {
-            cx.step(Event::ChangeMembers {
-                change,
-                since: None,
-            });
-        }
-        proposed.is_ok()
     }
 }
 

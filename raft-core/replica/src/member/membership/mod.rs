@@ -6,10 +6,9 @@
 //!
 //! - [`directory`](super::directory) follows them through appends, truncations and snapshots, and keeps the transport's list of peers.
 //!   [`record`](super::wire::record) and [`incarnations`](super::wire::incarnations) define their content.
-//! - [`changes`] carries out an operator's `add` and `remove`. Each request names its [`goal`](super::wire::goal).
-//! - [`learners`] adds and promotes read replicas.
+//! - [`changes`] handles an operator's request, which names a [`goal`](super::wire::goal), and [`goals`] derives the next step.
 //! - [`healer`] replaces a lost disk without an operator, and carries out the decisions of [`scaling`].
-//! - [`majorities`] decides for all of them whether a change would allow a second cluster.
+//! - Each step of all three is a [`transition`], for which [`majorities`] decides whether it would allow a second cluster.
 //!
 //! These invariants hold:
 //!
@@ -19,7 +18,8 @@
 //! - An incarnation rises only while its node id is not a member, and no incarnation is used twice.
 
 pub(super) mod changes;
+mod goals;
 pub(super) mod healer;
-pub(super) mod learners;
-pub(super) mod majorities;
+mod majorities;
 pub(super) mod scaling;
+mod transition;

@@ -18,8 +18,9 @@ use std::time::Duration;
 
 use raft_core::{Change, Membership, NodeId};
 
-use super::healer::{RejoinRequest, Transition};
 use super::majorities::{self, Role};
+use super::transition::Transition;
+use crate::files::disk_identity::DiskId;
 use crate::member::address_book::AddressBook;
 use crate::member::context::Context;
 use crate::member::leadership::LeadershipState;
@@ -181,19 +182,19 @@ pub(super) fn join(
     cx: &Context,
     book: &AddressBook,
     id: NodeId,
-    request: &RejoinRequest,
+    disk: DiskId,
 ) -> Option<Transition> {
     let address = requested_address(cx, &cx.handshakes.get(&id)?.0)?;
-    if !request.heals || book.node_ids(cx).contains(&id) {
+    if book.node_ids(cx).contains(&id) {
         return None;
     }
     check_join(cx, book, id).ok()?;
     Some(Transition {
         id,
-        incarnation: match book.incarnation(cx, id) {
-            Some(last) => last.successor(request.disk, Origin::Healed),
-            None => Incarnation::new(0, request.disk, Origin::Healed),
-        },
+        incarnation: Some(match book.incarnation(cx, id) {
+            Some(last) => last.successor(disk, Origin::Healed),
+            None => Incarnation::new(0, disk, Origin::Healed),
+        }),
         address: Some(address.clone()),
         purpose: Purpose::Extra,
         change: Some(Change::AddLearner(id)),
@@ -206,11 +207,8 @@ pub(super) fn leave(cx: &Context, book: &AddressBook, id: NodeId) -> Option<Tran
     incarnation.leaving = Some(Leaving::Vacated);
     // A leader that has been away has not missed any responses to its heartbeats.
     (!cx.is_in_touch(id) && book.is_extra(cx, id)).then_some(Transition {
-        id,
-        incarnation,
-        address: None,
-        purpose: Purpose::Extra,
-        change: Some(Change::Remove(id)),
+        incarnation: Some(incarnation),
+        ..Transition::of(cx, book, id, Some(Change::Remove(id)))
     })
 }
 
@@ -219,13 +217,8 @@ pub(super) fn promote(cx: &Context, book: &AddressBook, id: NodeId) -> Option<Tr
     timeout(&cx.settings)?;
     let scales = *scaling_of(&cx.handshakes.get(&id)?.0) == Scaling::On;
     let is_waiting = cx.votes(id) == Some(false) && book.purpose(cx, id) == Purpose::Voter;
-    (scales && is_waiting).then_some(Transition {
-        id,
-        incarnation: book.incarnation(cx, id)?,
-        address: None,
-        purpose: Purpose::Voter,
-        change: Some(Change::Promote(id)),
-    })
+    book.incarnation(cx, id)?;
+    (scales && is_waiting).then(|| Transition::of(cx, book, id, Some(Change::Promote(id))))
 }
 
 /// Corrects the mark of a member. One that no longer scales could not return after a removal, so it becomes permanent. One that an operator
@@ -254,10 +247,7 @@ pub(super) fn reclassify(cx: &Context, book: &AddressBook, id: NodeId) -> Option
         _ => return None,
     };
     Some(Transition {
-        id,
-        incarnation,
-        address: None,
         purpose,
-        change: None,
+        ..Transition::of(cx, book, id, None)
     })
 }

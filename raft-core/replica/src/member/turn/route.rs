@@ -268,7 +268,7 @@ impl Member {
     fn change_members(&mut self, token: Token, goal: &Goal) {
         let (cx, leadership) = (&mut self.cx, &mut self.leadership);
         let step = match &mut self.log {
-            Some(log) => log.components.change_members(cx, leadership, goal),
+            Some(log) => log.components.change_members(cx, leadership, goal).into(),
             None => Step::Refused("this node has no log".to_owned()),
         };
         cx.notify(Notice::Reply(token, Reply::Step(step)));
@@ -367,7 +367,7 @@ fn route_note(
         Note::ChangeAt(change, age) => {
             components.change_members_for(cx, leadership, from, change, age);
         }
-        Note::ChangeIs(change, step) => components.changes.leader_responded(change, step),
+        Note::ChangeIs(change, step) => components.changes.leader_responded(change, step.into()),
         Note::FindMembers => book.send_members(cx, links, from),
         Note::MembersAre(addresses) => book.hint(addresses),
         Note::Removed => book.removed(cx),

@@ -3,7 +3,9 @@
 use raft_core::NodeId;
 use serde::{Deserialize, Serialize};
 
-/// A [`MemberChange`](crate::member::MemberChange), or a change of a [read replica](crate::member::membership::learners). That public enum
+use crate::member::change_error::ChangeError;
+
+/// A [`MemberChange`](crate::member::MemberChange), or a change of a [read replica](crate::member::membership::goals). That public enum
 /// is closed, so it could not gain these variants.
 ///
 /// Followers forward a goal in postcard, so the order of the variants is fixed.
@@ -38,4 +40,32 @@ pub enum Step {
     Waiting(String),
     /// The change is not possible. The text says why.
     Refused(String),
+}
+
+/// A [`Step`] as the member knows it. That public enum is closed, and has only the text of a refusal.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) enum ChangeState {
+    Done,
+    Waiting(String),
+    Refused(ChangeError),
+}
+
+impl From<ChangeState> for Step {
+    fn from(state: ChangeState) -> Step {
+        match state {
+            ChangeState::Done => Step::Done,
+            ChangeState::Waiting(text) => Step::Waiting(text),
+            ChangeState::Refused(error) => Step::Refused(error.to_string()),
+        }
+    }
+}
+
+impl From<Step> for ChangeState {
+    fn from(step: Step) -> ChangeState {
+        match step {
+            Step::Done => ChangeState::Done,
+            Step::Waiting(text) => ChangeState::Waiting(text),
+            Step::Refused(text) => ChangeState::Refused(ChangeError::of_refusal(text)),
+        }
+    }
 }

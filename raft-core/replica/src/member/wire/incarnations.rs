@@ -24,7 +24,7 @@ pub(crate) struct Incarnations {
 /// The [`Purpose`] of the node ids that are not plain voters. The mark of a removed id has no effect.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Deserialize)]
 pub(crate) struct Marks {
-    /// See [`learners`](crate::member::membership::learners).
+    /// See [`goals`](crate::member::membership::goals).
     pub(crate) read_replicas: BTreeSet<NodeId>,
     /// See [`scaling`](crate::member::membership::scaling).
     pub(crate) extra_nodes: BTreeSet<NodeId>,

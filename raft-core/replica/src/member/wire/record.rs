@@ -27,7 +27,7 @@ pub(crate) struct Record {
     pub(crate) incarnations: Option<Incarnations>,
 }
 
-/// An entry for the directory.
+/// An entry for the address book.
 #[derive(Default, Serialize, Deserialize)]
 pub(crate) struct Update {
     pub(crate) addresses: Addresses,
@@ -41,7 +41,7 @@ pub(crate) fn read<T: DeserializeOwned>(bytes: &[u8]) -> Option<T> {
     postcard::from_bytes(&[bytes, &[0, 0, 0]].concat()).ok()
 }
 
-/// Whether an entry is for the directory, not for the state machine.
+/// Whether an entry is for the address book, not for the state machine.
 pub(crate) fn is_addresses(entry: &[u8]) -> bool {
     entry.first() == Some(&ADDRESSES)
 }

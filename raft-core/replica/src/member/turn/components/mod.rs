@@ -44,8 +44,8 @@ use crate::member::space::Space;
 use crate::member::space::policy::{Cleanup, Usage};
 use crate::member::state_writer::StateWriter;
 use crate::member::status::health::Health;
-use crate::member::wire::frames::Contents;
-use crate::member::wire::goal::{Goal, Step};
+use crate::member::wire::frames::{Contents, Note};
+use crate::member::wire::goal::{ChangeState, Goal};
 
 /// The components that depend on the log. They are replaced together when the member starts over as a new disk.
 pub(crate) struct Components {
@@ -364,27 +364,28 @@ impl Components {
         &mut self,
         cx: &mut Context,
         leadership: &mut LeadershipState,
-        change: &Goal,
-    ) -> Step {
+        goal: &Goal,
+    ) -> ChangeState {
         match cx.leads() {
-            true => changes::lead(cx, leadership, &mut self.book, &self.space, change),
-            false => self.changes.ask(cx, &mut self.links, &self.book, change),
+            true => (self.changes).lead(cx, leadership, &mut self.book, &self.space, goal),
+            false => self.changes.ask(cx, &mut self.links, &self.book, goal),
         }
     }
 
-    /// Takes the next step of a membership change that a follower has forwarded.
+    /// Takes the next step of a membership change that a follower has forwarded, with the revision of the node id that it knew.
     pub(crate) fn change_members_for(
         &mut self,
         cx: &mut Context,
         leadership: &mut LeadershipState,
         follower: NodeId,
-        change: Goal,
-        age: u64,
+        goal: Goal,
+        revision: u64,
     ) {
         if cx.leads() {
-            let response =
-                changes::respond(cx, leadership, &mut self.book, &self.space, change, age);
-            self.links.send_note(cx, follower, response);
+            let late = changes::check_revision(cx, &self.book, &goal, revision).err();
+            let state = late.unwrap_or_else(|| self.change_members(cx, leadership, &goal));
+            self.links
+                .send_note(cx, follower, Note::ChangeIs(goal, state.into()));
         }
     }
 

@@ -1,0 +1,271 @@
+//! Derives the next [`Transition`] towards an operator's goal from the leader's log.
+//!
+//! To the core, a *read replica* is an ordinary learner. What sets it apart from a node that is about to vote is a *mark* on its node id,
+//! which the log stores with the [incarnations](crate::member::wire::incarnations). So every later leader knows it, and it outlasts
+//! snapshots, replacement disks and recoveries. These invariants hold:
+//!
+//! - The mark is in the log before the node is a member, and leaves it before the node is a voter.
+//! - Only [`Goal::Promote`], an addition after a removal, or a recovery on the replica itself removes the mark.
+//!
+//! Releases before 0.1.2 ignore the marks, and a leader of such a release drops them. So the first mark waits until no member runs one,
+//! and no such node is made a voter afterwards.
+
+use raft_core::{Change, ChangeRefusal, NodeId};
+
+use super::transition::Transition;
+use crate::files::disk_identity::DiskId;
+use crate::member::address_book::AddressBook;
+use crate::member::change_error::ChangeError;
+use crate::member::context::Context;
+use crate::member::leadership::contacts::Contacts;
+use crate::member::wire::goal::ChangeState::{self, Done, Refused, Waiting};
+use crate::member::wire::goal::Goal;
+use crate::member::wire::handshake::Level;
+use crate::member::wire::incarnations::{Incarnation, Leaving, Origin, Purpose};
+
+/// The next transition, or the state of a change that needs none now.
+type Next = Result<Transition, ChangeState>;
+
+pub(super) fn next(cx: &Context, contacts: &Contacts, book: &AddressBook, goal: &Goal) -> Next {
+    let awaits_bootstrap_record = cx.gate.cluster_id().is_some() && book.incarnations(cx).is_none();
+    match goal {
+        Goal::Known(id) if book.known_ids(cx).contains(id) => Err(Done),
+        Goal::Known(id) => Err(Refused(ChangeError::UnknownId(*id))),
+        _ if awaits_bootstrap_record || !book.is_settled(cx) => {
+            Err(state_of(ChangeRefusal::Pending))
+        }
+        Goal::Add(id, address) => add_voter(cx, book, *id, address),
+        Goal::AddLearner(id, address) => add_read_replica(cx, contacts, book, *id, address),
+        Goal::Promote(id) => promote(cx, book, *id),
+        Goal::Remove(id) => remove(cx, book, *id),
+    }
+}
+
+/// Most refusals of the core are temporary. The caller repeats the request anyway, so these texts do not ask for that.
+pub(super) fn state_of(reason: ChangeRefusal) -> ChangeState {
+    Waiting(match reason {
+        ChangeRefusal::TooManyMembers => return Refused(ChangeError::TooManyMembers),
+        ChangeRefusal::LastVoter => return Refused(ChangeError::LastVoter),
+        ChangeRefusal::TooEarly => "the leader has not committed an entry of its term yet".into(),
+        ChangeRefusal::Pending => "the previous change is not committed yet".into(),
+        ChangeRefusal::Behind => "the learner has not caught up with the log yet".into(),
+        _ => reason.to_string(),
+    })
+}
+
+/// The same for the promotion of a new learner, whose address may be wrong.
+pub(super) fn state_of_learner(
+    contacts: &Contacts,
+    id: NodeId,
+    address: &str,
+    reason: ChangeRefusal,
+) -> ChangeState {
+    match reason {
+        ChangeRefusal::Behind if contacts.get(id).is_none() => Waiting(format!(
+            "node {id} at {address} has not responded: start it with Start::Auto or Start::Join if it is not running"
+        )),
+        _ => state_of(reason),
+    }
+}
+
+fn add_voter(cx: &Context, book: &AddressBook, id: NodeId, address: &String) -> Next {
+    if book.is_read_replica(cx, id) {
+        return Err(Refused(ChangeError::IsReadReplica(id)));
+    }
+    check_id(cx, book, id, address)?;
+    match cx.votes(id) {
+        Some(true) => Err(Done),
+        Some(false) => give_vote(cx, book, id),
+        None => admit(cx, book, id, address, Purpose::Voter),
+    }
+}
+
+/// It is done when the node has caught up, which shows that its address is right.
+fn add_read_replica(
+    cx: &Context,
+    contacts: &Contacts,
+    book: &AddressBook,
+    id: NodeId,
+    address: &String,
+) -> Next {
+    check_id(cx, book, id, address)?;
+    if !book.is_read_replica(cx, id) {
+        check_new_mark(cx, contacts, book, id)?;
+    }
+    if cx.votes(id).is_none() {
+        return admit(cx, book, id, address, Purpose::ReadReplica);
+    }
+    if !book.is_read_replica(cx, id) {
+        // An unfinished addition or promotion has left this learner behind.
+        return Ok(Transition {
+            purpose: Purpose::ReadReplica,
+            ..Transition::of(cx, book, id, None)
+        });
+    }
+    // The core checks the majority last, and that does not matter without a promotion.
+    match cx.node.raft().check_change(Change::Promote(id), None) {
+        Ok(()) | Err(ChangeRefusal::NoMajority) => Err(Done),
+        Err(reason) => Err(state_of_learner(contacts, id, address, reason)),
+    }
+}
+
+fn promote(cx: &Context, book: &AddressBook, id: NodeId) -> Next {
+    // With scaling, a voter that no other one lists is or would become an extra node.
+    let needs_mark = match book.purpose(cx, id) {
+        Purpose::Extra => true,
+        Purpose::Voter => cx.settings.auto_scale.is_some() && book.incarnations(cx).is_some(),
+        Purpose::ReadReplica | Purpose::Permanent => false,
+    };
+    match cx.votes(id) {
+        Some(true) if needs_mark => Ok(Transition {
+            purpose: Purpose::Permanent,
+            ..Transition::of(cx, book, id, None)
+        }),
+        Some(true) => Err(Done),
+        Some(false) => give_vote(cx, book, id),
+        None if book.node_ids(cx).contains(&id) => Err(Waiting(format!(
+            "node {id} has to rejoin first: start it with Start::Auto and an empty data directory; keep its previous files if they \
+             are from before a recovery, because they may hold writes that the cluster does not have"
+        ))),
+        None => Err(Refused(ChangeError::NotAMember(id))),
+    }
+}
+
+fn remove(cx: &Context, book: &AddressBook, id: NodeId) -> Next {
+    let (change, before) = (
+        cx.votes(id).map(|_| Change::Remove(id)),
+        book.incarnation(cx, id),
+    );
+    let leaving = Some(Leaving::Removed);
+    let incarnation = before.map(|it| Incarnation { leaving, ..it });
+    if change.is_none() && incarnation == before {
+        return Err(Done);
+    }
+    Ok(Transition {
+        incarnation,
+        ..Transition::of(cx, book, id, change)
+    })
+}
+
+/// Makes a node that is not a member a learner.
+fn admit(cx: &Context, book: &AddressBook, id: NodeId, address: &str, purpose: Purpose) -> Next {
+    (cx.settings.check_address)(address).map_err(|text| Refused(ChangeError::Refused(text)))?;
+    let incarnation = book
+        .incarnations(cx)
+        .map(|_| match book.incarnation(cx, id) {
+            Some(last) if last.leaving.is_some() => last.successor(DiskId::NONE, Origin::Added),
+            incarnation => incarnation.unwrap_or(Incarnation::new(0, DiskId::NONE, Origin::Added)),
+        });
+    let (address, change) = (Some(address.to_owned()), Some(Change::AddLearner(id)));
+    Ok(Transition {
+        id,
+        incarnation,
+        address,
+        purpose,
+        change,
+    })
+}
+
+fn give_vote(cx: &Context, book: &AddressBook, id: NodeId) -> Next {
+    // As a leader, it would forget the read replicas and the extra nodes.
+    if cx.peer_has(id, Level::HISTORY) == Some(false) && book.has_marks(cx) {
+        return Err(older_release(id));
+    }
+    let mut transition = Transition::of(cx, book, id, Some(Change::Promote(id)));
+    if transition.purpose == Purpose::ReadReplica {
+        // The promotion is a second entry, which may be lost. With this origin, any later leader repeats it.
+        let origin = Origin::Healed;
+        transition.incarnation = book
+            .incarnation(cx, id)
+            .map(|it| Incarnation { origin, ..it });
+        transition.purpose = Purpose::Voter;
+    }
+    Ok(transition)
+}
+
+/// Fails if another node has, or had, this id.
+fn check_id(
+    cx: &Context,
+    book: &AddressBook,
+    id: NodeId,
+    address: &String,
+) -> Result<(), ChangeState> {
+    let highest = book.known_ids(cx).last().map_or(0, |id| id.0);
+    let free = NodeId(highest.saturating_add(1));
+    let has_other_address = book.addresses(cx).get(&id).is_some_and(|it| it != address);
+    // A second node with the id of a member would vote in its name.
+    if book.stored(id) != Some(address) && cx.votes(id).is_some() && has_other_address {
+        return Err(Refused(ChangeError::IdInUse(id, free)));
+    }
+    // Without a cluster id there are no incarnations, so nothing would distinguish the new node from the removed one.
+    if book.incarnations(cx).is_none() && book.was_removed(cx, id) {
+        let text = format!("node {id} was removed: choose another id, such as {free}");
+        return Err(Refused(ChangeError::Refused(text)));
+    }
+    Ok(())
+}
+
+fn check_new_mark(
+    cx: &Context,
+    contacts: &Contacts,
+    book: &AddressBook,
+    id: NodeId,
+) -> Result<(), ChangeState> {
+    let is_healing = book.incarnation(cx, id).is_some_and(|it| match it.leaving {
+        Some(leaving) => leaving == Leaving::Vacated && !book.has_left(cx, id),
+        None => it.origin == Origin::Healed,
+    });
+    if is_healing || cx.votes(id) == Some(true) {
+        return Err(Refused(ChangeError::IsVoter(id)));
+    }
+    // After the first mark, a silent member is no obstacle. It may be the one that the operator is replacing.
+    let needs_proof = !book.has_marks(cx);
+    let mut waiting = None;
+    for peer in cx.state().membership().peers_of(cx.id) {
+        match check_release(cx, peer, contacts.get(peer).is_some()) {
+            Err(step @ Refused(_)) => return Err(step),
+            Err(step) if needs_proof && peer != id => waiting = Some(step),
+            _ => {}
+        }
+    }
+    // The marks are stored with the incarnations, which begin with the cluster id.
+    let has_no_place = book.incarnations(cx).is_none();
+    let step = waiting.or(has_no_place.then(|| state_of(ChangeRefusal::Pending)));
+    step.map_or(Ok(()), Err)
+}
+
+/// Fails unless a peer is known to run a release with read replicas. `responds` is whether any message has come from it.
+fn check_release(cx: &Context, id: NodeId, responds: bool) -> Result<(), ChangeState> {
+    match cx.peer_has(id, Level::HISTORY) {
+        Some(true) => Ok(()),
+        // Only 0.1.0 responds without a handshake, and a cluster with an id has no such member.
+        None if !responds || cx.gate.cluster_id().is_some() => Err(Waiting(format!(
+            "node {id} has not responded, and read replicas need 0.1.2 or later on all members: start that node, or remove it"
+        ))),
+        Some(false) | None => Err(older_release(id)),
+    }
+}
+
+fn older_release(id: NodeId) -> ChangeState {
+    Refused(ChangeError::Refused(format!(
+        "node {id} runs a release before 0.1.2, and read replicas and automatic scaling need 0.1.2 or later on all members: upgrade that node first"
+    )))
+}
+
+/// Fails if the leader might not understand a goal.
+pub(super) fn check_forwarding(
+    cx: &Context,
+    leader: NodeId,
+    goal: &Goal,
+) -> Result<(), ChangeState> {
+    match goal {
+        Goal::AddLearner(..) | Goal::Promote(_) => match check_release(cx, leader, true) {
+            // Under such a leader, every voter is permanent.
+            Err(Refused(_)) if matches!(goal, Goal::Promote(id) if cx.votes(*id) == Some(true)) => {
+                Err(Done)
+            }
+            result => result,
+        },
+        Goal::Add(..) | Goal::Remove(_) | Goal::Known(_) => Ok(()),
+    }
+}

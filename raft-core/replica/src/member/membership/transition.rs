@@ -1,0 +1,130 @@
+//! The one way in which a leader changes the membership, whether an operator, healing or scaling asks for it.
+
+use raft_core::{Change, ChangeRefusal, Event, NodeId, ProposalRefusal};
+
+use super::majorities::{self, Role};
+use crate::member::address_book::AddressBook;
+use crate::member::context::Context;
+use crate::member::markers::Marker;
+use crate::member::space::Space;
+use crate::member::wire::handshake::Obstacle;
+use crate::member::wire::incarnations::{Incarnation, Leaving, Purpose};
+use crate::member::wire::record::Update;
+
+/// What to write to the log about a node id, and the change of membership that follows it. `None` leaves a part as it is.
+pub(super) struct Transition {
+    pub(super) id: NodeId,
+    pub(super) incarnation: Option<Incarnation>,
+    pub(super) address: Option<String>,
+    pub(super) purpose: Purpose,
+    pub(super) change: Option<Change>,
+}
+
+/// Why a transition is not possible now.
+pub(super) enum Hindrance {
+    /// It would [allow a second cluster](majorities).
+    Majority(Obstacle),
+    /// The other voters would have no majority with free space.
+    Space,
+    Core(ChangeRefusal),
+}
+
+impl Transition {
+    /// One that only changes the membership.
+    pub(super) fn of(
+        cx: &Context,
+        book: &AddressBook,
+        id: NodeId,
+        change: Option<Change>,
+    ) -> Transition {
+        let purpose = book.purpose(cx, id);
+        Transition {
+            id,
+            incarnation: None,
+            address: None,
+            purpose,
+            change,
+        }
+    }
+
+    /// Whether the node id leaves for good, and does not wait for a replacement disk.
+    fn is_final(&self) -> bool {
+        match self.incarnation {
+            Some(incarnation) => incarnation.leaving == Some(Leaving::Removed),
+            None => matches!(self.change, Some(Change::Remove(_))),
+        }
+    }
+
+    pub(super) fn check(
+        &self,
+        cx: &Context,
+        book: &AddressBook,
+        space: &Space,
+    ) -> Result<(), Hindrance> {
+        let (id, is_voter) = (self.id, cx.votes(self.id) == Some(true));
+        let role = match self.change {
+            Some(Change::Promote(_)) => Role::Voter,
+            _ if self.is_final() || self.purpose == Purpose::ReadReplica => Role::NoPlace,
+            None if is_voter => Role::Voter,
+            _ => Role::Waiting,
+        };
+        majorities::check(cx, book, id, role, self.purpose == Purpose::Extra)
+            .map_err(Hindrance::Majority)?;
+        // A silent disk makes way for one with free space, so its removal must not wait for the full ones.
+        if self.is_final() && space.needs_voter(cx, id) {
+            return Err(Hindrance::Space);
+        }
+        let Some(change) = self.change else {
+            return Ok(());
+        };
+        cx.node
+            .raft()
+            .check_change(change, None)
+            .map_err(Hindrance::Core)?;
+        // If a voter that lags is full, the removal is never committed, and the removed one cannot help even if it returns.
+        if is_voter && change == Change::Remove(id) && !space.peers.is_stored_without(cx, id) {
+            cx.mark(Marker::RemovalWaitsForFollowers);
+            return Err(Hindrance::Core(ChangeRefusal::NoMajority));
+        }
+        Ok(())
+    }
+
+    /// Call this only after a successful [`check`](Self::check).
+    pub(super) fn propose(
+        &self,
+        cx: &mut Context,
+        book: &mut AddressBook,
+    ) -> Result<(), ProposalRefusal> {
+        cx.require(
+            book.is_settled(cx),
+            "a change of membership begins only when the previous one is committed",
+        );
+        if self.incarnation.is_none() && self.is_final() && cx.votes(self.id) == Some(true) {
+            // Without incarnations, only this entry keeps the id from being used again.
+            let (addresses, removed) = (book.addresses(cx), Some(self.id));
+            book.propose(
+                cx,
+                &Update {
+                    addresses,
+                    removed,
+                    incarnations: None,
+                },
+            )?;
+        } else {
+            book.propose_node(
+                cx,
+                self.id,
+                self.incarnation,
+                self.address.as_ref(),
+                self.purpose,
+            )?;
+        }
+        if let Some(change) = self.change {
+            cx.step(Event::ChangeMembers {
+                change,
+                since: None,
+            });
+        }
+        Ok(())
+    }
+}
