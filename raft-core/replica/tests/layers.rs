@@ -21,8 +21,10 @@ const LAYERS: &[&[&str]] = &[
     &["error", "settings"],
     &["wire"],
     // What a member exchanges with its driver.
-    &["admin", "report"],
-    &["change_plan", "jobs"],
+    &["report"],
+    &["change_plan"],
+    &["admin"],
+    &["jobs"],
     &["io"],
     // What the components share.
     &["context", "inbox"],

@@ -84,7 +84,7 @@ pub(crate) struct AddArgs {
 
 /// Make a read replica or an extra node a permanent voter
 ///
-/// The promotion waits until the node responds to this member and has caught up. You can run this command on any member.
+/// The promotion waits until the node responds and has caught up. You can run this command on any member.
 #[derive(Debug, clap::Args)]
 #[command(after_help = "\
 Exit status:
@@ -247,8 +247,7 @@ impl Change {
 /// follow and fail.
 fn advance(command: &str, state_dir: &Path, plan: &mut ChangePlan) -> Result<bool, Failure> {
     let status = client::status(state_dir)?;
-    let responds = |id| Survey::take(state_dir, None).is_ok_and(|it| it.report(id).is_some());
-    let Some(request) = plan.next(status.node_id, status.log.as_ref(), responds)? else {
+    let Some(request) = plan.next(status.node_id, status.log.as_ref())? else {
         return Ok(plan.is_done());
     };
     let added = match &request {

@@ -1,4 +1,4 @@
-//! Waits for membership changes on behalf of the application. A [`ChangePlan`] decides what to request; this only supplies the time.
+//! Waits for membership changes on behalf of the application. The member takes the steps of a [`ChangePlan`]; this only supplies the time.
 //!
 //! Changes run one at a time, in the order of their calls. A follower keeps only the leader's latest response, so two changes that ran
 //! side by side would discard each other's responses for ever.
@@ -8,11 +8,9 @@ use std::sync::mpsc::{Receiver, sync_channel};
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
-use raft_core::NodeId;
-use raft_replica::member::{ChangeError, ChangePlan, Reply};
+use raft_replica::member::{Admin, ChangeError, ChangePlan, Reply};
 
 use super::Driver;
-use crate::clock::now;
 use crate::command::Command;
 use crate::replicate::Supplier;
 
@@ -22,8 +20,6 @@ pub(crate) struct Change {
     plan: ChangePlan,
     /// The member's reply to the latest request. It is late while the member writes its state file.
     reply: Option<Receiver<Reply>>,
-    /// When the previous step began.
-    stepped: Option<Duration>,
     /// A copy of [`ChangePlan::waits_for`] for the application.
     waits_for: Arc<Mutex<String>>,
     result: Supplier<Result<(), ChangeError>>,
@@ -38,7 +34,6 @@ impl Change {
         Change {
             plan,
             reply: None,
-            stepped: None,
             waits_for,
             result,
         }
@@ -77,7 +72,6 @@ impl Driver {
         if stepped.is_err() || change.plan.is_done() {
             return change.result.supply(stepped);
         }
-        change.stepped = Some(now);
         let waits_for = change.plan.waits_for().to_owned();
         *change
             .waits_for
@@ -88,27 +82,14 @@ impl Driver {
 
     fn step(&mut self, change: &mut Change) -> Result<(), ChangeError> {
         if change.reply.is_none() {
-            let (own, log) = (self.member.settings().config.id(), self.member.stats().log);
-            let responds = |id| self.has_responded(id, change.stepped);
-            let Some(request) = change.plan.next(own, log.as_ref(), responds)? else {
-                return Ok(());
-            };
             let (sender, reply) = sync_channel(1);
             change.reply = Some(reply);
-            self.execute(Command::Admin(request, sender));
+            self.execute(Command::Admin(Admin::Change(change.plan.clone()), sender));
         }
-        if let Some(Ok(Reply::Step(step))) = change.reply.as_ref().map(Receiver::try_recv) {
+        if let Some(Ok(Reply::Change(rest))) = change.reply.as_ref().map(Receiver::try_recv) {
             change.reply = None;
-            change.plan.replied(step)?;
+            change.plan = rest?;
         }
         Ok(())
-    }
-
-    /// Whether a peer was heard after `since`. Followers do not talk to each other, so this also asks the peers for a sign of life.
-    fn has_responded(&mut self, id: NodeId, since: Option<Duration>) -> bool {
-        let endpoint = &mut self.network.endpoint;
-        endpoint.request_reports(now());
-        let heard = endpoint.peers().find(|peer| peer.id == id);
-        since.is_some() && heard.and_then(|peer| peer.last_received) >= since
     }
 }

@@ -7,8 +7,11 @@ use std::time::Duration;
 use raft_core::{LogIndex, LogPosition, NodeId, TransferRefusal};
 use serde::{Deserialize, Serialize};
 
+use super::change_error::ChangeError;
+use super::change_plan::ChangePlan;
+use super::report::stats::LogStatus;
 use super::wire::compared::{CompareError, Comparison};
-use super::wire::goal::{Goal, Step};
+use super::wire::goal::{ChangeState, Goal, Step};
 
 /// The driver's number for a read or a request. The reply repeats it.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
@@ -60,6 +63,9 @@ pub enum Admin {
     /// is also reported in the [status](super::LogStatus::differing) of every member. A member that differs from a majority leads only
     /// if no other voter can.
     Compare,
+    /// Take the next step of a plan. The reply is [`Reply::Change`].
+    #[doc(hidden)]
+    Change(ChangePlan),
 }
 
 /// The reply to an [`Admin`] request.
@@ -76,6 +82,9 @@ pub enum Reply {
     Compacted(Result<LogIndex, CompactError>),
     /// The result of a comparison that began after the request.
     Compared(Result<Comparison, CompareError>),
+    /// The rest of a plan.
+    #[doc(hidden)]
+    Change(Result<ChangePlan, ChangeError>),
 }
 
 /// A membership change, named by its goal. Repeat the request until it is [done](Step::Done).
@@ -97,6 +106,41 @@ impl From<MemberChange> for Goal {
             MemberChange::Remove(id) => Goal::Remove(id),
             MemberChange::Known(id) => Goal::Known(id),
         }
+    }
+}
+
+/// For a client in another process, whose node may run an earlier release and so takes only single goals.
+impl ChangePlan {
+    /// The request for the member `own`, which has the status `log`. `None` if the plan is done or has to wait.
+    ///
+    /// # Errors
+    ///
+    /// The change cannot be finished on this member.
+    pub fn next(
+        &mut self,
+        own: NodeId,
+        log: Option<&LogStatus>,
+    ) -> Result<Option<Admin>, ChangeError> {
+        Ok(self.goal(own, log)?.map(|goal| match goal {
+            Goal::Add(id, address) => Admin::ChangeMembers(MemberChange::Add(id, address)),
+            Goal::Remove(id) => Admin::ChangeMembers(MemberChange::Remove(id)),
+            Goal::Known(id) => Admin::ChangeMembers(MemberChange::Known(id)),
+            Goal::AddLearner(id, address) => Admin::AddLearner(id, address),
+            Goal::Promote(id) => Admin::Promote(id),
+        }))
+    }
+
+    /// Takes the reply to that request.
+    ///
+    /// # Errors
+    ///
+    /// The text of a refusal.
+    pub fn replied(&mut self, step: Step) -> Result<(), ChangeError> {
+        self.follow(match step {
+            Step::Done => ChangeState::Done,
+            Step::Waiting(text) => ChangeState::Waiting(text),
+            Step::Refused(text) => ChangeState::Refused(ChangeError::Refused(text)),
+        })
     }
 }
 

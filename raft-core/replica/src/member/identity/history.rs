@@ -88,7 +88,7 @@ impl Admission {
             }
         };
         let process = |cx: &Context| Process {
-            level: Level::CLOCK,
+            level: Level::CODES,
             is_stopping: self.rollback.is_stopping(),
             predecessor: self.rollback.predecessor,
             successors: cx.moves.successors(cx.now),

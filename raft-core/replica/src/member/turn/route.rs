@@ -9,6 +9,8 @@ use super::drain::Drain;
 use super::{Member, Phase};
 use crate::files::StoreError;
 use crate::member::admin::{Admin, CompactError, Reply, Token};
+use crate::member::change_error::ChangeError;
+use crate::member::change_plan::ChangePlan;
 use crate::member::comparison::requester;
 use crate::member::context::{Context, gate};
 use crate::member::error::Failure;
@@ -23,7 +25,7 @@ use crate::member::plausibility::accepts_term;
 use crate::member::snapshot::on_demand;
 use crate::member::wire::compared::CompareError;
 use crate::member::wire::frames::{Frame, Note};
-use crate::member::wire::goal::{Goal, Step};
+use crate::member::wire::goal::{ChangeState, Goal};
 use crate::member::wire::packet::{Channel, LinkEvent, Packet};
 use crate::member::wire::trailer::Trailer;
 use crate::request::Submission;
@@ -218,6 +220,10 @@ impl Member {
         let is_admitted = self.is_admitted();
         let (cx, leadership) = (&mut self.cx, &mut self.leadership);
         match admin {
+            Admin::Change(plan) => {
+                let rest = self.continue_plan(plan);
+                self.cx.notify(Notice::Reply(token, Reply::Change(rest)));
+            }
             Admin::ChangeMembers(change) => self.change_members(token, &change.into()),
             Admin::AddLearner(id, address) => {
                 self.change_members(token, &Goal::AddLearner(id, address))
@@ -265,13 +271,23 @@ impl Member {
         }
     }
 
+    fn pursue(&mut self, goal: &Goal) -> ChangeState {
+        match &mut self.log {
+            Some(log) => (log.components).change_members(&mut self.cx, &mut self.leadership, goal),
+            None => ChangeState::Refused(ChangeError::NoLog),
+        }
+    }
+
     fn change_members(&mut self, token: Token, goal: &Goal) {
-        let (cx, leadership) = (&mut self.cx, &mut self.leadership);
-        let step = match &mut self.log {
-            Some(log) => log.components.change_members(cx, leadership, goal).into(),
-            None => Step::Refused("this node has no log".to_owned()),
-        };
-        cx.notify(Notice::Reply(token, Reply::Step(step)));
+        let step = self.pursue(goal).into();
+        self.cx.notify(Notice::Reply(token, Reply::Step(step)));
+    }
+
+    fn continue_plan(&mut self, mut plan: ChangePlan) -> Result<ChangePlan, ChangeError> {
+        if let Some(goal) = plan.goal(self.cx.id, self.stats().log.as_ref())? {
+            plan.follow(self.pursue(&goal))?;
+        }
+        Ok(plan)
     }
 
     fn start_drain(&mut self) {
@@ -367,7 +383,12 @@ fn route_note(
         Note::ChangeAt(change, age) => {
             components.change_members_for(cx, leadership, from, change, age);
         }
-        Note::ChangeIs(change, step) => components.changes.leader_responded(change, step.into()),
+        Note::ChangeIs(change, step) => components
+            .changes
+            .leader_responded(change, ChangeState::from_released(step)),
+        Note::ChangeRefused(change, refusal) => components
+            .changes
+            .leader_responded(change, ChangeState::Refused(refusal.into())),
         Note::FindMembers => book.send_members(cx, links, from),
         Note::MembersAre(addresses) => book.hint(addresses),
         Note::Removed => book.removed(cx),

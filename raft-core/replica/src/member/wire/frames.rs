@@ -8,7 +8,8 @@ use serde::{Deserialize, Serialize};
 
 use super::cause::Cause;
 use super::comparison;
-use super::goal::{Goal, Step};
+use super::goal::{ChangeState, Goal, Step};
+use super::refusal::{Refusal, released_text};
 use crate::sequence::Sequence;
 
 /// Up to this size, the parts of a frame are copied into one.
@@ -74,6 +75,8 @@ pub(crate) enum Note {
     Comparison(comparison::Message),
     /// The follower's request of this size fits on no leader's disk. No release before 0.1.3 gets this note.
     TooLarge { bytes: usize },
+    /// The leader refuses a membership change. No release before 0.1.4 gets this note.
+    ChangeRefused(Goal, Refusal),
     /// Tells a former voter that it has been removed.
     #[serde(skip)]
     Removed,
@@ -104,6 +107,17 @@ static LATER_NOTES: [Note; 9] = [
 ];
 
 impl Note {
+    /// The leader's response to a membership change, for a follower that knows codes or not.
+    pub(crate) fn change_is(goal: Goal, state: ChangeState, knows_codes: bool) -> Note {
+        match state {
+            ChangeState::Refused(error) if knows_codes => Note::ChangeRefused(goal, error.into()),
+            ChangeState::Refused(error) => {
+                Note::ChangeIs(goal, Step::Refused(released_text(&error)))
+            }
+            state => Note::ChangeIs(goal, state.into()),
+        }
+    }
+
     fn wrapped(&self) -> Note {
         match LATER_NOTES.iter().position(|later| later == self) {
             Some(place) => Note::ReadIndexIs {
@@ -213,9 +227,19 @@ mod tests {
     use raft_core::{Round, Term};
 
     use super::*;
+    use crate::member::change_error::ChangeError;
 
     fn joined(frame: &Frame) -> Bytes {
         frame.encode().concat().into()
+    }
+
+    #[test]
+    fn only_a_follower_that_knows_codes_gets_one() {
+        let (goal, error) = (Goal::Known(NodeId(4)), ChangeError::Refused("a".into()));
+        let note =
+            |knows| Note::change_is(goal.clone(), ChangeState::Refused(error.clone()), knows);
+        has_bytes(Frame::Note(note(false)), &[2, 7, 2, 4, 2, 1, 97]);
+        has_bytes(Frame::Note(note(true)), &[2, 20, 2, 4, 0, 0, 1, 97]);
     }
 
     /// These bytes are released.

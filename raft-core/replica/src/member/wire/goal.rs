@@ -3,6 +3,7 @@
 use raft_core::NodeId;
 use serde::{Deserialize, Serialize};
 
+use super::refusal::from_released_text;
 use crate::member::change_error::ChangeError;
 
 /// A [`MemberChange`](crate::member::MemberChange), or a change of a [read replica](crate::member::membership::goals). That public enum
@@ -60,12 +61,13 @@ impl From<ChangeState> for Step {
     }
 }
 
-impl From<Step> for ChangeState {
-    fn from(step: Step) -> ChangeState {
+impl ChangeState {
+    /// The state in a note without a code.
+    pub(crate) fn from_released(step: Step) -> ChangeState {
         match step {
             Step::Done => ChangeState::Done,
             Step::Waiting(text) => ChangeState::Waiting(text),
-            Step::Refused(text) => ChangeState::Refused(ChangeError::of_refusal(text)),
+            Step::Refused(text) => ChangeState::Refused(from_released_text(text)),
         }
     }
 }

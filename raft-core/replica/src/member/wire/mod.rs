@@ -23,4 +23,5 @@ pub(super) mod packet;
 pub(super) mod probe;
 pub(super) mod record;
 pub(super) mod recovery;
+mod refusal;
 pub(super) mod trailer;

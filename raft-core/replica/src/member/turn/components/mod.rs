@@ -46,6 +46,7 @@ use crate::member::state_writer::StateWriter;
 use crate::member::status::health::Health;
 use crate::member::wire::frames::{Contents, Note};
 use crate::member::wire::goal::{ChangeState, Goal};
+use crate::member::wire::handshake::Level;
 
 /// The components that depend on the log. They are replaced together when the member starts over as a new disk.
 pub(crate) struct Components {
@@ -384,8 +385,9 @@ impl Components {
         if cx.leads() {
             let late = changes::check_revision(cx, &self.book, &goal, revision).err();
             let state = late.unwrap_or_else(|| self.change_members(cx, leadership, &goal));
+            let knows_codes = cx.peer_has(follower, Level::CODES) == Some(true);
             self.links
-                .send_note(cx, follower, Note::ChangeIs(goal, state.into()));
+                .send_note(cx, follower, Note::change_is(goal, state, knows_codes));
         }
     }
 
