@@ -2,7 +2,8 @@
 //!
 //! A remedy in the library names a setting or a method, because a program that embeds it has neither our options nor our commands. Such
 //! messages reach this binary as text: in errors, log events, the status and the responses of other nodes. So the names are replaced in
-//! the text, just before it is printed. `tests/messages.rs` checks that the table covers every name.
+//! the text, just before it is printed or sent on the control socket.
+//! `tests/messages.rs` checks that the table covers every name.
 
 /// The name in the library, and the option or command that does the same. A name comes before any other that it starts with.
 pub(crate) const NAMES: [(&str, &str); 23] = [

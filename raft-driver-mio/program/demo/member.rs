@@ -60,6 +60,7 @@ pub(super) fn run(dir: &Path, numbers: &[String], options: Options) -> Result<()
         settings = settings.with_start(Start::Found);
     }
     settings.control_socket = true;
+    settings.reword = crate::wording::for_operator;
     settings.options = options;
     let count = replicate(settings, Count(0))?;
     report_leaderships(count.node());

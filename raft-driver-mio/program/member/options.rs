@@ -178,6 +178,7 @@ impl Options {
         settings.tcp = self.tcp;
         settings.keep_slow_leader = self.keep_slow_leader;
         settings.control_socket = true;
+        settings.reword = crate::wording::for_operator;
         let trace = self.trace.as_ref().map(|file| path::expand("trace", file));
         settings.trace = trace.transpose()?;
         settings.options = CoreOptions {

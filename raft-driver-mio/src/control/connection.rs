@@ -23,6 +23,7 @@ pub(super) struct Client {
     state: State,
     pub(super) ready: bool,
     last_active: Instant,
+    reword: fn(String) -> String,
 }
 
 /// What a client does once its output is written.
@@ -44,8 +45,9 @@ pub(super) enum Progress {
 }
 
 impl Client {
-    pub(super) fn new(stream: UnixStream) -> Client {
+    pub(super) fn new(stream: UnixStream, reword: fn(String) -> String) -> Client {
         Client {
+            reword,
             stream,
             input: Vec::new(),
             output: Vec::new(),
@@ -178,7 +180,7 @@ impl Client {
     }
 
     fn reply(&mut self, response: String) {
-        self.output = response.into_bytes();
+        self.output = (self.reword)(response).into_bytes();
         self.output.push(b'\n');
     }
 }

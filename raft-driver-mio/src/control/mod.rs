@@ -28,6 +28,7 @@ use raft_core::NodeId;
 use raft_files::Owner;
 use serde::{Deserialize, Serialize};
 
+use crate::settings::Settings;
 use crate::status::Status;
 use connection::{Client, Progress};
 
@@ -120,21 +121,24 @@ pub(crate) struct Control {
     acceptable: bool,
     first_token: usize,
     clients: Vec<Option<Client>>,
+    reword: fn(String) -> String,
 }
 
 impl Control {
-    /// Creates the socket of `dir`, using tokens from `first_token` upwards. This replaces any socket left by a killed node, so the caller
+    /// Creates the socket of a data directory, using tokens from `first_token` upwards. This replaces any socket left by a killed node, so the caller
     /// must hold the directory's lock.
     pub(crate) fn bind(
-        dir: &Path,
+        settings: &Settings,
         owner: Owner,
         registry: &Registry,
         first_token: usize,
     ) -> io::Result<Control> {
+        let dir = &settings.state_dir;
         let mut listener = place::bind(dir, owner)?;
         registry.register(&mut listener, Token(first_token), Interest::READABLE)?;
         let clients = (0..MAX_CLIENTS).map(|_| None).collect();
         Ok(Control {
+            reword: settings.reword,
             dir: dir.to_owned(),
             listener,
             acceptable: true,
@@ -217,7 +221,7 @@ impl Control {
                     let interest = Interest::READABLE | Interest::WRITABLE;
                     if registry.register(&mut stream, token, interest).is_ok()
                         && let Some(place) = self.clients.get_mut(slot)
-                        && let Some(evicted) = place.replace(Client::new(stream))
+                        && let Some(evicted) = place.replace(Client::new(stream, self.reword))
                     {
                         evicted.evict(&format!(
                             "the control socket has reached its limit of {MAX_CLIENTS} connections, and this one was idle longest: try again"

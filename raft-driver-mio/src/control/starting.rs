@@ -28,7 +28,7 @@ impl Starting {
     pub fn new(settings: &Settings) -> Option<Starting> {
         let (lock, poll) = (crate::start::lock(settings).ok()?, Poll::new().ok()?);
         Some(Starting {
-            control: Control::bind(&settings.state_dir, lock.owner(), poll.registry(), 0).ok()?,
+            control: Control::bind(settings, lock.owner(), poll.registry(), 0).ok()?,
             poll,
             events: Events::with_capacity(16),
             _lock: lock,

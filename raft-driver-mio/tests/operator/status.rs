@@ -5,7 +5,7 @@ use raft_driver_mio::control::{Request, client};
 use rustix::process::Signal;
 use serde_json::{Value, json};
 
-use crate::common::hosts::{Hosts, Node, leader};
+use crate::common::hosts::{Hosts, Node, leader, raft};
 use crate::common::wait_until;
 
 fn three(hosts: &Hosts) -> Vec<Node> {
@@ -297,4 +297,23 @@ fn many_requests_for_reports_send_few_datagrams() {
     let most = seconds * (2 * 20 + 2 * 20 + 40);
     let sent = after.datagrams_sent - before.datagrams_sent;
     assert!(sent <= most, "{sent} in less than {seconds} s");
+}
+
+#[test]
+fn a_remedy_on_the_control_socket_names_a_command_as_the_printed_one_does() {
+    let hosts = Hosts::new(2);
+    let mut alone = hosts.options(1);
+    alone.retain(|it| !it.starts_with("--peer"));
+    alone.extend(["--alone", "--auto"].map(String::from));
+    let _alone = Node::spawn(raft(alone), 1, hosts.state_dir(1));
+    let mut waiting = raft(hosts.options(2));
+    waiting.arg("--auto");
+    let waiting = Node::spawn(waiting, 2, hosts.state_dir(2));
+    let mut remedy = String::new();
+    wait_until("node 2 waits to be added", || {
+        let status = waiting.status().and_then(|it| it.log?.waits_for);
+        remedy = status.unwrap_or_default();
+        remedy.contains("has no member")
+    });
+    assert_eq!(remedy, "the cluster has no member 2: add it with raft add");
 }
