@@ -30,6 +30,8 @@ pub(crate) struct AddressBook {
     hints: Addresses,
     /// The list that the transport has.
     peers: Vec<Peer>,
+    /// The peers that may use a detour.
+    may_move: BTreeSet<NodeId>,
     /// The membership for which that list was made. `None` if an address may have changed since.
     announced: Option<LogPosition>,
     /// The election timeouts with a leader since the latest hint.

@@ -111,12 +111,10 @@ impl AddressBook {
     }
 
     /// Tells the transport which peers may use a detour, if that has changed.
-    pub(crate) fn follow_moves(&mut self, cx: &mut Context) {
-        if self
-            .peers
-            .iter()
-            .any(|it| it.may_move != cx.moves.may_move(it.id))
-        {
+    pub(crate) fn allow_detours(&mut self, cx: &mut Context, peers: impl Iterator<Item = NodeId>) {
+        let peers = peers.collect();
+        if self.may_move != peers {
+            self.may_move = peers;
             self.announce(cx);
         }
     }
@@ -145,7 +143,7 @@ impl AddressBook {
             id,
             address,
             is_former: self.was_removed(cx, id) || self.is_vacant(cx, id) && !awaits(id),
-            may_move: cx.moves.may_move(id),
+            may_move: self.may_move.contains(&id),
             recovery: cx.gate.recovery.clone(),
         };
         let peers: Vec<Peer> = addresses.into_iter().map(peer).collect();

@@ -1,13 +1,14 @@
 //! The members that are known to differ.
 //!
 //! A member stays in the report until a comparison finds it equal to a majority of the voters. A restart must not hide a difference, so
-//! the report is stored in the data directory. The [`standing`](crate::member::context::standing) of each member follows from it.
+//! the report is stored in the data directory. The [`standing`](crate::member::comparison::standing) of each member follows from it.
 
 use std::collections::BTreeSet;
 
 use raft_core::NodeId;
 use tracing::{error, info, warn};
 
+use super::standing::Standings;
 use crate::files::differences::{Differences, MAX_MEMBERS};
 use crate::member::context::Context;
 use crate::member::jobs::Task;
@@ -23,6 +24,7 @@ const REMEDY: &str =
 pub(super) struct Report {
     /// The latest result, with its round.
     latest: Option<(u64, Comparison)>,
+    pub(super) standings: Standings,
     file: File,
 }
 
@@ -38,9 +40,15 @@ fn list<'a>(ids: impl IntoIterator<Item = &'a NodeId>) -> String {
     ids.join(", ")
 }
 
-fn log(cx: &Context, comparison: &Comparison, confirmed: &BTreeSet<NodeId>, found: &[NodeId]) {
+fn log(
+    cx: &Context,
+    standings: &Standings,
+    comparison: &Comparison,
+    confirmed: &BTreeSet<NodeId>,
+    found: &[NodeId],
+) {
     let (node, index) = (cx.id.0, comparison.index.0);
-    let was_reported = |id: &&NodeId| cx.standing(**id) != Standing::Clear;
+    let was_reported = |id: &&NodeId| standings.of(cx, **id) != Standing::Clear;
     let cleared = list(confirmed.iter().filter(was_reported));
     if !cleared.is_empty() {
         info!(event = "replicas_equal", node, index, members = cleared);
@@ -66,14 +74,14 @@ impl Report {
         let (mut confirmed, mut found) = (comparison.confirmed(&voters), comparison.differing());
         // A state that has spread from the minority must not outvote the last correct copy.
         let has_spread = !confirmed.is_empty()
-            && (confirmed.intersection(&voters)).all(|id| cx.should_not_lead(*id));
+            && (confirmed.intersection(&voters)).all(|id| self.standings.should_not_lead(cx, *id));
         if has_spread {
             found.extend(std::mem::take(&mut confirmed));
             found.sort_unstable();
         }
-        log(cx, comparison, &confirmed, &found);
+        log(cx, &self.standings, comparison, &confirmed, &found);
 
-        let mut differing = &cx.differences.differing - &confirmed;
+        let mut differing = &self.standings.differences.differing - &confirmed;
         differing.extend(found);
         // A former member is kept as long as there is space, because it may return with its state.
         if differing.len() > MAX_MEMBERS {
@@ -87,20 +95,13 @@ impl Report {
             differing.clone()
         } else if has_spread || !voters.iter().all(is_compared) {
             // While an equal voter is down or heals, the others are no majority. That is when the minority must not lead.
-            &cx.differences.minority & &differing
+            &self.standings.differences.minority & &differing
         } else {
             BTreeSet::new()
         };
-        // What these peers have stated is older than this result.
-        for (id, (handshake, _)) in &mut cx.handshakes {
-            if let Some(process) = handshake
-                .process
-                .as_mut()
-                .filter(|_| confirmed.contains(id))
-            {
-                process.findings.standing = Standing::Clear;
-            }
-        }
+        let times = &mut self.standings.confirmed;
+        times.extend(confirmed.iter().map(|id| (*id, cx.now)));
+        times.retain(|id, _| cx.handshakes.contains_key(id));
         self.update(
             cx,
             Differences {
@@ -112,7 +113,10 @@ impl Report {
 
     /// The receiver of a snapshot has the standing of its sender, unless its own is worse.
     pub(super) fn state_received(&mut self, cx: &mut Context, from: NodeId) {
-        let (standing, mut differences) = (cx.standing(from), cx.differences.clone());
+        let (standing, mut differences) = (
+            self.standings.of(cx, from),
+            self.standings.differences.clone(),
+        );
         if standing == Standing::Clear {
             return;
         }
@@ -131,8 +135,8 @@ impl Report {
     }
 
     fn update(&mut self, cx: &mut Context, differences: Differences) {
-        if differences != cx.differences {
-            cx.differences = differences;
+        if differences != self.standings.differences {
+            self.standings.differences = differences;
             self.file = File::Outdated;
             self.store(cx);
         }
@@ -140,7 +144,7 @@ impl Report {
 
     pub(super) fn store(&mut self, cx: &mut Context) {
         if std::mem::take(&mut self.file) == File::Outdated {
-            cx.run(Task::StoreDifferences(cx.differences.clone()));
+            cx.run(Task::StoreDifferences(self.standings.differences.clone()));
         }
     }
 
@@ -151,7 +155,7 @@ impl Report {
     pub(super) fn complete(&self, cx: &Context, status: &mut LogStatus) {
         let members = cx.state().membership().iter();
         status.differing = members
-            .filter(|id| cx.standing(*id) != Standing::Clear)
+            .filter(|id| self.standings.of(cx, *id) != Standing::Clear)
             .collect();
         status.differing.sort_unstable();
         status.comparison = self.latest.as_ref().map(|it| it.1.clone());

@@ -11,7 +11,7 @@ use raft_core::NodeId;
 use super::rules::LocalNode;
 use crate::files::disk_identity::DiskId;
 use crate::member::address_book::AddressBook;
-use crate::member::context::{Context, clocks};
+use crate::member::context::Context;
 use crate::member::wire::handshake::{Handshake, History, Process, Standing, configured_ids};
 use crate::member::wire::packet::Packet;
 
@@ -38,9 +38,7 @@ impl Announcer {
     pub(super) fn received(&mut self, cx: &mut Context, from: NodeId, handshake: Handshake) {
         self.waiting_peers
             .extend(handshake.wants_response.then_some(from));
-        let unix_millis = handshake.process.as_ref().and_then(|it| it.unix_millis);
         cx.handshakes.insert(from, (handshake, cx.now));
-        clocks::compare(cx, from, unix_millis);
     }
 
     pub(super) fn request(&mut self, peer: NodeId) {
@@ -68,7 +66,7 @@ impl Announcer {
         cx.handshakes.retain(|id, _| book.of_peer(*id).is_some());
         let period = HANDSHAKE_TIMEOUTS * cx.election_timeout();
         let heartbeat = cx.settings.config.heartbeat_interval();
-        let standing = cx.standing(cx.id);
+        let standing = process(cx).findings.standing;
         let broadcasts = std::mem::replace(&mut self.standing, standing) != standing
             || self.identity_announced.is_none()
             || self.last_broadcast.is_none_or(|at| cx.since(at) >= period);
@@ -77,8 +75,6 @@ impl Announcer {
         // Each handshake of a learner makes the leader check whether it can be promoted.
         let stays_learner = book.is_read_replica(cx, cx.id) && !local.asks_to_join();
         let awaits_vote = !local.votes && !stays_learner && !book.is_removed();
-        self.awaited_peers
-            .extend(cx.committed_terms.awaited_leader.take());
         let cluster_id = local.disk_identity.effective_cluster_id();
         let mut is_urgent = awaits_vote;
         for peer in book.peers() {

@@ -32,7 +32,7 @@ impl Admission {
             && theirs.is_admitted()
             && own.effective_cluster_id() == theirs.effective_cluster_id();
         if !is_comparable {
-            cx.moves.forget(from);
+            self.moves.forget(from);
             return None;
         }
         let history = handshake.history.as_ref();
@@ -44,12 +44,12 @@ impl Admission {
             cx.gate
                 .set_suspected(from, went_back.then_some(theirs.incarnation));
             cx.gate.set_checked(from, handshake.process_id());
-            cx.moves
+            self.moves
                 .follow(cx.now, cx.election_timeout(), from, handshake);
         }
         let history = history?;
-        if let Some(own) = self.committed
-            && lost_writes::are_shown_by(cx, own, history)
+        if let Some(own) = self.own.committed
+            && lost_writes::are_shown_by(cx, own, &self.own.term_starts, history)
         {
             return Some(Decision::Diverged);
         }
@@ -65,7 +65,6 @@ impl Admission {
         &mut self,
         cx: &mut Context,
         book: &AddressBook,
-        cannot_export: bool,
     ) -> Option<Duration> {
         let history = |cx: &Context, to: NodeId| {
             let theirs = cx
@@ -76,12 +75,13 @@ impl Admission {
             History {
                 counter: self.rollback.counter(),
                 seen: self.rollback.seen(to),
-                commit: self.committed.unwrap_or_default().index,
+                commit: self.own.committed.unwrap_or_default().index,
                 committed: self
+                    .own
                     .committed
                     .and_then(|own| lost_writes::committed_at(cx, own, their_commit)),
                 leads: cx.leads().then(|| cx.state().current_term()),
-                term_starts: cx.committed_terms.starts().to_vec(),
+                term_starts: self.own.term_starts.clone(),
                 capacity: self.capacity.bytes(),
                 scaling: scaling::part_of(&cx.settings, self.disk_identity.is_admitted()),
                 obstacle: scaling::obstacle(cx, book, to),
@@ -91,13 +91,13 @@ impl Admission {
             level: Level::CODES,
             is_stopping: self.rollback.is_stopping(),
             predecessor: self.rollback.predecessor,
-            successors: cx.moves.successors(cx.now),
+            successors: self.moves.successors(cx.now),
             survivor: self.survivors.heard,
             foreign_peer: self.warnings.foreign_peer(cx),
-            unix_millis: cx.clocks.unix_millis(cx.now),
-            cannot_export,
+            unix_millis: self.clocks.unix_millis(cx.now),
+            cannot_export: self.own.cannot_export,
             findings: Findings {
-                standing: cx.standing(cx.id),
+                standing: self.own.standing,
                 voters_in_touch: voters_in_touch(cx),
             },
         };
@@ -110,16 +110,11 @@ impl Admission {
     }
 
     /// Tells the peers and the next process that this one stops in order. The handshake is sent twice, because no retry can follow.
-    pub(crate) fn announce_stop(
-        &mut self,
-        cx: &mut Context,
-        book: &AddressBook,
-        cannot_export: bool,
-    ) {
+    pub(crate) fn announce_stop(&mut self, cx: &mut Context, book: &AddressBook) {
         self.rollback.record_stop(cx);
         for _ in 0..2 {
             self.announcer.broadcast_now();
-            self.send_handshakes(cx, book, cannot_export);
+            self.send_handshakes(cx, book);
         }
     }
 
@@ -135,7 +130,11 @@ impl Admission {
             return None;
         }
         let is_peer = |id| book.of_peer(id).is_some();
-        self.rollback
-            .serve(cx, state_writer.persisted_state(), is_peer)
+        self.rollback.serve(
+            cx,
+            state_writer.persisted_state(),
+            &self.own.term_starts,
+            is_peer,
+        )
     }
 }

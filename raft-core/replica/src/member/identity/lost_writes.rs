@@ -14,7 +14,6 @@ use raft_core::{LogIndex, LogPosition};
 
 use crate::files::disk_record::TermStart;
 use crate::member::context::Context;
-use crate::member::context::committed_terms::is_from_leader;
 use crate::member::wire::handshake::History;
 
 /// How often the core must report a conflict. A corrupt message can cause one report, but a leader with another history repeats it.
@@ -55,16 +54,27 @@ pub(super) fn committed_at(cx: &Context, own: LogPosition, index: LogIndex) -> O
 ///
 /// Of two members that disagree only one should stop, so that the cluster continues. That is the one with the earlier term, or the one
 /// that disagrees with its leader.
-pub(super) fn are_shown_by(cx: &Context, own: LogPosition, theirs: &History) -> bool {
+pub(super) fn are_shown_by(
+    cx: &Context,
+    own: LogPosition,
+    own_starts: &[TermStart],
+    theirs: &History,
+) -> bool {
     let starts = &theirs.term_starts;
     let mut entries = starts.iter().map(TermStart::first).chain(theirs.committed);
     let contradicts = |start: &TermStart| {
         // Terms never fall along a log, so the leader has no entry of this member's term up to `previous`.
         let is_skipped = own.index <= start.previous.index && own.term > start.previous.term;
-        is_skipped || cx.committed_terms.has_other_start(start)
+        is_skipped || own_starts.iter().any(|own| has_two_leaders(own, start))
     };
     entries.any(|entry| is_replaced(cx, own, entry))
-        || is_from_leader(cx, theirs) && starts.iter().any(contradicts)
+        || theirs.leads >= Some(cx.state().current_term()) && starts.iter().any(contradicts)
+}
+
+/// Whether two leaders have committed entries in one term.
+fn has_two_leaders(own: &TermStart, theirs: &TermStart) -> bool {
+    let checksums = own.first_request.zip(theirs.first_request);
+    own.term == theirs.term && checksums.is_some_and(|(a, b)| a != b)
 }
 
 /// Whether a peer has committed an entry of a later term at an index that this member has committed too.

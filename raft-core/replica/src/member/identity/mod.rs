@@ -51,8 +51,10 @@
 
 mod announcer;
 pub(super) mod capacity;
+mod clocks;
 mod history;
 pub(super) mod lost_writes;
+mod moves;
 pub(super) mod overwrite;
 mod reset;
 mod restart;
@@ -71,8 +73,7 @@ use std::time::Duration;
 use raft_core::{LogIndex, LogPosition, Membership, NodeId};
 
 use super::address_book::AddressBook;
-use super::context::committed_terms::CommittedTerms;
-use super::context::{Context, moves};
+use super::context::Context;
 use super::error::Failure;
 use super::invariants::{Violation, ensure};
 use super::jobs::Renew;
@@ -82,13 +83,15 @@ use super::membership::scaling;
 use super::random::Random;
 use super::settings::Start;
 use super::state_writer::StateWriter;
-use super::wire::handshake::{Handshake, configured_ids};
+use super::wire::handshake::{Handshake, Standing, configured_ids};
 use crate::files::StoreError;
 use crate::files::disk_identity::{DiskIdentity, DiskStatus};
-use crate::files::disk_record::DiskRecord;
+use crate::files::disk_record::{DiskRecord, TermStart};
 use announcer::Announcer;
 use capacity::Capacity;
+use clocks::Clocks;
 use lost_writes::Conflicts;
+use moves::Moves;
 use overwrite::StateOrigin;
 use reset::DiskReset;
 use restart::RestartWait;
@@ -111,11 +114,22 @@ pub(crate) struct Admission {
     pub(crate) capacity: Capacity,
     rollback: Rollback,
     pub(crate) restart: RestartWait,
-    /// The last entry that the member knows to be committed, unless it has discarded its state.
-    committed: Option<LogPosition>,
+    pub(crate) clocks: Clocks,
+    moves: Moves,
+    own: OwnLog,
     conflicts: Conflicts,
     warnings: Warnings,
     due: Duration,
+}
+
+/// What the handshakes say about this member's log and state.
+#[derive(Default)]
+pub(crate) struct OwnLog {
+    /// The last entry that the member knows to be committed, unless it has discarded its state.
+    pub(crate) committed: Option<LogPosition>,
+    pub(crate) term_starts: Vec<TermStart>,
+    pub(crate) standing: Standing,
+    pub(crate) cannot_export: bool,
 }
 
 /// A change of the disk's identity that is decided but not complete.
@@ -167,7 +181,6 @@ impl Admission {
         seed: u64,
     ) -> Admission {
         cx.gate.follow_identity(cx.id, seed, &disk_identity);
-        cx.committed_terms = CommittedTerms::new(record.term_starts.clone());
         let has_run = disk_identity.is_admitted() && cx.state().current_term().0 > 0;
         Admission {
             disk_identity,
@@ -183,7 +196,9 @@ impl Admission {
                 true => RestartWait::NotStarted,
                 false => RestartWait::Over,
             },
-            committed: None,
+            clocks: Clocks::default(),
+            moves: Moves::default(),
+            own: OwnLog::default(),
             conflicts: Conflicts::default(),
             warnings: Warnings::default(),
             due: Duration::ZERO,
@@ -224,11 +239,6 @@ impl Admission {
         self.due
     }
 
-    pub(crate) fn is_due(&self, cx: &Context) -> bool {
-        let needs_handshake = cx.committed_terms.awaited_leader.is_some();
-        self.due <= cx.now || needs_handshake && self.disk_identity.is_admitted()
-    }
-
     pub(crate) fn wake(&mut self) {
         self.due = Duration::ZERO;
     }
@@ -254,8 +264,8 @@ impl Admission {
     }
 
     /// Updates the member's progress. Call it before [`receive`](Self::receive) and [`serve`](Self::serve).
-    pub(crate) fn follow_log(&mut self, committed: Option<LogPosition>, applied: LogIndex) {
-        self.committed = committed;
+    pub(crate) fn follow_log(&mut self, own: OwnLog, applied: LogIndex) {
+        self.own = own;
         if applied > LogIndex(0) {
             self.rollback.state_loaded();
         }
@@ -290,7 +300,7 @@ impl Admission {
         cx: &mut Context,
         state_writer: &mut StateWriter,
     ) -> Option<NewCore> {
-        let is_certain = self.conflicts.add(self.committed?);
+        let is_certain = self.conflicts.add(self.own.committed?);
         let error = StoreError::Diverged(self.path.clone());
         is_certain.then(|| self.stop_permanently(cx, state_writer, DiskStatus::Diverged, error))
     }
@@ -312,8 +322,7 @@ impl Admission {
             return None;
         }
         self.wake();
-        if route == Route::Detour && !moves::admit(cx, from, &handshake, |cx| book.follow_moves(cx))
-        {
+        if route == Route::Detour && !self.moves.admit(cx, book, from, &handshake) {
             return None;
         }
         let theirs = &handshake.disk_identity;
@@ -355,7 +364,9 @@ impl Admission {
         }
         self.origin.follow(cx.id, &handshake);
         let must_stop = !is_foreign && self.would_be_overwritten(cx, from, &handshake);
+        let unix_millis = handshake.process.as_ref().and_then(|it| it.unix_millis);
         self.announcer.received(cx, from, handshake);
+        self.clocks.compare(cx, from, unix_millis);
         if must_stop {
             let error = StoreError::ForeignState(self.path.clone(), self.origin.refusal());
             self.pending = Pending::Stop(error);
@@ -399,7 +410,6 @@ impl Admission {
         cx: &mut Context,
         state_writer: &mut StateWriter,
         book: &mut AddressBook,
-        cannot_export: bool,
     ) -> Result<Option<NewCore>, Failure> {
         self.restart.start(cx);
         match std::mem::replace(&mut self.pending, Pending::Nothing) {
@@ -419,14 +429,14 @@ impl Admission {
         if !state_writer.is_writing() && !matches!(self.pending, Pending::Reset(_)) {
             let (now, delay) = (cx.now, cx.election_timeout());
             let is_peer = |id| book.of_peer(id).is_some();
-            cx.moves.expire(now, delay, &mut cx.gate, is_peer);
+            self.moves.expire(now, delay, &mut cx.gate, is_peer);
             book.follow_members(cx);
-            book.follow_moves(cx);
+            book.allow_detours(cx, self.moves.peers());
             if !self.disk_identity.is_admitted() {
                 self.capacity.serve(cx);
             }
             let due = [
-                self.send_handshakes(cx, book, cannot_export),
+                self.send_handshakes(cx, book),
                 self.write_record(cx, state_writer, book),
             ];
             self.due = due.into_iter().flatten().min().unwrap_or(Duration::MAX);

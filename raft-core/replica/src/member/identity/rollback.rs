@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use raft_core::{HardState, LogPosition, NodeId};
 
-use crate::files::disk_record::{DiskRecord, Sighting};
+use crate::files::disk_record::{DiskRecord, Sighting, TermStart};
 use crate::member::context::Context;
 use crate::member::invariants::{Violation, ensure};
 use crate::member::jobs::Task;
@@ -121,6 +121,7 @@ impl Rollback {
         &mut self,
         cx: &mut Context,
         persisted_state: PersistedState,
+        term_starts: &[TermStart],
         is_peer: impl Fn(NodeId) -> bool,
     ) -> Option<Duration> {
         let Writer::Idle { not_before } = self.writer else {
@@ -130,9 +131,7 @@ impl Rollback {
             self.wanted.counter = self.stored.counter.saturating_add(1);
         }
         self.wanted.peers.retain(|id, _| is_peer(*id));
-        cx.committed_terms
-            .starts()
-            .clone_into(&mut self.wanted.term_starts);
+        term_starts.clone_into(&mut self.wanted.term_starts);
         if self.wanted == self.stored {
             return None;
         }

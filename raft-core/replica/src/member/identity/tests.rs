@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use super::*;
 use crate::files::disk_identity::DiskId;
 use crate::files::disk_record::{Sighting, TermStart};
-use crate::member::context::moves::Moves;
+use crate::member::identity::moves::Moves;
 use crate::member::wire::handshake::{Handshakes, History, Level, Obstacle, Process, Scaling};
 use crate::member::wire::recovery::Recovery;
 use crate::member::wire::{handshake, header};
@@ -298,7 +298,7 @@ fn only_the_successor_of_an_orderly_stop_may_move_and_only_for_two_minutes() {
     };
     let (successor, mut moves) = (after(11, Some(10)), Moves::default());
     moves.follow(at(0), at(1), peer, &after(10, None));
-    assert!(!moves.may_move(peer) && !moves.is_successor(peer, &successor));
+    assert!(!moves.peers().any(|id| id == peer) && !moves.is_successor(peer, &successor));
 
     moves.follow(
         at(1),
@@ -333,7 +333,7 @@ fn only_the_successor_of_an_orderly_stop_may_move_and_only_for_two_minutes() {
     stop.process.as_mut().unwrap().is_stopping = true;
     cloned.follow(at(1), at(1), peer, &stop);
     cloned.follow(at(2), at(1), peer, &after(10, None));
-    assert!(!cloned.may_move(peer));
+    assert!(!cloned.peers().any(|id| id == peer));
 
     // A node that has missed the stop learns of the successor from a third one, with the same deadline.
     let (successors, mut late) = (moves.successors(at(1_100)), Moves::default());

@@ -15,7 +15,6 @@ use crate::files::StoreError;
 use crate::files::disk_identity::{BootstrapRecord, DiskIdentity, DiskStatus};
 use crate::member::address_book::AddressBook;
 use crate::member::context::Context;
-use crate::member::context::committed_terms::CommittedTerms;
 use crate::member::io::{News, Notice};
 use crate::member::markers::Marker;
 use crate::member::settings::Start;
@@ -176,7 +175,6 @@ impl Admission {
         let process = self.rollback.process();
         self.rollback = Rollback::new(reset.record(), state_writer.persisted_state(), process);
         self.restart = RestartWait::Over;
-        cx.committed_terms = CommittedTerms::default();
         self.set_identity(cx, reset.disk_identity);
         Some(NewCore(reset.initial_members))
     }
@@ -199,7 +197,7 @@ impl Admission {
         }
         match disk_identity.is_admitted() {
             true => self.survivors = Default::default(),
-            false => cx.moves = Default::default(),
+            false => self.moves = Default::default(),
         }
         if let Some(cluster_id) = disk_identity
             .cluster_id

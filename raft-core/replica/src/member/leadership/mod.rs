@@ -324,7 +324,9 @@ impl LeadershipState {
         if self.slow.is_healthy(cx) {
             self.attempts.forget_slowness();
         }
-        let differs = cx.should_not_lead(cx.id).then_some(Reason::Differs);
+        let differs = fitness
+            .filter(|it| it.should_not_lead(cx, cx.id))
+            .map(|_| Reason::Differs);
         let is_preferred =
             self.preferred.has_candidate(cx) && cx.node.lease().valid_at(cx.now).is_some();
         let reasons = [differs].into_iter().chain(slowness.into_iter().flatten());

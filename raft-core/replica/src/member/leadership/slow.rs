@@ -40,6 +40,8 @@ pub(crate) trait Fitness {
     /// Whether a member's state machine keeps up with the commits. `None` if that is unknown.
     fn is_caught_up(&self, cx: &Context, id: NodeId) -> Option<bool>;
     fn has_space(&self, id: NodeId) -> bool;
+    /// Whether a member's state [differs](crate::member::comparison::standing) from the majority's.
+    fn should_not_lead(&self, cx: &Context, id: NodeId) -> bool;
     /// Whether the leader is writing or sending an export of its database.
     fn is_exporting(&self) -> bool;
     /// Whether a member waits for an export that hangs or keeps failing.

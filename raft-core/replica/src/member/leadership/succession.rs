@@ -30,7 +30,7 @@ const MAX_PAUSE: Duration = Duration::from_secs(3_600);
 /// Why another voter should lead.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Reason {
-    /// The leader's state [differs](crate::member::context::standing) from the majority's, and each node that heals would copy it.
+    /// The leader's state [differs](crate::member::comparison::standing) from the majority's, and each node that heals would copy it.
     Differs,
     /// The leader's disk is full, and this follower has offered to take over.
     FullDisk(NodeId),
@@ -157,9 +157,7 @@ impl Attempts {
 fn is_willing(cx: &Context, contacts: &Contacts, id: NodeId) -> bool {
     let contact = contacts.get(id).filter(|it| !it.is_unwilling);
     let acknowledged = contact.and_then(|it| it.acknowledged);
-    acknowledged.is_some_and(|at| cx.since(at) <= cx.election_timeout())
-        && !cx.should_not_lead(id)
-        && !cx.is_excluded(id)
+    acknowledged.is_some_and(|at| cx.since(at) <= cx.election_timeout()) && !cx.is_excluded(id)
 }
 
 /// Puts the longest log first, and then the latest sign of life, because in an idle cluster a dead voter may also have the whole log.
@@ -226,7 +224,11 @@ impl LeadershipState {
             && cx
                 .progress(id)
                 .is_none_or(|it| it.mode != SendMode::Snapshot)
-            && fitness.is_none_or(|it| it.has_space(id) && it.is_caught_up(cx, id) != Some(false));
+            && fitness.is_none_or(|it| {
+                it.has_space(id)
+                    && !it.should_not_lead(cx, id)
+                    && it.is_caught_up(cx, id) != Some(false)
+            });
         let latency = cx.latency_of(id).unwrap_or(Duration::MAX);
         match reason {
             _ if !is_fit => None,

@@ -20,6 +20,7 @@ use super::transition::Transition;
 use crate::backoff::Backoff;
 use crate::files::disk_identity::{DiskId, DiskIdentity};
 use crate::member::address_book::AddressBook;
+use crate::member::comparison::standing::Standings;
 use crate::member::context::Context;
 use crate::member::leadership::contacts::Contacts;
 use crate::member::markers::Marker;
@@ -74,7 +75,7 @@ impl Healer {
         &mut self,
         cx: &mut Context,
         book: &mut AddressBook,
-        (compaction, space): (&mut Compaction, &Space),
+        (compaction, space, standings): (&mut Compaction, &Space, &Standings),
         contacts: &Contacts,
         disk_identity: &DiskIdentity,
         rejoin_requests: &RejoinRequests,
@@ -103,7 +104,7 @@ impl Healer {
             return;
         };
         // A new disk would receive this leader's state, so it is admitted only if an operator has added it.
-        let differs = cx.should_not_lead(cx.id);
+        let differs = standings.should_not_lead(cx, cx.id);
         let next_step = |id: &NodeId| {
             let request = rejoin_requests.get(id).map(|it| RejoinRequest {
                 heals: it.heals && !differs,

@@ -5,6 +5,7 @@ use std::time::Duration;
 use raft_core::{LogIndex, LogPosition, Term};
 
 use super::batch_delay::BatchDelay;
+use super::committed_terms::CommittedTerms;
 use super::log::Log;
 use crate::files::snapshots::Snapshot;
 use crate::member::context::Context;
@@ -19,6 +20,7 @@ pub(crate) struct Applier {
     given: LogPosition,
     /// No request up to that entry has a later term.
     request_term: Term,
+    pub(crate) terms: CommittedTerms,
     applied: Applied,
     /// The size of the entries between the two.
     backlog: usize,
@@ -32,10 +34,11 @@ pub(crate) struct Applier {
 }
 
 impl Applier {
-    pub(crate) fn new(given: LogPosition, applied: Applied) -> Applier {
+    pub(crate) fn new(given: LogPosition, applied: Applied, terms: CommittedTerms) -> Applier {
         Applier {
             given,
             request_term: given.term,
+            terms,
             applied,
             backlog: 0,
             loading: Vec::new(),
@@ -96,7 +99,7 @@ impl Applier {
         let bytes = entries.iter().map(|(_, content)| content.len()).sum();
         self.request_term = entries.last().map_or(self.request_term, |it| it.0.term);
         let entry_at = |index| log.entries().entry(index);
-        cx.committed_terms.commit(self.given, through, entry_at);
+        self.terms.commit(self.given, through, entry_at);
         self.backlog += bytes;
         self.given = self.given.max(through);
         self.unsaved_since.get_or_insert(cx.now);

@@ -22,6 +22,7 @@ mod batch_delay;
 pub(super) mod batching;
 mod breaks;
 pub(super) mod cluster_clock;
+pub(super) mod committed_terms;
 pub(super) mod log;
 mod openings;
 pub(super) mod pending_reads;

@@ -33,7 +33,7 @@ impl Member {
                 reason: DropReason::CommittedConflict,
                 ..
             })) => {
-                log.update_admission();
+                log.update_admission(cx);
                 let new = log.admission.conflict_found(cx, state_writer);
                 self.replace_core(new);
             }

@@ -32,7 +32,9 @@ use super::jobs::machine::StopSignal;
 use super::jobs::{Done, Finished};
 use super::leadership::LeadershipState;
 use super::leadership::candidacy::wait_for_overdue_sync;
+use super::leadership::slow::Fitness;
 use super::random::Random;
+use super::replication::committed_terms::CommittedTerms;
 use super::report::view::Tenure;
 use super::settings::Settings;
 use super::state_writer::StateWriter;
@@ -150,13 +152,11 @@ impl Member {
         let mut cx = Context::new(settings, node);
         cx.trace(|| What::Started {});
         let state_writer = StateWriter::new(state, contents.last_log);
-        if let Some(log) = &contents.log {
-            cx.differences = log.differences.clone();
-        }
         let files = contents
             .log
             .zip(contents.disk_identity.zip(contents.record));
         let log = files.map(|(log, (identity, record))| {
+            let terms = CommittedTerms::new(record.term_starts.clone());
             Box::new(WithLog {
                 admission: Admission::new(
                     &mut cx,
@@ -166,7 +166,7 @@ impl Member {
                     admission_seed,
                 ),
                 empty_log: log.emptied(None),
-                components: Components::new(&mut cx, log, replication_seed),
+                components: Components::new(&mut cx, log, terms, replication_seed),
             })
         });
         // A disk that is not admitted starts over in term 0, so its stored term would be published only to be taken back.
@@ -252,12 +252,14 @@ impl Member {
     /// A member that is paused, unfit, about to stop or waiting for its database votes, but does not campaign. Nor does one whose
     /// state differs. If that is elected because no other voter can be, it takes the lease, because a difference must not stop any work.
     fn may_campaign(&self) -> bool {
-        let awaits_database = |it: &Components| it.awaits_database(&self.cx);
+        let cx = &self.cx;
+        let stays_out = |it: &Components| {
+            it.awaits_database(cx) || !cx.leads() && it.should_not_lead(cx, cx.id)
+        };
         !self.is_paused
             && self.is_fit
             && self.drain == Drain::NotStarted
-            && !self.components().is_some_and(awaits_database)
-            && (self.cx.leads() || !self.cx.should_not_lead(self.cx.id))
+            && !self.components().is_some_and(stays_out)
     }
 
     fn components(&self) -> Option<&Components> {
@@ -397,9 +399,9 @@ impl Member {
         {
             log.components.stop(&mut self.cx);
             if result.is_ok() {
-                let cannot_export = log.components.snapshots.compaction.reports_no_exports();
+                log.update_admission(&self.cx);
                 log.admission
-                    .announce_stop(&mut self.cx, &log.components.book, cannot_export);
+                    .announce_stop(&mut self.cx, &log.components.book);
             }
         }
         if result.is_ok() {
@@ -415,10 +417,10 @@ impl WithLog {
     }
 
     /// Admission compares this member's history with those of its peers, so it needs the current positions before each call.
-    fn update_admission(&mut self) {
+    fn update_admission(&mut self, cx: &Context) {
         let components = &self.components;
         self.admission
-            .follow_log(components.committed(), components.applied());
+            .follow_log(components.own_log(cx), components.applied());
         if components.has_begun() {
             self.admission.origin = StateOrigin::Replaceable;
         }

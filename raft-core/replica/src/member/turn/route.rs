@@ -18,6 +18,7 @@ use crate::member::identity::Route;
 use crate::member::io::{Checked, Input, News, Notice};
 use crate::member::jobs::{Done, Finished};
 use crate::member::leadership::LeadershipState;
+use crate::member::leadership::slow::Fitness;
 use crate::member::leadership::succession::Reason;
 use crate::member::markers::Marker;
 use crate::member::membership::scaling;
@@ -142,7 +143,7 @@ impl Member {
         let Some(log) = &mut self.log else {
             return;
         };
-        log.update_admission();
+        log.update_admission(&self.cx);
         let (cx, book) = (&mut self.cx, &mut log.components.book);
         let new = log
             .admission
@@ -153,8 +154,8 @@ impl Member {
     fn receive_message(&mut self, from: NodeId, mut message: Message, trailer: Option<Trailer>) {
         let cx = &mut self.cx;
         // Every choice of a successor looks at this flag. The sender may have missed the comparison, or run 0.1.3.
-        if let Message::HeartbeatResponse(response) = &mut message {
-            response.can_campaign &= !cx.should_not_lead(from);
+        if let (Message::HeartbeatResponse(response), Some(log)) = (&mut message, &self.log) {
+            response.can_campaign &= !log.components.should_not_lead(cx, from);
         }
         // A node that has no log yet must not vote, because it may be a former voter that has lost its disk.
         let asks_for_vote = matches!(
@@ -247,7 +248,11 @@ impl Member {
                 self.announce_peers();
             }
             Admin::SetLastLog(position) => _ = cx.step(Event::LogTailMoved(position)),
-            Admin::SetWallClock { unix, at } => cx.clocks.set(unix, at),
+            Admin::SetWallClock { unix, at } => {
+                if let Some(log) = &mut self.log {
+                    log.admission.clocks.set(unix, at);
+                }
+            }
             Admin::ShutDown(work) => {
                 let book = self.log.as_ref().map(|log| &log.components.book);
                 let to = book.and_then(|it| scaling::successor(cx, it, leadership));

@@ -90,18 +90,23 @@ impl Member {
 
     pub(super) fn serve_admission(&mut self) -> bool {
         let cx = &mut self.cx;
-        let Some(log) = self.log.as_mut().filter(|log| log.admission.is_due(cx)) else {
+        let Some(log) = &mut self.log else {
             return false;
         };
-        log.update_admission();
+        if let Some(leader) = log.components.snapshots.uncompared_leader.take() {
+            log.admission.request_handshake(leader);
+        }
+        if cx.now < log.admission.due() {
+            return false;
+        }
+        log.update_admission(cx);
         let WithLog {
             admission,
             components,
             ..
         } = &mut **log;
-        let cannot_export = components.snapshots.compaction.reports_no_exports();
         let book = &mut components.book;
-        match admission.serve(cx, &mut self.state_writer, book, cannot_export) {
+        match admission.serve(cx, &mut self.state_writer, book) {
             Ok(None) if cx.leads() && !self.state_writer.is_writing() => components.heal(
                 cx,
                 &self.leadership,

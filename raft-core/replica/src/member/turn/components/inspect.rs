@@ -1,9 +1,10 @@
 //! The accessors of [`Components`], and the check of its invariants.
 
-use raft_core::{LogIndex, LogPosition, NodeId};
+use raft_core::{LogIndex, NodeId};
 
 use super::Components;
 use crate::member::context::Context;
+use crate::member::identity::OwnLog;
 use crate::member::invariants::{Violation, ensure};
 use crate::member::leadership::slow::Fitness;
 use crate::member::replication::activation;
@@ -16,6 +17,10 @@ impl Fitness for Components {
 
     fn has_space(&self, id: NodeId) -> bool {
         !self.space.peers.is_full(id)
+    }
+
+    fn should_not_lead(&self, cx: &Context, id: NodeId) -> bool {
+        self.comparisons.standings().should_not_lead(cx, id)
     }
 
     fn is_exporting(&self) -> bool {
@@ -56,10 +61,15 @@ impl Components {
         (is_new && self.snapshots.has_state()).then(|| self.book.committed_record())
     }
 
-    /// The last entry that is known to be committed. The position of a placeholder may never have been.
-    pub(crate) fn committed(&self) -> Option<LogPosition> {
-        let position = self.log.commit.max(self.applier.given());
-        self.snapshots.has_state().then_some(position)
+    pub(crate) fn own_log(&self, cx: &Context) -> OwnLog {
+        let committed = self.log.commit.max(self.applier.given());
+        OwnLog {
+            // The position of a placeholder may never have been committed.
+            committed: self.snapshots.has_state().then_some(committed),
+            term_starts: self.applier.terms.starts().to_vec(),
+            standing: self.comparisons.standings().of(cx, cx.id),
+            cannot_export: self.snapshots.compaction.reports_no_exports(),
+        }
     }
 
     pub(crate) fn applied(&self) -> LogIndex {

@@ -34,6 +34,7 @@ use crate::member::membership::healer::{Healer, RejoinRequests};
 use crate::member::replication::alarm::Alarm;
 use crate::member::replication::applier::Applier;
 use crate::member::replication::batching::Batching;
+use crate::member::replication::committed_terms::CommittedTerms;
 use crate::member::replication::log::Log;
 use crate::member::replication::reads::Reads;
 use crate::member::replication::replay::Replay;
@@ -72,7 +73,12 @@ pub(crate) struct Components {
 }
 
 impl Components {
-    pub(crate) fn new(cx: &mut Context, stored: LogContents, seed: u64) -> Components {
+    pub(crate) fn new(
+        cx: &mut Context,
+        stored: LogContents,
+        terms: CommittedTerms,
+        seed: u64,
+    ) -> Components {
         cx.backing = stored.backing;
         if cx.backing.is_missing() {
             let remedy = "none: the node fetches a copy from another member";
@@ -88,7 +94,7 @@ impl Components {
             book.write(after, [command]);
         }
         let size = stored.applied.size;
-        let mut applier = Applier::new(given, stored.applied);
+        let mut applier = Applier::new(given, stored.applied, terms);
         if let Some(snapshot) = snapshot.filter(|_| stored.needs_import) {
             applier.load(cx, snapshot);
         }
@@ -108,7 +114,7 @@ impl Components {
             book,
             changes: Changes::default(),
             health: Health::default(),
-            comparisons: Comparisons::new(seed),
+            comparisons: Comparisons::new(seed, stored.differences),
             leader: None,
             served_at: Duration::ZERO,
         }
@@ -117,7 +123,10 @@ impl Components {
     /// Starts over with an empty log. Pending reads and known addresses are kept.
     pub(crate) fn start_over(&mut self, cx: &mut Context, empty: LogContents, seed: u64) {
         self.snapshots.refuse_demands(cx, CompactError::NoState);
-        let former = std::mem::replace(self, Components::new(cx, empty, seed));
+        let former = std::mem::replace(
+            self,
+            Components::new(cx, empty, CommittedTerms::default(), seed),
+        );
         self.snapshots
             .compaction
             .keep_report_of(&former.snapshots.compaction);
@@ -348,7 +357,12 @@ impl Components {
         cx.forget_silent_followers();
         cx.adapt_timeouts();
         self.space.peers.tick(cx);
-        self.snapshots.tick(cx, &mut self.links, &self.space);
+        self.snapshots.tick(
+            cx,
+            &mut self.links,
+            &self.space,
+            self.comparisons.standings(),
+        );
         self.book.tick(cx, &mut self.links);
         if !self.is_removed() {
             let accepts_streams = self.accepts_streams(cx);
@@ -401,7 +415,11 @@ impl Components {
         self.healer.serve(
             cx,
             &mut self.book,
-            (&mut self.snapshots.compaction, &self.space),
+            (
+                &mut self.snapshots.compaction,
+                &self.space,
+                self.comparisons.standings(),
+            ),
             &leadership.contacts,
             disk_identity,
             rejoin_requests,

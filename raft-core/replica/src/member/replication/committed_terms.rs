@@ -2,11 +2,9 @@
 //! [compare its history](crate::member::identity::lost_writes) with that of a peer. No snapshot may overwrite them before that comparison.
 
 use bytes::Bytes;
-use raft_core::{Entry, LogIndex, LogPosition, NodeId};
+use raft_core::{Entry, LogIndex, LogPosition};
 
-use super::Context;
 use crate::files::disk_record::TermStart;
-use crate::member::wire::handshake::History;
 use crate::member::wire::record::is_addresses;
 
 /// How many term starts a member remembers. Each one adds about ten bytes to every handshake.
@@ -20,15 +18,13 @@ pub(crate) struct CommittedTerms {
     /// The last committed entry, if this process has seen its term from the start and has found no request in it yet. After a restart or
     /// a snapshot in the middle of a term, the next request is not the first one, and its checksum would differ from that of the peers.
     without_request: Option<LogPosition>,
-    /// The leader whose snapshot is on hold until it has sent a handshake.
-    pub(crate) awaited_leader: Option<NodeId>,
 }
 
 impl CommittedTerms {
     pub(crate) fn new(starts: Vec<TermStart>) -> CommittedTerms {
         CommittedTerms {
             starts,
-            ..CommittedTerms::default()
+            without_request: None,
         }
     }
 
@@ -89,33 +85,6 @@ impl CommittedTerms {
             start.first_request = Some(checksum.finalize());
         }
     }
-
-    /// Whether two leaders have committed entries in the term of a peer's start.
-    pub(crate) fn has_other_start(&self, theirs: &TermStart) -> bool {
-        self.starts.iter().any(|own| {
-            let checksums = own.first_request.zip(theirs.first_request);
-            own.term == theirs.term && checksums.is_some_and(|(a, b)| a != b)
-        })
-    }
-}
-
-pub(crate) fn is_from_leader(cx: &Context, history: &History) -> bool {
-    history.leads >= Some(cx.state().current_term())
-}
-
-/// Whether this member may download the leader's snapshot, which overwrites its committed entries. They must first have been compared
-/// with the leader's. If they were not, this asks the leader for a handshake, and the core requests the snapshot again.
-pub(crate) fn may_accept_snapshot(cx: &mut Context, leader: NodeId) -> bool {
-    let commit = cx.state().commit();
-    let is_compared = |history: &History| is_from_leader(cx, history) && history.commit >= commit;
-    let may_accept = match cx.handshakes.get(&leader) {
-        _ if commit == LogIndex(0) => true,
-        // A leader of 0.1.1 sends no history, and one of 0.1.0 no handshake.
-        Some((handshake, _)) => handshake.history.as_ref().is_none_or(is_compared),
-        None => !cx.gate.uses_headers(leader),
-    };
-    cx.committed_terms.awaited_leader = (!may_accept).then_some(leader);
-    may_accept
 }
 
 #[cfg(test)]

@@ -11,8 +11,9 @@ use std::time::Duration;
 
 use raft_core::NodeId;
 
-use super::gate::Gate;
+use crate::member::address_book::AddressBook;
 use crate::member::context::Context;
+use crate::member::context::gate::Gate;
 use crate::member::markers::Marker;
 use crate::member::wire::handshake::{Handshake, Successor};
 
@@ -31,8 +32,30 @@ enum Restart {
 pub(crate) struct Moves(BTreeMap<NodeId, Restart>);
 
 impl Moves {
-    pub(crate) fn may_move(&self, id: NodeId) -> bool {
-        self.0.contains_key(&id)
+    /// The peers that may use a detour.
+    pub(super) fn peers(&self) -> impl Iterator<Item = NodeId> {
+        self.0.keys().copied()
+    }
+
+    /// Whether a handshake that has come through a detour counts. If another host has sent it, that detour ends. The next list of
+    /// peers allows a new one, for the successor.
+    pub(super) fn admit(
+        &self,
+        cx: &mut Context,
+        book: &mut AddressBook,
+        from: NodeId,
+        handshake: &Handshake,
+    ) -> bool {
+        if self.is_successor(from, handshake) {
+            cx.mark(Marker::DetourUsed);
+            return true;
+        }
+        if !self.repeats_stop(from, handshake) {
+            cx.mark(Marker::DetourRefused);
+            cx.warn_of_drop("unconfigured_address", Some(from));
+            book.allow_detours(cx, self.peers().filter(|id| *id != from));
+        }
+        false
     }
 
     /// Whether this handshake comes from the one process that may use a detour.
@@ -46,7 +69,7 @@ impl Moves {
     }
 
     /// Whether this is a further copy of the handshake that announced a stop.
-    pub(super) fn repeats_stop(&self, from: NodeId, handshake: &Handshake) -> bool {
+    fn repeats_stop(&self, from: NodeId, handshake: &Handshake) -> bool {
         let is_stopping = handshake.process.as_ref().is_some_and(|it| it.is_stopping);
         matches!(self.0.get(&from), Some(Restart::Stopped { process, .. })
             if is_stopping && handshake.process_id() == Some(*process))
@@ -137,26 +160,4 @@ impl Moves {
             .take(MAX_NAMED)
             .collect()
     }
-}
-
-/// Whether a handshake that has come through a detour counts. If another host has sent it, that detour ends, and the successor may still
-/// get one.
-pub(crate) fn admit(
-    cx: &mut Context,
-    from: NodeId,
-    handshake: &Handshake,
-    tell_transport: impl FnOnce(&mut Context),
-) -> bool {
-    if cx.moves.is_successor(from, handshake) {
-        cx.mark(Marker::DetourUsed);
-        return true;
-    }
-    if !cx.moves.repeats_stop(from, handshake) {
-        cx.mark(Marker::DetourRefused);
-        cx.warn_of_drop("unconfigured_address", Some(from));
-        let restart = cx.moves.0.remove_entry(&from);
-        tell_transport(cx);
-        cx.moves.0.extend(restart);
-    }
-    false
 }

@@ -52,40 +52,40 @@ impl Clocks {
         let reported = self.skewed.iter().filter(|(_, it)| **it == Skew::Reported);
         reported.map(|(id, _)| id.0).collect()
     }
-}
 
-/// Compares the time in a handshake that has just arrived with this member's.
-pub(crate) fn compare(cx: &mut Context, from: NodeId, theirs: Option<u64>) {
-    let (Some(own), Some(theirs)) = (cx.clocks.unix_millis(cx.now), theirs) else {
-        return;
-    };
-    let (node, peer, timeout) = (cx.id.0, from.0, cx.election_timeout());
-    let difference = Duration::from_millis(theirs.abs_diff(own));
-    // The handshake's travel time makes the peer seem behind. On a link that works, it is less than an election timeout.
-    let (skew, peer_is) = match theirs > own {
-        true => (difference, "ahead"),
-        false => (difference.saturating_sub(timeout), "behind"),
-    };
-    let skewed = &mut cx.clocks.skewed;
-    skewed.retain(|id, _| cx.handshakes.contains_key(id));
-    let state = match skewed.remove(&from) {
-        Some(Skew::Reported) if skew > MAX_RECOVERED_SKEW => Skew::Reported,
-        Some(Skew::Reported) => return info!(event = "clocks_agree", node, peer),
-        _ if skew <= MAX_SKEW => return,
-        None => Skew::Suspected { since: cx.now },
-        Some(Skew::Suspected { since }) if cx.now < since + timeout * PERSISTENT_TIMEOUTS => {
-            Skew::Suspected { since }
-        }
-        Some(Skew::Suspected { .. }) => {
-            let seconds = difference.as_secs_f64();
-            let remedy = "synchronize the clocks of the hosts, for example with NTP. Until then, absolute and restored expiry times \
+    /// Compares the time in a handshake that has just arrived with this member's.
+    pub(super) fn compare(&mut self, cx: &Context, from: NodeId, theirs: Option<u64>) {
+        let (Some(own), Some(theirs)) = (self.unix_millis(cx.now), theirs) else {
+            return;
+        };
+        let (node, peer, timeout) = (cx.id.0, from.0, cx.election_timeout());
+        let difference = Duration::from_millis(theirs.abs_diff(own));
+        // The handshake's travel time makes the peer seem behind. On a link that works, it is less than an election timeout.
+        let (skew, peer_is) = match theirs > own {
+            true => (difference, "ahead"),
+            false => (difference.saturating_sub(timeout), "behind"),
+        };
+        let skewed = &mut self.skewed;
+        skewed.retain(|id, _| cx.handshakes.contains_key(id));
+        let state = match skewed.remove(&from) {
+            Some(Skew::Reported) if skew > MAX_RECOVERED_SKEW => Skew::Reported,
+            Some(Skew::Reported) => return info!(event = "clocks_agree", node, peer),
+            _ if skew <= MAX_SKEW => return,
+            None => Skew::Suspected { since: cx.now },
+            Some(Skew::Suspected { since }) if cx.now < since + timeout * PERSISTENT_TIMEOUTS => {
+                Skew::Suspected { since }
+            }
+            Some(Skew::Suspected { .. }) => {
+                let seconds = difference.as_secs_f64();
+                let remedy = "synchronize the clocks of the hosts, for example with NTP. Until then, absolute and restored expiry times \
                           are wrong by this much on the host whose clock is off, and so are those in its backups";
-            warn!(
-                event = "clocks_differ",
-                node, peer, peer_is, seconds, remedy
-            );
-            Skew::Reported
-        }
-    };
-    skewed.insert(from, state);
+                warn!(
+                    event = "clocks_differ",
+                    node, peer, peer_is, seconds, remedy
+                );
+                Skew::Reported
+            }
+        };
+        skewed.insert(from, state);
+    }
 }
