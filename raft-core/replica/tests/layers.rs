@@ -17,6 +17,7 @@ const LAYERS: &[&[&str]] = &[
         "markers",
         "random",
         "reserve",
+        "times",
     ],
     &["error", "settings"],
     &["wire"],

@@ -13,6 +13,9 @@ use super::report::stats::LogStatus;
 use super::wire::compared::{CompareError, Comparison};
 use super::wire::goal::{ChangeState, Goal, Step};
 
+/// How many requests of one kind wait for their reply at most.
+pub(crate) const MAX_WAITING: usize = 64;
+
 /// The driver's number for a read or a request. The reply repeats it.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Token(pub u64);

@@ -48,6 +48,7 @@ mod state_writer;
 mod status;
 #[cfg(test)]
 mod tests;
+mod times;
 mod turn;
 mod wire;
 

@@ -12,16 +12,13 @@ use crate::member::context::Context;
 use crate::member::io::{News, Notice, Output};
 use crate::member::links::Links;
 use crate::member::settings::Start;
+use crate::member::times;
 use crate::member::wire::frames::Note;
 use crate::member::wire::packet::{LinkOrder, Peer};
 use crate::member::wire::record::Addresses;
 
 /// How many addresses a member keeps that are not in its log.
 const MAX_HINTS: usize = 2 * Membership::MAX_MEMBERS;
-/// After this many election timeouts with a leader, the log has all addresses that matter.
-const HINT_TICKS: u32 = 20;
-/// After this many election timeouts without a leader, a member asks whether the cluster has moved on without it.
-const LEADERLESS_TICKS: u32 = 3;
 
 impl AddressBook {
     /// The address to which the transport sends.
@@ -69,7 +66,7 @@ impl AddressBook {
             None => self.leaderless_ticks = self.leaderless_ticks.saturating_add(1),
         }
         let members = cx.state().membership();
-        if self.hint_age == HINT_TICKS {
+        if self.hint_age == times::STRANGER_TIMEOUTS {
             self.hints.retain(|id, _| members.slot_of(*id).is_some());
             self.announced = None;
         }
@@ -77,7 +74,7 @@ impl AddressBook {
             !cx.is_joining() && members.peers_of(cx.id).all(|id| self.of_peer(id).is_some());
         if (std::mem::take(&mut self.has_unknown_caller)
             || !knows_all
-            || self.leaderless_ticks > LEADERLESS_TICKS)
+            || self.leaderless_ticks > times::SILENCE_TIMEOUTS)
             && !self.is_removed
         {
             self.peers

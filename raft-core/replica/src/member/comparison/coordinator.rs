@@ -12,20 +12,15 @@ use raft_core::{LogIndex, NodeId};
 use super::Outbox;
 use crate::member::context::Context;
 use crate::member::markers::Marker;
+use crate::member::times;
 use crate::member::wire::compared::{Compared, Comparison};
 use crate::member::wire::comparison::{Hashing, Message, Response};
 use crate::member::wire::handshake::Level;
 
 /// How often a comparison is attempted while some member is [busy](Compared::Busy).
 const MAX_ATTEMPTS: u32 = 5;
-/// The least number of election timeouts between two attempts. The pause also lasts as long as the attempt did, because the snapshot
-/// that made a member busy takes about as long as a fingerprint.
-const PAUSE_TIMEOUTS: u32 = 4;
-/// How many election timeouts the leader waits for a member that is not in touch. A new leader has heard from nobody yet.
-const SILENT_TIMEOUTS: u32 = 2;
-/// Once most members have responded, the others get three times as long, and this many election timeouts.
-const LATE_TIMEOUTS: u32 = 60;
-/// They get this many times as long if only a minority has responded, which may be fast because it has lost its data.
+/// Once most members have responded, the others get three times as long, and a margin. They get this many times that if only a minority
+/// has responded, which may be fast because it has lost its data.
 const MINORITY_FACTOR: u32 = 20;
 
 /// The request of each member that a comparison serves.
@@ -116,9 +111,10 @@ impl Round {
             reachable(cx).filter(has_responded).count(),
         );
         if responded == expected {
-            return cx.since(self.began) >= SILENT_TIMEOUTS * timeout;
+            return cx.since(self.began) >= times::SILENCE_TIMEOUTS * timeout;
         }
-        let patience = 3 * self.progressed.saturating_sub(self.began) + LATE_TIMEOUTS * timeout;
+        let patience =
+            3 * self.progressed.saturating_sub(self.began) + times::COMPARISON_TIMEOUTS * timeout;
         let factor = if 2 * responded >= expected {
             1
         } else {
@@ -268,7 +264,8 @@ impl Coordinator {
         };
         if is_busy && running.attempts < MAX_ATTEMPTS {
             cx.mark(Marker::ComparisonRepeated);
-            let until = cx.now + took.max(PAUSE_TIMEOUTS * cx.election_timeout());
+            // The snapshot that made a member busy takes about as long as a fingerprint.
+            let until = cx.now + took.max(times::COMPARISON_PAUSE_TIMEOUTS * cx.election_timeout());
             self.running = Some(Running {
                 best: Some(comparison),
                 stage: Stage::Pausing { until },

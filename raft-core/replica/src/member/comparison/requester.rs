@@ -10,19 +10,13 @@ use raft_core::NodeId;
 
 use super::Outbox;
 use crate::backoff::Backoff;
-use crate::member::admin::{Reply, Token};
+use crate::member::admin::{MAX_WAITING, Reply, Token};
 use crate::member::context::Context;
 use crate::member::io::Notice;
+use crate::member::times;
 use crate::member::wire::compared::{CompareError, Comparison};
 use crate::member::wire::comparison::Message;
 use crate::member::wire::handshake::Level;
-
-/// The most requests of clients that wait at a time.
-const MAX_WAITING: usize = 64;
-/// After this many election timeouts without a sign that a leader is working on it, a request fails.
-const SILENCE_TIMEOUTS: u32 = 60;
-/// The time from a member's start to its first comparison. A wrong binary or a damaged state usually comes with a start.
-const FIRST_DELAY: Duration = Duration::from_secs(10);
 
 pub(super) struct Requester {
     asked: Option<Asked>,
@@ -83,7 +77,7 @@ impl Requester {
         let Some(&Asked { ticket, heard, .. }) = self.asked.as_ref() else {
             return;
         };
-        let has_timed_out = cx.since(heard) >= SILENCE_TIMEOUTS * cx.election_timeout();
+        let has_timed_out = cx.since(heard) >= times::COMPARISON_TIMEOUTS * cx.election_timeout();
         let supports = |id| {
             (id == cx.id)
                 .then_some(true)
@@ -109,7 +103,9 @@ impl Requester {
         outbox: &mut Outbox,
     ) {
         let waited = cx.since(*self.since.get_or_insert(cx.now));
-        let delay = self.delay.map_or(Duration::MAX, |it| it.of(FIRST_DELAY));
+        let delay = self
+            .delay
+            .map_or(Duration::MAX, |it| it.of(times::FIRST_COMPARISON));
         if self.asked.is_some() {
             self.send(cx, outbox);
         } else if interval.is_some_and(|it| waited >= it.min(delay)) {

@@ -13,11 +13,9 @@ use raft_core::LogPosition;
 use crate::files::snapshots::{self, Snapshot};
 use crate::member::jobs::{ImageTask, Task};
 use crate::member::settings::Limits;
+use crate::member::times;
 use Kind::{Database, Images};
 
-/// How long the commits of a database stay unsynced at most. The log has their entries, so this only limits the replay after a crash, and
-/// what is lost together with all data directories.
-const SYNC_INTERVAL: Duration = Duration::from_secs(10);
 /// A follower's database waits this many times as long for more entries, because each batch costs it a commit of several pages.
 const DATABASE_DELAY_FACTOR: u32 = 5;
 
@@ -149,7 +147,7 @@ impl Backing {
     pub(crate) fn sync_interval(self) -> Option<Duration> {
         match self.0 {
             Images => None,
-            Database { .. } => Some(SYNC_INTERVAL),
+            Database { .. } => Some(times::DATABASE_SYNC_INTERVAL),
         }
     }
 

@@ -12,11 +12,9 @@ use super::rules::LocalNode;
 use crate::files::disk_identity::DiskId;
 use crate::member::address_book::AddressBook;
 use crate::member::context::Context;
+use crate::member::times;
 use crate::member::wire::handshake::{Handshake, History, Process, Standing, configured_ids};
 use crate::member::wire::packet::Packet;
-
-/// The time between periodic handshakes, in election timeouts. After a change of identity, the fast rate lasts equally long.
-pub(super) const HANDSHAKE_TIMEOUTS: u32 = 4;
 
 #[derive(Default)]
 pub(super) struct Announcer {
@@ -64,7 +62,7 @@ impl Announcer {
         may_join: impl Fn(&Context, NodeId) -> bool,
     ) -> Option<Duration> {
         cx.handshakes.retain(|id, _| book.of_peer(*id).is_some());
-        let period = HANDSHAKE_TIMEOUTS * cx.election_timeout();
+        let period = times::HANDSHAKE_TIMEOUTS * cx.election_timeout();
         let heartbeat = cx.settings.config.heartbeat_interval();
         let standing = process(cx).findings.standing;
         let broadcasts = std::mem::replace(&mut self.standing, standing) != standing

@@ -5,8 +5,7 @@ use std::time::Duration;
 
 use crate::member::context::Context;
 use crate::member::jobs::Task;
-
-const MEASURE_INTERVAL: Duration = Duration::from_secs(1);
+use crate::member::times;
 
 #[derive(Default)]
 pub(crate) struct Capacity {
@@ -49,6 +48,6 @@ impl Capacity {
             .saturating_sub(cx.settings.limits.reserve().whole());
         let both = self.directory.saturating_add(export);
         self.bytes = free.map_or(self.directory, |free| free.min(both));
-        self.next_measurement = cx.now + MEASURE_INTERVAL;
+        self.next_measurement = cx.now + times::HOUSEKEEPING;
     }
 }

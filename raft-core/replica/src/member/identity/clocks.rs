@@ -10,16 +10,7 @@ use raft_core::NodeId;
 use tracing::{info, warn};
 
 use crate::member::context::Context;
-
-/// A larger difference is reported. This is the resolution of `EXPIREAT`.
-const MAX_SKEW: Duration = Duration::from_secs(1);
-
-/// A reported difference ends below this one, so that a clock near the limit does not fill the log.
-const MAX_RECOVERED_SKEW: Duration = Duration::from_millis(500);
-
-/// For how many election timeouts a difference must persist. That covers three handshakes, because a process that was paused reads or
-/// sends a single one late.
-const PERSISTENT_TIMEOUTS: u32 = 8;
+use crate::member::times;
 
 #[derive(Default)]
 pub(crate) struct Clocks {
@@ -68,11 +59,13 @@ impl Clocks {
         let skewed = &mut self.skewed;
         skewed.retain(|id, _| cx.handshakes.contains_key(id));
         let state = match skewed.remove(&from) {
-            Some(Skew::Reported) if skew > MAX_RECOVERED_SKEW => Skew::Reported,
+            Some(Skew::Reported) if skew > times::MAX_RECOVERED_SKEW => Skew::Reported,
             Some(Skew::Reported) => return info!(event = "clocks_agree", node, peer),
-            _ if skew <= MAX_SKEW => return,
+            _ if skew <= times::MAX_SKEW => return,
             None => Skew::Suspected { since: cx.now },
-            Some(Skew::Suspected { since }) if cx.now < since + timeout * PERSISTENT_TIMEOUTS => {
+            Some(Skew::Suspected { since })
+                if cx.now < since + timeout * times::LASTING_TIMEOUTS =>
+            {
                 Skew::Suspected { since }
             }
             Some(Skew::Suspected { .. }) => {

@@ -15,10 +15,9 @@ use crate::member::address_book::AddressBook;
 use crate::member::context::Context;
 use crate::member::context::gate::Gate;
 use crate::member::markers::Marker;
+use crate::member::times;
 use crate::member::wire::handshake::{Handshake, Successor};
 
-/// For how long after its first handshake the successor may use a detour. This outlasts the usual DNS caches.
-const DETOUR_TIME: Duration = Duration::from_secs(120);
 /// How many successors a handshake names.
 const MAX_NAMED: usize = 16;
 
@@ -100,7 +99,7 @@ impl Moves {
         } else if !self.is_successor(from, handshake) {
             self.forget(from);
         } else if let Some(stopped @ Restart::Stopped { .. }) = self.0.get_mut(&from) {
-            let until = now + DETOUR_TIME;
+            let until = now + times::DETOUR_TIME;
             *stopped = Restart::Succeeded { process, until };
         }
         for named in sender
@@ -109,10 +108,12 @@ impl Moves {
             .filter(|it| it.remaining_seconds > 0)
         {
             let remaining = Duration::from_secs(named.remaining_seconds.into());
-            let (process, until) = (named.process, now + remaining.min(DETOUR_TIME));
+            let (process, until) = (named.process, now + remaining.min(times::DETOUR_TIME));
             // This member may have missed a restart, but the sender may have too.
             let is_later = |known: &Restart| match *known {
-                Restart::Stopped { process: own, at } => own != process && at + DETOUR_TIME < until,
+                Restart::Stopped { process: own, at } => {
+                    own != process && at + times::DETOUR_TIME < until
+                }
                 Restart::Succeeded {
                     process: own,
                     until: end,

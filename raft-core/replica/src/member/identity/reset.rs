@@ -13,9 +13,7 @@ use crate::files::disk_record::DiskRecord;
 use crate::member::context::Context;
 use crate::member::jobs::{Lane, Renew, Task};
 use crate::member::state_writer::StateWriter;
-
-/// The pause after a job has found no space.
-const RETRY_DELAY: Duration = Duration::from_secs(1);
+use crate::member::times;
 
 pub(super) struct DiskReset {
     /// The identity with which the member will run.
@@ -80,7 +78,9 @@ impl DiskReset {
     }
 
     pub(super) fn retry(&mut self, cx: &mut Context) {
-        let is_due = self.failed_at.is_some_and(|at| cx.since(at) >= RETRY_DELAY);
+        let is_due = self
+            .failed_at
+            .is_some_and(|at| cx.since(at) >= times::DISK_RETRY);
         if let Some(task) = self.failed_job.take_if(|_| is_due) {
             cx.run(Task::Renew(task));
         }

@@ -8,9 +8,7 @@ use std::time::Duration;
 use raft_core::{Message, Protocol};
 
 use crate::member::context::Context;
-
-/// The longest wait, in election timeouts. The core refuses votes during the first one anyway.
-const MAX_WAIT_TIMEOUTS: u32 = 2;
+use crate::member::times;
 
 pub(crate) enum RestartWait {
     /// The member has not read the clock yet.
@@ -24,7 +22,7 @@ pub(crate) enum RestartWait {
 impl RestartWait {
     pub(super) fn start(&mut self, cx: &Context) {
         if let RestartWait::NotStarted = self {
-            let until = cx.now + MAX_WAIT_TIMEOUTS * cx.election_timeout();
+            let until = cx.now + times::RESTART_WAIT_TIMEOUTS * cx.election_timeout();
             *self = RestartWait::Waiting { until };
         }
     }

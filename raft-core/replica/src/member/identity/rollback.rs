@@ -12,10 +12,8 @@ use crate::files::disk_record::{DiskRecord, Sighting, TermStart};
 use crate::member::context::Context;
 use crate::member::invariants::{Violation, ensure};
 use crate::member::jobs::Task;
+use crate::member::times;
 use crate::member::wire::handshake::Counter;
-
-/// The disk record is written at most this often.
-const RECORD_INTERVAL: Duration = Duration::from_secs(1);
 
 /// What a member must not forget: its term, its vote and the end of its log.
 pub(crate) type PersistedState = (HardState, LogPosition);
@@ -156,7 +154,7 @@ impl Rollback {
     /// Handles the result of a write. Returns whether there is a new counter to announce.
     pub(super) fn recorded(&mut self, cx: &Context, written: Option<DiskRecord>) -> bool {
         self.writer = Writer::Idle {
-            not_before: cx.now + RECORD_INTERVAL,
+            not_before: cx.now + times::HOUSEKEEPING,
         };
         let before = self.stored.counter;
         if let Some(record) = written {

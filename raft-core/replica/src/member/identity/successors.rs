@@ -6,7 +6,6 @@
 
 use raft_core::NodeId;
 
-use super::announcer::HANDSHAKE_TIMEOUTS;
 use crate::files::disk_identity::{DiskIdentity, DiskStatus};
 use crate::member::address_book::AddressBook;
 use crate::member::context::Context;
@@ -70,7 +69,5 @@ fn listed_clusters(cx: &Context) -> impl Iterator<Item = u64> {
 }
 
 fn recently_heard(cx: &Context, id: NodeId) -> Option<&DiskIdentity> {
-    let (handshake, at) = cx.handshakes.get(&id)?;
-    let is_recent = cx.since(*at) <= 2 * HANDSHAKE_TIMEOUTS * cx.election_timeout();
-    is_recent.then_some(&handshake.disk_identity)
+    Some(&cx.recent_handshake(id)?.disk_identity)
 }

@@ -12,10 +12,8 @@ use raft_core::{LogIndex, NodeId};
 
 use crate::files::disk_identity::DiskStatus;
 use crate::member::context::Context;
+use crate::member::times;
 use crate::member::wire::handshake::{Handshake, configured_ids};
-
-/// A transport calls a peer after at most six election timeouts of silence.
-const LISTEN_TIMEOUTS: u32 = 8;
 
 #[derive(Default)]
 pub(super) struct Survivors {
@@ -62,7 +60,8 @@ impl Survivors {
         let mut replicas = cx.settings.learners.iter();
         let listens =
             cx.settings.auto_scale.is_some() || replicas.any(|id| !cx.handshakes.contains_key(id));
-        let is_early = |since| listens && cx.since(since) < LISTEN_TIMEOUTS * cx.election_timeout();
+        let is_early =
+            |since| listens && cx.since(since) < times::LISTEN_TIMEOUTS * cx.election_timeout();
         self.agreed
             .is_some_and(|since| is_early(since) || self.find(cx).is_some())
     }

@@ -7,7 +7,6 @@ use std::time::Duration;
 use raft_core::NodeId;
 use tracing::{info, warn};
 
-use super::announcer::HANDSHAKE_TIMEOUTS;
 use super::overwrite::StateOrigin;
 use super::rules::may_belong_to;
 use super::successors;
@@ -16,14 +15,12 @@ use crate::files::disk_identity::{DiskIdentity, DiskStatus};
 use crate::member::address_book::AddressBook;
 use crate::member::context::Context;
 use crate::member::membership::scaling;
+use crate::member::times;
 use crate::member::wire::handshake::{Handshake, Obstacle, Scaling, configured_ids, is_majority};
 use crate::member::wire::incarnations::{Leaving, Origin};
 
 const CHOOSE_CLUSTER: &str = "stop the nodes of the cluster that your clients should not use, and keep their files, because each \
     cluster may hold writes that the other does not have. Give a rehearsal another key";
-
-/// For how many election timeouts the status names a node of another cluster. One that is on no list is heard only through its calls.
-const FOREIGN_TIMEOUTS: u32 = 20;
 
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum Reason {
@@ -101,7 +98,7 @@ pub(super) fn reason(
     let recent = cx
         .handshakes
         .iter()
-        .filter(|(_, (_, at))| cx.since(*at) <= 2 * HANDSHAKE_TIMEOUTS * cx.election_timeout());
+        .filter(|(id, _)| cx.recent_handshake(**id).is_some());
     let find = |matches: &dyn Fn(&Handshake) -> bool| {
         recent
             .clone()
@@ -223,7 +220,7 @@ pub(super) struct Warnings {
 }
 
 fn is_remembered(cx: &Context, heard: Duration) -> bool {
-    cx.since(heard) <= FOREIGN_TIMEOUTS * cx.election_timeout()
+    cx.since(heard) <= times::STRANGER_TIMEOUTS * cx.election_timeout()
 }
 
 fn warn_of_second_cluster(cx: &Context, peer: NodeId) {
@@ -270,7 +267,7 @@ impl Warnings {
     pub(super) fn serve(&mut self, cx: &Context, reason: Option<Reason>, book: &AddressBook) {
         if reason != self.reason {
             self.reason = reason;
-            self.log_at = Some(cx.now + HANDSHAKE_TIMEOUTS * cx.election_timeout());
+            self.log_at = Some(cx.now + times::HANDSHAKE_TIMEOUTS * cx.election_timeout());
         }
         if let Some(reason) = reason
             && self.log_at.take_if(|at| *at <= cx.now).is_some()

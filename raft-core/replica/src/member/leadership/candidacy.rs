@@ -12,11 +12,7 @@ use raft_core::{Action, Message, Part, Report, Role, Timer, TimerAction};
 
 use crate::member::context::Context;
 use crate::member::markers::Marker;
-
-/// The limit of the back-off, in election timeouts. A split vote takes this much longer to resolve at worst.
-const MAX_BACK_OFF_TIMEOUTS: u32 = 16;
-/// A single write counts for at most this many election timeouts. It may have been a hang, which says nothing about the voters' disks.
-const MAX_SINGLE_WRITE_TIMEOUTS: u32 = 8;
+use crate::member::times;
 
 #[derive(Debug, Default)]
 pub(crate) struct Candidacy {
@@ -42,7 +38,7 @@ impl Candidacy {
             }) if matches!(cx.state().role(), Role::Candidate(_)) => {
                 let previous = self.requested_at.replace(cx.now).map(|at| cx.since(at));
                 let credible = std::mem::replace(&mut self.previous_write, vote_time)
-                    .max(MAX_SINGLE_WRITE_TIMEOUTS * cx.election_timeout());
+                    .max(times::MAX_VOTE_TIMEOUTS * cx.election_timeout());
                 if vote_time > credible {
                     cx.mark(Marker::HungVoteDiscounted);
                 }
@@ -53,7 +49,7 @@ impl Candidacy {
                 }
                 let back_off = previous
                     .unwrap_or_default()
-                    .min(MAX_BACK_OFF_TIMEOUTS * cx.election_timeout());
+                    .min(times::MAX_ELECTION_BACKOFF_TIMEOUTS * cx.election_timeout());
                 postpone_election(cx, *after + 2 * vote_time + back_off);
             }
             _ => {}

@@ -8,9 +8,7 @@ use std::time::Duration;
 use raft_core::{Message, NodeId};
 
 use crate::member::context::Context;
-
-/// How many election timeouts a preferred voter must respond without a gap before it gets the leadership.
-const STEADY_TIMEOUTS: u32 = 10;
+use crate::member::times;
 
 /// Since when each preferred voter has responded to this leader without a gap, and when it last did.
 #[derive(Debug, Default)]
@@ -48,8 +46,8 @@ impl PreferredLeaders {
 
     /// The place of a voter in the operator's order, once it has responded steadily.
     pub(super) fn rank(&self, cx: &Context, id: NodeId) -> Option<u64> {
-        let is_steady =
-            cx.since(self.responds_since(cx, id)?) >= STEADY_TIMEOUTS * cx.election_timeout();
+        let is_steady = cx.since(self.responds_since(cx, id)?)
+            >= times::PREFERRED_TIMEOUTS * cx.election_timeout();
         Some(place(cx, id).filter(|_| is_steady)? as u64)
     }
 }

@@ -14,26 +14,15 @@ use raft_core::NodeId;
 
 use super::contacts::Contacts;
 use super::distance::Distances;
-use super::slow_link;
-use super::succession::{MIN_PAUSE, Reason};
+use super::slow_link::{self, SLOW_FACTOR};
+use super::succession::Reason;
 use crate::member::context::Context;
+use crate::member::times;
 
-/// One member is slower than another if it takes this many times as long, and this much more.
-const SLOW_FACTOR: u32 = 4;
-const SLOW_MARGIN: Duration = Duration::from_millis(50);
-/// The slow syncs must outnumber the others by this many, and span this time. Anything less is a hiccup.
+/// The slow syncs must outnumber the others by this many. Anything less is a hiccup.
 const MIN_SLOW_SYNCS: u32 = 3;
-const MIN_SLOW_TIME: Duration = Duration::from_secs(3);
 /// This many fast syncs in a row always end a streak.
 const MAX_SLOW_SYNCS: u32 = 8;
-/// A streak also ends after this many election timeouts without a slow sync.
-const STREAK_GAP_TIMEOUTS: u32 = 60;
-/// For how long the state machine must have been behind.
-const MIN_BEHIND_TIME: Duration = Duration::from_secs(2);
-/// For how long a follower must have kept up to count as faster. Among equally slow state machines, each catches up now and then.
-const MIN_CAUGHT_UP_TIME: Duration = Duration::from_secs(10);
-/// For how many survey periods a voter must have been closer to a majority. The leader's own distance is already a minimum over three.
-const MIN_CLOSER_PERIODS: u32 = 2;
 
 /// What a leader knows about the state machines and disks of the members.
 pub(crate) trait Fitness {
@@ -74,7 +63,7 @@ struct Streak {
 }
 
 fn is_slower(time: Duration, other: Duration) -> bool {
-    time > SLOW_FACTOR * other + SLOW_MARGIN
+    time > SLOW_FACTOR * other + times::SLOW_SYNC_MARGIN
 }
 
 /// Whether the followers' disks are much faster than this sync of the leader, and it also outlasts the network's share of a commit.
@@ -111,7 +100,8 @@ impl SlowLeader {
         contacts: &Contacts,
         took: Duration,
     ) -> Option<Reason> {
-        self.is_latest_sync_slow = took > SLOW_MARGIN && is_slow_sync(cx, contacts, took);
+        self.is_latest_sync_slow =
+            took > times::SLOW_SYNC_MARGIN && is_slow_sync(cx, contacts, took);
         if !self.is_latest_sync_slow {
             self.streak = self.streak.filter(|it| it.surplus > 1).map(|it| Streak {
                 surplus: it.surplus - 1,
@@ -119,7 +109,7 @@ impl SlowLeader {
             });
             return None;
         }
-        let gap = STREAK_GAP_TIMEOUTS * cx.election_timeout();
+        let gap = times::SAMPLE_TIMEOUTS * cx.election_timeout();
         let earlier = self.streak.filter(|it| cx.since(it.latest) <= gap);
         let streak = Streak {
             began: earlier.map_or(cx.now.saturating_sub(took), |it| it.began),
@@ -129,14 +119,14 @@ impl SlowLeader {
         self.streak = Some(streak);
         self.healthy_since = cx.now;
         let has_lasted =
-            streak.surplus >= MIN_SLOW_SYNCS && cx.since(streak.began) >= MIN_SLOW_TIME;
+            streak.surplus >= MIN_SLOW_SYNCS && cx.since(streak.began) >= times::MIN_SLOW_TIME;
         has_lasted.then_some(Reason::SlowDisk)
     }
 
     /// Checks the leader's state machine. It delays only the leader's own clients until its backlog nears the limit.
     pub(super) fn tick(&mut self, cx: &Context, fitness: &impl Fitness) -> Option<Reason> {
         self.lagging
-            .retain(|_, at| cx.since(*at) < MIN_CAUGHT_UP_TIME);
+            .retain(|_, at| cx.since(*at) < times::HEALTHY_TIME);
         let followers = cx.state().membership().peers_of(cx.id);
         let lagging = followers.filter(|id| fitness.is_caught_up(cx, *id) == Some(false));
         self.lagging.extend(lagging.map(|id| (id, cx.now)));
@@ -145,7 +135,7 @@ impl SlowLeader {
             return None;
         }
         self.healthy_since = cx.now;
-        let has_lasted = cx.since(*self.behind_since.get_or_insert(cx.now)) >= MIN_BEHIND_TIME;
+        let has_lasted = cx.since(*self.behind_since.get_or_insert(cx.now)) >= times::MIN_SLOW_TIME;
         (has_lasted && fitness.backlog() >= cx.settings.limits.uncommitted / 2)
             .then_some(Reason::StuckStateMachine)
     }
@@ -177,7 +167,7 @@ impl SlowLeader {
 
     /// Whether this leader has shown no sign of slowness for a while. An idle one shows nothing about its disk, so its latest sync counts.
     pub(super) fn is_healthy(&self, cx: &Context) -> bool {
-        !self.is_latest_sync_slow && cx.since(self.healthy_since) >= MIN_PAUSE
+        !self.is_latest_sync_slow && cx.since(self.healthy_since) >= times::HEALTHY_TIME
     }
 
     /// Whether a follower's state machine is faster than the leader's.
@@ -193,6 +183,6 @@ impl SlowLeader {
         id: NodeId,
     ) -> Option<Duration> {
         let (since, distance) = *self.closer.get(&id)?;
-        (cx.since(since) >= MIN_CLOSER_PERIODS * distances.period).then_some(distance)
+        (cx.since(since) >= times::CLOSER_PERIODS * distances.period).then_some(distance)
     }
 }

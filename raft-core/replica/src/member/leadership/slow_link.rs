@@ -13,26 +13,24 @@ use raft_core::NodeId;
 use super::distance::Distances;
 use super::distance::lease::{Headroom, headroom};
 use crate::member::context::Context;
+use crate::member::times;
 
-/// A voter is far closer to a majority if the leader's distance is this many times its own, and this much more.
-const FAR_FACTOR: u32 = 4;
-const FAR_MARGIN: Duration = Duration::from_millis(100);
+/// One member is far slower than another if its disk or its link takes this many times as long, plus a margin.
+pub(super) const SLOW_FACTOR: u32 = 4;
 /// Distances that differ by at most this fraction count as equal.
 const TOLERANCE_DIVISOR: u32 = 8;
-/// For how many election timeouts a transfer waits until the entries that have piled up in front of the link have reached the successor.
-const BACKLOG_TIMEOUTS: u32 = 20;
 
 /// Whether this leader's links are slow enough that another voter might be better. Only then is a survey worth its traffic.
 pub(super) fn is_distant(cx: &Context, distances: &Distances) -> bool {
     let own = distances.report_of(cx, cx.id);
-    own.is_some_and(|it| it.loses_lease || it.distance > FAR_MARGIN)
+    own.is_some_and(|it| it.loses_lease || it.distance > times::SLOW_LINK_MARGIN)
 }
 
 /// How long a successor may need to receive the last entries over this leader's link, beyond the usual allowance.
 pub(super) fn catch_up_time(cx: &Context, distances: &Distances) -> Duration {
     let mut voters = cx.state().membership().voters();
     if cx.leads() && voters.any(|id| better_distance(cx, distances, id).is_some()) {
-        return BACKLOG_TIMEOUTS * cx.election_timeout();
+        return times::SLOW_LINK_BACKLOG_TIMEOUTS * cx.election_timeout();
     }
     let own = distances.report_of(cx, cx.id).filter(|it| it.loses_lease);
     // An entry may need a second round trip. On links that have just become slow, the leader would take that for a stall.
@@ -60,7 +58,7 @@ fn is_preferred_to(cx: &Context, id: NodeId) -> bool {
 pub(super) fn better_distance(cx: &Context, distances: &Distances, id: NodeId) -> Option<Duration> {
     let own = distances.report_of(cx, cx.id)?;
     let other = distances.report_of(cx, id)?.distance;
-    let is_far_closer = own.distance.saturating_sub(FAR_MARGIN) / FAR_FACTOR > other;
+    let is_far_closer = own.distance.saturating_sub(times::SLOW_LINK_MARGIN) / SLOW_FACTOR > other;
     let has_lease = headroom(&cx.settings.config, other) != Headroom::None;
     let is_better = match own.loses_lease {
         true => is_far_closer || has_lease && other + other / TOLERANCE_DIVISOR < own.distance,

@@ -20,12 +20,7 @@ use crate::backoff::Backoff;
 use crate::member::context::Context;
 use crate::member::invariants::{Violation, ensure};
 use crate::member::markers::Marker;
-
-/// The first pause if the leader cannot do its work, in election timeouts.
-const URGENT_PAUSE: u32 = 3;
-/// The first pause otherwise, and the longest one.
-pub(super) const MIN_PAUSE: Duration = Duration::from_secs(10);
-const MAX_PAUSE: Duration = Duration::from_secs(3_600);
+use crate::member::times;
 
 /// Why another voter should lead.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -113,10 +108,12 @@ impl Reason {
 impl Attempt {
     fn pause(&self, cx: &Context) -> Duration {
         let first = match self.reason {
-            Reason::Differs | Reason::FullDisk(_) => URGENT_PAUSE * cx.election_timeout(),
-            _ => MIN_PAUSE,
+            Reason::Differs | Reason::FullDisk(_) => {
+                times::TAKEOVER_TIMEOUTS * cx.election_timeout()
+            }
+            _ => times::HEALTHY_TIME,
         };
-        self.backoff.of(first).min(MAX_PAUSE)
+        self.backoff.of(first).min(times::LONGEST_BACKOFF)
     }
 }
 

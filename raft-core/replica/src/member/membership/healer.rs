@@ -26,13 +26,9 @@ use crate::member::leadership::contacts::Contacts;
 use crate::member::markers::Marker;
 use crate::member::snapshot::compaction::Compaction;
 use crate::member::space::Space;
+use crate::member::times;
 use crate::member::wire::handshake::Obstacle;
 use crate::member::wire::incarnations::{Incarnations, Leaving, Origin, Purpose};
-
-/// How many election timeouts the previous disk must be silent before it is removed.
-const SILENT_TIMEOUTS: u32 = 10;
-/// That wait doubles each time a node id is healed again within this window, so that two live disks do not evict each other for ever.
-const BACKOFF_WINDOW: Duration = Duration::from_secs(3_600);
 
 /// A disk that asks for a node id.
 #[derive(Clone, Copy)]
@@ -51,7 +47,8 @@ pub(crate) struct Healer {
     leads_since: Duration,
     /// When this leader last assigned each node id to a disk.
     assigned: BTreeMap<NodeId, Duration>,
-    /// The node ids whose disk this member has removed within the backoff window.
+    /// The node ids whose disk this member has removed lately. Each removal doubles the wait, so that two live disks do not evict each
+    /// other for ever.
     vacated: BTreeMap<NodeId, Evictions>,
     /// The latest disk of each node id that was reported as too small.
     too_small: BTreeMap<NodeId, DiskId>,
@@ -81,7 +78,7 @@ impl Healer {
         rejoin_requests: &RejoinRequests,
     ) {
         self.vacated
-            .retain(|_, it| cx.since(it.latest) < BACKOFF_WINDOW);
+            .retain(|_, it| cx.since(it.latest) < times::LONGEST_BACKOFF);
         if !book.is_settled(cx) {
             return;
         }
@@ -149,8 +146,8 @@ impl Healer {
                 true => self.backoff(id),
                 false => Backoff::default(),
             };
-            let limit =
-                scaling::timeout(&cx.settings)?.max(SILENT_TIMEOUTS * cx.election_timeout());
+            let limit = scaling::timeout(&cx.settings)?
+                .max(times::EVICTION_TIMEOUTS * cx.election_timeout());
             let is_gone = self.unexplained_silence(cx, contacts, id) >= backoff.of(limit);
             is_gone.then(|| scaling::leave(cx, book, id))?
         });
@@ -365,7 +362,9 @@ impl Healer {
 
     fn is_silent(&self, cx: &Context, contacts: &Contacts, id: NodeId) -> bool {
         self.silence(cx, contacts, id)
-            >= self.backoff(id).of(SILENT_TIMEOUTS * cx.election_timeout())
+            >= self
+                .backoff(id)
+                .of(times::EVICTION_TIMEOUTS * cx.election_timeout())
     }
 }
 

@@ -30,8 +30,6 @@ use crate::member::wire::incarnations::{Incarnation, Leaving, Origin, Purpose};
 
 /// The log remembers every node id that was ever a member. No new id joins by itself beyond this number.
 const MAX_KNOWN_IDS: usize = 1_024;
-/// For how many election timeouts the status names a node after its latest request to join.
-const WAITING_TIMEOUTS: u32 = 8;
 
 /// What the handshakes of a node with these settings report.
 pub(crate) fn part_of(settings: &Settings, is_admitted: bool) -> Scaling {
@@ -128,10 +126,12 @@ pub(crate) fn obstacle(cx: &Context, book: &AddressBook, id: NodeId) -> Option<O
 
 /// The nodes that have recently asked to join, and cannot.
 pub(crate) fn refused(cx: &Context, book: &AddressBook) -> Vec<(NodeId, Obstacle)> {
-    let is_recent = |at| cx.since(at) <= WAITING_TIMEOUTS * cx.election_timeout();
-    let recent = cx.handshakes.iter().filter(|(_, (_, at))| is_recent(*at));
+    let recent = cx
+        .handshakes
+        .keys()
+        .filter(|id| cx.recent_handshake(**id).is_some());
     recent
-        .filter_map(|(id, _)| Some((*id, obstacle(cx, book, *id)?)))
+        .filter_map(|id| Some((*id, obstacle(cx, book, *id)?)))
         .collect()
 }
 

@@ -4,9 +4,7 @@ use std::time::Duration;
 
 use crate::member::context::Context;
 use crate::member::io::{News, Notice};
-
-/// Alarms within this time share an entry.
-const MIN_INTERVAL: Duration = Duration::from_millis(10);
+use crate::member::times;
 
 /// These times are on the driver's clock.
 #[derive(Default)]
@@ -24,7 +22,7 @@ impl Alarm {
     pub(crate) fn serve(&mut self, cx: &mut Context, due: Option<Duration>, time: Duration) {
         self.deadline = due.filter(|_| cx.leads()).map(|due| {
             if due <= time && self.quiet_until <= cx.now {
-                self.quiet_until = cx.now + MIN_INTERVAL;
+                self.quiet_until = cx.now + times::ALARM_INTERVAL;
                 cx.notify(Notice::Caller(News::Alarm(time)));
             }
             cx.now

@@ -10,10 +10,8 @@ use super::log::Log;
 use crate::files::snapshots::Snapshot;
 use crate::member::context::Context;
 use crate::member::jobs::{Applied, ApplyTask, Committed, Task};
+use crate::member::times;
 use crate::member::wire::record::is_addresses;
-
-/// How often a state machine on disk makes its state durable. After a crash, it applies the entries since then again.
-const SAVE_INTERVAL: Duration = Duration::from_secs(1);
 
 pub(crate) struct Applier {
     /// The last entry that the state machine has been given.
@@ -165,7 +163,7 @@ impl Applier {
         }
         if self
             .unsaved_since
-            .take_if(|at| cx.since(*at) >= SAVE_INTERVAL)
+            .take_if(|at| cx.since(*at) >= times::HOUSEKEEPING)
             .is_some()
         {
             cx.run(Task::Apply(ApplyTask::Save));

@@ -3,12 +3,10 @@
 use std::time::Duration;
 
 use crate::member::context::Context;
-
-/// The longest delay. It is also at most a tenth of the heartbeat interval.
-const MAX_DELAY: Duration = Duration::from_millis(5);
+use crate::member::times;
 
 fn delay(cx: &Context) -> Duration {
-    MAX_DELAY.min(cx.settings.config.heartbeat_interval() / 10)
+    times::MAX_BATCH_DELAY.min(cx.settings.config.heartbeat_interval() / 10)
 }
 
 /// The delay for one receiver: a follower, or the local state machine.

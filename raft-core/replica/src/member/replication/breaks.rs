@@ -3,12 +3,10 @@
 //! Whatever a broken link has lost is sent again at once. If the transport cannot carry a packet of that size, it breaks the next link too.
 //! The member would retry as fast as it can connect, and the status of a follower would look healthy, because no entry waits in its log.
 
-/// From this many breaks in a row, the member tries only once per election timeout.
-const BREAKS_BEFORE_PAUSE: u32 = 2;
-/// From this many, the status reports them.
-const BREAKS_BEFORE_REPORT: u32 = 4;
-/// After this many election timeouts without a break, nobody is trying any more.
-const QUIET_TIMEOUTS: u32 = 8;
+use crate::member::times;
+
+/// From this many breaks in a row, the member tries only once per election timeout, and the status reports them.
+const MAX_BREAKS: u32 = 4;
 
 /// `T` measures progress. For entries it is the index that the follower acknowledges. For requests it is the size of an entry from the
 /// leader, because one that is as large as the request shows that the transport carries it.
@@ -40,13 +38,13 @@ impl<T: Ord + Default> Breaks<T> {
     /// Called once per election timeout. Returns whether the status should report the breaks.
     pub(crate) fn tick(&mut self) -> bool {
         self.ticks_since_latest = self.ticks_since_latest.saturating_add(1);
-        if self.ticks_since_latest > QUIET_TIMEOUTS {
+        if self.ticks_since_latest > times::LASTING_TIMEOUTS {
             self.in_a_row = 0;
         }
-        self.in_a_row >= BREAKS_BEFORE_REPORT
+        self.in_a_row >= MAX_BREAKS
     }
 
     pub(super) fn may_send(&self) -> bool {
-        self.in_a_row < BREAKS_BEFORE_PAUSE || self.ticks_since_latest > 0
+        self.in_a_row < MAX_BREAKS || self.ticks_since_latest > 0
     }
 }

@@ -17,16 +17,14 @@ use super::log::Log;
 use crate::member::context::Context;
 use crate::member::invariants::{Violation, ensure};
 use crate::member::io::Notice;
+use crate::member::times;
 use crate::member::wire::handshake::Level;
 use crate::member::wire::record::is_addresses;
 use crate::member::wire::trailer::Reading;
 use crate::stamp::Clock;
 
-/// How much time a leader change may lose. This is half of what is guaranteed, which leaves the rest for the network and the disks.
-pub(super) const RESOLUTION: Duration = Duration::from_millis(250);
-/// Entries for the clock are this fraction of the time to the alarm apart, which is likewise half of what a restart may lose.
+/// Entries for the clock are this fraction of the time to the alarm apart, which is half of what a restart may lose.
 const ENTRIES_UNTIL_ALARM: u32 = 32;
-const MAX_ENTRY_INTERVAL: Duration = Duration::from_secs(90);
 
 pub(crate) struct ClusterClock {
     /// The latest reading of the latest leader that this member knows of.
@@ -81,7 +79,8 @@ impl ClusterClock {
 
     /// The reading for a heartbeat or a vote. If heartbeats are far apart, the leader is assumed to have lasted until the next was due.
     pub(crate) fn reading(&self, cx: &Context) -> Option<Reading> {
-        let unheard = (cx.settings.config.heartbeat_interval()).saturating_sub(RESOLUTION);
+        let unheard =
+            (cx.settings.config.heartbeat_interval()).saturating_sub(times::CLOCK_RESOLUTION);
         let elapsed = self
             .heard_at
             .map_or(Duration::ZERO, |at| cx.since(at).min(unheard));
@@ -150,9 +149,9 @@ impl ClusterClock {
             .voters()
             .any(|id| is_older_release(cx, id))
         {
-            true => RESOLUTION,
+            true => times::CLOCK_RESOLUTION,
             false => (alarm.saturating_sub(stored) / ENTRIES_UNTIL_ALARM)
-                .clamp(RESOLUTION, MAX_ENTRY_INTERVAL),
+                .clamp(times::CLOCK_RESOLUTION, times::MAX_CLOCK_ENTRY_INTERVAL),
         };
         Some(
             stored

@@ -18,15 +18,12 @@ use crate::member::space::Space;
 use crate::member::space::policy::Level;
 use crate::member::space::probe::{Probe, SnapshotSpace};
 use crate::member::state_writer::StateWriter;
+use crate::member::times;
 use crate::member::wire::frames::Contents;
 
-/// How soon after a write the end of the log is recorded. That takes two syncs, so a slow disk waits for the time of this many.
-const RECORD_END_DELAY: Duration = Duration::from_secs(1);
+/// Recording the end of the log takes two syncs, so a slow disk waits for the time of this many.
 const RECORD_END_DELAY_SYNCS: u32 = 20;
-/// The pause after a job has found no space.
-const FULL_DISK_RETRY_DELAY: Duration = Duration::from_secs(1);
-/// The free space is measured this often, and whenever this fraction of a segment has been written.
-const MEASURE_INTERVAL: Duration = Duration::from_secs(1);
+/// The free space is also measured whenever this fraction of a segment has been written.
 const MEASUREMENTS_PER_SEGMENT: u64 = 16;
 /// The memory of a larger batch is not reused.
 const MAX_SPARE: usize = 1 << 20;
@@ -79,7 +76,7 @@ enum Awaited {
 
 fn is_time_to_record_end(cx: &Context, changed_at: Duration) -> bool {
     let elapsed = cx.since(changed_at);
-    elapsed >= RECORD_END_DELAY && elapsed >= RECORD_END_DELAY_SYNCS * cx.expected_sync()
+    elapsed >= times::HOUSEKEEPING && elapsed >= RECORD_END_DELAY_SYNCS * cx.expected_sync()
 }
 
 impl Log {
@@ -311,7 +308,7 @@ impl Log {
         let probe = self.probe.due(cx, space.usage(), is_space_short, snapshots);
         let probe =
             probe.filter(|_| !stores_snapshot || self.is_blocked() || !self.probe.has_quota());
-        let is_stale = cx.since(self.measured_at) >= MEASURE_INTERVAL || probe.is_some();
+        let is_stale = cx.since(self.measured_at) >= times::HOUSEKEEPING || probe.is_some();
         let Some(task) = self.next_task(cx, is_stale) else {
             return;
         };
@@ -374,7 +371,7 @@ impl Log {
             cx.mark(Marker::LogWriteRetried);
             // Nothing was acknowledged, and the log is unchanged. The member falls silent like one whose disk hangs, and
             // continues when there is space.
-            self.retry_at = cx.now + FULL_DISK_RETRY_DELAY;
+            self.retry_at = cx.now + times::DISK_RETRY;
             match result.task {
                 // These can wait, and must not hold up a deletion.
                 LogTask::RecordEnd { .. } | LogTask::EndSegment { .. } => {

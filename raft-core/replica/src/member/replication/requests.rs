@@ -9,7 +9,7 @@ use tracing::warn;
 use super::activation::Activation;
 use super::applier::Applier;
 use super::breaks::Breaks;
-use super::cluster_clock::{ClusterClock, RESOLUTION};
+use super::cluster_clock::ClusterClock;
 use super::log::Log;
 use super::openings::Openings;
 use crate::member::address_book::AddressBook;
@@ -20,6 +20,7 @@ use crate::member::links::Links;
 use crate::member::markers::Marker;
 use crate::member::random::Random;
 use crate::member::space::{Space, Verdict};
+use crate::member::times;
 use crate::member::wire::frames::{Frame, Note};
 use crate::member::wire::handshake::Level;
 use crate::member::wire::packet::Channel;
@@ -196,7 +197,7 @@ impl Requests {
         self.empty_request_at = wait.map(|wait| (cx.now + wait).max(self.quiet_until));
         if self.empty_request_at.take_if(|at| *at <= cx.now).is_some() {
             // A full disk may reject it.
-            self.quiet_until = cx.now + RESOLUTION;
+            self.quiet_until = cx.now + times::CLOCK_RESOLUTION;
             self.push(
                 cx,
                 cx.id,

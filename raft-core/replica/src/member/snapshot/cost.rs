@@ -3,11 +3,8 @@
 //! An attempt that has waited for a hanging disk says nothing about the next one. If it set the pause, a hang of a minute would keep a
 //! full follower waiting for ten more. So the cost is the shorter of the latest two attempts, and the first one counts as free.
 
+use crate::member::times;
 use std::time::Duration;
-
-/// A speculative pause is at least this time, and this many times the cost.
-const SPECULATIVE_DELAY: Duration = Duration::from_secs(3);
-const SPECULATIVE_FACTOR: u32 = 10;
 
 #[derive(Default)]
 pub(super) struct Cost {
@@ -26,7 +23,7 @@ impl Cost {
 
     /// The pause before an attempt that is unlikely to help.
     pub(super) fn speculative_pause(&self) -> Duration {
-        SPECULATIVE_DELAY.max(SPECULATIVE_FACTOR * self.usual())
+        times::SPECULATIVE_PAUSE.max(times::COST_FACTOR * self.usual())
     }
 }
 

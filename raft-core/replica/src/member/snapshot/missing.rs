@@ -17,13 +17,9 @@ use crate::member::comparison::standing::Standings;
 use crate::member::context::Context;
 use crate::member::links::Links;
 use crate::member::markers::Marker;
+use crate::member::times;
 use crate::member::wire::frames::Note;
 use crate::member::wire::handshake::Level;
-
-/// After this many requests without a response, the next peer is asked.
-const MAX_UNANSWERED: u32 = 3;
-/// A peer that responds gets this many election timeouts for its export. That doubles each time, because the database may be large.
-const FIRST_PATIENCE: u32 = 8;
 
 #[derive(Default)]
 pub(crate) struct ExportSearch {
@@ -76,9 +72,9 @@ impl ExportSearch {
         standings: &Standings,
         at_least: LogPosition,
     ) {
-        let is_silent = self.unanswered >= MAX_UNANSWERED;
+        let is_silent = self.unanswered >= times::SILENCE_TIMEOUTS;
         let timeout = cx.election_timeout();
-        if self.requests * timeout >= self.patience.of(FIRST_PATIENCE * timeout) {
+        if self.requests * timeout >= self.patience.of(times::EXPORT_TIMEOUTS * timeout) {
             self.patience.double();
             self.turn_to_next_peer(cx, standings);
         } else if self.peer.is_none() || is_silent {

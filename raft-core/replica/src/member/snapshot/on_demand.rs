@@ -8,14 +8,11 @@ use std::collections::VecDeque;
 use raft_core::LogIndex;
 
 use super::Snapshots;
-use crate::member::admin::{CompactError, Reply, Token};
+use crate::member::admin::{CompactError, MAX_WAITING, Reply, Token};
 use crate::member::context::Context;
 use crate::member::io::Notice;
 use crate::member::markers::Marker;
 use crate::member::replication::log::Log;
-
-/// The most requests that wait at a time.
-const MAX_WAITING: usize = 64;
 
 /// Each request with its target, in ascending order.
 #[derive(Default)]

@@ -8,11 +8,10 @@ use raft_core::{LogPosition, Membership};
 use crate::member::context::Context;
 use crate::member::invariants::{Violation, ensure};
 use crate::member::jobs::ImageTask;
+use crate::member::times;
 
 /// Each member uses at most one snapshot.
 const MAX_CORRUPT: usize = Membership::MAX_MEMBERS;
-/// How often a member that is short of space looks into `aside/`. Damaged files can arrive there at any time.
-const ASIDE_INTERVAL: Duration = Duration::from_secs(5);
 
 #[derive(Default)]
 pub(super) struct Pruning {
@@ -80,7 +79,7 @@ impl Pruning {
         let is_due = self.next_aside <= cx.now;
         if let Some(cluster_id) = cx.gate.cluster_id().filter(|_| is_due) {
             cx.change_files(ImageTask::DeleteAside { cluster_id });
-            self.next_aside = cx.now + ASIDE_INTERVAL;
+            self.next_aside = cx.now + times::SPECULATIVE_PAUSE;
         }
     }
 

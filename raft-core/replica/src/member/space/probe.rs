@@ -5,13 +5,7 @@ use std::time::Duration;
 use super::policy::Usage;
 use crate::member::context::Context;
 use crate::member::markers::Marker;
-
-/// The pause between two probes of a known quota: this many times the duration of the first one, within these bounds.
-const PAUSE_FACTOR: u32 = 10;
-const MIN_PAUSE: Duration = Duration::from_secs(1);
-const MAX_PAUSE: Duration = Duration::from_secs(5);
-/// A probe briefly takes all free space, so it is rarer if it can only end a warning.
-const WARNING_PAUSE: Duration = Duration::from_secs(30);
+use crate::member::times;
 
 /// How snapshots affect the probe of a known quota.
 #[derive(Clone, Copy, PartialEq)]
@@ -58,7 +52,7 @@ impl Probe {
         };
         let due_at = match (is_log_short, snapshots) {
             (true, _) | (_, SnapshotSpace::Missing) => outdated_at,
-            (_, SnapshotSpace::Doubtful) => outdated_at + WARNING_PAUSE,
+            (_, SnapshotSpace::Doubtful) => outdated_at + times::QUOTA_WARNING_PAUSE,
             (_, SnapshotSpace::Unused | SnapshotSpace::InUse) => return None,
         };
         usage.probe(0).filter(|_| due_at <= cx.now)
@@ -72,7 +66,8 @@ impl Probe {
 
     /// Follows the result of each job of the log. `probed` is its duration, if it has included a probe.
     pub(crate) fn job_finished(&mut self, cx: &Context, has_quota: bool, probed: Option<Duration>) {
-        let pause = (PAUSE_FACTOR * probed.unwrap_or_default()).clamp(MIN_PAUSE, MAX_PAUSE);
+        let pause = (times::COST_FACTOR * probed.unwrap_or_default())
+            .clamp(times::DISK_RETRY, times::MAX_DISK_RETRY);
         match (&*self, has_quota) {
             (Probe::NoQuota { .. }, false) => {}
             (Probe::Quota { .. }, false) => *self = Probe::UNTRIED,

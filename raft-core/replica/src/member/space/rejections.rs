@@ -6,15 +6,11 @@
 
 use std::time::Duration;
 
-use super::peers::FULL_NOTE_LIFETIME;
 use crate::member::context::Context;
+use crate::member::times;
 
 /// A disk that is not full has space for a request of this fraction of the reserve, once it has compacted.
 const SMALL_REQUEST_DIVISOR: u64 = 8;
-/// After how many election timeouts a large request may move the leadership again. The pause must outlast that of the request's retry,
-/// which also depends on its size.
-const PAUSE_TIMEOUTS: u32 = 1_000;
-const MIN_PAUSE: Duration = Duration::from_secs(500);
 
 #[derive(Default)]
 pub(super) struct Rejections {
@@ -25,13 +21,14 @@ pub(super) struct Rejections {
 
 impl Rejections {
     pub(super) fn count_as_full(&self, cx: &Context) -> bool {
-        (self.latest).is_some_and(|at| cx.since(at) < FULL_NOTE_LIFETIME)
+        (self.latest).is_some_and(|at| cx.since(at) < times::FULL_NOTE_LIFETIME)
     }
 
     /// Records a rejection. Returns whether retrying the request is pointless.
     pub(super) fn add(&mut self, cx: &Context, bytes: u64, is_full: bool) -> bool {
         let is_large = bytes > cx.settings.limits.segment() / SMALL_REQUEST_DIVISOR;
-        let pause = MIN_PAUSE.max(PAUSE_TIMEOUTS * cx.election_timeout());
+        let pause = times::MIN_LARGE_REQUEST_PAUSE
+            .max(times::LARGE_REQUEST_TIMEOUTS * cx.election_timeout());
         let has_tried = self.latest_large.is_some_and(|at| cx.since(at) < pause);
         if is_large && (is_full || has_tried) {
             return !is_full;

@@ -14,15 +14,10 @@ use crate::member::links::Links;
 use crate::member::membership::scaling;
 use crate::member::report::stats::{LogStatus, MemberStatus};
 use crate::member::space::Space;
+use crate::member::times;
 use crate::member::wire::cause::Cause;
 use crate::member::wire::frames::Note;
 use crate::member::wire::packet::Channel;
-
-/// A stall is reported after this many election timeouts, and not before [`MIN_STALL_TIME`].
-const STALL_TIMEOUTS: u32 = 8;
-const MIN_STALL_TIME: Duration = Duration::from_secs(4);
-/// For how many election timeouts the leader's diagnosis stays valid. The leader repeats it in each.
-const REPORT_TIMEOUTS: u32 = 3;
 
 /// Durations grow with each tick, not with the clock, so that a process that was suspended raises no alarm.
 #[derive(Default)]
@@ -170,7 +165,7 @@ impl Health {
             }
         };
         let reported = self.reported.filter(|(_, at)| {
-            !cx.leads() && cx.since(*at) < REPORT_TIMEOUTS * cx.election_timeout()
+            !cx.leads() && cx.since(*at) < times::SILENCE_TIMEOUTS * cx.election_timeout()
         });
         let cause = trouble(cx.id)
             .or(known)
@@ -184,7 +179,7 @@ impl Health {
     }
 
     fn long_wait(&self, cx: &Context) -> Option<Cause> {
-        let limit = MIN_STALL_TIME.max(STALL_TIMEOUTS * cx.election_timeout());
+        let limit = times::MIN_STALL_TIME.max(times::LASTING_TIMEOUTS * cx.election_timeout());
         // On slow disks, commits are this far apart.
         let disk_limit = limit.max(cx.commit_timeout());
         if cx.sync_wait() >= disk_limit {

@@ -11,13 +11,11 @@ use raft_core::{LogIndex, Message, NodeId, Role, Round, Term};
 
 use crate::member::context::Context;
 use crate::member::report::stats::{FEW_ENTRIES, MemberStatus};
+use crate::member::times;
 use crate::member::wire::handshake::Level;
 use crate::member::wire::trailer::{FollowerReport, Trailer};
 
-/// The unit of the following limits is a *period*: this many heartbeat intervals, and at least [`MIN_PERIOD`].
-const PERIOD_HEARTBEATS: u32 = 5;
-const MIN_PERIOD: Duration = Duration::from_millis(500);
-/// A state may be one period old, or this many if it lags by only [`FEW_ENTRIES`]. That covers lost heartbeats and an election.
+/// A state may be one [`period`] old, or this many if it lags by only [`FEW_ENTRIES`]. That covers lost heartbeats and an election.
 const FEW_ENTRIES_PERIODS: u32 = 4;
 /// If all disks are slow, a member outside the fastest majority is up to two syncs behind. So twice the leader's commit time is added to
 /// the limit. It counts up to this many periods.
@@ -25,8 +23,6 @@ const MAX_COMMIT_PERIODS: u32 = 4;
 const MAX_AGE_PERIODS: u32 = FEW_ENTRIES_PERIODS + 2 * MAX_COMMIT_PERIODS;
 /// With [`MAX_AGE_PERIODS`], this limits the number of notes.
 const NOTES_PER_PERIOD: u32 = 16;
-/// For how many election timeouts a follower's report stays valid.
-const REPORT_TIMEOUTS: u32 = 2;
 
 #[derive(Default)]
 pub(crate) struct Lag {
@@ -49,7 +45,8 @@ pub(crate) struct Lag {
 }
 
 fn period(cx: &Context) -> Duration {
-    MIN_PERIOD.max(PERIOD_HEARTBEATS * cx.settings.config.heartbeat_interval())
+    times::MIN_LAG_PERIOD
+        .max(times::LAG_PERIOD_HEARTBEATS * cx.settings.config.heartbeat_interval())
 }
 
 /// `None` unless this member leads. A new leader does not know how much is committed, only that it all precedes its own first entry.
@@ -197,7 +194,7 @@ impl Lag {
 
     fn report_of(&self, cx: &Context, follower: NodeId) -> Option<FollowerReport> {
         let (term, at, report) = self.reports.get(&follower)?;
-        let is_recent = cx.since(*at) <= REPORT_TIMEOUTS * cx.election_timeout();
+        let is_recent = cx.since(*at) <= times::SILENCE_TIMEOUTS * cx.election_timeout();
         (cx.leads() && *term == cx.state().current_term() && is_recent).then_some(*report)
     }
 

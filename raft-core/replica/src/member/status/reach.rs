@@ -7,9 +7,7 @@ use raft_core::NodeId;
 use tracing::{info, warn};
 
 use crate::member::context::Context;
-
-/// For how many election timeouts the difference must last. When a voter stops or starts, the leader's count is up to four of them late.
-const LASTING_TIMEOUTS: u32 = 6;
+use crate::member::times;
 
 #[derive(Default)]
 pub(super) struct Reach {
@@ -41,7 +39,7 @@ impl Reach {
             true => 0,
             false => self.lasted.saturating_add(1),
         };
-        if self.lasted < LASTING_TIMEOUTS {
+        if self.lasted < times::LASTING_TIMEOUTS {
             unheard.clear();
         }
         if unheard == self.unreachable {

@@ -10,10 +10,9 @@ use tracing::warn;
 
 use crate::member::context::Context;
 use crate::member::io::{News, Notice};
+use crate::member::times;
 
-/// The longest wait, in election timeouts. It leaves time to replace a leader that fails meanwhile.
-const DRAIN_TIMEOUTS: u32 = 10;
-/// It is extended by the time of this many syncs, which the successor's election and the commands need on slow disks.
+/// The wait is extended by the time of this many syncs, which the successor's election and the commands need on slow disks.
 const DRAIN_SYNCS: u32 = 12;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -31,7 +30,7 @@ impl Drain {
     pub(super) fn start(&mut self, cx: &mut Context) {
         *self = Drain::Waiting {
             deadline: cx.now
-                + cx.election_timeout() * DRAIN_TIMEOUTS
+                + cx.election_timeout() * times::DRAIN_TIMEOUTS
                 + cx.expected_sync() * DRAIN_SYNCS,
         };
         cx.notify(Notice::Caller(News::Stopping));

@@ -40,13 +40,11 @@ use super::settings::Settings;
 use super::state_writer::StateWriter;
 use super::status::counters::Counters;
 use super::status::publisher::Publisher;
+use super::times;
 use super::wire::packet::{Channel, LinkOrder, Peer};
 use components::Components;
 use contents::{DiskContents, LogContents, stored};
 use drain::Drain;
-
-/// Housekeeping has no timers of its own, and relies on a turn at least this often.
-const LONGEST_WAIT: Duration = Duration::from_secs(1);
 
 /// A complete Raft node without I/O. See the [module](super) for the loop that drives it.
 pub struct Member {
@@ -224,7 +222,7 @@ impl Member {
                     "{:?}",
                     self.check()
                 );
-                return Output::Wait(wait.min(LONGEST_WAIT));
+                return Output::Wait(wait.min(times::HOUSEKEEPING));
             }
         }
     }
@@ -274,7 +272,7 @@ impl Member {
         }
         let phase = self.phase();
         let is_busy = match phase {
-            Phase::Stopped => return Activity::Idle(LONGEST_WAIT),
+            Phase::Stopped => return Activity::Idle(times::HOUSEKEEPING),
             Phase::Persisting => self.serve_input(phase),
             Phase::NotAdmitted => {
                 self.serve_driver()

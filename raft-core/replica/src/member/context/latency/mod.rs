@@ -22,26 +22,17 @@ use tracing::warn;
 
 use super::Context;
 use crate::member::markers::Marker;
+use crate::member::times;
 use samples::Samples;
 
-/// The shortest time after which a sync counts as hung, in election timeouts.
-const MIN_STALL_TIMEOUTS: u32 = 2;
-/// The same if no faster majority is known.
-const UNCOMPARED_STALL_TIMEOUTS: u32 = 20;
-/// A leader may take this many times as long as its followers, because one job may make several syncs. But it may take only this many
-/// election timeouts longer, because their time may be that of a slow link, or of a pause that has ended.
+/// A leader may take this many times as long as its followers, because one job may make several syncs.
 const FOLLOWER_FACTOR: u32 = 5;
-const MAX_EXTRA_TIMEOUTS: u32 = 12;
 /// One job may make this many syncs, for example if it creates a segment.
 const SYNCS_PER_JOB: u32 = 8;
 /// A node may make this many syncs to replace its files or its log. Setting a directory aside and creating a new one takes about 40.
 const SYNCS_PER_REBUILD: u32 = 64;
 /// A follower takes up to this many syncs to acknowledge entries, except on rare occasions.
 const SYNCS_PER_ACKNOWLEDGEMENT: u32 = 4;
-/// A member's own syncs count up to this many election timeouts, so that earlier hangs do not excuse the next one for long.
-const MAX_OWN_SYNC_TIMEOUTS: u32 = 3;
-/// For how many election timeouts a measurement counts.
-const SAMPLE_TIMEOUTS: u32 = 60;
 
 #[derive(Debug, Default)]
 pub(crate) struct Latencies {
@@ -117,7 +108,7 @@ impl Latencies {
 impl Context {
     fn oldest_sample(&self) -> Duration {
         self.now
-            .saturating_sub(SAMPLE_TIMEOUTS * self.election_timeout())
+            .saturating_sub(times::SAMPLE_TIMEOUTS * self.election_timeout())
     }
 
     /// How long the oldest unsynced entries have waited.
@@ -129,7 +120,7 @@ impl Context {
 
     /// Whether entries have waited so long that this member should not campaign: as the leader it might have to fall silent at once.
     pub(crate) fn is_sync_overdue(&self) -> bool {
-        self.sync_wait() > MIN_STALL_TIMEOUTS * self.election_timeout()
+        self.sync_wait() > times::MIN_SYNC_HANG_TIMEOUTS * self.election_timeout()
     }
 
     /// How long this member's syncs take, unless there is a hiccup.
@@ -153,20 +144,25 @@ impl Context {
             .unwrap_or_default();
         latest
             .max(self.usual_sync())
-            .min(MAX_OWN_SYNC_TIMEOUTS * self.election_timeout())
+            .min(times::MAX_OWN_SYNC_TIMEOUTS * self.election_timeout())
     }
 
     /// How long a job may take before it is unusual for this disk.
     pub(crate) fn disk_timeout(&self) -> Duration {
         let timeout = self.election_timeout();
-        let usual = self.usual_sync().min(MAX_OWN_SYNC_TIMEOUTS * timeout);
-        (SYNCS_PER_JOB * usual).max(MIN_STALL_TIMEOUTS * timeout)
+        let usual = self
+            .usual_sync()
+            .min(times::MAX_OWN_SYNC_TIMEOUTS * timeout);
+        (SYNCS_PER_JOB * usual).max(times::MIN_SYNC_HANG_TIMEOUTS * timeout)
     }
 
     /// How long a node with a disk like this one may take to create its files or to install a snapshot.
     pub(crate) fn rebuild_timeout(&self) -> Duration {
         let timeout = self.election_timeout();
-        SYNCS_PER_REBUILD * self.steady_sync().min(MAX_OWN_SYNC_TIMEOUTS * timeout)
+        SYNCS_PER_REBUILD
+            * self
+                .steady_sync()
+                .min(times::MAX_OWN_SYNC_TIMEOUTS * timeout)
     }
 
     /// How long a follower has taken to acknowledge its latest entries, or how long it is taking now if that is longer. `None` if it
@@ -265,8 +261,10 @@ impl Context {
     /// meanwhile may need another sync before they leave, and the followers must store them.
     fn aftermath(&self) -> Duration {
         let timeout = self.election_timeout();
-        let sync = self.steady_sync().min(MAX_OWN_SYNC_TIMEOUTS * timeout);
-        MIN_STALL_TIMEOUTS * timeout + SYNCS_PER_ACKNOWLEDGEMENT * sync
+        let sync = self
+            .steady_sync()
+            .min(times::MAX_OWN_SYNC_TIMEOUTS * timeout);
+        times::MIN_SYNC_HANG_TIMEOUTS * timeout + SYNCS_PER_ACKNOWLEDGEMENT * sync
     }
 
     /// How long the disk may complete nothing, while entries have waited for it `since` this time.
@@ -286,15 +284,16 @@ impl Context {
         let own = self
             .usual_sync()
             .max(self.steady_sync())
-            .min(MAX_OWN_SYNC_TIMEOUTS * timeout);
-        let uncompared = UNCOMPARED_STALL_TIMEOUTS * timeout + SYNCS_PER_JOB * own;
+            .min(times::MAX_OWN_SYNC_TIMEOUTS * timeout);
+        let uncompared = times::HANG_TIMEOUTS * timeout + SYNCS_PER_JOB * own;
         let Some(others) = self.latency_without_leader(latency) else {
             return uncompared;
         };
         let accustomed = SYNCS_PER_JOB * self.excusable(own);
-        let comparable = (FOLLOWER_FACTOR * others).min(others + MAX_EXTRA_TIMEOUTS * timeout);
+        let comparable =
+            (FOLLOWER_FACTOR * others).min(others + times::MAX_EXTRA_SYNC_TIMEOUTS * timeout);
         comparable
             .max(accustomed)
-            .clamp(MIN_STALL_TIMEOUTS * timeout, uncompared)
+            .clamp(times::MIN_SYNC_HANG_TIMEOUTS * timeout, uncompared)
     }
 }

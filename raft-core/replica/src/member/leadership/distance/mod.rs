@@ -16,19 +16,12 @@ use std::time::Duration;
 use raft_core::{Config, NodeId};
 
 use crate::member::context::Context;
+use crate::member::times;
 use crate::member::wire::handshake::Level;
 use crate::member::wire::packet::Packet;
 use crate::member::wire::probe::{Kind, Probe, Report};
 use lease::{Headroom, headroom, suitable_timeout};
 use window::Window;
-
-/// The time between two surveys is the *period*: this many election timeouts, and at least [`MIN_PERIOD`].
-const PERIOD_TIMEOUTS: u32 = 2;
-const MIN_PERIOD: Duration = Duration::from_secs(1);
-/// For how many periods a report or a gap in the lease counts.
-const REPORT_PERIODS: u32 = 3;
-/// A peer gets no probes after this many election timeouts of silence. While it runs, it sends a handshake at least in every five.
-const SILENCE_TIMEOUTS: u32 = 5;
 
 #[derive(Debug)]
 pub(crate) struct Distances {
@@ -63,7 +56,8 @@ fn to_majority(cx: &Context, to_peer: impl Fn(NodeId) -> Option<Duration>) -> Op
 impl Distances {
     pub(super) fn new(config: &Config) -> Distances {
         Distances {
-            period: MIN_PERIOD.max(PERIOD_TIMEOUTS * config.election_timeout()),
+            period: times::MIN_SURVEY_PERIOD
+                .max(times::SURVEY_TIMEOUTS * config.election_timeout()),
             peers: BTreeMap::new(),
             probed_at: None,
             lease_end: None,
@@ -99,7 +93,7 @@ impl Distances {
     }
 
     fn is_recent(&self, cx: &Context, at: Duration) -> bool {
-        cx.since(at) <= REPORT_PERIODS * self.period
+        cx.since(at) <= times::DISTANCE_PERIODS * self.period
     }
 
     /// The distance of this member or of another voter. `None` if too few voters have responded to it lately.
@@ -167,16 +161,11 @@ impl Distances {
         // A read replica needs only the leader's report, for its status.
         let is_needed = |id: &NodeId| cx.leads() || cx.votes(*id) == Some(true);
         let peers = cx.state().membership().peers_of(cx.id).filter(is_needed);
-        let peers: Vec<_> = peers.filter(|id| !self.is_silent(cx, *id)).collect();
+        // Datagrams for a host that is switched off wait in the send buffer, where they take the space of heartbeats.
+        let peers: Vec<_> = peers
+            .filter(|id| cx.recent_handshake(*id).is_some())
+            .collect();
         peers.into_iter().for_each(|id| send(cx, id, probe));
-    }
-
-    /// Datagrams for a host that is switched off wait in the send buffer, where they take the space of heartbeats.
-    fn is_silent(&self, cx: &Context, id: NodeId) -> bool {
-        let handshake = cx.handshakes.get(&id).map(|(_, at)| *at);
-        let probe = self.peers.get(&id).and_then(|it| Some(it.latest?.0));
-        let heard = handshake.max(probe);
-        heard.is_none_or(|at| cx.since(at) > SILENCE_TIMEOUTS * cx.election_timeout())
     }
 
     pub(crate) fn receive(&mut self, cx: &mut Context, from: NodeId, bytes: &[u8]) {

@@ -3,11 +3,10 @@
 //! A queue, a pause or a slow write of the vote only ever lengthens a round trip. The minimum therefore describes the link itself, and the
 //! cluster's own traffic does not make a leader look distant.
 
+use crate::member::times;
 use std::collections::VecDeque;
 use std::time::Duration;
 
-/// How many survey periods a round trip counts.
-const WINDOW_PERIODS: u32 = 3;
 /// Round trips that end within this fraction of a period share one entry, which bounds the memory.
 const SLOTS_PER_PERIOD: u32 = 2;
 
@@ -18,7 +17,7 @@ pub(super) struct Window(VecDeque<(Duration, Duration)>);
 impl Window {
     pub(super) fn add(&mut self, now: Duration, period: Duration, round_trip: Duration) {
         self.0
-            .retain(|(at, _)| now <= *at + WINDOW_PERIODS * period);
+            .retain(|(at, _)| now <= *at + times::DISTANCE_PERIODS * period);
         match self.0.back_mut() {
             Some((at, shortest)) if now < *at + period / SLOTS_PER_PERIOD => {
                 *shortest = round_trip.min(*shortest);
@@ -29,7 +28,8 @@ impl Window {
 
     /// `None` unless two slots have a round trip, because the responses that waited during a pause all arrive at once.
     pub(super) fn shortest(&self, now: Duration, period: Duration) -> Option<Duration> {
-        let recent = (self.0.iter()).filter(|(at, _)| now <= *at + WINDOW_PERIODS * period);
+        let recent =
+            (self.0.iter()).filter(|(at, _)| now <= *at + times::DISTANCE_PERIODS * period);
         recent.clone().nth(1)?;
         recent.map(|(_, shortest)| *shortest).min()
     }

@@ -1,7 +1,5 @@
 //! When a member takes a snapshot of its own state. [`Compaction::due`] lists all triggers.
 
-use std::time::Duration;
-
 use raft_core::LogPosition;
 
 use super::{Compaction, Condition, Exports, State};
@@ -9,11 +7,7 @@ use crate::files::snapshots::Snapshot;
 use crate::member::context::Context;
 use crate::member::space::Space;
 use crate::member::space::policy::{Cleanup, Level};
-
-/// How long a snapshot waits after the state has shrunk, because more deletions may follow.
-const SHRINK_DELAY: Duration = Duration::from_secs(1);
-/// The shortest pause after a failed attempt.
-const RETRY_DELAY: Duration = Duration::from_secs(1);
+use crate::member::times;
 
 /// Why a snapshot is due.
 #[derive(Clone, Copy, PartialEq)]
@@ -61,7 +55,7 @@ impl Compaction {
             // Deletions may have made the state fit. The size is only a hint, so a snapshot is also tried now and then.
             Level::Full => {
                 space.usage().waiting > 0
-                    || size.now < size.peak && rested >= SHRINK_DELAY
+                    || size.now < size.peak && rested >= times::HOUSEKEEPING
                     || may_speculate
             }
         };
@@ -76,7 +70,7 @@ impl Compaction {
             Some(Reason::Corruption)
         } else if size
             .shrunk_at
-            .is_some_and(|at| cx.since(at) >= SHRINK_DELAY)
+            .is_some_and(|at| cx.since(at) >= times::HOUSEKEEPING)
         {
             Some(Reason::Shrunk)
         } else if self.is_requested {
@@ -99,7 +93,7 @@ impl Compaction {
         let is_ready = match self.state {
             State::Idle => true,
             State::Writing(_) => false,
-            State::Failed => cx.since(self.ended) >= RETRY_DELAY.max(self.cost.usual()),
+            State::Failed => cx.since(self.ended) >= times::DISK_RETRY.max(self.cost.usual()),
         };
         let has_state =
             !cx.is_joining() && !self.newest.as_ref().is_some_and(Snapshot::is_placeholder);

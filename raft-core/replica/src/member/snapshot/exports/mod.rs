@@ -24,18 +24,13 @@ use crate::files::is_full;
 use crate::files::snapshots::{CheckImage, Snapshot};
 use crate::member::context::Context;
 use crate::member::markers::Marker;
+use crate::member::times;
 use crate::storage::WriteImage;
 use size::Size;
 use writing::Writing;
 
-/// For how many election timeouts a new export waits for the member that has asked for it to ask again.
-const CLAIM_TIMEOUTS: u32 = 3;
-/// The pause after a failed export is at least this, and at least its [`Cost`]. It fills the disk for a moment.
-const RETRY_DELAY: Duration = Duration::from_secs(1);
 /// After this many errors in a row, the next attempt is not expected to succeed.
 const MAX_ERRORS: u32 = 3;
-/// While entries are committed, the size of an export counts as current for this many election timeouts, and this many times its [`Cost`].
-const CURRENT_SIZE_FACTOR: u32 = 10;
 
 #[derive(Default)]
 pub(crate) struct Exports {
@@ -135,7 +130,7 @@ impl Exports {
     /// The latest error, while attempts keep failing.
     fn lasting_error(&self, cx: &Context) -> Option<&str> {
         let failed = self.failed.as_ref().filter(|it| it.errors >= MAX_ERRORS)?;
-        let is_recent = cx.since(failed.retry_at) < CLAIM_TIMEOUTS * cx.election_timeout();
+        let is_recent = cx.since(failed.retry_at) < times::SILENCE_TIMEOUTS * cx.election_timeout();
         (is_recent || self.writing.is_some()).then_some(&failed.reason)
     }
 
@@ -160,7 +155,7 @@ impl Exports {
 
     /// The request outlasts a checkpoint in progress. Under load there may always be one.
     pub(super) fn request(&mut self, cx: &Context) {
-        self.awaited_until = cx.now + CLAIM_TIMEOUTS * cx.election_timeout();
+        self.awaited_until = cx.now + times::SILENCE_TIMEOUTS * cx.election_timeout();
         let is_pausing = self.failed.as_ref().is_some_and(|it| cx.now < it.retry_at);
         self.is_requested |= !is_pausing && self.writing.is_none();
     }
@@ -228,10 +223,10 @@ impl Exports {
             index,
             length: bytes,
             current_until: cx.now
-                + CURRENT_SIZE_FACTOR * self.cost.usual().max(cx.election_timeout()),
+                + times::COST_FACTOR * self.cost.usual().max(cx.election_timeout()),
             pauses_until: cx.now + self.cost.speculative_pause(),
         });
-        self.kept_until = cx.now + CLAIM_TIMEOUTS * cx.election_timeout();
+        self.kept_until = cx.now + times::SILENCE_TIMEOUTS * cx.election_timeout();
         // The member may have received a later one in the meantime.
         if self.current().is_none_or(|it| it.position.index <= index) {
             self.add(export);
@@ -263,7 +258,7 @@ impl Exports {
         // The previous export may take the space that was missing, and a member that cannot store it would ask for it for ever.
         self.withdraw();
         self.failed = Some(Failed {
-            retry_at: cx.now + RETRY_DELAY.max(self.cost.usual()),
+            retry_at: cx.now + times::DISK_RETRY.max(self.cost.usual()),
             errors,
             reason: error.to_string(),
         });
@@ -280,7 +275,7 @@ impl Exports {
             && was_unable
             && !self.is_unable
         {
-            failed.retry_at = failed.retry_at.min(cx.now + RETRY_DELAY);
+            failed.retry_at = failed.retry_at.min(cx.now + times::DISK_RETRY);
         }
     }
 

@@ -12,11 +12,8 @@ use crate::files::snapshots::{CheckImage, Snapshot};
 use crate::member::context::Context;
 use crate::member::jobs::{ImageTask, Task};
 use crate::member::markers::Marker;
+use crate::member::times;
 use crate::storage::WriteImage;
-
-/// An export hangs if it has written nothing for this many election timeouts, and for at least [`MIN_SILENCE`].
-const SILENT_TIMEOUTS: u32 = 20;
-const MIN_SILENCE: Duration = Duration::from_secs(15);
 
 pub(super) struct Writing {
     export: Snapshot,
@@ -112,7 +109,7 @@ impl Writing {
                 self.stage = Stage::running(bytes)
             }
             Stage::Running { silence, .. }
-                if *silence < MIN_SILENCE.max(SILENT_TIMEOUTS * timeout) =>
+                if *silence < times::MIN_EXPORT_HANG.max(times::HANG_TIMEOUTS * timeout) =>
             {
                 *silence += timeout
             }
