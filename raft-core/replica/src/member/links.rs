@@ -5,6 +5,7 @@ use std::collections::{BTreeMap, VecDeque};
 use raft_core::NodeId;
 
 use crate::member::context::Context;
+use crate::member::invariants::{Violation, ensure};
 use crate::member::io::Output;
 use crate::member::wire::frames::{Frame, Note};
 use crate::member::wire::header::Header;
@@ -30,6 +31,15 @@ struct Window {
 }
 
 impl Links {
+    pub(crate) fn check(&self) -> Result<(), Violation> {
+        ensure(
+            self.0.values().all(|it| {
+                it.notes.len() <= MAX_NOTES && (it.notes.is_empty() || it.ordered.credit == 0)
+            }),
+            "notes wait only for send credit, and only a few of them",
+        )
+    }
+
     fn window(&mut self, peer: NodeId, channel: Channel) -> &mut Window {
         let link = self.0.entry(peer).or_default();
         match channel {

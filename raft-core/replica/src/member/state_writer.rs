@@ -5,12 +5,13 @@
 use std::time::Duration;
 
 use raft_core::trace::What;
-use raft_core::{HardState, LogPosition};
+use raft_core::{HardState, LogPosition, Term};
 
 use super::jobs::Task;
 use super::report::timings::Timings;
 use crate::files::disk_identity::DiskIdentity;
 use crate::member::context::Context;
+use crate::member::invariants::{Violation, ensure};
 
 pub(crate) struct StateWriter {
     state: HardState,
@@ -42,6 +43,14 @@ impl StateWriter {
         }
     }
 
+    /// `synced` is the end of a log without unsynced entries.
+    pub(crate) fn check(&self, synced: LogPosition) -> Result<(), Violation> {
+        ensure(
+            self.last_log <= synced,
+            "the state file names no entry beyond the log, so that a restart does not take the log for an old copy",
+        )
+    }
+
     pub(crate) fn is_writing(&self) -> bool {
         self.write.is_some()
     }
@@ -61,6 +70,14 @@ impl StateWriter {
     }
 
     pub(crate) fn persist(&mut self, cx: &mut Context, state: HardState) {
+        let keeps_vote = self
+            .state
+            .voted_for
+            .is_none_or(|it| state.voted_for == Some(it));
+        cx.require(
+            (state.current_term, keeps_vote) > (self.state.current_term, false),
+            "the stored term never falls, and a stored vote never changes",
+        );
         self.state = state;
         self.write = Some(Write {
             began: cx.now,
@@ -89,6 +106,15 @@ impl StateWriter {
                 cx.trace(|| What::Synced {});
             }
         }
+    }
+
+    /// Call this before anything of this term is written or sent.
+    pub(crate) fn require_term(&self, cx: &Context, term: Term) {
+        let is_stored = !self.is_writing() && term <= self.state.current_term;
+        cx.require(
+            is_stored,
+            "a term is stored before an entry or a message reveals it",
+        );
     }
 
     /// The log has this entry on disk. The next write records it.

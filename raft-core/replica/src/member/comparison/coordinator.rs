@@ -11,6 +11,7 @@ use raft_core::{LogIndex, NodeId};
 
 use super::Outbox;
 use crate::member::context::Context;
+use crate::member::invariants::{Violation, ensure};
 use crate::member::markers::Marker;
 use crate::member::times;
 use crate::member::wire::compared::{Compared, Comparison};
@@ -149,6 +150,19 @@ impl Published {
 }
 
 impl Coordinator {
+    pub(super) fn check(&self, cx: &Context) -> Result<(), Violation> {
+        ensure(
+            cx.leads() || self.running.is_none() && self.wanted.is_empty(),
+            "only the leader runs a comparison",
+        )?;
+        ensure(
+            self.running
+                .as_ref()
+                .is_none_or(|it| it.attempts <= MAX_ATTEMPTS),
+            "a comparison ends although a member stays busy",
+        )
+    }
+
     pub(super) fn request(&mut self, cx: &Context, from: NodeId, ticket: u64, outbox: &mut Outbox) {
         let has_ticket = |tickets: &Tickets| tickets.get(&from) == Some(&ticket);
         if cx.votes(from).is_none() {

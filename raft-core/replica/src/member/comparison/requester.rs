@@ -12,6 +12,7 @@ use super::Outbox;
 use crate::backoff::Backoff;
 use crate::member::admin::{MAX_WAITING, Reply, Token};
 use crate::member::context::Context;
+use crate::member::invariants::{Violation, ensure};
 use crate::member::io::Notice;
 use crate::member::times;
 use crate::member::wire::compared::{CompareError, Comparison};
@@ -50,6 +51,13 @@ impl Requester {
             since: None,
             delay: Some(Backoff::default()),
         }
+    }
+
+    pub(super) fn check(&self) -> Result<(), Violation> {
+        ensure(
+            self.queued.is_empty() || self.asked.is_some(),
+            "every request for a comparison is under way, or waits for one that is",
+        )
     }
 
     pub(super) fn demand(&mut self, cx: &mut Context, token: Token, outbox: &mut Outbox) {

@@ -11,6 +11,7 @@ use bytes::Buf;
 use raft_core::{LogPosition, NodeId, wire};
 
 use crate::files::disk_identity::DiskIdentity;
+use crate::member::invariants::{Violation, ensure};
 use crate::member::wire::header::Header;
 use crate::member::wire::incarnations::Incarnations;
 use crate::member::wire::packet::Packet;
@@ -71,6 +72,13 @@ impl Checked {
 }
 
 impl Gate {
+    pub(crate) fn check(&self) -> Result<(), Violation> {
+        ensure(
+            self.peers.values().all(|it| it.logged <= it.newest),
+            "no packet passes from an incarnation that the log has replaced",
+        )
+    }
+
     pub(crate) fn follow_identity(
         &mut self,
         own: NodeId,

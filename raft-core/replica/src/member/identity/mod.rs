@@ -212,6 +212,7 @@ impl Admission {
     pub(crate) fn check(&self, cx: &Context) -> Result<(), Violation> {
         self.rollback.check()?;
         let is_admitted = self.disk_identity.is_admitted();
+        self.moves.check(cx, is_admitted)?;
         ensure(
             is_admitted || cx.is_joining() && !cx.leads(),
             "a disk that is not admitted has no log and does not lead",

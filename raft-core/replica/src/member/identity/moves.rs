@@ -14,6 +14,7 @@ use raft_core::NodeId;
 use crate::member::address_book::AddressBook;
 use crate::member::context::Context;
 use crate::member::context::gate::Gate;
+use crate::member::invariants::{Violation, ensure};
 use crate::member::markers::Marker;
 use crate::member::times;
 use crate::member::wire::handshake::{Handshake, Successor};
@@ -31,6 +32,14 @@ enum Restart {
 pub(crate) struct Moves(BTreeMap<NodeId, Restart>);
 
 impl Moves {
+    pub(super) fn check(&self, cx: &Context, is_admitted: bool) -> Result<(), Violation> {
+        ensure(
+            is_admitted || self.0.is_empty(),
+            "a disk that is not admitted allows no detour",
+        )?;
+        ensure(self.0.values().all(|it| !matches!(it, Restart::Succeeded { until, .. } if *until > cx.now + times::DETOUR_TIME)), "no peer can prolong a detour")
+    }
+
     /// The peers that may use a detour.
     pub(super) fn peers(&self) -> impl Iterator<Item = NodeId> {
         self.0.keys().copied()

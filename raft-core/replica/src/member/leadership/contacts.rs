@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use raft_core::{Membership, Message, NodeId, Round, Term};
 
+use crate::member::invariants::{Violation, ensure};
 use crate::member::report::timings::Timings;
 
 /// How many rounds back a response can be timed. A round trip may span many heartbeat intervals.
@@ -38,6 +39,13 @@ pub(crate) struct Contacts {
 }
 
 impl Contacts {
+    pub(super) fn check(&self) -> Result<(), Violation> {
+        ensure(
+            self.began.len() <= MAX_ROUNDS && self.began.front() >= self.began.back(),
+            "the latest rounds are timed, the newest first",
+        )
+    }
+
     pub(crate) fn get(&self, id: NodeId) -> Option<&Contact> {
         self.by_id.get(&id)
     }

@@ -30,7 +30,7 @@ use tracing::info;
 
 use super::admin::{Reply, Token, TransferError, Work};
 use super::context::Context;
-use super::invariants::Violation;
+use super::invariants::{Violation, ensure};
 use super::markers::Marker;
 use super::report::names::LogName;
 use super::report::view::Tenure;
@@ -108,7 +108,19 @@ impl LeadershipState {
         }
     }
 
-    pub(crate) fn check(&self, cx: &Context) -> Result<(), Violation> {
+    pub(crate) fn check(&self, cx: &Context, is_served: bool) -> Result<(), Violation> {
+        if is_served {
+            let waits = |it: RequestedTransfer| self.tenure.is_some() && cx.now < it.deadline;
+            ensure(
+                self.requested.is_none_or(waits),
+                "only a leader waits for its driver's work, and only until the deadline",
+            )?;
+            ensure(
+                self.replies.is_empty(),
+                "a transfer that has ended has its reply",
+            )?;
+        }
+        self.contacts.check()?;
         self.attempts.check(cx)
     }
 

@@ -11,6 +11,7 @@ use crate::member::address_book::AddressBook;
 use crate::member::admin::TransferError;
 use crate::member::change_error::ChangeError;
 use crate::member::context::Context;
+use crate::member::invariants::{Violation, ensure};
 use crate::member::leadership::LeadershipState;
 use crate::member::links::Links;
 use crate::member::markers::Marker;
@@ -72,6 +73,15 @@ pub(crate) fn check_revision(
 }
 
 impl Changes {
+    pub(crate) fn check(&self, cx: &Context) -> Result<(), Violation> {
+        ensure(
+            self.promotion.is_none_or(|(_, term, round)| {
+                (term, round) <= (cx.state().current_term(), cx.state().round())
+            }),
+            "a promotion waits only for a round that has begun",
+        )
+    }
+
     /// A follower forwards a request, and returns the leader's response to the previous one.
     pub(crate) fn ask(
         &mut self,

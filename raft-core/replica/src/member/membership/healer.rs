@@ -22,6 +22,7 @@ use crate::files::disk_identity::{DiskId, DiskIdentity};
 use crate::member::address_book::AddressBook;
 use crate::member::comparison::standing::Standings;
 use crate::member::context::Context;
+use crate::member::invariants::{Violation, ensure};
 use crate::member::leadership::contacts::Contacts;
 use crate::member::markers::Marker;
 use crate::member::snapshot::compaction::Compaction;
@@ -63,6 +64,13 @@ struct Evictions {
 }
 
 impl Healer {
+    pub(crate) fn check(&self) -> Result<(), Violation> {
+        ensure(
+            self.assigned.values().all(|at| *at >= self.leads_since),
+            "a disk's silence counts only from the start of this leadership",
+        )
+    }
+
     pub(crate) fn begin_to_lead(&mut self, cx: &Context) {
         self.leads_since = cx.now;
         self.assigned.clear();

@@ -99,6 +99,12 @@ impl Transition {
             book.is_settled(cx),
             "a change of membership begins only when the previous one is committed",
         );
+        let number = |it: Option<Incarnation>| it.map_or(0, |it| it.number);
+        let rises = number(self.incarnation) > number(book.incarnation(cx, self.id));
+        cx.require(
+            !rises || cx.votes(self.id).is_none(),
+            "an incarnation rises only while its node id is not a member",
+        );
         if self.incarnation.is_none() && self.is_final() && cx.votes(self.id) == Some(true) {
             // Without incarnations, only this entry keeps the id from being used again.
             let (addresses, removed) = (book.addresses(cx), Some(self.id));

@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use crate::member::context::Context;
+use crate::member::invariants::{Violation, ensure};
 use crate::member::io::{News, Notice};
 use crate::member::times;
 
@@ -14,6 +15,13 @@ pub(crate) struct Alarm {
 }
 
 impl Alarm {
+    pub(crate) fn check(&self, cx: &Context) -> Result<(), Violation> {
+        ensure(
+            self.deadline.is_none() || cx.leads(),
+            "only the leader waits for the alarm",
+        )
+    }
+
     pub(crate) fn deadline(&self) -> Option<Duration> {
         self.deadline
     }

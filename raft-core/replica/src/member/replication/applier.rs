@@ -9,6 +9,7 @@ use super::committed_terms::CommittedTerms;
 use super::log::Log;
 use crate::files::snapshots::Snapshot;
 use crate::member::context::Context;
+use crate::member::invariants::{Violation, ensure};
 use crate::member::jobs::{Applied, ApplyTask, Committed, Task};
 use crate::member::times;
 use crate::member::wire::record::is_addresses;
@@ -45,6 +46,21 @@ impl Applier {
             batch_delay: BatchDelay::default(),
             owes_urgent_job: false,
         }
+    }
+
+    pub(crate) fn check(&self, cx: &Context) -> Result<(), Violation> {
+        ensure(
+            self.applied.through <= self.given.index,
+            "the state machine applies only entries that it was given",
+        )?;
+        ensure(
+            self.given.index <= cx.state().commit(),
+            "the state machine is given only committed entries",
+        )?;
+        ensure(
+            self.terms.starts().is_sorted_by(|a, b| a.term < b.term),
+            "each committed term has one start",
+        )
     }
 
     pub(crate) fn given(&self) -> LogPosition {

@@ -11,6 +11,7 @@ use raft_core::{AppendEntries, LogIndex, NodeId, SendMode};
 
 use super::batch_delay::BatchDelay;
 use crate::member::context::Context;
+use crate::member::invariants::{Violation, ensure};
 
 #[derive(Default)]
 pub(crate) struct Batching {
@@ -29,6 +30,15 @@ struct Follower {
 }
 
 impl Batching {
+    pub(crate) fn check(&self, served_at: Duration) -> Result<(), Violation> {
+        ensure(
+            self.followers
+                .values()
+                .all(|it| it.held.is_none() || it.batch_delay.waits_until(served_at).is_some()),
+            "entries are held back only until the end of a batch delay",
+        )
+    }
+
     /// Accepts a message, and returns the messages to send now.
     pub(crate) fn pass(
         &mut self,

@@ -11,6 +11,7 @@ use super::recent::{Chunk, Recent};
 use crate::files::snapshots::Snapshot;
 use crate::log::Batch;
 use crate::member::context::Context;
+use crate::member::invariants::{Violation, ensure};
 use crate::member::jobs::{ImageTask, LogResult, LogTask, ReadRequest, Task};
 use crate::member::markers::Marker;
 use crate::member::report::timings::Timings;
@@ -66,7 +67,7 @@ pub(crate) struct Log {
 }
 
 /// What the member waits for from the running task.
-#[derive(Clone, Copy)]
+#[derive(Clone, Copy, PartialEq)]
 enum Awaited {
     Sync,
     Install,
@@ -106,6 +107,23 @@ impl Log {
             is_probing: false,
             syncs: Timings::default(),
         }
+    }
+
+    pub(crate) fn check(&self) -> Result<(), Violation> {
+        let is_running = |awaited| self.running.is_some_and(|it| it.0 == awaited);
+        let waits = |is_task: fn(&LogTask) -> bool| self.tasks.iter().any(is_task);
+        ensure(
+            self.syncing_bytes == 0
+                || is_running(Awaited::Sync)
+                || waits(|it| matches!(it, LogTask::Write(_))),
+            "a write that has found no space is repeated",
+        )?;
+        ensure(
+            self.is_installing
+                == (is_running(Awaited::Install) || waits(|it| matches!(it, LogTask::Install(..)))),
+            "the core's actions wait exactly until the log follows an installed snapshot",
+        )?;
+        self.entries.check()
     }
 
     pub(crate) fn entries(&self) -> &Recent {
@@ -151,7 +169,11 @@ impl Log {
         self.is_installing
     }
 
-    pub(crate) fn write(&mut self, append: &Append, contents: Contents) {
+    pub(crate) fn write(&mut self, cx: &Context, append: &Append, contents: Contents) {
+        cx.require(
+            append.after >= self.commit.index,
+            "a committed entry is never replaced",
+        );
         self.batch.add(append, &contents);
         self.entries.write(append, contents);
         let last = self.entries.last();
@@ -159,6 +181,7 @@ impl Log {
     }
 
     pub(crate) fn sync(&mut self, cx: &mut Context, state_writer: &mut StateWriter) {
+        state_writer.require_term(cx, self.entries.last().term);
         if let Some(lowest) = self.lowest.take() {
             state_writer.log_may_end(cx, lowest);
         }
@@ -175,6 +198,10 @@ impl Log {
         state_writer: &mut StateWriter,
         snapshot: &Snapshot,
     ) {
+        cx.require(
+            snapshot.position.index >= self.commit.index,
+            "a snapshot replaces no committed entry that it does not cover",
+        );
         // The snapshot may replace later entries of an earlier term.
         state_writer.log_may_end(cx, snapshot.position);
         let former = self.entries.reset(snapshot.position);

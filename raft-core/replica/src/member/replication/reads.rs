@@ -9,6 +9,7 @@ use raft_core::{LogIndex, NodeId, Read};
 
 use crate::member::admin::Token;
 use crate::member::context::Context;
+use crate::member::invariants::{Violation, ensure};
 use crate::member::io::Notice;
 use crate::member::links::Links;
 use crate::member::wire::frames::Note;
@@ -41,6 +42,21 @@ impl Reads {
             request,
             age: 0,
         }
+    }
+
+    pub(crate) fn check(&self, cx: &Context, is_served: bool) -> Result<(), Violation> {
+        ensure(
+            self.asked.len() <= MAX_ASKED
+                && self
+                    .asked
+                    .back()
+                    .is_none_or(|(_, token)| Some(*token) <= self.latest),
+            "a read index is requested only for reads that have begun",
+        )?;
+        ensure(
+            !is_served || cx.leads() || self.own.is_none() && self.for_peers.is_empty(),
+            "a former leader gives no read index",
+        )
     }
 
     pub(crate) fn latest(&self) -> Option<Token> {

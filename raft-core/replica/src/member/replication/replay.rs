@@ -5,6 +5,7 @@ use raft_core::{LogIndex, LogPosition};
 use super::applier::Applier;
 use super::log::Log;
 use crate::member::context::Context;
+use crate::member::invariants::{Violation, ensure};
 
 #[derive(Default)]
 pub(crate) struct Replay {
@@ -15,6 +16,13 @@ pub(crate) struct Replay {
 }
 
 impl Replay {
+    pub(crate) fn check(&self, cx: &Context) -> Result<(), Violation> {
+        ensure(
+            self.goal.is_none_or(|it| it.index <= cx.state().commit()),
+            "only committed entries are replayed",
+        )
+    }
+
     pub(crate) fn committed(&mut self, through: LogPosition) {
         self.goal = Some(through);
     }

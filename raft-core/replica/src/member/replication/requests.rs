@@ -139,11 +139,24 @@ impl Requests {
         self.bytes
     }
 
-    pub(crate) fn check(&self) -> Result<(), Violation> {
-        let sizes = self.waiting.iter().map(|(_, request)| request.bytes.len());
+    pub(crate) fn check(&self, cx: &Context) -> Result<(), Violation> {
+        self.clock.check(cx)?;
+        if self.waiting.len() > MAX_RECOUNTED {
+            return Ok(());
+        }
+        let (mut bytes, mut beyond_limit) = (0, Vec::new());
+        for (from, request) in &self.waiting {
+            beyond_limit.extend((bytes >= cx.settings.limits.backlog).then_some(*from));
+            bytes += request.bytes.len();
+        }
         ensure(
-            self.waiting.len() > MAX_RECOUNTED || sizes.sum::<usize>() == self.bytes,
+            bytes == self.bytes,
             "the byte counter of the requests matches their queue",
+        )?;
+        beyond_limit.sort_unstable();
+        ensure(
+            beyond_limit.windows(3).all(|it| it[0] != it[2]),
+            "a full queue takes at most two more requests of each member",
         )
     }
 

@@ -19,6 +19,7 @@ use super::breaks::Breaks;
 use super::log::Log;
 use super::recent::{Chunk, size};
 use crate::member::context::Context;
+use crate::member::invariants::{Violation, ensure};
 use crate::member::links::Links;
 use crate::member::wire::frames::{Contents, Frame, MAX_ENTRIES};
 use crate::member::wire::packet::{Channel, Packet};
@@ -51,6 +52,13 @@ enum Delivery {
 }
 
 impl SendQueues {
+    pub(crate) fn check(&self) -> Result<(), Violation> {
+        ensure(
+            self.0.values().all(|it| it.waiting.len() <= MAX_WAITING),
+            "a slow follower costs a bounded queue",
+        )
+    }
+
     pub(crate) fn send(
         &mut self,
         cx: &mut Context,

@@ -10,6 +10,7 @@ use raft_core::LogIndex;
 use super::Snapshots;
 use crate::member::admin::{CompactError, MAX_WAITING, Reply, Token};
 use crate::member::context::Context;
+use crate::member::invariants::{Violation, ensure};
 use crate::member::io::Notice;
 use crate::member::markers::Marker;
 use crate::member::replication::log::Log;
@@ -20,6 +21,16 @@ pub(super) struct Demands(VecDeque<(Token, LogIndex)>);
 
 pub(crate) fn reply(cx: &mut Context, token: Token, result: Result<LogIndex, CompactError>) {
     cx.notify(Notice::Reply(token, Reply::Compacted(result)));
+}
+
+impl Demands {
+    pub(super) fn check(&self) -> Result<(), Violation> {
+        let targets = self.0.iter().map(|(_, target)| target);
+        ensure(
+            targets.is_sorted(),
+            "no request to compact waits behind one with a later target",
+        )
+    }
 }
 
 impl Snapshots {

@@ -9,6 +9,7 @@ use raft_core::{NodeId, SendMode};
 use tracing::warn;
 
 use crate::member::context::Context;
+use crate::member::invariants::{Violation, ensure};
 use crate::member::markers::Marker;
 use crate::member::wire::cause::Cause;
 
@@ -22,6 +23,15 @@ pub(crate) struct Starved {
 }
 
 impl Starved {
+    pub(super) fn check(&self, cx: &Context) -> Result<(), Violation> {
+        ensure(
+            self.losses
+                .keys()
+                .all(|id| self.cause(*id).is_none() || cx.progress(*id).is_some()),
+            "only its leader reports a starved follower",
+        )
+    }
+
     /// Entries that this follower needs were deleted for lack of space.
     pub(super) fn entries_lost(&mut self, cx: &Context, follower: NodeId) {
         let losses = self.losses.entry(follower).or_default();

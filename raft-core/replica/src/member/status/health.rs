@@ -10,6 +10,7 @@ use super::lag::Lag;
 use super::reach::Reach;
 use crate::member::address_book::AddressBook;
 use crate::member::context::Context;
+use crate::member::invariants::Violation;
 use crate::member::links::Links;
 use crate::member::membership::scaling;
 use crate::member::report::stats::{LogStatus, MemberStatus};
@@ -55,6 +56,11 @@ fn has_lost_majority(cx: &Context) -> bool {
 }
 
 impl Health {
+    pub(crate) fn check(&self) -> Result<(), Violation> {
+        self.lag.check()?;
+        self.reach.check()
+    }
+
     /// The transport cannot serve a peer, or can again.
     pub(crate) fn set_blocked(&mut self, peer: NodeId, cause: Option<Cause>) {
         match cause {

@@ -10,6 +10,7 @@ use std::time::Duration;
 use raft_core::{LogIndex, Message, NodeId, Role, Round, Term};
 
 use crate::member::context::Context;
+use crate::member::invariants::{Violation, ensure};
 use crate::member::report::stats::{FEW_ENTRIES, MemberStatus};
 use crate::member::times;
 use crate::member::wire::handshake::Level;
@@ -58,6 +59,13 @@ fn commit_as_leader(cx: &Context) -> Option<LogIndex> {
 }
 
 impl Lag {
+    pub(super) fn check(&self) -> Result<(), Violation> {
+        ensure(
+            self.notes.len() as u32 <= MAX_AGE_PERIODS * NOTES_PER_PERIOD + 2,
+            "a member that lags keeps a bounded number of notes",
+        )
+    }
+
     /// Called in each turn, except while the disk hangs.
     pub(crate) fn serve(&mut self, cx: &Context) {
         self.notice_absence(cx);

@@ -1,9 +1,10 @@
 //! Decides when the driver gets a new [`View`].
 
-use raft_core::{HardState, LogPosition};
+use raft_core::{HardState, LogPosition, Term};
 
 use super::counters::Counters;
 use crate::member::context::Context;
+use crate::member::invariants::{Violation, ensure};
 use crate::member::io::Output;
 use crate::member::leadership::LeadershipState;
 use crate::member::report::view::View;
@@ -20,6 +21,14 @@ impl Publisher {
             ..View::default()
         };
         Publisher { view }
+    }
+
+    pub(crate) fn check(&self, stored: Term) -> Result<(), Violation> {
+        ensure(self.view.term <= stored, "the published term is stored")?;
+        ensure(
+            self.view.lease.is_none() || self.view.tenure.is_some(),
+            "only a leader publishes a lease",
+        )
     }
 
     /// The view that was published last.

@@ -7,6 +7,7 @@ use raft_core::NodeId;
 use tracing::{info, warn};
 
 use crate::member::context::Context;
+use crate::member::invariants::{Violation, ensure};
 use crate::member::times;
 
 #[derive(Default)]
@@ -32,6 +33,13 @@ fn unheard(cx: &Context) -> Option<Vec<NodeId>> {
 }
 
 impl Reach {
+    pub(super) fn check(&self) -> Result<(), Violation> {
+        ensure(
+            self.unreachable.is_empty() || self.lasted >= times::LASTING_TIMEOUTS,
+            "a voter is reported as unreachable only once that has lasted",
+        )
+    }
+
     /// Called once per election timeout.
     pub(super) fn tick(&mut self, cx: &Context) {
         let mut unheard = unheard(cx).unwrap_or_default();

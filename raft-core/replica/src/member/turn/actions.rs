@@ -52,6 +52,14 @@ impl Member {
             let vote_time = self.state_writer.latest_write_time();
             self.leadership.candidacy.observe(cx, &action, vote_time);
         }
+        if let Action::Send { message, .. } = action
+            && !matches!(
+                message,
+                Message::RequestPreVote(_) | Message::RequestPreVoteResponse(_)
+            )
+        {
+            self.state_writer.require_term(cx, message.term());
+        }
         match action {
             Action::Persist(state) => self.state_writer.persist(cx, state),
             Action::Log(LogAction::Commit { through }) => self.publisher.committed(cx, through),

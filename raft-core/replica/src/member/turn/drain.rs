@@ -9,6 +9,7 @@ use std::time::Duration;
 use tracing::warn;
 
 use crate::member::context::Context;
+use crate::member::invariants::{Violation, ensure};
 use crate::member::io::{News, Notice};
 use crate::member::times;
 
@@ -27,6 +28,13 @@ pub(super) enum Drain {
 }
 
 impl Drain {
+    pub(super) fn check(self, cx: &Context) -> Result<(), Violation> {
+        ensure(
+            self.deadline().is_none_or(|it| cx.now < it),
+            "a stop waits for commands only until its deadline",
+        )
+    }
+
     pub(super) fn start(&mut self, cx: &mut Context) {
         *self = Drain::Waiting {
             deadline: cx.now

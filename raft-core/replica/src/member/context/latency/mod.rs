@@ -242,6 +242,11 @@ impl Context {
         let sync_time = self.latencies.recent_wait.1
             + self.latencies.slow_link
             + SYNCS_PER_ACKNOWLEDGEMENT * self.expected_sync();
+        let least = times::MIN_SYNC_HANG_TIMEOUTS * self.election_timeout();
+        self.require(
+            stall_timeout >= least,
+            "a hiccup of the disk silences no member",
+        );
         self.node.allow_for_slow_disks(sync_time, stall_timeout);
         if wait > stall_timeout {
             self.latencies.hung_since = since;

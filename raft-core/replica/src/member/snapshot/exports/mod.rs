@@ -21,8 +21,9 @@ use tracing::{info, warn};
 
 use super::cost::Cost;
 use crate::files::is_full;
-use crate::files::snapshots::{CheckImage, Snapshot};
+use crate::files::snapshots::{CheckImage, Kind, Snapshot};
 use crate::member::context::Context;
+use crate::member::invariants::{Violation, ensure};
 use crate::member::markers::Marker;
 use crate::member::times;
 use crate::storage::WriteImage;
@@ -66,6 +67,17 @@ struct Measured {
 }
 
 impl Exports {
+    pub(super) fn check(&self) -> Result<(), Violation> {
+        ensure(
+            !self.is_requested || self.writing.is_none(),
+            "one export is written at a time",
+        )?;
+        ensure(
+            self.current().is_none_or(|it| it.kind != Kind::Checkpoint),
+            "a checkpoint has no data, and is never offered",
+        )
+    }
+
     fn record_cost(&mut self, cx: &Context, took: Duration) {
         self.cost.record(took);
         if took > self.cost.speculative_pause() {

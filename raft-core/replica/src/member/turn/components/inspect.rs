@@ -9,6 +9,7 @@ use crate::member::invariants::{Violation, ensure};
 use crate::member::leadership::slow::Fitness;
 use crate::member::replication::activation;
 use crate::member::report::stats::LogStatus;
+use crate::member::state_writer::StateWriter;
 
 impl Fitness for Components {
     fn is_caught_up(&self, cx: &Context, id: NodeId) -> Option<bool> {
@@ -96,22 +97,35 @@ impl Components {
     }
 
     /// `is_settled` means that the member has carried out all actions of the core, except those that wait for a write of the log.
-    pub(crate) fn check(&self, cx: &Context, is_settled: bool) -> Result<(), Violation> {
-        let (state, given, last) = (cx.state(), self.applier.given(), self.log.entries().last());
-        self.log.entries().check()?;
-        self.requests.check()?;
-        self.requests.clock.check(cx)?;
+    /// `is_served` means that the turn has included a call of [`serve`](Self::serve) after all of them.
+    pub(crate) fn check(
+        &self,
+        cx: &Context,
+        state_writer: &StateWriter,
+        is_settled: bool,
+        is_served: bool,
+    ) -> Result<(), Violation> {
+        let (state, last) = (cx.state(), self.log.entries().last());
+        self.log.check()?;
+        self.links.check()?;
+        self.send_queues.check()?;
+        self.applier.check(cx)?;
+        self.replay.check(cx)?;
+        self.requests.check(cx)?;
+        self.reads.check(cx, is_served)?;
         self.book.check(last.index)?;
-        self.snapshots.check(cx)?;
+        self.snapshots
+            .check(cx, is_served.then_some(self.served_at))?;
         self.space.check()?;
-        ensure(
-            self.applied() <= given.index,
-            "the state machine applies only entries that it was given",
-        )?;
-        ensure(
-            given.index <= state.commit(),
-            "the state machine is given only committed entries",
-        )?;
+        self.comparisons.check(cx, is_served)?;
+        self.healer.check()?;
+        self.changes.check(cx)?;
+        self.health.check()?;
+        if is_served {
+            self.batching.check(self.served_at)?;
+            self.alarm.check(cx)?;
+            self.space.peers.check(cx)?;
+        }
         ensure(
             self.log.commit.index <= state.commit(),
             "only a committed entry is stored as committed",
@@ -123,6 +137,7 @@ impl Components {
         if !is_settled || self.log.is_installing() || self.log.unsynced() > 0 {
             return Ok(());
         }
+        state_writer.check(last)?;
         ensure(
             last == state.last_log(),
             "the member and the core have the same last entry",

@@ -150,7 +150,7 @@ impl Components {
         match next {
             Next::Write(append, contents) => {
                 self.book.write(append.after, &contents);
-                self.log.write(&append, contents);
+                self.log.write(cx, &append, contents);
                 self.book.follow_members(cx);
             }
             Next::Sync => self.log.sync(cx, state_writer),
