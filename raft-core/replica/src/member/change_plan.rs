@@ -18,8 +18,8 @@ use super::wire::goal::{ChangeState, Goal};
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ChangePlan {
     goals: VecDeque<Goal>,
-    /// The node whose role the addition in `goals` must still be given.
-    predecessor: Option<NodeId>,
+    /// A node and its replacement, until that has been given the same role.
+    succession: Option<(NodeId, NodeId)>,
     waits_for: String,
 }
 
@@ -27,7 +27,7 @@ impl ChangePlan {
     fn of<const N: usize>(goals: [Goal; N]) -> ChangePlan {
         ChangePlan {
             goals: goals.into(),
-            predecessor: None,
+            succession: None,
             waits_for: "this member is busy, for example with an earlier change".to_owned(),
         }
     }
@@ -55,7 +55,7 @@ impl ChangePlan {
     /// Adds `new`, and then removes `old`. In this order, the cluster never has fewer working voters than before.
     pub fn replace(old: NodeId, new: NodeId, address: String) -> ChangePlan {
         ChangePlan {
-            predecessor: Some(old),
+            succession: Some((old, new)),
             ..ChangePlan::of([Goal::Known(old), Goal::Add(new, address), Goal::Remove(old)])
         }
     }
@@ -63,6 +63,11 @@ impl ChangePlan {
     /// Whether the change is complete.
     pub fn is_done(&self) -> bool {
         self.goals.is_empty()
+    }
+
+    /// Whether nothing but a removal is left.
+    pub fn only_removes(&self) -> bool {
+        self.succession.is_none() && matches!(self.goals.front(), Some(Goal::Remove(_)))
     }
 
     /// Why it is not, as a sentence.
@@ -89,38 +94,34 @@ impl ChangePlan {
                     .to_owned();
             return Ok(None);
         }
-        if let Some(Goal::Add(new, address)) = self.goals.front().cloned()
-            && let Some(old) = self.predecessor.take()
-        {
-            self.inherit_role(log, old, new, address)?;
+        let Some((old, new)) = self.succession else {
+            return Ok(self.goals.front().cloned());
+        };
+        let find = |id| log.members.iter().find(|it| it.id == id);
+        match self.goals.front() {
+            // The addition would find the id in place, and the removal would leave the cluster without the node.
+            Some(Goal::Add(..)) if new == old => {
+                let highest = log.members.iter().map(|it| it.id).fold(old, NodeId::max);
+                return Err(ChangeError::ReplacesItself(NodeId(
+                    highest.0.saturating_add(1),
+                )));
+            }
+            // When a change is repeated, the old node may be gone already.
+            Some(Goal::Add(_, address)) if find(old).or(find(new)).is_some_and(|it| it.learner) => {
+                self.goals[0] = Goal::AddLearner(new, address.clone());
+            }
+            // A member that lagged has caught up with the addition by now, so it knows the role of the old node. With automatic scaling,
+            // the successor of a permanent voter would otherwise be an extra node.
+            Some(Goal::Remove(_)) => {
+                self.succession = None;
+                if find(old).map_or(log.missing.contains(&old), |it| !it.extra && !it.learner) {
+                    self.goals.push_front(Goal::Promote(new));
+                }
+                return Ok(None);
+            }
+            _ => {}
         }
         Ok(self.goals.front().cloned())
-    }
-
-    /// Adapts the addition of `new`, which is the next goal, to the role of `old`.
-    fn inherit_role(
-        &mut self,
-        log: &LogStatus,
-        old: NodeId,
-        new: NodeId,
-        address: String,
-    ) -> Result<(), ChangeError> {
-        // The addition would find the id in place, and the removal would leave the cluster without the node.
-        if new == old {
-            let highest = log.members.iter().map(|it| it.id).fold(old, NodeId::max);
-            return Err(ChangeError::ReplacesItself(NodeId(
-                highest.0.saturating_add(1),
-            )));
-        }
-        let find = |id| log.members.iter().find(|it| it.id == id);
-        // When a change is repeated, the old node may be gone already.
-        if find(old).or(find(new)).is_some_and(|it| it.learner) {
-            self.goals[0] = Goal::AddLearner(new, address);
-        } else if find(old).map_or(log.missing.contains(&old), |it| !it.extra) {
-            // With automatic scaling, the successor of a permanent voter would otherwise be an extra node.
-            self.goals.insert(1, Goal::Promote(new));
-        }
-        Ok(())
     }
 
     /// Takes the state of the latest [`goal`](Self::goal).
@@ -181,6 +182,9 @@ mod tests {
         let mut requests = Vec::new();
         while !plan.is_done() {
             let request = plan.goal(OWN, Some(log));
+            if request == Ok(None) {
+                continue;
+            }
             assert_eq!(
                 plan.follow(ChangeState::Waiting("a reason".to_owned())),
                 Ok(())
@@ -217,6 +221,20 @@ mod tests {
             expected.push(Goal::Remove(OLD));
             assert_eq!(replacement(&log), expected);
         }
+    }
+
+    #[test]
+    fn a_member_that_had_missed_a_promotion_still_makes_the_replacement_a_voter() {
+        let mut plan = ChangePlan::replace(OLD, NEW, "a".to_owned());
+        for _ in 0..2 {
+            assert!(matches!(
+                plan.goal(OWN, Some(&log(read_replica(OLD)))),
+                Ok(Some(_))
+            ));
+            assert_eq!(plan.follow(ChangeState::Done), Ok(()));
+        }
+        let goals = [(); 2].map(|()| plan.goal(OWN, Some(&log(voter(OLD)))));
+        assert_eq!(goals, [Ok(None), Ok(Some(Goal::Promote(NEW)))]);
     }
 
     #[test]

@@ -45,7 +45,7 @@ fn is_reached(cx: &Context, book: &AddressBook, goal: &Goal) -> bool {
         Goal::Add(id, _) | Goal::Promote(id) => cx.votes(id) == Some(true),
         Goal::AddLearner(id, _) => cx.votes(id).is_some() && book.is_read_replica(cx, id),
         Goal::Remove(id) => cx.votes(id).is_none(),
-        Goal::Known(_) => true,
+        Goal::Known(id) => book.known_ids(cx).contains(&id),
     }
 }
 
@@ -91,7 +91,7 @@ impl Changes {
         goal: &Goal,
     ) -> ChangeState {
         // A follower may lag, so only the leader can say that an id was never used.
-        if matches!(goal, Goal::Known(id) if book.known_ids(cx).contains(id)) {
+        if matches!(goal, Goal::Known(_)) && is_reached(cx, book, goal) {
             return Done;
         }
         let Some(leader) = cx.known_leader() else {
