@@ -9,6 +9,7 @@ use raft_replica::member::{OpenError, Survivor, recover};
 use super::operator::Change;
 use super::plan::Disks;
 use super::run::{CRASHES, Run};
+use super::step::File;
 use super::step::{Load, OtherHosts};
 use crate::cluster::{Failure, Promise, Write};
 use crate::random::{Random, Stream};
@@ -31,6 +32,10 @@ impl Run<'_> {
         let node = survivor.id;
         self.note(format!("node {node} is recovered"));
         self.cluster.disk(node).set_capacity(u64::MAX);
+        // Of all files, only the disk record may be damaged without any loss.
+        if self.dice.one_in(4) {
+            self.cluster.disk(node).flip_bit(File::DiskRecord.prefix());
+        }
         self.cluster.disk(node).die_after(Some(calls));
         let is_done = self.run_recover(node, true).is_ok();
         self.cluster.disk(node).die_after(None);

@@ -9,8 +9,10 @@ use raft_replica::member::{Admin, LogStatus};
 
 use super::plan::Disks;
 use super::run::{Phase, Run};
+use super::step::File;
 use super::step::Load;
 use crate::cluster::{Crash, Failure, Promise};
+use raft_replica::member::Start;
 
 /// Within how many election timeouts a node that runs is heard by another one, and empty nodes have bootstrapped.
 const CONTACT_TIMEOUTS: u32 = 16;
@@ -168,6 +170,7 @@ impl Run<'_> {
         }
         self.cluster.safety = Default::default();
         if listens {
+            self.damage_survivors(&survivors, first);
             self.cluster.start(first);
             self.cluster.run_for(wait)?;
             for &node in &survivors {
@@ -193,6 +196,23 @@ impl Run<'_> {
         survivors.iter().for_each(|id| self.cluster.start(*id));
         self.cluster.run_for(wait)?;
         self.check_second_cluster_is_reported(&listed, &survivors)
+    }
+
+    /// The disaster may also have damaged the disks that are left. They may still hold the only copy of the data.
+    fn damage_survivors(&mut self, survivors: &[NodeId], listener: NodeId) {
+        let address = self.cluster.address_of(listener);
+        for &node in survivors {
+            // Without its log, a node knows only the addresses in its settings.
+            let settings = self.cluster.settings_mut(node);
+            let can_call =
+                settings.start == Start::Auto && settings.peers.get(&listener) == Some(&address);
+            if can_call && !self.dice.one_in(3) {
+                self.cluster.crash(node, Crash::Kill);
+                let file = self.dice.pick(&[File::Log, File::Snapshot]);
+                self.corrupt(node, file);
+                self.cluster.start(node);
+            }
+        }
     }
 
     fn check_second_cluster_is_reported(
