@@ -31,6 +31,9 @@ use servers::Servers;
 const FAULT_PHASE: Duration = Duration::from_secs(30);
 const RECOVERY_PHASE: Duration = Duration::from_secs(10);
 
+/// A small limit on the memory of all clients, which only a [greedy](Run::send_greedily) one exceeds.
+const CLIENT_MEMORY: usize = 200_000;
+
 /// Templates for further commands. `#` stands for a random digit.
 const OTHER_COMMANDS: [&str; 15] = [
     "APPEND k# #",
@@ -136,6 +139,14 @@ impl<'a> Run<'a> {
             ..Setup::default()
         };
         setup.limits.log = 1 << (10 + dice.below(6));
+        let mut servers = Servers::default();
+        if dice.one_in(2) {
+            setup.limits.packet = 1 << (6 + dice.below(6));
+            setup.limits.backlog = 1 << (8 + dice.below(6));
+            setup.limits.uncommitted = 1 << (8 + dice.below(6));
+            servers.settings.limits.pipeline = 1 << (4 + dice.below(6));
+            servers.settings.limits.clients = CLIENT_MEMORY;
+        }
         let cluster = Cluster::new(&setup, seed, |_| Store::default(), observer)
             .expect("every drawn setup is valid");
         let serving: Vec<_> = cluster
@@ -146,7 +157,7 @@ impl<'a> Run<'a> {
         let capacities = Capacities::draw(seed, cluster.node_ids());
         Run {
             cluster,
-            servers: Servers::default(),
+            servers,
             clients: serving.repeat(3).into_iter().map(Client::new).collect(),
             history: History::default(),
             dice,
@@ -195,6 +206,9 @@ impl<'a> Run<'a> {
         self.age.now = self.cluster.now();
         while self.age.now < Time::default() + FAULT_PHASE {
             self.work(pause)?;
+            if self.servers.settings.limits.clients == CLIENT_MEMORY {
+                self.send_greedily()?;
+            }
             let fault = self.dice.pick(&faults);
             if matches!(fault, ShutDown) {
                 self.begin_requests()?;
@@ -282,6 +296,24 @@ impl<'a> Run<'a> {
             let client = self.dice.below(self.clients.len() as u64) as usize;
             self.send_if_idle(client);
         }
+        Ok(())
+    }
+
+    /// A further client is disconnected for its use of memory, while its command is in one batch with those of the others.
+    fn send_greedily(&mut self) -> Result<(), Failure> {
+        let node = self.clients[self.dice.below(self.clients.len() as u64) as usize].node;
+        let Some(socket) = self.servers.connect(&self.cluster, node) else {
+            return Ok(());
+        };
+        let send = |it: &mut Self, text: &str| it.servers.send(node, &socket, text, it.age.now);
+        send(self, "APPEND k0 0\r\n*3\r\n$3\r\nSET\r\n$1\r\nk\r\n$900000");
+        self.begin_requests()?;
+        send(self, &"v".repeat(2 * CLIENT_MEMORY));
+        *self
+            .totals
+            .faults
+            .entry("GreedyClient".to_owned())
+            .or_default() += 1;
         Ok(())
     }
 

@@ -65,6 +65,7 @@ struct Server {
 pub(super) struct Servers {
     running: BTreeMap<NodeId, Server>,
     connections: usize,
+    pub(super) settings: Settings,
 }
 
 impl Servers {
@@ -73,7 +74,7 @@ impl Servers {
             .view(node)
             .filter(|_| !cluster.host(node).is_stopping)?;
         let server = self.running.entry(node).or_insert_with(|| Server {
-            service: Service::new(Settings::default(), usize::MAX, cluster.local_time(node)),
+            service: Service::new(self.settings.clone(), usize::MAX, cluster.local_time(node)),
             start: cluster.counts(node).starts,
             due: cluster.now(),
             has_woken: false,
