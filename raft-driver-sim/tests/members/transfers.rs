@@ -189,3 +189,30 @@ fn without_take_back_a_leader_stays_although_another_node_has_priority() {
     cluster.run_for(12 * T).unwrap();
     assert_eq!(lease_term(&cluster, VOTERS[0]), Some(term));
 }
+
+/// The preferred node is cut off whenever a transfer to it begins.
+#[test]
+fn a_transfer_that_keeps_failing_is_tried_ever_more_rarely() {
+    let [first, other, preferred] = VOTERS;
+    let mut cluster = bootstrap_with(|settings| settings.take_back = vec![preferred]);
+    make_leader(&mut cluster, first);
+    cluster.admin(other, Admin::SetPaused(true));
+    let mut attempts = Vec::new();
+    while attempts.len() < 4 {
+        let term = view(&cluster, first).term;
+        for _ in 0..1_000_000 {
+            cluster.step(cluster.now() + T).unwrap();
+            if view(&cluster, first).tenure.is_none() {
+                break;
+            }
+        }
+        attempts.push(cluster.now());
+        cluster.partition(&[preferred]);
+        run_until(&mut cluster, |it| lease_term(it, first) > Some(term));
+        cluster.partition(&[]);
+    }
+    for (pair, least) in attempts.windows(2).zip([20, 40, 80]) {
+        let pause = pair[1].since(pair[0]);
+        assert!((least * T..(least + 4) * T).contains(&pause), "{pause:?}");
+    }
+}
