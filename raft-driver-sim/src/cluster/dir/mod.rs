@@ -286,6 +286,12 @@ impl SimDir {
         self.volume().capacity = bytes;
     }
 
+    /// Simulates another process that takes all but `left` bytes of the free space once.
+    pub(super) fn take_free_space(&self, left: u64) {
+        let mut volume = self.volume();
+        volume.capacity = volume.capacity.min(volume.used().saturating_add(left));
+    }
+
     /// Simulates another process that takes all but `spare` bytes of the free space, and any space that is freed later.
     pub fn fill(&self, spare: u64) {
         self.volume().spare = Some(spare);

@@ -14,7 +14,7 @@ use crate::cluster::{Crash, Failure, Promise, Write};
 
 /// Time limits in election timeouts, for [`Run::wait`].
 const CATCH_UP_TIMEOUTS: u32 = 8;
-const RESPONSE_TIMEOUTS: u32 = 20;
+pub(super) const RESPONSE_TIMEOUTS: u32 = 20;
 /// The longest pause between two retries of a command.
 const BACKOFF_TIMEOUTS: u32 = 128;
 const CHANGE_TIMEOUTS: u32 = 40;
@@ -99,6 +99,7 @@ impl Run<'_> {
             Check::BlockedExport(node, error) => self.expect_snapshot_from_successor(node, error),
             Check::LastDatabase(node) => self.expect_leader_with_last_database(node),
             Check::SmallReplacement(node) => self.expect_no_eviction(node),
+            Check::FilledDisks => self.expect_service_on_filled_disks(),
             Check::Idle => self.expect_idle_cluster(),
             Check::ExportWarnings => self.expect_export_warnings(),
         }
@@ -112,7 +113,7 @@ impl Run<'_> {
         })
     }
 
-    fn catch_up(&mut self, load: Load) -> Result<(), Failure> {
+    pub(super) fn catch_up(&mut self, load: Load) -> Result<(), Failure> {
         self.set_load(load);
         let applied = self.cluster.node_ids().map(|id| self.applied(id));
         let goal = applied.max().unwrap_or_default();
@@ -133,23 +134,48 @@ impl Run<'_> {
             BACKOFF_TIMEOUTS + RESPONSE_TIMEOUTS,
         );
         self.wait(Promise::Answers, limit, &mut |it| {
-            let (node, id) = it.healthy().into_iter().find_map(|node| {
-                let oldest = it.clients.oldest(&it.cluster, node);
-                Some((node, oldest.filter(|id| *id < next)?))
-            })?;
-            let is_full = it.healthy().into_iter().any(|id| it.is_full(id));
-            let is_exempt = it.cluster.exempts(Exemption::FullDisk, is_full)
-                || (it.cluster).exempts(Exemption::StuckFollower, it.is_stuck(node));
-            (!is_exempt).then(|| format!("node {node} has not completed command {id}"))
+            it.healthy().into_iter().find_map(|node| {
+                let id = it
+                    .clients
+                    .oldest(&it.cluster, node)
+                    .filter(|id| *id < next)?;
+                let is_exempt = (it.cluster)
+                    .exempts(Exemption::FullDisk, it.is_blocked_by_full_disk(node))
+                    || (it.cluster).exempts(Exemption::StuckFollower, it.is_stuck(node));
+                (!is_exempt).then(|| format!("node {node} has not completed command {id}"))
+            })
         })?;
         self.forget_commands()
     }
 
-    /// Whether a member has a small disk, and says that it is full.
+    /// Whether a member says that its disk is full, and the disk agrees: without the log, it has no space for another copy of the state
+    /// and the reserve. A member that only believes so must not excuse itself.
     pub(super) fn is_full(&self, node: NodeId) -> bool {
+        let disk = self.cluster.disk(node);
+        let size = |folder| disk.files(folder).iter().map(|it| it.1).sum::<u64>();
+        let states = self
+            .operator
+            .members()
+            .into_iter()
+            .map(|id| self.state_size(id));
+        let copy = states.fold(size("snapshots/"), u64::max);
+        let free = disk.available().saturating_add(size("log/"));
+        self.reports_full_disk(node) && free < copy + 2 * self.plan.limits().segment()
+    }
+
+    pub(super) fn reports_full_disk(&self, node: NodeId) -> bool {
         let member = self.cluster.member(node);
-        !self.cluster.disk(node).is_unlimited()
-            && member.is_some_and(|it| it.member().stats().log.is_some_and(|log| !log.has_room))
+        member.is_some_and(|it| it.member().stats().log.is_some_and(|log| !log.has_room))
+    }
+
+    /// Whether full disks keep the writes of this node from being committed and applied.
+    fn is_blocked_by_full_disk(&self, node: NodeId) -> bool {
+        let (voters, healthy) = (&self.operator.voters, self.healthy());
+        let can_store = |id: &&NodeId| healthy.contains(id) && !self.is_full(**id);
+        self.is_full(node)
+            || self.leader().is_some_and(|id| self.is_full(id))
+            || 2 * voters.iter().filter(can_store).count() <= voters.len()
+                && healthy.iter().any(|id| self.is_full(*id))
     }
 
     /// Abandons all pending commands, so that the next result is that of a new one.
@@ -205,7 +231,7 @@ impl Run<'_> {
             it.healthy().into_iter().find_map(|node| {
                 let log = it.cluster.member(node)?.member().stats().log?;
                 let is_full =
-                    log.cannot_commit == Some(Cause::DiskFull) && it.plan.disks != Disks::Ample;
+                    log.cannot_commit == Some(Cause::DiskFull) && it.is_blocked_by_full_disk(node);
                 (!log.is_ready(node) && !it.cluster.exempts(Exemption::FullDisk, is_full))
                     .then(|| format!("node {node} does not say that it is ready: {log:?}"))
             })
@@ -243,7 +269,7 @@ impl Run<'_> {
         is_smaller || self.plan.disks == Disks::TooSmall && has_database && lags
     }
 
-    fn delete_all(&mut self) -> Result<(), Failure> {
+    pub(super) fn delete_all(&mut self) -> Result<(), Failure> {
         self.call(&Write::clear(), "a deletion")
     }
 
@@ -266,20 +292,20 @@ impl Run<'_> {
 
     /// Repeats the pending membership change at the `preferred` node, or else at another healthy one.
     pub(super) fn complete_change(&mut self, preferred: Option<NodeId>) -> Result<(), Failure> {
-        if self.operator.change.is_none() {
-            return Ok(());
+        while let Some(change) = self.operator.change {
+            let healthy = self.healthy();
+            let node = preferred
+                .filter(|id| healthy.contains(id))
+                .unwrap_or(healthy[0]);
+            self.wait(Promise::ChangesMembers, CHANGE_TIMEOUTS, &mut |it| {
+                if (it.cluster).exempts(Exemption::NoTrustedVoter, it.leader_has_no_successor()) {
+                    it.repair_all();
+                }
+                it.request_change(node);
+                (it.operator.change == Some(change)).then(|| format!("{change:?} is not done"))
+            })?;
         }
-        let healthy = self.healthy();
-        let node = preferred
-            .filter(|id| healthy.contains(id))
-            .unwrap_or(healthy[0]);
-        self.wait(Promise::ChangesMembers, CHANGE_TIMEOUTS, &mut |it| {
-            if (it.cluster).exempts(Exemption::NoTrustedVoter, it.leader_has_no_successor()) {
-                it.repair_all();
-            }
-            it.operator.ask(&mut it.cluster, node);
-            Some(format!("{:?} is not done", it.operator.change.as_ref()?))
-        })
+        Ok(())
     }
 
     /// A removed node restarts. It learns of its removal if it has the address of a healthy member.

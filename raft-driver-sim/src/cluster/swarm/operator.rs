@@ -1,9 +1,11 @@
 //! A simulated operator who starts nodes and changes the membership, one change at a time.
 
 use raft_core::{LogIndex, NodeId};
-use raft_replica::member::{Admin, MemberChange, Reply, Start, Step, Token};
+use raft_replica::member::{Admin, ChangePlan, Reply, Start, Token};
 
 use super::dice::Dice;
+use super::run::Run;
+use super::step::Step;
 use crate::cluster::any_ledger::AnyLedger;
 use crate::cluster::{Cluster, Hosts};
 
@@ -16,14 +18,17 @@ pub(super) enum Change {
 }
 
 impl Change {
-    pub(super) fn request(self, hosts: &Hosts<'_>) -> Admin {
-        let address = |id| hosts.address_of(id);
+    fn plan(self, hosts: &Hosts<'_>) -> ChangePlan {
         match self {
-            Change::Add(id) => Admin::ChangeMembers(MemberChange::Add(id, address(id))),
-            Change::AddLearner(id) => Admin::AddLearner(id, address(id)),
-            Change::Promote(id) => Admin::Promote(id),
-            Change::Remove(id) => Admin::ChangeMembers(MemberChange::Remove(id)),
+            Change::Add(id) => ChangePlan::add_voter(id, hosts.address_of(id)),
+            Change::AddLearner(id) => ChangePlan::add_read_replica(id, hosts.address_of(id)),
+            Change::Promote(id) => ChangePlan::promote(id),
+            Change::Remove(id) => ChangePlan::remove(id),
         }
+    }
+
+    pub(super) fn request(self, hosts: &Hosts<'_>) -> Admin {
+        Admin::Change(self.plan(hosts))
     }
 }
 
@@ -42,7 +47,11 @@ pub(super) struct Operator {
     pub(super) gone: Vec<NodeId>,
     /// The removed nodes that keep asking to join, each with an entry that follows its removal.
     pub(super) banned: Vec<(NodeId, LogIndex)>,
+    /// The node that the pending addition replaces.
+    pub(super) replaces: Option<NodeId>,
     asked: Option<Token>,
+    /// What the latest reply has left of the plan.
+    rest: Option<ChangePlan>,
 }
 
 impl Operator {
@@ -61,7 +70,9 @@ impl Operator {
             permanent: cluster.setup.auto_scale.map(|_| cluster.setup.founders),
             gone: Vec::new(),
             banned: Vec::new(),
+            replaces: None,
             asked: None,
+            rest: None,
         }
     }
 
@@ -128,13 +139,17 @@ impl Operator {
     }
 
     pub(super) fn cancel_change(&mut self) -> Option<Change> {
-        self.asked = None;
+        (self.asked, self.rest, self.replaces) = (None, None, None);
         self.change.take()
     }
 
-    /// Checks the latest reply, and retries the pending change at this node.
-    pub(super) fn ask(&mut self, cluster: &mut Cluster<'_, AnyLedger>, node: NodeId) {
-        if self.asked.and_then(|token| cluster.reply(token)) == Some(Reply::Step(Step::Done)) {
+    /// Checks the latest reply. Returns the node that a replacement would remove next.
+    pub(super) fn follow(&mut self, cluster: &mut Cluster<'_, AnyLedger>) -> Option<NodeId> {
+        let Reply::Change(Ok(rest)) = cluster.reply(self.asked.take()?)? else {
+            return None;
+        };
+        let replaced = self.replaces.take_if(|_| rest.only_removes());
+        if rest.is_done() || replaced.is_some() {
             self.voters = self.next_voters();
             self.finished += 1;
             match self.change.take() {
@@ -145,9 +160,23 @@ impl Operator {
             self.learners
                 .retain(|id| !self.voters.contains(id) && !self.removed.contains(id));
         }
-        self.asked = self
-            .change
-            .map(|change| cluster.admin(node, change.request(cluster)));
+        self.rest = Some(rest).filter(|it| !it.is_done());
+        replaced
+    }
+
+    /// Lets this node take the next step of the pending change.
+    pub(super) fn ask(&mut self, cluster: &mut Cluster<'_, AnyLedger>, node: NodeId) {
+        let Some(change) = self.change else {
+            return;
+        };
+        let plan = match (self.rest.clone(), change, self.replaces) {
+            (Some(rest), Change::Remove(_), _) | (Some(rest), _, Some(_)) => rest,
+            (_, Change::Add(new), Some(old)) => {
+                ChangePlan::replace(old, new, cluster.address_of(new))
+            }
+            _ => change.plan(cluster),
+        };
+        self.asked = Some(cluster.admin(node, Admin::Change(plan)));
     }
 
     /// Starts a node, often with a corrected list of peers.
@@ -169,6 +198,20 @@ impl Operator {
             cluster.settings_mut(node).peers = peers;
         }
         cluster.start(node);
+    }
+}
+
+impl Run<'_> {
+    pub(super) fn request_change(&mut self, node: NodeId) {
+        // The operator interrupts a replacement whose removal has become too risky.
+        match self.operator.follow(&mut self.cluster) {
+            Some(old) if self.may_begin_change(Step::RemoveMember(old)) => {
+                self.operator.change = Some(Change::Remove(old))
+            }
+            Some(_) => _ = self.operator.cancel_change(),
+            None => {}
+        }
+        self.operator.ask(&mut self.cluster, node);
     }
 }
 

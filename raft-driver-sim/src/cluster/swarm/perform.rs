@@ -5,7 +5,7 @@ use core::fmt::Debug;
 use raft_core::NodeId;
 
 use super::operator::Change;
-use super::plan::Disks;
+use super::plan::{Disks, State};
 use super::round_trips::{DISTANT_PERCENT, LEASELESS_PERCENT, MAX_ROUND_TRIP_PERCENT};
 use super::run::{Phase, Run};
 use super::slow::MAX_SYNC_PERCENT;
@@ -63,11 +63,15 @@ impl Run<'_> {
                 self.cluster.admin(at, request);
             }
             Step::RemoveMember(node) => self.operator.change = Some(Change::Remove(node)),
+            Step::ReplaceMember(node) => {
+                (self.operator).add(&mut self.cluster, &mut self.dice, Change::Add);
+                self.operator.replaces = Some(node);
+            }
             Step::Readmit(node) => self.readmit(node),
             Step::ScaleUp(node) => self.scale_up(node),
             Step::ScaleUpElsewhere(node) => self.scale_up_elsewhere(node),
             Step::ScaleDown(node, crash) => self.scale_down(node, crash)?,
-            Step::RequestChange(node) => self.operator.ask(&mut self.cluster, node),
+            Step::RequestChange(node) => self.request_change(node),
             Step::EndFaults => self.end_faults()?,
             Step::Lasting(node, fault) => self.inject_lasting(node, fault)?,
             Step::Expect(check) => self.check(check)?,
@@ -106,6 +110,12 @@ impl Run<'_> {
             Step::Repair(node) | Step::Install(node, _) => self.machines().contains(&node),
             Step::AddMember | Step::AddLearner | Step::Promote(_) | Step::RemoveMember(_) => {
                 self.may_begin_change(step)
+            }
+            // A member that lags may still take a promoted node for a read replica, and add the new one in that role first.
+            Step::ReplaceMember(node) => {
+                operator.voters.contains(&node)
+                    && !self.learners_since.contains_key(&node)
+                    && self.may_begin_change(Step::AddMember)
             }
             Step::Readmit(node) => self.may_readmit(node) && self.short_list.is_none(),
             Step::ScaleUp(node) => self.may_scale_up(node),
@@ -168,6 +178,10 @@ impl Run<'_> {
                     && self.plan.disks == Disks::TooSmall
                     && !self.plan.has_quota
             }
+            // The limits of the other plans are too small for a reserve, and a database shares the free space.
+            Check::FilledDisks => {
+                self.plan.disks == Disks::Small && self.plan.state == State::InMemory
+            }
             Check::FreeSpace => minority.slow.is_empty(),
             Check::SlowDisks(Syncs::About(percent) | Syncs::UpTo(percent), _) => {
                 percent <= MAX_SYNC_PERCENT
@@ -202,7 +216,7 @@ impl Run<'_> {
         }
     }
 
-    fn may_begin_change(&self, step: Step) -> bool {
+    pub(super) fn may_begin_change(&self, step: Step) -> bool {
         let (operator, faulty) = (&self.operator, &self.minority.faulty);
         let unreliable = [&self.victims[..], faulty].concat();
         // Until the cluster has bootstrapped, its nodes list only the initial members.
@@ -249,6 +263,7 @@ impl Run<'_> {
             | Step::Split(_)
             | Step::ShortenLists(_)
             | Step::Rebuild(_)
+            | Step::ReplaceMember(_)
             | Step::Recover(..)
             | Step::Salvage(..)
             | Step::ScaleUp(_)
@@ -274,6 +289,7 @@ fn is_disruptive(step: Step) -> bool {
             | Step::Promote(_)
             | Step::AddAgain(..)
             | Step::RemoveMember(_)
+            | Step::ReplaceMember(_)
             | Step::Readmit(_)
             | Step::RequestChange(_)
             | Step::EndFaults

@@ -4,9 +4,11 @@ use std::time::Duration;
 
 use raft_core::NodeId;
 use raft_replica::files::Dir;
+use raft_replica::member::Admin;
 
+use super::liveness::RESPONSE_TIMEOUTS;
 use super::plan::Disks;
-use super::run::Run;
+use super::run::{Phase, Run};
 use super::step::Load;
 use crate::cluster::exemptions::Exemption;
 use crate::cluster::{Failure, Promise, Write};
@@ -73,13 +75,57 @@ impl Run<'_> {
         }
     }
 
+    pub(super) fn expect_service_on_filled_disks(&mut self) -> Result<(), Failure> {
+        self.complete_change(None)?;
+        self.settle()?;
+        self.set_load(Load::None);
+        self.finish_commands()?;
+        self.catch_up(Load::None)?;
+        let (healthy, reserve) = (self.healthy(), self.plan.least_reserve());
+        let fill = |it: &mut Self, left| {
+            healthy
+                .iter()
+                .for_each(|id| it.cluster.disk(*id).take_free_space(left));
+            it.pass(MEASURE_TIME)
+        };
+        self.pass(MEASURE_TIME)?;
+        if healthy.iter().any(|id| self.reports_full_disk(*id)) {
+            return Ok(());
+        }
+        for left in [reserve / 4, reserve / 8, 0, 0] {
+            fill(self, left)?;
+        }
+        self.delete_all()?;
+        fill(self, 0)?;
+        if let Some(leader) = self.leader() {
+            self.cluster.admin(leader, Admin::Transfer(None));
+            self.pass(self.plan.timeout())?;
+        }
+        self.forget_commands()?;
+        self.wait(Promise::Answers, RESPONSE_TIMEOUTS, &mut |it| {
+            let node = *healthy
+                .iter()
+                .find(|id| !it.clients.have_read.contains(id))?;
+            it.clients.read(&mut it.cluster, node);
+            Some(format!("node {node} serves no read on a filled disk"))
+        })?;
+        for node in healthy {
+            self.cluster
+                .disk(node)
+                .set_capacity(self.plan.capacity(node));
+        }
+        self.phase = Phase::Recovering;
+        Ok(())
+    }
+
     pub(super) fn expect_end_of_oversized_write(&mut self, node: NodeId) -> Result<(), Failure> {
         self.complete_change(None)?;
         self.settle()?;
         self.set_load(Load::None);
         self.finish_commands()?;
         // On full disks, any write waits.
-        let is_small = |id: &NodeId| !self.cluster.disk(*id).is_unlimited() && !self.is_full(*id);
+        let is_small =
+            |id: &NodeId| !self.cluster.disk(*id).is_unlimited() && !self.reports_full_disk(*id);
         if !self.operator.members().iter().all(is_small) || !self.healthy().contains(&node) {
             return Ok(());
         }

@@ -48,7 +48,8 @@ impl Run<'_> {
             return Err(failure);
         }
         let reports_full_disk = |id: &NodeId| {
-            self.is_full(*id) || self.log_status(*id).cannot_commit == Some(Cause::DiskFull)
+            self.reports_full_disk(*id)
+                || self.log_status(*id).cannot_commit == Some(Cause::DiskFull)
         };
         if !self.healthy().iter().any(reports_full_disk) {
             return Err(failure);

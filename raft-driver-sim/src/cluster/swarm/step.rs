@@ -53,6 +53,8 @@ pub(super) enum Step {
     /// The operator mistakenly asks the second node to add this read replica as a voter.
     AddAgain(NodeId, NodeId),
     RemoveMember(NodeId),
+    /// A spare node takes the place of this voter.
+    ReplaceMember(NodeId),
     /// The operator adds a removed node again. It keeps its directory, and its process if that still runs.
     Readmit(NodeId),
     /// With automatic scaling, starts a spare machine, or stops it again.
@@ -329,6 +331,8 @@ pub(super) enum Check {
     ExportWarnings,
     /// This member diverges, and is reported until it is equal again.
     Divergence(NodeId),
+    /// Another program slowly fills the disks of all members. They still serve reads and a deletion, also after an election.
+    FilledDisks,
     /// Without load, the members release their results, and activate a version that nobody holds back.
     Idle,
 }

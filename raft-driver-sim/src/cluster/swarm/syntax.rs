@@ -92,6 +92,7 @@ syntax! {
         (Step::Promote(node)) = ["promote" node],
         (Step::AddAgain(node, at)) = ["add-again" node "at" at],
         (Step::RemoveMember(node)) = ["remove-member" node],
+        (Step::ReplaceMember(node)) = ["replace-member" node],
         (Step::Readmit(node)) = ["readmit" node],
         (Step::ScaleUpElsewhere(node)) = ["scale-up" node "at-new-address"],
         (Step::ScaleUp(node)) = ["scale-up" node],
@@ -229,6 +230,7 @@ syntax! {
         (Check::LastDatabase(node)) = ["leader" "with-last-database" "on" node],
         (Check::SmallReplacement(node)) = ["no-eviction" "by-small-disk" "of" node],
         (Check::Divergence(node)) = ["report" "of-diverging" node],
+        (Check::FilledDisks) = ["deletion" "on-slowly-filled-disks"],
         (Check::Idle) = ["idle-cluster"],
         (Check::ExportWarnings) = ["export-warnings"],
     }

@@ -454,7 +454,11 @@ impl<'r, 'a> Draw<'r, 'a> {
         } else if self.run.plan.has_learners && !self.dice.one_in(3) {
             self.change_learners()
         } else if voters.len() as u64 <= 1 + self.dice.below(4) {
-            self.run.perform(Step::AddMember)
+            let replacement = Step::ReplaceMember(self.dice.pick(voters));
+            self.run.perform(
+                self.dice
+                    .pick(&[Step::AddMember, Step::AddMember, replacement]),
+            )
         } else {
             self.run.perform(Step::RemoveMember(self.dice.pick(voters)))
         }
