@@ -16,9 +16,6 @@ use crate::common::{Subnet, directory, wait_until};
 /// The shell prints this after each step, followed by the exit status of the step's last command.
 const STATUS_PREFIX: &str = "step exited with ";
 
-/// The release that the document shows.
-const PRINTED_VERSION: &str = "0.1.2";
-
 /// An `sh` block, and the `text` block that follows it, if any.
 struct Step<'a> {
     commands: &'a str,
@@ -110,7 +107,6 @@ fn the_tutorial_works_as_printed() {
     let subnet = Subnet::claim();
     let document = include_str!("../docs/tutorial.md");
     let document = document.replace("127.0.0.1", &subnet.host(1).to_string());
-    let document = document.replace(PRINTED_VERSION, env!("CARGO_PKG_VERSION"));
     let steps = steps(&document);
     assert!(steps.iter().any(|step| step.output.is_some()));
 
