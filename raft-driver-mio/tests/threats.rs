@@ -1,73 +1,73 @@
-//! Checks that the tests and faults named in docs/security.md and docs/exec.md exist, and that no QUIC or TLS type is in the public API.
+//! Checks that docs/guarantee-tests.md covers every threat of docs/security.md with tests and faults that exist, and that no QUIC or TLS
+//! type is in the public API.
 
 use std::fs;
-use std::path::{Path, PathBuf};
+use std::path::Path;
+
+const TESTS: &str = include_str!("../docs/guarantee-tests.md");
+
+/// The folders in which the module paths of the named tests begin, relative to this crate.
+const ROOTS: [&str; 4] = [
+    "tests",
+    "../raft-core/tests",
+    "../raft-core/net/tests",
+    "../raft-core/net/src",
+];
 
 fn read(path: &Path) -> String {
     fs::read_to_string(path).unwrap_or_else(|error| panic!("{}: {error}", path.display()))
 }
 
-/// The file of `binary::module::test`, `binary::test` or `lib::module::tests::test`, and the test's name.
-fn file_of(test: &str) -> (PathBuf, &str) {
+/// Whether `cargo test` knows a test by this name. A name that selects no test would pass.
+fn is_test(name: &str) -> bool {
     let here = Path::new(env!("CARGO_MANIFEST_DIR"));
-    let (root, test) = match test.rsplit_once('/') {
-        Some((crate_name, test)) => (here.join("..").join(crate_name), test),
-        None => (here.to_owned(), test),
-    };
-    let parts: Vec<&str> = test.split("::").collect();
-    let (name, modules) = parts.split_last().expect("a name");
-    let file = match modules {
-        ["lib", modules @ ..] => root.join("src").join(modules.join("/")),
-        _ => root.join("tests").join(modules.join("/")),
-    };
-    (file.with_extension("rs"), name)
+    let (modules, function) = name.rsplit_once("::").expect("a module");
+    let file = format!("{}.rs", modules.replace("::", "/"));
+    let definition = format!("fn {function}(");
+    ROOTS.iter().any(|root| {
+        let text = fs::read_to_string(here.join(root).join(&file));
+        text.is_ok_and(|text| text.contains(&definition))
+    })
 }
 
-/// The names between backquotes in the last column of each row.
-fn named(document: &str) -> Vec<Vec<&str>> {
-    let rows = document.lines().filter(|line| line.starts_with("| "));
-    // Skip the head of the table.
-    rows.skip(1)
-        .map(|row| {
-            let column = row.trim_end_matches('|').rsplit('|').next();
-            let column = column.expect("a column");
-            column.split('`').skip(1).step_by(2).collect()
+/// The first and the last column of each row of the table whose head begins with `head`.
+fn rows<'a>(document: &'a str, head: &str) -> Vec<(&'a str, &'a str)> {
+    let table = document.split("\n\n").find(|it| it.starts_with(head));
+    let lines = table.expect("a table").lines().skip(2);
+    lines
+        .map(|line| {
+            let line = line.trim_matches('|');
+            let (first, _) = line.split_once('|').expect("two columns");
+            let (_, last) = line.rsplit_once('|').expect("two columns");
+            (first, last)
         })
         .collect()
 }
 
 #[test]
-fn the_tests_and_faults_named_in_the_threat_model_exist() {
-    let here = Path::new(env!("CARGO_MANIFEST_DIR"));
-    let document = read(&here.join("docs/security.md"));
-    let faults = read(&here.join("hosts/faults.py"));
-    let rows = named(&document);
-    assert!(rows.len() >= 16, "{} rows", rows.len());
-    for names in rows {
-        assert!(!names.is_empty(), "a row that nothing shows");
-        for name in names {
+fn every_threat_has_a_row_of_tests() {
+    let threats = |document: &'static str| -> Vec<&'static str> {
+        let rows = rows(document, "| threat |");
+        rows.into_iter().map(|(threat, _)| threat).collect()
+    };
+    assert_eq!(threats(include_str!("../docs/security.md")), threats(TESTS));
+}
+
+#[test]
+fn the_named_tests_and_faults_exist() {
+    let faults = read(&Path::new(env!("CARGO_MANIFEST_DIR")).join("hosts/faults.py"));
+    let rows = [rows(TESTS, "| threat |"), rows(TESTS, "| event ")].concat();
+    assert!(rows.len() >= 25, "{} rows", rows.len());
+    for (subject, tests) in rows {
+        assert!(tests.contains('`'), "nothing tests{subject}");
+        for name in tests.split('`').skip(1).step_by(2) {
             if name.contains("::") {
-                let (file, test) = file_of(name);
-                let text = read(&file);
-                assert!(text.contains(&format!("fn {test}(")), "no test {name}");
+                assert!(is_test(name), "no test {name}");
             } else {
                 let fault = format!("\ndef {name}(cluster, leader):");
                 assert!(faults.contains(&fault), "no fault {name}");
             }
         }
-    }
-}
-
-#[test]
-fn the_tests_named_in_the_exec_guide_exist() {
-    let document = read(&Path::new(env!("CARGO_MANIFEST_DIR")).join("docs/exec.md"));
-    let words = document.split('`').skip(1).step_by(2);
-    let tests: Vec<&str> = words.filter(|word| word.contains("::")).collect();
-    assert!(tests.len() >= 11, "{} tests", tests.len());
-    for name in tests {
-        let (file, test) = file_of(name);
-        let found = read(&file).contains(&format!("fn {test}("));
-        assert!(found, "no test {name}");
     }
 }
 
