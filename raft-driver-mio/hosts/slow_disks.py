@@ -12,6 +12,7 @@ import base64
 import contextlib
 import http.client
 import json
+import os
 import re
 import shutil
 import signal
@@ -19,13 +20,17 @@ import socket
 import statistics
 import subprocess
 import sys
-import tempfile
 import threading
 import time
-from abc import ABC, abstractmethod
+from abc import abstractmethod
 from collections.abc import Callable, Iterator, Sequence
 from pathlib import Path
-from typing import Any, NamedTuple
+from typing import Any, NamedTuple, Self
+
+sys.dont_write_bytecode = True
+sys.path.append(str(Path(__file__).resolve().parents[2] / ".ci"))
+
+from processes import ROOT, Cluster, etcd_arguments
 
 NODES = (1, 2, 3)
 HOST = "127.0.0.1"
@@ -73,23 +78,19 @@ def request(connection: http.client.HTTPConnection, path: str, body: object = No
     return dict(json.loads(connection.getresponse().read()))
 
 
-class Cluster(ABC):
+class System(Cluster):
     """Three processes of one system."""
 
     name: str
 
     def __init__(self, binary: str) -> None:
-        self.binary = binary
-        self.processes: dict[int, subprocess.Popen[bytes]] = {}
+        super().__init__(binary, NODES)
+        # Variables such as ETCD_UNSUPPORTED_ARCH reach the nodes.
+        self.environment = dict(os.environ)
         self.cleanup = contextlib.ExitStack()
-        self.base = Path(self.cleanup.enter_context(tempfile.TemporaryDirectory()))
         self.tracers: list[subprocess.Popen[bytes]] = []
         ports = iter(free_ports(3 * len(NODES)))
         self.peer_ports, self.client_ports, self.http_ports = ({node: next(ports) for node in NODES} for _ in range(3))
-
-    @abstractmethod
-    def arguments(self, node: int, directory: Path) -> list[str]:
-        """The command line of a node, after the binary."""
 
     @abstractmethod
     def leads(self, node: int) -> bool:
@@ -100,20 +101,11 @@ class Cluster(ABC):
         """Writes on one connection, and yields after each acknowledgement. Ends or raises at the first failure."""
 
     @contextlib.contextmanager
-    def running(self) -> Iterator[None]:
-        with self.cleanup:
-            for node in NODES:
-                with (self.base / f"{node}.log").open("wb") as log:
-                    self.processes[node] = self.spawn([self.binary, *self.arguments(node, self.base / str(node))], log.fileno())
+    def running(self) -> Iterator[Self]:
+        with super().running(), self.cleanup:
             if not wait_for(lambda: all(map(self.can_write, NODES))):
-                sys.exit(f"{self.name} did not start. The log of node 1:\n{(self.base / '1.log').read_text()}")
-            yield
-
-    def spawn(self, command: list[str], output: int) -> subprocess.Popen[bytes]:
-        process = subprocess.Popen(command, stdin=subprocess.DEVNULL, stdout=output, stderr=output)
-        self.cleanup.callback(process.wait)
-        self.cleanup.callback(process.kill)
-        return process
+                sys.exit(f"{self.name} did not start")
+            yield self
 
     def can_write(self, node: int) -> bool:
         with contextlib.suppress(*REQUEST_ERRORS):
@@ -123,7 +115,7 @@ class Cluster(ABC):
 
     def term(self) -> int:
         """The highest term in the nodes' logs. The status of etcd shows only the term of its last applied entry."""
-        logs = "".join(log.read_text() for log in self.base.glob("*.log"))
+        logs = "".join(log.read_text() for log in self.directory.glob("*.log"))
         return max(int(term) for term in re.findall(r"\bterm[ =](\d+)", logs))
 
     def leader(self) -> int | None:
@@ -143,7 +135,10 @@ class Cluster(ABC):
     def delay_syncs(self, node: int, delay: float) -> None:
         pid = self.processes[node].pid
         inject = f"--inject={SYNCS}:delay_enter={round(delay * 1e6)}"
-        tracer = self.spawn(["strace", "-f", "-qq", "-o/dev/null", f"--trace={SYNCS}", inject, f"-p{pid}"], subprocess.DEVNULL)
+        command = ["strace", "-f", "-qq", "-o/dev/null", f"--trace={SYNCS}", inject, f"-p{pid}"]
+        tracer = subprocess.Popen(command, stdin=subprocess.DEVNULL, stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL)
+        self.cleanup.callback(tracer.wait)
+        self.cleanup.callback(tracer.kill)
         status = Path(f"/proc/{pid}/status")
         wait_for(lambda: tracer.poll() is not None or f"TracerPid:\t{tracer.pid}\n" in status.read_text())
         if tracer.poll() is not None:
@@ -179,14 +174,14 @@ class Cluster(ABC):
             stop.set()
 
 
-class Raft(Cluster):
+class Raft(System):
     name = "raft"
 
-    def arguments(self, node: int, directory: Path) -> list[str]:
+    def arguments(self, node: int) -> list[str]:
         peers = [f"--peer={peer}={HOST}:{self.peer_ports[peer]}" for peer in NODES if peer != node]
         ports = {"listen": self.peer_ports, "kv": self.client_ports, "http": self.http_ports}
         addresses = [f"--{flag}={HOST}:{port[node]}" for flag, port in ports.items()]
-        return ["node", "--auto", f"--id={node}", f"--state-dir={directory}", *addresses, *peers]
+        return ["node", "--auto", f"--id={node}", f"--state-dir={self.state(node)}", *addresses, *peers]
 
     def leads(self, node: int) -> bool:
         with contextlib.closing(http.client.HTTPConnection(HOST, self.http_ports[node], timeout=1)) as connection:
@@ -202,23 +197,14 @@ class Raft(Cluster):
                 yield
 
 
-class Etcd(Cluster):
+class Etcd(System):
     """Clients use its JSON gateway."""
 
     name = "etcd"
 
-    def arguments(self, node: int, directory: Path) -> list[str]:
-        peers = {peer: f"http://{HOST}:{port}" for peer, port in self.peer_ports.items()}
-        clients = f"http://{HOST}:{self.client_ports[node]}"
-        return [
-            f"--name={node}",
-            f"--data-dir={directory}",
-            "--initial-cluster=" + ",".join(f"{peer}={url}" for peer, url in peers.items()),
-            f"--listen-peer-urls={peers[node]}",
-            f"--initial-advertise-peer-urls={peers[node]}",
-            f"--listen-client-urls={clients}",
-            f"--advertise-client-urls={clients}",
-        ]
+    def arguments(self, node: int) -> list[str]:
+        peers = {peer: f"{HOST}:{port}" for peer, port in self.peer_ports.items()}
+        return etcd_arguments(node, self.state(node), peers, f"{HOST}:{self.client_ports[node]}")
 
     def leads(self, node: int) -> bool:
         with contextlib.closing(http.client.HTTPConnection(HOST, self.client_ports[node], timeout=1)) as connection:
@@ -244,7 +230,7 @@ def since(start: float, end: float | None) -> str:
     return f"none in {PATIENCE} s" if end is None else f"{end - start:.1f} s"
 
 
-def all_disks_slow(cluster: Cluster, delay: float, clients: int, seconds: int) -> list[str]:
+def all_disks_slow(cluster: System, delay: float, clients: int, seconds: int) -> list[str]:
     with cluster.running(), cluster.load(NODES, clients) as writes:
         time.sleep(SETTLE)
         first_term = cluster.term()
@@ -257,7 +243,9 @@ def all_disks_slow(cluster: Cluster, delay: float, clients: int, seconds: int) -
         row = [f"{delay} s", cluster.name, f"{len(times) / seconds:.1f}", median(times), str(cluster.term() - first_term + 1)]
         if (leader := cluster.leader()) is None:
             return [*row, "no leader to kill", "-"]
-        cluster.processes.pop(leader).kill()
+        victim = cluster.processes.pop(leader)
+        victim.kill()
+        cluster.cleanup.callback(victim.wait)
         killed = time.monotonic()
         if cluster.leader() is None:
             return [*row, since(killed, None), "-"]
@@ -268,7 +256,7 @@ def all_disks_slow(cluster: Cluster, delay: float, clients: int, seconds: int) -
         return [*row, since(killed, elected), since(killed, resumed)]
 
 
-def slow_leader(cluster: Cluster, clients: int, seconds: int) -> list[str]:
+def slow_leader(cluster: System, clients: int, seconds: int) -> list[str]:
     with cluster.running():
         leader = cluster.leader() or sys.exit(f"{cluster.name} has no leader")
         with cluster.load([leader % len(NODES) + 1], clients) as writes:
@@ -302,7 +290,7 @@ def print_head(title: str, *columns: str) -> None:
 
 def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
-    parser.add_argument("--raft", default=str(Path(__file__).resolve().parents[2] / "target/release/raft"), help="the raft binary")
+    parser.add_argument("--raft", default=str(ROOT / "target/release/raft"), help="the raft binary")
     parser.add_argument("--etcd", default="etcd", help="the etcd binary, 3.4 or later")
     parser.add_argument("--clients", type=int, default=12, help="the number of clients (default: 12)")
     parser.add_argument("--seconds", type=int, default=30, help="the length of each measurement (default: 30)")
@@ -316,7 +304,7 @@ def main() -> None:
             sys.exit(77)
     # Exit through the cleanup, so that no node is left running.
     signal.signal(signal.SIGTERM, lambda *_: sys.exit(1))
-    systems: list[Callable[[], Cluster]] = [lambda: Raft(options.raft), lambda: Etcd(options.etcd)]
+    systems: list[Callable[[], System]] = [lambda: Raft(options.raft), lambda: Etcd(options.etcd)]
     for binary in (options.raft, options.etcd):
         print(subprocess.check_output([binary, "--version"], text=True).splitlines()[0])
     print(f"{options.clients} clients, values of {len(VALUE)} bytes, {options.seconds} s for each row")

@@ -24,7 +24,7 @@ from typing import NamedTuple
 sys.dont_write_bytecode = True
 
 from network import HOSTS, LINK_SYNTAX, UNLIMITED, Link, Network, address, enter, on
-from systems import PATIENCE, Cluster, Etcd, Raft, binary, wait_until
+from systems import PATIENCE, Etcd, Raft, System, binary, wait_until
 
 LINKS = {
     "lan": Link(1, 200, 10),
@@ -108,7 +108,7 @@ def reference(network: Network, link: Link, seconds: float) -> Tcp:
     return max(runs, key=Tcp.rate)
 
 
-def write(cluster: Cluster, host: int, key: bytes, value: bytes, pause: float, latencies: list[float], stop: Event) -> None:
+def write(cluster: System, host: int, key: bytes, value: bytes, pause: float, latencies: list[float], stop: Event) -> None:
     """Repeats a write. Its latency includes the attempts that failed."""
     start = monotonic()
     while not stop.is_set():
@@ -122,7 +122,7 @@ def write(cluster: Cluster, host: int, key: bytes, value: bytes, pause: float, l
 
 
 @contextmanager
-def bulk_writes(cluster: Cluster, leader: int, link: Link, delay_ms: float) -> Iterator[list[float]]:
+def bulk_writes(cluster: System, leader: int, link: Link, delay_ms: float) -> Iterator[list[float]]:
     """Keeps twice as much in flight as the link carries in a round trip plus the delay."""
     clients = max(4, round(2 * link.bytes_per_second * (link.rtt + delay_ms) / 1e3 / len(VALUE)))
     latencies: list[float] = []
@@ -143,7 +143,7 @@ class Stability:
         self.leases: list[bool] = []
 
     @contextmanager
-    def watch(self, cluster: Cluster, leader: int) -> Iterator[None]:
+    def watch(self, cluster: System, leader: int) -> Iterator[None]:
         def sample(stop: Event) -> None:
             while not stop.wait(0.1):
                 has_lease = False
@@ -160,7 +160,7 @@ class Stability:
         return 100 * self.leases.count(False) / max(1, len(self.leases))
 
 
-def bulk(network: Network, cluster: Cluster, link: Link, seconds: float, stability: Stability) -> float:
+def bulk(network: Network, cluster: System, link: Link, seconds: float, stability: Stability) -> float:
     """Committed bytes per second, times two, because the uplink carries each value to two followers."""
     network.set(link)
     with cluster.running():
@@ -177,7 +177,7 @@ def bulk(network: Network, cluster: Cluster, link: Link, seconds: float, stabili
 
 
 def catch_up(
-    network: Network, cluster: Cluster, link: Link, seconds: float, stability: Stability, values: int
+    network: Network, cluster: System, link: Link, seconds: float, stability: Stability, values: int
 ) -> tuple[float, float, float]:
     """Returns the follower's bytes per second, the bytes received per byte stored, and the median small write in ms."""
     network.set(UNLIMITED)
@@ -220,7 +220,7 @@ def mbit(rate: float) -> str:
     return f"{rate * 8 / 1e6:.1f}"
 
 
-def speed(network: Network, links: list[Link], seconds: float, systems: list[Callable[[], Cluster]]) -> Iterator[str]:
+def speed(network: Network, links: list[Link], seconds: float, systems: list[Callable[[], System]]) -> Iterator[str]:
     """Prints the table, and yields the requirements that `raft` misses."""
     row("link", "TCP, Mbit/s", "system", "bulk writes", "catch-up", "bytes received", "small write, ms", "elections", "no lease")
     print("|---|--:|---|--:|--:|--:|--:|--:|--:|")
@@ -307,7 +307,7 @@ def main() -> None:
     if options.tcp:
         network.block_udp()
     if options.table == "speed":
-        systems: list[Callable[[], Cluster]] = [partial(Raft, program, *raft_options), *(partial(Etcd, name) for name in etcd)]
+        systems: list[Callable[[], System]] = [partial(Raft, program, *raft_options), *(partial(Etcd, name) for name in etcd)]
         missed = list(speed(network, options.links or list(LINKS.values()), options.seconds or 8, systems))
     else:
         missed = list(fairness(network, options.links or SHARED_LINKS, options.seconds or 20, program))

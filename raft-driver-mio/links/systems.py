@@ -6,34 +6,28 @@ import os
 import shutil
 import socket
 import struct
-import subprocess
 import sys
-import tempfile
 import time
 from abc import ABC, abstractmethod
-from collections.abc import Callable, Iterator
-from contextlib import closing, contextmanager, suppress
+from collections.abc import Callable
+from contextlib import AbstractContextManager, closing, suppress
 from pathlib import Path
-from typing import Any, Self
+from typing import Any
 
-from network import HERE, HOSTS, SCRATCH, address, on
+sys.path.append(str(Path(__file__).resolve().parents[2] / ".ci"))
 
-ROOT = HERE.parent.parent
-TARGET = ROOT / os.environ.get("CARGO_TARGET_DIR", "target")
+from network import HOSTS, SCRATCH, address, on
+from processes import ROOT, Cluster, build, etcd_arguments
+
 PEER_PORT, CLIENT_PORT, HTTP_PORT = 7400, 7401, 7402
 # In seconds.
 PATIENCE = 60
-ENVIRONMENT = {name: value for name, value in os.environ.items() if not name.startswith(("RAFT_", "ETCD_"))}
 
 
 def binary(variable: str, profile: str, source: Callable[[], Path] = lambda: ROOT) -> str:
     """The `raft` binary that an environment variable names. If it is not set, this builds one and sets it."""
     if not os.environ.get(variable):
-        directory = source()
-        target = TARGET if directory == ROOT else directory / "target"
-        command = ["cargo", "build", "--locked", "--bin=raft", f"--profile={profile}", f"--target-dir={target}"]
-        subprocess.run(command, cwd=directory, check=True)
-        os.environ[variable] = str(target / ("debug" if profile == "dev" else profile) / "raft")
+        os.environ[variable] = build(source(), profile)
     return shutil.which(os.environ[variable]) or sys.exit(f"{variable}={os.environ[variable]} is not an executable file")
 
 
@@ -163,17 +157,16 @@ class GrpcClient(Client):
             raise ConnectionError("etcd refused the write")
 
 
-class Cluster(ABC):
+class System(Cluster):
     name: str
     client: Callable[[int], Client]
+    scratch = SCRATCH
 
     def __init__(self, program: str, *options: str) -> None:
-        self.programs, self.options = dict.fromkeys(HOSTS, program), options
-        self.directory = Path(tempfile.mkdtemp(dir=SCRATCH))
-        self.processes: dict[int, subprocess.Popen[bytes]] = {}
+        super().__init__(program, HOSTS, *options)
 
-    @abstractmethod
-    def arguments(self, host: int) -> list[str]: ...
+    def on(self, host: int) -> AbstractContextManager[None]:
+        return on(host)
 
     @abstractmethod
     def leads(self, host: int) -> bool: ...
@@ -183,11 +176,6 @@ class Cluster(ABC):
 
     @abstractmethod
     def last_index(self, host: int) -> int: ...
-
-    def start(self, host: int) -> None:
-        command = [self.programs[host], *self.arguments(host)]
-        with on(host), (self.directory / f"{host}.log").open("ab") as log:
-            self.processes[host] = subprocess.Popen(command, stdin=subprocess.DEVNULL, stdout=log, stderr=log, env=ENVIRONMENT)
 
     def leader(self) -> int:
         """Waits for a leader whose write has reached all nodes."""
@@ -205,36 +193,17 @@ class Cluster(ABC):
         wait_until("all nodes have its write", lambda: min(map(self.last_index, HOSTS)) >= index)
         return leaders[0]
 
-    @contextmanager
-    def running(self) -> Iterator[Self]:
-        try:
-            for host in HOSTS:
-                self.start(host)
-            yield self
-        except (Exception, SystemExit):
-            for log in sorted(self.directory.glob("*.log")):
-                print(log.name, *log.read_text().splitlines()[-15:], sep="\n  ", file=sys.stderr)
-            raise
-        finally:
-            for process in self.processes.values():
-                process.kill()
-                process.wait()
-            shutil.rmtree(self.directory)
 
-
-class Raft(Cluster):
+class Raft(System):
     """Runs `raft exec`, which needs more of the lease than `raft node` does, because it must stop its child in time."""
 
     name, client = "`raft`", RedisClient
 
     def state_dir(self, host: int) -> str:
-        return f"--state-dir={self.directory}/{host}"
+        return f"--state-dir={self.state(host)}"
 
     def arguments(self, host: int) -> list[str]:
-        key = self.directory / "key"
-        if not key.exists():
-            subprocess.run([self.programs[host], "keygen", key], check=True, capture_output=True)
-        words = ["exec", "--auto", f"--id={host}", self.state_dir(host), f"--key-file={key}", *self.options]
+        words = ["exec", "--auto", f"--id={host}", self.state_dir(host), f"--key-file={self.key_file(host)}", *self.options]
         words += [f"--listen={address(host)}:{PEER_PORT}", f"--kv=127.0.0.1:{CLIENT_PORT}", f"--http=127.0.0.1:{HTTP_PORT}"]
         words += [f"--peer={peer}={address(peer)}:{PEER_PORT}" for peer in HOSTS if peer != host]
         return [*words, "--", "sleep", "infinity"]
@@ -265,16 +234,13 @@ class Raft(Cluster):
         return int(self.status(host)["log"]["last"])
 
 
-class Etcd(Cluster):
+class Etcd(System):
     name, client = "etcd", GrpcClient
 
     def arguments(self, host: int) -> list[str]:
-        urls = {peer: f"http://{address(peer)}:{PEER_PORT}" for peer in HOSTS}
+        peers = {peer: f"{address(peer)}:{PEER_PORT}" for peer in HOSTS}
         # Pre-vote is the default from 3.5 on. Without it, a follower that was isolated deposes the leader.
-        words = [f"--name={host}", f"--data-dir={self.directory}/{host}", "--pre-vote"]
-        words += [f"--{flag}-peer-urls={urls[host]}" for flag in ("listen", "initial-advertise")]
-        words += [f"--{flag}-client-urls=http://127.0.0.1:{CLIENT_PORT}" for flag in ("listen", "advertise")]
-        return [*words, "--initial-cluster=" + ",".join(f"{peer}={url}" for peer, url in urls.items())]
+        return [*etcd_arguments(host, self.state(host), peers, f"127.0.0.1:{CLIENT_PORT}"), "--pre-vote"]
 
     def status(self, host: int) -> Any:
         is_ok, body = request(host, CLIENT_PORT, "/v3/maintenance/status", "{}")

@@ -17,9 +17,11 @@ from pathlib import Path
 from threading import Event
 
 sys.dont_write_bytecode = True
+sys.path.append(str(Path(__file__).resolve().parents[2] / ".ci"))
 
 from network import HOSTS, LINK_SYNTAX, Link, Network, enter
-from systems import ENVIRONMENT, PATIENCE, ROOT, Raft, RedisClient, binary, wait_until
+from processes import ENVIRONMENT, released
+from systems import PATIENCE, Raft, RedisClient, binary, wait_until
 
 # The rounds of writes that a stopped node misses.
 BACKLOG = 20
@@ -103,8 +105,7 @@ class Upgrade:
         self.cluster.processes[host].wait(PATIENCE)
         goal = self.rounds() + BACKLOG
         wait_until(f"writes continue without node {host}", lambda: self.rounds() >= goal)
-        self.cluster.programs[host] = program
-        self.cluster.start(host)
+        self.cluster.start(host, program)
         wait_until(f"node {host} is ready", lambda: self.cluster.is_ready(host))
 
     def run(self, old: str, new: str) -> None:
@@ -123,15 +124,11 @@ class Upgrade:
             self.restart(3, new)
 
 
-def latest_release() -> Path:
-    return Path(subprocess.check_output(ROOT / ".ci/released", text=True).splitlines()[-1])
-
-
 def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
     parser.add_argument("link", nargs="?", type=Link.parse, default="100,5,100", help=f"{LINK_SYNTAX} (default: %(default)s)")
     link = parser.parse_args().link
-    old, new = binary("RAFT_OLD", "dev", latest_release), binary("RAFT_NEW", "dev")
+    old, new = binary("RAFT_OLD", "dev", lambda: released()[-1]), binary("RAFT_NEW", "dev")
     enter()
     network = Network()
     network.set(link)

@@ -6,17 +6,14 @@ import signal
 import socket
 import subprocess
 import time
-from collections.abc import Callable, Iterator
-from contextlib import contextmanager
-from pathlib import Path
-from tempfile import TemporaryDirectory
+from collections.abc import Callable
 
-ROOT = Path(__file__).resolve().parent.parent
+from processes import Cluster
+
 # In seconds. No machine that works takes so long.
 PATIENCE = 120
 PORT = 7400
 STORE_VERSION = b"store_version:2\r\n"
-ENVIRONMENT = {k: v for k, v in os.environ.items() if not k.startswith("RAFT_")}
 
 
 def require(condition: bool, failure: str) -> None:
@@ -73,13 +70,8 @@ class Client:
         return ["DBSIZE", "RAFT LAST", *each]
 
 
-class Cluster:
-    def __init__(self, directory: Path, founders: list[int]) -> None:
-        self.directory = directory
-        self.founders = founders
-        self.heals = False
-        self.running: dict[int, subprocess.Popen[bytes]] = {}
-        self.programs: dict[int, str] = {}
+class Members(Cluster):
+    heals = False
 
     def host(self, member: int) -> str:
         """A loopback address that no other process derives."""
@@ -88,51 +80,47 @@ class Cluster:
     def address(self, member: int) -> str:
         return f"{self.host(member)}:{PORT}"
 
-    def state(self, member: int) -> Path:
-        return self.directory / str(member)
-
     def client(self, member: int) -> Client:
         return Client(self.host(member))
 
-    def start(self, member: int, program: str, *options: str) -> None:
-        key, address = self.directory / "key", self.address(member)
-        if not key.exists():
-            subprocess.run([program, "keygen", key], check=True, capture_output=True)
-        command = [program, "node", f"--id={member}", f"--key-file={key}"]
-        command += [f"--listen={address}", f"--kv={address}", "--election-timeout=1s"]
-        command += [f"--state-dir={self.state(member)}", *options]
-        peers = [peer for peer in self.founders if peer != member]
-        command += [f"--peer={n}={self.address(n)}" for n in peers] or ["--alone"]
+    def arguments(self, member: int) -> list[str]:
+        address = self.address(member)
+        words = ["node", f"--id={member}", f"--key-file={self.key_file(member)}"]
+        words += [f"--listen={address}", f"--kv={address}", "--election-timeout=1s"]
+        words += [f"--state-dir={self.state(member)}", *self.options]
+        peers = [peer for peer in self.initial_nodes if peer != member]
+        words += [f"--peer={n}={self.address(n)}" for n in peers] or ["--alone"]
         if self.heals:
-            command += ["--auto"]
+            words += ["--auto"]
         elif not self.state(member).exists():
-            command += ["--init" if member in self.founders else "--join"]
-        log = self.directory / f"{member}.log"
-        with log.open("wb") as lines:
-            process = subprocess.Popen(command, stderr=lines, env=ENVIRONMENT)
-        self.running[member], self.programs[member] = process, program
+            words += ["--init" if member in self.initial_nodes else "--join"]
+        return words
+
+    def start(self, member: int, program: str) -> None:
+        self.log(member).unlink(missing_ok=True)
+        super().start(member, program)
 
         def serves() -> bool:
-            require(process.poll() is None, f"member {member} ended")
-            return "kv_ready" in log.read_text()
+            require(self.processes[member].poll() is None, f"member {member} ended")
+            return "kv_ready" in self.log(member).read_text()
 
         wait_until(f"member {member} serves", serves)
 
     def has_logged(self, member: int, event: str) -> bool:
         """Whether the member has logged an event since its latest start."""
-        return f"event={event}" in (self.directory / f"{member}.log").read_text()
+        return f"event={event}" in self.log(member).read_text()
 
     def stop(self, member: int, by: signal.Signals = signal.SIGTERM) -> None:
-        self.running[member].send_signal(by)
-        status = self.running[member].wait(PATIENCE)
-        del self.running[member]
+        self.processes[member].send_signal(by)
+        status = self.processes[member].wait(PATIENCE)
+        del self.processes[member]
         require(status in (0, -by), f"member {member} ended with {status}")
 
     def succeeds(self, member: int, *arguments: str) -> bool:
         """Runs a subcommand that asks a running member."""
         state = f"--state-dir={self.state(member)}"
         command = [self.programs[member], *arguments, state]
-        ran = subprocess.run(command, env=ENVIRONMENT, capture_output=True, check=False)
+        ran = subprocess.run(command, env=self.environment, capture_output=True, check=False)
         return ran.returncode == 0
 
     def wait_until_ready(self, member: int) -> None:
@@ -141,13 +129,13 @@ class Cluster:
 
     def add(self, member: int, program: str, *options: str) -> None:
         """Runs `raft add` with the options. The leader takes a snapshot for the node."""
-        asked, node = min(self.running), f"{member}={self.address(member)}"
+        asked, node = min(self.processes), f"{member}={self.address(member)}"
         self.start(member, program)
         added = self.succeeds(asked, "add", node, *options)
         require(added, f"member {member} was not added")
 
     def remove(self, member: int) -> None:
-        asked = min(self.running.keys() - {member})
+        asked = min(self.processes.keys() - {member})
         removed = self.succeeds(asked, "remove", str(member))
         require(removed, f"member {member} was not removed")
         self.stop(member)
@@ -162,28 +150,9 @@ class Cluster:
 
     def scale_up(self, member: int, program: str) -> None:
         """Restarts the voters with --auto-scale, and lets an extra node join."""
-        self.heals = True
-        for node in [*self.founders, member]:
-            if node in self.running:
+        self.heals, self.options = True, ("--auto-scale=1h",)
+        for node in [*self.initial_nodes, member]:
+            if node in self.processes:
                 self.stop(node)
-            self.start(node, self.programs.get(node, program), "--auto-scale=1h")
+            self.start(node, self.programs.get(node, program))
             self.wait_until_ready(node)
-
-
-@contextmanager
-def founded(program: str, founders: list[int]) -> Iterator[Cluster]:
-    """A running cluster. After a failure, the last lines of its logs are printed."""
-    with TemporaryDirectory() as directory:
-        cluster = Cluster(Path(directory), founders)
-        try:
-            for member in founders:
-                cluster.start(member, program)
-            yield cluster
-        except BaseException:
-            for log in sorted(cluster.directory.glob("*.log")):
-                print(log.name, *log.read_text().splitlines()[-15:], sep="\n  ")
-            raise
-        finally:
-            for process in cluster.running.values():
-                process.kill()
-                process.wait()
