@@ -37,7 +37,9 @@ def new_key(number: int) -> str:
     return f"{number}:{secrets.token_hex(32)}\n"
 
 
-class Cluster:
+class StatefulSet:
+    """kubernetes.yaml in a namespace of its own, controlled through kubectl."""
+
     def __init__(self, image: str) -> None:
         self.image = image
         self.namespace = f"raft-test-{secrets.token_hex(4)}"
@@ -185,7 +187,7 @@ class Cluster:
         )
 
 
-def run(cluster: Cluster) -> None:
+def run(cluster: StatefulSet) -> None:
     steps: dict[str, Callable[[], None]] = {
         "deleted volume": cluster.deleted_volume,
         "eviction": cluster.eviction,
@@ -221,10 +223,10 @@ def run(cluster: Cluster) -> None:
     )
 
 
-def run_in_namespace(test: Callable[[Cluster], None], description: str | None) -> None:
+def run_in_namespace(test: Callable[[StatefulSet], None], description: str | None) -> None:
     parser = argparse.ArgumentParser(description=description)
     parser.add_argument("--image", default="raft")
-    cluster = Cluster(parser.parse_args().image)
+    cluster = StatefulSet(parser.parse_args().image)
     if not shutil.which("kubectl") or cluster.attempt("get", "nodes").returncode != 0:
         print("kubectl is missing, or has no cluster")
         sys.exit(77)

@@ -19,7 +19,7 @@ from typing import Any
 sys.dont_write_bytecode = True
 
 from engine import DEPLOY, require
-from kubernetes import Cluster, run_in_namespace, wait_until
+from kubernetes import StatefulSet, run_in_namespace, wait_until
 
 GUIDE = DEPLOY.parent / "docs/operations.md"
 HEADING = "### A majority is lost on Kubernetes\n"
@@ -35,7 +35,7 @@ def documented_commands() -> str:
 
 
 @contextmanager
-def procedure(cluster: Cluster, survivor: int) -> Iterator["subprocess.Popen[str]"]:
+def procedure(cluster: StatefulSet, survivor: int) -> Iterator["subprocess.Popen[str]"]:
     """Runs the commands in the background, and stops at the first that fails."""
     in_namespace = f'kubectl() {{ command {" ".join(cluster.command)} "$@"; }}'
     script = f"{in_namespace}\nn={survivor}\n{documented_commands()}"
@@ -52,7 +52,7 @@ def procedure(cluster: Cluster, survivor: int) -> Iterator["subprocess.Popen[str
 
 
 @contextmanager
-def unschedulable(cluster: Cluster, pod: int) -> Iterator[None]:
+def unschedulable(cluster: StatefulSet, pod: int) -> Iterator[None]:
     """Keeps a pod from starting again, through another pod that repels it from all nodes."""
     term = {
         "topologyKey": "kubernetes.io/os",
@@ -93,11 +93,11 @@ def unschedulable(cluster: Cluster, pod: int) -> Iterator[None]:
     cluster.kubectl("delete", "pod", f"raft-{pod}", "--wait=false")
 
 
-def get(cluster: Cluster, name: str) -> Any:
+def get(cluster: StatefulSet, name: str) -> Any:
     return json.loads(cluster.kubectl("get", name, "--output=json"))
 
 
-def has_heard(cluster: Cluster, pod: int, peers: set[int]) -> bool:
+def has_heard(cluster: StatefulSet, pod: int, peers: set[int]) -> bool:
     result = cluster.attempt("exec", f"raft-{pod}", "--", "raft", "status", "--json")
     if not result.stdout:
         return False
@@ -106,7 +106,7 @@ def has_heard(cluster: Cluster, pod: int, peers: set[int]) -> bool:
     return peers - {pod} <= heard
 
 
-def lose_majority(cluster: Cluster, survivor: int) -> None:
+def lose_majority(cluster: StatefulSet, survivor: int) -> None:
     """Three of five pods lose their volumes. One besides the survivor keeps its data."""
     lost = [pod for pod in range(5) if pod != survivor][:3]
     claims = [f"state-raft-{pod}" for pod in lost]
@@ -115,7 +115,7 @@ def lose_majority(cluster: Cluster, survivor: int) -> None:
 
 
 def check_that_empty_pods_wait(
-    cluster: Cluster, survivor: int, shell: "subprocess.Popen[str]"
+    cluster: StatefulSet, survivor: int, shell: "subprocess.Popen[str]"
 ) -> None:
     empty = {0, 1, 2} - {survivor}
 
@@ -133,12 +133,12 @@ def check_that_empty_pods_wait(
     require(status == TIMED_OUT, f"the empty pods have not waited: status {status}")
 
 
-def await_healthy(cluster: Cluster) -> None:
+def await_healthy(cluster: StatefulSet) -> None:
     cluster.settle()
     wait_until("healthy", lambda: "\nhealthy" in cluster.raft(0, "members"))
 
 
-def recover_from(cluster: Cluster, survivor: int) -> None:
+def recover_from(cluster: StatefulSet, survivor: int) -> None:
     cluster.scale(5)
     await_healthy(cluster)
     shipped = get(cluster, "statefulset/raft")["spec"]["template"]
@@ -167,7 +167,7 @@ def recover_from(cluster: Cluster, survivor: int) -> None:
     print(f"passed: recovery from raft-{survivor}", flush=True)
 
 
-def run(cluster: Cluster) -> None:
+def run(cluster: StatefulSet) -> None:
     cluster.first_start()
     cluster.settle()
     for survivor in (4, 1, 3):
