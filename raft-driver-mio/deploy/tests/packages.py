@@ -5,6 +5,7 @@ Exit status 77: this machine cannot run it.
 """
 
 import os
+import re
 import shutil
 import subprocess
 import sys
@@ -118,6 +119,16 @@ def deb(directory: Path, cleanup: ExitStack) -> None:
     run(*hosts[1], "ls", "/var/lib/raft/state")
 
 
+def documents(directory: Path, _cleanup: ExitStack) -> None:
+    [package] = PACKAGES.glob("raft_*.deb")
+    run("dpkg-deb", "--extract", package, directory)
+    folder = directory / "usr/share/doc/raft"
+    for document in [folder / "README.md", *folder.glob("*/**/*.md")]:
+        prose = re.sub(r"```.*?```", "", document.read_text(), flags=re.DOTALL)
+        for link in re.findall(r"\]\(([^)#:\s]+)[)#]", prose):
+            require((document.parent / link).is_file(), f"{document.name}: {link} is broken")
+
+
 def policy(_directory: Path, _cleanup: ExitStack) -> None:
     need("lintian")
     [package] = PACKAGES.glob("raft_*.deb")
@@ -125,4 +136,4 @@ def policy(_directory: Path, _cleanup: ExitStack) -> None:
 
 
 if __name__ == "__main__":
-    main(__doc__, binary, image, deb, policy)
+    main(__doc__, binary, image, deb, documents, policy)
