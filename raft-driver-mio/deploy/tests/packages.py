@@ -127,6 +127,9 @@ def documents(directory: Path, _cleanup: ExitStack) -> None:
         prose = re.sub(r"```.*?```", "", document.read_text(), flags=re.DOTALL)
         for link in re.findall(r"\]\(([^)#:\s]+)[)#]", prose):
             require((document.parent / link).is_file(), f"{document.name}: {link} is broken")
+    notice = (folder / "copyright").read_text()
+    for crate in ("mio", "ring", "rustls"):
+        require(f"  {crate} v" in notice, f"the copyright file omits {crate}")
 
 
 def policy(_directory: Path, _cleanup: ExitStack) -> None:
