@@ -74,25 +74,13 @@ pub(crate) fn advance_commit(raft: &mut Raft<impl Rng>, actions: &mut Actions) {
     }
 }
 
-/// Restores the commit index from before a restart. If the log contains this entry, it matches the committed log up to that entry (the Log
-/// Matching Property, section 5.3).
+/// Commits an entry that the driver knows to be committed, for example from before a restart. If the log contains this entry, it matches
+/// the committed log up to that entry (the Log Matching Property, section 5.3).
 pub(crate) fn restore(raft: &mut Raft<impl Rng>, position: LogPosition, actions: &mut Actions) {
     let log = raft.state.log.as_mut().filter(|log| log.holds(position));
     if let Some(through) = log.and_then(|log| log.commit_to(position.index)) {
         actions.log(LogAction::Commit { through });
     }
-}
-
-/// Advances a leader's commit index to an entry of an earlier term that the driver knows to be committed.
-pub(crate) fn learn(raft: &mut Raft<impl Rng>, position: LogPosition, actions: &mut Actions) {
-    if matches!(raft.state.role, Role::Leader(_)) && position.term < raft.state.hard.current_term {
-        let (earlier, changed) = (raft.state.commit(), raft.state.membership.since());
-        restore(raft, position, actions);
-        if earlier < changed && changed <= raft.state.commit() {
-            removed::removal_committed(raft, actions);
-        }
-    }
-    debug_assert_eq!(raft.state.check(&raft.config), Ok(()));
 }
 
 /// Records that a follower is waiting for the commit of `through`, and sends it the commit index if it has not been sent that index yet.

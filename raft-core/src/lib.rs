@@ -200,7 +200,7 @@
 //! |---|---|
 //! | interface | `types`, `message`, `event`, `action`, `report`, `config` |
 //! | state | `membership`, `log`, `state`, `role`, `invariants` |
-//! | dispatch and shared rules | `raft`, `step` |
+//! | dispatch and shared rules | `raft`, `step`, `fact` |
 //! | elections and heartbeats | `election`, `votes`, `rounds`, `transfer` |
 //! | replication | `replication`, `append_entries`, `commit`, `snapshots`, `changes` |
 //! | building blocks for drivers | `driver/` |
@@ -231,6 +231,7 @@ mod config;
 mod driver;
 mod election;
 mod event;
+mod fact;
 mod former;
 mod invariants;
 mod log;
@@ -263,6 +264,8 @@ pub use driver::trace;
 pub use driver::wire;
 pub use driver::{Deadlines, Entry, LeadershipLost, Lease, MemoryLog, Next, Node, Payload, Read};
 pub use event::{Event, Timer};
+#[doc(hidden)]
+pub use fact::Fact;
 pub use former::*;
 pub use invariants::Violation;
 pub use log::{Entries, Log};

@@ -7,6 +7,7 @@ use rand_core::Rng;
 use crate::action::Actions;
 use crate::config::{Config, Protocol};
 use crate::event::{Event, Timer};
+use crate::fact::Fact;
 use crate::log::Log;
 use crate::log_error::LogError;
 use crate::membership::{Change, ChangeRefusal, Membership};
@@ -23,10 +24,6 @@ use crate::types::{HardState, LogIndex, LogPosition, NodeId, Round, Term};
 use crate::{
     append_entries, changes, election, removed, replication, rounds, snapshots, transfer, votes,
 };
-
-/// The highest term that `raise_term` can set. It leaves plenty of terms for elections below the upper half of the range, which drivers
-/// treat as corruption.
-const MAX_RAISED_TERM: Term = Term(u64::MAX / 4);
 
 impl<R: Rng> Raft<R> {
     /// Creates a node from its stored state, at its first start and after every restart. Use [`HardState::first_boot`] only for a first
@@ -184,17 +181,7 @@ impl<R: Rng> Raft<R> {
     /// election timeout, and a follower keeps refusing them for the rest of its own. Call this on every member, because a majority that has
     /// not seen the term can still elect a leader in a lower one.
     pub fn raise_term(&mut self, at_least: Term) -> Actions {
-        let mut actions = Actions::default();
-        self.raise_term_onto(at_least, &mut actions);
-        actions
-    }
-
-    pub(crate) fn raise_term_onto(&mut self, at_least: Term, actions: &mut Actions) {
-        let term = at_least.min(MAX_RAISED_TERM);
-        if term > self.state.hard.current_term {
-            self.learn_term(term, actions);
-        }
-        debug_assert_eq!(self.state.check(&self.config), Ok(()));
+        self.learn(Fact::Term { at_least })
     }
 
     /// Handles a message, and appends the resulting actions to the list.

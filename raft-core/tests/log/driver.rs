@@ -39,7 +39,7 @@ impl Driver {
         driver
     }
 
-    fn elect(&mut self) {
+    pub(super) fn elect(&mut self) {
         while self.node.raft().state().role().kind() != RoleKind::Leader {
             self.now += T;
             for action in self.carry_out() {

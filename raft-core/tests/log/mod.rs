@@ -8,6 +8,7 @@ mod commit;
 mod driver;
 mod driver_order;
 mod elections;
+mod facts;
 mod followers;
 mod members;
 mod merging;
