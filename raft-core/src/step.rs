@@ -111,6 +111,8 @@ impl<R: Rng> Raft<R> {
                 part: Part::LeaderLost,
             }),
             paused: false,
+            #[cfg(feature = "serde")]
+            traced_fact: None,
         };
         let mut raft = Raft {
             config,

@@ -1,15 +1,17 @@
 //! The trace format: one JSON header line, followed by one JSON record per event. Drivers write traces, and the simulator renders them as
 //! timelines. `raft-driver-sim/docs/timelines.md` has an example.
 
+use alloc::boxed::Box;
 use alloc::string::String;
 use alloc::vec::Vec;
 use core::time::Duration;
 
-use serde::{Deserialize, Serialize};
+use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
 use crate::action::Action;
 use crate::config::{Config, Protocol};
 use crate::event::Event;
+use crate::fact::Fact;
 use crate::message::Message;
 use crate::state::State;
 use crate::types::NodeId;
@@ -109,18 +111,76 @@ impl Header {
 }
 
 /// A line of a trace after the first.
-#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq)]
 pub struct Record<F = ()> {
     /// The time in nanoseconds since the trace began.
     pub t: u64,
     /// The node.
     pub node: NodeId,
     /// The event, action or fault.
-    #[serde(flatten)]
     pub what: What<F>,
-    /// The node's state after a start or an event.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
+    /// The node's state after a start, an event, or a term or commit that it has learned of.
     pub state: Option<State>,
+}
+
+/// A [`Record`] as it is stored. `W` and `S` are its content and its state, or references to them.
+#[derive(Serialize, Deserialize)]
+struct Line<W, S> {
+    t: u64,
+    node: NodeId,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    learned: Option<Fact>,
+    #[serde(flatten)]
+    what: W,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    state: Option<S>,
+}
+
+impl<F: Serialize> Serialize for Record<F> {
+    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        let state = self.state.as_ref();
+        let line = Line {
+            t: self.t,
+            node: self.node,
+            learned: state.and_then(Fact::recorded_in),
+            what: &self.what,
+            state,
+        };
+        line.serialize(serializer)
+    }
+}
+
+impl<'de, F: Deserialize<'de>> Deserialize<'de> for Record<F> {
+    fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
+        let line = Line::<What<F>, State>::deserialize(deserializer)?;
+        let traced_fact = line.learned.map(Box::new);
+        Ok(Record {
+            t: line.t,
+            node: line.node,
+            what: line.what,
+            state: line.state.map(|state| State {
+                traced_fact,
+                ..state
+            }),
+        })
+    }
+}
+
+impl Fact {
+    /// The content and the state of the record of this fact, given the state after it.
+    ///
+    /// Neither [`What`] nor [`Record`] can grow without breaking their users, so the fact is attached to the copy of the state. The content
+    /// says that no record was dropped, which is harmless to a reader that does not know facts.
+    pub fn record<F>(self, after: &State) -> (What<F>, State) {
+        let mut state = after.clone();
+        state.traced_fact = Some(Box::new(self));
+        (What::Dropped { count: 0 }, state)
+    }
+
+    /// The fact that led to the state of a record, if one did.
+    pub fn recorded_in(state: &State) -> Option<Fact> {
+        state.traced_fact.as_deref().copied()
+    }
 }
 
 /// The content of a record.
@@ -155,7 +215,7 @@ pub enum What<F = ()> {
     Fault(F),
     /// Records were dropped, because the trace could not be written fast enough.
     Dropped {
-        /// The number of missing records.
+        /// The number of missing records. Zero marks the record of a term or commit that the node has learned of without an event.
         count: u64,
     },
     /// The node was shut down on request.

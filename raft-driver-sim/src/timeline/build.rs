@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use raft_core::{
-    Action, Event, LogAction, Message, NodeId, Report, RoleKind, State, Timer, TimerAction,
+    Action, Event, Fact, LogAction, Message, NodeId, Report, RoleKind, State, Timer, TimerAction,
 };
 
 use super::lease::LeaseTimes;
@@ -104,7 +104,9 @@ impl Builder<'_> {
                 self.fault(index, t, *fault);
             }
             What::Dropped { count } => {
-                self.moment(index, t, format!("{count} records are missing here"));
+                let fact = record.state.as_ref().and_then(Fact::recorded_in);
+                let missing = || format!("{count} records are missing here");
+                self.moment(index, t, fact.map_or_else(missing, text::fact));
             }
             What::Stopped {} => {
                 self.moment(index, t, "stops".to_owned());

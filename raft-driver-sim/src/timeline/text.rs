@@ -1,7 +1,7 @@
 //! Describes events, actions and states in words, for the labels and the side panel of a timeline.
 
 use raft_core::{
-    Action, Append, AppendResult, Cause, Change, Event, Leader, Leadership, Log, LogAction,
+    Action, Append, AppendResult, Cause, Change, Event, Fact, Leader, Leadership, Log, LogAction,
     LogIndex, LogPosition, MemberSet, Message, NodeId, Progress, Report, Role, RoleKind, SendMode,
     State, Timer, TimerAction,
 };
@@ -227,6 +227,16 @@ pub(super) fn event(event: &Event) -> String {
         Event::LogTailMoved(last) => format!("its last log entry is {}", log(*last)),
         Event::Pause => "is asked not to campaign".to_owned(),
         Event::Resume => "may campaign again".to_owned(),
+    }
+}
+
+pub(super) fn fact(fact: Fact) -> String {
+    match fact {
+        Fact::Term { at_least } => format!("is asked to raise its term to {at_least}"),
+        Fact::Committed { position, term } => {
+            let by = term.map_or_else(String::new, |term| format!(", from a node in term {term}"));
+            format!("learns that entry {} is committed{by}", log(position))
+        }
     }
 }
 
