@@ -1,6 +1,7 @@
 //! A database or a data directory that is lost together with other files.
 
 use raft_driver_sim::cluster::Promise;
+use raft_driver_sim::timeline::{Recorder, Timeline};
 use raft_replica::files::Dir;
 
 use super::*;
@@ -30,6 +31,27 @@ fn a_member_that_fell_back_to_its_last_sync_offers_an_export() {
         test.expect_rows(intact, 9);
         test.expect_rows(longest, 9);
     }
+}
+
+#[test]
+fn a_trace_shows_the_term_that_is_offered_with_an_export() {
+    let (places, mut recorder) = (initial_places(), Recorder::default());
+    let open = |node: NodeId| OnDisk::new(places[node.0 as usize].open());
+    let mut hosts = Cluster::new(&setup(), 1, open, Some(&mut recorder)).unwrap();
+    hosts.compare_by(|replica| Ok(replica.state().fingerprint().unwrap().unwrap()));
+    for _ in 0..MANY {
+        hosts.call(A, &7, TIMEOUT).unwrap().unwrap();
+    }
+    hosts.run_for(SETTLE).unwrap();
+    hosts.crash(B, Crash::Kill);
+    places[1].replace(Tables::default());
+    hosts.start(B);
+    hosts.read(B, TIMEOUT).unwrap();
+    let end = hosts.now();
+    drop(hosts);
+    let moments = Timeline::new(&recorder.finish(setup().header(1), end)).moments;
+    let mut of_b = moments.iter().filter(|it| it.node == B);
+    assert!(of_b.any(|it| it.what.starts_with("is asked to raise its term to ")));
 }
 
 /// Only the database shows that this disk has had entries.

@@ -10,7 +10,7 @@
 //!
 //! If it lags so far that it needs the leader's snapshot anyway, that ends the search too.
 
-use raft_core::{Event, LogPosition, NodeId, Term};
+use raft_core::{Fact, LogPosition, NodeId, Term};
 
 use crate::backoff::Backoff;
 use crate::member::comparison::standing::Standings;
@@ -52,15 +52,8 @@ pub(crate) fn learn_commit(cx: &mut Context, position: LogPosition, term: Term) 
         return;
     }
     cx.mark(Marker::CommitLearnedForExport);
-    // A leader of an earlier term may not have these entries, and must not be allowed to replace them.
-    cx.node.raise_term(term);
-    if cx.leads() {
-        cx.node.learn_commit(position);
-    } else if let Some(members) = cx.state().members_at(position.index).cloned() {
-        // The core only commits a snapshot whose last entry is in its log.
-        let members = Box::new(members);
-        cx.step(Event::SnapshotReceived { position, members });
-    }
+    let term = Some(term);
+    cx.learn(Fact::Committed { position, term });
 }
 
 impl ExportSearch {

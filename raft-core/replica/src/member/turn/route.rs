@@ -1,7 +1,7 @@
 //! Delivers each input to the component that owns it. This is the only place that routes packets.
 
 use bytes::Bytes;
-use raft_core::{Action, Event, Message, NodeId, Report};
+use raft_core::{Action, Event, Fact, Message, NodeId, Report};
 use tracing::info;
 
 use super::components::Components;
@@ -368,7 +368,10 @@ fn route_note(
         Note::ExportPending => snapshots.search.responded(from),
         Note::HaveExport { position, term } => snapshots.export_offered(cx, from, position, term),
         Note::CommittedBy { position, term } => components.learn_commit(cx, from, position, term),
-        Note::Committed(position) => _ = cx.node.learn_commit(position),
+        Note::Committed(position) => {
+            let term = None;
+            cx.learn(Fact::Committed { position, term });
+        }
 
         Note::Full => space.leader_is_full(cx, links, from),
         Note::HasSpace if space.is_full() => {

@@ -12,8 +12,8 @@ mod trailers;
 use std::time::Duration;
 
 use raft_core::{
-    Action, AppendEntries, Leadership, LogAction, LogIndex, LogPosition, Message, Next, NodeId,
-    Term,
+    Action, AppendEntries, Fact, Leadership, LogAction, LogIndex, LogPosition, Message, Next,
+    NodeId, Term,
 };
 use tracing::{info, warn};
 
@@ -440,7 +440,7 @@ impl Components {
 
     /// Moves to the term that a restored backup requires. Returns whether the term has risen.
     pub(crate) fn raise_term(&self, cx: &mut Context) -> bool {
-        let least = self.applier.applied().least_term;
-        least > cx.state().current_term() && !cx.node.raise_term(least).is_empty()
+        let at_least = self.applier.applied().least_term;
+        at_least > cx.state().current_term() && !cx.learn(Fact::Term { at_least }).is_empty()
     }
 }
