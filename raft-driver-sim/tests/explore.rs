@@ -4,7 +4,7 @@
 //! count. Larger searches take minutes and gigabytes. Run them with
 //! `cargo test --release -p raft-driver-sim-tests --test all explore:: -- --ignored --nocapture`.
 
-use raft_driver_sim::explore::{Bounds, Network, Options, Report, explore};
+use raft_driver_sim::explore::{Bounds, Network, Options, Report, explore, explore_with_facts};
 
 const COUNTS: &str = include_str!("../explore-counts.txt");
 
@@ -131,6 +131,45 @@ fn a_replicated_log_has_no_violation() {
     compare(changed(log(Bounds::plain(2, 1), 1), 2));
     compare(slow_log(log(Bounds::plain(2, 2), 1)));
     compare(slow_log(changed(log(Bounds::plain(2, 1), 0), 2)));
+}
+
+fn no_crashes(bounds: Bounds) -> Bounds {
+    Bounds {
+        crashes: false,
+        ..bounds
+    }
+}
+
+/// Like `compare_safety`, with raised terms and learned commits.
+fn compare_facts(bounds: Bounds) {
+    let options = Options {
+        dead_ends: false,
+        ..Options::default()
+    };
+    let report = explore_with_facts(bounds, options).expect("the box can be searched");
+    assert_eq!(report.violation, None, "{bounds}");
+    let name = "safety of facts in";
+    let counted = format!("{name} {}", line(bounds, &report));
+    compare_line(&format!("{name} {bounds}: "), &counted);
+}
+
+#[test]
+fn raised_terms_and_learned_commits_cause_no_violation() {
+    compare_facts(Bounds::standard(2, 2));
+    compare_facts(log(Bounds::plain(2, 2), 1));
+    compare_facts(log(Bounds::plain(2, 3), 0));
+    compare_facts(slow_log(log(Bounds::plain(2, 2), 0)));
+    compare_facts(snapshots(log(Bounds::plain(2, 2), 0)));
+    compare_facts(changed(log(Bounds::plain(2, 2), 0), 1));
+    compare_facts(no_crashes(log(Bounds::plain(3, 2), 0)));
+}
+
+#[test]
+#[ignore = "searches millions of states: see the top of this file"]
+fn raised_terms_and_learned_commits_cause_no_violation_in_larger_boxes() {
+    compare_facts(log(Bounds::standard(2, 2), 0));
+    compare_facts(log(Bounds::plain(3, 2), 0));
+    compare_facts(no_crashes(log(Bounds::plain(3, 3), 0)));
 }
 
 #[test]

@@ -1,6 +1,6 @@
 //! Random walks of the explorer.
 
-use raft_driver_sim::explore::{Bounds, Walk, Walked, walk};
+use raft_driver_sim::explore::{Bounds, Walk, Walked, walk, walk_with_facts};
 
 fn take(bounds: Bounds, options: Walk) -> Walked {
     walk(bounds, options, &|_| {}).expect("there is such a box")
@@ -43,6 +43,17 @@ fn a_short_walk_finds_no_violation() {
     let walked = take(Bounds::plain(5, 20), safety);
     assert_eq!((walked.violation, walked.recoveries), (None, 0));
     assert!(walked.elections > 50);
+}
+
+#[test]
+fn a_short_walk_with_raised_terms_and_learned_commits_finds_no_violation() {
+    let bounds = Bounds {
+        entries: Some(3),
+        ..far(Bounds::standard(3, 20))
+    };
+    let walked = walk_with_facts(bounds, steps(100_000)).expect("there is such a box");
+    assert_eq!(walked.violation, None);
+    assert!(walked.elections > 50, "{walked:?}");
 }
 
 #[test]

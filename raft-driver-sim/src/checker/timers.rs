@@ -92,7 +92,7 @@ pub(super) fn check_postponing(
     let may_set = begins_part_one
         || match (before.kind, after.kind) {
             (Follower, Follower) => {
-                let resumes = *step.event == Event::Resume && before.paused;
+                let resumes = step.handles(&Event::Resume) && before.paused;
                 if before.in_part_one {
                     timed_out
                 } else {

@@ -9,6 +9,7 @@ use rand_core::Rng;
 use serde::Serialize;
 
 use super::bounds::Bounds;
+use super::facts::Commits;
 use super::log::{Entry, Log, appends};
 use super::step::change_renamed;
 
@@ -57,6 +58,8 @@ pub(super) struct Key {
     pub(super) lease: Option<Lease>,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(super) log: Option<Box<KeyLog>>,
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub(super) commits: Commits,
 }
 
 /// The log of a node. The key leaves out what a leader will send next to a follower: see [`ranges`](super::ranges).
@@ -133,6 +136,7 @@ impl Key {
         promises: &[Promise],
         lease: Option<Lease>,
         log: Option<&Log>,
+        commits: Commits,
     ) -> Key {
         let state = raft.state();
         let voters = |set: MemberSet| mask(|index| set.contains(index));
@@ -175,6 +179,7 @@ impl Key {
             promises: promises.to_vec(),
             lease,
             log: log.map(|log| Box::new(KeyLog::new(raft, log))),
+            commits,
         }
     }
 

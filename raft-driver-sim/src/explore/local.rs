@@ -10,6 +10,7 @@ use raft_core::{
 use super::ExploreError;
 use super::bounds::Bounds;
 use super::check::Disk;
+use super::facts::Commits;
 use super::key::{Key, Lease, Promise, number};
 use super::log::Log;
 use super::step::Input;
@@ -45,11 +46,17 @@ pub(super) struct Local {
     pub(super) lease: Option<Lease>,
     /// None if the nodes only elect leaders.
     pub(super) log: Option<Log>,
+    /// None if the nodes learn no [facts](super::facts).
+    pub(super) commits: Option<Commits>,
 }
 
 impl Local {
     /// The nodes of a new cluster.
-    pub(super) fn all(bounds: &Bounds, exact: bool) -> Result<Vec<Local>, ExploreError> {
+    pub(super) fn all(
+        bounds: &Bounds,
+        exact: bool,
+        facts: bool,
+    ) -> Result<Vec<Local>, ExploreError> {
         let (configs, members) = bounds.configs()?;
         let nodes = configs.iter();
         let log = bounds
@@ -61,13 +68,15 @@ impl Local {
                 holds: HardState::first_boot(),
                 log: log.clone(),
             };
-            restore(config, &members, &disk)
+            let commits = facts.then(Vec::new);
+            restore(config, &members, &disk).map(|local| Local { commits, ..local })
         });
         nodes.collect::<Result<_, _>>().map_err(ExploreError::Start)
     }
 
     pub(super) fn key(&self) -> Key {
-        Key::new(&self.raft, &self.promises, self.lease, self.log.as_ref())
+        let (log, commits) = (self.log.as_ref(), self.commits.clone().unwrap_or_default());
+        Key::new(&self.raft, &self.promises, self.lease, log, commits)
     }
 
     /// Whether the input is possible. A message that was sent may arrive at any time.
@@ -96,11 +105,12 @@ impl Local {
                 let changes = self.log.as_ref().map_or(0, |log| log.in_memory().changes());
                 changes < bounds.changes && self.raft.check_change(change, None).is_ok()
             }
+            Input::Learn(_) => self.commits.is_some(),
             Input::Snapshot { .. } | Input::Receive { .. } => true,
         }
     }
 
-    /// Converts an input to an event of the core. A crash and a completed write have no event.
+    /// Converts an input to an event of the core. A crash, a completed write and a fact have no event.
     ///
     /// A real node gives each pre-vote request a nonce, counting from a random number after each restart. That would make the state space
     /// infinite, so the explorer's network carries the requested term instead. A response for the term of the current request is delivered
@@ -111,7 +121,7 @@ impl Local {
     /// hold in those runs too, and the number of restarts needs no bound.
     pub(super) fn event(&self, input: &Input) -> Option<Event> {
         Some(match *input {
-            Input::Crash | Input::Write => return None,
+            Input::Crash | Input::Write | Input::Learn(_) => return None,
             Input::Pause => Event::Pause,
             Input::Resume => Event::Resume,
             Input::TimerFired { timer } => Event::TimerFired {
@@ -150,6 +160,7 @@ impl Local {
     pub(super) fn restarted(&self, disk: &Disk, lease: Option<Lease>) -> Result<Local, String> {
         Ok(Local {
             promises: self.promises.clone(),
+            commits: self.commits.clone(),
             lease,
             ..restore(self.raft.config(), self.raft.state().membership(), disk)?
         })
@@ -203,6 +214,7 @@ fn restore(config: &Config, members: &Membership, disk: &Disk) -> Result<Local, 
         promises: Vec::new(),
         lease: None,
         log: disk.log,
+        commits: None,
     })
 }
 

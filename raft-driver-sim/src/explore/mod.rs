@@ -17,8 +17,8 @@
 //!
 //! To read the source, follow this order:
 //!
-//! - The model: `bounds`, `step`, `local` (one node), `log` (its log), `outcome` (executes a step), `key` (compares local states), and
-//!   `messages` and `ranges` (the network).
+//! - The model: `bounds`, `step`, `local` (one node), `log` (its log), `outcome` (executes a step), `key` (compares local states),
+//!   `messages` and `ranges` (the network), and `facts` (terms and commits that no message carries).
 //! - The checks: `check` (one step), `history` (votes, leaders and leases), `committed` (logs), and `recovery` and `links` (liveness).
 //! - The search: `tables` (memoized steps), `transitions`, `symmetry`, `obsolete` and `audit` (discarding messages), `store`, `search` and
 //!   `graph`.
@@ -29,6 +29,7 @@ mod bounds;
 mod check;
 mod committed;
 mod ensure;
+mod facts;
 mod graph;
 mod history;
 mod key;
@@ -64,7 +65,7 @@ pub use self::bounds::Bounds;
 pub use self::links::Network;
 pub use self::shape::Shape;
 pub use self::trace::{Replayed, Trace};
-pub use self::walk::{Walk, Walked, walk};
+pub use self::walk::{Walk, Walked, walk, walk_with_facts};
 pub use crate::former::in_explore::*;
 
 use self::search::{End, Search};
@@ -143,7 +144,14 @@ pub fn explore(
     options: Options,
     progress: &(dyn Fn(&Report) + Sync),
 ) -> Result<Report, ExploreError> {
-    finish(Search::new(bounds, options)?, options, progress).map(|(report, _)| report)
+    finish(Search::new(bounds, false, options)?, options, progress).map(|(report, _)| report)
+}
+
+/// For this project's tests: like [`explore`], but the nodes also learn of terms and commits as members do. It is a function of its own
+/// because [`Bounds`] cannot gain a field. Not a stable interface.
+#[doc(hidden)]
+pub fn explore_with_facts(bounds: Bounds, options: Options) -> Result<Report, ExploreError> {
+    finish(Search::new(bounds, true, options)?, options, &|_| {}).map(|(report, _)| report)
 }
 
 /// Like [`explore`], but also writes the state graph to `out`, one JSON object per line: the bounds, the states, then the transitions.
@@ -157,7 +165,7 @@ pub fn explore_graph(
     progress: &(dyn Fn(&Report) + Sync),
     out: &mut dyn io::Write,
 ) -> Result<Report, ExploreError> {
-    let (report, search) = finish(Search::new(bounds, options)?, options, progress)?;
+    let (report, search) = finish(Search::new(bounds, false, options)?, options, progress)?;
     graph::write(&search, out).map_err(|error| ExploreError::Graph(error.to_string()))?;
     Ok(report)
 }

@@ -10,10 +10,12 @@ use raft_core::{
 
 use super::bounds::Bounds;
 use super::check::{Disk, check_step};
+use super::facts;
 use super::key::{Lease, number};
 use super::local::Local;
 use super::log::{Log, appends};
 use super::step::{Crash, Input};
+use crate::checker::Cause;
 
 /// One possible outcome of a step.
 #[derive(Clone, Debug)]
@@ -89,8 +91,14 @@ impl Local {
             written: Written::default(),
             crashes: Vec::new(),
         };
-        let Some(event) = self.event(input) else {
-            if *input == Input::Crash {
+        let event = self.event(input);
+        let (cause, actions) = match (&event, *input) {
+            (Some(event), _) => (
+                Cause::Event(event),
+                execution.after.raft.step(event.clone()),
+            ),
+            (None, Input::Learn(fact)) => (Cause::Fact(fact), execution.after.raft.learn(fact)),
+            (None, Input::Crash) => {
                 return Ok(vec![Outcome {
                     local: self.restarted(&execution.disk, lease)?,
                     sent: Vec::new(),
@@ -99,17 +107,21 @@ impl Local {
                     written: Written::default(),
                 }]);
             }
-            let log = execution.disk.log.as_mut();
-            let actions = log.map(Log::next_write).unwrap_or_default();
-            execution.carry_out_all(&actions, false)?;
-            return Ok(execution.finish());
+            (None, _) => {
+                let log = execution.disk.log.as_mut();
+                let actions = log.map(Log::next_write).unwrap_or_default();
+                execution.carry_out_all(&actions, false)?;
+                return Ok(execution.finish());
+            }
         };
-        let actions = execution.after.raft.step(event.clone());
         let after = execution.after.raft.state();
         if exceeds_bounds(after, bounds) {
             return Ok(Vec::new());
         }
-        check_step(bounds, self.raft.config(), before, &event, &actions, after)?;
+        check_step(bounds, self.raft.config(), before, cause, &actions, after)?;
+        if self.commits.is_some() {
+            facts::check(input, before, &actions, after)?;
+        }
         let fired = matches!(input, Input::TimerFired { timer } if *timer == Timer::Election);
         if fired && before.in_part_one() {
             execution.after.promises.clear();
@@ -287,7 +299,16 @@ impl Execution<'_> {
             Action::Leadership(Leadership::Confirmed { round, .. }) => {
                 self.quorum_events.confirmed = Some(round);
             }
-            Action::Log(LogAction::Commit { through }) => self.written.committed = Some(through),
+            Action::Log(LogAction::Commit { through }) => {
+                self.written.committed = Some(through);
+                let state = self.after.raft.state();
+                // With a slow log, a leader's commit may be executed after it has stepped down.
+                if let (Some(commits), Some(log)) = (&mut self.after.commits, &self.disk.log)
+                    && (leads(state) || self.bounds.slow_log)
+                {
+                    facts::remember(commits, log, state.current_term());
+                }
+            }
             Action::Log(LogAction::InstallSnapshot { position }) => {
                 self.written = Written {
                     changed: true,

@@ -21,7 +21,7 @@ impl Trace {
     ///
     /// Returns [`ExploreError`] if the bounds are invalid or a step cannot be executed.
     pub fn record(&self) -> Result<Recording, ExploreError> {
-        let mut run = Run::new(self.bounds)?;
+        let mut run = Run::new(self.bounds, self.facts)?;
         let voters: Vec<NodeId> = (0..self.bounds.nodes as u64).map(NodeId).collect();
         let header = Header {
             title: Some(format!(
@@ -78,24 +78,28 @@ fn started(t: u64, local: &Local) -> Record {
     }
 }
 
-/// Adds the records for a step's event, and for the actions that the node executed before any crash.
+/// Adds the records for a step's input, and for the actions that the node executed before any crash.
 fn stepped(t: u64, local: &Local, step: &Step, records: &mut Vec<Record>) {
-    let Some(event) = local.event(&step.input) else {
-        return;
-    };
     let node = local.raft.config().id();
     let mut raft = local.raft.clone();
-    let actions = raft.step(event.clone());
-    let seen = match step.input {
-        Input::Receive { from, message } => Event::Receive {
-            from: NodeId(from.into()),
-            message,
-        },
-        _ => event,
+    let (actions, (what, state)) = match (local.event(&step.input), step.input) {
+        (Some(event), input) => {
+            let actions = raft.step(event.clone());
+            let seen = match input {
+                Input::Receive { from, message } => Event::Receive {
+                    from: NodeId(from.into()),
+                    message,
+                },
+                _ => event,
+            };
+            (actions, (What::Event(seen), raft.state().clone()))
+        }
+        (None, Input::Learn(fact)) => (raft.learn(fact), fact.record(raft.state())),
+        (None, _) => return,
     };
     records.push(Record {
-        state: Some(raft.state().clone()),
-        ..record(t, node, What::Event(seen))
+        state: Some(state),
+        ..record(t, node, what)
     });
     for action in actions
         .iter()
@@ -141,6 +145,7 @@ mod tests {
         let timer = Timer::Election;
         let trace = Trace {
             bounds: Bounds::plain(2, 1),
+            facts: false,
             steps: vec![
                 step(0, Input::TimerFired { timer }),
                 step(1, receive(0, request)),

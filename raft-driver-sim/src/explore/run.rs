@@ -6,6 +6,7 @@ use raft_core::Raft;
 use super::ExploreError;
 use super::bounds::Bounds;
 use super::committed::Committed;
+use super::facts;
 use super::history::{History, contradiction};
 use super::key::Key;
 use super::local::{Local, Zero};
@@ -29,6 +30,8 @@ pub(super) enum Effect {
 #[derive(Clone)]
 pub(super) struct Run {
     pub(super) bounds: Bounds,
+    /// Whether the nodes learn [facts].
+    pub(super) facts: bool,
     pub(super) nodes: Vec<Local>,
     pub(super) keys: Vec<Key>,
     /// For each node, the distinct messages ever sent to it, oldest first.
@@ -38,10 +41,11 @@ pub(super) struct Run {
 
 impl Run {
     /// A run of new nodes.
-    pub(super) fn new(bounds: Bounds) -> Result<Run, ExploreError> {
-        let nodes = Local::all(&bounds, true)?;
+    pub(super) fn new(bounds: Bounds, facts: bool) -> Result<Run, ExploreError> {
+        let nodes = Local::all(&bounds, true, facts)?;
         Ok(Run {
             bounds,
+            facts,
             keys: nodes.iter().map(Local::key).collect(),
             received: vec![Vec::new(); nodes.len()],
             committed: Committed::default(),
@@ -103,7 +107,7 @@ impl Run {
         })
     }
 
-    /// Whether the node exists and, if the step delivers a message, whether that message was sent.
+    /// Whether the node exists and, if the step delivers a message, whether that message was sent. A fact must be true.
     fn is_possible(&self, step: &Step) -> bool {
         let Some(received) = self.received.get(usize::from(step.node)) else {
             return false;
@@ -114,6 +118,7 @@ impl Run {
                 let offers = |sent: &Envelope| snapshot(&sent.message) == Some(step.input);
                 return received.iter().any(offers);
             }
+            Input::Learn(fact) => return facts::is_true(fact, self.keys.iter()),
             _ => return true,
         };
         let stands = |sent: &Envelope| sent.message == message || covers(&sent.message, &message);

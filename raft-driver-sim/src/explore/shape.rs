@@ -56,7 +56,7 @@ impl Shape {
         progress: &(dyn Fn(&Report) + Sync),
         out: Option<&mut dyn io::Write>,
     ) -> Result<Report, ExploreError> {
-        let mut search = Search::new(bounds, options)?;
+        let mut search = Search::new(bounds, false, options)?;
         let mut networks = self.links(bounds.nodes);
         if networks.is_empty() {
             let error = "network: with this few nodes, the shape has no broken link or no connected majority: use more nodes";

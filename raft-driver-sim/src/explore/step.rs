@@ -2,7 +2,7 @@
 
 use core::fmt;
 
-use raft_core::{Change, LogPosition, Message, NodeId, Timer};
+use raft_core::{Change, Fact, LogPosition, Message, NodeId, Timer};
 use serde::{Deserialize, Serialize};
 
 use super::bounds::Bounds;
@@ -25,6 +25,8 @@ pub(super) enum Input {
         position: LogPosition,
     },
     Change(Change),
+    /// The node learns of a term or a commit: see [`facts`](super::facts).
+    Learn(Fact),
     TimerFired {
         timer: Timer,
     },
@@ -86,6 +88,7 @@ impl Input {
             | Input::Compact
             | Input::Write
             | Input::Snapshot { .. }
+            | Input::Learn(_)
             | Input::TimerFired { .. } => self,
         }
     }
@@ -153,6 +156,7 @@ impl fmt::Display for Step {
                 write!(f, "has received a snapshot up to {position:?}")?
             }
             Input::Change(change) => write!(f, "is asked for a change: {change:?}")?,
+            Input::Learn(fact) => write!(f, "learns: {fact:?}")?,
             Input::TimerFired { timer } => write!(f, "{timer:?} timer fires")?,
             Input::Transfer { to } => write!(f, "is asked to transfer leadership to {to}")?,
             Input::Receive { from, message } => write!(f, "receives from {from}: {message:?}")?,

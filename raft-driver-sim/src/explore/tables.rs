@@ -7,6 +7,7 @@ use raft_core::Raft;
 
 use super::bounds::Bounds;
 use super::committed::Committed;
+use super::facts;
 use super::key::Key;
 use super::local::{Local, Zero};
 use super::messages::{Envelope, MAX_WORDS, MessageSet, Messages, insert};
@@ -66,6 +67,8 @@ struct Entry {
 
 pub(super) struct Tables {
     pub(super) bounds: Bounds,
+    /// Whether the nodes learn [facts].
+    pub(super) facts: bool,
     forget: bool,
     /// The number of an input is its index here. The number of a message follows these.
     inputs: Vec<Input>,
@@ -79,13 +82,22 @@ pub(super) struct Tables {
 }
 
 impl Tables {
-    pub(super) fn new(bounds: Bounds, options: &Options) -> Result<Tables, ExploreError> {
+    pub(super) fn new(
+        bounds: Bounds,
+        facts: bool,
+        options: &Options,
+    ) -> Result<Tables, ExploreError> {
         let recovers = options.dead_ends || options.network.is_some();
-        let first = Local::all(&bounds, recovers)?;
+        let first = Local::all(&bounds, recovers, facts)?;
+        let mut inputs = Input::without_messages(&bounds);
+        if facts {
+            inputs.extend(facts::all(&bounds));
+        }
         let mut tables = Tables {
             bounds,
+            facts,
             forget: options.forget,
-            inputs: Input::without_messages(&bounds),
+            inputs,
             messages: Messages::new(bounds.nodes),
             permutations: Permutations::new(bounds.nodes, options.symmetry),
             entries: Vec::new(),
@@ -129,6 +141,13 @@ impl Tables {
     /// The numbers of the possible inputs, messages excluded.
     pub(super) fn inputs(&self, local: u32) -> &[u32] {
         &self.entry(local).inputs
+    }
+
+    /// Whether one of these inputs is a fact that does not hold in this state.
+    pub(super) fn is_false(&self, input: u32, state: &Global) -> bool {
+        let nodes = state.locals[..self.bounds.nodes].iter();
+        let keys = nodes.map(|local| self.key(*local));
+        matches!(self.inputs[input as usize], Input::Learn(fact) if !facts::is_true(fact, keys))
     }
 
     /// The messages that have no effect, as far as known.

@@ -45,7 +45,9 @@ pub(super) fn successors(
     for node in 0..tables.bounds.nodes {
         let local = state.locals[node];
         for input in tables.inputs(local) {
-            take(tables, state, node, *input, visit)?;
+            if !tables.is_false(*input, state) {
+                take(tables, state, node, *input, visit)?;
+            }
         }
         let received = tables.messages.received_by(node);
         let inert = tables.inert(local);

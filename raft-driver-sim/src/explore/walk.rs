@@ -14,6 +14,7 @@ use serde::Serialize;
 
 use super::ExploreError;
 use super::bounds::Bounds;
+use super::facts;
 use super::links::Links;
 use super::ranges::{piece, snapshot};
 use super::recovery::{DeadEnd, Recovery};
@@ -31,6 +32,8 @@ const MAX_RUN_STEPS: usize = 1000;
 const MAX_IDLE_DRAWS: usize = 200;
 /// Liveness is checked after one in this many state changes, on average.
 const CHANGES_PER_LIVENESS_CHECK: u64 = 128;
+/// If the nodes learn facts, one in this many steps is one, on average.
+const STEPS_PER_FACT: u64 = 16;
 /// The number of a node's latest messages that count as recent.
 const RECENT_MESSAGES: u64 = 8;
 
@@ -83,9 +86,19 @@ pub fn walk(
     walk: Walk,
     progress: &(dyn Fn(&Walked) + Sync),
 ) -> Result<Walked, ExploreError> {
+    Ok(walk_from(Run::new(bounds, false)?, walk, progress))
+}
+
+/// For this project's tests: the random walk for [`explore_with_facts`](super::explore_with_facts). Not a stable interface.
+#[doc(hidden)]
+pub fn walk_with_facts(bounds: Bounds, walk: Walk) -> Result<Walked, ExploreError> {
+    Ok(walk_from(Run::new(bounds, true)?, walk, &|_| {}))
+}
+
+fn walk_from(first: Run, walk: Walk, progress: &(dyn Fn(&Walked) + Sync)) -> Walked {
     let walker = Walker {
         walk,
-        first: Run::new(bounds)?,
+        first,
         next: AtomicU64::new(0),
         found: Mutex::new(None),
         sum: Mutex::default(),
@@ -100,7 +113,7 @@ pub fn walk(
     });
     let mut walked = walker.walked();
     walked.violation = lock(&walker.found).take().map(|(_, trace)| shrink(trace));
-    Ok(walked)
+    walked
 }
 
 /// The state that the threads share.
@@ -248,6 +261,7 @@ impl Part<'_> {
 fn trace(run: &Run, steps: &[Step], violation: String, links: Option<Links>) -> Box<Trace> {
     Box::new(Trace {
         bounds: run.bounds,
+        facts: run.facts,
         steps: steps.to_vec(),
         violation,
         links,
@@ -349,6 +363,9 @@ impl Weights {
             Some(Input::Receive { from, message })
         };
         let len = received.len() as u64;
+        if run.facts && random.below(STEPS_PER_FACT) == 0 {
+            return facts::draw(random, &run.keys).map(Input::Learn);
+        }
         if !self.log_inputs.is_empty() && random.below(256) < self.log {
             let weights: Vec<u64> = self.log_inputs.iter().map(|(_, weight)| *weight).collect();
             return Some(self.log_inputs[draw(random, &weights)].0);
