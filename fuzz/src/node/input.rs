@@ -3,8 +3,8 @@
 
 use arbitrary::Arbitrary;
 use raft_core::{
-    Event, LogIndex, Membership, Message, NodeId, RequestPreVoteResponse, RequestVoteResponse,
-    Role, State, Term,
+    Event, Fact, LogIndex, Membership, Message, NodeId, RequestPreVoteResponse,
+    RequestVoteResponse, Role, State, Term,
 };
 
 use crate::message::{Fields, LogFields, change, position};
@@ -73,6 +73,14 @@ pub(super) enum Operation {
     Resume,
     Crash {
         seed: u16,
+    },
+    RaiseTerm(Number),
+    /// The node learns that an entry is committed, which need not be true.
+    LearnCommit {
+        index: Place,
+        /// Another term than the node's own log has there.
+        entry_term: Rare<Number>,
+        term: Option<Number>,
     },
 }
 
@@ -217,6 +225,21 @@ pub(super) fn snapshot(
     Event::SnapshotReceived {
         position: position(term, index.0),
         members: Box::new(voters.unwrap_or_else(own)),
+    }
+}
+
+pub(super) fn committed(
+    state: &State,
+    index: Place,
+    entry_term: Rare<Number>,
+    term: Option<Number>,
+) -> Fact {
+    let index = index.index(state);
+    let own_term = term_at(state, index).0;
+    let entry_term = entry_term.0.map_or(own_term, |term| term.near(own_term));
+    Fact::Committed {
+        position: position(entry_term, index.0),
+        term: term.map(|term| Term(term.near(state.current_term().0))),
     }
 }
 

@@ -1,5 +1,5 @@
-//! One node: any configuration, any stored state and log, any events from any sender in any order, and crashes between any
-//! two actions.
+//! One node: any configuration, any stored state and log, any events from any sender and any facts in any order, and
+//! crashes between any two actions.
 //!
 //! A bare state machine receives the same events as the [`Node`]. Both must agree after every action.
 
@@ -13,7 +13,7 @@ use std::collections::BTreeMap;
 
 use arbitrary::Arbitrary;
 use raft_core::{
-    Action, Append, AppendResult, Config, Event, Leadership, LogAction, LogIndex, Membership,
+    Action, Append, AppendResult, Config, Event, Fact, Leadership, LogAction, LogIndex, Membership,
     Message, Next, Node, NodeId, ProposalRefusal, RestoreError, Role, Term, Timer,
 };
 use raft_driver_sim::timeline::Header;
@@ -189,6 +189,15 @@ impl<O: Observer> World<O> {
             Operation::Pause => self.step(Event::Pause),
             Operation::Resume => self.step(Event::Resume),
             Operation::Crash { seed } => self.crash(seed),
+            Operation::RaiseTerm(term) => {
+                let at_least = Term(term.near(state.current_term().0));
+                self.learn(Fact::Term { at_least });
+            }
+            Operation::LearnCommit {
+                index,
+                entry_term,
+                term,
+            } => self.learn(input::committed(state, index, entry_term, term)),
         }
     }
 
@@ -197,6 +206,13 @@ impl<O: Observer> World<O> {
         self.node.step(event.clone());
         self.expected.step(event);
         self.observe_state();
+    }
+
+    fn learn(&mut self, fact: Fact) {
+        self.node.learn(fact);
+        self.expected.learn(fact);
+        let (_, state) = fact.record::<()>(self.expected.raft.state());
+        self.observe(Observation::State(&state));
     }
 
     /// The election timeout passes, and all voters support the node. A follower needs two timers and two majorities.
