@@ -29,7 +29,7 @@ pub struct State {
     /// Set only in the copy that a trace holds: see [`Fact::record`](crate::Fact::record).
     #[cfg(feature = "serde")]
     #[serde(skip)]
-    pub(crate) traced_fact: Option<Box<crate::Fact>>,
+    pub(crate) follows_fact: bool,
 }
 
 impl State {

@@ -112,7 +112,7 @@ impl<R: Rng> Raft<R> {
             }),
             paused: false,
             #[cfg(feature = "serde")]
-            traced_fact: None,
+            follows_fact: false,
         };
         let mut raft = Raft {
             config,

@@ -3,7 +3,7 @@
 use std::path::Path;
 use std::time::Duration;
 
-use raft_core::{Fact, LogIndex, LogPosition, MessageKind, NodeId, Options, RoleKind, Term};
+use raft_core::{Fact, LogIndex, MessageKind, NodeId, Options, RoleKind};
 use raft_driver_sim::scenario::Scenario;
 use raft_driver_sim::timeline::{Lane, Recorder, Recording, RoleSpan, Timeline, header_of};
 use raft_driver_sim::{LogOptions, Observation, Observer, Settings, World};
@@ -277,29 +277,23 @@ fn replicating(seed: u64) -> World<Recorder> {
 }
 
 #[test]
-fn a_trace_file_keeps_a_learned_commit() {
+fn a_trace_file_keeps_a_learned_fact() {
     let (settings, node) = (Settings::default(), NodeId(0));
     let world = World::new(&settings, 1).unwrap();
-    let (index, term) = (LogIndex(7), Some(Term(3)));
-    let position = LogPosition {
-        term: Term(2),
-        index,
-    };
-    let fact = Fact::Committed { position, term };
-    let (_, state) = fact.record::<()>(world.state(node).unwrap());
+    let (_, state) = Fact::record::<()>(world.state(node).unwrap());
     let mut recorder = Recorder::default();
     recorder.observe(world.now(), node, Observation::State(&state));
     let recording = recorder.finish(header_of(&settings, 1), world.now());
     let mut file = Vec::new();
     recording.write(&mut file).unwrap();
     let text = String::from_utf8(file).unwrap();
-    let keys = r#""learned":{"Committed":{"position":{"term":2,"index":7},"term":3}},"dropped":{"count":0},"state":{"#;
+    let keys = r#""learned":true,"dropped":{"count":0},"state":{"#;
     assert!(text.contains(keys), "{text}");
     let read = Recording::read_all(text.as_bytes()).unwrap();
     assert_eq!(read, [recording]);
     assert_eq!(
         Timeline::new(&read[0]).moments[0].what,
-        "learns that entry 7 in term 2 is committed, from a node in term 3"
+        "is told of a term or a commit, and is then in term 0 with commit index 0"
     );
 }
 

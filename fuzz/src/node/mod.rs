@@ -211,7 +211,7 @@ impl<O: Observer> World<O> {
     fn learn(&mut self, fact: Fact) {
         self.node.learn(fact);
         self.expected.learn(fact);
-        let (_, state) = fact.record::<()>(self.expected.raft.state());
+        let (_, state) = Fact::record::<()>(self.expected.raft.state());
         self.observe(Observation::State(&state));
     }
 

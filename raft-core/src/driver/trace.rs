@@ -1,7 +1,6 @@
 //! The trace format: one JSON header line, followed by one JSON record per event. Drivers write traces, and the simulator renders them as
 //! timelines. `raft-driver-sim/docs/timelines.md` has an example.
 
-use alloc::boxed::Box;
 use alloc::string::String;
 use alloc::vec::Vec;
 use core::time::Duration;
@@ -128,8 +127,8 @@ pub struct Record<F = ()> {
 struct Line<W, S> {
     t: u64,
     node: NodeId,
-    #[serde(skip_serializing_if = "Option::is_none")]
-    learned: Option<Fact>,
+    #[serde(default, skip_serializing_if = "core::ops::Not::not")]
+    learned: bool,
     #[serde(flatten)]
     what: W,
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -142,7 +141,7 @@ impl<F: Serialize> Serialize for Record<F> {
         let line = Line {
             t: self.t,
             node: self.node,
-            learned: state.and_then(Fact::recorded_in),
+            learned: state.is_some_and(Fact::is_recorded_in),
             what: &self.what,
             state,
         };
@@ -153,13 +152,12 @@ impl<F: Serialize> Serialize for Record<F> {
 impl<'de, F: Deserialize<'de>> Deserialize<'de> for Record<F> {
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
         let line = Line::<What<F>, State>::deserialize(deserializer)?;
-        let traced_fact = line.learned.map(Box::new);
         Ok(Record {
             t: line.t,
             node: line.node,
             what: line.what,
             state: line.state.map(|state| State {
-                traced_fact,
+                follows_fact: line.learned,
                 ..state
             }),
         })
@@ -167,19 +165,19 @@ impl<'de, F: Deserialize<'de>> Deserialize<'de> for Record<F> {
 }
 
 impl Fact {
-    /// The content and the state of the record of this fact, given the state after it.
+    /// The content and the state of the record of a fact, given the state after it, which shows what was learned.
     ///
-    /// Neither [`What`] nor [`Record`] can grow without breaking their users, so the fact is attached to the copy of the state. The content
-    /// says that no record was dropped, which is harmless to a reader that does not know facts.
-    pub fn record<F>(self, after: &State) -> (What<F>, State) {
+    /// Neither [`What`] nor [`Record`] can grow without breaking their users, so the copy of the state is marked. The content says
+    /// that no record was dropped, which is harmless to a reader that does not know facts.
+    pub fn record<F>(after: &State) -> (What<F>, State) {
         let mut state = after.clone();
-        state.traced_fact = Some(Box::new(self));
+        state.follows_fact = true;
         (What::Dropped { count: 0 }, state)
     }
 
-    /// The fact that led to the state of a record, if one did.
-    pub fn recorded_in(state: &State) -> Option<Fact> {
-        state.traced_fact.as_deref().copied()
+    /// Whether a fact has led to the state of a record.
+    pub fn is_recorded_in(state: &State) -> bool {
+        state.follows_fact
     }
 }
 

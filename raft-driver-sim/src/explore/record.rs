@@ -10,6 +10,7 @@ use super::step::{Input, Step};
 use super::trace::Trace;
 use crate::timeline::{Header, Record, Recording, What};
 use crate::world::ObservedFault;
+use raft_core::Fact;
 
 /// The time between two steps, in nanoseconds. It is arbitrary, because a search has no clock.
 const STEP_NANOS: u64 = 1_000_000;
@@ -94,7 +95,7 @@ fn stepped(t: u64, local: &Local, step: &Step, records: &mut Vec<Record>) {
             };
             (actions, (What::Event(seen), raft.state().clone()))
         }
-        (None, Input::Learn(fact)) => (raft.learn(fact), fact.record(raft.state())),
+        (None, Input::Learn(fact)) => (raft.learn(fact), Fact::record(raft.state())),
         (None, _) => return,
     };
     records.push(Record {

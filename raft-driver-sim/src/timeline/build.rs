@@ -104,9 +104,9 @@ impl Builder<'_> {
                 self.fault(index, t, *fault);
             }
             What::Dropped { count } => {
-                let fact = record.state.as_ref().and_then(Fact::recorded_in);
+                let learned = record.state.as_ref().filter(|it| Fact::is_recorded_in(it));
                 let missing = || format!("{count} records are missing here");
-                self.moment(index, t, fact.map_or_else(missing, text::fact));
+                self.moment(index, t, learned.map_or_else(missing, text::learned));
             }
             What::Stopped {} => {
                 self.moment(index, t, "stops".to_owned());

@@ -78,7 +78,7 @@ impl Observer for Recorder {
         let mut state = None;
         let what = match observation {
             Observation::Event(event) => What::Event(event.clone()),
-            Observation::State(after) if Fact::recorded_in(after).is_some() => {
+            Observation::State(after) if Fact::is_recorded_in(after) => {
                 state = Some(after.clone());
                 What::Dropped { count: 0 }
             }

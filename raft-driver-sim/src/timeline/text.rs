@@ -1,7 +1,7 @@
 //! Describes events, actions and states in words, for the labels and the side panel of a timeline.
 
 use raft_core::{
-    Action, Append, AppendResult, Cause, Change, Event, Fact, Leader, Leadership, Log, LogAction,
+    Action, Append, AppendResult, Cause, Change, Event, Leader, Leadership, Log, LogAction,
     LogIndex, LogPosition, MemberSet, Message, NodeId, Progress, Report, Role, RoleKind, SendMode,
     State, Timer, TimerAction,
 };
@@ -230,14 +230,9 @@ pub(super) fn event(event: &Event) -> String {
     }
 }
 
-pub(super) fn fact(fact: Fact) -> String {
-    match fact {
-        Fact::Term { at_least } => format!("is asked to raise its term to {at_least}"),
-        Fact::Committed { position, term } => {
-            let by = term.map_or_else(String::new, |term| format!(", from a node in term {term}"));
-            format!("learns that entry {} is committed{by}", log(position))
-        }
-    }
+pub(super) fn learned(after: &State) -> String {
+    let (term, commit) = (after.current_term(), after.commit());
+    format!("is told of a term or a commit, and is then in term {term} with commit index {commit}")
 }
 
 pub(super) fn action(action: &Action) -> String {
