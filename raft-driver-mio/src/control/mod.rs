@@ -18,7 +18,7 @@ pub(crate) use reload::request_reload;
 pub use starting::Starting;
 
 use std::io::{self, ErrorKind};
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 use std::sync::mpsc::Receiver;
 
 use mio::event::Event;
