@@ -213,6 +213,6 @@ fn a_transfer_that_keeps_failing_is_tried_ever_more_rarely() {
     }
     for (pair, least) in attempts.windows(2).zip([20, 40, 80]) {
         let pause = pair[1].since(pair[0]);
-        assert!((least * T..(least + 4) * T).contains(&pause), "{pause:?}");
+        assert!((least * T..(least + 8) * T).contains(&pause), "{pause:?}");
     }
 }

@@ -46,6 +46,7 @@ pub(super) struct Attempts(Vec<Attempt>);
 struct Attempt {
     reason: Reason,
     to: NodeId,
+    /// When the pause began: with the transfer, or when its failure was noticed.
     at: Duration,
     backoff: Backoff,
     outcome: Outcome,
@@ -137,7 +138,7 @@ impl Attempts {
             if cx.known_leader() == Some(attempt.to) {
                 attempt.outcome = Outcome::HasLed;
             } else if is_settled && attempt.outcome == Outcome::Unknown {
-                attempt.outcome = Outcome::Failed;
+                (attempt.outcome, attempt.at) = (Outcome::Failed, cx.now);
                 let (peer, wait) = (attempt.to.0, attempt.pause(cx).as_secs_f64());
                 info!(event = "did_not_take_over", node = cx.id.0, peer, wait);
             }
