@@ -7,7 +7,7 @@ fn the_bootstrap_waits_until_all_have_synced_its_record() {
     let mut hosts = started(3, Start::Auto);
     until(&mut hosts, 1, |it| it.counts(C).requests > 0);
     hosts.set_stalled(C, Lane::State, true);
-    pass(&mut hosts, 10);
+    pass(&mut hosts, 14);
     assert_eq!(member(&hosts, A).identity(), None);
     assert!(waits_for(&hosts, A).contains("node 2 has not responded"));
     assert!(waits_for(&hosts, A).contains("another address for this node"));

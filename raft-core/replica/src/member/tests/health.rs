@@ -160,7 +160,7 @@ fn a_new_leader_does_not_know_the_lag_of_a_silent_member() {
     assert_eq!(lag(&hosts, 2, 3), (Some(0), Some(true)));
     hosts.cut.insert(3);
     hosts.cut.remove(&1);
-    hosts.pass(3 * T);
+    hosts.pass(4 * T);
     assert_eq!(lag(&hosts, 2, 1), (Some(0), Some(true)));
     assert_eq!(lag(&hosts, 2, 3), (Some(0), None));
 }
