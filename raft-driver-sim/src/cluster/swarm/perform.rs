@@ -178,9 +178,12 @@ impl Run<'_> {
                     && self.plan.disks == Disks::TooSmall
                     && !self.plan.has_quota
             }
-            // The limits of the other plans are too small for a reserve, and a database shares the free space.
+            // The limits of the other plans are too small for a reserve. A database shares the free space, and under a quota the
+            // first failed write releases the whole reserve.
             Check::FilledDisks => {
-                self.plan.disks == Disks::Small && self.plan.state == State::InMemory
+                self.plan.disks == Disks::Small
+                    && self.plan.state == State::InMemory
+                    && !self.plan.has_quota
             }
             Check::FreeSpace => minority.slow.is_empty(),
             Check::SlowDisks(Syncs::About(percent) | Syncs::UpTo(percent), _) => {

@@ -54,7 +54,7 @@ impl Run<'_> {
         if !self.healthy().iter().any(reports_full_disk) {
             return Err(failure);
         }
-self.note_members();
+        self.note_members();
         self.note(format!("the disks are enlarged: {}", failure.explanation));
         self.stalls.is_pending = true;
         for node in self.operator.members() {
