@@ -86,8 +86,6 @@ exemptions! {
     NoSpaceForSnapshot,
     /// `FreesSpace`: without a `size_hint`, a member cannot tell that its database has shrunk.
     NoSizeHint,
-    /// `CatchesUp`: without a `size_hint`, a leader repeats an export for a full follower only after a pause, which slow disks prolong.
-    ExportPause,
     /// `LearnsRemoval`: the removed node has the address of no healthy member.
     NoKnownPeer,
 
@@ -106,9 +104,7 @@ exemptions! {
     DeletesFormerDatabase,
     /// Empties `aside/` on a small disk, because its files are older than the cluster's id: from before an upgrade or a recovery.
     DeletesAside,
-    /// Enlarges a full disk, because full and lost disks together leave no majority for a deletion. It shrinks again afterwards.
-    EnlargesFullDisk,
-    /// Enlarges a disk of which the database takes more than half, because a member needs an export. It shrinks again, too.
+    /// Enlarges a disk of which the database takes more than half, because a member needs an export. It shrinks again afterwards.
     EnlargesForExport,
     /// Kills a faulty node that has become the leader, because the later deadlines assume a healthy one.
     KillsFaultyLeader,

@@ -165,8 +165,13 @@ impl Run<'_> {
     /// A database that takes more than half of its disk cannot be exported. If the member that waits for it is needed for a deletion,
     /// only larger disks help.
     pub(super) fn make_space_for_exports(&mut self) {
-        for node in self.operator.members() {
-            let is_small = self.plan.has_database(node) && !self.cluster.disk(node).is_unlimited();
+        let members = self.operator.members();
+        let largest = members.iter().map(|id| self.state_size(*id)).max();
+        let needed = 2 * (largest.unwrap_or(0) + self.plan.limits().segment());
+        for node in members {
+            let is_small = self.plan.has_database(node)
+                && !self.cluster.disk(node).is_unlimited()
+                && self.plan.capacity(node) < needed;
             if self.cluster.exempts(Exemption::EnlargesForExport, is_small) {
                 self.cluster.disk(node).set_capacity(u64::MAX);
             }

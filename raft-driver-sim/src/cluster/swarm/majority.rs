@@ -15,8 +15,6 @@ use crate::cluster::{Crash, Failure, Promise};
 const LEADERLESS_TIMEOUTS: u32 = 30;
 /// For how many election timeouts a member remembers slow syncs. Until then, a leader may take a hang for a long job.
 const SLOW_DISK_TIMEOUTS: u32 = 60;
-/// The pause after an export is ten times its duration, which is up to three of the slowest syncs.
-const EXPORT_PAUSE_TIMEOUTS: u32 = 120;
 /// The limit of each wait, including the time in which data flows.
 const MAX_WAIT_TIMEOUTS: u32 = 600;
 /// A member measures its disk and repeats a failed write once a second.
@@ -192,7 +190,7 @@ impl Run<'_> {
         let backlog = (self.load != Load::None).then_some(commit);
         while let Some(text) = missing(self) {
             let (step_began, waited) = (self.cluster.now(), self.cluster.now().since(began));
-            if idle > limit && !self.may_pause_exports(invariant, commit)
+            if idle > limit
                 || self.is_election_overdue(leaderless)
                 || waited > timeout * MAX_WAIT_TIMEOUTS
             {
@@ -218,21 +216,6 @@ impl Run<'_> {
         }
         self.stalls.end();
         Ok(())
-    }
-
-    /// Whether only full followers have yet to apply `commit`, and slow disks may have prolonged the pause before their next export.
-    fn may_pause_exports(&self, invariant: Promise, commit: LogIndex) -> bool {
-        let mut lagging = self.healthy();
-        lagging.retain(|id| self.applied(*id) < commit);
-        let pause = self.plan.timeout() * EXPORT_PAUSE_TIMEOUTS;
-        let is_recent = |at| self.cluster.now().since(at) <= pause;
-        let applies = invariant == Promise::CatchesUp
-            && self.plan.hides_size
-            && self.leader().is_some_and(|id| self.plan.has_database(id))
-            && self.all_slow_at.is_some_and(is_recent)
-            && !lagging.is_empty()
-            && lagging.iter().all(|id| self.is_full(*id));
-        self.cluster.exempts(Exemption::ExportPause, applies)
     }
 
     fn is_election_overdue(&self, leaderless: Duration) -> bool {
