@@ -216,3 +216,18 @@ fn a_transfer_that_keeps_failing_is_tried_ever_more_rarely() {
         assert!((least * T..(least + 8) * T).contains(&pause), "{pause:?}");
     }
 }
+
+#[test]
+fn a_preferred_node_must_respond_steadily_again_after_a_gap() {
+    let [first, _, preferred] = VOTERS;
+    let mut cluster = bootstrap_with(|settings| settings.take_back = vec![preferred]);
+    let term = make_leader(&mut cluster, first);
+    for _ in 0..3 {
+        cluster.run_for(7 * T).unwrap();
+        cluster.set_cut(preferred, first, true);
+        cluster.run_for(2 * T).unwrap();
+        cluster.set_cut(preferred, first, false);
+    }
+    assert_eq!(lease_term(&cluster, first), Some(term));
+    run_until(&mut cluster, |it| lease_term(it, preferred).is_some());
+}

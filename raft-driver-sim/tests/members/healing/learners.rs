@@ -190,6 +190,17 @@ fn a_voter_that_heals_does_not_become_a_read_replica() {
 }
 
 #[test]
+fn a_read_replica_that_has_just_stopped_is_not_promoted() {
+    let mut hosts = with_read_replica();
+    hosts.crash(D, Crash::Kill);
+    let waits = Step::Waiting("node 3 does not respond: start it".to_owned());
+    assert_eq!(request(&mut hosts, A, Admin::Promote(D)), waits);
+    assert_eq!(votes(&hosts, A, D), Some(false));
+    hosts.start(D);
+    assert_eq!(request(&mut hosts, A, Admin::Promote(D)), Step::Done);
+}
+
+#[test]
 fn read_replicas_count_towards_no_majority() {
     let mut hosts = bootstrapped(1, Start::Auto);
     for node in [B, C] {
