@@ -10,11 +10,9 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use raft_core::NodeId;
 use raft_replica::member::Lane;
-use raft_replica::{CommandError, Refusal, Replica, Storage, Ticket};
+use raft_replica::{CommandError, Refusal, Replica, Storage};
 
-use crate::cluster::{
-    AppliedCommands, Cluster, Crash, Moment, Promise, Setup, encode_result, hash, image_of,
-};
+use crate::cluster::{Clients, Cluster, Crash, Moment, Setup, hash, image_of};
 use crate::random::{Chance, Random, Stream};
 use crate::time::Time;
 use crate::timeline::{Recorder, Recording};
@@ -270,37 +268,36 @@ fn drive<D, S: Storage>(
     plan: &Plan<'_, D, S>,
     mut random: Random,
 ) -> Result<(), String> {
-    let (mut history, nodes) = (History::default(), cluster.node_ids().count() as u64);
+    let (mut clients, nodes) = (Clients::default(), cluster.node_ids().count() as u64);
     for turn in 0..TURNS + QUIET_TURNS {
         let until = cluster.now() + COMMAND_INTERVAL;
         while let Some(node) = cluster.step(until).map_err(|failure| failure.explanation)? {
-            history.observe(cluster, node).map_err(|(_, text)| text)?;
+            clients.observe(cluster, node).map_err(|(_, text)| text)?;
+            clients
+                .error
+                .take()
+                .map_or(Ok(()), |it| Err(it.to_string()))?;
         }
         let node = NodeId(random.below(nodes));
         if turn < TURNS {
-            match cluster.propose(node, &(plan.command)(&mut random)) {
-                Ok(ticket) => {
-                    let began = history.applied.results().len();
-                    history.waiting.insert((node, ticket), began);
-                }
-                Err(Refusal::Stopped | Refusal::Busy | Refusal::Full) => {}
+            match clients.submit(cluster, node, &(plan.command)(&mut random)) {
+                Ok(()) | Err(Refusal::Stopped | Refusal::Busy | Refusal::Full) => {}
                 Err(refusal) => return Err(CommandError::Refused(refusal).to_string()),
             }
             (plan.inject)(cluster, turn, node, &mut random);
-        } else if history.waiting.is_empty() {
+        } else if clients.waiting().is_none() {
             return cluster
                 .run_for(FINAL_SAVE_WAIT)
                 .map_err(|it| it.explanation);
         }
         // Clients die with their process.
-        history
-            .waiting
-            .retain(|(node, _), _| cluster.view(*node).is_some());
+        let down = cluster.node_ids().filter(|id| cluster.view(*id).is_none());
+        down.for_each(|id| clients.forget(id));
         if random.below(4) == 0 {
             cluster.start(node);
         }
     }
-    Err(format!("{} commands got no result", history.waiting.len()))
+    Err("a command got no result".to_owned())
 }
 
 fn crash_or_disconnect<S: Storage>(
@@ -320,35 +317,5 @@ fn crash_or_disconnect<S: Storage>(
             .node_ids()
             .for_each(|peer| hosts.disconnect(node, peer)),
         _ => {}
-    }
-}
-
-#[derive(Default)]
-struct History {
-    applied: AppliedCommands,
-    /// For each pending command, how many commands had been applied when it began.
-    waiting: BTreeMap<(NodeId, Ticket), usize>,
-}
-
-impl History {
-    /// Checks what a member has applied and returned in its turn.
-    fn observe<S: Storage>(
-        &mut self,
-        cluster: &mut Cluster<'_, S>,
-        node: NodeId,
-    ) -> Result<(), (Promise, String)> {
-        self.applied.record(cluster.outcomes())?;
-        while let Some((ticket, result)) = cluster.next_answer(node) {
-            let result = result.map_err(|error| (Promise::Answers, error.to_string()))?;
-            let result = encode_result(&result)?;
-            let Some(began) = self.waiting.remove(&(node, ticket)) else {
-                return Err((Promise::ExactlyOnce, "a command has two results".to_owned()));
-            };
-            if !self.applied.results()[began..].contains(&result) {
-                let text = "a command has a result from before it began".to_owned();
-                return Err((Promise::Linearizable, text));
-            }
-        }
-        Ok(())
     }
 }

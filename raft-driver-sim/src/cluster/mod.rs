@@ -33,6 +33,7 @@ mod any_ledger;
 mod applied;
 mod checks;
 mod claims;
+mod clients;
 mod content;
 mod database;
 mod dir;
@@ -70,5 +71,6 @@ pub use setup::Setup;
 pub use transport::address;
 
 pub(crate) use applied::{AppliedCommands, encode_result};
+pub(crate) use clients::Clients;
 pub(crate) use members::{hash, image_of};
 pub(crate) use transport::Agenda;

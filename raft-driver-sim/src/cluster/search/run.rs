@@ -10,12 +10,12 @@ use raft_core::{LogIndex, LogPosition, NodeId};
 use raft_replica::Storage;
 use raft_replica::member::{Lane, Member};
 
-use super::clients::Clients;
 use super::fault::{Fault, Injection, Nodes};
 use super::outages::{Outage, Outages, Until};
 use super::scenarios::{EPILOGUE, Scenario, T};
 use super::script::Progress;
 use super::step::Step;
+use crate::cluster::Clients;
 use crate::cluster::placement::Placement;
 use crate::cluster::traffic::PacketFault;
 use crate::cluster::{Cluster, Crash, Failure, Moment, Promise, SimDir, hash};

@@ -240,7 +240,8 @@ impl<S: Storage> Run<'_, S> {
 
     fn submit(&mut self, node: NodeId, bytes: usize) {
         let command = (self.commands)(self.clients.submitted as u64, bytes);
-        self.clients.submit(&mut self.cluster, node, &command);
+        // A member that is down or busy may refuse it.
+        let _ = self.clients.submit(&mut self.cluster, node, &command);
     }
 
     fn burst(&mut self, node: NodeId, count: usize) -> Result<(), Failure> {

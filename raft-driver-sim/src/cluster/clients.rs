@@ -8,7 +8,7 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 use raft_core::{LogIndex, NodeId};
 use raft_replica::member::Token;
-use raft_replica::{CommandError, Storage, Ticket};
+use raft_replica::{CommandError, Refusal, Storage, Ticket};
 
 use crate::cluster::exemptions::Exemption;
 use crate::cluster::{AppliedCommands, Cluster, Hosts, Promise, encode_result};
@@ -16,13 +16,15 @@ use crate::cluster::{AppliedCommands, Cluster, Hosts, Promise, encode_result};
 type Broken = (Promise, String);
 
 #[derive(Default)]
-pub(super) struct Clients {
+pub(crate) struct Clients {
     by_node: BTreeMap<NodeId, Client>,
     /// How many commands were submitted. `refused` counts those that were rejected afterwards.
-    pub(super) submitted: usize,
+    pub(crate) submitted: usize,
     refused: usize,
     /// The latest command, in the order of submission, that was acknowledged.
-    pub(super) acknowledged: Option<usize>,
+    pub(crate) acknowledged: Option<usize>,
+    /// The latest command that has ended without a result.
+    pub(crate) error: Option<CommandError>,
     history: AppliedCommands,
     /// The positions in `history` that have been matched to a response.
     matched: BTreeSet<usize>,
@@ -49,42 +51,42 @@ struct Command {
 
 impl Clients {
     /// Drops the clients of a node, which die with its process.
-    pub(super) fn forget(&mut self, node: NodeId) {
+    pub(crate) fn forget(&mut self, node: NodeId) {
         self.by_node.remove(&node);
     }
 
     /// A node on which a command or a read still waits.
-    pub(super) fn waiting(&self) -> Option<NodeId> {
+    pub(crate) fn waiting(&self) -> Option<NodeId> {
         let waits = |it: &Client| !it.commands.is_empty() || !it.reads.is_empty();
         self.by_node.iter().find(|it| waits(it.1)).map(|it| *it.0)
     }
 
     /// Whether a command with this number or a later one waits on a node.
-    pub(super) fn waits_on(&self, node: NodeId, first: usize) -> bool {
+    pub(crate) fn waits_on(&self, node: NodeId, first: usize) -> bool {
         let client = self.by_node.get(&node);
         client.is_some_and(|it| it.commands.values().any(|it| it.number >= first))
     }
 
-    pub(super) fn submit<S: Storage>(
+    pub(crate) fn submit<S: Storage>(
         &mut self,
         cluster: &mut Cluster<'_, S>,
         node: NodeId,
         command: &S::Command,
-    ) {
-        if let Ok(ticket) = cluster.propose(node, command) {
-            let command = Command {
-                number: self.submitted,
-                applied_before: self.history.results().len(),
-                may_await_version: S::needs(command) > 1,
-            };
-            let client = self.by_node.entry(node).or_default();
-            client.commands.insert(ticket, command);
-            self.submitted += 1;
-        }
+    ) -> Result<(), Refusal> {
+        let ticket = cluster.propose(node, command)?;
+        let command = Command {
+            number: self.submitted,
+            applied_before: self.history.results().len(),
+            may_await_version: S::needs(command) > 1,
+        };
+        let client = self.by_node.entry(node).or_default();
+        client.commands.insert(ticket, command);
+        self.submitted += 1;
+        Ok(())
     }
 
     /// Stops waiting for the commands on a node. They may still run.
-    pub(super) fn abandon<S: Storage>(&mut self, cluster: &mut Cluster<'_, S>, node: NodeId) {
+    pub(crate) fn abandon<S: Storage>(&mut self, cluster: &mut Cluster<'_, S>, node: NodeId) {
         let client = self.by_node.entry(node).or_default();
         if let Some(member) = cluster.member_mut(node) {
             for ticket in std::mem::take(&mut client.commands).into_keys() {
@@ -96,7 +98,7 @@ impl Clients {
         }
     }
 
-    pub(super) fn read_everywhere<S: Storage>(&mut self, cluster: &mut Cluster<'_, S>) {
+    pub(crate) fn read_everywhere<S: Storage>(&mut self, cluster: &mut Cluster<'_, S>) {
         let configured = cluster.setup.nodes() - cluster.setup.strays;
         for node in cluster.node_ids().take(configured) {
             if let Some(token) = cluster.begin_read(node) {
@@ -107,7 +109,7 @@ impl Clients {
     }
 
     /// Checks what a member has applied and returned in its turn.
-    pub(super) fn observe<S: Storage>(
+    pub(crate) fn observe<S: Storage>(
         &mut self,
         cluster: &mut Cluster<'_, S>,
         node: NodeId,
@@ -119,8 +121,10 @@ impl Clients {
             let command = client.commands.remove(&ticket).ok_or_else(twice)?;
             match response {
                 Ok(result) => self.acknowledge(cluster, &command, &encode_result(&result)?)?,
-                Err(CommandError::Refused(_)) => self.refused += 1,
-                Err(CommandError::Unknown(_)) => {}
+                Err(error) => {
+                    self.refused += usize::from(matches!(error, CommandError::Refused(_)));
+                    self.error = Some(error);
+                }
             }
         }
         let (runs, allowed) = (self.history.results().len(), self.submitted - self.refused);
