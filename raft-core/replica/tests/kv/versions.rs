@@ -2,7 +2,7 @@
 
 use raft_core::{LogIndex, LogPosition, NodeId, Term};
 use raft_replica::kv::{Command, Next, Reply, Store};
-use raft_replica::{At, Replica, Session, Stamp, StateMachine, Storage};
+use raft_replica::{ApplyError, At, Replica, Session, Stamp, StateMachine, Storage};
 use serde::{Deserialize, Serialize};
 
 use super::member::Member;
@@ -100,4 +100,47 @@ fn old_and_new_members_agree_through_an_upgrade() {
     let state = replay(&mut leader.replica, &[]);
     assert_eq!(replay(&mut from_log, &log), state);
     assert_eq!(replay(&mut from_image, &log), state);
+}
+
+/// A request with one `SET`, whose variant has this name and these further fields.
+fn request_with(variant: &str, fields: &[(&str, u8)]) -> Vec<u8> {
+    let text = |it: &str| [&[0xa0 + it.len() as u8], it.as_bytes()].concat();
+    let mut bytes =
+        b"\x84\xa4from\x81\xa7Session\x01\xa8answered\x00\xa6strict\x90\xa8commands\x91\x92\x00"
+            .to_vec();
+    bytes.extend(b"\x83\xa1m\x00\xa1v\x00\xa1w\x91\x81");
+    bytes.extend(text(variant));
+    bytes.push(0x82 + fields.len() as u8);
+    bytes.extend(b"\xa1k\xc4\x01a\xa1v\xc4\x01b");
+    for (name, number) in fields {
+        bytes.extend(text(name));
+        bytes.push(*number);
+    }
+    bytes
+}
+
+#[test]
+fn an_unknown_command_or_field_stops_a_member_unless_the_field_is_empty() {
+    let apply = |request: Vec<u8>| {
+        let position = LogPosition {
+            term: Term(1),
+            index: LogIndex(1),
+        };
+        let result = Replica::open(Store::default())
+            .unwrap()
+            .apply(position, &Stamp::default().entry(&request));
+        assert_eq!(Replica::<Store>::can_read(&request), result.is_ok());
+        result.map(drop)
+    };
+    assert_eq!(apply(request_with("S", &[])), Ok(()));
+    assert_eq!(apply(request_with("S", &[("new", 0)])), Ok(()));
+    let (index, name) = (LogIndex(1), "new".to_owned());
+    assert_eq!(
+        apply(request_with("S", &[("new", 1)])),
+        Err(ApplyError::UnknownPart { index, name })
+    );
+    assert!(matches!(
+        apply(request_with("Z", &[])),
+        Err(ApplyError::Unreadable { .. })
+    ));
 }
