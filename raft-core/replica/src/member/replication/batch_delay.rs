@@ -9,16 +9,16 @@ fn delay(cx: &Context) -> Duration {
     times::MAX_BATCH_DELAY.min(cx.settings.config.heartbeat_interval() / 10)
 }
 
-/// The delay for one receiver: a follower, or the local state machine.
+/// The delay for one receiver: a follower, the local state machine, or the upkeep of the disk.
 #[derive(Default)]
-pub(super) struct BatchDelay {
+pub(crate) struct BatchDelay {
     ends: Duration,
     suspended_until: Duration,
 }
 
 impl BatchDelay {
     /// Starts a delay. Call this when the receiver has just been brought up to date.
-    pub(super) fn start(&mut self, cx: &Context) {
+    pub(crate) fn start(&mut self, cx: &Context) {
         self.ends = cx.now + delay(cx);
     }
 
@@ -33,7 +33,7 @@ impl BatchDelay {
     }
 
     /// The end of the delay, if one is in effect.
-    pub(super) fn waits_until(&self, now: Duration) -> Option<Duration> {
+    pub(crate) fn waits_until(&self, now: Duration) -> Option<Duration> {
         (self.suspended_until..self.ends)
             .contains(&now)
             .then_some(self.ends)

@@ -18,7 +18,7 @@
 pub(super) mod activation;
 pub(super) mod alarm;
 pub(super) mod applier;
-mod batch_delay;
+pub(super) mod batch_delay;
 pub(super) mod batching;
 mod breaks;
 pub(super) mod cluster_clock;

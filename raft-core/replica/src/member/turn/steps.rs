@@ -15,6 +15,12 @@ impl Member {
         };
         self.needs_serving = true;
         self.carry_out(next);
+        // The actions of one event are one step, unless one of them changes the phase.
+        while self.phase() == Phase::Running
+            && let Some(next) = self.cx.node.next_action(|| now)
+        {
+            self.carry_out(next);
+        }
         true
     }
 

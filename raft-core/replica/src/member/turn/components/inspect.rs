@@ -114,8 +114,9 @@ impl Components {
         self.requests.check(cx)?;
         self.reads.check(cx, is_served)?;
         self.book.check(last.index)?;
+        let is_disk_served = is_served && self.upkeep.0.waits_until(self.served_at).is_none();
         self.snapshots
-            .check(cx, is_served.then_some(self.served_at))?;
+            .check(cx, is_disk_served.then_some(self.served_at))?;
         self.space.check()?;
         self.comparisons.check(cx, is_served)?;
         self.healer.check()?;
@@ -124,6 +125,8 @@ impl Components {
         if is_served {
             self.batching.check(self.served_at)?;
             self.alarm.check(cx)?;
+        }
+        if is_disk_served {
             self.space.peers.check(cx)?;
         }
         ensure(

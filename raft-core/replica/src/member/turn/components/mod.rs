@@ -33,6 +33,7 @@ use crate::member::membership::changes::{self, Changes};
 use crate::member::membership::healer::{Healer, RejoinRequests};
 use crate::member::replication::alarm::Alarm;
 use crate::member::replication::applier::Applier;
+use crate::member::replication::batch_delay::BatchDelay;
 use crate::member::replication::batching::Batching;
 use crate::member::replication::committed_terms::CommittedTerms;
 use crate::member::replication::log::Log;
@@ -42,7 +43,7 @@ use crate::member::replication::requests::Requests;
 use crate::member::replication::send_queues::SendQueues;
 use crate::member::snapshot::Snapshots;
 use crate::member::space::Space;
-use crate::member::space::policy::{Cleanup, Usage};
+use crate::member::space::policy::{self, Cleanup, Usage};
 use crate::member::state_writer::StateWriter;
 use crate::member::status::health::Health;
 use crate::member::wire::frames::{Contents, Note};
@@ -70,6 +71,8 @@ pub(crate) struct Components {
     /// The leader to which the pending requests and reads were sent.
     leader: Option<(Term, NodeId)>,
     served_at: Duration,
+    /// The pause of [`serve_disk`](Self::serve_disk), and the last entry when it began.
+    upkeep: (BatchDelay, LogIndex),
 }
 
 impl Components {
@@ -117,6 +120,7 @@ impl Components {
             comparisons: Comparisons::new(seed, stored.differences),
             leader: None,
             served_at: Duration::ZERO,
+            upkeep: Default::default(),
         }
     }
 
@@ -257,6 +261,7 @@ impl Components {
         let deadlines = [
             self.batching.deadline(self.served_at),
             self.applier.deadline(self.served_at),
+            self.upkeep.0.waits_until(self.served_at),
             self.alarm.deadline(),
             self.requests.deadline(),
         ];
@@ -282,16 +287,7 @@ impl Components {
         self.send_queues.serve(cx, &mut self.links, &mut self.log);
         self.snapshots.sender.serve(cx, &mut self.links);
         self.applier.serve(cx);
-
-        self.snapshots.prune(cx, &self.applier, &self.space);
-        let usage = self.usage(cx);
-        self.space.update(cx, &mut self.links, usage);
-        self.snapshots
-            .serve(cx, &mut self.log, &self.space, &self.applier, &self.book);
-        if !self.replay.is_under_way() && !self.holds_copy_for_comparison(cx) {
-            self.snapshots
-                .compact(cx, &self.space, &self.book, self.applier.given());
-        }
+        self.serve_disk(cx);
 
         self.requests
             .add_empty_request(cx, &self.book, &self.applier);
@@ -303,6 +299,34 @@ impl Components {
             false => self.requests.forward(cx, &mut self.links),
         }
         self.health.lag.serve(cx);
+    }
+
+    /// Follows the free space, and takes and deletes snapshots. Each write causes several turns, so while the log grows and the
+    /// disk has room, this happens once in each batch delay.
+    fn serve_disk(&mut self, cx: &mut Context) {
+        let is_due = self.upkeep.0.waits_until(cx.now).is_none()
+            || self.space.level() > policy::Level::Normal;
+        if is_due {
+            self.snapshots.prune(cx, &self.applier, &self.space);
+        }
+        // A request is always judged by the current usage.
+        if is_due || self.requests.bytes() > 0 {
+            let usage = self.usage(cx);
+            self.space.update(cx, &mut self.links, usage);
+        }
+        if !is_due {
+            return;
+        }
+        self.snapshots
+            .serve(cx, &mut self.log, &self.space, &self.applier, &self.book);
+        if !self.replay.is_under_way() && !self.holds_copy_for_comparison(cx) {
+            self.snapshots
+                .compact(cx, &self.space, &self.book, self.applier.given());
+        }
+        let last = cx.state().last_log().index;
+        if std::mem::replace(&mut self.upkeep.1, last) < last {
+            self.upkeep.0.start(cx);
+        }
     }
 
     fn usage(&mut self, cx: &Context) -> Usage {
