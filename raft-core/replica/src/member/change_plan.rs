@@ -132,6 +132,12 @@ impl ChangePlan {
                 self.waits_for = "its next step has not been taken".to_owned();
             }
             ChangeState::Waiting(reason) => self.waits_for = reason,
+            // The remedy for an addition would have the operator empty a healthy voter.
+            ChangeState::Refused(ChangeError::IsVoter(id)) if self.succession.is_some() => {
+                let text =
+                    format!("node {id} is a voter already: give the new read replica an unused id");
+                return Err(ChangeError::Refused(text));
+            }
             ChangeState::Refused(error) => return Err(error),
         }
         Ok(())
@@ -235,6 +241,13 @@ mod tests {
         }
         let goals = [(); 2].map(|()| plan.goal(OWN, Some(&log(voter(OLD)))));
         assert_eq!(goals, [Ok(None), Ok(Some(Goal::Promote(NEW)))]);
+    }
+
+    #[test]
+    fn a_voter_that_is_named_as_a_replacement_is_not_to_be_emptied() {
+        let refusal = ChangeState::Refused(ChangeError::IsVoter(NEW));
+        let error = ChangePlan::replace(OLD, NEW, "a".to_owned()).follow(refusal);
+        assert!(error.is_err_and(|it| it.to_string().ends_with("an unused id")));
     }
 
     #[test]
