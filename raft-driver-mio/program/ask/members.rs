@@ -111,8 +111,8 @@ pub(crate) struct PromoteArgs {
 #[derive(Debug, clap::Args)]
 #[command(after_help = "\
 Exit status:
-  0    the node is not a member
-  1    the change was rejected
+  0    the node is no longer a member
+  1    the change was rejected, or the node was never a member
   3    the local node is not running
   78   --state-dir is missing, or the configuration file is invalid
   124  the node is still a member after --timeout; standard error says why
@@ -143,7 +143,8 @@ pub(crate) struct ReplaceArgs {
     /// Id of the node to remove
     #[arg(value_parser = parse_id)]
     old: u64,
-    /// An unused node id, and the address at which the other nodes reach the new one
+    /// An unused node id, and the address at which the other nodes reach the new one. If that node is a member already, for example
+    /// because an earlier command was interrupted, only the removal remains
     #[arg(value_name = "NEW=HOST:PORT", value_parser = parse_peer)]
     new: Peer,
     #[command(flatten)]
