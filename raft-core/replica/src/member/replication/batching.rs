@@ -1,7 +1,7 @@
 //! On a busy leader, holds back messages for a short [delay](super::batch_delay) if no client is waiting for them.
 //!
-//! A new commit index is sent with the next entries. Entries for a follower are held back if faster followers form a majority, so that
-//! the slower ones sync less often. If a fast follower fails, commits wait for one delay, after which another follower ranks first.
+//! A new commit index is sent with the next entries. Entries for a follower are held back if it does not vote or if faster followers form
+//! a majority, so that it syncs less often. If a fast follower fails, commits wait for one delay, after which another follower ranks first.
 
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
@@ -71,7 +71,7 @@ impl Batching {
         [earlier, Some(message)]
     }
 
-    /// Whether a voter is not among the fastest majority.
+    /// Whether no commit waits for a follower, because it does not vote or is not among the fastest majority.
     fn is_spare(&self, cx: &Context, id: NodeId) -> bool {
         let (members, rank) = (cx.state().membership(), |id| {
             self.followers.get(&id).map(|it| it.rank)
@@ -79,7 +79,7 @@ impl Batching {
         let faster = members
             .voters()
             .filter(|other| *other == cx.id || rank(*other) > rank(id));
-        faster.count() >= members.majority() && members.voters().any(|voter| voter == id)
+        faster.count() >= members.majority() || members.voters().all(|voter| voter != id)
     }
 
     pub(crate) fn follower_responded(&mut self, cx: &Context, from: NodeId) {
