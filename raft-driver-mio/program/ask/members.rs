@@ -248,7 +248,8 @@ impl Change {
 /// follow and fail.
 fn advance(command: &str, state_dir: &Path, plan: &mut ChangePlan) -> Result<bool, Failure> {
     let status = client::status(state_dir)?;
-    let Some(request) = plan.next(status.node_id, status.log.as_ref())? else {
+    let responds = |id| Survey::take(state_dir, None).is_ok_and(|it| it.report(id).is_some());
+    let Some(request) = plan.next(status.node_id, status.log.as_ref(), responds)? else {
         return Ok(plan.is_done());
     };
     let added = match &request {

@@ -114,7 +114,8 @@ impl From<MemberChange> for Goal {
 
 /// For a client in another process, whose node may run an earlier release and so takes only single goals.
 impl ChangePlan {
-    /// The request for the member `own`, which has the status `log`. `None` if the plan is done or has to wait.
+    /// The request for the member `own`, which has the status `log`. `None` if the plan is done or has to wait. `responds` tells whether
+    /// another node responds to that member now.
     ///
     /// # Errors
     ///
@@ -123,8 +124,9 @@ impl ChangePlan {
         &mut self,
         own: NodeId,
         log: Option<&LogStatus>,
+        responds: impl FnOnce(NodeId) -> bool,
     ) -> Result<Option<Admin>, ChangeError> {
-        Ok(self.goal(own, log)?.map(|goal| match goal {
+        Ok(self.goal(own, log, responds)?.map(|goal| match goal {
             Goal::Add(id, address) => Admin::ChangeMembers(MemberChange::Add(id, address)),
             Goal::Remove(id) => Admin::ChangeMembers(MemberChange::Remove(id)),
             Goal::Known(id) => Admin::ChangeMembers(MemberChange::Known(id)),

@@ -5,6 +5,7 @@
 //! one that was interrupted.
 
 use std::collections::VecDeque;
+use std::time::Duration;
 
 use raft_core::NodeId;
 
@@ -21,6 +22,8 @@ pub struct ChangePlan {
     /// A node and its replacement, until that has been given the same role.
     succession: Option<(NodeId, NodeId)>,
     waits_for: String,
+    /// When a member took the latest step, on its own clock.
+    pub(super) stepped: Option<Duration>,
 }
 
 impl ChangePlan {
@@ -29,6 +32,7 @@ impl ChangePlan {
             goals: goals.into(),
             succession: None,
             waits_for: "this member is busy, for example with an earlier change".to_owned(),
+            stepped: None,
         }
     }
 
@@ -75,8 +79,28 @@ impl ChangePlan {
         &self.waits_for
     }
 
-    /// The goal for the member `own`, which has the status `log`. `None` if the plan is done or has to wait.
+    /// The goal for the member `own`, which has the status `log`. `None` if the plan is done or has to wait. `responds` tells whether another
+    /// node responds to that member now.
     pub(super) fn goal(
+        &mut self,
+        own: NodeId,
+        log: Option<&LogStatus>,
+        responds: impl FnOnce(NodeId) -> bool,
+    ) -> Result<Option<Goal>, ChangeError> {
+        let goal = self.first_goal(own, log)?;
+        // For a while after a read replica has stopped, the leader still takes it for caught up. As a voter, it would use up a tolerated failure.
+        if let (Some(Goal::Promote(id)), Some(log)) = (&goal, log)
+            && log.members.iter().any(|it| it.id == *id && !it.votes)
+            && *id != own
+            && !responds(*id)
+        {
+            self.waits_for = format!("node {id} does not respond to this member: start it");
+            return Ok(None);
+        }
+        Ok(goal)
+    }
+
+    fn first_goal(
         &mut self,
         own: NodeId,
         log: Option<&LogStatus>,
@@ -187,7 +211,7 @@ mod tests {
         let mut plan = ChangePlan::replace(OLD, NEW, "a".to_owned());
         let mut requests = Vec::new();
         while !plan.is_done() {
-            let request = plan.goal(OWN, Some(log));
+            let request = plan.first_goal(OWN, Some(log));
             if request == Ok(None) {
                 continue;
             }
@@ -196,7 +220,7 @@ mod tests {
                 Ok(())
             );
             assert_eq!(plan.waits_for(), "a reason");
-            assert_eq!(plan.goal(OWN, Some(log)), request);
+            assert_eq!(plan.first_goal(OWN, Some(log)), request);
             assert_eq!(plan.follow(ChangeState::Done), Ok(()));
             requests.extend(request.expect("no error"));
         }
@@ -234,12 +258,12 @@ mod tests {
         let mut plan = ChangePlan::replace(OLD, NEW, "a".to_owned());
         for _ in 0..2 {
             assert!(matches!(
-                plan.goal(OWN, Some(&log(read_replica(OLD)))),
+                plan.first_goal(OWN, Some(&log(read_replica(OLD)))),
                 Ok(Some(_))
             ));
             assert_eq!(plan.follow(ChangeState::Done), Ok(()));
         }
-        let goals = [(); 2].map(|()| plan.goal(OWN, Some(&log(voter(OLD)))));
+        let goals = [(); 2].map(|()| plan.first_goal(OWN, Some(&log(voter(OLD)))));
         assert_eq!(goals, [Ok(None), Ok(Some(Goal::Promote(NEW)))]);
     }
 
@@ -253,20 +277,23 @@ mod tests {
     #[test]
     fn a_node_that_has_not_joined_waits_and_a_removed_one_finishes_only_its_own_removal() {
         let mut plan = ChangePlan::remove(OWN);
-        assert_eq!(plan.goal(OWN, Some(&LogStatus::default())), Ok(None));
+        assert_eq!(plan.first_goal(OWN, Some(&LogStatus::default())), Ok(None));
         assert!(!plan.is_done() && plan.waits_for().contains("has not joined"));
 
         let removed = LogStatus {
             removed: true,
             ..log(voter(OLD))
         };
-        assert_eq!(plan.goal(OWN, Some(&removed)), Ok(None));
+        assert_eq!(plan.first_goal(OWN, Some(&removed)), Ok(None));
         assert!(plan.is_done());
         for mut plan in [
             ChangePlan::remove(OLD),
             ChangePlan::replace(OWN, NEW, "a".to_owned()),
         ] {
-            assert_eq!(plan.goal(OWN, Some(&removed)), Err(ChangeError::Removed));
+            assert_eq!(
+                plan.first_goal(OWN, Some(&removed)),
+                Err(ChangeError::Removed)
+            );
         }
     }
 }

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use raft_driver_sim::{Random, Stream};
-use raft_replica::member::{Reply, Step, Token, recover};
+use raft_replica::member::{ChangePlan, Lane, Reply, Step, Token, recover};
 
 use super::*;
 
@@ -191,13 +191,33 @@ fn a_voter_that_heals_does_not_become_a_read_replica() {
 
 #[test]
 fn a_read_replica_that_has_just_stopped_is_not_promoted() {
-    let mut hosts = with_read_replica();
-    hosts.crash(D, Crash::Kill);
-    let waits = Step::Waiting("node 3 does not respond: start it".to_owned());
-    assert_eq!(request(&mut hosts, A, Admin::Promote(D)), waits);
-    assert_eq!(votes(&hosts, A, D), Some(false));
-    hosts.start(D);
-    assert_eq!(request(&mut hosts, A, Admin::Promote(D)), Step::Done);
+    let promote = |hosts: &mut Hosts, node, steps| {
+        let mut plan = ChangePlan::promote(D);
+        for _ in 0..steps {
+            let token = hosts.admin(node, Admin::Change(plan));
+            hosts.run_for(T / 4).unwrap();
+            let Some(Reply::Change(rest)) = hosts.reply(token) else {
+                panic!("no reply");
+            };
+            plan = rest.unwrap();
+        }
+        plan
+    };
+    for node in [A, B] {
+        let mut hosts = with_read_replica();
+        // An abandoned attempt is no evidence for a later one.
+        promote(&mut hosts, node, 1);
+        hosts.crash(D, Crash::Kill);
+        let plan = promote(&mut hosts, node, 40);
+        assert_eq!(
+            plan.waits_for(),
+            "node 3 does not respond to this member: start it"
+        );
+        assert_eq!(votes(&hosts, A, D), Some(false));
+        hosts.start(D);
+        assert!(promote(&mut hosts, node, 40).is_done());
+        assert_eq!(votes(&hosts, A, D), Some(true));
+    }
 }
 
 #[test]
@@ -360,4 +380,23 @@ fn a_snapshot_from_the_middle_of_a_removal_can_be_installed() {
     pass(&mut hosts, 10);
     hosts.start(C);
     until(&mut hosts, 40, |it| votes(it, C, D).is_none());
+}
+
+#[test]
+fn a_read_replica_gets_its_entries_in_batches() {
+    let mut hosts = with_read_replica();
+    pass(&mut hosts, 10);
+    let leader = hosts.leader().unwrap();
+    let log = |it: &Hosts| member(it, D).stats().log.unwrap();
+    // Its disk is instant, so only the leader can merge entries.
+    hosts.set_job_time(D, Lane::Log, Duration::ZERO..=Duration::ZERO);
+    let before = log(&hosts);
+    for _ in 0..1_000 {
+        hosts.propose(leader, &Write::pad(0)).unwrap();
+        hosts.run_for(T / 1_000).unwrap();
+    }
+    let syncs = log(&hosts).sync_seconds.count - before.sync_seconds.count;
+    let entries = log(&hosts).last.0 - before.last.0;
+    assert!(2 * syncs < entries, "{syncs} syncs for {entries} entries");
+    serves_as_learner(&mut hosts, D);
 }

@@ -289,7 +289,7 @@ impl Admission {
         self.wake();
     }
 
-    /// A message has arrived from a process whose handshake has not.
+    /// Asks a peer for its handshake now.
     pub(crate) fn request_handshake(&mut self, peer: NodeId) {
         self.announcer.request(peer);
         self.wake();

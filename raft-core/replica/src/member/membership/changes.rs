@@ -3,7 +3,7 @@
 //! A request names its goal, and is repeated until the goal is reached. Each repetition makes the leader take the next step, so no member
 //! has to remember an unfinished change across a crash or an election. A follower forwards the request.
 
-use raft_core::{Change, ChangeRefusal, NodeId, Round, Term, TransferRefusal};
+use raft_core::{Change, ChangeRefusal, TransferRefusal};
 
 use super::goals::{self, state_of};
 use super::transition::Hindrance;
@@ -11,7 +11,6 @@ use crate::member::address_book::AddressBook;
 use crate::member::admin::TransferError;
 use crate::member::change_error::ChangeError;
 use crate::member::context::Context;
-use crate::member::invariants::{Violation, ensure};
 use crate::member::leadership::LeadershipState;
 use crate::member::links::Links;
 use crate::member::markers::Marker;
@@ -26,8 +25,6 @@ use crate::member::wire::packet::Channel;
 pub(crate) struct Changes {
     /// On a follower: the leader's latest response.
     response: Option<(Goal, ChangeState)>,
-    /// On the leader: the learner that is ready for its promotion, and the round in which that was first found.
-    promotion: Option<(NodeId, Term, Round)>,
 }
 
 fn waiting(text: &str) -> ChangeState {
@@ -73,15 +70,6 @@ pub(crate) fn check_revision(
 }
 
 impl Changes {
-    pub(crate) fn check(&self, cx: &Context) -> Result<(), Violation> {
-        ensure(
-            self.promotion.is_none_or(|(_, term, round)| {
-                (term, round) <= (cx.state().current_term(), cx.state().round())
-            }),
-            "a promotion waits only for a round that has begun",
-        )
-    }
-
     /// A follower forwards a request, and returns the leader's response to the previous one.
     pub(crate) fn ask(
         &mut self,
@@ -127,52 +115,34 @@ impl Changes {
     pub(crate) fn leader_responded(&mut self, goal: Goal, state: ChangeState) {
         self.response = Some((goal, state));
     }
-
-    /// A leader takes the next step.
-    pub(crate) fn lead(
-        &mut self,
-        cx: &mut Context,
-        leadership: &mut LeadershipState,
-        book: &mut AddressBook,
-        space: &Space,
-        goal: &Goal,
-    ) -> ChangeState {
-        if cx.node.is_stalled(cx.now) {
-            return waiting("the leader's disk is stalled");
-        }
-        let transition = match goals::next(cx, &leadership.contacts, book, goal) {
-            Ok(transition) => transition,
-            Err(state) => return state,
-        };
-        if let Err(hindrance) = transition.check(cx, book, space) {
-            return explain(cx, leadership, goal, hindrance);
-        }
-        if *goal == Goal::Promote(transition.id) && transition.change.is_some() {
-            if !self.has_responded_since_request(cx, transition.id) {
-                return silent(transition.id);
-            }
-            cx.mark(Marker::ReadReplicaPromoted);
-        }
-        match (transition.propose(cx, book), transition.change) {
-            (Err(reason), _) => Waiting(reason.to_string()),
-            (Ok(()), Some(Change::AddLearner(_))) => waiting("the new member is receiving the log"),
-            (Ok(()), _) => waiting("the change is being committed"),
-        }
-    }
-
-    /// For a while after a read replica has stopped, the core still takes it for caught up. As a voter, it would use up a tolerated failure.
-    fn has_responded_since_request(&mut self, cx: &Context, id: NodeId) -> bool {
-        let (term, round) = (cx.state().current_term(), cx.state().round());
-        self.promotion.take_if(|it| (it.0, it.1) != (id, term));
-        let (.., asked_in) = *self.promotion.get_or_insert((id, term, round));
-        self.promotion
-            .take_if(|_| cx.answered(id) > Some(asked_in))
-            .is_some()
-    }
 }
 
-fn silent(id: NodeId) -> ChangeState {
-    Waiting(format!("node {id} does not respond: start it"))
+/// A leader takes the next step.
+pub(crate) fn lead(
+    cx: &mut Context,
+    leadership: &mut LeadershipState,
+    book: &mut AddressBook,
+    space: &Space,
+    goal: &Goal,
+) -> ChangeState {
+    if cx.node.is_stalled(cx.now) {
+        return waiting("the leader's disk is stalled");
+    }
+    let transition = match goals::next(cx, &leadership.contacts, book, goal) {
+        Ok(transition) => transition,
+        Err(state) => return state,
+    };
+    if let Err(hindrance) = transition.check(cx, book, space) {
+        return explain(cx, leadership, goal, hindrance);
+    }
+    if *goal == Goal::Promote(transition.id) && transition.change.is_some() {
+        cx.mark(Marker::ReadReplicaPromoted);
+    }
+    match (transition.propose(cx, book), transition.change) {
+        (Err(reason), _) => Waiting(reason.to_string()),
+        (Ok(()), Some(Change::AddLearner(_))) => waiting("the new member is receiving the log"),
+        (Ok(()), _) => waiting("the change is being committed"),
+    }
 }
 
 fn explain(
@@ -206,7 +176,7 @@ fn explain(
             }
         }
         (Hindrance::Core(ChangeRefusal::Behind), Goal::Promote(id)) if !cx.is_in_touch(*id) => {
-            silent(*id)
+            Waiting(format!("node {id} does not respond: start it"))
         }
         (Hindrance::Core(reason), Goal::Add(id, address)) => {
             goals::state_of_learner(&leadership.contacts, *id, address, reason)

@@ -289,7 +289,16 @@ impl Member {
     }
 
     fn continue_plan(&mut self, mut plan: ChangePlan) -> Result<ChangePlan, ChangeError> {
-        if let Some(goal) = plan.goal(self.cx.id, self.stats().log.as_ref())? {
+        let (status, since) = (self.stats().log, plan.stepped.replace(self.cx.now));
+        // Followers exchange nothing but handshakes, so that is the sign of life.
+        let responds = |id| {
+            if let Some(log) = &mut self.log {
+                log.admission.request_handshake(id);
+            }
+            let heard = self.cx.handshakes.get(&id).map(|(_, at)| *at);
+            since.is_some() && heard > since
+        };
+        if let Some(goal) = plan.goal(self.cx.id, status.as_ref(), responds)? {
             plan.follow(self.pursue(&goal))?;
         }
         Ok(plan)

@@ -406,7 +406,7 @@ impl Components {
         goal: &Goal,
     ) -> ChangeState {
         match cx.leads() {
-            true => (self.changes).lead(cx, leadership, &mut self.book, &self.space, goal),
+            true => changes::lead(cx, leadership, &mut self.book, &self.space, goal),
             false => self.changes.ask(cx, &mut self.links, &self.book, goal),
         }
     }
