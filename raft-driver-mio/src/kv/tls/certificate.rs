@@ -5,11 +5,10 @@ use std::ops::RangeInclusive;
 use std::sync::Arc;
 use std::time::{SystemTime, UNIX_EPOCH};
 
+use der::asn1::{AnyRef, GeneralizedTime, UtcTime};
+use der::{Decode, Tag, Tagged};
 use rustls::pki_types::{CertificateDer, PrivateKeyDer, pem::PemObject};
 use rustls::{Error, RootCertStore, ServerConfig};
-use x509_cert::certificate::{CertificateInner, Raw};
-use x509_cert::der::{Any, Decode, Encode, Tag, Tagged};
-use x509_cert::time::Time;
 use zeroize::Zeroizing;
 
 const BEGIN: &str = "-----BEGIN CERTIFICATE-----";
@@ -149,27 +148,22 @@ pub(in crate::kv) fn read_certificates(pem: &str) -> Result<Vec<CertificateDer<'
     }
 }
 
+/// Reads only the dates, so that an unusual field elsewhere in the certificate cannot hide them.
 fn validity(certificate: &CertificateDer) -> Option<RangeInclusive<SystemTime>> {
-    let dates = match CertificateInner::<Raw>::from_der(certificate) {
-        Ok(certificate) => {
-            let dates = certificate.tbs_certificate().validity();
-            [dates.not_before, dates.not_after].map(Some)
-        }
-        Err(_) => dates_alone(certificate)?,
-    };
-    let [first, last] =
-        dates.map(|it| it.map_or(UNIX_EPOCH, |it| UNIX_EPOCH + it.to_unix_duration()));
-    Some(first..=last)
+    let signed = *Vec::<AnyRef>::from_der(certificate).ok()?.first()?;
+    let fields: Vec<AnyRef> = signed.decode_as().ok()?;
+    // The first three sequences are the signature's algorithm, the issuer and the validity.
+    let mut sequences = fields.into_iter().filter(|it| it.tag() == Tag::Sequence);
+    let dates: Vec<AnyRef> = sequences.nth(2)?.decode_as().ok()?;
+    let [first, last] = dates.try_into().ok()?;
+    Some(date(first)..=date(last))
 }
 
-/// The dates of a certificate that the parser refuses as a whole, as it does if one of them is before 1970. Such a date is `None`.
-fn dates_alone(certificate: &[u8]) -> Option<[Option<Time>; 2]> {
-    let fields = |sequence: Any| sequence.decode_as::<Vec<Any>>().ok();
-    let signed = Vec::<Any>::from_der(certificate).ok()?.into_iter().next()?;
-    // The first three sequences are the signature's algorithm, the issuer and the validity.
-    let mut sequences = fields(signed)?
-        .into_iter()
-        .filter(|it| it.tag() == Tag::Sequence);
-    let dates: [Any; 2] = fields(sequences.nth(2)?)?.try_into().ok()?;
-    Some(dates.map(|it| Time::from_der(&it.to_der().ok()?).ok()))
+/// The parser refuses a date before 1970, which therefore counts as the start of that year.
+fn date(field: AnyRef) -> SystemTime {
+    let since_epoch = match field.tag() {
+        Tag::UtcTime => field.decode_as().map(|it: UtcTime| it.to_unix_duration()),
+        _ => (field.decode_as()).map(|it: GeneralizedTime| it.to_unix_duration()),
+    };
+    UNIX_EPOCH + since_epoch.unwrap_or_default()
 }
