@@ -1,10 +1,10 @@
 //! Replaces the SQL functions whose results depend on the host. The authorizer could not refuse
 //! them, because it does not see the functions in a column's default.
 
-use std::sync::{Arc, Mutex};
+use std::{collections::BTreeMap, sync::Arc, sync::Mutex};
 
 use rusqlite::functions::{Context, FunctionFlags};
-use rusqlite::types::{ToSqlOutput::Borrowed, Value, Value::Blob};
+use rusqlite::types::{ToSqlOutput::Borrowed, Value, Value::Blob, ValueRef};
 use rusqlite::{Connection, Result, params_from_iter};
 
 use crate::{errors::refuse, sql::State, sql::select};
@@ -17,14 +17,23 @@ const REFUSED: &str = "is not deterministic: pass its value as a parameter";
 const TIME_ZONE: &str = "a write cannot use the host's time zone: use an offset, as in '+2 hours'";
 /// SQLite's own limit on the size of a value.
 const MAX_BLOB: usize = 1_000_000_000;
+/// How many results of date functions are kept, and the size of the largest call among them.
+const MAX_CALLS: usize = 256;
+const MAX_CALL: usize = 1024;
 
 pub(crate) fn replace(db: &Connection, state: &Arc<Mutex<State>>) -> Result<()> {
-    let originals = Arc::new(Mutex::new(Connection::open_in_memory()?));
+    let dates = Arc::new(Mutex::new(Dates {
+        originals: Connection::open_in_memory()?,
+        millis: None,
+        now: String::new(),
+        results: BTreeMap::new(),
+        key: Vec::new(),
+    }));
     for (name, arity) in select::<(String, i32)>(db, IMPURE, |row| row.try_into())? {
-        let (key, state, originals) = (name.clone(), state.clone(), originals.clone());
+        let (key, state, dates) = (name.clone(), state.clone(), dates.clone());
         let function = move |call: &Context| {
             let State { seed, now, .. } = &mut *state.lock().unwrap();
-            let date = |name, now| date(&originals.lock().unwrap(), name, call, now);
+            let date = |name, now| dates.lock().unwrap().call(name, call, now);
             match (name.as_str(), seed, *now) {
                 // As in SQLite, `abs(random())` cannot overflow.
                 ("random", Some(seed), _) => Ok((random(seed) as i64).max(-i64::MAX).into()),
@@ -52,10 +61,57 @@ fn random(seed: &mut u64) -> u64 {
     *seed
 }
 
+/// SQLite evaluates a function that is not `DETERMINISTIC` for each row, so this keeps the results.
+struct Dates {
+    originals: Connection,
+    /// The time for which the results hold, also as text.
+    millis: Option<u64>,
+    now: String,
+    results: BTreeMap<Vec<u8>, Value>,
+    /// The name and the arguments of the current call.
+    key: Vec<u8>,
+}
+
+impl Dates {
+    fn call(&mut self, name: &str, call: &Context, millis: u64) -> Result<Value> {
+        if self.millis != Some(millis) {
+            let mut now =
+                (self.originals).prepare_cached("SELECT datetime(?, 'unixepoch', 'subsec')")?;
+            self.now = now.query_row([millis as f64 / 1000.0], |row| row.get(0))?;
+            self.millis = Some(millis);
+            self.results.clear();
+        }
+        self.key.clear();
+        self.key.extend(name.as_bytes());
+        for value in (0..call.len()).map(|it| call.get_raw(it)) {
+            let (kind, number, bytes) = match value {
+                ValueRef::Null => (0, 0, &[][..]),
+                ValueRef::Integer(it) => (1, it as u64, &[][..]),
+                ValueRef::Real(it) => (2, it.to_bits(), &[][..]),
+                ValueRef::Text(it) => (3, it.len() as u64, it),
+                ValueRef::Blob(it) => (4, it.len() as u64, it),
+            };
+            if self.key.len() + bytes.len() > MAX_CALL {
+                return date(&self.originals, name, call, &self.now);
+            }
+            self.key.push(kind);
+            self.key.extend(number.to_le_bytes());
+            self.key.extend(bytes);
+        }
+        if let Some(result) = self.results.get(&self.key) {
+            return Ok(result.clone());
+        }
+        if self.results.len() == MAX_CALLS {
+            self.results.clear();
+        }
+        let result = date(&self.originals, name, call, &self.now)?;
+        self.results.insert(self.key.clone(), result.clone());
+        Ok(result)
+    }
+}
+
 /// Calls SQLite's own date function, with the command's time wherever it would read the clock.
-fn date(originals: &Connection, name: &str, call: &Context, millis: u64) -> Result<Value> {
-    let mut now = originals.prepare_cached("SELECT datetime(?, 'unixepoch', 'subsec')")?;
-    let now: String = now.query_row([millis as f64 / 1000.0], |row| row.get(0))?;
+fn date(originals: &Connection, name: &str, call: &Context, now: &str) -> Result<Value> {
     let mut values = Vec::from_iter((0..call.len()).map(|it| Borrowed(call.get_raw(it))));
     let time = usize::from(name == "strftime");
     for index in time..call.len() {
@@ -65,7 +121,7 @@ fn date(originals: &Connection, name: &str, call: &Context, millis: u64) -> Resu
         let is_time = index == time || name == "timediff";
         match &word.to_ascii_lowercase()[..] {
             b"localtime" | b"utc" if !is_time => return refuse(TIME_ZONE),
-            b"now" | b"subsec" | b"subsecond" if is_time => values[index] = now.clone().into(),
+            b"now" | b"subsec" | b"subsecond" if is_time => values[index] = now.into(),
             _ => continue,
         }
         // As a time, 'subsec' is short for 'now', 'subsec'.

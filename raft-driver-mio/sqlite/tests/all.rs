@@ -8,3 +8,4 @@ mod ordinary;
 mod shortages;
 mod sql;
 mod upgrade;
+mod work;
