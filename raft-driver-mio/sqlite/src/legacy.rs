@@ -13,8 +13,8 @@ use rusqlite::{Result, StatementStatus, params_from_iter};
 use tokio::{sync::OnceCell, time::timeout};
 
 use crate::errors::refuse;
-use crate::sql::{Session, State, small, to_sql};
-use crate::{Command, Output, Sqlite};
+use crate::sql::{Session, State, small};
+use crate::{Command, Output, Sqlite, values::to_sql};
 
 /// How long the first write of a process waits for version 2. A new cluster begins at version 1,
 /// and needs a few round trips to leave it.
@@ -92,7 +92,8 @@ fn run_statements(session: &Session, command: &Command) -> Result<Output> {
             &mut *cached
         };
         statement.reset_status(StatementStatus::VmStep);
-        for row in statement.query_map(params_from_iter(values.iter().map(to_sql)), small)? {
+        let values = params_from_iter(values.iter().map(|it| to_sql(it, false)));
+        for row in statement.query_map(values, |row| small(row, false))? {
             rows.push(row?);
             size += rows[rows.len() - 1].to_string().len();
             if size > MAX_RESULT {

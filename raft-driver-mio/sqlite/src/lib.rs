@@ -8,6 +8,7 @@ pub mod legacy;
 mod listener;
 mod rules;
 mod sql;
+mod values;
 
 use std::hash::{DefaultHasher, Hash, Hasher};
 use std::io::{self, BufReader, ErrorKind::StorageFull, Read};
@@ -17,7 +18,7 @@ use std::{sync::Arc, sync::Mutex, thread, time::Duration};
 use raft_driver_mio::raft_replica::{At, Database, Fingerprinter, WriteImage};
 use rusqlite::{Connection, Row};
 
-use crate::{errors::answer, errors::failure, sql::Session, sql::select, sql::to_json};
+use crate::{errors::answer, errors::failure, sql::Session, sql::select, values::to_json};
 pub use crate::{listener::Listener, sql::Command, sql::Output};
 
 /// In WAL mode, `synchronous = NORMAL` does not sync a commit, but a power cut corrupts nothing.
@@ -153,7 +154,8 @@ impl Database for Sqlite {
     type Command = Command;
     type Answer = Answer;
 
-    const VERSION: u32 = 2;
+    /// The example of release 0.1.2 has version 1, and that of 0.1.3 has version 2.
+    const VERSION: u32 = 3;
 
     fn apply(&mut self, command: Command, at: &At) -> io::Result<Answer> {
         let answer = answer(write(self.begin()?, &command, at))?;
@@ -236,7 +238,7 @@ impl Database for Sqlite {
 }
 
 fn write(writer: &Session, command: &Command, at: &At) -> rusqlite::Result<Output> {
-    let run = || writer.run(command, Some(at.seed));
+    let run = || writer.run(command, Some(at));
     let run = || legacy::run(writer, command, at).unwrap_or_else(run);
     run()
 }
@@ -266,6 +268,8 @@ fn store(db: &Connection, key: u64, record: Option<&Vec<u8>>) -> io::Result<()> 
 
 fn hash_rows(db: &Connection) -> rusqlite::Result<u64> {
     let mut hasher = DefaultHasher::new();
+    // Members of all versions compare this hash, so it must not change.
+    let to_json = |row: &Row| Ok(to_json(row, false));
     select(db, "SELECT sql FROM sqlite_schema", to_json)?.hash(&mut hasher);
     let tables = r#"SELECT format('SELECT * FROM "%w"', name) FROM sqlite_schema
         WHERE type = 'table' AND name != 'raft_progress'"#;

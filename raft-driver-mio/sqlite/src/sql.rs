@@ -1,14 +1,15 @@
-//! Runs the SQL of clients on one connection, and converts between JSON and SQLite's values.
+//! Runs the SQL of clients on one connection.
 
 use std::{path::Path, sync::Arc, sync::Mutex, sync::MutexGuard, time::UNIX_EPOCH};
 
+use raft_driver_mio::raft_replica::At;
 use rusqlite::config::DbConfig::{SQLITE_DBCONFIG_DQS_DDL, SQLITE_DBCONFIG_ENABLE_FKEY};
 use rusqlite::hooks::{AuthContext, Authorization::Allow, Authorization::Deny};
-use rusqlite::types::{ToSqlOutput, ValueRef::*};
 use rusqlite::{Connection, Result, Row, Statement, StatementStatus, params_from_iter};
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
+use crate::values::{to_json, to_sql};
 use crate::{errors::refuse, foreign_keys as keys, functions, rules};
 
 const LAST_ROWID: &str = "the largest rowid is reserved, because later ones would be random";
@@ -96,16 +97,19 @@ impl Session {
         self.state.lock().unwrap()
     }
 
-    /// After an error, the caller must undo the changes.
-    pub(crate) fn run(&self, command: &Command, seed: Option<u64>) -> Result<Output> {
+    /// After an error, the caller must undo the changes. A query has no `at`.
+    pub(crate) fn run(&self, command: &Command, at: Option<&At>) -> Result<Output> {
+        let is_version_3 = at.is_none_or(|it| it.version >= 3);
         let (mut output, mut size, mut has_skipped_keys) = (Output::default(), 0, false);
         self.state().rule = Some(rules::allows);
-        self.state().seed = seed;
+        self.state().seed = at.map(|it| it.seed);
         self.state().now = command.unix_millis;
         self.db.progress_handler(command.max_steps, Some(|| true))?;
         let result = command.sql.iter().try_for_each(|(sql, values)| {
             let before = self.db.total_changes();
-            let result = self.statement(sql, |it| collect(it, values, &mut output, &mut size));
+            let run =
+                |it: &mut Statement| collect(it, values, is_version_3, &mut output, &mut size);
+            let result = self.statement(sql, run);
             // `changes` leaves out triggers and cascades, but only some statements reset it.
             output.0 += self.db.changes().min(self.db.total_changes() - before);
             has_skipped_keys |= !self.db.db_config(SQLITE_DBCONFIG_ENABLE_FKEY)?;
@@ -158,9 +162,16 @@ impl Session {
 }
 
 /// Runs a statement, and adds its rows to those of the earlier ones, which have `size` bytes.
-fn collect(it: &mut Statement, values: &[Value], to: &mut Output, size: &mut usize) -> Result<()> {
+fn collect(
+    it: &mut Statement,
+    values: &[Value],
+    is_exact: bool,
+    to: &mut Output,
+    size: &mut usize,
+) -> Result<()> {
     it.reset_status(StatementStatus::VmStep);
-    for row in it.query_map(params_from_iter(values.iter().map(to_sql)), small)? {
+    let values = params_from_iter(values.iter().map(|it| to_sql(it, is_exact)));
+    for row in it.query_map(values, |row| small(row, is_exact))? {
         to.1.push(row?);
         *size += to.1[to.1.len() - 1].to_string().len();
         if *size > MAX_RESULT {
@@ -178,33 +189,11 @@ pub(crate) fn select<T>(db: &Connection, sql: &str, map: fn(&Row) -> Result<T>) 
     db.prepare(sql)?.query_map([], map)?.collect()
 }
 
-pub(crate) fn to_sql(value: &Value) -> ToSqlOutput<'_> {
-    match value {
-        Value::Null => ToSqlOutput::Borrowed(Null),
-        Value::Bool(it) => (*it).into(),
-        Value::Number(it) if it.is_i64() => it.as_i64().unwrap_or(0).into(),
-        Value::Number(it) => it.as_f64().unwrap_or(0.0).into(),
-        Value::String(it) => it.as_str().into(),
-        json => json.to_string().into(),
-    }
-}
-
 /// Checks the size first, because a blob takes 32 times as much memory as JSON values.
-pub(crate) fn small(row: &Row) -> Result<Value> {
+pub(crate) fn small(row: &Row, is_exact: bool) -> Result<Value> {
     let size = |index| row.get_ref_unwrap(index).as_bytes().map_or(0, <[u8]>::len);
     match (0..row.as_ref().column_count()).map(size).sum::<usize>() {
-        0..=MAX_RESULT => to_json(row),
+        0..=MAX_RESULT => Ok(to_json(row, is_exact)),
         _ => refuse("a row is larger than 1 MiB: read it in parts with substr"),
     }
-}
-
-pub(crate) fn to_json(row: &Row) -> Result<Value> {
-    let column = |index| match row.get_ref_unwrap(index) {
-        Null => Value::Null,
-        Integer(it) => it.into(),
-        Real(it) => it.into(),
-        Text(it) => String::from_utf8_lossy(it).into(),
-        Blob(it) => it.into(),
-    };
-    Ok((0..row.as_ref().column_count()).map(column).collect())
 }

@@ -8,4 +8,5 @@ mod ordinary;
 mod shortages;
 mod sql;
 mod upgrade;
+mod values;
 mod work;

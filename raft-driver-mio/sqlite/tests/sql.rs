@@ -388,7 +388,7 @@ fn ordinary_sql_works() {
     ])
     .unwrap();
     let mut values = command(&[]);
-    let parameters = json!([null, true, -5, 0.5, "pragma", [1]])
+    let parameters = json!([null, true, -5, 0.5, "pragma", [1, 256]])
         .as_array()
         .unwrap()
         .clone();
@@ -397,7 +397,7 @@ fn ordinary_sql_works() {
         .push(("SELECT ?, ?, ?, ?, ?, ?, x'01ff'".into(), parameters));
     assert_eq!(
         db.run(values).unwrap().1,
-        [json!([null, 1, -5, 0.5, "pragma", "[1]", [1, 255]])]
+        [json!([null, 1, -5, 0.5, "pragma", "[1,256]", [1, 255]])]
     );
     assert_eq!(db.query("SELECT * FROM t"), Ok(json!([])));
     db.commit();

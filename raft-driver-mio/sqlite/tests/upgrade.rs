@@ -1,4 +1,4 @@
-//! The upgrade from the example of release 0.1.2. Delete this file together with `src/legacy.rs`.
+//! Upgrades from the examples of earlier releases. Delete this file together with `src/legacy.rs`.
 
 use std::collections::BTreeMap;
 use std::io::{self, Read, Write};
@@ -16,6 +16,7 @@ use tempfile::TempDir;
 
 use crate::cluster::{Cluster, NODES, until};
 use crate::sql::{Db, Place, command};
+use crate::values::with;
 
 type Statements = Vec<(String, Vec<Value>)>;
 type Progress = BTreeMap<u64, Vec<u8>>;
@@ -44,6 +45,17 @@ fn entries_of_version_1_keep_their_results() {
         restarted.commit();
         restarted = restarted.restart();
     }
+}
+
+/// The example of release 0.1.3 has these results, and may be running on other members.
+#[test]
+fn entries_of_version_2_keep_their_values() {
+    let mut db = Db::new();
+    db.2.version = 2;
+    let select = "SELECT ?, ?, 9e999, CAST(x'61ff' AS TEXT)";
+    let select = with(select, &[json!([1, 2]), json!({ "real": "Infinity" })]);
+    let row = json!(["[1,2]", r#"{"real":"Infinity"}"#, null, "a\u{fffd}"]);
+    assert_eq!(db.run(select).unwrap().1, [row]);
 }
 
 #[test]
@@ -192,7 +204,7 @@ fn members_upgrade_one_at_a_time() {
         }
         new.push(member);
     }
-    until(|| new.iter().all(|it| it.version() == 2).then_some(()));
+    until(|| new.iter().all(|it| it.version() == 3).then_some(()));
     write(&new[0], NEW_SQL).unwrap();
     for member in &new {
         let reader = until(|| member.read(|it| it.reader()).ok()).unwrap();
