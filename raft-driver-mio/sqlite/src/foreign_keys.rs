@@ -12,7 +12,9 @@ pub(crate) const SETUP: &str = "CREATE TEMP TABLE raft_progress_probe(
 pub(crate) const MAY_DEFER: &str = "SELECT 1 FROM sqlite_schema WHERE sql LIKE '%deferred%'";
 pub(crate) const IS_PARENT: &str =
     "SELECT 1 FROM sqlite_schema t, pragma_foreign_key_list(t.name) k
-    WHERE t.type = 'table' AND k.[table] = ? COLLATE NOCASE";
+    WHERE t.type = 'table' AND k.[table] = ?1 COLLATE NOCASE";
+/// A table that refers to another one spells out its name, except that it may double a quote.
+pub(crate) const MAY_REFER: &str = r#"instr(lower(sql), lower(?1)) OR ?1 GLOB '*["''`]*'"#;
 const ORPHANS: &str = "SELECT 'FOREIGN KEY constraint failed: rows of ' || t.name || ' refer to '
     || k.parent || ': rebuild that table in the same request, or delete those rows first'
     FROM sqlite_schema t, pragma_foreign_key_check(t.name) k WHERE t.type = 'table'";

@@ -41,6 +41,8 @@ pub(crate) fn allows(state: &mut State, it: AuthContext) -> bool {
         state.changes_schema |= table_name == "sqlite_master";
     } else if let DropTable { table_name } = it.action {
         state.dropped = Some(table_name.into());
+    } else if let AlterTable { table_name, .. } = it.action {
+        state.altered = Some(table_name.into());
     }
     let is_query = state.seed.is_none();
     state.refusal = state.refusal.or(match it.action {

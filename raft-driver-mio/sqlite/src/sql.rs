@@ -13,6 +13,11 @@ use crate::values::{to_json, to_sql};
 use crate::{errors::refuse, foreign_keys as keys, functions, rules};
 
 const LAST_ROWID: &str = "the largest rowid is reserved, because later ones would be random";
+/// Before a statement, returns a condition for the rows of the schema that must be checked after it.
+/// `CREATE` appends rows. `ALTER` may rewrite any, but each new name is also in its table's own row.
+const CHANGED_ROWS: &str = "SELECT iif(?1 ISNULL,
+    (SELECT 'rowid > ' || max(rowid) FROM sqlite_schema),
+    (SELECT 'rowid = ' || rowid FROM sqlite_schema WHERE name = ?1 AND type = 'table'))";
 /// The step limit does not cover compiling, which can take quadratic time.
 const MAX_SQL: usize = 64 << 10;
 const MAX_RESULT: usize = 1 << 20;
@@ -65,6 +70,7 @@ pub(crate) struct State {
     /// What the callbacks have found out about the current statement.
     pub(crate) refusal: Option<&'static str>,
     pub(crate) changes_schema: bool,
+    pub(crate) altered: Option<String>,
     pub(crate) dropped: Option<String>,
     /// Whether a key may be deferred. It stays true, because a `DROP` may be rolled back.
     pub(crate) may_defer: bool,
@@ -109,7 +115,7 @@ impl Session {
             let before = self.db.total_changes();
             let run =
                 |it: &mut Statement| collect(it, values, is_version_3, &mut output, &mut size);
-            let result = self.statement(sql, run);
+            let result = self.statement(sql, is_version_3, run);
             // `changes` leaves out triggers and cascades, but only some statements reset it.
             output.0 += self.db.changes().min(self.db.total_changes() - before);
             has_skipped_keys |= !self.db.db_config(SQLITE_DBCONFIG_ENABLE_FKEY)?;
@@ -125,13 +131,21 @@ impl Session {
         }
     }
 
-    /// Compiles a statement, and checks the rules before and after `run`.
-    fn statement(&self, sql: &str, run: impl FnOnce(&mut Statement) -> Result<()>) -> Result<()> {
+    /// Compiles a statement, and checks the rules before and after `run`. With `is_narrow`, the
+    /// checks skip the tables that it cannot affect. They count towards the step limit, so version
+    /// 2 must still examine all.
+    fn statement(
+        &self,
+        sql: &str,
+        is_narrow: bool,
+        run: impl FnOnce(&mut Statement) -> Result<()>,
+    ) -> Result<()> {
         let (db, writes) = (&self.db, self.state().seed.is_some());
         if sql.len() > MAX_SQL {
             return refuse("a statement is longer than 64 KiB: pass its values as parameters");
         }
         self.state().changes_schema = false;
+        self.state().altered = None;
         self.state().dropped = None;
         let mut statement = db.prepare_cached(sql)?;
         rules::check_names(db, sql, writes)?;
@@ -146,19 +160,34 @@ impl Session {
             _ => {}
         }
         // With foreign keys, `DROP TABLE` would first delete the rows that refer to the table.
-        if dropped.is_some() && db.prepare(keys::IS_PARENT)?.exists([dropped])? {
-            db.set_db_config(SQLITE_DBCONFIG_ENABLE_FKEY, false)?;
+        if dropped.is_some() {
+            let is_parent = narrow(keys::IS_PARENT, is_narrow.then_some(keys::MAY_REFER));
+            if db.prepare(&is_parent)?.exists([dropped])? {
+                db.set_db_config(SQLITE_DBCONFIG_ENABLE_FKEY, false)?;
+            }
         }
+        let altered = self.state().altered.take();
+        let changed: Option<String> = match is_narrow && self.state().changes_schema {
+            true => db.query_row(CHANGED_ROWS, [altered], |row| row.get(0))?,
+            false => None,
+        };
         run(&mut statement)?;
         if self.state().changes_schema {
             // The authorizer does not see a cached statement, and an outdated one has other errors.
             statement.discard();
             db.flush_prepared_statement_cache();
-            self.state().may_defer |= db.prepare(keys::MAY_DEFER)?.exists([])?;
-            rules::check(db, rules::CHECK_SCHEMA)?;
+            let may_defer = narrow(keys::MAY_DEFER, changed.as_deref());
+            self.state().may_defer |= db.prepare(&may_defer)?.exists([])?;
+            rules::check(db, &narrow(rules::CHECK_SCHEMA, changed.as_deref()))?;
         }
         Ok(())
     }
+}
+
+/// Restricts a query of the schema to the rows that satisfy a condition.
+fn narrow(query: &str, condition: Option<&str>) -> String {
+    let rows = condition.map(|it| format!("(SELECT * FROM sqlite_schema WHERE {it})"));
+    rows.map_or_else(|| query.into(), |it| query.replace("sqlite_schema", &it))
 }
 
 /// Runs a statement, and adds its rows to those of the earlier ones, which have `size` bytes.

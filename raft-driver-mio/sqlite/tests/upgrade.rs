@@ -58,6 +58,19 @@ fn entries_of_version_2_keep_their_values() {
     assert_eq!(db.run(select).unwrap().1, [row]);
 }
 
+/// Version 2 checks the whole schema, and that counts towards the step limit.
+#[test]
+fn entries_of_version_2_keep_their_step_limit() {
+    let mut db = Db::new();
+    db.2.version = 2;
+    let fails = |number: &u32| {
+        let mut create = command(&[&format!("CREATE TABLE t{number}(a, b)")]);
+        create.max_steps = 1000;
+        db.run(create).is_err()
+    };
+    assert_eq!((0..100).find(fails), Some(7));
+}
+
 #[test]
 fn a_batch_may_span_both_versions() {
     let mut db = Db::new();
