@@ -130,6 +130,21 @@ def documents(directory: Path, _cleanup: ExitStack) -> None:
     notice = (folder / "copyright").read_text()
     for crate in ("mio", "ring", "rustls"):
         require(f"  {crate} v" in notice, f"the copyright file omits {crate}")
+    crates, *sections = notice.split("=" * 80 + "\n")
+    files = [section.split("\n\n", 1) for section in sections]
+    texts = [" ".join(text.split()) for _, text in files]
+    for crate in re.findall(r"^  (\S+) v\d", crates, flags=re.MULTILINE):
+        is_named = any(re.search(rf"(^|\s){crate}/", names) for names, _ in files)
+        require(is_named, f"the copyright file omits the license of {crate}")
+    for crate, terms in (
+        ("mio", "Permission is hereby granted"),
+        ("subtle", "Redistributions in binary form"),
+        ("untrusted", "Permission to use, copy, modify"),
+    ):
+        [text] = [text for names, text in files if f"{crate}/" in names]
+        require(terms in text and "Copyright" in text, f"{crate} lacks its notice")
+    require(len(set(texts)) == len(texts), "the copyright file repeats a license")
+    require("END OF TERMS" not in notice, "the copyright file copies Apache-2.0")
 
 
 def policy(_directory: Path, _cleanup: ExitStack) -> None:
