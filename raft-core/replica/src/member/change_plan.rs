@@ -22,8 +22,8 @@ pub struct ChangePlan {
     /// A node and its replacement, until that has been given the same role.
     succession: Option<(NodeId, NodeId)>,
     waits_for: String,
-    /// When a member took the latest step, on its own clock.
-    pub(super) stepped: Option<Duration>,
+    /// The member that took the latest step, and the time on its clock.
+    pub(super) stepped: Option<(NodeId, Duration)>,
 }
 
 impl ChangePlan {

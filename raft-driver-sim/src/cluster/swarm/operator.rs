@@ -171,6 +171,7 @@ impl Operator {
         };
         let plan = match (self.rest.clone(), change, self.replaces) {
             (Some(rest), Change::Remove(_), _) | (Some(rest), _, Some(_)) => rest,
+            (Some(rest), Change::Promote(_), _) if !rest.only_removes() => rest,
             (_, Change::Add(new), Some(old)) => {
                 ChangePlan::replace(old, new, cluster.address_of(new))
             }

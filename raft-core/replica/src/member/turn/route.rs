@@ -289,7 +289,9 @@ impl Member {
     }
 
     fn continue_plan(&mut self, mut plan: ChangePlan) -> Result<ChangePlan, ChangeError> {
-        let (status, since) = (self.stats().log, plan.stepped.replace(self.cx.now));
+        let (status, own) = (self.stats().log, self.cx.id);
+        let previous = plan.stepped.replace((own, self.cx.now));
+        let since = previous.filter(|(id, _)| *id == own).map(|(_, at)| at);
         // Followers exchange nothing but handshakes, so that is the sign of life.
         let responds = |id| {
             if let Some(log) = &mut self.log {
@@ -298,7 +300,7 @@ impl Member {
             let heard = self.cx.handshakes.get(&id).map(|(_, at)| *at);
             since.is_some() && heard > since
         };
-        if let Some(goal) = plan.goal(self.cx.id, status.as_ref(), responds)? {
+        if let Some(goal) = plan.goal(own, status.as_ref(), responds)? {
             plan.follow(self.pursue(&goal))?;
         }
         Ok(plan)
