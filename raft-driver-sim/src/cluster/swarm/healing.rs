@@ -221,6 +221,7 @@ impl Run<'_> {
                 && timeouts % INTERVENTION_TIMEOUTS == 0
             {
                 self.delete_former_databases();
+                self.delete_files_without_cluster_id();
                 if self.plan.disks == Disks::TooSmall {
                     self.make_space(timeouts > INTERVENTION_TIMEOUTS)?;
                 } else if self.majority_awaits_export() == Some(true) {
@@ -246,6 +247,19 @@ impl Run<'_> {
         self.was_checked(Promise::Heals, began);
         self.stalls.end();
         Ok(())
+    }
+
+    /// Such files do not count as free space, so a small disk may not be admitted with them, and then never moves them aside.
+    fn delete_files_without_cluster_id(&mut self) {
+        let had_no_id = self.plan.healing == Healing::AfterUpgrade && self.disks.is_empty();
+        for node in self.victims.clone() {
+            let waits =
+                self.cluster.view(node).is_some() && self.log_status(node).members.is_empty();
+            let has_files = !self.cluster.disk(node).files("snapshots/").is_empty();
+            if (self.cluster).exempts(Exemption::DeletesAside, had_no_id && waits && has_files) {
+                self.wipe(node);
+            }
+        }
     }
 
     /// An empty node that has heard a corrupt directory waits for a restart. That helps only after its last packets have arrived.
