@@ -41,7 +41,8 @@ exemptions! {
     // Checks that run at all times.
     /// A test has switched the invariant off, or the operator has started a second cluster, which ends a run.
     Waived,
-    /// `ReportsHealth`: two running machines have this node id, so its peers cannot tell whose progress they see.
+    /// `ReportsHealth`: two running machines have this node id, so its peers cannot tell whose progress they see. `ReleasesResults`: a
+    /// twin may have opened a later session, which the node cannot tell from that of a running process.
     SharedNodeId,
     /// `ReportsHealth`: this member or its leader has just resumed, and cannot tell the age of the packets that have waited.
     Suspension,

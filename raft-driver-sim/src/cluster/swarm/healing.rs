@@ -63,6 +63,7 @@ impl Run<'_> {
             (Loss::Twin(senders) | Loss::Reroute(senders), Some(twin)) => {
                 if matches!(loss, Loss::Twin(_)) || existing.is_none() {
                     self.cluster.make_twin(twin, node);
+                    self.cloned.push(node);
                     self.plan.limit(self.cluster.disk(twin), node);
                     self.cluster.set_drops_hellos(twin, false);
                     self.twins.extend(existing.is_none().then_some(twin));

@@ -61,6 +61,8 @@ pub(super) struct Run<'a> {
     /// The nodes that may have lost their disks, and the machines that run as their twins.
     pub(super) victims: Vec<NodeId>,
     pub(super) twins: Vec<NodeId>,
+    /// The nodes that have ever had a twin.
+    pub(super) cloned: Vec<NodeId>,
     pub(super) old_copies: OldCopies,
     pub(super) databases: Databases,
     pub(super) sites: Sites,
@@ -134,6 +136,7 @@ impl<'a> Run<'a> {
             avoided: Vec::new(),
             victims: Vec::new(),
             twins: Vec::new(),
+            cloned: Vec::new(),
             old_copies: OldCopies::default(),
             databases: Databases::default(),
             disks: BTreeMap::new(),

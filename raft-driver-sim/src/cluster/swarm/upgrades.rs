@@ -4,6 +4,7 @@ use raft_core::NodeId;
 
 use super::run::Run;
 use super::step::Load;
+use crate::cluster::exemptions::Exemption;
 use crate::cluster::versions::{Binary, NEW_VERSION};
 use crate::cluster::{Crash, Failure, Promise};
 
@@ -28,9 +29,11 @@ impl Run<'_> {
         self.wait(Promise::ReleasesResults, RELEASE_TIMEOUTS, &mut |it| {
             it.healthy().into_iter().find_map(|id| {
                 let replica = it.cluster.member(id)?.machine().replica();
-                replica
-                    .has_results_of(id)
-                    .then(|| format!("the idle node {id} holds results"))
+                (replica.has_results_of(id)
+                    && !it
+                        .cluster
+                        .exempts(Exemption::SharedNodeId, it.cloned.contains(&id)))
+                .then(|| format!("the idle node {id} holds results"))
             })
         })?;
         self.wait(Promise::HoldsVersion, ACTIVATION_TIMEOUTS, &mut |it| {
