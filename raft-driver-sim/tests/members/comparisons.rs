@@ -212,6 +212,10 @@ fn only_an_equal_comparison_with_the_differing_member_clears_the_report() {
 
     sums.cluster.crash(VOTERS[2], Crash::Kill);
     assert_eq!(sums.compare(VOTERS[0]), [Equal, Equal, Silent]);
+    // After a restart, no handshake of that member is left to tell of it.
+    sums.restart(VOTERS[0], Build::Right);
+    sums.cluster.run_for(10 * T).unwrap();
+    assert_eq!(sums.log(VOTERS[0]).differing, [VOTERS[2]]);
     VOTERS
         .into_iter()
         .for_each(|node| sums.restart(node, Build::Right));
@@ -223,6 +227,27 @@ fn only_an_equal_comparison_with_the_differing_member_clears_the_report() {
         .into_iter()
         .for_each(|node| sums.restart(node, Build::Right));
     assert_eq!(sums.reports(), [[]; 3]);
+}
+
+#[test]
+fn a_late_fingerprint_does_not_count_in_the_next_comparison() {
+    let mut sums = Sums::new();
+    for node in VOTERS {
+        sums.cluster.settings_mut(node).compare = CompareSchedule::Never;
+        sums.restart(node, Build::Right);
+    }
+    let [leader, slow, _] = sums.roles();
+    sums.cluster.run_for(10 * T).unwrap();
+    sums.cluster.set_stalled(slow, Lane::Image, true);
+    assert!(sums.compare(leader).contains(&Compared::Silent));
+    sums.add(leader);
+    // The old fingerprint is on its way when the next round begins.
+    sums.cluster.set_link_delay(slow, T / 4);
+    sums.cluster.run_for(4 * T).unwrap();
+    sums.cluster.set_stalled(slow, Lane::Image, false);
+    sums.cluster.run_for(T / 5).unwrap();
+    let token = sums.cluster.admin(leader, Admin::Compare);
+    assert!(sums.reply(token).unwrap().is_equal());
 }
 
 #[test]

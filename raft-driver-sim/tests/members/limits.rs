@@ -547,7 +547,7 @@ fn a_slow_sender_does_not_lengthen_the_pause_after_a_damaged_snapshot() -> Resul
     cluster.run_for(20 * SECOND)?;
     assert!(cluster.disk(leader).flip_bit("snapshots/").is_some());
     cluster.heal(leader);
-    cluster.read(follower, 8 * SECOND)?;
+    cluster.read(follower, 5 * SECOND)?;
     Ok(())
 }
 

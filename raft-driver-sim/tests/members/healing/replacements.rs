@@ -206,8 +206,10 @@ fn a_removal_waits_while_it_would_leave_no_majority_with_free_space() {
     let mut hosts = bootstrapped(3, Start::Auto);
     hosts.disk(B).fill(1_000);
     pass(&mut hosts, 6);
-    hosts.admin(A, Admin::ChangeMembers(MemberChange::Remove(C)));
+    let token = hosts.admin(A, Admin::ChangeMembers(MemberChange::Remove(C)));
     pass(&mut hosts, 2);
+    let reply = format!("{:?}", hosts.reply(token));
+    assert!(reply.contains("no majority has room"), "{reply}");
     assert_eq!(votes(&hosts, A, C), Some(true));
     hosts.disk(B).end_faults();
     hosts
