@@ -280,3 +280,19 @@ fn a_client_of_a_member_that_shuts_down_learns_the_result_of_every_write_that_ra
     });
     assert_eq!(other.ask("GET n"), acknowledged.to_string());
 }
+
+#[test]
+fn a_store_without_a_password_is_served_only_on_loopback() {
+    let cluster = Cluster::bind(1, "127.0.0.1").expect("the loopback");
+    let store = replicate(cluster.members[0].settings(true), Store::default()).expect("a member");
+    let bind = |address| TcpListener::bind(address).expect("a port");
+    let start = |address| serve(bind(address), store.clone(), Settings::default());
+    let is_refused = |error: std::io::Error| error.to_string().contains("is not loopback");
+    assert!(start("0.0.0.0:0").is_err_and(is_refused));
+    let server = start("127.0.0.1:0").expect("a server");
+    assert!(
+        server
+            .serve_sentinel(bind("0.0.0.0:0"))
+            .is_err_and(is_refused)
+    );
+}

@@ -154,3 +154,20 @@ fn a_survivor_counts_no_empty_disk_and_reports_a_lost_majority() {
     assert_eq!(log.excluded, [first, second]);
     assert_eq!(log.cannot_commit, Some(Cause::MajorityLost));
 }
+
+#[test]
+fn reads_are_returned_once_and_in_order() {
+    let mut cluster = bootstrap(&Setup::default());
+    let node = others(leader(&mut cluster).0)[0];
+    let now = cluster.local_time(node);
+    let member = cluster.member_mut(node).unwrap();
+    let tokens = [(); 2].map(|()| member.begin_read(now));
+    assert!(member.next_read().is_none());
+    cluster.run_for(T).unwrap();
+    let member = cluster.member_mut(node).unwrap();
+    let mut next = || (member.next_read()).map(|(token, state)| (token, state.unwrap().count()));
+    assert_eq!(
+        [next(), next(), next()],
+        [Some((tokens[0], 1)), Some((tokens[1], 1)), None]
+    );
+}

@@ -182,12 +182,6 @@ impl From<Bytes> for Key {
     }
 }
 
-impl From<Key> for Bytes {
-    fn from(key: Key) -> Self {
-        key.name
-    }
-}
-
 impl Serialize for Key {
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
         self.name.serialize(serializer)

@@ -211,3 +211,47 @@ fn info_counts_the_clients_and_commands_of_a_member() {
         assert!(info.lines().any(|line| line == field), "{field}: {info}");
     }
 }
+
+/// Client libraries send these when they connect.
+#[test]
+fn a_client_names_itself_and_reads_the_configuration() {
+    let invalid = "-ERR Client names cannot contain spaces, newlines or special characters.";
+    check(&[
+        ("CLIENT GETNAME", "$-1"),
+        ("CLIENT SETNAME é", invalid),
+        ("CLIENT SETNAME web", "+OK"),
+        ("CLIENT GETNAME", "$3 web"),
+        ("CLIENT SETINFO lib-name any", "+OK"),
+        (
+            "CLIENT PAUSE 1",
+            "-ERR unknown subcommand 'PAUSE'. Try CLIENT HELP.",
+        ),
+        ("HELLO 2 SETNAME é", invalid),
+        (
+            "HELLO 2 COLOUR",
+            "-ERR Syntax error in HELLO option 'COLOUR'",
+        ),
+        (
+            "CONFIG GET *-POLICY data?ases",
+            "*4 $9 databases $1 1 $16 maxmemory-policy $10 noeviction",
+        ),
+        (
+            "CONFIG REWRITE",
+            "-ERR unknown subcommand 'REWRITE'. Try CONFIG HELP.",
+        ),
+        ("COMMAND DOCS", "*0"),
+    ]);
+}
+
+#[test]
+fn searches_and_streams_check_their_options() {
+    check(&[
+        ("SET a] 1", "+OK"),
+        ("KEYS ?[\\]]", "*1 $2 a]"),
+        ("SCAN 0 TYPE string", "*2 $1 0 *1 $2 a]"),
+        ("SCAN 0 TYPE list", "*2 $1 0 *0"),
+        ("SCAN 0 COUNT 0", "-ERR syntax error"),
+        ("SCAN 0 MATCH", "-ERR syntax error"),
+        ("XREAD NOW STREAMS changes: 0", "-ERR syntax error"),
+    ]);
+}

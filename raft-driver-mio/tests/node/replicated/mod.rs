@@ -12,7 +12,7 @@ use std::sync::mpsc::{SyncSender, sync_channel};
 use std::time::Duration;
 
 use raft_driver_mio::raft_core::LogIndex;
-use raft_driver_mio::raft_replica::{At, Refusal, StateMachine, Storage, WriteImage};
+use raft_driver_mio::raft_replica::{At, CommandError, Refusal, StateMachine, Storage, WriteImage};
 use raft_driver_mio::{CompactError, Replicated, replicate};
 use serde::{Deserialize, Serialize};
 
@@ -71,6 +71,20 @@ fn concurrent_commands_on_all_members_are_applied_exactly_once() {
     for member in &members {
         assert_eq!(member.read(|visits| visits.0["home"]), Ok(480));
     }
+}
+
+#[test]
+fn a_command_with_an_unknown_outcome_is_resumed_and_applied_once() {
+    let (_cluster, members) = three();
+    assert_eq!(members[0].propose("home".to_owned()), Ok(1));
+    members[0].isolate(true).expect("a running node");
+    let result = members[0].proposal("home".to_owned()).give_up();
+    let Err(CommandError::Unknown(Some(ticket))) = result else {
+        panic!("{result:?}");
+    };
+    members[0].isolate(false).expect("a running node");
+    assert_eq!(members[0].resume(ticket).wait(PATIENCE), Ok(2));
+    assert_eq!(members[1].propose("home".to_owned()), Ok(3));
 }
 
 #[test]

@@ -400,3 +400,10 @@ fn a_read_replica_gets_its_entries_in_batches() {
     assert!(2 * syncs < entries, "{syncs} syncs for {entries} entries");
     serves_as_learner(&mut hosts, D);
 }
+
+#[test]
+fn the_last_voter_is_not_removed() {
+    let mut hosts = bootstrapped(1, Start::Found);
+    let remove = Admin::ChangeMembers(MemberChange::Remove(A));
+    is_refused(request(&mut hosts, A, remove), "the last voter");
+}
