@@ -145,7 +145,7 @@ impl<'de> Deserialize<'de> for Bytes {
 /// have to follow a pointer to the name.
 #[derive(Clone, PartialEq, Eq, Deserialize)]
 #[serde(from = "Bytes")]
-pub struct Key {
+pub(crate) struct Key {
     hash: u64,
     name: Bytes,
 }
