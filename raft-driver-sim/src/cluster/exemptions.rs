@@ -105,6 +105,9 @@ exemptions! {
     DeletesFormerDatabase,
     /// Empties `aside/` on a small disk, because its files are older than the cluster's id: from before an upgrade or a recovery.
     DeletesAside,
+    /// Enlarges a full disk that is smaller than the state needs, because full and lost disks together leave no majority for a deletion.
+    /// It shrinks again afterwards.
+    EnlargesFullDisk,
     /// Enlarges a disk of which the database takes more than half, because a member needs an export. It shrinks again afterwards.
     EnlargesForExport,
     /// Kills a faulty node that has become the leader, because the later deadlines assume a healthy one.

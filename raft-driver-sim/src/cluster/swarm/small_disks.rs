@@ -20,8 +20,14 @@ const MEASURE_TIME: Duration = Duration::from_secs(2);
 
 impl Run<'_> {
     /// A replacement disk that cannot hold the state never becomes a voter, so the operator deletes data. That needs a majority, which may
-    /// wait for an export.
+    /// wait for an export. If full disks and lost ones together leave none, no protocol can commit, and only larger disks help.
     pub(super) fn make_space(&mut self, has_tried_deleting: bool) -> Result<(), Failure> {
+        for node in self.operator.members() {
+            let is_full = has_tried_deleting && self.is_full(node);
+            if self.cluster.exempts(Exemption::EnlargesFullDisk, is_full) {
+                self.cluster.disk(node).set_capacity(u64::MAX);
+            }
+        }
         if has_tried_deleting {
             self.make_space_for_exports();
         }
