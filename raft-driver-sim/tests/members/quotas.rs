@@ -54,6 +54,14 @@ fn members_vote_read_and_delete_on_disks_that_have_filled_slowly() {
         cluster.start(node);
         VOTERS.into_iter().for_each(|id| _ = read(&mut cluster, id));
     }
+    // Space that is freed refills the spare files, although the disks stay short.
+    let held = |cluster: &Nodes| {
+        let files = VOTERS.map(|id| cluster.disk(id).files("reserve/1"));
+        files.map(|it| it[0].1)
+    };
+    assert!(held(&cluster).iter().any(|it| *it < RESERVE / 32));
+    leave(&mut cluster, RESERVE / 4);
+    assert_eq!(held(&cluster), [RESERVE / 32; 3]);
 }
 
 #[test]

@@ -163,7 +163,7 @@ impl QuotaDir {
         self.0.spares.release_compaction();
     }
 
-    /// Fills the spare files while space is ample, and keeps what is left of them when it is not.
+    /// Fills the spare files while space is ample. Otherwise keeps what is left of them, and refills them as space is freed.
     pub(crate) fn restock(&self) {
         let (spares, margins) = (&self.0.spares, self.0.margins);
         let bytes = match self.free() {
@@ -173,6 +173,13 @@ impl QuotaDir {
             Ok(_) => spares.held().unwrap_or_else(|| spares.measure()),
             Err(_) => return,
         };
+        if bytes < margins.spare && !self.has_limit() {
+            // What a write has borrowed would go to another program once it is free again. Half leaves a margin for whole blocks.
+            let more = self.0.dir.free().unwrap_or(0) / 2;
+            if spares.held().is_some() && spares.hold(margins.spare.min(bytes + more)).is_ok() {
+                return;
+            }
+        }
         let is_new = spares.held().is_none();
         match spares.hold(bytes) {
             Err(error) if is_full(&error) && !spares.exist() => self.create_failed(&error),
