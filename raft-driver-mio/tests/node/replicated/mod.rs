@@ -78,7 +78,8 @@ fn a_command_with_an_unknown_outcome_is_resumed_and_applied_once() {
     let (_cluster, members) = three();
     assert_eq!(members[0].propose("home".to_owned()), Ok(1));
     members[0].isolate(true).expect("a running node");
-    let result = members[0].proposal("home".to_owned()).give_up();
+    let proposal = members[0].try_propose("home".to_owned());
+    let result = proposal.expect("an empty queue").give_up();
     let Err(CommandError::Unknown(Some(ticket))) = result else {
         panic!("{result:?}");
     };
