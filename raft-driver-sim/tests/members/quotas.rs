@@ -54,14 +54,23 @@ fn members_vote_read_and_delete_on_disks_that_have_filled_slowly() {
         cluster.start(node);
         VOTERS.into_iter().for_each(|id| _ = read(&mut cluster, id));
     }
-    // Space that is freed refills the spare files, although the disks stay short.
-    let held = |cluster: &Nodes| {
-        let files = VOTERS.map(|id| cluster.disk(id).files("reserve/1"));
-        files.map(|it| it[0].1)
-    };
-    assert!(held(&cluster).iter().any(|it| *it < RESERVE / 32));
-    leave(&mut cluster, RESERVE / 4);
-    assert_eq!(held(&cluster), [RESERVE / 32; 3]);
+}
+
+#[test]
+fn spare_files_take_back_what_a_write_has_borrowed_while_the_disk_is_short() {
+    let mut cluster = cluster();
+    let (node, _) = leader(&mut cluster);
+    let (disk, whole) = (cluster.disk(node).clone(), RESERVE / 32);
+    let held = || disk.files("reserve/1")[0].1;
+    assert_eq!(held(), whole);
+    disk.set_capacity(disk.used());
+    cluster.run_for(4 * T).unwrap();
+    let deleted = cluster.call(node, &Write::clear(), TIMEOUT);
+    deleted.unwrap().unwrap();
+    assert!(held() < whole);
+    disk.set_capacity(disk.used() + RESERVE / 4);
+    cluster.run_for(12 * T).unwrap();
+    assert_eq!(held(), whole);
 }
 
 #[test]

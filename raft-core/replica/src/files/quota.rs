@@ -173,10 +173,10 @@ impl QuotaDir {
             Ok(_) => spares.held().unwrap_or_else(|| spares.measure()),
             Err(_) => return,
         };
-        if bytes < margins.spare && !self.has_limit() {
+        if bytes < margins.spare && spares.borrowed() > 0 && !self.has_limit() {
             // What a write has borrowed would go to another program once it is free again. Half leaves a margin for whole blocks.
-            let more = self.0.dir.free().unwrap_or(0) / 2;
-            if spares.held().is_some() && spares.hold(margins.spare.min(bytes + more)).is_ok() {
+            let more = spares.borrowed().min(self.0.dir.free().unwrap_or(0) / 2);
+            if spares.hold(bytes + more).is_ok() {
                 return;
             }
         }

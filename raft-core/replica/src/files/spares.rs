@@ -27,6 +27,8 @@ pub(super) struct Spares {
     dir: Arc<dyn Dir>,
     /// The total length of the [`SPARES`], or [`MISSING`].
     held: AtomicU64,
+    /// The largest such length in this process.
+    most: AtomicU64,
 }
 
 /// Extends a file by writing, for a file system that cannot [allocate](File::allocate). The bytes do not compress.
@@ -53,12 +55,19 @@ pub(super) fn grow(file: &dyn File, length: u64) -> io::Result<()> {
 impl Spares {
     pub(super) fn new(dir: Arc<dyn Dir>) -> Spares {
         let held = AtomicU64::new(MISSING);
-        Spares { dir, held }
+        let most = AtomicU64::new(0);
+        Spares { dir, held, most }
     }
 
     /// The bytes that [`release`](Self::release) would free. `None` if the files are not known to exist.
     pub(super) fn held(&self) -> Option<u64> {
         Some(self.held.load(Relaxed)).filter(|it| *it != MISSING)
+    }
+
+    /// The bytes that writes have taken from the files.
+    pub(super) fn borrowed(&self) -> u64 {
+        let most = self.most.load(Relaxed);
+        self.held().map_or(0, |held| most.saturating_sub(held))
     }
 
     /// Whether all files exist, with any length.
@@ -110,6 +119,7 @@ impl Spares {
             }
         }
         self.held.store(total, Relaxed);
+        self.most.fetch_max(total, Relaxed);
         self.dir.sync(FOLDER)
     }
 
