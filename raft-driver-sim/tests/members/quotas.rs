@@ -63,11 +63,14 @@ fn spare_files_take_back_what_a_write_has_borrowed_while_the_disk_is_short() {
     let (disk, whole) = (cluster.disk(node).clone(), RESERVE / 32);
     let held = || disk.files("reserve/1")[0].1;
     assert_eq!(held(), whole);
-    disk.set_capacity(disk.used());
-    cluster.run_for(4 * T).unwrap();
+    // The member compacts its log, and loses that space too.
+    for _ in 0..3 {
+        cluster.run_for(4 * T).unwrap();
+        disk.set_capacity(disk.used());
+    }
     let deleted = cluster.call(node, &Write::clear(), TIMEOUT);
     deleted.unwrap().unwrap();
-    assert!(held() < whole);
+    run_until(&mut cluster, |_| held() < whole);
     disk.set_capacity(disk.used() + RESERVE / 4);
     cluster.run_for(12 * T).unwrap();
     assert_eq!(held(), whole);
