@@ -301,8 +301,8 @@ impl Components {
         self.health.lag.serve(cx);
     }
 
-    /// Follows the free space, and takes and deletes snapshots. Each write causes several turns, so while the log grows and the
-    /// disk has room, this happens once in each batch delay.
+    /// Follows the free space, and takes and deletes snapshots. Each write causes several turns, so while the log grows and free
+    /// space is ample, this happens once in each batch delay.
     fn serve_disk(&mut self, cx: &mut Context) {
         let is_due = self.upkeep.0.waits_until(cx.now).is_none()
             || self.space.level() > policy::Level::Normal;
