@@ -78,8 +78,7 @@ impl Run<'_> {
             self.expect_reports(&|reported| differing.iter().all(|id| reported.contains(id)))?;
             self.expect_equal_leader(&comparison)?;
         }
-        self.apply_everywhere(node, &Write::converge(), false)?;
-        self.compare_healthy(node)?;
+        self.repair_differences(node)?;
         let healthy = self.healthy();
         let is_suspect = |id: &NodeId| {
             let log = self.log_status(*id);
@@ -98,6 +97,12 @@ impl Run<'_> {
             return Ok(());
         }
         self.expect_reports(&|reported| healthy.iter().all(|id| !reported.contains(id)))
+    }
+
+    /// Makes the states of the healthy members equal, and lets a comparison find that.
+    pub(super) fn repair_differences(&mut self, node: NodeId) -> Result<(), Failure> {
+        self.apply_everywhere(node, &Write::converge(), false)?;
+        self.compare_healthy(node).map(drop)
     }
 
     /// If a majority of the voters is equal and not reported, one of them becomes the leader.

@@ -273,7 +273,7 @@ impl Run<'_> {
         self.call(&Write::clear(), "a deletion")
     }
 
-    /// Whether the leader is to be removed, and only a faulty voter could follow it, because the healthy ones differ.
+    /// Whether the leader is to be removed, and each other voter is faulty or differs.
     fn leader_has_no_successor(&self) -> bool {
         let Some(Change::Remove(leader)) = self.operator.change else {
             return false;
@@ -285,9 +285,7 @@ impl Run<'_> {
                 || log.differing.contains(&it.id)
                 || self.minority.faulty.contains(&it.id)
         };
-        self.leader() == Some(leader)
-            && !self.minority.faulty.is_empty()
-            && log.members.iter().all(is_unfit)
+        self.leader() == Some(leader) && log.members.iter().all(is_unfit)
     }
 
     /// Repeats the pending membership change at the `preferred` node, or else at another healthy one.
@@ -297,13 +295,21 @@ impl Run<'_> {
             let node = preferred
                 .filter(|id| healthy.contains(id))
                 .unwrap_or(healthy[0]);
-            self.wait(Promise::ChangesMembers, CHANGE_TIMEOUTS, &mut |it| {
-                if (it.cluster).exempts(Exemption::NoTrustedVoter, it.leader_has_no_successor()) {
-                    it.repair_all();
-                }
+            let pending = |it: &mut Self| {
                 it.request_change(node);
                 (it.operator.change == Some(change)).then(|| format!("{change:?} is not done"))
+            };
+            self.wait(Promise::ChangesMembers, CHANGE_TIMEOUTS, &mut |it| {
+                let is_stuck = it.leader_has_no_successor();
+                pending(it).filter(|_| !it.cluster.exempts(Exemption::NoTrustedVoter, is_stuck))
             })?;
+            if self.operator.change == Some(change) {
+                self.repair_all();
+                self.elect()?;
+                self.catch_up(QUIET_LOAD)?;
+                self.repair_differences(node)?;
+                self.wait(Promise::ChangesMembers, CHANGE_TIMEOUTS, &mut { pending })?;
+            }
         }
         Ok(())
     }

@@ -170,7 +170,7 @@ fn explain(
             cx.mark(Marker::LeaderAskedToRemoveItself);
             match leadership.transfer(cx, None) {
                 Err(TransferError::Refused(TransferRefusal::NobodyAnswered)) => waiting(
-                    "the leader is removed once another voter can lead: start those that are down, and repair any that is paused or differs",
+                    "the leader is removed once another voter can lead: start those that are down, resume those that are paused, and replace those that differ",
                 ),
                 _ => waiting("the leader is transferring leadership before it is removed"),
             }
