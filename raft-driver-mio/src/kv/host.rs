@@ -56,7 +56,8 @@ impl Host for Member {
     type Read = Applied;
 
     fn propose(&mut self, command: Command, _: Duration) -> Self::Proposal {
-        self.store.proposal(command).in_any_order()
+        let proposal = self.store.proposal(command);
+        proposal.in_any_order().sent_by_first_poll()
     }
 
     fn answer(

@@ -67,8 +67,16 @@ impl<S: StateMachine> Calls<S> {
         self.is_removed.store(false, Ordering::SeqCst);
     }
 
-    /// Modifies the state, and queues any requests that become due. Queuing them under the lock keeps them in order.
     fn change<T>(&self, change: impl FnOnce(&mut State<S>, Duration) -> T) -> T {
+        self.change_and_send(Turn::NodeThread, change)
+    }
+
+    /// Modifies the state, and queues any requests that become due. Queuing them under the lock keeps them in order.
+    fn change_and_send<T>(
+        &self,
+        turn: Turn,
+        change: impl FnOnce(&mut State<S>, Duration) -> T,
+    ) -> T {
         let mut state = self.state.lock().unwrap_or_else(PoisonError::into_inner);
         let (now, mut has_sent) = (self.began.elapsed(), false);
         let result = change(&mut state, now);
@@ -80,7 +88,7 @@ impl<S: StateMachine> Calls<S> {
             .store(state.caller.deadline().is_some(), Ordering::Relaxed);
         drop(state);
         if has_sent {
-            self.requests.schedule(Turn::NodeThread);
+            self.requests.schedule(turn);
         }
         result
     }
@@ -91,14 +99,19 @@ impl<S: StateMachine> Calls<S> {
     }
 
     /// If the queue is full, fails with [`Refusal::Busy`] unless the submitter `waits`.
-    pub(super) fn submit(&self, command: Prepared<S>, waits: bool) -> Result<Call<S>, Refusal> {
+    pub(super) fn submit(
+        &self,
+        command: Prepared<S>,
+        waits: bool,
+        turn: Turn,
+    ) -> Result<Call<S>, Refusal> {
         if self.is_removed.load(Ordering::SeqCst) {
             return Err(Refusal::Removed);
         }
         if self.requests.is_stopping.load(Ordering::SeqCst) {
             return Err(Refusal::Stopped);
         }
-        self.change(|state, now| {
+        self.change_and_send(turn, |state, now| {
             let had_capacity = state.caller.has_room();
             if !had_capacity && !waits {
                 return Err(Refusal::Busy);

@@ -10,6 +10,7 @@ use raft_replica::{Caller, CommandError, Prepared, Refusal, StateMachine};
 
 use super::calls::{Call, Calls, CommandResult, Conclude};
 use super::promise::wait;
+use crate::command::Turn;
 
 /// The pending result of a command. Await it on any runtime, or block on it with [`wait`](Proposal::wait).
 ///
@@ -21,6 +22,7 @@ use super::promise::wait;
 pub struct Proposal<S: StateMachine> {
     calls: Arc<Calls<S>>,
     stage: Stage<S>,
+    turn: Turn,
 }
 
 enum Stage<S: StateMachine> {
@@ -36,12 +38,14 @@ impl<S: StateMachine> Unpin for Proposal<S> {}
 impl<S: StateMachine> Proposal<S> {
     pub(super) fn new(calls: Arc<Calls<S>>, command: &S::Command) -> Self {
         let stage = Prepared::new(command).map_or_else(Stage::Refused, Stage::New);
-        Proposal { calls, stage }
+        let turn = Turn::NodeThread;
+        Proposal { calls, stage, turn }
     }
 
     pub(super) fn submitted(calls: Arc<Calls<S>>, call: Result<Call<S>, Refusal>) -> Self {
         let stage = call.map_or_else(Stage::Refused, Stage::Proposed);
-        Proposal { calls, stage }
+        let turn = Turn::NodeThread;
+        Proposal { calls, stage, turn }
     }
 
     /// Allows later commands from this member to overtake this one, so that they can be sent without waiting for its result. Call this
@@ -51,6 +55,14 @@ impl<S: StateMachine> Proposal<S> {
             Stage::New(command) => Stage::New(command.in_any_order()),
             stage => stage,
         };
+        self
+    }
+
+    /// Lets the first poll send the command itself if the node is idle, which saves waking the node's thread. This is for the store's
+    /// thread, and may change in any release. The poll may call the wakers of other futures.
+    #[doc(hidden)]
+    pub fn sent_by_first_poll(mut self) -> Self {
+        self.turn = Turn::CurrentThread;
         self
     }
 
@@ -119,7 +131,7 @@ impl<S: StateMachine> Future for Proposal<S> {
 
     fn poll(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Self::Output> {
         let mut call = match self.take_stage() {
-            Stage::New(command) => self.calls.submit(command, true),
+            Stage::New(command) => self.calls.submit(command, true, self.turn),
             Stage::Proposed(call) => Ok(call),
             Stage::Refused(refusal) => Err(refusal),
         };

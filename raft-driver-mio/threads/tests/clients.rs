@@ -16,6 +16,8 @@ const OPERATIONS_PER_CLIENT: usize = 12;
 pub(crate) enum Operation {
     Propose,
     Proposal,
+    /// As the store proposes: the client's thread may run the node's turn.
+    SentByFirstPoll,
     GiveUpAndResume,
     Read,
     Reading,
@@ -27,11 +29,12 @@ pub(crate) enum Operation {
 use Operation::*;
 
 impl Operation {
-    pub(crate) const WRITES: &[Operation] = &[Propose, Proposal, GiveUpAndResume];
+    pub(crate) const WRITES: &[Operation] = &[Propose, Proposal, SentByFirstPoll, GiveUpAndResume];
     pub(crate) const READS: &[Operation] = &[Read, Reading, CatchUp];
     pub(crate) const ALL: &[Operation] = &[
         Propose,
         Proposal,
+        SentByFirstPoll,
         GiveUpAndResume,
         Read,
         Reading,
@@ -91,6 +94,10 @@ impl History {
         match operation {
             Propose => Outcome::Wrote(command, node.propose(command)),
             Proposal => Outcome::Wrote(command, block_on(node.proposal(command))),
+            SentByFirstPoll => {
+                let proposal = node.proposal(command).sent_by_first_poll();
+                Outcome::Wrote(command, block_on(proposal))
+            }
             GiveUpAndResume => {
                 let result = match node.try_propose(command).expect("a short queue").give_up() {
                     Err(CommandError::Unknown(Some(ticket))) => {
