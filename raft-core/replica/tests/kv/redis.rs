@@ -23,20 +23,21 @@ struct Redis {
 impl Redis {
     /// Returns `None` if Redis is not installed.
     fn start(name: &str) -> Option<Self> {
+        // Some distributions install Valkey under this name, and it words some errors differently.
+        let version = Command::new("redis-server").arg("--version").output();
+        if !version.is_ok_and(|it| it.stdout.starts_with(b"Redis")) {
+            skip::skip("the redis-server of Redis");
+            return None;
+        }
         let file = format!("raft-kv-{name}-{}.sock", std::process::id());
         let socket = std::env::temp_dir().join(file);
         let process = Command::new("redis-server")
             .args(["--port", "0", "--save", "", "--unixsocket"])
             .arg(&socket)
             .stdout(Stdio::null())
-            .spawn();
-        match process {
-            Ok(process) => Some(Redis { process, socket }),
-            Err(_) => {
-                skip::skip("redis-server");
-                None
-            }
-        }
+            .spawn()
+            .unwrap();
+        Some(Redis { process, socket })
     }
 
     fn connect(&self) -> BufReader<UnixStream> {
