@@ -16,11 +16,11 @@ TARGET = ROOT / os.environ.get("CARGO_TARGET_DIR", "target")
 ENVIRONMENT = {name: value for name, value in os.environ.items() if not name.startswith(("RAFT_", "ETCD_"))}
 
 
-def build(source: Path = ROOT, profile: str = "dev") -> str:
+def build(source: Path = ROOT, profile: str = "test") -> str:
     """Builds the `raft` binary, and returns its path."""
     target = TARGET if source == ROOT else source / "target"
     subprocess.run(["cargo", "build", "--locked", "--bin=raft", f"--profile={profile}", f"--target-dir={target}"], cwd=source, check=True)
-    return str(target / ("debug" if profile == "dev" else profile) / "raft")
+    return str(target / ("debug" if profile == "test" else profile) / "raft")
 
 
 def released() -> list[Path]:
