@@ -134,6 +134,7 @@ scripts! {
     new_leaders_pile_up_no_more_than_a_smaller_follower_can_store: "new-leaders-and-a-smaller-disk" reaches FollowerUsesReserve,
     resent_entries_do_not_keep_a_dropped_export_alive: "export-dropped-halfway" reaches DownloadTimedOut,
     a_leader_reports_that_its_disk_is_too_small_for_a_catch_up: "starved-follower" reaches FollowerStarved,
+    a_leader_reports_a_read_replica_that_its_disk_starves: "starved-read-replica" reaches FollowerStarved,
     a_download_that_hangs_does_not_keep_deleted_data_on_the_leader: "download-that-hangs" reaches ShrunkStateKeepsEntries,
     the_last_equal_voter_is_removed_only_after_a_repair: "removal-of-the-last-equal-voter" reaches NoTrustedVoter,
 }
