@@ -136,6 +136,7 @@ scripts! {
     a_leader_reports_that_its_disk_is_too_small_for_a_catch_up: "starved-follower" reaches FollowerStarved,
     a_leader_reports_a_read_replica_that_its_disk_starves: "starved-read-replica" reaches FollowerStarved,
     a_download_that_hangs_does_not_keep_deleted_data_on_the_leader: "download-that-hangs" reaches ShrunkStateKeepsEntries,
+    a_database_from_before_the_cluster_id_is_refused_without_its_directory: "database-without-cluster-id" reaches ForeignDatabase,
     the_last_equal_voter_is_removed_only_after_a_repair: "removal-of-the-last-equal-voter" reaches NoTrustedVoter,
 }
 
