@@ -45,6 +45,9 @@ pub(super) struct Link {
     /// An outgoing connection is closed after this much silence. QUIC extends its idle timeout with the round trip, so after a queue
     /// of many seconds it would keep waiting on a path that works again.
     max_silence: Duration,
+    /// The shorter limit, until the receiver has confirmed the handshake. It may have abandoned its half, and then ignores the
+    /// retransmissions of the handshake without a reset.
+    unconfirmed_silence: Option<Duration>,
     /// For an outgoing connection, the challenge that its Initial packet presents.
     presented_challenge: Option<Challenge>,
 }
@@ -73,16 +76,17 @@ impl Link {
         now: Instant,
         election_timeout: Duration,
     ) -> Link {
+        let handshake_timeout = MIN_HANDSHAKE_TIMEOUT.max(HANDSHAKE_TIMEOUTS * election_timeout);
         Link {
             remote,
             handle,
             connection,
+            unconfirmed_silence: matches!(side, Side::Sends(_)).then_some(handshake_timeout),
             side,
             is_connected: false,
             may_send: true,
             timer: None,
-            handshake_deadline: now
-                + MIN_HANDSHAKE_TIMEOUT.max(HANDSHAKE_TIMEOUTS * election_timeout),
+            handshake_deadline: now + handshake_timeout,
             heard_at: now,
             max_silence: KEEP_ALIVE + idle_timeout(election_timeout),
             presented_challenge: None,
@@ -118,6 +122,8 @@ impl Link {
     pub(super) fn receive(&mut self, now: Instant, datagram: ConnectionEvent) {
         self.heard_at = now;
         self.connection.handle_event(datagram);
+        self.unconfirmed_silence
+            .take_if(|_| self.connection.stats().frame_rx.handshake_done > 0);
     }
 
     /// Processes the connection's pending events.
@@ -217,7 +223,9 @@ impl Link {
     fn expiry(&self) -> Option<Instant> {
         match (self.is_connected, &self.side) {
             (false, _) => Some(self.handshake_deadline),
-            (true, Side::Sends(_)) => Some(self.heard_at + self.max_silence),
+            (true, Side::Sends(_)) => {
+                Some(self.heard_at + self.unconfirmed_silence.unwrap_or(self.max_silence))
+            }
             (true, Side::Receives { .. }) => None,
         }
     }

@@ -72,6 +72,11 @@ impl World {
     }
 
     fn connect(&mut self) {
+        self.begin_to_connect();
+        self.exchange();
+    }
+
+    fn begin_to_connect(&mut self) {
         let to = Remote {
             id: SERVER,
             run: [2; 4],
@@ -79,7 +84,6 @@ impl World {
             contact: 0,
         };
         self.client.connect(self.now, to, &TOKEN);
-        self.exchange();
     }
 
     /// Delivers datagrams until nobody sends any.
@@ -297,6 +301,25 @@ fn a_restarted_server_resets_the_connection_at_once() {
     world.server = node(SERVER, &[1]);
     world.write(b"to nobody");
     assert!(!world.client.has_link_to(SERVER));
+}
+
+/// The server abandons such a handshake, and sends no reset for its retransmissions.
+#[test]
+fn a_connection_whose_handshake_the_server_has_not_finished_is_soon_closed() {
+    let mut world = World::new(node(CLIENT, &[1]), node(SERVER, &[1]));
+    world.begin_to_connect();
+    for datagram in datagrams(&mut world.client, world.now) {
+        world.deliver(&datagram);
+    }
+    for datagram in datagrams(&mut world.server, world.now) {
+        (world.client).receive(world.now, &datagram, Vec::new, &mut Vec::new());
+    }
+    assert!(world.client.outbox(SERVER).is_some());
+    world.lose_everything(Duration::from_secs(2));
+    world.server.expire(world.now);
+    datagrams(&mut world.server, world.now);
+    world.advance(Duration::from_secs(1));
+    assert_eq!(world.client.take_lost(), Some(SERVER));
 }
 
 #[test]
