@@ -60,7 +60,8 @@ exemptions! {
     Transfer,
     /// `Elects`: a leader takes a hang for a long job, as long as it remembers that all disks were slow.
     RecentSlowDisks,
-    /// `Answers`, `ReportsHealth`, `Durable`: a small disk is full, so writes wait, it is not ready, and it stores no counter.
+    /// `Answers`, `ReportsHealth`, `Durable`, `FewSnapshots`: a small disk is full, so writes wait, it is not ready, and it stores neither a
+    /// counter nor entries.
     FullDisk,
     /// `Answers`: this follower cannot hold or get the state, so its commands wait, and a deletion goes to the leader.
     StuckFollower,

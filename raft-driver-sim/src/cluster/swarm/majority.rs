@@ -138,7 +138,7 @@ impl Run<'_> {
         let writes_win = self.phase == Phase::Recovering
             && self.load == Load::Busy
             && self.plan.disks != Disks::Ample;
-        let before = match self.minority.received.take() {
+        let mut before = match self.minority.received.take() {
             Some((known, counts))
                 if known == leaders && !self.cluster.exempts(Exemption::UnevenLoad, writes_win) =>
             {
@@ -156,6 +156,11 @@ impl Run<'_> {
             }
             self.revive(node);
             let count = self.cluster.counts(node).snapshots - before[node.0 as usize];
+            // A full follower cannot store entries, so it may need a snapshot for each of them.
+            if count > 0 && (self.cluster).exempts(Exemption::FullDisk, self.is_full(node)) {
+                before[node.0 as usize] += count;
+                continue;
+            }
             if count > MAX_SNAPSHOTS_PER_LEADER && self.phase != Phase::Faults {
                 let text = format!("node {node} has received {count} snapshots from one leader");
                 return Err(self.cluster.broken(Promise::FewSnapshots, text));
