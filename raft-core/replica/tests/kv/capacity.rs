@@ -1,11 +1,13 @@
 //! The member with the least memory limits the writes on all members.
 
+use std::time::Duration;
+
 use allocation_counter::measure;
 use raft_core::NodeId;
-use raft_replica::kv::{Limits, MemoryPlan};
+use raft_replica::kv::{Limits, MemoryPlan, Settings};
 
 use super::member::{Member, bulk};
-use super::service::Server;
+use super::service::{SECOND, Server};
 
 const MIB: u64 = 1 << 20;
 
@@ -69,6 +71,31 @@ fn a_capacity_that_many_others_have_displaced_is_announced_again() {
     }
     let mut is_due = |node| announce(server, node, Some(MIB));
     assert_eq!([0, 1, 0, 1].map(&mut is_due), [true, true, false, false]);
+}
+
+#[test]
+fn a_write_respects_a_capacity_that_a_restarted_member_has_not_replayed_yet() {
+    let server = &mut Server::starting(Settings::default(), false);
+    server.send(&[&format!("SET a {}", "v".repeat(2_000)), "SET b 1"]);
+    announce(server, 2, Some(1_000));
+    server.host.has_leader = true;
+    server.pass(Duration::ZERO);
+    assert!(server.output(0).starts_with("-OOM"));
+    assert_eq!(server.output(1), "+OK\r\n");
+}
+
+#[test]
+fn a_write_that_waits_for_the_capacities_never_runs_if_its_client_leaves_or_time_runs_out() {
+    let server = &mut Server::starting(Settings::default(), false);
+    server.host.is_leaderless = true;
+    server.send(&["SET a 1"]);
+    server.pass(20 * SECOND);
+    server.send(&["SET b 1"]);
+    server.service.ready(1, false, true);
+    server.pass(10 * SECOND);
+    assert!(server.output(0).starts_with("-TRYAGAIN") && !server.is_open(1));
+    (server.host.has_leader, server.host.is_leaderless) = (true, false);
+    assert_eq!(run(server, "EXISTS a b"), ":0\r\n");
 }
 
 /// Members of older releases know no capacities, so they would diverge otherwise.

@@ -50,6 +50,7 @@ pub(super) struct Follower {
     /// Whether it has noticed that it has no leader.
     pub(super) is_leaderless: bool,
     is_full: bool,
+    has_lease: bool,
     /// The number of commands in each proposal.
     proposed: Vec<usize>,
     reads: usize,
@@ -82,7 +83,7 @@ impl Host for Follower {
     }
 
     fn is_latest(&self, _: Duration) -> bool {
-        false
+        self.has_lease
     }
 
     fn has_leader(&self) -> bool {
@@ -125,14 +126,20 @@ pub(super) struct Server {
 
 impl Server {
     pub(super) fn new(has_leader: bool) -> Server {
+        Server::starting(Settings::default(), has_leader).caught_up()
+    }
+
+    /// A service whose member has not been up to date yet.
+    pub(super) fn starting(settings: Settings, has_leader: bool) -> Server {
         let now = 1_000 * SECOND;
         Server {
-            service: Service::new(Settings::default(), usize::MAX, now),
+            service: Service::new(settings, usize::MAX, now),
             host: Follower {
                 member: Member::new(),
                 has_leader,
                 is_leaderless: false,
                 is_full: false,
+                has_lease: false,
                 proposed: Vec::new(),
                 reads: 0,
                 confirmed: 0,
@@ -141,6 +148,13 @@ impl Server {
             sockets: BTreeMap::new(),
             now,
         }
+    }
+
+    fn caught_up(mut self) -> Server {
+        self.host.has_lease = true;
+        self.pass(Duration::ZERO);
+        self.host.has_lease = false;
+        self
     }
 
     /// Each text comes from a new client, and all arrive in one turn.
@@ -349,9 +363,9 @@ fn a_shutdown_takes_at_most_a_second() {
 
 #[test]
 fn a_client_gets_its_own_reply_after_an_earlier_one_in_its_batch_was_evicted() {
-    let (mut server, mut settings) = (Server::new(false), Settings::default());
+    let mut settings = Settings::default();
     settings.limits.clients = 200_000;
-    server.service = Service::new(settings, usize::MAX, 1_000 * SECOND);
+    let mut server = Server::starting(settings, false).caught_up();
     let endless = "INCRBY a 111\n*3\r\n$3\r\nSET\r\n$1\r\nk\r\n$900000\r\n";
     server.send(&[&(endless.to_owned() + &"v".repeat(16_000)), "INCRBY b 222"]);
     while server.is_open(0) {

@@ -17,6 +17,7 @@ use std::time::Duration;
 
 use tracing::{info, warn};
 
+use super::command::Command;
 use super::connection::{Connection, Port, Settings};
 use super::now::{Members, Now};
 use super::shared::{Load, Shared};
@@ -57,6 +58,10 @@ pub struct Service<H: Host, S> {
     queue: VecDeque<usize>,
     writes: Writes<H>,
     reads: Reads<H>,
+    /// Whether the state has been up to date since the start. Before that, it may not have the capacities that limit a write.
+    has_caught_up: bool,
+    /// The commands that arrived before that. Each waits for a read.
+    held: BTreeMap<usize, Command>,
     watchers: Watchers<H>,
     started: Duration,
     next_sweep: Duration,
@@ -86,6 +91,8 @@ impl<H: Host, S: Read + Write> Service<H, S> {
             queue: VecDeque::new(),
             writes: Writes::new(shared),
             reads: Reads::new(),
+            has_caught_up: false,
+            held: BTreeMap::new(),
             watchers: Watchers::new(),
             started: now,
             next_sweep: now,
@@ -189,6 +196,7 @@ impl<H: Host, S: Read + Write> Service<H, S> {
         if self.load.version < <Store as crate::StateMachine>::VERSION {
             self.load.version = host.version();
         }
+        self.has_caught_up = self.has_caught_up || host.is_latest(began);
         self.shared.set_load(self.load);
         let mut ready = std::mem::take(&mut self.ready);
         let mut has_submitted = false;
@@ -263,11 +271,17 @@ impl<H: Host, S: Read + Write> Service<H, S> {
             }
         }
         while let Some((ids, outcome)) = self.reads.ended(host, now) {
+            self.has_caught_up |= outcome.is_ok();
             for id in ids {
-                if let Some(client) = self.clients.get_mut(&id) {
-                    client.caught_up(outcome);
-                    self.serve(host, id, turn);
+                let Some(client) = self.clients.get_mut(&id) else {
+                    continue;
+                };
+                match (self.held.remove(&id), outcome) {
+                    (None, _) => client.caught_up(outcome),
+                    (Some(command), Ok(())) => self.writes.add(id, command),
+                    (Some(_), Err(refusal)) => client.answer(Err(CommandError::Refused(refusal))),
                 }
+                self.serve(host, id, turn);
             }
         }
         has_submitted
@@ -306,6 +320,10 @@ impl<H: Host, S: Read + Write> Service<H, S> {
             Ok(Served::Waits) => {}
             Ok(Served::HasMore) => self.enqueue(id),
             Ok(Served::Reads) => self.reads.add(id),
+            Ok(Served::Proposes(command)) if !self.has_caught_up && !command.shrinks() => {
+                self.held.insert(id, command);
+                self.reads.add(id);
+            }
             Ok(Served::Proposes(command)) => self.writes.add(id, command),
             Ok(Served::Stuck) => self.evict(host, id, "a pipeline is above the limit `clients`"),
             Ok(Served::Closed) | Err(_) => self.close(host, id),
@@ -337,6 +355,7 @@ impl<H: Host, S: Read + Write> Service<H, S> {
         if self.clients.get_mut(&id).is_some_and(Client::end_wait) {
             self.writes.forget(host, id);
             self.reads.forget(id);
+            self.held.remove(&id);
         }
     }
 
