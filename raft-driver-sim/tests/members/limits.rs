@@ -1,5 +1,6 @@
 //! Members on full or slow disks, and on slow links.
 
+use std::collections::BTreeSet;
 use std::error::Error;
 use std::sync::Arc;
 use std::time::Duration;
@@ -659,8 +660,9 @@ fn delete_through_a_thin_link(mut setup: Setup) -> Result {
     Ok(())
 }
 
-/// A full follower lags by many entries, and the leader has died. Returns that leader, that follower and the other.
-fn with_lagging_follower() -> Result<(Cluster<'static, Ledger>, [NodeId; 3])> {
+/// A follower with space for so many values lags by many entries, and the leader has died. Returns that leader, that follower and the
+/// other.
+fn with_lagging_follower(values: u64) -> Result<(Cluster<'static, Ledger>, [NodeId; 3])> {
     let mut setup = setup();
     setup.limits.log = SEGMENT;
     setup.limits.packet = VALUE;
@@ -669,7 +671,7 @@ fn with_lagging_follower() -> Result<(Cluster<'static, Ledger>, [NodeId; 3])> {
     let small = NodeId((leader.0 + 1) % 3);
     cluster
         .disk(small)
-        .set_capacity(140 * VALUE as u64 + SEGMENT / 2);
+        .set_capacity(values * VALUE as u64 + SEGMENT / 2);
     // The others keep most of the entries that the follower misses, so it could catch up by these.
     for key in 0..155 {
         if key == 115 {
@@ -687,14 +689,23 @@ fn with_lagging_follower() -> Result<(Cluster<'static, Ledger>, [NodeId; 3])> {
 
 #[test]
 fn a_full_follower_that_the_cluster_needs_writes_no_snapshot_for_each_entry() -> Result {
-    let (mut cluster, [_, small, _]) = with_lagging_follower()?;
-    assert_eq!(cluster.read(small, WITHIN)?.count(), 155);
+    let (mut cluster, [_, small, _]) = with_lagging_follower(150)?;
+    cluster.set_job_time(small, Lane::Image, SECOND * 3 / 10..=SECOND * 3 / 10);
+    let mut snapshots = BTreeSet::new();
+    let has_caught_up = cluster.run_until(WITHIN, |it| {
+        let names = it.disk(small).files("snapshots/").into_iter();
+        snapshots.extend(names.map(|it| it.0).filter(|it| !it.ends_with(".part")));
+        let ledger = it.member(small).and_then(|it| it.machine().state().ok());
+        ledger.is_some_and(|it| it.count() == 155)
+    })?;
+    // Catching up by entries would take eleven.
+    assert!(has_caught_up && snapshots.len() <= 6, "{snapshots:?}");
     Ok(())
 }
 
 #[test]
 fn a_snapshot_that_entries_have_overtaken_gives_its_space_back() -> Result {
-    let (mut cluster, [former, small, next]) = with_lagging_follower()?;
+    let (mut cluster, [former, small, next]) = with_lagging_follower(140)?;
     // The first snapshot replaces entries that the leader has deleted.
     let outdated = cluster.disk(small).files("snapshots/").remove(0);
     cluster.run_until(WITHIN, |it| !it.disk(small).files("").contains(&outdated))?;

@@ -253,7 +253,8 @@ fn a_follower_that_has_deleted_its_log_restarts_with_or_without_its_database() {
 
 #[test]
 fn a_former_leader_deletes_its_uncommitted_entries_for_an_export() {
-    let mut test = with_long_log(1, false);
+    // The spare files alone must not make enough space for the export.
+    let mut test = with_long_log(4_000, false);
     let former = test.hosts.leader().unwrap();
     let pipeline = |test: &mut Test| {
         for _ in 0..1_000 {
@@ -275,5 +276,5 @@ fn a_former_leader_deletes_its_uncommitted_entries_for_an_export() {
     disk.set_capacity(disk.used());
     test.hosts.partition(&[]);
     test.hosts.run_for(TIMEOUT).unwrap();
-    assert!(test.place(former).get().rows.len() > 1_000 + 2 * MANY);
+    assert!(test.place(former).get().rows.len() >= 5_000 + 2 * MANY);
 }
