@@ -689,6 +689,9 @@ fn with_lagging_follower(values: u64) -> Result<(Cluster<'static, Ledger>, [Node
 
 #[test]
 fn a_full_follower_that_the_cluster_needs_writes_no_snapshot_for_each_entry() -> Result {
+    let (mut cluster, [_, small, _]) = with_lagging_follower(140)?;
+    assert_eq!(cluster.read(small, WITHIN)?.count(), 155);
+
     let (mut cluster, [_, small, _]) = with_lagging_follower(150)?;
     cluster.set_job_time(small, Lane::Image, SECOND * 3 / 10..=SECOND * 3 / 10);
     let mut snapshots = BTreeSet::new();
