@@ -1,0 +1,171 @@
+//! When a follower needs the leader's snapshot, and whether it can accept one. A follower that is short of space may have to drop
+//! entries, or delete its own files, before the snapshot fits.
+//!
+//! It deletes its files only if that snapshot is more up to date than its log. It cannot lead until it has installed one.
+
+use raft_core::{AppendEntries, LogIndex, LogPosition, NodeId};
+
+use super::Snapshots;
+use crate::member::context::Context;
+use crate::member::links::Links;
+use crate::member::replication::applier::Applier;
+use crate::member::replication::log::Log;
+use crate::member::reserve::Role;
+use crate::member::space::Space;
+use crate::member::space::policy::Level;
+use crate::member::times;
+use crate::member::wire::frames::Note;
+use crate::member::wire::handshake::History;
+
+/// A follower that is short of space may need a snapshot of its own for every few entries that it catches up. After this many, while
+/// the leader's commit index stands still, it asks for the leader's snapshot instead.
+const MAX_EARLY_SNAPSHOTS: u32 = 2;
+
+impl Snapshots {
+    /// Whether a follower may store the entries of this message, as far as snapshots are concerned.
+    pub(crate) fn admit_entries(
+        &mut self,
+        cx: &Context,
+        space: &Space,
+        message: &AppendEntries,
+    ) -> bool {
+        self.receiver.observe_leader(cx, message);
+        if message.leader_commit > self.leader_commit {
+            self.leader_commit = message.leader_commit;
+            self.early_snapshots = 0;
+        }
+        // The core stores nothing of these, and its refusal is what makes the leader offer a snapshot.
+        if message.entries.count == 0 || message.prev_log.index > cx.state().last_log().index {
+            return true;
+        }
+        // More entries would cause a snapshot of this member's own, and that would not fit beside the download.
+        let saves_space = space.level() >= Level::Compact && !self.receiver.is_idle();
+        self.has_state() && (!saves_space || message.compacted)
+    }
+
+    /// Whether the snapshot that would replace the dropped entries does not come. Without those entries, this member could not open the
+    /// session in which its clients delete data. A database would grow by them.
+    pub(crate) fn awaits_in_vain(&self, cx: &Context) -> bool {
+        cx.backing.snapshot_holds_state() && self.ticks_without_space >= times::USE_RESERVE_TIMEOUTS
+    }
+
+    pub(crate) fn size_announced(
+        &mut self,
+        cx: &mut Context,
+        links: &mut Links,
+        leader: NodeId,
+        position: LogPosition,
+        bytes: u64,
+    ) {
+        self.receiver.size_announced(position, bytes);
+        // A new leader may not know that the awaited entry is committed, and may need this member to commit anything.
+        // An earlier leader must not learn of it: the note has no term, so a successor without that entry could still depose it.
+        if let Some(awaited) = self.compaction.awaits().filter(|it| *it > position)
+            && cx.state().leader() == Some(leader)
+        {
+            links.send_note(cx, leader, Note::Committed(awaited));
+        }
+    }
+
+    pub(crate) fn offered(&mut self, cx: &mut Context, from: NodeId, position: LogPosition) {
+        let is_acceptable = match self.has_state() {
+            true => {
+                self.uncompared_leader = Some(from).filter(|_| !is_history_compared(cx, from));
+                self.uncompared_leader.is_none()
+            }
+            // The core does not install a snapshot whose last entry is in its log.
+            false => position.index > cx.state().last_log().index || is_beyond_log(cx, position),
+        };
+        if is_acceptable {
+            self.receiver.offered(cx, from, position);
+        }
+    }
+
+    /// The core asks for a snapshot only if the leader has deleted the entries. This covers the followers that cannot use them.
+    pub(super) fn request_if_needed(&mut self, cx: &mut Context, links: &mut Links, space: &Space) {
+        let mut at_least = cx.state().last_log();
+        let lags = self.leader_commit > at_least.index;
+        let is_compacting = self.compaction.is_writing() && !self.compaction.has_failed();
+        self.ticks_without_space = match lags && space.level() >= Level::Throttle {
+            true if is_compacting || self.receiver.is_downloading() => self.ticks_without_space,
+            true => self.ticks_without_space.saturating_add(1),
+            false => 0,
+        };
+        let is_too_slow = lags && self.early_snapshots >= MAX_EARLY_SNAPSHOTS;
+        let needs_snapshot = !self.has_state()
+            || self.ticks_without_space >= times::ASK_FOR_SNAPSHOT_TIMEOUTS
+            || is_too_slow;
+        if let Some(leader) = cx.known_leader().filter(|_| needs_snapshot) {
+            at_least.index.0 += 1;
+            // An earlier snapshot of a later term may end before the placeholder, and could not be installed.
+            let awaited = self
+                .compaction
+                .awaits()
+                .filter(|it| it.term > at_least.term);
+            let at_least = awaited.unwrap_or(at_least);
+            self.receiver.request(cx, links, leader, at_least);
+        }
+    }
+
+    /// Begins the download that the leader has offered, or first makes space for it.
+    pub(super) fn respond_to_offer(
+        &mut self,
+        cx: &mut Context,
+        log: &Log,
+        space: &Space,
+        applier: &Applier,
+    ) {
+        let Some(offer) = self.receiver.offer() else {
+            return;
+        };
+        // An import without space never ends, but a later export may be smaller.
+        let is_loading = !applier.loading().is_empty() && !applier.awaits_space();
+        let is_settled = self.is_settled(log) && log.unsynced() == 0 && !is_loading;
+        if space.level() >= Level::Compact && !is_settled {
+            return;
+        }
+        // After one download has run out of space, the announced size saves further attempts.
+        let Some(size) = offer.size.filter(|_| self.receiver.is_out_of_space()) else {
+            return self.receiver.begin(cx, offer);
+        };
+        let usage = space.usage();
+        let needed = size.saturating_add(usage.reserve.deletions(Role::Leader));
+        let would_fit = match cx.backing.snapshot_holds_state() {
+            true => usage.could_hold(size),
+            // A database stays, so only the log is freed. A checkpoint does that too, unless it fails or the entries are uncommitted.
+            false => {
+                (self.compaction.has_failed() || self.compaction.growth() == 0)
+                    && !cx.backing.is_missing()
+                    && needed <= log.free().saturating_add(log.bytes())
+            }
+        };
+        if log.free() < needed && would_fit && self.has_state() && is_beyond_log(cx, offer.position)
+        {
+            self.receiver.abandon();
+            self.compaction.discard_state(cx, offer.position);
+        } else if log.free() <= size {
+            self.receiver.abandon();
+        } else {
+            self.receiver.begin(cx, offer);
+        }
+    }
+}
+
+/// A snapshot overwrites the committed entries, so they must first have been [compared](crate::member::identity::lost_writes) with the
+/// leader's. The core repeats its request for the snapshot.
+fn is_history_compared(cx: &Context, leader: NodeId) -> bool {
+    let (commit, term) = (cx.state().commit(), cx.state().current_term());
+    let is_compared = |history: &History| history.leads >= Some(term) && history.commit >= commit;
+    match cx.handshakes.get(&leader) {
+        _ if commit == LogIndex(0) => true,
+        // A leader of 0.1.1 sends no history, and one of 0.1.0 no handshake.
+        Some((handshake, _)) => handshake.history.as_ref().is_none_or(is_compared),
+        None => !cx.gate.uses_headers(leader),
+    }
+}
+
+/// Whether a log that ends with this entry is more up to date than this member's. It may be shorter, if this member has a tail of
+/// entries that were never committed.
+fn is_beyond_log(cx: &Context, position: LogPosition) -> bool {
+    position > cx.state().last_log() && !cx.is_joining()
+}
