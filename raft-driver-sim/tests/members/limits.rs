@@ -660,8 +660,8 @@ fn delete_through_a_thin_link(mut setup: Setup) -> Result {
     Ok(())
 }
 
-/// A follower with space for so many values lags by many entries, and the leader has died. Returns that leader, that follower and the
-/// other.
+/// A follower whose disk holds `values` values lags by many entries, and the leader has died. Returns that leader, that follower and
+/// the third node.
 fn with_lagging_follower(values: u64) -> Result<(Cluster<'static, Ledger>, [NodeId; 3])> {
     let mut setup = setup();
     setup.limits.log = SEGMENT;

@@ -1,7 +1,8 @@
 //! When a follower needs the leader's snapshot, and whether it can accept one. A follower that is short of space may have to drop
 //! entries, or delete its own files, before the snapshot fits.
 //!
-//! It deletes its files only if that snapshot is more up to date than its log. It cannot lead until it has installed one.
+//! A follower deletes its files only if the leader's snapshot is more up to date than its log. It then cannot lead until it has
+//! installed a snapshot.
 
 use raft_core::{AppendEntries, LogIndex, LogPosition, NodeId};
 
