@@ -140,6 +140,8 @@ fn a_cluster_goes_to_version_2_back_and_forward_again_without_losing_a_command()
         roll_out(&|index| hosts.upgraded(index, Some(1)));
         wait_until("the limit holds", || node(2).log().max_version == Some(1));
         assert_eq!(node(2).log().version_held_by, [0, 1, 2].map(NodeId));
+        let metrics = node(2).handle().metrics();
+        assert!(metrics.contains("raft_version_held_by{"), "{metrics}");
         if let Node::New(node) = node(0) {
             node.backup(&backup).expect("a backup");
         }

@@ -14,12 +14,13 @@ use crate::common::{PATIENCE, wait_until};
 use crate::troubleshooting::sources;
 
 /// Each release adds a list, and appends its log events to `events.txt`.
-const LISTS: [&str; 6] = [
+const LISTS: [&str; 7] = [
     include_str!("interface/first.txt"),
     include_str!("interface/second.txt"),
     include_str!("interface/third.txt"),
     include_str!("interface/fourth.txt"),
     include_str!("interface/fifth.txt"),
+    include_str!("interface/sixth.txt"),
     include_str!("interface/events.txt"),
 ];
 
