@@ -154,7 +154,7 @@ impl Database for Sqlite {
     type Command = Command;
     type Answer = Answer;
 
-    /// The example of release 0.1.2 has version 1, and that of 0.1.3 has version 2.
+    /// The example of release 0.1.2 has version 1, that of 0.1.3 has version 2, and that of 0.1.4 has version 3.
     const VERSION: u32 = 3;
 
     fn apply(&mut self, command: Command, at: &At) -> io::Result<Answer> {

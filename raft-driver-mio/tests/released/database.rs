@@ -3,20 +3,24 @@
 //! Member 3 was wiped after three commands, and healed. All members were killed after five, and each has a checkpoint. The database of
 //! member 1 has lost its last commit, so its log must supply the fifth command. `export-of-3` is the data directory of member 3 while it
 //! still had the export that healed it. In `packets.txt`, member 2 restarts under leader 1, and receives a sixth command.
-//! The `packets.txt` of 0.1.3 was recorded from the same directories.
+//! The `packets.txt` of 0.1.3 and of 0.1.4 were recorded from the same directories, and `database/2` of 0.1.4 is what member 2 had
+//! afterwards.
 
 use std::fs;
 use std::path::{Path, PathBuf};
+use std::time::Duration;
 
-use raft_driver_mio::raft_core::{LogIndex, Term};
-use raft_driver_mio::raft_replica::member::Start;
+use raft_driver_mio::raft_core::{LogIndex, NodeId, Term};
+use raft_driver_mio::raft_replica::member::{
+    Admin, ChangeError, Input, Notice, Output, Packet, Reply, Start, Step, Token,
+};
 use raft_driver_mio::raft_replica::{OnDisk, Replica};
 use raft_driver_mio::replicate;
 use tempfile::TempDir;
 
-use super::packets::{open_inline, replay, run};
+use super::packets::{open_inline, recording, replay, run};
 use super::tables::{Rows, Tables};
-use super::{V0_1_2, V0_1_3, copy};
+use super::{V0_1_2, V0_1_3, V0_1_4, copy};
 use crate::common::cluster::{Cluster, when_free};
 use crate::common::directory;
 
@@ -150,4 +154,48 @@ fn a_member_exchanges_the_released_packets_of_level_3() {
     assert_eq!(rows.commands, 6);
     let log = member.member().stats().log.expect("a log");
     assert_eq!(log.comparison.expect("a result").members.len(), 3);
+}
+
+/// Level 4 adds the cluster's time to heartbeats, and has another kind of comparison. The last packet is a refusal with a code of level 5.
+#[test]
+fn a_member_exchanges_the_released_packets_of_levels_4_and_5() {
+    let (_temporary, folder) = copy_of("2");
+    let mut member = open_inline(2, Start::Restart, &folder, database(&folder)).expect("a member");
+    replay(&mut member, V0_1_4);
+    let rows = &member.machine().state().expect("a state").rows;
+    assert_eq!(rows.values["wire"], b"sent by 0.1.4");
+    let log = member.member().stats().log.expect("a log");
+    assert_eq!(log.comparison.expect("a result").members.len(), 3);
+
+    let promote = || Input::Admin(Token(1), Admin::Promote(NodeId(9)));
+    member.handle(promote());
+    run(&mut member);
+    let (from, _, refusal) = recording(V0_1_4).pop().expect("a packet");
+    let packet = Packet::from_bytes(refusal).expect("a packet");
+    member.handle(Input::Packet { from, packet });
+    run(&mut member);
+    member.handle(promote());
+    let Output::Notice(Notice::Reply(_, Reply::Step(step))) =
+        member.next(|| Duration::from_millis(10))
+    else {
+        panic!("no reply");
+    };
+    let refusal = ChangeError::NotAMember(NodeId(9));
+    assert_eq!(step, Step::Refused(refusal.to_string()));
+}
+
+/// 0.1.4 adds the cluster id to the progress.
+#[test]
+fn a_database_that_names_its_cluster_opens_whole() {
+    let temporary = directory();
+    let folder = temporary.path().join("2");
+    copy(&V0_1_4.file("database/2"), &folder);
+    let progress = &Tables::open(&folder).records[&0];
+    assert!(progress.windows(7).any(|it| it == b"cluster"));
+    let mut member = open_inline(2, Start::Restart, &folder, database(&folder)).expect("a member");
+    run(&mut member);
+    let rows = &member.machine().state().expect("a state").rows;
+    assert_has_the_frozen_commands(rows);
+    assert_eq!(rows.values["wire"], b"sent by 0.1.4");
+    assert_eq!(rows.commands, 6);
 }

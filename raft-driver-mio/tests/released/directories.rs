@@ -7,7 +7,7 @@ use std::path::Path;
 
 use raft_driver_mio::raft_core::{NodeId, Term};
 
-use super::{Release, V0_1_0, V0_1_1, V0_1_2, V0_1_3, copy};
+use super::{Release, V0_1_0, V0_1_1, V0_1_2, V0_1_3, V0_1_4, copy};
 use crate::common::PATIENCE;
 use crate::common::hosts::{Hosts, Node, leader, raft, said};
 
@@ -131,6 +131,7 @@ fn a_log_opens_whole() {
     opens_whole(V0_1_1, "log", 1, &[1]);
     opens_whole(V0_1_2, "log", 1, &[1]);
     opens_whole(V0_1_3, "log", 1, &[1]);
+    opens_whole(V0_1_4, "log", 1, &[1]);
 }
 
 #[test]
@@ -139,6 +140,7 @@ fn a_snapshot_and_the_log_after_it_open_whole() {
     opens_whole(V0_1_1, "snapshot", 2, &[1]);
     opens_whole(V0_1_2, "snapshot", 2, &[1]);
     opens_whole(V0_1_3, "snapshot", 2, &[1]);
+    opens_whole(V0_1_4, "snapshot", 2, &[1]);
 }
 
 /// Member 4 received a snapshot when it replaced 1. In 0.1.0, member 2 took a snapshot and 3 has only its log.
@@ -148,6 +150,7 @@ fn a_cluster_with_changed_members_opens_whole() {
     opens_whole(V0_1_1, "members", 4, &[2, 3, 4]);
     opens_whole(V0_1_2, "members", 4, &[2, 3, 4]);
     opens_whole(V0_1_3, "members", 4, &[2, 3, 4]);
+    opens_whole(V0_1_4, "members", 4, &[2, 3, 4]);
 }
 
 /// Member 2 was wiped and has rejoined, so it is in its second incarnation.
@@ -156,11 +159,12 @@ fn a_cluster_with_a_healed_member_opens_whole() {
     opens_whole(V0_1_1, "healed", 3, &[1, 2, 3]);
     opens_whole(V0_1_2, "healed", 3, &[1, 2, 3]);
     opens_whole(V0_1_3, "healed", 3, &[1, 2, 3]);
+    opens_whole(V0_1_4, "healed", 3, &[1, 2, 3]);
 }
 
 #[test]
 fn a_backup_is_restored_and_written_again_with_the_same_lines() {
-    for release in [V0_1_0, V0_1_1, V0_1_2, V0_1_3] {
+    for release in [V0_1_0, V0_1_1, V0_1_2, V0_1_3, V0_1_4] {
         let (hosts, backup) = (Hosts::new(1), release.file("snapshot/backup.jsonl"));
         let node = start(&hosts, 1);
         run(&hosts, 1, "restore", &backup);
@@ -180,7 +184,7 @@ fn stored_directories_and_backups_pass_verification() {
             "{text}"
         );
     };
-    for release in [V0_1_2, V0_1_3] {
+    for release in [V0_1_2, V0_1_3, V0_1_4] {
         for name in ["log/1", "snapshot/1", "members/4", "healed/2", "marks/5"] {
             let hosts = Hosts::new(1);
             copy(&release.file(name), &hosts.state_dir(1));
@@ -193,7 +197,7 @@ fn stored_directories_and_backups_pass_verification() {
 /// Member 3 ran on after the copy was taken. There is no leader, so the counters in the files `disk` are the only evidence.
 #[test]
 fn an_old_copy_is_recognized_by_the_stored_counters() {
-    for release in [V0_1_2, V0_1_3] {
+    for release in [V0_1_2, V0_1_3, V0_1_4] {
         let hosts = Hosts::new(5);
         copy(&release.file("marks/1"), &hosts.state_dir(1));
         copy(&release.file("marks/old-copy-of-3"), &hosts.state_dir(3));
@@ -206,10 +210,10 @@ fn an_old_copy_is_recognized_by_the_stored_counters() {
 /// One value in the snapshot of member 3 was altered. Each member runs alone, so that no new comparison can find that.
 #[test]
 fn a_stored_difference_is_reported() {
-    for id in [1, 3] {
+    for (release, id) in [(V0_1_3, 1), (V0_1_3, 3), (V0_1_4, 1), (V0_1_4, 3)] {
         let hosts = Hosts::new(3);
         copy(
-            &V0_1_3.file(&format!("differences/{id}")),
+            &release.file(&format!("differences/{id}")),
             &hosts.state_dir(id),
         );
         let status = start(&hosts, id).status().expect("a status");

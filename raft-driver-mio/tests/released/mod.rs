@@ -26,6 +26,7 @@ const V0_1_0: Release = Release("c35adea");
 const V0_1_1: Release = Release("53c85e9");
 const V0_1_2: Release = Release("4854c0a");
 const V0_1_3: Release = Release("aba3093a");
+const V0_1_4: Release = Release("894b54cf");
 
 impl Release {
     /// A file that this release wrote. Never regenerate it: a test that fails on it has found an incompatibility.

@@ -15,7 +15,7 @@ use raft_driver_mio::raft_replica::member::{
 };
 use raft_files::StateDir;
 
-use super::{Release, V0_1_1, V0_1_3};
+use super::{Release, V0_1_1, V0_1_3, V0_1_4};
 use crate::common::cluster::Cluster;
 
 /// A handshake contains a random number. A constant keeps that number as it was recorded, whatever the order of the draws.
@@ -70,7 +70,7 @@ pub(super) fn run<S: Storage>(member: &mut Inline<S>) -> Vec<(NodeId, Vec<u8>)> 
     }
 }
 
-fn recording(release: Release) -> Vec<(NodeId, NodeId, Vec<u8>)> {
+pub(super) fn recording(release: Release) -> Vec<(NodeId, NodeId, Vec<u8>)> {
     let text = fs::read_to_string(release.file("packets.txt")).expect("a file");
     let packet = |line: &str| {
         let words: Vec<&str> = line.split(' ').collect();
@@ -92,11 +92,16 @@ fn is_read_as(release: Release, sent: &[u8], recorded: &[u8]) -> bool {
         return sent.starts_with(recorded);
     }
     let mut expected = recorded[..recorded.len() - 4].to_vec();
-    // From 0.1.3 on, a handshake states its level, which may rise. In that recording, seven fields of one byte follow it.
-    if release == V0_1_3 {
-        let at = expected.len() - 8;
-        assert_eq!(expected[at], 3);
-        expected[at] = sent.get(at).map_or(3, |level| 3.max(*level));
+    // From 0.1.3 on, a handshake states its level, which may rise. In the recordings, some fields of one byte follow it.
+    let stated = match release {
+        V0_1_3 => Some((3, 7)),
+        V0_1_4 => Some((5, 9)),
+        _ => None,
+    };
+    if let Some((level, later_fields)) = stated {
+        let at = expected.len() - later_fields - 1;
+        assert_eq!(expected[at], level);
+        expected[at] = sent.get(at).map_or(level, |it| level.max(*it));
     }
     sent.split_last_chunk().is_some_and(|(content, checksum)| {
         content.starts_with(&expected) && crc32fast::hash(&content[1..]).to_le_bytes() == *checksum

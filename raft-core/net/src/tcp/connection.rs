@@ -178,3 +178,64 @@ impl End {
         });
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use raft_core::{Config, Membership, Options};
+    use raft_replica::files::Identity;
+
+    use super::*;
+    use crate::TimingDigest;
+
+    /// A node whose random bytes count up.
+    fn transport(id: u64) -> Transport {
+        let members = Membership::new(&[NodeId(1), NodeId(2)]).unwrap();
+        let config = Config::new(NodeId(id), Options::default()).unwrap();
+        let timing = TimingDigest::new(&config, Duration::ZERO);
+        let mut next = 100 * id as u8;
+        let identity = Identity::new("test", NodeId(id), members);
+        Transport::new(&identity, timing, None, move |bytes| {
+            for byte in bytes {
+                next += 1;
+                *byte = next;
+            }
+        })
+    }
+
+    /// The three greetings and a sign of life, as 0.1.4 writes them to its sockets.
+    #[test]
+    fn golden_bytes() {
+        let (now, address) = (Duration::ZERO, SocketAddr::from(([127, 0, 0, 1], 1)));
+        let end = || End::accepted(Connection(0), now, address);
+        let mut ends = [(end(), transport(1)), (end(), transport(2))];
+        let (opener, transport) = &mut ends[0];
+        opener.lane = Some(Lane::Frames);
+        opener.greet(now, NodeId(2), Challenge::default(), transport);
+        let take = |end: &mut End| {
+            let mut written = Vec::new();
+            end.queue.write(|bytes| {
+                written.extend(bytes);
+                bytes.len()
+            });
+            written
+        };
+        let greetings = [0, 1, 0].map(|from| {
+            let written = take(&mut ends[from].0);
+            let (receiver, transport) = &mut ends[1 - from];
+            receiver.greeted(now, &written[2..], transport).unwrap();
+            written
+                .iter()
+                .map(|it| format!("{it:02x}"))
+                .collect::<String>()
+        });
+        let expected = [
+            "290020000c7e7fd80102656667684c991f56b9ddf6007172737475767778000000000000000087c9ea352c",
+            "290020000c7e7fd80201c9cacbcc4c991f56b9ddf600d5d6d7d8d9dadbdc7172737475767778870688035a",
+            "290020000c7e7fd80102656667684c991f56b9ddf6007172737475767778d5d6d7d8d9dadbdc87ba268343",
+        ];
+        assert_eq!(greetings, expected);
+        assert!(ends.iter().all(|(end, _)| end.is_fresh()));
+        ends[0].0.send_sign(now, now);
+        assert_eq!(take(&mut ends[0].0), [0, 0]);
+    }
+}
