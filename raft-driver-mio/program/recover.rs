@@ -14,6 +14,12 @@ use raft_replica::member::raise_term;
 use crate::ask::{self, Failure, NO, Target};
 use crate::member;
 
+const DIFFERS: &str = "\
+Warning: a comparison has found that the state of this node differs from that of
+other members. A recovery gives this state to all nodes. Recover from another
+node, unless this one has the state that you want to keep.
+";
+
 /// Continue with this node alone, after the majority is permanently lost
 ///
 /// If you can bring a majority back, do that instead. Run this on only one stopped node. If several survived, choose the one whose last log
@@ -73,6 +79,9 @@ fn confirm_and_recover(args: &Args) -> Result<u8, Failure> {
     }
     let recovered = recover(&state_dir, |survivor| {
         crate::output::print(describe(survivor));
+        if survivor.state_differs {
+            crate::output::print(DIFFERS);
+        }
         args.yes || confirms()
     });
     if !recovered.map_err(failure)? {

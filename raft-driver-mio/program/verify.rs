@@ -32,8 +32,8 @@ Only the other members can tell that a whole data directory is an old copy.
 
 Exit status:
   0   the backup is intact, or the node can start from the directory. A write
-      that a crash has torn, and damage to data that a start does not need, are
-      reported on standard output
+      that a crash has torn, damage to data that a start does not need, and a
+      state that is known to differ are reported on standard output
   1   it is damaged, incomplete or unreadable
   75  the node is running
   78  PATH and --state-dir are missing, or the configuration file is invalid
@@ -142,6 +142,8 @@ fn describe(path: &Path, verified: &Verified) -> String {
     let has = |is_it: fn(&Finding) -> bool| findings.iter().any(is_it);
     let result = if has(|it| matches!(it, Finding::Damage(_))) {
         "damaged, but the node can start"
+    } else if has(|it| matches!(it, Finding::StateDiffers)) {
+        "intact, but its state differs from that of other members"
     } else if has(|it| matches!(it, Finding::OtherStateMachine(_))) {
         "intact, but not for raft node or raft exec of this release"
     } else if has(|it| matches!(it, Finding::TornWrite(..))) {

@@ -220,3 +220,20 @@ fn a_stored_difference_is_reported() {
         assert_eq!(status.log.expect("a log").differing, [NodeId(3)]);
     }
 }
+
+/// Both directories hold the same report, which names member 3.
+#[test]
+fn verify_and_recover_say_that_a_state_differs() {
+    for id in [1, 3] {
+        let hosts = Hosts::new(3);
+        let directory = hosts.state_dir(id);
+        copy(&V0_1_4.file(&format!("differences/{id}")), &directory);
+        let (status, text, _) = said(raft(["verify"]).arg(&directory));
+        assert_eq!(status, Some(0), "{text}");
+        let result = text.lines().last().expect("a result");
+        assert_eq!(result.contains("state differs"), id == 3, "{text}");
+        let (status, text, _) = hosts.ask(id, &["recover", "--yes"]);
+        assert_eq!(status, Some(0), "{text}");
+        assert_eq!(text.contains("this node differs"), id == 3, "{text}");
+    }
+}

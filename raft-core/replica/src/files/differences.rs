@@ -51,6 +51,11 @@ pub(crate) fn read(dir: &dyn Dir) -> Differences {
     }
 }
 
+/// Whether the stored report names this member.
+pub(crate) fn includes(dir: &dyn Dir, id: NodeId) -> bool {
+    read_members(dir, DIFFERING).contains(&id)
+}
+
 /// The minority comes first, so that a member that is reported after a crash also stays out of the leadership.
 pub(crate) fn write(dir: &dyn Dir, differences: &Differences) -> io::Result<()> {
     replace(dir, TEMPORARY, MINORITY, &encode(&differences.minority))?;

@@ -16,7 +16,7 @@ use rand_core::Rng;
 use super::files::Opening;
 use crate::files::disk_record::{self, DiskRecord};
 use crate::files::snapshots::Snapshots;
-use crate::files::{Dir, MAX_TERM, StateFile, StoreError, segments};
+use crate::files::{Dir, MAX_TERM, StateFile, StoreError, differences, segments};
 use crate::log::Batch;
 use crate::member::conflict::Conflict;
 use crate::member::error::OpenError;
@@ -37,6 +37,9 @@ pub struct Survivor {
     pub last: LogPosition,
     /// The other members. They will be removed.
     pub others: Vec<NodeId>,
+    /// Whether a comparison has found that its state [differs](crate::member::LogStatus::differing) from that of other members. A recovery
+    /// gives this state to all nodes that join, and later comparisons then find them equal.
+    pub state_differs: bool,
 }
 
 /// Makes a stopped member the only voter of its cluster, and [raises its term](crate::term_after_loss) by `unix`, the time since 1970.
@@ -86,6 +89,7 @@ pub fn recover(
         id,
         last,
         others: members.peers_of(id).collect(),
+        state_differs: differences::includes(&*dir, id),
     }) {
         return Ok(false);
     }

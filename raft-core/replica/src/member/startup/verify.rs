@@ -17,7 +17,7 @@ use super::origin::SavedState;
 use crate::files::disk_identity::DiskStatus;
 use crate::files::disk_record::{self, DiskRecord};
 use crate::files::snapshots::Snapshots;
-use crate::files::{Dir, StateFile, StoreError, founding, log_end, segments};
+use crate::files::{Dir, StateFile, StoreError, differences, founding, log_end, segments};
 use crate::member::conflict::Conflict;
 use crate::member::error::OpenError;
 use crate::member::jobs::log_files::UnopenedLog;
@@ -55,6 +55,9 @@ pub enum Finding {
     OtherStateMachine(String),
     /// This file, by which the other members recognize an old copy, is missing. A recovery removes a damaged one, and 0.1.1 does not write it.
     NoDiskRecord(PathBuf),
+    /// A comparison has found that the state [differs](crate::member::LogStatus::differing) from that of other members. Checksums cannot
+    /// show that.
+    StateDiffers,
 }
 
 impl fmt::Display for Finding {
@@ -77,6 +80,10 @@ impl fmt::Display for Finding {
                 "{}: no such file; that is normal if 0.1.1 ran last, or a recovery found it damaged, but otherwise the other members will take this \
                  directory for an old copy",
                 path.display()
+            ),
+            Finding::StateDiffers => f.write_str(
+                "a comparison has found that the state of this node differs from that of other members; recover from another node, unless \
+                 this one has the state that you want to keep",
             ),
         }
     }
@@ -108,6 +115,9 @@ pub fn verify<S: Storage>(
     findings.extend(unread_damage(&dir)?);
     if last != LogPosition::default() && DiskRecord::read(&*dir)?.is_none() {
         findings.push(Finding::NoDiskRecord(dir.path(disk_record::NAME)));
+    }
+    if differences::includes(&*dir, settings.config.id()) {
+        findings.push(Finding::StateDiffers);
     }
     Ok(Verified {
         id: settings.config.id(),
