@@ -5,8 +5,8 @@
 
 use std::io::{self, ErrorKind};
 
-use super::dir::{Dir, Reader, Writer, length, paths, read_part};
-use super::{disk_record, founding, log_end, segments, snapshots, state_file};
+use super::dir::{Dir, Reader, Writer, length, read_part};
+use super::{disk_record, founding, log_end, own, segments, snapshots, state_file};
 
 const ASIDE: &str = "aside";
 const DAMAGED: &str = "aside/damaged";
@@ -19,14 +19,16 @@ fn data(dir: &dyn Dir) -> io::Result<Vec<String>> {
     let mut names = dir.list("")?;
     names.retain(|name| name == log_end::NAME);
     for folder in FOLDERS {
-        names.extend(paths(dir, folder)?);
+        names.extend(own::paths(dir, "", folder)?);
     }
     Ok(names)
 }
 
 /// Whether a member has left files here, beside its state file.
 pub(crate) fn was_used(dir: &dyn Dir) -> io::Result<bool> {
-    Ok(!data(dir)?.is_empty() || !dir.list(ASIDE)?.is_empty())
+    let is_own =
+        |name: &String| name.parse::<u32>().is_ok() || format!("{ASIDE}/{name}") == DAMAGED;
+    Ok(!data(dir)?.is_empty() || dir.list(ASIDE)?.iter().any(is_own))
 }
 
 /// Moves the files of a lost disk to a numbered folder, and returns it unless there was nothing to move. A member that `may_bootstrap`
@@ -112,13 +114,23 @@ pub(super) fn set_aside_damaged(dir: &dyn Dir, name: &str) -> io::Result<()> {
         .try_for_each(|it| dir.sync(it))
 }
 
+/// The files that [`set_aside_damaged`] has moved.
+fn damaged(dir: &dyn Dir) -> io::Result<Vec<String>> {
+    let is_own = |name: &String| {
+        let original = name.rsplit_once('.').and_then(|it| it.0.split_once('.'));
+        original.is_some_and(|(folder, file)| own::is_own(folder, file))
+    };
+    let names = dir.list(DAMAGED)?.into_iter().filter(is_own);
+    Ok(names.map(|name| format!("{DAMAGED}/{name}")).collect())
+}
+
 /// The snapshots and the log in a folder, if they belong to this cluster. The file that proves it comes last.
 ///
 /// The state file is no proof: it may be the damaged file, or come from elsewhere. But each snapshot has the random cluster id in its
 /// header, and a log without a snapshot has it in an early entry. A search for its bytes works on damaged files too.
 fn data_of_cluster(dir: &dyn Dir, prefix: &str, cluster_id: u64) -> io::Result<Vec<String>> {
-    let mut names = paths(dir, &format!("{prefix}{}", snapshots::FOLDER))?;
-    names.extend(paths(dir, &format!("{prefix}{}", segments::FOLDER))?);
+    let mut names = own::paths(dir, prefix, snapshots::FOLDER)?;
+    names.extend(own::paths(dir, prefix, segments::FOLDER)?);
     let id = postcard::to_extend(&cluster_id, Vec::new()).map_err(io::Error::other)?;
     let has_id = |name: &String| {
         let start = dir.open(name).and_then(|it| read_part(it, 0, SEARCHED));
@@ -133,7 +145,7 @@ fn data_of_cluster(dir: &dyn Dir, prefix: &str, cluster_id: u64) -> io::Result<V
 
 /// The files that a member of this cluster may delete. Those in `aside/damaged/` were replaced by a snapshot of its own.
 fn obsolete(dir: &dyn Dir, cluster_id: u64) -> io::Result<Vec<String>> {
-    let mut names = paths(dir, DAMAGED)?;
+    let mut names = damaged(dir)?;
     for folder in dir.list(ASIDE)? {
         if folder.parse::<u32>().is_ok() {
             names.extend(data_of_cluster(

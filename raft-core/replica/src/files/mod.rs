@@ -16,6 +16,8 @@
 //! | `reserve/` | files that only occupy space, and are deleted when a write fails |
 //! | `aside/` | files that were damaged or replaced. A member deletes its own cluster's if it needs the space |
 //!
+//! Files of other programs are left alone.
+//!
 //! The driver supplies the file calls as a [`Dir`]. The crate `raft-files` implements it for Unix.
 
 pub(crate) mod aside;
@@ -27,6 +29,7 @@ mod error;
 pub(crate) mod founding;
 mod identity;
 pub(crate) mod log_end;
+pub(crate) mod own;
 pub(crate) mod quota;
 pub(crate) mod segments;
 pub(crate) mod snapshots;

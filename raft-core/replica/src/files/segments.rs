@@ -12,7 +12,7 @@ use super::log_end::{self, LogEnd};
 use crate::log::{Files, OpenError};
 
 pub(crate) const FOLDER: &str = "log";
-const TEMPORARY: &str = "log/new.tmp";
+pub(super) const TEMPORARY: &str = "log/new.tmp";
 /// How many zeros are written at once. A frame waits for them.
 const MAX_ZEROS: u64 = 512 << 10;
 /// For a longer frame, writing zeros first costs more than letting the file grow.
@@ -72,6 +72,12 @@ impl Written {
 
 pub(crate) fn name(number: u64) -> String {
     format!("{FOLDER}/{number:010}")
+}
+
+/// The inverse of [`name`], for a name within the folder. Another program's `log/2024` is no segment.
+pub(super) fn number(file: &str) -> Option<u64> {
+    let number = file.parse().ok()?;
+    (name(number) == format!("{FOLDER}/{file}")).then_some(number)
 }
 
 /// Adds the path and the remedy.
@@ -201,7 +207,7 @@ impl SegmentFiles {
 impl Files for SegmentFiles {
     fn numbers(&mut self) -> io::Result<Vec<u64>> {
         let names = self.dir.list(FOLDER)?;
-        let mut numbers: Vec<u64> = names.iter().filter_map(|name| name.parse().ok()).collect();
+        let mut numbers: Vec<u64> = names.iter().filter_map(|name| number(name)).collect();
         numbers.sort_unstable();
         Ok(numbers)
     }

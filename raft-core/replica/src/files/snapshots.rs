@@ -19,8 +19,8 @@ const CHECKPOINT: &[u8; 8] = b"raftchk1";
 /// The longest header. It has at most 64 members and their addresses.
 const MAX_HEADER: u32 = 1 << 20;
 /// The suffixes of a snapshot that is being written, and of one that is being received.
-const WRITING_SUFFIX: &str = ".tmp";
-const RECEIVING_SUFFIX: &str = ".part";
+pub(super) const WRITING_SUFFIX: &str = ".tmp";
+pub(super) const RECEIVING_SUFFIX: &str = ".part";
 
 /// Checks that the state machine can restore an image.
 pub(crate) type CheckImage = fn(&mut dyn Read) -> io::Result<()>;
@@ -97,6 +97,14 @@ impl Snapshot {
 
 fn name(LogPosition { term, index }: LogPosition, suffix: &str) -> String {
     format!("{FOLDER}/{index}-{term}{suffix}")
+}
+
+/// The inverse of [`name`], for a name within the folder. Another program's `snapshots/2024-01` is no snapshot.
+pub(super) fn position(file: &str, suffix: &str) -> Option<LogPosition> {
+    let (index, term) = file.strip_suffix(suffix)?.split_once('-')?;
+    let (index, term) = (LogIndex(index.parse().ok()?), Term(term.parse().ok()?));
+    let position = LogPosition { term, index };
+    (name(position, suffix) == format!("{FOLDER}/{file}")).then_some(position)
 }
 
 impl Snapshots {
@@ -261,12 +269,8 @@ impl Snapshots {
 
     /// The positions of the files with this suffix.
     fn positions(&self, suffix: &str) -> io::Result<Vec<LogPosition>> {
-        let position = |name: &String| {
-            let (index, term) = name.strip_suffix(suffix)?.split_once('-')?;
-            let (index, term) = (LogIndex(index.parse().ok()?), Term(term.parse().ok()?));
-            Some(LogPosition { term, index })
-        };
-        Ok(self.0.list(FOLDER)?.iter().filter_map(position).collect())
+        let names = self.0.list(FOLDER)?;
+        Ok(names.iter().filter_map(|it| position(it, suffix)).collect())
     }
 
     /// Reads the header of a file, and returns it with the image.

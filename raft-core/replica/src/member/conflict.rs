@@ -60,6 +60,11 @@ pub enum Conflict {
         "the node has not taken part in its cluster yet, so it has no term to raise: start it after the others"
     )]
     NoTermToRaise,
+    /// No member has used the directory, and this file of another program has a name that a member needs.
+    #[error(
+        "the data directory holds a file that no node has written, so choose an empty directory, or move this file away: {0}"
+    )]
+    ForeignFile(String),
 }
 
 impl Conflict {
@@ -71,7 +76,8 @@ impl Conflict {
             Conflict::AutoWithoutPeers,
             Conflict::UnknownVoters,
             Conflict::ReadReplicaBootstraps,
-            Conflict::InitialState(reason),
+            Conflict::InitialState(reason.clone()),
+            Conflict::ForeignFile(reason),
             Conflict::BackupWithoutBootstrap,
             Conflict::BackupOverData,
             Conflict::SurvivorWithoutState,

@@ -6,7 +6,7 @@ use raft_core::Membership;
 
 use super::read_log::ReadLog;
 use crate::files::segments::{self, SegmentFiles};
-use crate::files::{Dir, disk_record, founding, log_end, snapshots};
+use crate::files::{Dir, disk_record, founding, log_end, own, snapshots};
 use crate::log::DiskLog;
 use crate::member::settings::Settings;
 
@@ -24,22 +24,16 @@ impl UnopenedLog {
     ) -> io::Result<DiskLog<SegmentFiles>> {
         for folder in [segments::FOLDER, snapshots::FOLDER] {
             dir.create_folder(folder)?;
-            for name in dir
-                .list(folder)?
-                .iter()
-                .filter(|name| name.ends_with(".tmp"))
-            {
-                dir.remove(&format!("{folder}/{name}"))?;
+            let names = own::paths(dir, "", folder)?;
+            for name in names.iter().filter(|name| name.ends_with(".tmp")) {
+                dir.remove(name)?;
             }
             // The last process may have been killed before it did this.
             dir.sync(folder)?;
         }
         // A copy of the directory may still be in the cache. The segments were synced when they were read.
-        let images = dir
-            .list(snapshots::FOLDER)?
+        for file in own::paths(dir, "", snapshots::FOLDER)?
             .into_iter()
-            .map(|name| format!("{}/{name}", snapshots::FOLDER));
-        for file in images
             .chain([founding::NAME, log_end::NAME, disk_record::NAME].map(str::to_owned))
             .filter_map(|name| dir.open(&name).ok())
         {

@@ -6,8 +6,9 @@ use raft_core::{HardState, LogIndex, Membership, Term};
 
 use crate::files::disk_identity::{DiskIdentity, DiskStatus};
 use crate::files::segments::{self, SegmentFiles};
-use crate::files::{Dir, Identity, StateFile, StoreError, aside, log_end, snapshots};
+use crate::files::{Dir, Identity, StateFile, StoreError, aside, log_end, own, snapshots};
 use crate::log::Files;
+use crate::member::conflict::Conflict;
 use crate::member::error::OpenError;
 use crate::member::settings::{Settings, Start};
 
@@ -45,6 +46,9 @@ pub(crate) fn read_state_file(
 ) -> Result<(StateFile, StartMode), OpenError> {
     let (root, folder) = (dir.path(""), dir.path(segments::FOLDER));
     let unreadable = StoreError::io("read", &root);
+    if let Some(name) = own::foreign_namesake(&**dir).map_err(&unreadable)? {
+        return Err(Conflict::ForeignFile(dir.path(&name).display().to_string()).into());
+    }
     let has_log = !SegmentFiles::new(Arc::clone(dir), 0)
         .numbers()
         .map_err(&unreadable)?
@@ -169,7 +173,7 @@ pub(crate) fn lost_state(
 
 /// Whether the files beside the log show a committed entry, or cannot be read.
 pub(super) fn may_have_committed(dir: &dyn Dir) -> bool {
-    let has_no_snapshot = dir.list(snapshots::FOLDER).is_ok_and(|it| it.is_empty());
+    let has_no_snapshot = own::paths(dir, "", snapshots::FOLDER).is_ok_and(|it| it.is_empty());
     let has_no_commit =
         log_end::read(dir).is_ok_and(|it| it.is_none_or(|(_, commit)| commit.index == LogIndex(0)));
     !(has_no_snapshot && has_no_commit)

@@ -4,6 +4,7 @@ mod batches;
 mod batching;
 mod clocks;
 mod corruption;
+mod foreign_files;
 mod health;
 mod log;
 mod order;

@@ -78,7 +78,8 @@ fn a_refused_directory_stays_unchanged() {
         .1
         .extend(b"torn");
     files.extend(
-        ["log/a.tmp", "snapshots/99-1.tmp", ".state-a.tmp"].map(|name| (name.to_owned(), vec![1])),
+        ["log/new.tmp", "snapshots/99-1.tmp", ".state-a.tmp"]
+            .map(|name| (name.to_owned(), vec![1])),
     );
     let snapshot = files
         .keys()
