@@ -1,7 +1,6 @@
 //! Waits for membership changes on behalf of the application. The member takes the steps of a [`ChangePlan`]; this only supplies the time.
 //!
-//! Changes run one at a time, in the order of their calls. A follower keeps only the leader's latest response, so two changes that ran
-//! side by side would discard each other's responses for ever.
+//! Changes run one at a time, in the order of their calls, because a later one may depend on an earlier one.
 
 use std::collections::VecDeque;
 use std::sync::mpsc::{Receiver, sync_channel};

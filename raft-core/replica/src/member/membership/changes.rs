@@ -1,7 +1,10 @@
 //! Changes the membership at an operator's request.
 //!
 //! A request names its goal, and is repeated until the goal is reached. Each repetition makes the leader take the next step, so no member
-//! has to remember an unfinished change across a crash or an election. A follower forwards the request.
+//! has to remember an unfinished change across a crash or an election. A follower forwards the request, and keeps the leader's response
+//! for the next repetition.
+
+use std::collections::VecDeque;
 
 use raft_core::{Change, ChangeRefusal, TransferRefusal};
 
@@ -11,6 +14,7 @@ use crate::member::address_book::AddressBook;
 use crate::member::admin::TransferError;
 use crate::member::change_error::ChangeError;
 use crate::member::context::Context;
+use crate::member::invariants::{Violation, ensure};
 use crate::member::leadership::LeadershipState;
 use crate::member::links::Links;
 use crate::member::markers::Marker;
@@ -21,10 +25,14 @@ use crate::member::wire::goal::Goal;
 use crate::member::wire::handshake::Obstacle;
 use crate::member::wire::packet::Channel;
 
+/// How many unfinished goals a follower remembers. Beyond that, it forgets the one that was not asked for the longest.
+const MAX_FORWARDED: usize = 64;
+
 #[derive(Default)]
 pub(crate) struct Changes {
-    /// On a follower: the leader's latest response.
-    response: Option<(Goal, ChangeState)>,
+    /// On a follower: the unfinished goals, each with the leader's latest response. With a single response, two commands would keep
+    /// discarding each other's.
+    forwarded: VecDeque<(Goal, Option<ChangeState>)>,
 }
 
 fn waiting(text: &str) -> ChangeState {
@@ -70,6 +78,15 @@ pub(crate) fn check_revision(
 }
 
 impl Changes {
+    pub(crate) fn check(&self) -> Result<(), Violation> {
+        let goals = || self.forwarded.iter().map(|(goal, _)| goal);
+        let is_unique = |goal| goals().filter(|it| *it == goal).count() == 1;
+        ensure(
+            self.forwarded.len() <= MAX_FORWARDED && goals().all(is_unique),
+            "a follower keeps one response for each of a limited number of goals",
+        )
+    }
+
     /// A follower forwards a request, and returns the leader's response to the previous one.
     pub(crate) fn ask(
         &mut self,
@@ -90,17 +107,22 @@ impl Changes {
         if let Err(state) = goals::check_forwarding(cx, leader, goal) {
             return state;
         }
-        let state = match self.response.take().filter(|(asked, _)| asked == goal) {
-            Some((_, Done)) if !is_reached(cx, book, goal) => {
+        let place = self.forwarded.iter().position(|(asked, _)| asked == goal);
+        let state = match place.and_then(|place| self.forwarded.remove(place)?.1) {
+            Some(Done) if !is_reached(cx, book, goal) => {
                 waiting("this member has not seen the change yet")
             }
-            Some((_, state @ Waiting(_))) => state,
+            Some(state @ Waiting(_)) => state,
             // The response to a further request would wait here, and be outdated when the operator tries again.
-            Some((_, last)) => return last,
+            Some(last) => return last,
             None => waiting(
                 "this member has no response from the leader yet: if it lags or its disk is full, ask another member",
             ),
         };
+        if self.forwarded.len() == MAX_FORWARDED {
+            self.forwarded.pop_front();
+        }
+        self.forwarded.push_back((goal.clone(), None));
         // Do not queue the request behind a blocked link: the operator may have given up by the time it arrives.
         if links.request_credit(cx, leader, Channel::Ordered) {
             let note = match cx.gate.cluster_id() {
@@ -112,8 +134,11 @@ impl Changes {
         state
     }
 
+    /// A late response to a finished goal is dropped. It would be outdated when the operator names that goal again.
     pub(crate) fn leader_responded(&mut self, goal: Goal, state: ChangeState) {
-        self.response = Some((goal, state));
+        if let Some((_, response)) = self.forwarded.iter_mut().find(|it| it.0 == goal) {
+            *response = Some(state);
+        }
     }
 }
 

@@ -2,6 +2,7 @@
 
 mod batches;
 mod batching;
+mod changes;
 mod clocks;
 mod corruption;
 mod foreign_files;

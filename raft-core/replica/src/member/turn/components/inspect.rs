@@ -120,6 +120,7 @@ impl Components {
         self.space.check()?;
         self.comparisons.check(cx, is_served)?;
         self.healer.check()?;
+        self.changes.check()?;
         self.health.check()?;
         if is_served {
             self.batching.check(self.served_at)?;
