@@ -17,7 +17,7 @@ use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 use tracing::{info, warn};
 
 use super::dir::{Dir, File, is_full, length, paths};
-use super::spares::{Spares, grow};
+use super::spares::{Spares, Stock, grow};
 use super::{StoreError, segments, snapshots};
 
 const NO_LIMIT: u64 = u64::MAX;
@@ -99,9 +99,9 @@ impl QuotaDir {
     }
 
     /// Handles a write of which `bytes` did not fit. Returns how much space that has released.
-    fn write_failed(&self, bytes: u64, error: &io::Error) -> u64 {
+    fn write_failed(&self, stock: &mut Stock<'_>, bytes: u64, error: &io::Error) -> u64 {
         let is_hidden = self.is_hidden(bytes);
-        let released = self.0.spares.release();
+        let released = stock.release();
         if is_hidden {
             self.lower_limit(released, error);
         }
@@ -109,16 +109,16 @@ impl QuotaDir {
     }
 
     /// Handles a name that could not be created. Existing files may still grow, so deletions get the usual space.
-    fn create_failed(&self, error: &io::Error) {
+    fn create_failed(&self, stock: &mut Stock<'_>, error: &io::Error) {
         if self.is_hidden(0) {
             self.lower_limit(self.0.margins.spare, error);
         }
-        self.0.spares.release();
+        stock.release();
     }
 
     fn with_inode<T>(&self, call: impl Fn(&dyn Dir) -> io::Result<T>) -> io::Result<T> {
         match call(&*self.0.dir) {
-            Err(error) if is_full(&error) => self.create_failed(&error),
+            Err(error) if is_full(&error) => self.create_failed(&mut self.0.spares.stock(), &error),
             result => return result,
         }
         call(&*self.0.dir)
@@ -166,6 +166,7 @@ impl QuotaDir {
     /// Fills the spare files while space is ample. Otherwise keeps what is left of them, and refills them as space is freed.
     pub(crate) fn restock(&self) {
         let (spares, margins) = (&self.0.spares, self.0.margins);
+        let stock = &mut spares.stock();
         let bytes = match self.free() {
             Ok(free) if free >= margins.ample => margins.spare,
             // They were released, and their inodes may be needed.
@@ -173,17 +174,21 @@ impl QuotaDir {
             Ok(_) => spares.held().unwrap_or_else(|| spares.measure()),
             Err(_) => return,
         };
-        if bytes < margins.spare && spares.borrowed() > 0 && !self.has_limit() {
+        let free = self.0.dir.free().unwrap_or(0);
+        // Files that this process has only seen empty must not take the last free bytes. A program that takes all freed space at once may
+        // have emptied them, and would get those bytes too.
+        let may_grow = stock.was_filled() || free / 2 >= margins.spare;
+        if bytes < margins.spare && may_grow && spares.held().is_some() && !self.has_limit() {
             // What a write has borrowed would go to another program once it is free again. Half leaves a margin for whole blocks.
-            let more = spares.borrowed().min(self.0.dir.free().unwrap_or(0) / 2);
-            if spares.hold(bytes + more).is_ok() {
+            let more = (margins.spare - bytes).min(free / 2);
+            if stock.hold(bytes + more).is_ok() {
                 return;
             }
         }
         let is_new = spares.held().is_none();
-        match spares.hold(bytes) {
-            Err(error) if is_full(&error) && !spares.exist() => self.create_failed(&error),
-            Err(error) if is_full(&error) => _ = self.write_failed(bytes, &error),
+        match stock.hold(bytes) {
+            Err(error) if is_full(&error) && !spares.exist() => self.create_failed(stock, &error),
+            Err(error) if is_full(&error) => _ = self.write_failed(stock, bytes, &error),
             _ if is_new => _ = spares.hold_vote(),
             _ => {}
         }
@@ -203,15 +208,17 @@ impl QuotaDir {
             false => bytes.min((reported - margins.ample) / 2),
         };
         // The inodes of the spare files are no sign that the shortage has ended.
+        let mut stock = spares.stock();
         let held = spares.held().unwrap_or(0);
-        let file = match spares.hold(held).and_then(|()| spares.create_probe()) {
+        let file = match stock.hold(held).and_then(|()| spares.create_probe()) {
             Ok(file) => file,
             Err(error) if is_full(&error) => {
-                self.create_failed(&error);
+                self.create_failed(&mut stock, &error);
                 return Ok(());
             }
             Err(error) => return Err(error),
         };
+        drop(stock);
         let step = margins.floor.max(goal.div_ceil(PROBE_STEPS)).max(1);
         let grown = (1..=goal.div_ceil(step)).try_for_each(|count| {
             let length = goal.min(count * step);
@@ -307,15 +314,21 @@ impl File for QuotaFile {
             spares, margins, ..
         } = &*self.dir.0;
         loop {
+            let held = spares.held();
             let error = match write() {
                 Err(error) if is_full(&error) => error,
                 result => return result,
             };
+            let stock = &mut spares.stock();
+            if spares.held() != held {
+                // Another lane has resized the files meanwhile. Space that it has released must not be taken for the sign of a quota.
+                continue;
+            }
             let end = offset + bytes.len() as u64;
             let missing = end.saturating_sub(self.file.length().unwrap_or(offset));
             let needed = missing + margins.floor;
-            if needed == 0 || self.dir.is_hidden(missing) || !spares.give(needed) {
-                return match self.dir.write_failed(missing, &error) >= needed {
+            if needed == 0 || self.dir.is_hidden(missing) || !stock.give(needed) {
+                return match self.dir.write_failed(stock, missing, &error) >= needed {
                     true => write(),
                     false => Err(error),
                 };
@@ -335,7 +348,8 @@ impl File for QuotaFile {
     fn sync(&self) -> io::Result<()> {
         self.file.sync().inspect_err(|error| {
             if is_full(error) {
-                self.dir.write_failed(0, error);
+                self.dir
+                    .write_failed(&mut self.dir.0.spares.stock(), 0, error);
             }
         })
     }

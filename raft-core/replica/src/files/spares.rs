@@ -2,10 +2,17 @@
 //!
 //! Leaving space free is no protection against a limit that the member cannot see, or that it shares with other programs. So it holds
 //! some bytes and inodes in files, and gives them up when a write fails. No content is ever read, and any of the files may be missing.
+//!
+//! All lanes share the files, and only the holder of a [`Stock`] resizes them. A lane that saw another one's change halfway would take the
+//! files for lost and delete them, or would take back the space that the other has just released.
+#![allow(
+    clippy::disallowed_types,
+    reason = "the lanes share the files, and no decision of the member depends on their order"
+)]
 
 use std::io::{self, ErrorKind};
-use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use super::dir::{Dir, File, length};
 
@@ -25,10 +32,16 @@ const CHUNK: u64 = 1 << 16;
 #[derive(Debug)]
 pub(super) struct Spares {
     dir: Arc<dyn Dir>,
-    /// The total length of the [`SPARES`], or [`MISSING`].
+    /// The total length of the [`SPARES`], or [`MISSING`]. Reading it never waits for a lane that resizes them.
     held: AtomicU64,
-    /// The largest such length in this process.
-    most: AtomicU64,
+    /// Whether they have held any bytes in this process.
+    was_filled: Mutex<bool>,
+}
+
+/// Exclusive access to the [`SPARES`].
+pub(super) struct Stock<'a> {
+    spares: &'a Spares,
+    was_filled: MutexGuard<'a, bool>,
 }
 
 /// Extends a file by writing, for a file system that cannot [allocate](File::allocate). The bytes do not compress.
@@ -54,20 +67,27 @@ pub(super) fn grow(file: &dyn File, length: u64) -> io::Result<()> {
 
 impl Spares {
     pub(super) fn new(dir: Arc<dyn Dir>) -> Spares {
-        let held = AtomicU64::new(MISSING);
-        let most = AtomicU64::new(0);
-        Spares { dir, held, most }
+        Spares {
+            dir,
+            held: AtomicU64::new(MISSING),
+            was_filled: Mutex::new(false),
+        }
     }
 
-    /// The bytes that [`release`](Self::release) would free. `None` if the files are not known to exist.
+    /// Waits until no other lane resizes the files.
+    pub(super) fn stock(&self) -> Stock<'_> {
+        Stock {
+            spares: self,
+            was_filled: self
+                .was_filled
+                .lock()
+                .unwrap_or_else(PoisonError::into_inner),
+        }
+    }
+
+    /// The bytes that [`release`](Stock::release) would free. `None` if the files are not known to exist.
     pub(super) fn held(&self) -> Option<u64> {
         Some(self.held.load(Relaxed)).filter(|it| *it != MISSING)
-    }
-
-    /// The bytes that writes have taken from the files.
-    pub(super) fn borrowed(&self) -> u64 {
-        let most = self.most.load(Relaxed);
-        self.held().map_or(0, |held| most.saturating_sub(held))
     }
 
     /// Whether all files exist, with any length.
@@ -75,16 +95,10 @@ impl Spares {
         SPARES.iter().all(|name| self.dir.open(name).is_ok())
     }
 
-    /// The total length of the files that an earlier process has left, as far as [`hold`](Self::hold) can keep it without growing one.
+    /// The total length of the files that an earlier process has left, as far as [`hold`](Stock::hold) can keep it without growing one.
     pub(super) fn measure(&self) -> u64 {
         let lengths = SPARES.iter().map(|name| length(&*self.dir, name));
         lengths.min().unwrap_or(0) * SPARES.len() as u64
-    }
-
-    /// Frees this many bytes and keeps the rest. Returns false if fewer are held.
-    pub(super) fn give(&self, bytes: u64) -> bool {
-        let rest = self.held().and_then(|held| held.checked_sub(bytes));
-        rest.is_some_and(|rest| self.hold(rest).is_ok())
     }
 
     fn open(&self, name: &str) -> io::Result<Box<dyn File>> {
@@ -100,33 +114,6 @@ impl Spares {
             self.dir.sync("")?;
         }
         self.dir.create(name)
-    }
-
-    /// Makes the spare files exist, with about this total length.
-    pub(super) fn hold(&self, bytes: u64) -> io::Result<()> {
-        let each = bytes / SPARES.len() as u64;
-        let total = each * SPARES.len() as u64;
-        if self.held() == Some(total) {
-            return Ok(());
-        }
-        self.held.store(MISSING, Relaxed);
-        let files = SPARES.iter().map(|name| self.open(name));
-        for file in files.collect::<io::Result<Vec<_>>>()? {
-            match file.length()? {
-                length if length < each => grow(&*file, each)?,
-                length if length > each => file.truncate(each)?,
-                _ => {}
-            }
-        }
-        self.held.store(total, Relaxed);
-        self.most.fetch_max(total, Relaxed);
-        self.dir.sync(FOLDER)
-    }
-
-    /// Deletes the spare files, and returns their total length.
-    pub(super) fn release(&self) -> u64 {
-        self.held.store(MISSING, Relaxed);
-        SPARES.iter().filter_map(|it| self.delete(it).ok()).sum()
     }
 
     fn delete(&self, name: &str) -> io::Result<u64> {
@@ -180,5 +167,55 @@ impl Spares {
     /// Some file systems credit a quota only when a removal is durable.
     pub(super) fn sync(&self) {
         let _ = self.dir.sync(FOLDER);
+    }
+}
+
+impl Stock<'_> {
+    /// Whether the files have held any bytes in this process, even if an earlier one wrote them.
+    pub(super) fn was_filled(&self) -> bool {
+        *self.was_filled
+    }
+
+    /// Frees this many bytes and keeps the rest. Returns false if fewer are held.
+    pub(super) fn give(&mut self, bytes: u64) -> bool {
+        // A start writes before it has looked at the files.
+        let held = self.spares.held().unwrap_or_else(|| self.spares.measure());
+        let rest = held.checked_sub(bytes);
+        rest.is_some_and(|rest| self.hold(rest).is_ok())
+    }
+
+    /// Makes the spare files exist, with about this total length.
+    pub(super) fn hold(&mut self, bytes: u64) -> io::Result<()> {
+        let spares = self.spares;
+        let each = bytes / SPARES.len() as u64;
+        let total = each * SPARES.len() as u64;
+        if spares.held() == Some(total) {
+            return Ok(());
+        }
+        let resized = self.resize(each);
+        let held = if resized.is_ok() { total } else { MISSING };
+        spares.held.store(held, Relaxed);
+        resized?;
+        *self.was_filled |= total > 0;
+        spares.dir.sync(FOLDER)
+    }
+
+    fn resize(&self, each: u64) -> io::Result<()> {
+        let files = SPARES.iter().map(|name| self.spares.open(name));
+        for file in files.collect::<io::Result<Vec<_>>>()? {
+            match file.length()? {
+                length if length < each => grow(&*file, each)?,
+                length if length > each => file.truncate(each)?,
+                _ => {}
+            }
+        }
+        Ok(())
+    }
+
+    /// Deletes the spare files, and returns their total length.
+    pub(super) fn release(&mut self) -> u64 {
+        let spares = self.spares;
+        spares.held.store(MISSING, Relaxed);
+        SPARES.iter().filter_map(|it| spares.delete(it).ok()).sum()
     }
 }

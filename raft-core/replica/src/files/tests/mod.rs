@@ -24,6 +24,7 @@ mod aside;
 mod memory;
 mod segments;
 mod snapshots;
+mod spares;
 
 use raft_core::{LogIndex, LogPosition, Membership, NodeId, Term};
 
