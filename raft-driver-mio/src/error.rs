@@ -188,6 +188,9 @@ pub enum NodeError {
     /// The cluster has detected that this node's data directory must never vote again.
     #[error("{0}")]
     Lost(StoreError),
+    /// A bug in this library was about to corrupt the log or the vote. The write was not made, so the files are intact.
+    #[error("{}", Failure::Violation(*.0))]
+    Violation(raft_replica::member::Violation),
 }
 
 /// The node has stopped. [`Handle::join`](crate::Handle::join) returns the reason.
@@ -237,6 +240,7 @@ impl From<Failure> for NodeError {
             Failure::State(error) => NodeError::State(error),
             Failure::Lost(error) => NodeError::Lost(error),
             Failure::Apply(error) => NodeError::Apply(error),
+            Failure::Violation(violation) => NodeError::Violation(violation),
             other => NodeError::State(io::Error::other(other)),
         }
     }

@@ -184,6 +184,8 @@ impl Cluster {
                         || node.condition == Condition::Removed
                             && matches!(result, Err(Failure::Lost(StoreError::Unfit(..))))
                         || self.history.has_liar;
+                    // No packet, damaged file or failed call may make a member break a precondition.
+                    let may_fail = may_fail && !matches!(result, Err(Failure::Violation(_)));
                     assert!(result.is_ok() || may_fail, "node {from}: {result:?}");
                 }
                 Output::Wait(time) => {

@@ -110,11 +110,19 @@ pub(super) fn position(file: &str, suffix: &str) -> Option<LogPosition> {
 impl Snapshots {
     /// The snapshots that reach `base`, after which the log begins. The newest comes first.
     pub(crate) fn reaching(&self, base: LogPosition) -> Result<Vec<LogPosition>, StoreError> {
+        self.reaching_except(base, |_| false)
+    }
+
+    pub(crate) fn reaching_except(
+        &self,
+        base: LogPosition,
+        is_ignored: impl Fn(&LogPosition) -> bool,
+    ) -> Result<Vec<LogPosition>, StoreError> {
         let folder = self.0.path(FOLDER);
         let mut whole = self
             .positions("")
             .map_err(StoreError::io("list", &folder))?;
-        whole.retain(|position| position.index >= base.index);
+        whole.retain(|position| position.index >= base.index && !is_ignored(position));
         whole.sort_unstable_by_key(|position| std::cmp::Reverse(position.index));
         if whole.is_empty() && base.index > LogIndex(0) {
             let reason = format!("the log begins after entry {}", base.index);

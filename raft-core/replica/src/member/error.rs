@@ -5,6 +5,7 @@ use std::io;
 use raft_core::{ConfigError, LogError, RestoreError};
 
 use super::conflict::Conflict;
+use super::invariants::Violation;
 use crate::ApplyError;
 use crate::files::StoreError;
 
@@ -68,4 +69,7 @@ pub enum Failure {
     /// A committed entry cannot be applied.
     #[error(transparent)]
     Apply(ApplyError),
+    /// A bug in this crate was about to corrupt the log or the vote. The write was not made, so the files are intact.
+    #[error("{0}: it has stopped before the write, so restart it, and please report this bug")]
+    Violation(#[from] Violation),
 }

@@ -318,6 +318,11 @@ impl<S: Storage> Inline<S> {
         &self.member
     }
 
+    #[cfg(test)]
+    pub(super) fn member_mut(&mut self) -> &mut Member {
+        &mut self.member
+    }
+
     /// The state machine, which may lag behind the others.
     pub fn machine(&self) -> &Machine<S> {
         &self.machine

@@ -69,21 +69,26 @@ impl StateWriter {
         !self.is_writing() && self.state == state
     }
 
-    pub(crate) fn persist(&mut self, cx: &mut Context, state: HardState) {
+    pub(crate) fn persist(&mut self, cx: &mut Context, state: HardState) -> Result<(), Violation> {
         let keeps_vote = self
             .state
             .voted_for
             .is_none_or(|it| state.voted_for == Some(it));
-        cx.require(
+        ensure(
             (state.current_term, keeps_vote) > (self.state.current_term, false),
             "the stored term never falls, and a stored vote never changes",
-        );
+        )?;
         self.state = state;
+        self.begin_write(cx);
+        Ok(())
+    }
+
+    fn begin_write(&mut self, cx: &mut Context) {
         self.write = Some(Write {
             began: cx.now,
             purpose: Purpose::HardState,
         });
-        cx.run(Task::Persist(state, self.last_log, None));
+        cx.run(Task::Persist(self.state, self.last_log, None));
     }
 
     pub(crate) fn save(&mut self, cx: &mut Context, disk_identity: &DiskIdentity) {
@@ -108,13 +113,9 @@ impl StateWriter {
         }
     }
 
-    /// Call this before anything of this term is written or sent.
-    pub(crate) fn require_term(&self, cx: &Context, term: Term) {
-        let is_stored = !self.is_writing() && term <= self.state.current_term;
-        cx.require(
-            is_stored,
-            "a term is stored before an entry or a message reveals it",
-        );
+    /// Whether an entry or a message of this term may be written or sent.
+    pub(crate) fn has_stored(&self, term: Term) -> bool {
+        !self.is_writing() && term <= self.state.current_term
     }
 
     /// The log has this entry on disk. The next write records it.
@@ -127,7 +128,7 @@ impl StateWriter {
     pub(crate) fn log_may_end(&mut self, cx: &mut Context, last: LogPosition) {
         if last < self.last_log {
             self.last_log = last;
-            self.persist(cx, self.state);
+            self.begin_write(cx);
         }
     }
 }

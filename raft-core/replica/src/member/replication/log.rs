@@ -169,19 +169,27 @@ impl Log {
         self.is_installing
     }
 
-    pub(crate) fn write(&mut self, cx: &Context, append: &Append, contents: Contents) {
-        cx.require(
+    pub(crate) fn write(&mut self, append: &Append, contents: Contents) -> Result<(), Violation> {
+        ensure(
             append.after >= self.commit.index,
             "a committed entry is never replaced",
-        );
+        )?;
         self.batch.add(append, &contents);
         self.entries.write(append, contents);
         let last = self.entries.last();
         self.lowest = Some(self.lowest.map_or(last, |lowest| lowest.min(last)));
+        Ok(())
     }
 
-    pub(crate) fn sync(&mut self, cx: &mut Context, state_writer: &mut StateWriter) {
-        state_writer.require_term(cx, self.entries.last().term);
+    pub(crate) fn sync(
+        &mut self,
+        cx: &mut Context,
+        state_writer: &mut StateWriter,
+    ) -> Result<(), Violation> {
+        ensure(
+            state_writer.has_stored(self.entries.last().term),
+            "a term is stored before its entries",
+        )?;
         if let Some(lowest) = self.lowest.take() {
             state_writer.log_may_end(cx, lowest);
         }
@@ -189,6 +197,7 @@ impl Log {
         self.syncing_last = self.entries.last();
         let batch = std::mem::replace(&mut self.batch, std::mem::take(&mut self.spare));
         self.tasks.push_back(LogTask::Write(batch));
+        Ok(())
     }
 
     /// Replaces the log by an empty one that follows a durable snapshot.
@@ -197,11 +206,11 @@ impl Log {
         cx: &mut Context,
         state_writer: &mut StateWriter,
         snapshot: &Snapshot,
-    ) {
-        cx.require(
+    ) -> Result<(), Violation> {
+        ensure(
             snapshot.position.index >= self.commit.index,
             "a snapshot replaces no committed entry that it does not cover",
-        );
+        )?;
         // The snapshot may replace later entries of an earlier term.
         state_writer.log_may_end(cx, snapshot.position);
         let former = self.entries.reset(snapshot.position);
@@ -211,6 +220,7 @@ impl Log {
             snapshot.position,
             snapshot.members.clone(),
         ));
+        Ok(())
     }
 
     /// Releases the memory of entries that the state machine has been given.

@@ -15,7 +15,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use raft_core::LogIndex;
 
-use super::files::Opening;
+use super::files::{Opening, usable_snapshots};
 use super::foreign_state;
 use super::mode::StartMode;
 use crate::Storage;
@@ -51,7 +51,9 @@ pub(super) fn read<S: Storage>(
     }
     machine.bind(record);
     let snapshots = Snapshots(Arc::clone(dir));
-    let newest = snapshots.reaching(entries.base())?.first().copied();
+    let newest = usable_snapshots(dir, entries, machine.replica.position())?
+        .first()
+        .copied();
     let snapshot = newest.map(|it| snapshots.header(it)).transpose()?;
     // A crash may have come between the arrival of a snapshot and its install.
     let installed = newest.filter(|it| entries.position(it.index) != Some(*it));

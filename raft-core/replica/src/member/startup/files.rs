@@ -15,7 +15,7 @@ use crate::files::disk_record::{self, DiskRecord};
 use crate::files::quota::QuotaDir;
 use crate::files::segments::{self, SegmentFiles};
 use crate::files::snapshots::{CheckImage, Snapshots};
-use crate::files::{Dir, Identity, StateFile, StoreError, founding, is_full};
+use crate::files::{Dir, Identity, StateFile, StoreError, founding, is_full, log_end};
 use crate::log::Outline;
 use crate::member::conflict::Conflict;
 use crate::member::error::OpenError;
@@ -54,6 +54,25 @@ pub(crate) fn voters(settings: &Settings) -> Result<Membership, OpenError> {
         .chain([id])
         .collect();
     Ok(Membership::new(&voters)?)
+}
+
+/// The snapshots from which a member can start, the newest first. `applied` is the last entry that a state machine on disk has.
+///
+/// A snapshot is stored before the core sees it. If a faulty peer has sent one that contradicts a committed entry, the core ignores it, but
+/// the file stays. A start must ignore it too, because installing it would replace committed entries.
+pub(super) fn usable_snapshots(
+    dir: &Arc<dyn Dir>,
+    entries: &Outline<Bytes>,
+    applied: LogPosition,
+) -> Result<Vec<LogPosition>, StoreError> {
+    let recorded = log_end::read(&**dir)?.map(|(_, commit)| commit);
+    let known = recorded.into_iter().chain([applied]);
+    let known = known.filter(|it| entries.position(it.index) == Some(*it));
+    let commit = known.map(|it| it.index).max().unwrap_or_default();
+    let contradicts = |it: &LogPosition| {
+        it.index <= commit && entries.position(it.index).is_some_and(|own| own != *it)
+    };
+    Snapshots(Arc::clone(dir)).reaching_except(entries.base(), contradicts)
 }
 
 fn with_quota(settings: &Settings, dir: Arc<dyn Dir>) -> (Arc<dyn Dir>, QuotaDir) {

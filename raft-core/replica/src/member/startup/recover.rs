@@ -13,7 +13,7 @@ use raft_core::{
 };
 use rand_core::Rng;
 
-use super::files::Opening;
+use super::files::{Opening, usable_snapshots};
 use crate::files::disk_record::{self, DiskRecord};
 use crate::files::snapshots::Snapshots;
 use crate::files::{Dir, MAX_TERM, StateFile, StoreError, differences, segments};
@@ -66,8 +66,7 @@ pub fn recover(
     let (files, entries) = Opening::with_log(&settings, Arc::clone(&dir), &mut *rng)?;
     let cluster_id = rng.next_u64();
     let snapshots = Snapshots(Arc::clone(&dir));
-    let newest = snapshots
-        .reaching(entries.base())?
+    let newest = usable_snapshots(&dir, &entries, LogPosition::default())?
         .first()
         .map(|newest| snapshots.header(*newest))
         .transpose()?;

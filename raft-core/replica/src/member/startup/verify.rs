@@ -11,7 +11,7 @@ use std::time::Duration;
 use raft_core::{Config, LogPosition, NodeId, Options, Raft, Term};
 use rand_core::Rng;
 
-use super::files::Opening;
+use super::files::{Opening, usable_snapshots};
 use super::mode::{check_status, identity};
 use super::origin::SavedState;
 use crate::files::disk_identity::DiskStatus;
@@ -188,7 +188,9 @@ fn read_without_state(
     let (files, entries) = Opening::with_log(settings, Arc::clone(dir), &mut *rng)?;
     check_status(settings, &**dir, &files.state)?;
     let snapshots = Snapshots(Arc::clone(dir));
-    let newest = snapshots.reaching(entries.base())?.first().copied();
+    let newest = usable_snapshots(dir, &entries, LogPosition::default())?
+        .first()
+        .copied();
     let snapshot = newest.map(|it| snapshots.check(it)).transpose()?;
     let log = stored(&entries, snapshot.as_ref())?;
     let last = log.last();

@@ -9,6 +9,7 @@ mod foreign_files;
 mod health;
 mod log;
 mod order;
+mod preconditions;
 mod probes;
 mod progress;
 mod startup;

@@ -4,18 +4,21 @@ use raft_core::trace::What;
 use raft_core::{Action, DropReason, Leadership, LogAction, Message, Next, Report};
 
 use super::Member;
+use crate::member::invariants::Violation;
 use crate::member::wire::frames::Contents;
 use crate::member::wire::packet::Packet;
 
 impl Member {
-    pub(super) fn carry_out(&mut self, next: Next<Contents>) {
+    pub(in crate::member) fn carry_out(&mut self, next: Next<Contents>) {
         let action = match &next {
             Next::CarryOut(action) => Some(*action),
             Next::Write(append, _) => Some(Action::Log(LogAction::Append(*append))),
             Next::Sync | Next::Wait(_) => None,
         };
-        if let Some(action) = action {
-            self.carry_out_election_part(action);
+        if let Some(action) = action
+            && let Err(violation) = self.carry_out_election_part(action)
+        {
+            return self.stop(Err(violation.into()));
         }
         let Some(log) = &mut self.log else {
             return;
@@ -45,7 +48,7 @@ impl Member {
     ///
     /// Changes of leadership and of the commit index are published at once. The next action may tell a peer that the lease has ended
     /// or that an entry is committed, and local readers must not act on an older view after that.
-    fn carry_out_election_part(&mut self, action: Action) {
+    fn carry_out_election_part(&mut self, action: Action) -> Result<(), Violation> {
         let cx = &mut self.cx;
         cx.trace(|| What::Action(action));
         if matches!(action, Action::Timer(_) | Action::Report(_)) {
@@ -58,10 +61,13 @@ impl Member {
                 Message::RequestPreVote(_) | Message::RequestPreVoteResponse(_)
             )
         {
-            self.state_writer.require_term(cx, message.term());
+            cx.require(
+                self.state_writer.has_stored(message.term()),
+                "a term is stored before a message reveals it",
+            );
         }
         match action {
-            Action::Persist(state) => self.state_writer.persist(cx, state),
+            Action::Persist(state) => self.state_writer.persist(cx, state)?,
             Action::Log(LogAction::Commit { through }) => self.publisher.committed(cx, through),
             Action::Send {
                 message: Message::AppendEntries(_),
@@ -82,5 +88,6 @@ impl Member {
                 self.counters.report(cx, report);
             }
         }
+        Ok(())
     }
 }

@@ -154,10 +154,10 @@ impl Components {
         match next {
             Next::Write(append, contents) => {
                 self.book.write(append.after, &contents);
-                self.log.write(cx, &append, contents);
+                self.log.write(&append, contents)?;
                 self.book.follow_members(cx);
             }
-            Next::Sync => self.log.sync(cx, state_writer),
+            Next::Sync => self.log.sync(cx, state_writer)?,
             Next::CarryOut(Action::Send {
                 to,
                 message: Message::AppendEntries(message),
@@ -176,12 +176,12 @@ impl Components {
             }
             Next::CarryOut(Action::Log(LogAction::InstallSnapshot { position })) => {
                 let snapshot = self.snapshots.receiver.take(position)?;
+                self.log.install(cx, state_writer, &snapshot)?;
                 info!(
                     event = "snapshot_installed",
                     node = cx.id.0,
                     index = position.index.0
                 );
-                self.log.install(cx, state_writer, &snapshot);
                 self.book.load(&snapshot.addresses, None);
                 self.book.commit(position.index);
                 self.book.follow_members(cx);
