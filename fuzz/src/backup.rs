@@ -5,10 +5,11 @@ mod encoding;
 #[path = "../../raft-driver-mio/program/kv/format.rs"]
 mod format;
 
-use format::{Entry, Reader, Summary};
+use format::{Entry, Reader, Summary, cluster_of};
 
 /// Checks the bytes as a file, as lines before a right checksum, and as keys and values.
 pub fn check(bytes: &[u8]) {
+    let _ = cluster_of(bytes);
     let mut summed = [bytes.trim_ascii(), b"\n"].concat();
     let (keys, crc32) = (lines(&summed).count(), crc32fast::hash(&summed));
     summed.extend(format!("{{\"keys\":{keys},\"crc32\":{crc32}}}").bytes());
@@ -32,6 +33,7 @@ pub fn check(bytes: &[u8]) {
     );
     for whole in [&file, edited.as_bytes()] {
         assert_eq!(read(whole).as_ref(), Some(&entries));
+        assert_eq!(cluster_of(whole), entries.first().and_then(|it| it.expires));
     }
     assert_eq!(read(&file.repeat(2)), None, "two backups in one file");
     // The last byte only ends the line.
@@ -54,11 +56,12 @@ fn read(file: &[u8]) -> Option<Vec<Entry>> {
 
 fn write(entries: &[Entry]) -> Vec<u8> {
     let (mut file, mut summary) = (Vec::new(), Summary::default());
+    // It serves as the cluster id and as the term.
+    let number = entries.first().and_then(|entry| entry.expires);
     for entry in entries {
-        summary.write(entry, &mut file).unwrap();
+        summary.write(entry, number, &mut file).unwrap();
     }
-    let term = entries.first().and_then(|entry| entry.expires);
-    let keys = summary.finish(term, &mut file).unwrap();
+    let keys = summary.finish(number, &mut file).unwrap();
     assert_eq!(keys, entries.len() as u64);
     file
 }

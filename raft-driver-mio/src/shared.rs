@@ -4,7 +4,7 @@
 
 use std::collections::BTreeMap;
 use std::future::poll_fn;
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError};
 use std::task::{Poll, Waker};
 use std::time::{Duration, Instant as StdInstant};
@@ -57,6 +57,8 @@ pub(crate) struct Shared {
     is_lease_watched: AtomicBool,
     /// Whether the node was asked to stop. Its thread may not have ended the lease yet.
     is_stopping: AtomicBool,
+    /// The cluster id, or 0 while the member has none.
+    cluster_id: AtomicU64,
     watched: Mutex<Watched>,
     changed: Condvar,
 }
@@ -73,6 +75,7 @@ impl Shared {
             lease_changed: Condvar::new(),
             is_lease_watched: false.into(),
             is_stopping: false.into(),
+            cluster_id: 0.into(),
             watched: Mutex::new(Watched {
                 status: Status::default(),
                 written: StdInstant::now(),
@@ -118,6 +121,16 @@ impl Shared {
     pub(crate) fn active(&self) -> Option<(Term, Duration)> {
         let is_stopping = self.is_stopping.load(Ordering::SeqCst);
         self.with_view(View::active_at).filter(|_| !is_stopping)
+    }
+
+    pub(crate) fn set_cluster_id(&self, cluster_id: Option<u64>) {
+        self.cluster_id
+            .store(cluster_id.unwrap_or(0), Ordering::SeqCst);
+    }
+
+    #[cfg(feature = "replication")]
+    pub(crate) fn cluster_id(&self) -> Option<u64> {
+        Some(self.cluster_id.load(Ordering::SeqCst)).filter(|it| *it != 0)
     }
 
     pub(crate) fn set_stopping(&self) {

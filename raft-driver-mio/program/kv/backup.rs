@@ -13,7 +13,8 @@ use tempfile::{NamedTempFile, TempPath};
 use super::client::{Client, Target};
 use super::expiries::Expiries;
 use super::fencing;
-use super::format::{Entry, Reader, Summary};
+use super::format::{Entry, Reader, Summary, cluster_of};
+use super::previous::{Backup, keep_if_foreign};
 use crate::ask::{self, Failure, NO};
 use crate::fence::is_at;
 use crate::input::path;
@@ -26,12 +27,16 @@ const BATCH_BYTES: usize = 64 << 10;
 /// The backup is a consistent point-in-time copy. Other clients can keep reading and writing while it is taken. An existing FILE is
 /// replaced only after the new one is complete and synced to disk. A backup on standard output may be cut off, which raft verify and
 /// raft restore detect.
+///
+/// If FILE may hold the data of another cluster, it is kept as FILE.kept-N, with a warning. So a cluster that has bootstrapped again after
+/// a total loss does not overwrite the only copy.
 #[derive(Debug, clap::Args)]
 #[command(after_help = "\
 Each line is a JSON object with a key and its value. If the key has an expiry,
 `expires` is that time in Unix milliseconds. A key or value that is not UTF-8 is
-written as an array of bytes. The last line holds the number of keys, the CRC-32
-of all preceding lines, and the term of the latest write with its own CRC-32.
+written as an array of bytes. The first key also has the id of the `cluster`.
+The last line holds the number of keys, the CRC-32 of all preceding lines, and
+the term of the latest write with its own CRC-32.
 
 Exit status:
   0   success
@@ -139,16 +144,23 @@ fn stream(target: &Target) -> Result<(), Failure> {
         Failure::new(format!("standard output: {error}: {remedy}"), NO)
     };
     let mut client = target.connect()?;
-    dump(&mut client, output, failed)?;
+    let cluster_id = cluster_id(&mut client)?;
+    dump(&mut client, cluster_id, output, failed)?;
     if !are_outputs_merged() {
         warn_if_differing(&mut client);
     }
     Ok(())
 }
 
+/// A member of 0.1.4 or earlier does not report it.
+fn cluster_id(client: &mut Client) -> Result<Option<u64>, Failure> {
+    Ok(fencing::field(client, "raft_cluster_id:")?.filter(|it| *it != 0))
+}
+
 /// Writes all lines, and returns the number of keys. The checksum comes last, so an output that an error has cut off is no valid backup.
 fn dump(
     client: &mut Client,
+    cluster_id: Option<u64>,
     output: impl Write,
     failed: impl Fn(io::Error) -> Failure,
 ) -> Result<u64, Failure> {
@@ -160,7 +172,9 @@ fn dump(
             value: value.into(),
             expires,
         };
-        summary.write(&entry, &mut output).map_err(&failed)
+        summary
+            .write(&entry, cluster_id, &mut output)
+            .map_err(&failed)
     })?;
     let keys = summary.finish(fencing::term(client)?, &mut output);
     keys.and_then(|keys| output.flush().map(|()| keys))
@@ -181,14 +195,36 @@ fn save(client: &mut Client, path: &Path) -> Result<u64, Failure> {
         _ => Path::new("."),
     };
     let mut file = partial(path).map_err(failed)?;
-    let keys = dump(client, &mut file, failed)?;
+    let cluster_id = cluster_id(client)?;
+    let keys = dump(client, cluster_id, &mut file, failed)?;
     let finish = || {
         file.as_file().sync_all()?;
+        let length = file.as_file().metadata()?.len();
+        keep_previous(directory, path, Backup { cluster_id, length })?;
         file.persist(path)?;
         File::open(directory)?.sync_all()?;
         Ok(keys)
     };
     finish().map_err(failed)
+}
+
+/// Keeps the file at `path` under another name if it may hold the keys of another cluster, and says so.
+fn keep_previous(directory: &Path, path: &Path, new: Backup) -> io::Result<()> {
+    let first = File::open(path).and_then(|file| Reader::new(BufReader::new(file)).entry());
+    // An intact backup without keys has no line that could name its cluster, and nothing to lose.
+    if matches!(first, Ok(None)) {
+        return Ok(());
+    }
+    let read = |file| cluster_of(BufReader::new(file));
+    if let Some(kept) = keep_if_foreign((directory, path), new, read)? {
+        let warning = format!(
+            "warning: the previous file may be the backup of another cluster, so it was kept as {}: restore it if this cluster has lost \
+             its data, and otherwise delete it",
+            kept.display()
+        );
+        crate::output::print_error("backup", &warning);
+    }
+    Ok(())
 }
 
 /// Opens FILE.part. The name is fixed, so that a backup overwrites whatever a killed one left behind.
@@ -272,7 +308,7 @@ fn checked_copy(pipe: &mut dyn BufRead) -> io::Result<(File, Option<u64>)> {
     let mut copy = BufWriter::new(tempfile::tempfile().map_err(failed)?);
     let (mut reader, mut summary) = (Reader::new(pipe), Summary::default());
     while let Some(entry) = reader.entry()? {
-        summary.write(&entry, &mut copy).map_err(failed)?;
+        summary.write(&entry, None, &mut copy).map_err(failed)?;
     }
     summary.finish(reader.term, &mut copy).map_err(failed)?;
     let copy = copy.into_inner().map_err(|error| failed(error.into()))?;

@@ -1,5 +1,7 @@
 //! The backup format: one line of JSON per key, and a final line with their count and checksum.
 //!
+//! The first key's line also names the cluster. Earlier releases ignore an unknown field there, but would reject one in the final line.
+//!
 //! The fuzz target `backup` includes this file, so it must not depend on the rest of the binary.
 
 use std::fmt;
@@ -110,6 +112,27 @@ pub(crate) struct Entry {
     pub(crate) expires: Option<u64>,
 }
 
+/// The first line of a backup whose cluster is known.
+#[derive(Serialize)]
+struct First<'a> {
+    #[serde(flatten)]
+    entry: &'a Entry,
+    /// In hexadecimal, because many tools would round a number of this size.
+    cluster: String,
+}
+
+/// The cluster that a backup names.
+pub(crate) fn cluster_of(input: impl BufRead) -> Option<u64> {
+    #[derive(Deserialize)]
+    struct Named {
+        cluster: String,
+    }
+    let line = Reader::new(input).line().ok()?;
+    let line = line.filter(|line| line.starts_with(b"{"))?;
+    let Named { cluster } = serde_json::from_slice(&line).ok()?;
+    u64::from_str_radix(&cluster, 16).ok()
+}
+
 /// The final line, which summarizes the preceding ones.
 #[derive(Clone, Copy, Default, PartialEq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
@@ -142,8 +165,19 @@ impl Summary {
     }
 
     /// Writes the line of a key, and counts it.
-    pub(crate) fn write(&mut self, entry: &Entry, output: &mut impl Write) -> io::Result<()> {
-        let line = serde_json::to_string(entry)?;
+    pub(crate) fn write(
+        &mut self,
+        entry: &Entry,
+        cluster_id: Option<u64>,
+        output: &mut impl Write,
+    ) -> io::Result<()> {
+        let line = match cluster_id.filter(|_| self.keys == 0) {
+            Some(id) => {
+                let cluster = format!("{id:016x}");
+                serde_json::to_string(&First { entry, cluster })?
+            }
+            None => serde_json::to_string(entry)?,
+        };
         self.add(line.as_bytes());
         writeln!(output, "{line}")
     }

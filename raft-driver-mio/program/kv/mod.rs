@@ -5,6 +5,8 @@ mod client;
 mod expiries;
 mod fencing;
 mod format;
+#[path = "../../src/replicate/previous.rs"]
+mod previous;
 mod socket;
 mod watch;
 

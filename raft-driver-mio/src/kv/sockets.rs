@@ -171,6 +171,8 @@ impl Sockets {
             if may_accept || self.has_new_leader() {
                 self.refresh_members();
             }
+            let cluster_id = self.member.store.node().shared().cluster_id();
+            self.service.set_cluster_id(cluster_id);
             may_accept |= self.report_ready(&events);
             has_stopped |=
                 self.member.has_stopped() || self.signal.is_stopping.load(Ordering::SeqCst);

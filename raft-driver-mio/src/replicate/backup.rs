@@ -5,7 +5,9 @@ use std::fs::File;
 use std::io::{self, BufReader, ErrorKind, Seek};
 use std::path::{Path, PathBuf};
 
-use raft_replica::{Refusal, WriteImage, check_image};
+use raft_replica::{Refusal, Replica, Storage, WriteImage, check_image};
+
+use super::previous::{Backup, keep_if_foreign};
 
 /// Checks that the state machine can restore an image.
 type Check = fn(&mut dyn io::Read) -> io::Result<()>;
@@ -29,8 +31,13 @@ impl fmt::Debug for BackupError {
     }
 }
 
-/// Writes to a temporary file, and renames it only after it has been synced and verified.
-pub(super) fn write(path: &Path, image: WriteImage, check: Check) -> io::Result<()> {
+/// Writes to a temporary file, and renames it only after it has been synced and verified. Returns the new name of the previous file, if
+/// that was kept.
+pub(super) fn write<S: Storage>(
+    path: &Path,
+    image: WriteImage,
+    cluster_id: Option<u64>,
+) -> io::Result<Option<PathBuf>> {
     require_regular_file(path)?;
     // Follow a symbolic link instead of replacing it: it may point to the disk that is meant for backups.
     let path = path.canonicalize().or_else(|_| std::path::absolute(path))?;
@@ -39,9 +46,13 @@ pub(super) fn write(path: &Path, image: WriteImage, check: Check) -> io::Result<
     image(&mut file)?;
     file.as_file().sync_all()?;
     file.rewind()?;
-    check(&mut file)?;
+    Replica::<S>::check_image(&mut file as &mut dyn io::Read)?;
+    let length = file.as_file().metadata()?.len();
+    let new = Backup { cluster_id, length };
+    let kept = keep_if_foreign((folder, &path), new, Replica::<S>::cluster_of)?;
     file.persist(&path)?;
-    File::open(folder)?.sync_all()
+    File::open(folder)?.sync_all()?;
+    Ok(kept)
 }
 
 /// Opens a backup, and verifies all of it.

@@ -58,7 +58,7 @@ pub fn salvage<S: Storage>(state: S, path: impl AsRef<Path>) -> Result<LogIndex,
         // The image may need the database to stay open.
         let mut replica = Replica::open(state)?;
         let (image, index) = replica.salvage()?;
-        backup::write(path, image, |image| Replica::<S>::check_image(image))?;
+        backup::write::<S>(path, image, None)?;
         Ok(index)
     };
     write().map_err(|error| BackupError::Write(path.to_owned(), error))

@@ -13,26 +13,27 @@ use crate::common::redis::Client;
 use crate::common::wait_until;
 
 /// The option of a node and of its clients. TCP and UDP may have the same address.
-fn at(hosts: &Hosts, id: u64) -> String {
+pub(super) fn at(hosts: &Hosts, id: u64) -> String {
     format!("--kv={}", hosts.address(id))
 }
 
 /// Runs `raft`, and returns its exit status and its output.
-fn run(arguments: &[&str]) -> (i32, String) {
+pub(super) fn run(arguments: &[&str]) -> (i32, String) {
     let (status, text, error) = said(&mut raft(arguments));
     (status.expect("an end"), text + &error)
 }
 
 /// One node, and the option with its address.
-fn one() -> (Hosts, Node, String) {
+pub(super) fn one() -> (Hosts, Node, String) {
     let hosts = Hosts::steady(1);
     let at = at(&hosts, 1);
     let node = hosts.start(1, &[&at, QUICK]);
     node.line(&["kv_ready"]);
+    node.line(&["event=admitted"]);
     (hosts, node, at)
 }
 
-fn done(text: &str) -> (i32, String) {
+pub(super) fn done(text: &str) -> (i32, String) {
     (0, text.to_owned())
 }
 
@@ -104,7 +105,7 @@ fn a_restored_store_is_the_one_of_the_backup() {
         send(&format!("MSET{}\r\n", pairs.collect::<String>()));
     }
     let [first, second] = ["first", "second"].map(|name| hosts.path(name));
-    fs::write(&first, "an older backup").expect("a file");
+    fs::write(&first, "").expect("a file");
     assert_eq!(run(&["backup", &first, &at]), done("5005 keys\n"));
 
     send("FLUSHALL\r\n");
@@ -202,7 +203,7 @@ fn a_damaged_backup_changes_nothing() {
 }
 
 /// Reads a request of `raft`, and returns its words.
-fn request(input: &mut impl BufRead) -> Vec<String> {
+pub(super) fn request(input: &mut impl BufRead) -> Vec<String> {
     let mut line = || {
         let mut line = String::new();
         input.read_line(&mut line).expect("a line");
@@ -225,7 +226,7 @@ fn a_backup_replaces_what_a_killed_one_has_left() {
         let mut backup = Process(raft(["backup", &file, &silent]).spawn().expect("a process"));
         let (socket, _) = store.accept().expect("a client");
         // Keep the socket open, or the command would exit and clean up before it is killed.
-        assert_eq!(request(&mut BufReader::new(&socket))[1], "SCAN");
+        assert_eq!(request(&mut BufReader::new(&socket))[0], "INFO");
         backup.kill();
     }
     let names = || {

@@ -1,6 +1,7 @@
 //! The subcommands of the `raft` binary, with real processes on loopback addresses.
 
 mod addresses;
+mod backups;
 mod config;
 mod container;
 mod control;

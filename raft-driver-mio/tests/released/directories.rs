@@ -70,6 +70,8 @@ fn assert_same_backup(hosts: &Hosts, id: u64, released: &Path) {
     let [mut new, mut old] = [&new, &old].map(|it| entries(it));
     // A date follows from the remaining lifetime, which has not run down while the cluster was stored.
     for (new, old) in new.iter_mut().zip(&mut old) {
+        // Only a later release names the cluster.
+        new.as_object_mut().expect("an object").remove("cluster");
         let [new, old] = [new, old].map(|it| it["expires"].take().as_u64());
         assert!(new.is_some() == old.is_some() && new >= old, "{new:?}");
     }

@@ -53,6 +53,8 @@ pub(crate) struct Load {
     pub(crate) version: u32,
     /// Whether this member's state is reported as differing.
     pub(crate) differs: bool,
+    /// The cluster id, or 0 if it is unknown.
+    pub(crate) cluster_id: u64,
 }
 
 #[derive(Debug, Default)]
@@ -173,6 +175,7 @@ impl Shared {
             ("Server", "store_version", load.version.into()),
             ("Server", "fencing_term", store.fencing_term()),
             ("Server", "state_differs", load.differs.into()),
+            ("Server", "raft_cluster_id", load.cluster_id),
             ("Clients", "connected_clients", counters.connected.get()),
             ("Clients", "blocked_clients", counters.blocked.get()),
             ("Clients", "pubsub_clients", counters.subscribed.get()),

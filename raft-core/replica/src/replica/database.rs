@@ -95,6 +95,7 @@ impl<S: Storage> Replica<S> {
                 "the initial state of this member differs from that of its cluster: {CHOOSE_INITIAL_STATE}"
             )));
         }
+        progress.take_owner();
         progress.track_all_sessions();
         let through = through.max(progress.applied);
         let records = progress

@@ -11,6 +11,18 @@ fn hosts(count: u64) -> Cluster {
     Cluster::bind(count, "127.0.0.1").expect("the loopback")
 }
 
+/// Bootstraps a cluster of one member, and waits for its cluster id, which only a backup shows.
+fn with_cluster_id(hosts: &Cluster) -> Replicated<Visits> {
+    let member = start(&hosts.members[0], true);
+    let path = hosts.members[0].state_dir.with_file_name("probe");
+    crate::common::wait_until("the cluster has its id", || {
+        member.backup(&path).expect("a backup");
+        let backup = fs::read(&path).expect("a file");
+        backup.windows(7).any(|it| it == b"cluster")
+    });
+    member
+}
+
 #[test]
 fn a_backup_under_load_bootstraps_a_cluster_that_restarts_without_it() {
     let (old, members) = three();
@@ -54,7 +66,7 @@ fn a_backup_under_load_bootstraps_a_cluster_that_restarts_without_it() {
 fn a_failed_backup_keeps_the_old_one_and_a_damaged_one_is_refused() {
     let (old, new) = (hosts(1), hosts(1));
     let folder = tempfile::tempdir().expect("a folder");
-    let (member, path) = (start(&old.members[0], true), folder.path().join("backup"));
+    let (member, path) = (with_cluster_id(&old), folder.path().join("backup"));
     member.backup(&path).expect("a backup");
     assert_eq!(member.propose("home".to_owned()), Ok(1));
     member.backup(&path).expect("it replaces the first");
@@ -150,4 +162,29 @@ fn salvage_replaces_no_file_and_writes_no_backup_of_an_unused_state() {
     }
     assert_eq!(fs::read(&existing).expect("a file"), b"rows");
     assert!(!new.exists());
+}
+
+#[test]
+fn the_backup_of_a_lost_cluster_is_kept_once_and_can_be_restored() {
+    let folder = tempfile::tempdir().expect("a folder");
+    let [path, kept] = ["backup", "backup.kept-1"].map(|name| folder.path().join(name));
+    let (lost, empty, new) = (hosts(1), hosts(1), hosts(1));
+    let member = with_cluster_id(&lost);
+    assert_eq!(member.propose("home".to_owned()), Ok(1));
+    member.backup(&path).expect("a backup");
+
+    let member = with_cluster_id(&empty);
+    assert_eq!(member.propose("home".to_owned()), Ok(1));
+    let precious = fs::read(&path).expect("a file");
+    for _ in 0..2 {
+        member.backup(&path).expect("a backup");
+    }
+    assert_eq!(fs::read(&kept).expect("a file"), precious);
+    assert_eq!(folder.path().read_dir().expect("a folder").count(), 2);
+
+    let restored = restore(new.members[0].settings(true), Visits::default(), &kept);
+    assert_eq!(
+        restored.expect("a member").propose("home".to_owned()),
+        Ok(2)
+    );
 }

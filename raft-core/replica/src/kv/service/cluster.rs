@@ -39,6 +39,12 @@ impl<H: Host, S: Read + Write> Service<H, S> {
         self.load.differs = differs;
     }
 
+    /// Sets the [cluster id](crate::member::Member::identity). `INFO` shows it as `raft_cluster_id`, or 0 for none, so that a backup can
+    /// tell whether it would replace that of another cluster.
+    pub fn set_cluster_id(&mut self, cluster_id: Option<u64>) {
+        self.load.cluster_id = cluster_id.unwrap_or(0);
+    }
+
     /// The numbers of `INFO` by name, with `keys` and `expires`, as of this member's local state. Unlike `INFO`, this needs no leader. It is
     /// empty if the state machine has panicked.
     pub fn statistics(&self, host: &H) -> BTreeMap<&'static str, u64> {
