@@ -11,16 +11,13 @@ use raft_replica::files::file_system_remedy;
 use tempfile::{NamedTempFile, TempPath};
 
 use super::client::{Client, Target};
-use super::expiries::Expiries;
 use super::fencing;
 use super::format::{Entry, Reader, Summary, cluster_of};
 use super::previous::{Backup, keep_if_foreign};
+use super::restoring::{BATCH_BYTES, Expiring, Restoring};
 use crate::ask::{self, Failure, NO};
 use crate::fence::is_at;
 use crate::input::path;
-
-/// How many bytes are pipelined before the responses are read. A member packs about this much into one log entry.
-const BATCH_BYTES: usize = 64 << 10;
 
 /// Back up the key/value store
 ///
@@ -59,6 +56,8 @@ pub(crate) struct BackupArgs {
 ///
 /// Sets each key in the backup, and leaves other keys unchanged. The whole file is verified before the first write. If the command is
 /// interrupted, run it again.
+///
+/// A key that exists with an expiry is left alone and reported, because it may be a lock that a client holds.
 #[derive(Debug, clap::Args)]
 #[command(after_help = "\
 Keys keep their original expiry time. If that has passed by the member's clock,
@@ -83,6 +82,9 @@ pub(crate) struct RestoreArgs {
     /// since
     #[arg(long)]
     same_cluster: bool,
+    /// Also overwrite keys that exist with an expiry. This can end a lock while its holder still relies on it
+    #[arg(long)]
+    overwrite_expiring: bool,
     /// File or pipe to read, or `-` for standard input. A pipe is copied to a file in TMPDIR
     #[arg(value_parser = path::parser())]
     file: PathBuf,
@@ -264,7 +266,11 @@ fn load(args: &RestoreArgs) -> Result<u64, Failure> {
              upgrade all members, and restore again before clients take locks",
         );
     }
-    let written = write(&mut client, &file);
+    let expiring = match args.overwrite_expiring {
+        true => Expiring::Overwrite,
+        false => Expiring::Keep,
+    };
+    let written = write(&mut client, &file, expiring);
     written.map_err(|Failure { error, status }| {
         let remedy = "the restore may be partial, so remove the cause and run the command again";
         Failure::new(format!("{error}: {remedy}"), status)
@@ -316,28 +322,13 @@ fn checked_copy(pipe: &mut dyn BufRead) -> io::Result<(File, Option<u64>)> {
 }
 
 /// Sets the keys from a verified file, and returns their number.
-fn write(client: &mut Client, mut file: &File) -> Result<u64, Failure> {
+fn write(client: &mut Client, mut file: &File, expiring: Expiring) -> Result<u64, Failure> {
     let failed = |error: io::Error| Failure::new(error.to_string(), NO);
     file.rewind().map_err(failed)?;
     let mut reader = Reader::new(BufReader::new(file));
-    let (mut keys, mut acknowledged) = (0, 0);
-    let mut expiries = Expiries::ask(client)?;
+    let mut restoring = Restoring::new(client, expiring)?;
     while let Some(entry) = reader.entry().map_err(failed)? {
-        let (key, value) = (entry.key.as_ref(), entry.value.as_ref());
-        match entry.expires.map(|time| time.to_string()) {
-            Some(time) => client.send(&[b"SET", key, value, b"PXAT", time.as_bytes()]),
-            None => client.send(&[b"SET", key, value]),
-        }
-        entry.expires.into_iter().for_each(|it| expiries.count(it));
-        keys += 1;
-        if client.unsent.len() >= BATCH_BYTES {
-            (acknowledged..keys).try_for_each(|_| client.response().map(drop))?;
-            acknowledged = keys;
-        }
+        restoring.add(entry)?;
     }
-    (acknowledged..keys).try_for_each(|_| client.response().map(drop))?;
-    if let Some(warning) = expiries.warning() {
-        crate::output::print_error("restore", warning);
-    }
-    Ok(keys)
+    restoring.finish()
 }

@@ -86,6 +86,15 @@ impl Client {
 
     /// Sends the buffered commands, and reads the next response.
     pub(super) fn response(&mut self) -> Result<Values, Failure> {
+        Ok(self.receive()?.0)
+    }
+
+    /// Like [`response`](Client::response), for a conditional `SET` or a transaction with one. Returns whether the key was set.
+    pub(super) fn succeeded(&mut self) -> Result<bool, Failure> {
+        Ok(self.receive()?.1)
+    }
+
+    fn receive(&mut self) -> Result<(Values, bool), Failure> {
         let sent = self.socket.get_mut().write_all(&self.unsent);
         self.unsent.clear();
         let response = sent.and_then(|()| read(&mut self.socket));
@@ -125,9 +134,9 @@ impl Client {
     }
 }
 
-/// Reads one RESP2 response.
-fn read(input: &mut impl BufRead) -> io::Result<Values> {
-    let (mut values, mut missing) = (Vec::new(), 1);
+/// Reads one RESP2 response. Returns its values, and whether it contains a status such as `OK`.
+fn read(input: &mut impl BufRead) -> io::Result<(Values, bool)> {
+    let (mut values, mut has_status, mut missing) = (Vec::new(), false, 1);
     while missing > 0 {
         missing -= 1;
         let mut line = String::new();
@@ -147,7 +156,7 @@ fn read(input: &mut impl BufRead) -> io::Result<Values> {
                 return Err(io::Error::other(error));
             }
             (Some(b'-'), _) => return Err(io::Error::other(text)),
-            (Some(b'+'), _) => {}
+            (Some(b'+'), _) => has_status = true,
             (Some(b'$' | b'*'), _) if text == "-1" => {}
             (Some(b':'), _) => values.push(text.into()),
             (Some(b'*'), Ok(count)) => missing += u64::from(count),
@@ -160,5 +169,5 @@ fn read(input: &mut impl BufRead) -> io::Result<Values> {
             _ => return Err(ErrorKind::InvalidData.into()),
         }
     }
-    Ok(values)
+    Ok((values, has_status))
 }

@@ -69,7 +69,7 @@ impl Expiries {
             ),
         };
         Some(format!(
-            "{deleted}the member's clock showed {time}{skew}: if that time is wrong, correct it and restore again"
+            "{deleted}the member's clock showed {time}{skew}: if that time is wrong, correct it and restore again with --overwrite-expiring"
         ))
     }
 }

@@ -7,6 +7,7 @@ mod fencing;
 mod format;
 #[path = "../../src/replicate/previous.rs"]
 mod previous;
+mod restoring;
 mod socket;
 mod watch;
 

@@ -5,6 +5,7 @@ use std::io::{BufReader, Write};
 use std::net::TcpListener;
 
 use super::kv::{done, one, request, run};
+use crate::common::redis::Client;
 
 fn names(folder: &std::path::Path) -> Vec<String> {
     let files = fs::read_dir(folder).expect("a directory");
@@ -82,4 +83,93 @@ fn with_a_member_that_names_no_cluster_only_a_much_smaller_backup_keeps_the_file
         assert_eq!((status, text.contains("kept")), (0, is_kept), "{text}");
     }
     assert_eq!(names(folder.path()), ["backup", "backup.kept-1"]);
+}
+
+/// Writes a backup in which each key has the value `old`.
+fn write_backup(file: &str, keys: &[(String, Option<u64>)]) {
+    let line = |(key, expires): &(String, Option<u64>)| {
+        serde_json::json!({ "key": key, "value": "old", "expires": expires }).to_string() + "\n"
+    };
+    let lines: String = keys.iter().map(line).collect();
+    let (keys, crc32) = (keys.len(), crc32fast::hash(lines.as_bytes()));
+    let last = serde_json::json!({ "keys": keys, "crc32": crc32 });
+    fs::write(file, format!("{lines}{last}\n")).expect("a file");
+}
+
+#[test]
+fn a_restore_leaves_existing_keys_with_an_expiry_alone_unless_it_is_told_otherwise() {
+    let (hosts, _node, at) = one();
+    let (mut client, file) = (Client::connect(hosts.address(1)), hosts.path("backup"));
+    let mut ask = |command: String| {
+        client.send(&(command + "\r\n"));
+        client.line()
+    };
+    let in_backup = [
+        ("past", Some(1000)),
+        ("future", Some(7_000_000_000_000)),
+        ("never", None),
+    ];
+    let mut keys = Vec::new();
+    for (name, expires) in in_backup {
+        assert_eq!(ask(format!("SET lock-{name} new EX 100000")), "+OK\r\n");
+        assert_eq!(ask(format!("SET plain-{name} new")), "+OK\r\n");
+        keys.extend(["lock", "plain", "absent"].map(|kind| (format!("{kind}-{name}"), expires)));
+    }
+    write_backup(&file, &keys);
+    let locks = in_backup.map(|(name, _)| format!("lock-{name}"));
+    let tokens = locks.clone().map(|key| ask(format!("RAFT INDEX {key}")));
+    let assert_restored = |kind: &str| {
+        for (name, expires) in in_backup {
+            let expected = match expires {
+                Some(1000) => (1, String::new()),
+                _ => done("old\n"),
+            };
+            assert_eq!(
+                run(&["kv", "get", &format!("{kind}-{name}"), &at]),
+                expected
+            );
+        }
+    };
+
+    let (status, text) = run(&["restore", "--same-cluster", &file, &at]);
+    assert!(status == 0 && text.starts_with("6 keys\n"), "{text}");
+    assert!(text.contains("has skipped 3:"), "{text}");
+    assert!(text.contains("2 of 4 keys with an expiry"), "{text}");
+    ["plain", "absent"].into_iter().for_each(assert_restored);
+    assert_eq!(ask("TTL plain-never".to_owned()), ":-1\r\n");
+    assert_ne!(ask("TTL plain-future".to_owned()), ":-1\r\n");
+    for (key, token) in locks.iter().zip(tokens) {
+        assert!(text.contains(key), "{text}");
+        assert_eq!(ask(format!("RAFT INDEX {key}")), token);
+        assert_eq!(ask(format!("SET {key} second NX")), "$-1\r\n");
+    }
+
+    let (status, text) = run(&[
+        "restore",
+        "--same-cluster",
+        "--overwrite-expiring",
+        &file,
+        &at,
+    ]);
+    assert!(status == 0 && text.starts_with("9 keys\n"), "{text}");
+    assert_restored("lock");
+}
+
+/// The keys fill several batches.
+#[test]
+fn a_restore_counts_all_keys_that_it_leaves_alone_and_names_the_first() {
+    let (hosts, _node, at) = one();
+    let (mut client, file) = (Client::connect(hosts.address(1)), hosts.path("backup"));
+    let keys: Vec<_> = (0..300).map(|key| (format!("{key:0>900}"), None)).collect();
+    for ((key, _), expiry) in keys.iter().zip(["", " EX 100000"].iter().cycle()) {
+        client.send(&format!("SET {key} new{expiry}\r\n"));
+    }
+    keys.iter()
+        .for_each(|_| assert_eq!(client.line(), "+OK\r\n"));
+    write_backup(&file, &keys);
+    let (status, text) = run(&["restore", &file, &at]);
+    assert!(status == 0 && text.starts_with("150 keys\n"), "{text}");
+    assert!(text.contains(" and 130 more"), "{text}");
+    assert_eq!(run(&["kv", "get", &keys[298].0, &at]), done("old\n"));
+    assert_eq!(run(&["kv", "get", &keys[299].0, &at]), done("new\n"));
 }

@@ -1,0 +1,133 @@
+//! Writes the keys of a backup, and leaves existing keys with an expiry alone.
+//!
+//! Such a key may be a lock that a client holds. Overwriting it, or deleting it because the backup's expiry has passed, would let a second
+//! client take the lock. A client may take it at any moment, so the test for an expiry and the write must be one atomic step.
+
+use super::client::Client;
+use super::expiries::Expiries;
+use super::format::Entry;
+use crate::ask::Failure;
+
+/// How many bytes are pipelined before the responses are read. A member packs about this much into one log entry.
+pub(super) const BATCH_BYTES: usize = 64 << 10;
+/// How many of the keys that were left alone the warning names.
+const MAX_NAMED: usize = 20;
+
+/// What to do with an existing key that has an expiry.
+#[derive(Clone, Copy, PartialEq)]
+pub(super) enum Expiring {
+    Keep,
+    Overwrite,
+}
+
+pub(super) struct Restoring<'a> {
+    client: &'a mut Client,
+    expiring: Expiring,
+    expiries: Expiries,
+    /// The entries whose responses have not been read.
+    batch: Vec<Entry>,
+    written: u64,
+    skipped: u64,
+    /// The first of the skipped keys.
+    named: Vec<String>,
+}
+
+impl Restoring<'_> {
+    pub(super) fn new(client: &mut Client, expiring: Expiring) -> Result<Restoring<'_>, Failure> {
+        Ok(Restoring {
+            expiries: Expiries::ask(client)?,
+            client,
+            expiring,
+            batch: Vec::new(),
+            written: 0,
+            skipped: 0,
+            named: Vec::new(),
+        })
+    }
+
+    pub(super) fn add(&mut self, entry: Entry) -> Result<(), Failure> {
+        self.set(&entry);
+        self.batch.push(entry);
+        match self.client.unsent.len() >= BATCH_BYTES {
+            true => self.flush(),
+            false => Ok(()),
+        }
+    }
+
+    /// Completes the restore, prints its warnings, and returns the number of keys that were written.
+    pub(super) fn finish(mut self) -> Result<u64, Failure> {
+        self.flush()?;
+        for warning in [self.expiries.warning(), self.warning()]
+            .into_iter()
+            .flatten()
+        {
+            crate::output::print_error("restore", warning);
+        }
+        Ok(self.written)
+    }
+
+    fn flush(&mut self) -> Result<(), Failure> {
+        let mut existing = Vec::new();
+        for entry in std::mem::take(&mut self.batch) {
+            match self.client.succeeded()? {
+                true => self.count(&entry),
+                false => existing.push(entry),
+            }
+        }
+        // SET has no condition on the expiry, but PEXPIRE has. A lifetime of 0 deletes the key, and only then does SET NX succeed.
+        // Unlike WATCH, this needs no retries for a key that clients keep changing.
+        for entry in &existing {
+            self.client.send(&["MULTI"]);
+            self.client
+                .send(&[b"PEXPIRE", entry.key.as_ref(), b"0", b"NX"]);
+            self.set(entry);
+            self.client.send(&["EXEC"]);
+        }
+        for entry in &existing {
+            (0..3).try_for_each(|_| self.client.response().map(drop))?;
+            match self.client.succeeded()? {
+                true => self.count(entry),
+                false => self.skip(entry),
+            }
+        }
+        Ok(())
+    }
+
+    fn set(&mut self, entry: &Entry) {
+        let mut words = vec![b"SET", entry.key.as_ref(), entry.value.as_ref()];
+        let time = entry.expires.map(|time| time.to_string());
+        words.extend(time.iter().flat_map(|time| [b"PXAT", time.as_bytes()]));
+        words.extend((self.expiring == Expiring::Keep).then_some(&b"NX"[..]));
+        self.client.send(&words);
+    }
+
+    fn count(&mut self, entry: &Entry) {
+        self.written += 1;
+        entry
+            .expires
+            .into_iter()
+            .for_each(|it| self.expiries.count(it));
+    }
+
+    fn skip(&mut self, entry: &Entry) {
+        self.skipped += 1;
+        if self.named.len() < MAX_NAMED {
+            self.named
+                .push(format!("\"{}\"", entry.key.as_ref().escape_ascii()));
+        }
+    }
+
+    fn warning(&self) -> Option<String> {
+        let (skipped, names) = (self.skipped, self.named.join(", "));
+        let more = match skipped - self.named.len() as u64 {
+            0 => String::new(),
+            more => format!(" and {more} more"),
+        };
+        (skipped > 0).then(|| {
+            format!(
+                "warning: a key that exists with an expiry may be a lock that a client holds, so the restore has skipped {skipped}: \
+                 {names}{more}: if no client relies on such keys, restore again with --overwrite-expiring"
+            )
+        })
+    }
+}
