@@ -252,6 +252,7 @@ pub(crate) fn status_of(error: &StartError) -> u8 {
             StoreError::Exists { .. }
             | StoreError::Version { .. }
             | StoreError::Retired(_)
+            | StoreError::UnfinishedRecovery(_)
             | StoreError::OtherCluster { .. }
             | StoreError::OtherNode { .. }
             | StoreError::ClusterName { .. },

@@ -10,6 +10,9 @@ use serde::{Deserialize, Serialize};
 /// How many cluster ids from before recoveries a member remembers.
 const MAX_FORMER_IDS: usize = 16;
 
+/// The [attempt](DiskRank::attempt) of a rehearsal's survivor.
+const REHEARSAL: u32 = 1 << 31;
+
 /// The random number that identifies a data directory.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub(crate) struct DiskId(#[serde(with = "postcard::fixint::le")] pub(crate) u64);
@@ -22,7 +25,8 @@ impl DiskId {
 /// A disk and its priority. If two empty disks want the same node id during a bootstrap, all nodes choose the higher one.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub(crate) struct DiskRank {
-    /// Rises when an outranked node starts over, so that a disk that is gone cannot block the bootstrap for ever.
+    /// Rises when an outranked node starts over, so that a disk that is gone cannot block the bootstrap for ever. The record of a
+    /// recovered cluster marks a [rehearsal](DiskIdentity::is_rehearsal) here, because all releases store this field and pass it on.
     pub(crate) attempt: u32,
     pub(crate) disk: DiskId,
 }
@@ -74,7 +78,8 @@ pub(crate) enum DiskStatus {
     Admitted,
     /// Its files are damaged or outdated, and must not be used again. It may ask to rejoin, but never bootstraps.
     Lost,
-    /// Its cluster was recovered without it. It may hold writes that the recovery has dropped, so it never heals.
+    /// Its cluster was recovered without it. It may hold writes that the recovery has dropped, so it never heals. An
+    /// [unfinished recovery](DiskIdentity::unfinished) has this status too.
     Retired,
     /// Its cluster has replaced entries that it has committed. It may hold the only copy, so it never heals.
     Diverged,
@@ -143,6 +148,12 @@ impl DiskIdentity {
         (!self.former_cluster_ids.is_empty()).then_some(*id)
     }
 
+    /// Whether the operator has declared the cluster's latest recovery to be a rehearsal.
+    pub(crate) fn is_rehearsal(&self) -> bool {
+        let rank = self.survivor().and_then(|id| self.bootstrap.0.get(&id));
+        rank.is_some_and(|it| it.attempt == REHEARSAL)
+    }
+
     /// The same directory under a new disk id, with files that must not be used.
     pub(crate) fn lost(&self, random: u64) -> DiskIdentity {
         DiskIdentity {
@@ -154,16 +165,43 @@ impl DiskIdentity {
 
     /// The same disk as the only one of a new cluster, in which the node ids `others` are vacant.
     pub(crate) fn recovered(&self, id: NodeId, others: &[NodeId], cluster_id: u64) -> DiskIdentity {
+        let rank = DiskRank::new(self.disk_id().0);
+        let mut bootstrap = BootstrapRecord::default();
+        let mut former = self.former_cluster_ids.clone();
+        match self.is_unfinished() {
+            // The log may already have lost some of the other members.
+            true => bootstrap.clone_from(&self.bootstrap),
+            false => former.insert(0, self.effective_cluster_id()),
+        }
         let vacant = others.iter().map(|other| (*other, DiskRank::default()));
-        let former = [self.effective_cluster_id()]
-            .into_iter()
-            .chain(self.former_cluster_ids.iter().copied());
+        bootstrap.0.extend(vacant.chain([(id, rank)]));
+        former.truncate(MAX_FORMER_IDS);
         DiskIdentity {
             status: DiskStatus::Admitted,
-            bootstrap: BootstrapRecord(vacant.chain([(id, self.rank)]).collect()),
+            bootstrap,
             cluster_id: Some(cluster_id),
-            former_cluster_ids: former.take(MAX_FORMER_IDS).collect(),
+            former_cluster_ids: former,
             ..*self
         }
+    }
+
+    /// Marks a [recovered](Self::recovered) cluster as a rehearsal.
+    pub(crate) fn mark_rehearsal(&mut self, survivor: NodeId) {
+        let rank = self.bootstrap.0.entry(survivor);
+        rank.and_modify(|it| it.attempt = REHEARSAL);
+    }
+
+    /// What a [recovered](Self::recovered) disk stores until its log is complete. Every release refuses to start with it.
+    pub(crate) fn unfinished(&self) -> DiskIdentity {
+        DiskIdentity {
+            status: DiskStatus::Retired,
+            cluster_id: None,
+            ..self.clone()
+        }
+    }
+
+    /// Any other disk that knows of a recovery also has the cluster id that it has chosen.
+    pub(crate) fn is_unfinished(&self) -> bool {
+        self.cluster_id.is_none() && !self.former_cluster_ids.is_empty()
     }
 }

@@ -123,6 +123,13 @@ pub enum StoreError {
     /// The cluster's name has this many bytes, more than 255.
     #[error("the cluster's name has {0} bytes; choose one of at most {MAX_CLUSTER}")]
     ClusterName(usize),
+    /// A recovery of this directory has begun, and has not finished.
+    #[error(
+        "{0}: a recovery of this directory was interrupted; to finish it, run raft_driver_mio::recover again, and declare a rehearsal \
+         again if it was one; if the recovery was a mistake, and a majority of the voters still has its data without this node, move \
+         the directory and any database away, and start the node without them"
+    )]
+    UnfinishedRecovery(PathBuf),
 }
 
 impl StoreError {

@@ -75,7 +75,7 @@ pub use report::view::{Tenure, View};
 pub use settings::{CompareSchedule, Limits, Settings, Start};
 pub use startup::files::Opening;
 pub use startup::raise_term::raise_term;
-pub use startup::recover::{Survivor, recover};
+pub use startup::recover::{Survivor, recover, rehearse_recovery};
 pub use startup::verify::{Finding, Verified, verify};
 pub use startup::{Parts, open, open_with_backup, open_without_log};
 pub use turn::Member;

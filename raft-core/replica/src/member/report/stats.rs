@@ -88,6 +88,8 @@ pub struct LogStatus {
     pub unreachable: Vec<NodeId>,
     /// A node that belongs to a second cluster of the same name, and that this node or a peer has recently heard.
     pub other_cluster: Option<NodeId>,
+    /// Whether this node belongs to a cluster that was made from a copy by [a rehearsal](crate::member::rehearse_recovery).
+    pub rehearsal: bool,
     /// Why commands that are given to this node are not committed.
     pub cannot_commit: Option<Cause>,
     /// Why this node could not export its [`Database`](crate::Database) for another member, as a sentence with the remedy.

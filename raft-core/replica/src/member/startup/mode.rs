@@ -128,15 +128,28 @@ pub(crate) fn check_status(
     dir: &dyn Dir,
     state: &StateFile,
 ) -> Result<(), StoreError> {
+    state
+        .disk_identity()
+        .map_or(Ok(()), |it| check_may_heal(dir, it))?;
     match state.disk_identity().map(|it| it.status) {
         Some(DiskStatus::Lost) => Err(StoreError::Unfit(
             dir.path(""),
             settings.config.id(),
             "an earlier start has found that it is an old copy, that it is empty, or that another disk has replaced it",
         )),
-        Some(DiskStatus::Retired) => Err(StoreError::Retired(dir.path(""))),
-        Some(DiskStatus::Diverged) => Err(StoreError::Diverged(dir.path(""))),
         _ => Ok(()),
+    }
+}
+
+/// Refuses a directory that may hold writes which exist nowhere else.
+fn check_may_heal(dir: &dyn Dir, disk: &DiskIdentity) -> Result<(), StoreError> {
+    match disk.status {
+        DiskStatus::Retired if disk.is_unfinished() => {
+            Err(StoreError::UnfinishedRecovery(dir.path("")))
+        }
+        DiskStatus::Retired => Err(StoreError::Retired(dir.path(""))),
+        DiskStatus::Diverged => Err(StoreError::Diverged(dir.path(""))),
+        DiskStatus::Empty | DiskStatus::Admitted | DiskStatus::Lost => Ok(()),
     }
 }
 
@@ -153,21 +166,13 @@ pub(crate) fn lost_state(
     let has_entries = has_applied || may_have_committed(&**dir);
     let stored = stored.filter(|it| has_entries || !has_only_bootstrapped(settings, it));
     let mut state = StateFile::new(Arc::clone(dir), identity(settings)?);
-    state.set_disk_identity(
-        match stored
-            .as_ref()
-            .and_then(StateFile::disk_identity)
-            .map(|it| (it.status, it))
-        {
-            Some((DiskStatus::Retired, _)) => return Err(StoreError::Retired(dir.path("")).into()),
-            Some((DiskStatus::Diverged, _)) => {
-                return Err(StoreError::Diverged(dir.path("")).into());
-            }
-            Some((DiskStatus::Lost, disk_identity)) => disk_identity.clone(),
-            Some((DiskStatus::Admitted, disk_identity)) => disk_identity.lost(random),
-            Some((DiskStatus::Empty, _)) | None => DiskIdentity::new(DiskStatus::Lost, random),
-        },
-    );
+    let stored = stored.as_ref().and_then(StateFile::disk_identity);
+    stored.map_or(Ok(()), |it| check_may_heal(&**dir, it))?;
+    state.set_disk_identity(match stored {
+        Some(it) if it.status == DiskStatus::Lost => it.clone(),
+        Some(it) if it.is_admitted() => it.lost(random),
+        _ => DiskIdentity::new(DiskStatus::Lost, random),
+    });
     Ok(state)
 }
 

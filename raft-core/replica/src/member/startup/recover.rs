@@ -2,6 +2,8 @@
 //!
 //! Recovery appends the changes that make the survivor the only voter, without the consent of a majority. So it also draws a new cluster id
 //! and raises the term: former members may still be running, and must never be mixed with the new cluster.
+//!
+//! The new cluster id stops the former members, so it is stored last. Until then the directory refuses to start, and can be recovered again.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -14,6 +16,7 @@ use raft_core::{
 use rand_core::Rng;
 
 use super::files::{Opening, usable_snapshots};
+use crate::files::disk_identity::{DiskIdentity, DiskStatus};
 use crate::files::disk_record::{self, DiskRecord};
 use crate::files::snapshots::Snapshots;
 use crate::files::{Dir, MAX_TERM, StateFile, StoreError, differences, segments};
@@ -46,12 +49,44 @@ pub struct Survivor {
 /// Returns whether `confirm` agreed; if not, nothing has changed.
 ///
 /// The cluster gets a new cluster id. Former members stop when they learn of it, and empty nodes with [`Start::Auto`] rejoin under their
-/// node ids.
+/// node ids. To work on a copy beside a cluster that must keep running, use [`rehearse_recovery`].
 ///
 /// # Errors
 ///
-/// The files cannot be used, or the member has never received the log.
+/// The files cannot be used, or the member has never received the log. If the call fails or is interrupted after it has begun to write,
+/// the member refuses to start until another call has finished.
 pub fn recover(
+    dir: Arc<dyn Dir>,
+    rng: Box<dyn Rng + Send>,
+    unix: Duration,
+    confirm: impl FnOnce(&Survivor) -> bool,
+) -> Result<bool, OpenError> {
+    recover_as(Intent::Disaster, dir, rng, unix, confirm)
+}
+
+/// As [`recover`], for a copy of a member's directory. The new cluster is a [rehearsal](crate::member::LogStatus::rehearsal), which stops
+/// no member of the original cluster. Releases before 0.1.5 ignore that mark, so also give it another key.
+///
+/// # Errors
+///
+/// As for [`recover`].
+pub fn rehearse_recovery(
+    dir: Arc<dyn Dir>,
+    rng: Box<dyn Rng + Send>,
+    unix: Duration,
+    confirm: impl FnOnce(&Survivor) -> bool,
+) -> Result<bool, OpenError> {
+    recover_as(Intent::Rehearsal, dir, rng, unix, confirm)
+}
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Intent {
+    Disaster,
+    Rehearsal,
+}
+
+fn recover_as(
+    intent: Intent,
     dir: Arc<dyn Dir>,
     mut rng: Box<dyn Rng + Send>,
     unix: Duration,
@@ -83,11 +118,17 @@ pub fn recover(
     if members.iter().next().is_none() {
         return Err(Conflict::SurvivorWithoutLog.into());
     }
+    let others: Vec<_> = members.peers_of(id).collect();
+    let mut recovered = last_identity(&files.state, &*dir)?.recovered(id, &others, cluster_id);
+    if intent == Intent::Rehearsal {
+        recovered.mark_rehearsal(id);
+    }
+    let ids = recovered.bootstrap.0.keys().copied();
     if !confirm(&Survivor {
         cluster,
         id,
         last,
-        others: members.peers_of(id).collect(),
+        others: ids.filter(|other| *other != id).collect(),
         state_differs: differences::includes(&*dir, id),
     }) {
         return Ok(false);
@@ -98,16 +139,10 @@ pub fn recover(
         .state
         .zip(disk.log)
         .ok_or(StoreError::NoLog(folder.clone()))?;
-    if let Some(disk_identity) = state.disk_identity() {
-        state.set_disk_identity(disk_identity.recovered(
-            id,
-            &members.peers_of(id).collect::<Vec<_>>(),
-            cluster_id,
-        ));
-    }
-    remove_damaged_record(&*dir)?;
     // The term is stored first, because the log must never have a later term than the state file.
+    state.set_disk_identity(recovered.unfinished());
     state.persist(&raised)?;
+    remove_damaged_record(&*dir)?;
     let failed = StoreError::io("write", &folder);
     if actions
         .iter()
@@ -122,7 +157,22 @@ pub fn recover(
             .and_then(|()| mark(&mut log, Default::default()))
             .map_err(&failed)?;
     }
+    state.set_disk_identity(recovered);
+    state.persist(&raised)?;
     Ok(true)
+}
+
+/// The identity under which the former members know this directory. One that has given up its disk has drawn a new disk id, for which
+/// they would not stop.
+fn last_identity(state: &StateFile, dir: &dyn Dir) -> Result<DiskIdentity, StoreError> {
+    let identity = state.disk_identity().cloned();
+    let mut identity = identity.ok_or(StoreError::NoLog(dir.path(segments::FOLDER)))?;
+    if identity.status == DiskStatus::Lost
+        && let Ok(Some(record)) = DiskRecord::read(dir)
+    {
+        identity.rank.disk = record.disk;
+    }
+    Ok(identity)
 }
 
 /// The next start makes a new disk record. The counters of the former peers are of no use any more.
