@@ -91,6 +91,7 @@ markers! {
     // Old copies.
     OldCopyRefused,
     PeerSuspected,
+    OtherHistoryIgnored,
     ElectionHeldBack,
     MessageBeforeHandshake,
     DiskRecordNotWritten,

@@ -41,7 +41,8 @@
 //!    may hold the only copy of acknowledged writes.
 //! 8. The core sees no message of a process whose handshake this member has not checked. Only 0.1.0, which sends none, is exempt.
 //! 9. A process at an unconfigured address takes part only if it [succeeds](moves) one that has stopped in order.
-//! 10. A member stops for a [recovered cluster](successors) only if that responds at the address of one of its current members.
+//! 10. A member with entries stops or gives up its disk only on the word of a disk that it [trusts](trust). A
+//!     [recovered cluster](successors) must also respond at the address of a current member.
 //! 11. A node joins no cluster that would [`overwrite`] a state of another origin.
 //!
 //! An old copy has the right disk id, so these rules do not stop it. [`rollback`] and [`restart`] detect most old copies, and
@@ -65,6 +66,7 @@ pub(super) mod survivors;
 #[cfg(test)]
 mod tests;
 mod transitions;
+mod trust;
 mod waiting;
 
 use std::path::PathBuf;
@@ -211,6 +213,7 @@ impl Admission {
 
     pub(crate) fn check(&self, cx: &Context) -> Result<(), Violation> {
         self.rollback.check()?;
+        self.check_trust(cx)?;
         let is_admitted = self.disk_identity.is_admitted();
         self.moves.check(cx, is_admitted)?;
         ensure(
@@ -300,7 +303,12 @@ impl Admission {
         &mut self,
         cx: &mut Context,
         state_writer: &mut StateWriter,
+        book: &AddressBook,
+        from: NodeId,
     ) -> Option<NewCore> {
+        if !self.trusts_sender(cx, book, from) {
+            return None;
+        }
         let is_certain = self.conflicts.add(self.own.committed?);
         let error = StoreError::Diverged(self.path.clone());
         is_certain.then(|| self.stop_permanently(cx, state_writer, DiskStatus::Diverged, error))
@@ -330,15 +338,7 @@ impl Admission {
         let decision = self
             .compare_histories(cx, from, &handshake)
             .or_else(|| local_node(cx, &self.disk_identity).on_handshake(from, &handshake))
-            .map(|decision| match decision {
-                Decision::Retired
-                    if route == Route::Detour
-                        || !successors::ends_this_cluster(cx, book, from, theirs) =>
-                {
-                    Decision::ForeignPeer
-                }
-                decision => decision,
-            });
+            .and_then(|decision| self.weigh(cx, book, (from, route), theirs, decision));
         if self.disk_identity.status == DiskStatus::Empty {
             self.survivors.received(from, &handshake);
         }
@@ -364,7 +364,9 @@ impl Admission {
             cx.gate.expect(from, theirs.incarnation);
         }
         self.origin.follow(cx.id, &handshake);
-        let must_stop = !is_foreign && self.would_be_overwritten(cx, from, &handshake);
+        let must_stop = !is_foreign
+            && self.would_be_overwritten(cx, from, &handshake)
+            && self.trusts(cx, book, from, theirs);
         let unix_millis = handshake.process.as_ref().and_then(|it| it.unix_millis);
         self.announcer.received(cx, from, handshake);
         self.clocks.compare(cx, from, unix_millis);

@@ -11,29 +11,21 @@ use crate::member::address_book::AddressBook;
 use crate::member::context::Context;
 use crate::member::wire::handshake::configured_ids;
 
-/// Whether the handshake of a successor, which has not come through a detour, is evidence that this node's cluster has ended.
+/// Whether the handshake of a successor, which has not come through a detour, comes from the address of a current member.
 ///
 /// The transport delivers a handshake only if it echoes a challenge that was sent to the peer's address. So that address must not be a
-/// hint, which any caller can supply. The survivor must be a member too, because the disk of a removed node can be recovered, and can
-/// then admit an empty node at the address of a member.
-pub(super) fn ends_this_cluster(
-    cx: &Context,
-    book: &AddressBook,
-    from: NodeId,
-    theirs: &DiskIdentity,
-) -> bool {
+/// hint, which any caller can supply.
+pub(super) fn is_at_member_address(cx: &Context, book: &AddressBook, from: NodeId) -> bool {
     let state = cx.state();
     // While an addition is not committed, a handshake from the address of a caller may still be waiting in the inbox.
     let committed = state.members_at(state.commit());
-    let is_member = |id| {
-        // A node that is being added is a stranger until it has been admitted. It may still have the directory of a rehearsal.
-        let is_admitted = !(book.incarnation(cx, id)).is_some_and(|it| it.is_unassigned());
-        is_admitted
-            && cx.votes(id).is_some()
-            && committed.is_some_and(|it| it.slot_of(id).is_some())
-    };
+    // A node that is being added is a stranger until it has been admitted. It may still have the directory of a rehearsal.
+    let is_admitted = !(book.incarnation(cx, from)).is_some_and(|it| it.is_unassigned());
     let has_address = cx.settings.peers.contains_key(&from) || book.stored(from).is_some();
-    has_address && is_member(from) && theirs.survivor().is_none_or(is_member)
+    has_address
+        && is_admitted
+        && cx.votes(from).is_some()
+        && committed.is_some_and(|it| it.slot_of(from).is_some())
 }
 
 /// Whether a self-healing node that belongs to no cluster may join that of `theirs`.

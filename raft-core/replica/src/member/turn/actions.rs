@@ -33,11 +33,13 @@ impl Member {
                 log.admission.entries_lost(cx, follower)
             }
             Some(Action::Report(Report::Dropped {
+                from,
                 reason: DropReason::CommittedConflict,
                 ..
             })) => {
                 log.update_admission(cx);
-                let new = log.admission.conflict_found(cx, state_writer);
+                let book = &log.components.book;
+                let new = log.admission.conflict_found(cx, state_writer, book, from);
                 self.replace_core(new);
             }
             _ => {}

@@ -6,7 +6,7 @@ use tracing::info;
 
 use super::components::Components;
 use super::drain::Drain;
-use super::{Member, Phase};
+use super::{Member, Phase, WithLog};
 use crate::files::StoreError;
 use crate::member::admin::{Admin, CompactError, Reply, Token};
 use crate::member::change_error::ChangeError;
@@ -124,7 +124,7 @@ impl Member {
             Packet::Message(message) => self.receive_message(from, message, trailer),
             // The gate has turned every other valid datagram into a message.
             Packet::Datagram(probe) => self.leadership.distances.receive(cx, from, &probe),
-            Packet::Frame(parts) => route_frame(cx, components, &mut self.leadership, from, &parts),
+            Packet::Frame(parts) => route_frame(cx, log, &mut self.leadership, from, &parts),
             Packet::BulkBegan(header) => components
                 .snapshots
                 .receiver
@@ -331,17 +331,23 @@ impl Member {
 
 fn route_frame(
     cx: &mut Context,
-    components: &mut Components,
+    log: &mut WithLog,
     leadership: &mut LeadershipState,
     from: NodeId,
     parts: &[Bytes],
 ) {
+    let components = &mut log.components;
     match Frame::from_parts(parts) {
         Some(Frame::Entries(message, contents)) => {
             components.receive_entries(cx, from, message, contents);
         }
         Some(Frame::Request(bytes, sequence)) => {
             components.receive_request(cx, from, Submission::unchecked(bytes, sequence));
+        }
+        Some(Frame::Note(Note::Removed))
+            if !log.admission.trusts_sender(cx, &components.book, from) =>
+        {
+            cx.count_drop("other_disk");
         }
         Some(Frame::Note(note)) => {
             route_note(cx, components, leadership, from, note);
