@@ -399,7 +399,7 @@ impl Admission {
             && handshake.leader.is_some()
             && !is_initial_member
             && !self.origin.allows(cx.id, theirs)
-            && successors::is_uncontested(cx, theirs)
+            && successors::rival(cx, theirs).is_none()
     }
 
     /// A node of a former or a recovered cluster runs at another address than the one that this member has for its id.

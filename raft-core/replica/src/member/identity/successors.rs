@@ -4,12 +4,12 @@
 //! copy of a disk looks the same: it has the key, and its log has the addresses of the real members. So a *successor* gets its authority
 //! only from the addresses and the membership that the receiver itself holds. Any other successor is reported as a second cluster.
 
-use raft_core::NodeId;
+use raft_core::{LogIndex, NodeId};
 
 use crate::files::disk_identity::{DiskIdentity, DiskStatus};
 use crate::member::address_book::AddressBook;
 use crate::member::context::Context;
-use crate::member::wire::handshake::configured_ids;
+use crate::member::wire::handshake::{Handshake, configured_ids};
 
 /// Whether the handshake of a successor, which has not come through a detour, comes from the address of a current member.
 ///
@@ -41,23 +41,27 @@ pub(super) fn may_join(cx: &Context, own: &DiskIdentity, theirs: &DiskIdentity) 
     let is_empty = |id: &NodeId| {
         *id == cx.id || recently_heard(cx, *id).is_some_and(|it| it.status == DiskStatus::Empty)
     };
-    let has_listed_member = listed_clusters(cx).any(|id| Some(id) == theirs.cluster_id);
-    is_uncontested(cx, theirs) && (has_listed_member || voters.iter().all(is_empty))
+    let has_listed_member =
+        listed_members(cx).any(|(_, it)| it.disk_identity.cluster_id == theirs.cluster_id);
+    rival(cx, theirs).is_none() && (has_listed_member || voters.iter().all(is_empty))
 }
 
-/// Whether no listed node still runs a cluster from which that of `theirs` was recovered.
-pub(super) fn is_uncontested(cx: &Context, theirs: &DiskIdentity) -> bool {
-    let mut others = listed_clusters(cx).filter(|id| Some(*id) != theirs.cluster_id);
-    !others.any(|id| theirs.former_cluster_ids.contains(&id))
+/// A listed node that still runs a cluster from which that of `theirs` was recovered. A node that has yet to receive the state does not
+/// count: it knows no members, so the survivor cannot stop it, and it would keep the empty nodes out for ever.
+pub(super) fn rival(cx: &Context, theirs: &DiskIdentity) -> Option<NodeId> {
+    let is_former = |id| Some(id) != theirs.cluster_id && theirs.former_cluster_ids.contains(&id);
+    let is_rival = |it: &Handshake| {
+        let has_data = it.history.as_ref().is_none_or(|it| it.commit > LogIndex(0));
+        has_data && it.disk_identity.cluster_id.is_some_and(is_former)
+    };
+    listed_members(cx).find_map(|(id, it)| is_rival(it).then_some(id))
 }
 
-fn listed_clusters(cx: &Context) -> impl Iterator<Item = u64> {
+/// The listed nodes that have recently said that they belong to a cluster.
+fn listed_members(cx: &Context) -> impl Iterator<Item = (NodeId, &Handshake)> {
     let listed = cx.settings.peers.keys();
-    listed.filter_map(|id| {
-        recently_heard(cx, *id)
-            .filter(|it| it.is_admitted())?
-            .cluster_id
-    })
+    let heard = listed.filter_map(|id| Some((*id, cx.recent_handshake(*id)?)));
+    heard.filter(|(_, it)| it.disk_identity.is_admitted())
 }
 
 fn recently_heard(cx: &Context, id: NodeId) -> Option<&DiskIdentity> {

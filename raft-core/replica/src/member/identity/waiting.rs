@@ -27,6 +27,8 @@ pub(super) enum Reason {
     ForeignPeer(NodeId),
     /// The listed nodes do not [vouch](super::successors::may_join) for the recovered cluster of this node.
     UnconfirmedRecovery(NodeId),
+    /// The same, because the second node still runs the former cluster.
+    ContestedRecovery(NodeId, NodeId),
     ProtectsState(NodeId, StateOrigin),
     CatchingUp,
     Rejoining,
@@ -51,6 +53,9 @@ impl fmt::Display for Reason {
             Reason::ForeignPeer(id) => write!(f, "node {id} belongs to a separately bootstrapped or recovered cluster: {CHOOSE_CLUSTER}"),
             Reason::UnconfirmedRecovery(id) => write!(f, "node {id} belongs to a recovered cluster, which may be a rehearsal: to join it, \
                  list that node in Settings::peers, and stop the nodes of the former cluster. Otherwise stop that node"),
+            Reason::ContestedRecovery(id, rival) => write!(f, "node {id} belongs to a recovered cluster, which may be a rehearsal, \
+                 because node {rival} still runs the former cluster: if the recovery is real, stop node {rival}, and keep its files. \
+                 If it is a rehearsal, stop node {id}"),
             Reason::ProtectsState(id, origin) => write!(f, "the cluster of node {id} would overwrite the state of this node, and {}; \
                  to join without it, move the state machine's files away", origin.refusal()),
             Reason::CatchingUp => f.write_str("this node is receiving the log, and will vote when it has caught up unless it is a read replica"),
@@ -181,7 +186,10 @@ fn distrust(
     } else if !may_belong_to(own, theirs) {
         Some(Reason::ForeignPeer(peer))
     } else if !own.is_admitted() && !successors::may_join(cx, own, theirs) {
-        Some(Reason::UnconfirmedRecovery(peer))
+        Some(match successors::rival(cx, theirs) {
+            Some(rival) => Reason::ContestedRecovery(peer, rival),
+            None => Reason::UnconfirmedRecovery(peer),
+        })
     } else {
         let would_overwrite = handshake.leader.is_some() && !origin.allows(cx.id, theirs);
         (cx.is_joining() && would_overwrite).then_some(Reason::ProtectsState(peer, origin))
