@@ -7,7 +7,7 @@ use std::process::ExitCode;
 use std::time::UNIX_EPOCH;
 
 use raft_core::NodeId;
-use raft_driver_mio::{StartError, StoreError, Survivor, recover};
+use raft_driver_mio::{StartError, StoreError, Survivor, recover, rehearse_recovery};
 use raft_files::{Owner, StateDir};
 use raft_replica::member::raise_term;
 
@@ -29,8 +29,9 @@ node, unless this one has the state that you want to keep.
 /// The other nodes must list this one in --peer, and not in --learners, or they may bootstrap a second cluster without it. An extra node
 /// of --auto-scale need not be listed if it runs before they start, and if all of them start. A read replica becomes a voter by this command.
 ///
-/// The other members exit for good when they reach this node at its address, even if they are healthy. To rehearse a recovery on a copy,
-/// start the copy with another key.
+/// The other members exit for good when they reach this node at its address, even if they are healthy. On a copy, use --rehearsal.
+///
+/// If the command is interrupted, the node refuses to start until you have run it again.
 ///
 /// After restoring all nodes from snapshots, run this on the newest copy. Use --term-only only if all copies are from one instant.
 #[derive(Debug, clap::Args)]
@@ -51,6 +52,13 @@ pub(crate) struct Args {
     /// Do not ask for confirmation
     #[arg(long)]
     yes: bool,
+    /// Recover a copy, to rehearse a recovery or to make a test cluster
+    ///
+    /// The new cluster stops no member of the original one, even if one of its volumes is later attached to a host of that cluster, and its
+    /// status says that it is a rehearsal. Start it with another key all the same, because releases before 0.1.5 ignore this mark. A later
+    /// recovery without this option removes the mark.
+    #[arg(long, conflicts_with = "term_only")]
+    rehearsal: bool,
     /// Only raise the term, and keep all members and data
     ///
     /// Run this on every node after all were restored from snapshots of one moment, and before any of them starts. Otherwise they repeat
@@ -77,15 +85,26 @@ fn confirm_and_recover(args: &Args) -> Result<u8, Failure> {
     if args.term_only {
         return raise(&state_dir).map_err(failure);
     }
-    let recovered = recover(&state_dir, |survivor| {
-        crate::output::print(describe(survivor));
+    let confirm = |survivor: &Survivor| {
+        crate::output::print(describe(survivor, args.rehearsal));
         if survivor.state_differs {
             crate::output::print(DIFFERS);
         }
         args.yes || confirms()
-    });
+    };
+    let recovered = match args.rehearsal {
+        true => rehearse_recovery(&state_dir, confirm),
+        false => recover(&state_dir, confirm),
+    };
     if !recovered.map_err(failure)? {
         return Err(Failure::new("nothing has changed".to_owned(), NO));
+    }
+    if args.rehearsal {
+        crate::output::print(
+            "done: start this node with another key, and with a peer list that names only the hosts of the rehearsal. Then start \
+             those with the same key, --auto and empty data directories\n",
+        );
+        return Ok(0);
     }
     crate::output::print(
         "done: start this node, then start the others with --auto and empty data directories, or add nodes with raft add. \
@@ -125,7 +144,7 @@ fn failure(error: StartError) -> Failure {
     }
 }
 
-fn describe(survivor: &Survivor) -> String {
+fn describe(survivor: &Survivor, is_rehearsal: bool) -> String {
     let Survivor {
         cluster,
         id,
@@ -135,17 +154,28 @@ fn describe(survivor: &Survivor) -> String {
     } = survivor;
     let list: Vec<_> = others.iter().map(NodeId::to_string).collect();
     let others = list.join(", ");
-    format!(
-        "\
-This is node {id} of {cluster}. Its log ends with entry {} of term {}.
+    let consequences = match is_rehearsal {
+        true => format!(
+            "\
+This directory becomes the only member of a rehearsal, and cannot return to
+{cluster}, so it must be a copy. The real members keep running: {others}
+Start it with another key, because releases before 0.1.5 ignore this mark.
+"
+        ),
+        false => format!(
+            "\
 Later entries that only other members have will be lost.
 These members will be removed: {others}
 Stop them if you can: until they reach this node, they could still elect a leader.
 When they reach it, they exit for good, even if they are healthy. If this node
-has a new address, or if they have removed it, both clusters keep running, and
-report each other once they are in contact.
-To rehearse a recovery, use a copy of this directory, and start it with another key.
-",
+has a new address, or if they have removed or replaced it, both clusters keep
+running, and report each other once they are in contact.
+If this is a copy for a rehearsal or a test cluster, answer no, and add --rehearsal.
+"
+        ),
+    };
+    format!(
+        "This is node {id} of {cluster}. Its log ends with entry {} of term {}.\n{consequences}",
         last.index, last.term
     )
 }

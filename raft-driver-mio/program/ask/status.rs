@@ -133,6 +133,9 @@ fn describe(status: &Status) -> String {
         if let Some(sentence) = overview::describe_versions(log) {
             text += &format!("  {sentence}\n");
         }
+        if log.rehearsal {
+            text += "  this cluster is a rehearsal, which was made from a copy\n";
+        }
         let own = log.members.iter().find(|it| it.id == status.node_id);
         if own.is_some_and(|it| it.learner) {
             text += "  this node is a read replica\n";

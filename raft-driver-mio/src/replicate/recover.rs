@@ -21,9 +21,12 @@ use crate::error::StartError;
 /// because together they could still elect a leader. The term [jumps ahead](raft_replica::term_after_loss), so that no fencing token is
 /// issued twice. If no data directory is left, but a database is, see [`salvage`].
 ///
+/// The other members exit for good when they reach this one, even if they are healthy. For a copy, use [`rehearse_recovery`] instead.
+///
 /// # Errors
 ///
-/// The node is running, its files are unusable, or it has never received the log.
+/// The node is running, its files are unusable, or it has never received the log. If the call fails or is interrupted after it has begun
+/// to write, the member refuses to start until another call has finished.
 pub fn recover(
     state_dir: &Path,
     confirm: impl FnOnce(&Survivor) -> bool,
@@ -36,6 +39,24 @@ pub fn recover(
         unix,
         confirm,
     )?)
+}
+
+/// As [`recover`], for a copy of a member's data directory, with which you rehearse a recovery or make a test cluster.
+///
+/// The new cluster stops no member of the original one, even if one of its directories ends up on that cluster's host, and its status
+/// says that it is a rehearsal. Releases before 0.1.5 ignore that mark, so also start it with [another key](crate::Settings::keys).
+///
+/// # Errors
+///
+/// As for [`recover`].
+pub fn rehearse_recovery(
+    state_dir: &Path,
+    confirm: impl FnOnce(&Survivor) -> bool,
+) -> Result<bool, StartError> {
+    let dir = StateDir::open(state_dir).map_err(StartError::Store)?;
+    let unix = UNIX_EPOCH.elapsed().unwrap_or_default();
+    let rng = Box::new(UnwrapErr(SysRng));
+    Ok(member::rehearse_recovery(dir, rng, unix, confirm)?)
 }
 
 /// Writes a backup from the database of a stopped member alone, for a cluster that has lost all its data directories. Pass the file to

@@ -201,7 +201,12 @@ fn a_survivor_continues_alone_and_others_join_it() {
     let (code, text, words) = hosts.ask(1, &["recover"]);
     assert_eq!(code, Some(1), "{words}");
     assert!(words.contains("nothing has changed"), "{words}");
-    for part in ["node 1 of raft", "ends with entry", "removed: 2, 3"] {
+    for part in [
+        "node 1 of raft",
+        "ends with entry",
+        "removed: 2, 3",
+        "add --rehearsal",
+    ] {
         assert!(text.contains(part), "{text} does not contain {part}");
     }
     let (code, _, words) = hosts.ask(1, &["recover", "--yes"]);
@@ -219,6 +224,31 @@ fn a_survivor_continues_alone_and_others_join_it() {
     fs::remove_dir_all(hosts.state_dir(2)).expect("a directory");
     let _second = auto(&hosts, 2);
     wait_for_voters(&hosts, 4, &[1, 2, 4]);
+}
+
+#[test]
+fn a_rehearsal_at_the_address_of_a_member_says_what_it_is_and_stops_nobody() {
+    let hosts = Hosts::steady(3);
+    let mut nodes = hosts.start_all();
+    leader(&nodes);
+    wait_for_voters(&hosts, 3, &[1, 2, 3]);
+    nodes[2].line(&["event=admitted"]);
+    nodes[2].kill();
+    let (code, text, words) = hosts.ask(3, &["recover", "--yes", "--rehearsal"]);
+    assert_eq!(code, Some(0), "{words}");
+    assert!(text.contains("another key"), "{text}");
+    let rehearsal = hosts.start(3, &[]);
+    rehearsal.line(&["event=lease_gained"]);
+    for command in ["status", "members"] {
+        let (_, text, _) = hosts.ask(3, &[command]);
+        assert!(text.contains("cluster is a rehearsal"), "{text}");
+    }
+    for node in &nodes[..2] {
+        node.line(&["event=other_founding"]);
+        let log = node.status().and_then(|it| it.log).expect("it runs");
+        assert!(!log.rehearsal);
+    }
+    leader(&nodes[..2]);
 }
 
 #[test]

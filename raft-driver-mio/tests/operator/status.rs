@@ -72,7 +72,7 @@ fn assert_log(log: &Value) {
                 "number",
                 "last commit applied snapshot bytes refused active_version supported_version",
             ),
-            ("bool", "has_room removed stopping term_committed"),
+            ("bool", "has_room removed stopping term_committed rehearsal"),
             ("object", "sync_seconds"),
             (
                 "array",

@@ -19,6 +19,8 @@ const HEADINGS: [&str; 7] = [
     "NOTES",
 ];
 const UNKNOWN: &str = "-";
+const REHEARSAL: &str =
+    "This cluster is a rehearsal: it was made from a copy by raft recover --rehearsal.\n";
 
 type Row = [String; HEADINGS.len()];
 
@@ -40,7 +42,12 @@ pub(super) fn of(survey: &Survey) -> String {
     let refusals: String = refusals.map(|sentence| format!("{sentence}\n")).collect();
     let versions = survey.status.log.as_ref().and_then(describe_versions);
     let versions = versions.map_or(String::new(), |it| it + "\n");
-    format!("{table}\n{versions}{refusals}{}\n", verdict::of(survey))
+    let is_rehearsal = survey.status.log.as_ref().is_some_and(|it| it.rehearsal);
+    let rehearsal = if is_rehearsal { REHEARSAL } else { "" };
+    format!(
+        "{table}\n{rehearsal}{versions}{refusals}{}\n",
+        verdict::of(survey)
+    )
 }
 
 /// `None` for a node of a release before 0.1.4.
