@@ -55,6 +55,14 @@ exemptions! {
     /// `ExactlyOnce`: the state machine submits commands of its own, so more may run than clients have sent.
     AlarmCommands,
 
+    // `SurvivesMistakes`: each of these directories is not started, because nothing tells it from a real one.
+    /// It is the survivor's own directory from a recovery that was not declared a rehearsal.
+    UndeclaredRehearsal,
+    /// It is a copy of a member, and another member has stored no later counter or disk for that node.
+    UndetectedCopy,
+    /// It belongs to a recovered cluster, which a member without its disk would join.
+    RecoveryBesideEmptyNode,
+
     // Deadlines of the recovery phase.
     /// The clock stands while a member receives the entries that it had missed when the wait began, or the awaited command.
     Transfer,

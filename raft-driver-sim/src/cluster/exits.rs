@@ -89,7 +89,13 @@ impl Hosts<'_> {
         let is_retired = matches!(exit.store_error(), Some(StoreError::Retired(_)));
         match exit {
             _ if text.contains(OVERWRITTEN) => None,
-            _ if host.placement == Placement::Mistaken => Some(Exemption::StrayRefused),
+            _ if matches!(
+                host.placement,
+                Placement::Mistaken | Placement::WrongDirectory
+            ) =>
+            {
+                Some(Exemption::StrayRefused)
+            }
             _ if refuses_database(text) && disk.with_database(|it| it.origin()) != Origin::Own => {
                 Some(Exemption::ForeignDatabase)
             }

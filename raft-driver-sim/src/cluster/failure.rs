@@ -62,7 +62,8 @@ pub enum Promise {
     KeepsLease,
     /// Members report states that differ, until they are equal again, and never report equal ones.
     ReportsDivergence,
-    /// A rehearsed recovery, the recovery of a removed node and a foreign database neither stop a member nor destroy a state.
+    /// A rehearsed recovery, the recovery of a removed node, a wrong data directory and a foreign database neither stop another member nor
+    /// destroy a state.
     SurvivesMistakes,
     /// The version of the state machine never rises past a committed limit, and does rise once no member holds it back.
     HoldsVersion,

@@ -45,6 +45,7 @@ impl Hosts<'_> {
     /// Kills the process of a node, and gives its machine `disk`. Returns the previous disk.
     pub fn swap_disk(&mut self, node: NodeId, disk: SimDir) -> SimDir {
         self.crash(node, Crash::Kill);
+        self.keep_directory(node);
         std::mem::replace(&mut self.host_mut(node).dir, disk)
     }
 

@@ -21,6 +21,7 @@ use super::names::Names;
 use super::packets::Packets;
 use super::safety::Safety;
 use super::setup::Setup;
+use super::shelf::Kept;
 use super::traffic::Traffic;
 use super::transport::{Transport, Wires};
 use super::versions::Versions;
@@ -47,6 +48,8 @@ pub struct Hosts<'a> {
     pub(super) agreement: Agreement,
     pub(super) health: Health,
     pub(super) versions: Versions,
+    /// `None` unless the run attaches former directories.
+    pub(super) shelf: Option<Vec<Kept>>,
     admitted_disks: BTreeSet<u64>,
     observer: Option<&'a mut dyn Observer>,
     pub(super) seed: u64,
@@ -103,6 +106,7 @@ impl<'a> Hosts<'a> {
             agreement: Agreement::default(),
             health: Health::default(),
             versions: Versions::default(),
+            shelf: None,
             admitted_disks: BTreeSet::new(),
             observer,
             seed,

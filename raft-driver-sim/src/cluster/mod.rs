@@ -54,6 +54,7 @@ mod rollout;
 mod safety;
 pub mod search;
 mod setup;
+mod shelf;
 pub mod swarm;
 mod traffic;
 mod transport;

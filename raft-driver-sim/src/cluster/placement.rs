@@ -26,6 +26,8 @@ pub(super) enum Placement {
     FormerSite,
     /// The same for a cluster that the operator has recovered by mistake, and which must not affect the real one.
     Mistaken,
+    /// It is the host of a node id, but has been given another data directory, which must not affect the cluster either.
+    WrongDirectory,
 }
 
 impl Placement {
@@ -36,7 +38,10 @@ impl Placement {
 
     /// Whether it belongs to another cluster than the one that is checked.
     pub(super) fn has_own_history(self) -> bool {
-        matches!(self, Placement::FormerSite | Placement::Mistaken)
+        matches!(
+            self,
+            Placement::FormerSite | Placement::Mistaken | Placement::WrongDirectory
+        )
     }
 
     /// A stray may keep a disk that belonged to the cluster when its process started.

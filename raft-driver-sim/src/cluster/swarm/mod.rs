@@ -30,6 +30,7 @@ mod old_copies;
 mod operator;
 mod perform;
 mod plan;
+mod rehearsals;
 mod round_trips;
 mod run;
 mod salvage;
@@ -50,6 +51,7 @@ mod tests;
 mod time;
 mod totals;
 mod upgrades;
+mod wrong_directories;
 
 use super::failure::Failure;
 use crate::timeline::{Recorder, Recording};

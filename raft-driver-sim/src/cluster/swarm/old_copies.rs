@@ -33,6 +33,8 @@ pub(super) struct OldCopies {
     /// For each node, the number of the last process that ran on an old copy.
     restored: BTreeMap<NodeId, u32>,
     late: Option<Meeting>,
+    /// The numbers on the shelf of the copies of an only voter. Such a copy makes a history of its own wherever it runs.
+    pub(super) of_only_voter: Vec<usize>,
 }
 
 /// An old copy and its witness, since this time on the clock of the witness.
@@ -56,16 +58,24 @@ impl OldCopies {
     /// After a recovery, the copies belong to another cluster.
     pub(super) fn discard(&mut self) {
         self.saved.clear();
+        self.of_only_voter.clear();
     }
 }
 
 impl Run<'_> {
     pub(super) fn may_copy(&self, node: NodeId) -> bool {
-        self.disks.contains_key(&node) && self.cluster.member(node).is_some()
+        self.machines().contains(&node)
     }
 
     pub(super) fn copy_directory(&mut self, node: NodeId) {
-        if let Some(member) = self.cluster.member(node).map(|it| it.member()) {
+        let number = self.cluster.kept().len();
+        self.cluster.keep_directory(node);
+        let member = self.cluster.member(node).map(|it| it.member());
+        if member.is_some_and(|it| it.state().membership().voters().eq([node])) {
+            let numbers = number..self.cluster.kept().len();
+            self.old_copies.of_only_voter.extend(numbers);
+        }
+        if let Some(member) = member.filter(|_| self.disks.contains_key(&node)) {
             let saved = Saved {
                 dir: self.cluster.disk(node).copy(),
                 disk: self.cluster.host(node).disk,
@@ -157,7 +167,7 @@ impl Run<'_> {
         (witness, saved.disk)
     }
 
-    fn isolate(&mut self, node: NodeId) {
+    pub(super) fn isolate(&mut self, node: NodeId) {
         for peer in self.cluster.node_ids() {
             self.cluster.set_cut(node, peer, true);
             self.cluster.set_cut(peer, node, true);

@@ -43,6 +43,8 @@ impl Run<'_> {
             Step::LateOldCopy(node) => self.restore_copy_late(node)?,
             Step::Host(node, fault) => self.change_host(node, fault)?,
             Step::Mistake(node, mistake) => self.make_mistake(node, mistake)?,
+            Step::RecoverCopy(node, how) => self.recover_copy(node, how)?,
+            Step::Attach(node, number) => self.attach(node, number)?,
             Step::PowerOnStrays => self.power_on_strays(),
             Step::Split(machines) => self.split(machines),
             Step::ShortenLists(owners) => self.shorten_lists(owners)?,
@@ -89,6 +91,10 @@ impl Run<'_> {
             Step::Load(_) | Step::Network(_) | Step::Split(_) | Step::PowerOnStrays => true,
             Step::Host(node, fault) => self.may_change_host(node, fault),
             Step::Mistake(node, mistake) => self.may_make_mistake(node, mistake),
+            Step::RecoverCopy(node, _) => {
+                self.cluster_id_of_all().is_some() && operator.established().contains(&node)
+            }
+            Step::Attach(node, number) => self.may_attach(node, number),
             Step::ShortenLists(_) => self.may_shorten_lists(),
             Step::Rebuild(_) => self.may_rebuild(),
             Step::Fault(Target::Node(node), fault) => self.may_inject(node, fault),
@@ -260,6 +266,7 @@ impl Run<'_> {
             Step::Database(_, DatabaseFault::Copy) => return,
             Step::Database(..)
             | Step::OldCopy(..)
+            | Step::RecoverCopy(..)
             | Step::Upgrade(_)
             | Step::Install(..)
             | Step::LateOldCopy(_)
@@ -286,6 +293,8 @@ fn is_disruptive(step: Step) -> bool {
         step,
         Step::Wait(_)
             | Step::CopyDirectory(_)
+            | Step::RecoverCopy(..)
+            | Step::Attach(..)
             | Step::Database(_, DatabaseFault::Copy)
             | Step::AddMember
             | Step::AddLearner

@@ -21,6 +21,7 @@ use super::script::Script;
 use super::stalls::Stalls;
 use super::step::{Load, Step};
 use super::totals::Totals;
+use super::wrong_directories::Attached;
 use crate::cluster::any_ledger::AnyLedger;
 use crate::cluster::exemptions::Exemption;
 use crate::cluster::placement::Placement;
@@ -64,6 +65,7 @@ pub(super) struct Run<'a> {
     /// The nodes that have ever had a twin.
     pub(super) cloned: Vec<NodeId>,
     pub(super) old_copies: OldCopies,
+    pub(super) attached: Option<Attached>,
     pub(super) databases: Databases,
     pub(super) sites: Sites,
     pub(super) stalls: Stalls,
@@ -104,6 +106,7 @@ impl<'a> Run<'a> {
         let kind = move |id| kinds.kind(id);
         let mut cluster = AnyLedger::cluster(&plan.setup(), seed, kind, observer)
             .expect("every valid plan has a valid setup");
+        cluster.shelf = Some(Vec::new());
         for node in cluster.node_ids() {
             cluster.set_drops_hellos(node, plan.healing == Healing::AfterUpgrade);
             plan.limit(cluster.disk(node), node);
@@ -138,6 +141,7 @@ impl<'a> Run<'a> {
             twins: Vec::new(),
             cloned: Vec::new(),
             old_copies: OldCopies::default(),
+            attached: None,
             databases: Databases::default(),
             disks: BTreeMap::new(),
             healed: 0,
@@ -265,6 +269,7 @@ impl<'a> Run<'a> {
                     self.markers = (names, self.markers.1 | bits);
                 }
                 if self.cluster.host(node).placement != Placement::Configured {
+                    self.stop_healed_directory(node);
                     continue;
                 }
                 self.check_lease()?;
@@ -332,6 +337,9 @@ impl<'a> Run<'a> {
         let memory_bound = self.plan.memory(snapshot) + QUEUED_REQUESTS * self.oversized_write;
         let disk_bound = self.plan.disk(snapshot, members.len() as u64);
         for node in members {
+            if self.cluster.host(node).placement == Placement::WrongDirectory {
+                continue;
+            }
             let member = self.cluster.member(node);
             let memory = member.map_or(0, |it| it.member().memory() as u64);
             let disk = self.cluster.disk(node).used();

@@ -20,7 +20,7 @@ pub(super) enum Step {
     Network(Network),
     /// A disk loss in a self-healing cluster. Only a minority loses disks, until [`Step::RiskMajority`].
     Loss(NodeId, Loss),
-    /// Takes a copy of a node's data directory.
+    /// Takes a copy of a node's data directory, and puts another one on the [shelf](crate::cluster::shelf).
     CopyDirectory(NodeId),
     /// Restarts a node from that copy, if a peer can tell that it is old. That peer is cut off for this long.
     OldCopy(NodeId, Duration),
@@ -28,6 +28,10 @@ pub(super) enum Step {
     LateOldCopy(NodeId),
     Host(NodeId, HostFault),
     Mistake(NodeId, Mistake),
+    /// Recovers a copy of a node's directory at a site that nobody reaches, and puts the resulting directories on the shelf.
+    RecoverCopy(NodeId, Recovering),
+    /// Runs a node for a while on the directory with this number on the shelf.
+    Attach(NodeId, u64),
     /// Switches the replaced hosts and the other strays on.
     PowerOnStrays,
     /// Cuts the links between the machines in this bit set and the rest.
@@ -81,6 +85,14 @@ pub(super) enum Mistake {
     Rehearse,
     /// The disk of this removed node is recovered, and runs at its configured address.
     RecoverRemoved,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Recovering {
+    AsRehearsal,
+    Undeclared,
+    /// The command dies after this many file calls.
+    Interrupted(u64),
 }
 
 /// The initial members of the new cluster that get the backup.

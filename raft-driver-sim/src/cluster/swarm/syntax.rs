@@ -7,7 +7,7 @@ use raft_replica::member::{Lane, Work};
 
 use super::step::{
     Check, DatabaseFault, Fault, File, HostFault, Lasting, Load, Loss, Mistake, Network,
-    OtherHosts, Restoring, Slowness, Step, Stopping, Syncs, Target, Transfer,
+    OtherHosts, Recovering, Restoring, Slowness, Step, Stopping, Syncs, Target, Transfer,
 };
 use crate::cluster::Crash;
 use crate::cluster::database::ExportError;
@@ -76,6 +76,8 @@ syntax! {
         (Step::Host(node, fault)) = ["host" "of" node fault],
         (Step::Mistake(node, Mistake::Rehearse)) = ["rehearse-recovery" "on-copy-of" node],
         (Step::Mistake(node, Mistake::RecoverRemoved)) = ["recover-removed" node],
+        (Step::RecoverCopy(node, how)) = ["recover-copy" "of" node how],
+        (Step::Attach(node, number)) = ["node" node "attach-directory" number],
         (Step::PowerOnStrays) = ["power-on-strays"],
         (Step::Split(machines)) = ["split" "machines" machines],
         (Step::ShortenLists(owners)) = ["shorten-lists" "on" owners],
@@ -108,6 +110,11 @@ syntax! {
         (Binary::Old) = ["old-binary"],
         (Binary::Limited) = ["new-binary-with-limit"],
         (Binary::New) = ["new-binary"],
+    }
+    Recovering {
+        (Recovering::AsRehearsal) = ["as-rehearsal"],
+        (Recovering::Undeclared) = ["undeclared"],
+        (Recovering::Interrupted(calls)) = ["crash-after-calls" calls],
     }
     Restoring {
         (Restoring::AllBut(node)) = ["restore-all-but" node],

@@ -3,6 +3,7 @@
 //! Each step runs before the next is drawn, so a choice can depend on the current members. Running a step never uses these dice, which
 //! is why the recorded steps replay exactly.
 
+mod directories;
 mod recovery;
 
 use raft_core::NodeId;
@@ -55,6 +56,7 @@ impl<'r, 'a> Draw<'r, 'a> {
             // Without self-healing or spare machines, the cluster would spend the rest of the run with one member.
             if (heals || has_spares) && self.dice.one_in(12) {
                 self.recover()?;
+                self.copy_directories()?;
             }
             self.recovery_phase()?;
             if self.dice.is_used_up() {
@@ -70,7 +72,9 @@ impl<'r, 'a> Draw<'r, 'a> {
         self.run.perform(Step::RiskMajority)?;
         self.fault_phase()?;
         self.recover()?;
+        self.copy_directories()?;
         self.run.perform(Step::Expect(Check::Responses))?;
+        self.attach_after_recovery()?;
         let (node, other) = (
             self.dice.pick(&self.run.machines()),
             NodeId(self.dice.below(3)),
@@ -165,6 +169,9 @@ impl<'r, 'a> Draw<'r, 'a> {
         if self.run.phase == Phase::Recovered && self.run.plan.heals() && self.dice.one_in(4) {
             self.shorten_lists()?;
         }
+        if self.run.phase == Phase::Recovered && self.dice.one_in(2) {
+            self.wrong_directory()?;
+        }
         let load = self.dice.pick(&[Load::Busy, Load::Busy, Load::Light(1)]);
         self.run.perform(Step::Load(load))?;
         if load == Load::Busy && !self.is_brief && self.dice.one_in(16) {
@@ -197,6 +204,11 @@ impl<'r, 'a> Draw<'r, 'a> {
             }
             if self.run.plan.heals() {
                 self.mistake(node)?;
+            }
+            match self.dice.below(32) {
+                0 => self.wrong_directory()?,
+                1 | 2 => self.run.perform(Step::CopyDirectory(other))?,
+                _ => {}
             }
             if self.run.plan.has_database(node) && self.dice.one_in(8) {
                 self.database_fault(node, other)?;

@@ -25,7 +25,7 @@ impl Draw<'_, '_> {
         let pause = self.dice.pick(&[0, 0, 1, 2]);
         self.choose_minority(pause)?;
         for node in self.run.operator.established() {
-            if self.run.plan.heals() && self.dice.one_in(2) {
+            if self.dice.one_in(2) {
                 self.run.perform(Step::CopyDirectory(node))?;
             }
         }
