@@ -10,10 +10,10 @@ use raft_replica::member::Lane;
 use super::fault::Nodes;
 use super::outages::Outage::{Down, Full, Moved, Paused, SlowDisks, SlowLink, Split, Stalled};
 use super::step::Step::{
-    self, Add, AddLearner, Begin, Burst, CloneHost, Compact, CompactNow, CopyDirectory,
-    DeleteDatabase, End, Install, Lead, Promote, Recover, RecoverBesideSite, Rehearse, Remove,
-    RestoreCopy, ScaleDown, ScaleUp, Settle, Shrink, SiteReturns, Stop, Submit, Wait, Wipe,
-    WipeDirectory, Write,
+    self, Add, AddLearner, AttachRehearsal, Begin, Burst, CloneHost, Compact, CompactNow,
+    CopyDirectory, DeleteDatabase, End, Install, Lead, Promote, Recover, RecoverBesideSite,
+    Rehearse, Remove, RestoreCopy, ReturnDirectory, ScaleDown, ScaleUp, Settle, Shrink,
+    SiteReturns, Stop, Submit, Wait, Wipe, WipeDirectory, Write,
 };
 use crate::cluster::any_ledger::Kind;
 use crate::cluster::database::Origin;
@@ -358,6 +358,13 @@ pub(super) const SCENARIOS: &[Scenario] = &[
         has_addresses: true,
         before: &[Lead(A), Write(A, SMALL), Settle, Rehearse(C)],
         steps: &[Wait(4), Write(B, SMALL)],
+        ..RUNNING
+    },
+    Scenario {
+        name: "wrong-directory",
+        before: &[Lead(A), Write(A, SMALL), Settle, AttachRehearsal(C)],
+        steps: &[Wait(2), Lead(B), Write(A, SMALL)],
+        after: &[ReturnDirectory(C)],
         ..RUNNING
     },
     // The leader's entries for both followers take two election timeouts on its uplink.

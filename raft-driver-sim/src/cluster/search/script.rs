@@ -15,6 +15,7 @@ use super::run::{Run, TICK};
 use super::scenarios::T;
 use super::step::Step;
 use crate::cluster::database::{Origin, Stored};
+use crate::cluster::placement::Placement;
 use crate::cluster::{Crash, Failure, Promise, address};
 use crate::random::{Random, Stream};
 use crate::time::Time;
@@ -143,6 +144,8 @@ impl<S: Storage> Run<'_, S> {
             Step::SiteReturns => return Ok(self.site_returns()),
             Step::CloneHost(node) => self.clone_host(node),
             Step::Rehearse(node) => self.rehearse(node)?,
+            Step::AttachRehearsal(node) => self.attach_rehearsal(node),
+            Step::ReturnDirectory(node) => self.return_directory(node),
             Step::Install(node, binary) => {
                 self.cluster.versions.installed.insert(node, binary);
                 self.cluster.crash(node, Crash::Kill);
@@ -206,6 +209,24 @@ impl<S: Storage> Run<'_, S> {
             }
         }
         Ok(())
+    }
+
+    fn attach_rehearsal(&mut self, node: NodeId) {
+        let copy = self.cluster.disk(node).copy();
+        let random = Box::new(Random::new(node.0, Stream::Script));
+        member::rehearse_recovery(Arc::new(copy.clone()), random, Duration::ZERO, |_| true)
+            .expect("the node has run without faults");
+        self.copy = Some(self.cluster.swap_disk(node, copy));
+        self.cluster.host_mut(node).placement = Placement::WrongDirectory;
+        self.wiped.insert(node);
+        self.old_disk = Some(self.cluster.host(node).disk);
+    }
+
+    fn return_directory(&mut self, node: NodeId) {
+        let own = self.copy.take().expect("the scenario has attached another");
+        self.cluster.swap_disk(node, own);
+        self.cluster.host_mut(node).placement = Placement::Configured;
+        self.old_disk = None;
     }
 
     fn site_returns(&mut self) -> Missing {

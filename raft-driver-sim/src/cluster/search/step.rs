@@ -57,6 +57,10 @@ pub(super) enum Step {
     CloneHost(NodeId),
     /// Recovers a copy of a node's disk on the machine `D`, and adds the next machine to that cluster.
     Rehearse(NodeId),
+    /// Restarts a node on the survivor's directory of a declared rehearsal, which was made from its own.
+    AttachRehearsal(NodeId),
+    /// Gives it its own directory back.
+    ReturnDirectory(NodeId),
     /// Restarts a node with this binary of the application.
     Install(NodeId, Binary),
     Begin(Outage),
