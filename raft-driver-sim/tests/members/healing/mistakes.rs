@@ -1,15 +1,8 @@
 //! Recoveries that the operator did not mean, and a backup that is restored into a running cluster.
 
-use std::sync::Arc;
-
-use raft_driver_sim::{Random, Stream};
-use raft_replica::member::{open_with_backup, recover};
+use raft_replica::member::open_with_backup;
 
 use super::*;
-
-fn other_cluster(hosts: &Hosts, node: NodeId) -> Option<NodeId> {
-    member(hosts, node).stats().log.unwrap().other_cluster
-}
 
 /// Removes `D` from a cluster of four, and recovers its disk. It is on all peer lists.
 fn beside_recovered_removed_node() -> Hosts {
@@ -62,6 +55,11 @@ fn a_wiped_member_that_it_has_taken_stops_nobody_either() {
     pass(&mut hosts, 12);
     write(&mut hosts, A);
     write(&mut hosts, B);
+
+    hosts.crash(D, Crash::Kill);
+    wipe(&mut hosts, C, Start::Auto);
+    until(&mut hosts, 30, |it| is_ready(it, C));
+    assert_eq!(member(&hosts, C).identity(), member(&hosts, A).identity());
 }
 
 #[test]

@@ -7,18 +7,22 @@ mod hosts;
 mod learners;
 mod mistakes;
 mod old_copies;
+mod recoveries;
 mod replacements;
 mod scaling;
 mod space;
+mod wrong_directories;
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use raft_core::{NodeId, Options};
 use raft_driver_sim::cluster::{
     Cluster, Crash, Ledger, Moment, Promise, Setup, SimDir, Write, address,
 };
+use raft_driver_sim::{Random, Stream};
 use raft_replica::files::Dir;
-use raft_replica::member::{Admin, Lane, Member, MemberChange, Start};
+use raft_replica::member::{Admin, Lane, Member, MemberChange, Start, recover};
 
 const T: Duration = Duration::from_millis(500);
 const A: NodeId = NodeId(0);
@@ -140,4 +144,48 @@ fn contents(disk: &SimDir, prefix: &str) -> Vec<(String, Vec<u8>)> {
         .filter(|(name, _)| !name.starts_with("reserve/"))
         .filter_map(read)
         .collect()
+}
+
+type Files = Vec<(String, Vec<u8>)>;
+
+fn copy_of(hosts: &Hosts, node: NodeId) -> Files {
+    contents(hosts.disk(node), "")
+}
+
+/// Puts a copy in the place of a node's data directory. The node stays down.
+fn put_back(hosts: &mut Hosts, node: NodeId, copy: &Files) {
+    hosts.expect_error(node, "old copy");
+    hosts.wipe(node);
+    let disk = hosts.disk(node);
+    disk.create_folder("log").unwrap();
+    for (name, bytes) in copy {
+        disk.create(name).unwrap().write_at(0, bytes).unwrap();
+    }
+}
+
+/// Recovers a stopped node, and starts it.
+fn recover_node(hosts: &mut Hosts, node: NodeId) {
+    let (disk, random) = (hosts.disk(node).clone(), random_at(hosts));
+    assert!(recover(Arc::new(disk), random, Duration::ZERO, |_| true).unwrap());
+    hosts.start(node);
+}
+
+/// Each recovery draws another cluster id.
+fn random_at(hosts: &Hosts) -> Box<Random> {
+    Box::new(Random::new(hosts.now().as_nanos(), Stream::Script))
+}
+
+fn other_cluster(hosts: &Hosts, node: NodeId) -> Option<NodeId> {
+    member(hosts, node).stats().log.unwrap().other_cluster
+}
+
+/// Writes through `node` until its log has lost the entries that it has now.
+fn compact(hosts: &mut Hosts, node: NodeId) {
+    let last = member(hosts, node).state().last_log().index;
+    while member(hosts, node).state().log().unwrap().base().index <= last {
+        hosts
+            .call(node, &Write::put(0, 500), 20 * T)
+            .unwrap()
+            .unwrap();
+    }
 }

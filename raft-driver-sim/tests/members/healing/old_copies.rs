@@ -1,28 +1,6 @@
 //! A data directory that was restored from an old copy, and the damage that one can do if no peer notices it.
 
-use std::sync::Arc;
-
-use raft_driver_sim::{Random, Stream};
-use raft_replica::member::recover;
-
 use super::*;
-
-type Files = Vec<(String, Vec<u8>)>;
-
-fn copy_of(hosts: &Hosts, node: NodeId) -> Files {
-    contents(hosts.disk(node), "")
-}
-
-/// Puts a copy in the place of a node's data directory. The node stays down.
-fn put_back(hosts: &mut Hosts, node: NodeId, copy: &Files) {
-    hosts.expect_error(node, "old copy");
-    hosts.wipe(node);
-    let disk = hosts.disk(node);
-    disk.create_folder("log").unwrap();
-    for (name, bytes) in copy {
-        disk.create(name).unwrap().write_at(0, bytes).unwrap();
-    }
-}
 
 /// All nodes are down, and `C` is back at a copy. Only `A` still has the third write. `B` has seen `C` since the copy if `b_knows`.
 fn with_one_copy_of_a_write(b_knows: bool) -> Hosts {
@@ -46,12 +24,6 @@ fn leave_one_copy_of_a_write(mut hosts: Hosts, b_knows: bool) -> Hosts {
     hosts.crash(A, Crash::PowerCut);
     put_back(&mut hosts, C, &copy);
     hosts
-}
-
-fn recover_node(hosts: &mut Hosts, node: NodeId) {
-    let (disk, random) = (hosts.disk(node).clone(), Random::new(1, Stream::Script));
-    assert!(recover(Arc::new(disk), Box::new(random), Duration::ZERO, |_| true).unwrap());
-    hosts.start(node);
 }
 
 #[test]
@@ -207,17 +179,6 @@ fn a_member_whose_committed_entries_were_replaced_stops_and_keeps_its_files() {
         hosts.waive(Promise::OneLeader);
         recover_node(&mut hosts, A);
         assert_eq!(write(&mut hosts, A), 4);
-    }
-}
-
-/// Writes through `node` until its log has lost the entries that it has now.
-fn compact(hosts: &mut Hosts, node: NodeId) {
-    let last = member(hosts, node).state().last_log().index;
-    while member(hosts, node).state().log().unwrap().base().index <= last {
-        hosts
-            .call(node, &Write::put(0, 500), 20 * T)
-            .unwrap()
-            .unwrap();
     }
 }
 

@@ -1,0 +1,166 @@
+//! Real recoveries, which must stop the former cluster whatever the survivor's directory has been through, and interrupted ones.
+
+use raft_replica::member::{Survivor, rehearse_recovery};
+
+use super::*;
+
+const RETIRED: &str = "was recovered without this node";
+
+/// Three nodes whose operator is about to start a second history.
+fn before_two_histories() -> Hosts {
+    let mut hosts = bootstrapped(3, Start::Auto);
+    for invariant in [Promise::OneLeader, Promise::EqualStates, Promise::Durable] {
+        hosts.waive(invariant);
+    }
+    pass(&mut hosts, 12);
+    hosts
+}
+
+#[track_caller]
+fn stops_the_former_majority(hosts: &mut Hosts) {
+    for node in [A, B] {
+        hosts.expect_error(node, RETIRED);
+    }
+    hosts.partition(&[]);
+    for node in [A, B] {
+        stops(hosts, node, RETIRED);
+    }
+    write(hosts, C);
+}
+
+#[test]
+fn a_recovery_of_an_old_copy_stops_the_former_majority_even_if_that_has_refused_the_copy() {
+    for was_refused in [false, true] {
+        let mut hosts = before_two_histories();
+        let copy = copy_of(&hosts, C);
+        write(&mut hosts, A);
+        pass(&mut hosts, 8);
+        put_back(&mut hosts, C, &copy);
+        if was_refused {
+            hosts.settings_mut(C).start = Start::Restart;
+            hosts.start(C);
+            stops(&mut hosts, C, "old copy");
+        }
+        hosts.partition(&[C]);
+        recover_node(&mut hosts, C);
+        write(&mut hosts, A);
+        stops_the_former_majority(&mut hosts);
+    }
+}
+
+#[test]
+fn a_member_that_has_missed_the_healing_of_the_survivor_stops_too() {
+    let mut hosts = bootstrapped(5, Start::Auto);
+    hosts.waive(Promise::Durable);
+    hosts.crash(B, Crash::Kill);
+    wipe(&mut hosts, C, Start::Auto);
+    until(&mut hosts, 60, |it| is_ready(it, C));
+    for node in [A, C, D, E] {
+        hosts.crash(node, Crash::Kill);
+    }
+    recover_node(&mut hosts, C);
+    hosts.expect_error(B, RETIRED);
+    hosts.start(B);
+    stops(&mut hosts, B, RETIRED);
+}
+
+/// This is also the way back if an operator has declared a real recovery to be a rehearsal.
+#[test]
+fn a_rehearsal_says_what_it_is_until_it_is_recovered_in_earnest() {
+    let mut hosts = before_two_histories();
+    let is_rehearsal = |it: &Hosts, node| member(it, node).stats().log.unwrap().rehearsal;
+    hosts.crash(C, Crash::Kill);
+    let (disk, random) = (Arc::new(hosts.disk(C).clone()), random_at(&hosts));
+    assert!(rehearse_recovery(disk, random, Duration::ZERO, |_| true).unwrap());
+    hosts.start(C);
+    pass(&mut hosts, 12);
+    assert!(is_rehearsal(&hosts, C) && !is_rehearsal(&hosts, A));
+    assert_eq!(other_cluster(&hosts, A), Some(C));
+    write(&mut hosts, A);
+
+    hosts.partition(&[A]);
+    wipe(&mut hosts, B, Start::Auto);
+    until(&mut hosts, 30, |it| is_ready(it, B));
+    assert!(is_rehearsal(&hosts, B));
+
+    hosts.wipe(B);
+    hosts.crash(C, Crash::Kill);
+    recover_node(&mut hosts, C);
+    assert!(!is_rehearsal(&hosts, C));
+    hosts.expect_error(A, RETIRED);
+    hosts.partition(&[]);
+    stops(&mut hosts, A, RETIRED);
+}
+
+#[test]
+fn an_interrupted_recovery_refuses_to_start_and_can_be_repeated() {
+    let mut refusals = 0;
+    for calls in 0.. {
+        let mut hosts = before_two_histories();
+        let cluster_id = member(&hosts, C).identity();
+        hosts.crash(C, Crash::Kill);
+        hosts.disk(C).fail_after(calls);
+        let (disk, random) = (Arc::new(hosts.disk(C).clone()), random_at(&hosts));
+        if recover(disk.clone(), random, Duration::ZERO, |_| true).is_ok() {
+            hosts.disk(C).end_faults();
+            // A few calls may fail without any harm.
+            match calls < 40 {
+                true => continue,
+                false => break,
+            }
+        }
+        hosts.crash(C, Crash::PowerCut);
+        hosts.expect_error(C, "a recovery of this directory was interrupted");
+        hosts.start(C);
+        match hosts.member(C) {
+            Some(it) => assert_eq!(it.member().identity(), cluster_id),
+            None => refusals += 1,
+        }
+        pass(&mut hosts, 4);
+        write(&mut hosts, A);
+
+        hosts.partition(&[C]);
+        hosts.crash(C, Crash::Kill);
+        let has_both = |it: &Survivor| it.others == [A, B];
+        assert!(recover(disk, random_at(&hosts), Duration::ZERO, has_both).unwrap());
+        hosts.start(C);
+        stops_the_former_majority(&mut hosts);
+        wipe(&mut hosts, A, Start::Auto);
+        until(&mut hosts, 30, |it| is_ready(it, A));
+    }
+    assert!(refusals > 2, "{refusals}");
+}
+
+#[test]
+fn a_node_without_data_keeps_no_empty_node_out_of_a_recovered_cluster() {
+    let mut hosts = bootstrapped(3, Start::Auto);
+    hosts.waive(Promise::Durable);
+    wipe(&mut hosts, C, Start::Auto);
+    until(&mut hosts, 30, |it| member(it, C).identity().is_some());
+    hosts.wipe(B);
+    hosts.crash(A, Crash::Kill);
+    recover_node(&mut hosts, A);
+    pass(&mut hosts, 4);
+    hosts.start(B);
+    until(&mut hosts, 30, |it| is_ready(it, B));
+    assert_ne!(member(&hosts, C).identity(), member(&hosts, B).identity());
+}
+
+#[test]
+fn an_empty_node_names_the_former_member_that_keeps_it_out() {
+    let mut hosts = bootstrapped(3, Start::Auto);
+    hosts.waive(Promise::Durable);
+    hosts.set_cut(A, C, true);
+    hosts.wipe(B);
+    hosts.crash(A, Crash::Kill);
+    recover_node(&mut hosts, A);
+    hosts.start(B);
+    hosts.set_cut(A, B, true);
+    pass(&mut hosts, 2);
+    hosts.set_cut(A, B, false);
+    pass(&mut hosts, 8);
+    let reason = waits_for(&hosts, B);
+    assert!(reason.contains("is real, stop node 2"), "{reason}");
+    hosts.crash(C, Crash::Kill);
+    until(&mut hosts, 30, |it| is_ready(it, B));
+}
