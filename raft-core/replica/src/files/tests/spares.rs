@@ -123,8 +123,8 @@ impl File for (Disk, Box<dyn File>) {
     }
 }
 
-fn write(dir: &QuotaDir, name: &str) -> io::Result<()> {
-    dir.create(name)?.write_at(0, &[1; 100])
+fn write(dir: &QuotaDir, name: &str, length: usize) -> io::Result<()> {
+    dir.create(name)?.write_at(0, &vec![1; length])
 }
 
 /// The last of ten restarts finds that the files are used up.
@@ -135,7 +135,7 @@ fn what_restarts_on_a_full_disk_have_borrowed_is_put_back() {
         disk.filled();
         for start in 0..restarts {
             let (dir, before) = (disk.start(), disk.spare());
-            let is_written = write(&dir, &start.to_string()).is_ok();
+            let is_written = write(&dir, &start.to_string(), 100).is_ok();
             assert_eq!(is_written, before >= 500);
             assert_eq!(disk.spare(), before.saturating_sub(500));
             disk.leave_free(0);
@@ -178,13 +178,14 @@ fn a_lane_that_finds_another_one_resizing_the_files_releases_no_more_than_it_nee
             if restocks {
                 other.restock();
             }
-            write(&other, "log").unwrap();
+            write(&other, "log", 1_000).unwrap();
             let _ = finish.send(());
         });
-        write(&dir, "snapshot").unwrap();
+        write(&dir, "snapshot", 100).unwrap();
         other.join().unwrap();
         let spare = disk.spare();
-        assert!(spare >= MARGINS.spare - 2 * 500, "{spare}");
+        let needed = 100 + 1_000 + 2 * MARGINS.floor;
+        assert!(spare >= MARGINS.spare - needed, "{spare}");
         assert!(!dir.has_limit());
         assert_eq!(dir.free().unwrap(), disk.free().unwrap() + spare);
     }
