@@ -168,10 +168,12 @@ impl Components {
 
     pub(crate) fn status(&self, cx: &Context) -> LogStatus {
         let exports = self.snapshots.compaction.exports.as_ref();
+        // The core's commit index also covers entries that still wait for the disk, and would hide that it hangs.
+        let stored = self.log.commit.max(self.applier.given()).index;
         let mut status = LogStatus {
             cannot_export: exports.and_then(|it| it.status(cx)),
             last: cx.state().last_log().index,
-            commit: cx.state().commit(),
+            commit: cx.state().commit().min(stored),
             applied: self.applier.applied().through,
             snapshot: self
                 .snapshots
