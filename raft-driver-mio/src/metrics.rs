@@ -36,7 +36,7 @@ const FROM_STATUS: [(&str, &str, &str, &str); 14] = [
 #[rustfmt::skip]
 const FROM_LOG: [(&str, &str, &str, &str); 12] = [
     ("log_last_index", "", "last", "Last entry of the log."),
-    ("log_commit_index", "", "commit", "Last committed entry that the node knows."),
+    ("log_commit_index", "", "commit", "Last committed entry that the node has stored."),
     ("log_applied_index", "", "applied", "Last entry that the state machine has applied."),
     ("log_snapshot_index", "", "snapshot", "Last entry in the newest snapshot."),
     ("log_bytes", "", "bytes", "Size of the log's files."),

@@ -100,7 +100,7 @@ pub struct Status {
     #[serde(default)]
     pub voters: usize,
     /// The number of voters, including this node if it is one, from which a datagram arrived within the last four election timeouts.
-    /// Progress requires a majority.
+    /// A leader counts only those that also respond to its heartbeats. Progress requires a majority.
     #[serde(default)]
     pub voters_reachable: usize,
     /// An election timeout that would work, while the round trips between the voters are too long for the leader's lease.

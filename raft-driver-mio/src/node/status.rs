@@ -27,12 +27,11 @@ pub(super) fn of(member: &Member, network: &Network, started: Instant, turns: Ti
     let peers = network.endpoint.peers();
     let peers = peers.filter(|it| !member.is_former_member(it.id));
     // Even an idle peer sends a datagram at least every three election timeouts.
-    let heard = network.endpoint.peers().filter(|peer| {
-        state.membership().voters().any(|id| id == peer.id)
-            && !stats.log.iter().any(|log| log.excluded.contains(&peer.id))
-            && peer.is_heard_within(config.election_timeout() * 4, now.since_start())
-    });
-    let votes = state.membership().voters().any(|id| id == config.id());
+    let is_heard = |id| {
+        let within = config.election_timeout() * 4;
+        (network.endpoint.peers())
+            .any(|it| it.id == id && it.is_heard_within(within, now.since_start()))
+    };
     let (socket, tcp) = (&network.socket, network.socket.tcp.as_ref());
     Status {
         cluster: member.settings().cluster.clone(),
@@ -71,7 +70,7 @@ pub(super) fn of(member: &Member, network: &Network, started: Instant, turns: Ti
         sync_seconds: stats.sync_seconds,
         loop_seconds: turns,
         voters: state.membership().voters().count(),
-        voters_reachable: usize::from(votes) + heard.count(),
+        voters_reachable: member.voters_reachable(is_heard),
         needed_election_timeout_seconds: stats.needed_election_timeout.map(|it| it.as_secs_f64()),
         leader_changes: stats.leader_changes,
         elections: stats.elections,

@@ -70,7 +70,7 @@ fn assert_log(log: &Value) {
         &[
             (
                 "number",
-                "last commit applied snapshot bytes refused active_version supported_version",
+                "last commit applied snapshot bytes refused active_version supported_version spare_voters",
             ),
             ("bool", "has_room removed stopping term_committed rehearsal"),
             ("object", "sync_seconds"),
@@ -91,7 +91,7 @@ fn assert_log(log: &Value) {
         &[
             ("number", "id lacks"),
             ("bool", "votes learner extra caught_up cannot_export"),
-            ("null", "trouble"),
+            ("null", "trouble doubt"),
             ("string", "address"),
         ],
     );

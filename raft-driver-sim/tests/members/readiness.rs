@@ -97,7 +97,7 @@ fn a_new_leader_does_not_know_the_lag_of_its_dead_predecessor() {
     cluster.run_for(T).unwrap();
     let members = log_status(&cluster, successor).members;
     let former = members.iter().find(|it| it.id == former).unwrap();
-    assert_eq!((former.lacks, former.caught_up), (None, None));
+    assert_eq!((former.lacks, former.caught_up), (None, Some(false)));
 }
 
 #[test]

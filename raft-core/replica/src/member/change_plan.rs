@@ -186,6 +186,7 @@ mod tests {
             address: None,
             lacks: None,
             caught_up: None,
+            doubt: None,
             trouble: None,
             cannot_export: false,
         }

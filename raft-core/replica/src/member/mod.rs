@@ -79,6 +79,8 @@ pub use startup::recover::{Survivor, recover, rehearse_recovery};
 pub use startup::verify::{Finding, Verified, verify};
 pub use startup::{Parts, open, open_with_backup, open_without_log};
 pub use turn::Member;
+#[doc(hidden)]
+pub use wire::assessment::Doubt;
 pub use wire::cause::Cause;
 pub use wire::compared::{CompareError, Compared, ComparedMember, Comparison};
 pub use wire::goal::Step;

@@ -11,6 +11,8 @@ use std::time::Duration;
 /// Something that should happen in each election timeout has stopped after this many, which allows for two lost messages: a report, a
 /// request, a response, the leader's heartbeats or the progress of a snapshot.
 pub(crate) const SILENCE_TIMEOUTS: u32 = 3;
+/// A leader steps down if a majority takes this long to respond to a heartbeat. So a voter that does cannot stand in for another one.
+pub(crate) const QUORUM_TIMEOUTS: u32 = 2;
 /// The time between periodic handshakes. After a change of identity, the fast rate lasts equally long.
 pub(crate) const HANDSHAKE_TIMEOUTS: u32 = 4;
 /// For how long a handshake shows that its sender is running. That allows for two lost ones.

@@ -6,6 +6,7 @@ use raft_core::{LogIndex, NodeId};
 use serde::{Deserialize, Serialize};
 
 use super::timings::Timings;
+use crate::member::wire::assessment::Doubt;
 use crate::member::wire::cause::Cause;
 use crate::member::wire::compared::Comparison;
 
@@ -54,7 +55,7 @@ pub struct Elections {
 pub struct LogStatus {
     /// The last entry.
     pub last: LogIndex,
-    /// The last committed entry that this node knows.
+    /// The last entry that this node has stored, and knows to be committed.
     pub commit: LogIndex,
     /// The last entry that its state machine has applied.
     pub applied: LogIndex,
@@ -113,6 +114,10 @@ pub struct LogStatus {
     /// The members that keep a higher version from becoming active, because of their binary or their limit, or because they have never
     /// started. It includes those that wait for a replacement disk. It is empty if this node knows of no higher version.
     pub version_held_by: Vec<NodeId>,
+    /// For the verdict: by how many the voters on which the leader counts exceed a majority. `None` without a heartbeat of a leader of 0.1.5
+    /// or later. Not a stable interface.
+    #[doc(hidden)]
+    pub spare_voters: Option<usize>,
 }
 
 impl LogStatus {
@@ -155,7 +160,7 @@ pub struct MemberStatus {
     pub lacks: Option<u64>,
     /// Whether it has applied everything that the leader had committed a moment ago: 0.5 s with the default timing, or 2 s if it lags by at
     /// most 100 entries, and longer while commits are slow. A follower knows this only for itself, and a leader for the members of 0.1.2 or
-    /// later that have recently responded.
+    /// later. For a leader, a member that does not respond to heartbeats has not caught up.
     #[serde(default)]
     pub caught_up: Option<bool>,
     /// Why it accepts no entries, as far as this node knows. The others may commit without it.
@@ -164,4 +169,8 @@ pub struct MemberStatus {
     /// Whether it has recently said that it [could not export its database](LogStatus::cannot_export).
     #[serde(default)]
     pub cannot_export: bool,
+    /// For the verdict: why the leader does not count on this voter. Not a stable interface.
+    #[doc(hidden)]
+    #[serde(default)]
+    pub doubt: Option<Doubt>,
 }

@@ -6,6 +6,7 @@ use std::time::Duration;
 use raft_core::{LogIndex, NodeId};
 use tracing::{info, warn};
 
+use super::assessor::{self, Assessor, Doubts};
 use super::lag::Lag;
 use super::reach::Reach;
 use crate::member::address_book::AddressBook;
@@ -16,6 +17,7 @@ use crate::member::membership::scaling;
 use crate::member::report::stats::{LogStatus, MemberStatus};
 use crate::member::space::Space;
 use crate::member::times;
+use crate::member::wire::assessment::Assessment;
 use crate::member::wire::cause::Cause;
 use crate::member::wire::frames::Note;
 use crate::member::wire::packet::Channel;
@@ -24,6 +26,7 @@ use crate::member::wire::packet::Channel;
 #[derive(Default)]
 pub(crate) struct Health {
     pub(crate) lag: Lag,
+    pub(crate) assessor: Assessor,
     reach: Reach,
     /// The peers whose links keep breaking before a request or an entry has got through.
     pub(crate) breaking: Vec<NodeId>,
@@ -56,7 +59,8 @@ fn has_lost_majority(cx: &Context) -> bool {
 }
 
 impl Health {
-    pub(crate) fn check(&self) -> Result<(), Violation> {
+    pub(crate) fn check(&self, cx: &Context) -> Result<(), Violation> {
+        self.assessor.check(cx)?;
         self.lag.check()?;
         self.reach.check()
     }
@@ -157,6 +161,28 @@ impl Health {
         }
     }
 
+    /// For a leader that has applied the entry `applied`: each voter, and why it does not count on it.
+    fn doubts(&self, cx: &Context, space: &Space, applied: LogIndex) -> Doubts {
+        let doubt = |id| {
+            let is_caught_up = self.lag.is_caught_up(cx, id, applied);
+            (
+                id,
+                assessor::doubt(cx, id, self.trouble(cx, space, id), is_caught_up),
+            )
+        };
+        let mut doubts = cx.state().membership().voters().map(doubt).collect();
+        self.assessor.doubt_links(cx, &mut doubts);
+        doubts
+    }
+
+    /// The assessment for this leader's heartbeats.
+    pub(crate) fn assess(&mut self, cx: &Context, space: &Space, applied: LogIndex) -> Assessment {
+        self.assessor.of_round(cx).unwrap_or_else(|| {
+            let doubts = self.doubts(cx, space, applied);
+            self.assessor.begin_round(cx, &doubts)
+        })
+    }
+
     fn diagnosis(&self, cx: &Context, space: &Space) -> Option<Cause> {
         let (members, trouble) = (cx.state().membership(), |id| self.trouble(cx, space, id));
         let suspect = members.voters().find_map(trouble);
@@ -226,6 +252,7 @@ impl Health {
                 address: addresses.remove(&id),
                 lacks: None,
                 caught_up: None,
+                doubt: None,
                 trouble: self.trouble(cx, space, id),
                 cannot_export: match id == cx.id {
                     true => status.cannot_export.is_some(),
@@ -235,6 +262,8 @@ impl Health {
             self.lag.complete(cx, status.applied, &mut member);
             status.members.push(member);
         }
+        let doubts = cx.leads().then(|| self.doubts(cx, space, status.applied));
+        self.assessor.complete(cx, doubts, &mut status);
         status
     }
 }

@@ -9,6 +9,7 @@ use std::time::Duration;
 
 use raft_core::{LogIndex, Message, NodeId, Role, Round, Term};
 
+use super::assessor::responds;
 use crate::member::context::Context;
 use crate::member::invariants::{Violation, ensure};
 use crate::member::report::stats::{FEW_ENTRIES, MemberStatus};
@@ -122,7 +123,7 @@ impl Lag {
         self.notes.push_back((cx.now, commit));
     }
 
-    /// The [`Trailer`] for a heartbeat or its response, without the cluster's time.
+    /// The [`Trailer`] for a heartbeat or its response, with only the fields about progress.
     pub(crate) fn trailer(
         &self,
         cx: &Context,
@@ -134,6 +135,7 @@ impl Lag {
                 commit,
                 commit_time: self.commit_time,
                 reading: None,
+                assessment: None,
             }),
             (Message::HeartbeatResponse(_), None) => {
                 Some(Trailer::Follower(self.own_report(cx, applied)))
@@ -197,6 +199,7 @@ impl Lag {
             applied,
             lag,
             is_caught_up: current_at.is_some_and(|(at, _)| cx.since(*at) <= max_age),
+            unheard: 0,
         }
     }
 
@@ -229,7 +232,9 @@ impl Lag {
             (self.report_of(cx, member.id), unstored)
         };
         member.lacks = report.and_then(|it| it.lag).max(unstored);
-        member.caught_up = report.map(|it| it.is_caught_up);
+        // An alert about a member that lags must not end because that member has fallen silent.
+        let is_silent = cx.leads() && !responds(cx, member.id);
+        member.caught_up = (report.map(|it| it.is_caught_up)).or(is_silent.then_some(false));
     }
 }
 

@@ -4,9 +4,11 @@
 //! whether it may act as the leader. So the [`publisher`] shows a term or a vote only when it is durable, and shows the end of a lease
 //! before any peer can learn of it.
 //!
-//! Everything else is for operators: the [`Stats`](super::Stats), the log events in [`counters`], the diagnosis in [`health`], and each
-//! member's [`lag`]. Safety depends on none of these. Their names appear in logs, metrics and JSON, and are stable.
+//! Everything else is for operators: the [`Stats`](super::Stats), the log events in [`counters`], the diagnosis in [`health`], each
+//! member's [`lag`], and the voters on which the [`assessor`] counts. Safety depends on none of these. Their names
+//! appear in logs, metrics and JSON, and are stable.
 
+pub(super) mod assessor;
 pub(super) mod counters;
 pub(super) mod health;
 pub(super) mod lag;

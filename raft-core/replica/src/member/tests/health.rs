@@ -156,13 +156,13 @@ fn a_new_leader_does_not_know_the_lag_of_a_silent_member() {
     hosts.cut.insert(1);
     hosts.until(|hosts| hosts.member(2).view().tenure.is_some());
     hosts.pass(T);
-    assert_eq!(lag(&hosts, 2, 1), (None, None));
+    assert_eq!(lag(&hosts, 2, 1), (None, Some(false)));
     assert_eq!(lag(&hosts, 2, 3), (Some(0), Some(true)));
     hosts.cut.insert(3);
     hosts.cut.remove(&1);
     hosts.pass(4 * T);
     assert_eq!(lag(&hosts, 2, 1), (Some(0), Some(true)));
-    assert_eq!(lag(&hosts, 2, 3), (Some(0), None));
+    assert_eq!(lag(&hosts, 2, 3), (Some(0), Some(false)));
 }
 
 #[test]

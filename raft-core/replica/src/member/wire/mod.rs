@@ -11,6 +11,7 @@
 //! | in a control message | a [`goal`], a [`cause`], or a step of a [`comparison`] and its [result](compared) |
 //! | in an entry or a snapshot | the [`record`] of addresses and [`incarnations`] |
 
+pub(super) mod assessment;
 pub(super) mod cause;
 pub(super) mod compared;
 pub(super) mod comparison;

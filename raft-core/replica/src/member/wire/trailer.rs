@@ -9,6 +9,7 @@ use std::time::Duration;
 use raft_core::{LogIndex, Message, Term};
 use serde::{Deserialize, Serialize};
 
+use super::assessment::Assessment;
 use super::header::Header;
 use super::packet::Packet;
 
@@ -23,6 +24,9 @@ pub(crate) enum Trailer {
         /// It follows the other fields, where releases before 0.1.4 ignore it.
         #[serde(skip)]
         reading: Option<Reading>,
+        /// It follows the reading, where releases before 0.1.5 ignore it. Without a reading it is left out, because it would pass for one.
+        #[serde(skip)]
+        assessment: Option<Assessment>,
     },
     Follower(FollowerReport),
     /// No release before 0.1.4 gets this one.
@@ -47,12 +51,16 @@ impl Reading {
     }
 }
 
-/// A follower's own account of its state machine.
+/// A follower's own account of its state machine and its links.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct FollowerReport {
     pub(crate) applied: LogIndex,
     pub(crate) lag: Option<u64>,
     pub(crate) is_caught_up: bool,
+    /// The voters that it does not hear, with a bit for each slot. It follows the other fields, where releases before 0.1.5 ignore it, and is
+    /// left out if it is 0.
+    #[serde(skip)]
+    pub(crate) unheard: u64,
 }
 
 /// The message in a [`Packet::Datagram`], and its trailer. `None` if either is malformed.
@@ -66,8 +74,18 @@ pub(crate) fn decode(datagram: &[u8]) -> Option<(Message, Option<(usize, Trailer
             _,
         ) => {
             let (mut trailer, appended) = postcard::take_from_bytes(rest).ok()?;
-            if let Trailer::Leader { reading, .. } = &mut trailer {
-                *reading = postcard::from_bytes(appended).ok();
+            match &mut trailer {
+                Trailer::Leader {
+                    reading,
+                    assessment,
+                    ..
+                } => {
+                    if let Ok((first, rest)) = postcard::take_from_bytes(appended) {
+                        (*reading, *assessment) = (Some(first), postcard::from_bytes(rest).ok());
+                    }
+                }
+                Trailer::Follower(it) => it.unheard = postcard::from_bytes(appended).unwrap_or(0),
+                Trailer::Voter(_) => {}
             }
             Some((message, Some((datagram.len() - rest.len(), trailer))))
         }
@@ -84,8 +102,16 @@ impl Trailer {
         let longer = match self {
             Trailer::Leader {
                 reading: Some(reading),
+                assessment: Some(assessment),
+                ..
+            } => postcard::to_extend(&(self, reading, assessment), before),
+            Trailer::Leader {
+                reading: Some(reading),
                 ..
             } => postcard::to_extend(&(self, reading), before),
+            Trailer::Follower(it) if it.unheard != 0 => {
+                postcard::to_extend(&(self, it.unheard), before)
+            }
             _ => postcard::to_extend(&self, before),
         };
         if let Ok(longer) = longer {
@@ -117,6 +143,7 @@ mod tests {
     use raft_core::{HeartbeatResponse, Round, Term, wire};
 
     use super::*;
+    use crate::member::wire::assessment::{Doubt, MAX_DOUBTS};
 
     fn longest_response() -> (Message, Packet) {
         let message = Message::HeartbeatResponse(HeartbeatResponse {
@@ -139,21 +166,34 @@ mod tests {
 
     #[test]
     fn golden_bytes() {
-        let leader = |reading| Trailer::Leader {
+        let leader = |reading, assessment| Trailer::Leader {
             commit: LogIndex(300),
             commit_time: Duration::new(2, 5),
             reading,
+            assessment,
         };
         let reading = Reading::new(Term(3), Duration::from_micros(8));
-        let follower = Trailer::Follower(FollowerReport {
-            applied: LogIndex(7),
-            lag: Some(3),
-            is_caught_up: true,
-        });
+        let assessment = Assessment {
+            spare: 1,
+            doubts: [Some((2, Doubt::DiskFull)), None, None, None],
+        };
+        let follower = |unheard| {
+            Trailer::Follower(FollowerReport {
+                applied: LogIndex(7),
+                lag: Some(3),
+                is_caught_up: true,
+                unheard,
+            })
+        };
         for (trailer, bytes) in [
-            (leader(None), &[0, 172, 2, 2, 5][..]),
-            (leader(Some(reading)), &[0, 172, 2, 2, 5, 3, 8]),
-            (follower, &[1, 7, 1, 3, 1]),
+            (leader(None, None), &[0, 172, 2, 2, 5][..]),
+            (leader(Some(reading), None), &[0, 172, 2, 2, 5, 3, 8]),
+            (
+                leader(Some(reading), Some(assessment)),
+                &[0, 172, 2, 2, 5, 3, 8, 1, 1, 2, 3, 0, 0, 0],
+            ),
+            (follower(0), &[1, 7, 1, 3, 1]),
+            (follower(4), &[1, 7, 1, 3, 1, 4]),
             (Trailer::Voter(reading), &[2, 3, 8]),
         ] {
             let (message, plain) = longest_response();
@@ -161,8 +201,13 @@ mod tests {
             trailer.append_to(&mut packet);
             assert_eq!(packet.to_bytes(), [&plain.to_bytes()[..], bytes].concat());
             assert_eq!(packet.message(), Some(message));
-            // A later release may append a field.
-            let longer = Packet::from_bytes([&packet.to_bytes()[..], &[9]].concat());
+            // A later release may append a field, after all that are optional.
+            let appended: &[u8] = if trailer == follower(0) {
+                &[0, 9]
+            } else {
+                &[9]
+            };
+            let longer = Packet::from_bytes([&packet.to_bytes()[..], appended].concat());
             for mut packet in [packet, longer.unwrap()] {
                 assert_eq!(Trailer::split_off(&mut packet), Some(trailer));
                 assert_eq!(packet, plain);
@@ -178,6 +223,10 @@ mod tests {
             commit,
             commit_time,
             reading: Some(Reading::new(Term(u64::MAX), Duration::MAX)),
+            assessment: Some(Assessment {
+                spare: u8::MAX,
+                doubts: [Some((u8::MAX, Doubt::Other)); MAX_DOUBTS],
+            }),
         }
         .append_to(&mut packet);
         assert!(packet.size() <= Packet::MAX_DATAGRAM);

@@ -121,7 +121,7 @@ impl Components {
         self.comparisons.check(cx, is_served)?;
         self.healer.check()?;
         self.changes.check()?;
-        self.health.check()?;
+        self.health.check(cx)?;
         if is_served {
             self.batching.check(self.served_at)?;
             self.alarm.check(cx)?;

@@ -5,6 +5,7 @@ use raft_core::{Message, NodeId};
 use super::Components;
 use crate::member::context::Context;
 use crate::member::io::Output;
+use crate::member::status::assessor::unheard_voters;
 use crate::member::wire::handshake::Level;
 use crate::member::wire::packet::Packet;
 use crate::member::wire::trailer::Trailer;
@@ -12,16 +13,26 @@ use crate::member::wire::trailer::Trailer;
 impl Components {
     /// Sends a message of the core, with its trailer if the receiver can read that.
     pub(crate) fn send_message(&mut self, cx: &mut Context, to: NodeId, message: Message) {
+        let applied = self.applied();
         let (mut trailer, mut level) = (
-            self.health.lag.trailer(cx, &message, self.applied()),
+            self.health.lag.trailer(cx, &message, applied),
             Level::HISTORY,
         );
         let clock = &mut self.requests.clock;
         match (&mut trailer, message) {
-            (Some(Trailer::Leader { reading, .. }), _) => {
+            (
+                Some(Trailer::Leader {
+                    reading,
+                    assessment,
+                    ..
+                }),
+                _,
+            ) => {
                 clock.serve(cx, &self.applier);
                 *reading = clock.reading(cx);
+                *assessment = Some(self.health.assess(cx, &self.space, applied));
             }
+            (Some(Trailer::Follower(report)), _) => report.unheard = unheard_voters(cx),
             (_, Message::RequestVoteResponse(_)) => {
                 (trailer, level) = (clock.reading(cx).map(Trailer::Voter), Level::CLOCK);
             }
@@ -43,6 +54,7 @@ impl Components {
         trailer: Option<Trailer>,
     ) {
         self.health.lag.received(cx, from, message, trailer);
+        self.health.assessor.received(cx, from, message, trailer);
         if let Some(reading) = trailer.and_then(Trailer::reading) {
             let is_heartbeat = matches!(message, Message::Heartbeat(_));
             self.requests.clock.receive(cx, reading, is_heartbeat);

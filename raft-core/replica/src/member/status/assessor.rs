@@ -1,0 +1,178 @@
+//! Decides on which voters a leader can count, and keeps that [`Assessment`] on its followers.
+//!
+//! A voter may run and respond to an operator, yet be of no use in a majority: its disk hangs or is full, its state machine is stuck, or it
+//! does not hear another voter. Only the leader sees all of that. The voters without a doubt store entries and hear each other, so any
+//! majority of them elects a leader and commits.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use raft_core::{Message, NodeId, Round, Term};
+
+use crate::member::context::Context;
+use crate::member::invariants::{Violation, ensure};
+use crate::member::report::stats::LogStatus;
+use crate::member::times;
+use crate::member::wire::assessment::{Assessment, Doubt};
+use crate::member::wire::cause::Cause;
+use crate::member::wire::trailer::Trailer;
+
+#[derive(Default)]
+pub(crate) struct Assessor {
+    /// On a leader: the voters that each follower has last said that it does not hear, with a bit for each slot.
+    unheard: BTreeMap<NodeId, u64>,
+    /// The latest assessment that this member has sent or received.
+    latest: Option<Dated>,
+}
+
+#[derive(Clone, Copy)]
+struct Dated {
+    round: (Term, Round),
+    at: Duration,
+    assessment: Assessment,
+}
+
+fn bit(cx: &Context, id: NodeId) -> u64 {
+    (cx.state().membership().slot_of(id)).map_or(0, |slot| 1 << slot)
+}
+
+/// Whether a member responds to this leader's heartbeats. An earlier term does not count, so an election does not hide a hung disk.
+pub(super) fn responds(cx: &Context, id: NodeId) -> bool {
+    cx.answered(id) > Some(Round(0)) && cx.responds_within(id, times::QUORUM_TIMEOUTS)
+}
+
+/// The voters from which this member gets no handshakes, with a bit for each slot. A hung member sends none, although its transport runs.
+pub(crate) fn unheard_voters(cx: &Context) -> u64 {
+    let is_heard = |id: NodeId| cx.recent_handshake(id).is_some() && !cx.is_excluded(id);
+    let voters = cx.state().membership().voters();
+    // Without a cluster id, a member may run 0.1.0, which sends no handshakes.
+    let unheard =
+        voters.filter(|id| cx.gate.cluster_id().is_some() && *id != cx.id && !is_heard(*id));
+    unheard.map(|id| bit(cx, id)).sum()
+}
+
+/// What a leader holds against a voter, apart from its links to the other voters.
+pub(super) fn doubt(
+    cx: &Context,
+    id: NodeId,
+    trouble: Option<Cause>,
+    is_caught_up: Option<bool>,
+) -> Option<Doubt> {
+    match trouble {
+        Some(Cause::DiskFull) => Some(Doubt::DiskFull),
+        Some(_) => Some(Doubt::Other),
+        None if !responds(cx, id) => Some(Doubt::Unresponsive),
+        None => (is_caught_up == Some(false)).then_some(Doubt::Behind),
+    }
+}
+
+/// Each voter, and why the leader does not count on it.
+pub(super) type Doubts = Vec<(NodeId, Option<Doubt>)>;
+
+fn summarize(cx: &Context, doubts: &Doubts) -> Assessment {
+    let members = cx.state().membership();
+    let counted = doubts.iter().filter(|(_, doubt)| doubt.is_none()).count();
+    let mut named =
+        (doubts.iter()).filter_map(|(id, doubt)| Some((members.slot_of(*id)? as u8, (*doubt)?)));
+    Assessment {
+        spare: counted.saturating_sub(members.majority()) as u8,
+        doubts: std::array::from_fn(|_| named.next()),
+    }
+}
+
+impl Assessor {
+    pub(super) fn check(&self, cx: &Context) -> Result<(), Violation> {
+        ensure(
+            (self.latest).is_none_or(|it| it.round.0 <= cx.state().current_term()),
+            "an assessment of the voters is from a term that has begun",
+        )
+    }
+
+    /// Adds the doubts about voters that would be of no help in electing a successor.
+    pub(super) fn doubt_links(&self, cx: &Context, doubts: &mut Doubts) {
+        let working = doubts.iter().filter(|(_, doubt)| doubt.is_none());
+        let working: u64 = working.map(|(id, _)| bit(cx, *id)).sum();
+        for (id, doubt) in doubts {
+            if self.unheard.get(id).is_some_and(|it| it & working != 0) && *id != cx.id {
+                doubt.get_or_insert(Doubt::MissesVoters);
+            }
+        }
+    }
+
+    /// The assessment for the heartbeats of the present round, if one was made.
+    pub(super) fn of_round(&self, cx: &Context) -> Option<Assessment> {
+        let round = (cx.state().current_term(), cx.state().round());
+        Some(self.latest.filter(|it| it.round == round)?.assessment)
+    }
+
+    pub(super) fn begin_round(&mut self, cx: &Context, doubts: &Doubts) -> Assessment {
+        let assessment = summarize(cx, doubts);
+        self.latest = Some(Dated {
+            round: (cx.state().current_term(), cx.state().round()),
+            at: cx.now,
+            assessment,
+        });
+        assessment
+    }
+
+    pub(crate) fn received(
+        &mut self,
+        cx: &Context,
+        from: NodeId,
+        message: &Message,
+        trailer: Option<Trailer>,
+    ) {
+        match (message, trailer) {
+            _ if message.term() != cx.state().current_term() => {}
+            (Message::Heartbeat(it), Some(Trailer::Leader { assessment, .. }))
+                if cx.state().leader() == Some(from) =>
+            {
+                let round = (it.term, it.round);
+                if self.latest.is_none_or(|it| it.round < round) {
+                    self.latest = assessment.map(|assessment| Dated {
+                        round,
+                        at: cx.now,
+                        assessment,
+                    });
+                }
+            }
+            (Message::HeartbeatResponse(_), Some(Trailer::Follower(report))) => {
+                self.unheard.insert(from, report.unheard);
+                self.unheard.retain(|id, _| cx.progress(*id).is_some());
+            }
+            _ => {}
+        }
+    }
+
+    /// Adds the leader's assessment to a status. On the leader, `doubts` are its present ones.
+    pub(super) fn complete(&self, cx: &Context, doubts: Option<Doubts>, status: &mut LogStatus) {
+        let is_present = |it: &Dated| it.round.0 == cx.state().current_term();
+        let (spare, doubts) = match (doubts, self.latest.filter(is_present)) {
+            (Some(doubts), _) => (Some(summarize(cx, &doubts).spare), doubts),
+            (None, None) => return,
+            (None, Some(_)) if cx.known_leader().is_none() => return,
+            // While a write of the vote or of a snapshot hangs, this member reads no heartbeats, and does not notice that they are missing.
+            (None, Some(it))
+                if cx.since(it.at) > times::SILENCE_TIMEOUTS * cx.election_timeout() =>
+            {
+                (None, vec![(cx.id, Some(Doubt::Unresponsive))])
+            }
+            (None, Some(Dated { assessment, .. })) => {
+                let members = cx.state().membership();
+                let doubt = |id| {
+                    let mut named = assessment.doubts.into_iter().flatten();
+                    named.find(|(slot, _)| members.slot_of(id) == Some(usize::from(*slot)))
+                };
+                let doubts = members.voters().map(|id| (id, doubt(id).map(|it| it.1)));
+                (Some(assessment.spare), doubts.collect())
+            }
+        };
+        status.spare_voters = spare.map(usize::from);
+        for member in &mut status.members {
+            member.doubt = doubts
+                .iter()
+                .find(|it| it.0 == member.id)
+                .and_then(|it| it.1);
+        }
+    }
+}
