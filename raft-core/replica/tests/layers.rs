@@ -23,7 +23,7 @@ const LAYERS: &[&[&str]] = &[
     &["wire"],
     // What a member exchanges with its driver.
     &["report"],
-    &["change_plan"],
+    &["change_plan", "verdict"],
     &["admin"],
     &["jobs"],
     &["io"],

@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use raft_driver_mio::control::Request;
 use raft_driver_mio::control::client::{self, AskError};
+use raft_driver_mio::raft_replica::member::verdict;
 use raft_driver_mio::{Comparison, duration};
 use serde::Deserialize;
 
@@ -91,7 +92,7 @@ fn describe(comparison: &Comparison) -> String {
         [] => {
             "no difference was found, but not all members were compared with each other".to_owned()
         }
-        ids => super::verdict::describe_differing(ids),
+        ids => verdict::describe_differing(ids),
     };
     format!(
         "{}after entry {}, {summary}\n",

@@ -13,7 +13,7 @@ use raft_driver_mio::raft_replica::member::{Admin, ChangePlan};
 use raft_driver_mio::{ChangeError, MemberChange, Step};
 
 use super::survey::Survey;
-use super::{Failure, NO, TIMED_OUT, Target, overview, verdict};
+use super::{Failure, NO, TIMED_OUT, Target, overview};
 use crate::member::options::parse_id;
 use crate::member::peers::{Peer, parse_peer};
 
@@ -40,7 +40,7 @@ Example:
 pub(crate) struct MembersArgs {
     #[command(flatten)]
     target: Target,
-    /// Print one JSON array: id, votes, learner, extra, address, lacks, caught_up, trouble
+    /// Print one JSON array: id, votes, learner, extra, address, lacks, caught_up, trouble, doubt
     #[arg(long)]
     json: bool,
 }
@@ -157,10 +157,11 @@ pub(crate) fn members(args: MembersArgs) -> ExitCode {
 
 fn show(args: &MembersArgs) -> Result<u8, Failure> {
     let survey = Survey::take(&args.target.state_dir()?, None)?;
-    let members = survey.ids().filter_map(|id| survey.member(id).cloned());
+    let findings = survey.findings();
+    let members = findings.ids().filter_map(|id| findings.member(id).cloned());
     let mut members: Vec<_> = members.collect();
     for member in &mut members {
-        member.lacks = survey.lag(member.id);
+        member.lacks = findings.lag(member.id);
     }
     if members.is_empty() {
         let error = "this node has not joined its cluster yet: raft status says what it waits for";
@@ -234,7 +235,8 @@ impl Change {
             if deadline.is_some_and(|at| at <= Instant::now()) {
                 // The member knows what it waits for, but often not why.
                 let survey = Survey::take(&state_dir, None).ok();
-                let state = survey.map(|it| format!(" (cluster: {})", verdict::of(&it)));
+                let state =
+                    survey.map(|it| format!(" (cluster: {})", it.findings().verdict().text));
                 let error = format!("timeout: {latest}{}", state.unwrap_or_default());
                 return Err(Failure::new(error, TIMED_OUT));
             }
@@ -248,7 +250,8 @@ impl Change {
 /// follow and fail.
 fn advance(command: &str, state_dir: &Path, plan: &mut ChangePlan) -> Result<bool, Failure> {
     let status = client::status(state_dir)?;
-    let responds = |id| Survey::take(state_dir, None).is_ok_and(|it| it.report(id).is_some());
+    let responds =
+        |id| Survey::take(state_dir, None).is_ok_and(|it| it.findings().report(id).is_some());
     let Some(request) = plan.next(status.node_id, status.log.as_ref(), responds)? else {
         return Ok(plan.is_done());
     };

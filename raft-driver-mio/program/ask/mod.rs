@@ -8,7 +8,6 @@ mod overview;
 pub(crate) mod status;
 mod survey;
 pub(crate) mod transfer;
-mod verdict;
 pub(crate) mod watch;
 
 use std::net::SocketAddr;

@@ -6,10 +6,11 @@ use std::time::Duration;
 use raft_core::NodeId;
 use raft_driver_mio::control::client::{self, AskError};
 use raft_driver_mio::duration;
+use raft_driver_mio::raft_replica::member::verdict;
 use raft_driver_mio::{Carrier, Cause, LogStatus, PeerStatus, ProgramEnd, ProgramStatus, Status};
 
 use super::survey::Survey;
-use super::{Failure, NO, NO_LEADER, Target, overview, verdict};
+use super::{Failure, NO, NO_LEADER, Target, overview};
 
 /// The reasons for which healthy clusters drop datagrams too, for example during a restart or a membership change. Only JSON shows them.
 const NORMAL_DROPS: [&str; 17] = [
@@ -163,8 +164,8 @@ fn describe(status: &Status) -> String {
             text += &format!("  cannot export its database: {sentence}\n");
         }
     }
-    if let Some(sentence) = verdict::slow_links(status) {
-        text += &format!("  {sentence}\n");
+    if let Some(seconds) = status.needed_election_timeout_seconds {
+        text += &format!("  {}\n", verdict::describe_slow_links(seconds));
     }
     let dropped = status.dropped.iter();
     for (reason, count) in dropped.filter(|(it, _)| !NORMAL_DROPS.contains(&it.as_str())) {
@@ -208,8 +209,8 @@ fn describe_peers(status: &Status) -> String {
 
 /// The peers that the table leaves out, such as a node in --peer that has not been added yet.
 fn describe_strangers(survey: &Survey) -> String {
-    let peers = survey.status.peers.iter();
-    let strangers = peers.filter(|peer| survey.ids().all(|id| id != peer.id));
+    let (peers, findings) = (survey.status.peers.iter(), survey.findings());
+    let strangers = peers.filter(|peer| findings.ids().all(|id| id != peer.id));
     let describe = |it: &PeerStatus| format!("  node {} at {}: not a member\n", it.id, it.name);
     strangers.map(describe).collect()
 }

@@ -6,9 +6,10 @@
 use std::path::Path;
 use std::time::{Duration, Instant};
 
-use raft_core::{LogIndex, NodeId, RoleKind};
+use raft_core::{LogIndex, NodeId};
+use raft_driver_mio::Status;
 use raft_driver_mio::control::{Request, client};
-use raft_driver_mio::{Member, Status};
+use raft_driver_mio::raft_replica::member::verdict::{self, Report};
 
 use super::Failure;
 
@@ -25,8 +26,15 @@ pub(super) struct Survey {
     pub(super) goal: Option<LogIndex>,
 }
 
-fn commit(status: &Status) -> Option<LogIndex> {
-    status.log.as_ref().map(|log| log.commit)
+fn report(status: &Status) -> Report {
+    Report {
+        role: status.role,
+        term: status.term,
+        leader: status.leader,
+        may_lead: !status.paused && status.fit && !status.witness,
+        voters_reachable: status.voters_reachable,
+        commit: status.log.as_ref().map(|log| log.commit),
+    }
 }
 
 impl Survey {
@@ -48,10 +56,10 @@ impl Survey {
                 peer.reported = reported.filter(|it| it.age_seconds <= waited.as_secs_f64());
             }
             let mut survey = Survey { status, goal };
-            goal = goal.or(survey.leader().and_then(|(_, report)| commit(report)));
+            goal = survey.findings().next_goal();
             survey.goal = goal;
             let all = survey.status.peers.iter().all(|it| it.reported.is_some());
-            let is_settled = waited >= PEERS_TIMEOUT || !survey.ids().any(|id| survey.lags(id));
+            let is_settled = waited >= PEERS_TIMEOUT || survey.findings().is_settled();
             if all && is_settled || waited >= timeout.unwrap_or(PEERS_TIMEOUT) {
                 return Ok(survey);
             }
@@ -59,38 +67,21 @@ impl Survey {
         }
     }
 
-    fn members(&self) -> impl Iterator<Item = &Member> {
-        self.status.log.iter().flat_map(|log| &log.members)
-    }
-
-    pub(super) fn member(&self, id: NodeId) -> Option<&Member> {
-        self.members().find(|member| member.id == id)
-    }
-
-    /// The members in order. Until the node knows them, and if it has no log, these are the configured nodes.
-    pub(super) fn ids(&self) -> impl Iterator<Item = NodeId> + use<> {
-        let mut ids: Vec<NodeId> = self.members().map(|member| member.id).collect();
-        if ids.is_empty() {
-            ids.push(self.status.node_id);
-            ids.extend(self.status.peers.iter().map(|peer| peer.id));
+    /// What the verdict is based on.
+    pub(super) fn findings(&self) -> verdict::Survey<'_> {
+        let status = &self.status;
+        let ids = status
+            .peers
+            .iter()
+            .map(|peer| peer.id)
+            .chain([status.node_id]);
+        verdict::Survey {
+            node: status.node_id,
+            log: status.log.as_ref(),
+            needed_timeout_seconds: status.needed_election_timeout_seconds,
+            responses: ids.map(|id| (id, self.response(id).map(report))).collect(),
+            goal: self.goal,
         }
-        ids.sort_unstable();
-        ids.into_iter()
-    }
-
-    pub(super) fn votes(&self, id: NodeId) -> bool {
-        self.member(id).is_none_or(|member| member.votes)
-    }
-
-    pub(super) fn voters(&self) -> impl Iterator<Item = NodeId> {
-        self.ids().filter(|id| self.votes(*id))
-    }
-
-    /// What a member says about itself, if it has responded. An excluded disk does not speak for the member: it may even lead another
-    /// cluster.
-    pub(super) fn report(&self, id: NodeId) -> Option<&Status> {
-        let is_excluded = self.status.log.iter().any(|log| log.excluded.contains(&id));
-        self.response(id).filter(|_| !is_excluded)
     }
 
     /// The response of whichever node is at the member's address.
@@ -99,28 +90,5 @@ impl Survey {
             Some(peer) => peer.reported.as_ref(),
             None => (id == self.status.node_id).then_some(&self.status),
         }
-    }
-
-    /// The responding member that leads in the highest term.
-    pub(super) fn leader(&self) -> Option<(NodeId, &Status)> {
-        let reports = self.ids().filter_map(|id| Some((id, self.report(id)?)));
-        let leaders = reports.filter(|(_, report)| report.role == RoleKind::Leader);
-        leaders.max_by_key(|(_, report)| report.term)
-    }
-
-    /// Whether a member responds, but has not reached the goal.
-    pub(super) fn lags(&self, id: NodeId) -> bool {
-        let reached = self.report(id).and_then(commit);
-        reached.is_some() && reached < self.goal
-    }
-
-    /// The number of entries by which a member lags behind the most advanced one.
-    pub(super) fn lag(&self, id: NodeId) -> Option<u64> {
-        let member = self.member(id)?;
-        let commit_of = |id| self.report(id).and_then(commit);
-        let newest = self.ids().filter_map(commit_of).max();
-        let uncommitted = newest.zip(commit_of(id)).map(|(most, own)| most.0 - own.0);
-        // The reports do not show a state machine that lags.
-        uncommitted.max(member.lacks.filter(|_| member.caught_up == Some(false)))
     }
 }

@@ -50,6 +50,8 @@ mod status;
 mod tests;
 mod times;
 mod turn;
+#[doc(hidden)]
+pub mod verdict;
 mod wire;
 
 pub use admin::{Admin, CompactError, MemberChange, Reply, Token, TransferError, Work};

@@ -5,9 +5,9 @@ mod tests;
 
 use raft_core::NodeId;
 use raft_driver_mio::LogStatus;
+use raft_driver_mio::raft_replica::member::verdict;
 
 use super::survey::Survey;
-use super::verdict;
 
 const HEADINGS: [&str; 7] = [
     "ID",
@@ -25,7 +25,11 @@ const REHEARSAL: &str =
 type Row = [String; HEADINGS.len()];
 
 pub(super) fn of(survey: &Survey) -> String {
-    let mut rows: Vec<Row> = survey.ids().map(|id| row(survey, id)).collect();
+    let findings = survey.findings();
+    let mut rows: Vec<Row> = findings
+        .ids()
+        .map(|id| row(survey, &findings, id))
+        .collect();
     let mut headings = HEADINGS.map(str::to_owned);
     if rows.iter().all(|[.., notes]| notes.is_empty()) {
         headings[HEADINGS.len() - 1].clear();
@@ -46,7 +50,7 @@ pub(super) fn of(survey: &Survey) -> String {
     let rehearsal = if is_rehearsal { REHEARSAL } else { "" };
     format!(
         "{table}\n{rehearsal}{versions}{refusals}{}\n",
-        verdict::of(survey)
+        findings.verdict().text
     )
 }
 
@@ -68,13 +72,15 @@ pub(super) fn describe_versions(log: &LogStatus) -> Option<String> {
     })
 }
 
-fn row(survey: &Survey, id: NodeId) -> Row {
+fn row(survey: &Survey, findings: &verdict::Survey<'_>, id: NodeId) -> Row {
     let (status, report) = (&survey.status, survey.response(id));
     let peer = status.peers.iter().find(|peer| peer.id == id);
     let is_local = id == status.node_id;
-    let address = (survey.member(id).and_then(|member| member.address.clone()))
-        .or(peer.map(|peer| peer.name.clone()))
-        .or(is_local.then(|| status.listen.to_string()));
+    let address = (findings
+        .member(id)
+        .and_then(|member| member.address.clone()))
+    .or(peer.map(|peer| peer.name.clone()))
+    .or(is_local.then(|| status.listen.to_string()));
     let contact = match (report, peer.and_then(|peer| peer.last_received_seconds)) {
         _ if is_local => "this node".to_owned(),
         (Some(_), _) => "now".to_owned(),
@@ -85,21 +91,21 @@ fn row(survey: &Survey, id: NodeId) -> Row {
     [
         id.to_string(),
         known(address),
-        role(survey, id).to_owned(),
+        role(findings, id).to_owned(),
         known(report.map(|report| report.version.escape_debug().to_string())),
-        known(survey.lag(id).map(|lag| lag.to_string())),
+        known(findings.lag(id).map(|lag| lag.to_string())),
         contact,
-        notes(survey, id),
+        notes(survey, findings, id),
     ]
 }
 
-fn role(survey: &Survey, id: NodeId) -> &'static str {
-    match survey.member(id) {
-        _ if survey.leader().is_some_and(|(leader, _)| leader == id) => "leader",
+fn role(findings: &verdict::Survey<'_>, id: NodeId) -> &'static str {
+    match findings.member(id) {
+        _ if findings.leader().is_some_and(|(leader, _)| leader == id) => "leader",
         Some(member) if member.votes => "voter",
         Some(member) if member.learner => "learner",
         Some(_) => "joining",
-        None if survey.status.log.is_none() => "voter",
+        None if findings.log.is_none() => "voter",
         None => UNKNOWN,
     }
 }
@@ -112,16 +118,17 @@ fn age(seconds: f64) -> String {
     }
 }
 
-fn notes(survey: &Survey, id: NodeId) -> String {
-    let problem = verdict::problem(survey, id).map(|problem| problem.to_string());
-    let flags = survey.report(id).into_iter().flat_map(|report| {
+fn notes(survey: &Survey, findings: &verdict::Survey<'_>, id: NodeId) -> String {
+    let problem = findings.problem(id).map(|problem| problem.to_string());
+    let report = findings.report(id).and(survey.response(id));
+    let flags = report.into_iter().flat_map(|report| {
         [
             (report.paused, "paused"),
             (!report.fit, "unfit to lead"),
             (report.witness, "witness"),
         ]
     });
-    let is_extra = survey.member(id).is_some_and(|member| member.extra);
+    let is_extra = findings.member(id).is_some_and(|member| member.extra);
     let flags = flags
         .chain([(is_extra, "extra")])
         .filter_map(|(is_set, name)| is_set.then_some(name));

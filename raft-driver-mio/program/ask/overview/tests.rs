@@ -60,7 +60,11 @@ fn assert_verdict(voters: u64, change: impl Fn(&mut Survey), expected: &str) {
     for local in [1, 2] {
         let mut survey = cluster(local, voters, 1);
         change(&mut survey);
-        assert_eq!(verdict::of(&survey), expected, "on node {local}");
+        assert_eq!(
+            survey.findings().verdict().text,
+            expected,
+            "on node {local}"
+        );
     }
 }
 
@@ -253,14 +257,32 @@ fn a_follower_does_not_judge_what_it_cannot_see() {
     let mut survey = cluster(4, 3, 1);
     silence(&mut survey, &[1]);
     let expected = "unknown: the leader, node 1, does not respond";
-    assert_eq!(verdict::of(&survey), expected);
+    assert_eq!(survey.findings().verdict().text, expected);
     let mut survey = cluster(4, 3, 1);
     silence(&mut survey, &[2, 3]);
-    assert!(verdict::of(&survey).starts_with("unknown: the leader reaches a majority, but"));
+    assert!(
+        survey
+            .findings()
+            .verdict()
+            .text
+            .starts_with("unknown: the leader reaches a majority, but")
+    );
     log(&mut survey).removed = true;
-    assert!(verdict::of(&survey).starts_with("unknown: this node was removed"));
+    assert!(
+        survey
+            .findings()
+            .verdict()
+            .text
+            .starts_with("unknown: this node was removed")
+    );
     *log(&mut survey) = LogStatus::default();
-    assert!(verdict::of(&survey).starts_with("unknown: this node has not joined"));
+    assert!(
+        survey
+            .findings()
+            .verdict()
+            .text
+            .starts_with("unknown: this node has not joined")
+    );
 }
 
 #[test]
@@ -292,7 +314,7 @@ fn a_cluster_that_cannot_commit_is_unavailable_for_writes() {
         for index in full {
             log(&mut survey).members[*index].trouble = Some(cause);
         }
-        let verdict = verdict::of(&survey);
+        let verdict = survey.findings().verdict().text;
         assert!(verdict.starts_with(expected), "{verdict}");
     }
 }

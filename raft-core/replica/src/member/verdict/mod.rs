@@ -1,0 +1,236 @@
+//! Sums up a [`Survey`] in one line, such as `healthy, tolerates 1 failure`. This is for the `raft` binary and the simulator, and is not a
+//! stable interface.
+//!
+//! An operator stops a node on the strength of this line. So it never promises more than the reports show: a voter counts only if it has
+//! responded, follows the leader, responds to its heartbeats, accepts entries, has caught up, and hears the other voters. The simulator
+//! checks that by stopping as many voters as a verdict allows.
+//!
+//! The node that was asked may run an earlier release, and so may its leader. Then the leader's assessment of the voters is missing, and the
+//! verdict rests on the reports alone.
+
+mod problem;
+mod survey;
+
+use raft_core::NodeId;
+
+use super::wire::assessment::Doubt;
+use super::wire::cause::Cause;
+pub use problem::Problem;
+pub use survey::{Report, Survey};
+
+/// The state of a cluster, as one node sees it.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Verdict {
+    /// The line for the operator.
+    pub text: String,
+    /// How many voters may stop according to that line.
+    pub tolerates: usize,
+}
+
+impl Verdict {
+    fn without_tolerance(text: impl Into<String>) -> Verdict {
+        let text = text.into();
+        Verdict { text, tolerates: 0 }
+    }
+}
+
+/// A sentence with the remedy for links that are too slow for the lease, given an election timeout that would work.
+pub fn describe_slow_links(seconds: f64) -> String {
+    format!(
+        "the links are too slow for the leader's lease (stop all nodes, and start them with --election-timeout {seconds}s)"
+    )
+}
+
+/// A sentence that names the members whose states differ.
+pub fn describe_differing(ids: &[NodeId]) -> String {
+    let ids: Vec<_> = ids.iter().map(NodeId::to_string).collect();
+    match &ids[..] {
+        [id] => format!("the state of node {id} differs"),
+        ids => format!("the states of nodes {} differ", ids.join(", ")),
+    }
+}
+
+impl Survey<'_> {
+    /// Sums up this survey.
+    pub fn verdict(&self) -> Verdict {
+        match self.log {
+            Some(log) if log.removed => {
+                Verdict::without_tolerance("unknown: this node was removed from the cluster")
+            }
+            Some(log) if log.members.is_empty() => {
+                Verdict::without_tolerance("unknown: this node has not joined a cluster yet")
+            }
+            _ => Voters {
+                survey: self,
+                voters: self.voters().collect(),
+            }
+            .verdict(),
+        }
+    }
+}
+
+struct Voters<'a> {
+    survey: &'a Survey<'a>,
+    voters: Vec<NodeId>,
+}
+
+impl Voters<'_> {
+    fn majority(&self) -> usize {
+        self.voters.len() / 2 + 1
+    }
+
+    fn count(&self, counts: impl Fn(Option<Problem>) -> bool) -> usize {
+        let problems = self.voters.iter().map(|id| self.survey.problem(*id));
+        problems.filter(|problem| counts(*problem)).count()
+    }
+
+    fn slow_links(&self) -> Option<String> {
+        self.survey.needed_timeout_seconds.map(describe_slow_links)
+    }
+
+    /// A sentence for each member with a problem, including those that do not vote, and for what the list of members does not show.
+    fn problems(&self) -> Vec<String> {
+        let describe = |id| Some(format!("node {id} {}", self.survey.problem(id)?));
+        let mut problems: Vec<_> = self.survey.ids().filter_map(describe).collect();
+        problems.extend(self.slow_links());
+        let Some(log) = self.survey.log else {
+            return problems;
+        };
+        for &id in &log.missing {
+            match self.survey.member(id) {
+                None => problems.push(format!(
+                    "node {id} is missing (start it, or use raft remove)"
+                )),
+                Some(_) if self.survey.problem(id).is_none() => {
+                    problems.push(format!("node {id} has not regained its vote"))
+                }
+                Some(_) => {}
+            }
+        }
+        for id in log
+            .members
+            .iter()
+            .filter(|it| it.cannot_export)
+            .map(|it| it.id)
+        {
+            problems.push(format!(
+                "node {id} cannot export its database (its own status says why)"
+            ));
+        }
+        let second = |id| {
+            format!(
+                "a node with the id {id} belongs to a second cluster (stop one of the two clusters, and keep its files)"
+            )
+        };
+        problems.extend(log.other_cluster.map(second));
+        if log.cannot_commit == Some(Cause::MajorityLost) {
+            problems.push(Cause::MajorityLost.remedy().to_owned());
+        }
+        if !log.differing.is_empty() {
+            problems.push(format!(
+                "{} (see raft compare)",
+                describe_differing(&log.differing)
+            ));
+        }
+        problems
+    }
+
+    fn verdict(&self) -> Verdict {
+        let (node, all, majority) = (self.survey.node, self.voters.len(), self.majority());
+        let silent = self.count(|it| it == Some(Problem::Silent));
+        let excluded = self.count(|it| it == Some(Problem::Excluded));
+        let responding = all - silent - excluded;
+        let mut no_majority = format!(
+            "unavailable, no majority: this node reaches {responding} of {all} voters, and needs {majority}"
+        );
+        // The operator can see that these nodes run, and needs to know why they do not count.
+        if excluded > 0 {
+            no_majority += &format!(": {}", self.problems().join("; "));
+        }
+        let Some((leader, report)) = self.survey.leader() else {
+            return Verdict::without_tolerance(match self.silent_leader() {
+                _ if responding < majority => no_majority,
+                Some(id) => format!("unknown: the leader, node {id}, does not respond"),
+                None => {
+                    let cause = self.slow_links().map(|it| format!(", but {it}"));
+                    let cause = cause.unwrap_or_default();
+                    format!("unavailable, no leader: {responding} of {all} voters respond{cause}")
+                }
+            });
+        };
+        let problems = self.problems().join("; ");
+        let storing =
+            self.count(|it| matches!(it, None | Some(Problem::Behind | Problem::MissesVoters)));
+        // The fault may be between this node and the silent ones.
+        let may_commit =
+            leader != node && report.voters_reachable >= majority && storing + silent >= majority;
+        Verdict::without_tolerance(match self.obstacle(leader) {
+            _ if storing < majority && may_commit => {
+                format!("unknown: the leader reaches a majority, but {problems}")
+            }
+            _ if responding < majority => no_majority,
+            _ if storing < majority => format!("unavailable for writes: {problems}"),
+            Some(cause) if leader == node => format!("unavailable for writes: {cause}"),
+            Some(cause) => format!("unavailable for writes through this node: {cause}"),
+            None => return self.tolerance(leader),
+        })
+    }
+
+    /// A node that does not respond, but that others follow.
+    fn silent_leader(&self) -> Option<NodeId> {
+        let reports = self.survey.ids().filter_map(|id| self.survey.report(id));
+        let mut leaders = reports.filter_map(|report| report.leader);
+        leaders.find(|id| self.survey.report(*id).is_none())
+    }
+
+    /// Why writes do not commit although a majority seems to work. A follower's own trouble does not stop the others.
+    fn obstacle(&self, leader: NodeId) -> Option<Cause> {
+        let trouble = |id| self.survey.member(id).and_then(|member| member.trouble);
+        let diagnosis = self.survey.log.and_then(|log| log.cannot_commit);
+        let is_general =
+            |it: &Cause| *it != Cause::NoLeader && Some(*it) != trouble(self.survey.node);
+        trouble(leader).or(diagnosis.filter(is_general))
+    }
+
+    /// The verdict for a cluster that commits. It survives a failure only if a majority remains, and someone in it may become the leader.
+    fn tolerance(&self, leader: NodeId) -> Verdict {
+        let is_successor = |id: &&NodeId| {
+            **id != leader
+                && self.survey.problem(**id).is_none()
+                && self.survey.report(**id).is_some_and(|it| it.may_lead)
+        };
+        let successors = self.voters.iter().filter(is_successor).count();
+        let spare = (self.count(|it| it.is_none())).saturating_sub(self.majority());
+        // The leader also counts the voters that it does not name, and knows the latest membership.
+        let assessed = self.survey.log.and_then(|it| it.spare_voters);
+        let spare = assessed.map_or(spare, |it| it.min(spare));
+        let mut problems = self.problems();
+        if spare > 0 && self.misses_heartbeats() {
+            return Verdict::without_tolerance(format!(
+                "unknown: this node is out of touch with the leader, node {leader}: {}",
+                problems.join("; ")
+            ));
+        }
+        if successors < spare {
+            problems.push("too few of the other voters may become the leader".to_owned());
+        }
+        let tolerates = spare.min(successors);
+        let failures = match tolerates {
+            0 => "no failure".to_owned(),
+            1 => "1 failure".to_owned(),
+            count => format!("{count} failures"),
+        };
+        let text = match problems.is_empty() {
+            true => format!("healthy, tolerates {failures}"),
+            false => format!("degraded, tolerates {failures}: {}", problems.join("; ")),
+        };
+        Verdict { text, tolerates }
+    }
+
+    /// Without heartbeats, the node that was asked does not learn what the leader holds against the other voters.
+    fn misses_heartbeats(&self) -> bool {
+        let (survey, node) = (self.survey, self.survey.node);
+        let doubt = survey.member(node).and_then(|it| it.doubt);
+        survey.is_cut_off(node) || doubt == Some(Doubt::Unresponsive)
+    }
+}

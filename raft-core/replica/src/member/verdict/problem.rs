@@ -1,0 +1,97 @@
+//! Why the cluster cannot rely on a member.
+
+use std::fmt;
+
+use raft_core::NodeId;
+
+use super::survey::Survey;
+use crate::member::wire::assessment::Doubt;
+use crate::member::wire::cause::Cause;
+
+/// If several apply, the first one counts.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Problem {
+    /// It has sent no report.
+    Silent,
+    /// A node responds, but its disk is empty, was refused, or belongs to another cluster.
+    Excluded,
+    /// It waits to be admitted, for example with a new disk.
+    Waiting,
+    /// It follows another leader, or none.
+    CutOff,
+    /// It accepts no entries. Only the leader may know the cause.
+    Trouble(Option<Cause>),
+    /// It sends reports, but does not respond to the leader's heartbeats in time, for example because its disk hangs.
+    Unresponsive,
+    /// It has not stored or applied what is committed.
+    Behind,
+    /// It does not hear another voter, so it may be of no help in electing a successor.
+    MissesVoters,
+}
+
+impl fmt::Display for Problem {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Problem::Silent => f.write_str("does not respond"),
+            Problem::Excluded => f.write_str("has no usable data of this cluster"),
+            Problem::Waiting => f.write_str("is waiting to take part"),
+            Problem::CutOff => f.write_str("does not follow the leader"),
+            Problem::Trouble(Some(cause)) => write!(f, "accepts no entries ({cause})"),
+            Problem::Trouble(None) => {
+                f.write_str("accepts no entries (the leader's status says why)")
+            }
+            Problem::Unresponsive => f.write_str(
+                "does not respond to heartbeats in time (check its disk and its network)",
+            ),
+            Problem::Behind => f.write_str("has not caught up"),
+            Problem::MissesVoters => f.write_str("does not hear all other voters"),
+        }
+    }
+}
+
+impl Survey<'_> {
+    /// Why the cluster cannot rely on this member.
+    pub fn problem(&self, id: NodeId) -> Option<Problem> {
+        let Some(report) = self.report(id) else {
+            return Some((self.response(id)).map_or(Problem::Silent, |_| Problem::Excluded));
+        };
+        let (member, leader) = (self.member(id), self.leader());
+        let has_lost = self.log.is_some_and(|log| log.lost.contains(&id));
+        let trouble = (has_lost.then_some(Cause::EntriesLost)).or(member.and_then(|it| it.trouble));
+        if id == self.node && self.log.is_some_and(|it| it.waits_for.is_some()) {
+            return Some(Problem::Waiting);
+        } else if self.is_cut_off(id) {
+            return Some(Problem::CutOff);
+        } else if trouble.is_some() {
+            return Some(Problem::Trouble(trouble));
+        }
+        // Without a leader, there is nothing to catch up with.
+        let (_, leader) = leader?;
+        let is_behind = self.lags(id) || member.is_some_and(|it| it.caught_up == Some(false));
+        match member.and_then(|it| it.doubt) {
+            Some(Doubt::DiskFull) => Some(Problem::Trouble(Some(Cause::DiskFull))),
+            Some(Doubt::Other) => Some(Problem::Trouble(None)),
+            Some(Doubt::Unresponsive) => Some(Problem::Unresponsive),
+            Some(Doubt::Behind) => Some(Problem::Behind),
+            _ if is_behind => Some(Problem::Behind),
+            Some(Doubt::MissesVoters) => Some(Problem::MissesVoters),
+            // A count shows a broken link sooner than handshakes do, and earlier releases report nothing else. For a moment, the leader still
+            // counts a voter that has stopped.
+            None => {
+                let responding = self.voters().filter(|id| self.report(*id).is_some());
+                let expected = responding.count().min(leader.voters_reachable);
+                (self.votes(id) && report.voters_reachable < expected)
+                    .then_some(Problem::MissesVoters)
+            }
+        }
+    }
+
+    /// Whether no member has a problem that often ends within a moment, so that repeating the survey is of no use.
+    pub fn is_settled(&self) -> bool {
+        let is_doubted = |id| {
+            let doubt = self.member(id).and_then(|it| it.doubt);
+            self.report(id).is_some() && matches!(doubt, Some(Doubt::Unresponsive | Doubt::Behind))
+        };
+        !self.ids().any(|id| self.lags(id) || is_doubted(id))
+    }
+}
