@@ -47,6 +47,7 @@ exemptions! {
     /// `ReportsHealth`: this member or its leader has just resumed, and cannot tell the age of the packets that have waited.
     Suspension,
     /// `ReportsHealth`: without a cluster id, the leader may be of a release whose heartbeats have no commit index.
+    /// `ToleratesFailures`: a voter may be of a release that reports nothing about itself to the leader.
     NoClusterId,
     /// `BoundedMemory`, `BoundedDisk`: this member has lost its database, and has not compacted its log with a new one yet.
     MissingDatabase,
@@ -54,6 +55,9 @@ exemptions! {
     AwaitsVersion,
     /// `ExactlyOnce`: the state machine submits commands of its own, so more may run than clients have sent.
     AlarmCommands,
+    /// `ToleratesFailures`: a fault that nothing had touched has struck just before the verdict or after it, so that a member has exited, given
+    /// up its disk, or run out of space.
+    LateFault,
 
     // `SurvivesMistakes`: each of these directories is not started, because nothing tells it from a real one.
     /// It is the survivor's own directory from a recovery that was not declared a rehearsal.

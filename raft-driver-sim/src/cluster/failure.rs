@@ -71,6 +71,8 @@ pub enum Promise {
     ReleasesResults,
     /// The cluster's time never advances faster than the fastest clock of a member.
     KeepsTime,
+    /// If a member says that the cluster tolerates a number of failures, the other voters commit after that many have stopped.
+    ToleratesFailures,
 }
 
 /// A violated invariant.

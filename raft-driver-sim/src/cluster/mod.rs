@@ -58,6 +58,7 @@ mod shelf;
 pub mod swarm;
 mod traffic;
 mod transport;
+mod verdicts;
 mod versions;
 #[cfg(feature = "wire")]
 mod wire;

@@ -19,6 +19,7 @@ mod slow;
 mod slow_links;
 mod stops;
 mod transfers;
+mod verdicts;
 mod versions;
 
 use raft_driver_sim::cluster::Promise;

@@ -30,7 +30,7 @@ const CONTINUOUS: [Promise; 16] = [
 ];
 
 /// These count while one of their deadlines runs.
-const WITH_DEADLINE: [Promise; 13] = [
+const WITH_DEADLINE: [Promise; 14] = [
     Elects,
     Answers,
     CatchesUp,
@@ -44,6 +44,7 @@ const WITH_DEADLINE: [Promise; 13] = [
     Latency,
     StopsPredecessor,
     ReleasesResults,
+    ToleratesFailures,
 ];
 
 /// No time for each invariant, so that a report also shows those that were never checked.

@@ -49,6 +49,7 @@ mod syntax;
 #[cfg(test)]
 mod tests;
 mod time;
+mod tolerance;
 mod totals;
 mod upgrades;
 mod wrong_directories;

@@ -74,6 +74,7 @@ impl Run<'_> {
             Step::ScaleUpElsewhere(node) => self.scale_up_elsewhere(node),
             Step::ScaleDown(node, crash) => self.scale_down(node, crash)?,
             Step::RequestChange(node) => self.request_change(node),
+            Step::Verdict(trial) => self.try_verdict(trial)?,
             Step::EndFaults => self.end_faults()?,
             Step::Lasting(node, fault) => self.inject_lasting(node, fault)?,
             Step::Expect(check) => self.check(check)?,
@@ -146,6 +147,7 @@ impl Run<'_> {
                     && operator.can_spare(&[&faulty[..], &[node]].concat())
             }
             Step::Expect(check) => is_live && self.may_check(check),
+            Step::Verdict(trial) => self.may_try_verdict(trial),
             Step::EndFaults => is_live,
             Step::Salvage(node, _) => self.phase == Phase::Recovered && self.may_salvage(node),
             // Nothing heals before all members have recorded each other's disks.

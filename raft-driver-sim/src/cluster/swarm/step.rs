@@ -68,6 +68,8 @@ pub(super) enum Step {
     ScaleUpElsewhere(NodeId),
     /// The operator repeats the pending membership change at this node.
     RequestChange(NodeId),
+    /// Stops as many voters as any member's verdict allows, expects the rest to commit, and starts them again.
+    Verdict(Trial),
     /// Begins the recovery phase.
     EndFaults,
     /// A fault that a minority keeps throughout the recovery phase.
@@ -93,6 +95,17 @@ pub(super) enum Recovering {
     Undeclared,
     /// The command dies after this many file calls.
     Interrupted(u64),
+}
+
+/// The circumstances in which the members are asked for their verdicts.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Trial {
+    /// All faults stay, and this load follows one command.
+    AsItIs(Load),
+    /// The same without load. The disk of this node fills up after that command, so it does not lag.
+    BesideFullDisk(NodeId),
+    /// All faults end, and the disk of this voter hangs. The followers get no assessment, as from a leader of 0.1.4.
+    UnderEarlierLeader(NodeId),
 }
 
 /// The initial members of the new cluster that get the backup.

@@ -7,7 +7,7 @@ use raft_replica::member::{Lane, Work};
 
 use super::step::{
     Check, DatabaseFault, Fault, File, HostFault, Lasting, Load, Loss, Mistake, Network,
-    OtherHosts, Recovering, Restoring, Slowness, Step, Stopping, Syncs, Target, Transfer,
+    OtherHosts, Recovering, Restoring, Slowness, Step, Stopping, Syncs, Target, Transfer, Trial,
 };
 use crate::cluster::Crash;
 use crate::cluster::database::ExportError;
@@ -100,6 +100,9 @@ syntax! {
         (Step::ScaleUp(node)) = ["scale-up" node],
         (Step::ScaleDown(node, crash)) = ["scale-down" node "by" crash],
         (Step::RequestChange(node)) = ["request-change" "at" node],
+        (Step::Verdict(Trial::AsItIs(load))) = ["test-verdict" "load" load],
+        (Step::Verdict(Trial::BesideFullDisk(node))) = ["test-verdict" "with-full-disk-of" node],
+        (Step::Verdict(Trial::UnderEarlierLeader(node))) = ["test-verdict" "under-earlier-leader" "with-hung-disk-of" node],
         (Step::EndFaults) = ["end-faults"],
         (Step::Lasting(node, fault)) = ["node" node "stays" fault],
         (Step::Expect(check)) = ["expect" check],

@@ -5,6 +5,7 @@
 
 mod directories;
 mod recovery;
+mod verdicts;
 
 use raft_core::NodeId;
 use raft_replica::member::{Lane, Work};
@@ -53,6 +54,9 @@ impl<'r, 'a> Draw<'r, 'a> {
         let (heals, has_spares) = (self.run.plan.heals(), self.run.plan.spares > 0);
         for _ in 0..if self.is_brief { BRIEF_ROUNDS } else { ROUNDS } {
             self.fault_phase()?;
+            if self.dice.one_in(2) {
+                self.try_verdict()?;
+            }
             // Without self-healing or spare machines, the cluster would spend the rest of the run with one member.
             if (heals || has_spares) && self.dice.one_in(12) {
                 self.recover()?;
@@ -157,8 +161,9 @@ impl<'r, 'a> Draw<'r, 'a> {
             .try_for_each(|step| self.run.perform(step))
     }
 
-    fn fault_phase(&mut self) -> Result<(), Failure> {
-        let plan = &self.run.plan;
+    /// The sequences that need a cluster which has recovered from its faults.
+    fn begin_fault_phase(&mut self) -> Result<(), Failure> {
+        let (plan, follows_recovery) = (&self.run.plan, self.run.phase != Phase::Faults);
         if self.run.phase == Phase::Recovered
             && plan.scales
             && plan.real_transport
@@ -172,6 +177,14 @@ impl<'r, 'a> Draw<'r, 'a> {
         if self.run.phase == Phase::Recovered && self.dice.one_in(2) {
             self.wrong_directory()?;
         }
+        if follows_recovery && self.run.short_list.is_none() {
+            self.try_verdict_after_few_faults()?;
+        }
+        Ok(())
+    }
+
+    fn fault_phase(&mut self) -> Result<(), Failure> {
+        self.begin_fault_phase()?;
         let load = self.dice.pick(&[Load::Busy, Load::Busy, Load::Light(1)]);
         self.run.perform(Step::Load(load))?;
         if load == Load::Busy && !self.is_brief && self.dice.one_in(16) {

@@ -1,0 +1,270 @@
+//! Takes a verdict at its word: if any member says that the cluster tolerates N failures, N voters are stopped, and the rest must commit.
+//!
+//! All other faults stay as they are. A command first gives each disk a reason to show its fault, and the members get some time to notice.
+
+use core::time::Duration;
+use std::collections::{BTreeMap, BTreeSet};
+
+use raft_core::{LogIndex, NodeId};
+use raft_replica::member::Stats;
+
+use super::plan::Disks;
+use super::run::{Phase, Run};
+use super::step::{Check, Load, Trial};
+use crate::cluster::exemptions::Exemption;
+use crate::cluster::{Crash, Failure, Promise, Write};
+
+/// After this many election timeouts, a verdict must reflect a fault. The slowest signs are missing handshakes, after 12, and a stuck state
+/// machine beside slow commits, after 15.
+const NOTICE_TIMEOUTS: u32 = 16;
+/// How long the rest may take to commit. Each of their syncs may take 4 election timeouts, and a quarter of their datagrams may be lost.
+const COMMIT_TIMEOUTS: u32 = 300;
+/// Commands in this many election timeouts after the stop do not count, because a new leader has yet to learn which disks are full.
+const STEADY_TIMEOUTS: u32 = 12;
+/// After this many election timeouts the clients give up, and send new commands.
+const PATIENCE_TIMEOUTS: u32 = 30;
+/// In this many election timeouts the last commands finish, and a member measures its free space.
+const QUIET_TIMEOUTS: u32 = 8;
+/// For how long `raft members` repeats its survey.
+const SURVEY_TIME: Duration = Duration::from_secs(1);
+
+/// The release of the leader, as far as its heartbeats show.
+#[derive(Clone, Copy, PartialEq)]
+enum Leader {
+    Current,
+    /// It sends no assessment of the voters.
+    Earlier,
+}
+
+/// A verdict that promises to tolerate a failure.
+struct Claim {
+    machine: NodeId,
+    text: String,
+    tolerates: usize,
+    /// The voters without a problem. To stop any other one is a weaker test.
+    counted: Vec<NodeId>,
+}
+
+/// What shows that a fault has struck a running machine: its starts, its disk id, and whether it has free space.
+type Condition = BTreeMap<NodeId, (u32, Option<u64>, bool)>;
+
+impl Run<'_> {
+    pub(super) fn may_try_verdict(&self, trial: Trial) -> bool {
+        !self.is_majority_at_risk
+            && match trial {
+                Trial::AsItIs(_) => true,
+                Trial::BesideFullDisk(node) => self.machines().contains(&node),
+                // The reports alone do not show a full disk.
+                Trial::UnderEarlierLeader(node) => {
+                    self.plan.disks == Disks::Ample && self.operator.voters.contains(&node)
+                }
+            }
+    }
+
+    pub(super) fn try_verdict(&mut self, trial: Trial) -> Result<(), Failure> {
+        let (load, leader) = match trial {
+            Trial::AsItIs(load) => (load, Leader::Current),
+            Trial::BesideFullDisk(_) => (Load::None, Leader::Current),
+            Trial::UnderEarlierLeader(node) => {
+                self.check(Check::Responses)?;
+                self.phase = Phase::Faults;
+                self.cluster.stall_disk(node);
+                (Load::None, Leader::Earlier)
+            }
+        };
+        let former_load = self.load;
+        self.touch_disks()?;
+        self.set_load(load);
+        if let Trial::BesideFullDisk(node) = trial {
+            self.pass(self.plan.timeout() * QUIET_TIMEOUTS)?;
+            self.cluster.disk(node).fill(0);
+            self.pass(self.plan.timeout() * QUIET_TIMEOUTS)?;
+        }
+        let before = self.condition();
+        self.pass(self.plan.timeout() * NOTICE_TIMEOUTS)?;
+        if let Some(claim) = self.boldest_claim(leader)? {
+            let is_recent = self.is_struck_since(&before);
+            let is_old = |id: &NodeId| self.cluster_id(*id).is_none();
+            let has_old = claim.counted.iter().any(is_old);
+            if !self.cluster.exempts(Exemption::LateFault, is_recent)
+                && !self.cluster.exempts(Exemption::NoClusterId, has_old)
+            {
+                self.test_claim(&claim)?;
+            }
+        }
+        self.set_load(former_load);
+        Ok(())
+    }
+
+    /// The running machines of this cluster, including those that nobody has configured.
+    fn running(&self) -> Vec<NodeId> {
+        let runs = |id: &NodeId| {
+            let host = self.cluster.host(*id);
+            host.runs() && !host.placement.has_own_history()
+        };
+        self.cluster.node_ids().filter(runs).collect()
+    }
+
+    fn node_id_of(&self, machine: NodeId) -> NodeId {
+        self.cluster.host(machine).settings.config.id()
+    }
+
+    fn condition(&self) -> Condition {
+        let of = |id| {
+            let disk = self.cluster.member(id).and_then(|it| it.member().disk());
+            let starts = self.cluster.counts(id).starts;
+            (id, (starts, disk, !self.reports_full_disk(id)))
+        };
+        self.running().into_iter().map(of).collect()
+    }
+
+    /// Whether a machine has since exited, given up its disk, or run out of space.
+    fn is_struck_since(&self, before: &Condition) -> bool {
+        let now = self.condition();
+        before.iter().any(|(id, &(starts, disk, had_space))| {
+            (now.get(id)).is_none_or(|it| (it.0, it.1) != (starts, disk) || had_space && !it.2)
+        })
+    }
+
+    /// Sends a command through each member that has none pending. Those that have waited for long are abandoned first.
+    fn send_commands(&mut self, timeouts: u32) -> Result<(), Failure> {
+        if timeouts.is_multiple_of(PATIENCE_TIMEOUTS) {
+            self.forget_commands()?;
+        }
+        for node in self.operator.members() {
+            if self.clients.is_idle(&self.cluster, node) {
+                self.clients.write(&mut self.cluster, node, Write::pad(0));
+            }
+        }
+        self.pass(self.plan.timeout())
+    }
+
+    /// Commits a new entry, if the cluster can.
+    fn touch_disks(&mut self) -> Result<(), Failure> {
+        let last = self.last_of_all();
+        for timeouts in 0..PATIENCE_TIMEOUTS {
+            if self.cluster.agreement.commit() <= last {
+                self.send_commands(timeouts)?;
+            }
+        }
+        Ok(())
+    }
+
+    fn last_of_all(&self) -> LogIndex {
+        let indexes = self.running().into_iter().map(|id| self.last(id));
+        indexes.max().unwrap_or_default()
+    }
+
+    fn stats_under(&self, machine: NodeId, leader: Leader) -> Option<Stats> {
+        let member = self.cluster.member(machine)?.member();
+        let mut stats = member.stats();
+        if leader == Leader::Earlier {
+            let log = stats
+                .log
+                .as_mut()
+                .filter(|_| member.view().tenure.is_none())?;
+            log.spare_voters = None;
+            log.members.iter_mut().for_each(|it| it.doubt = None);
+        }
+        Some(stats)
+    }
+
+    /// Asks every machine as `raft members` does, and returns the verdict that promises most.
+    fn boldest_claim(&mut self, leader: Leader) -> Result<Option<Claim>, Failure> {
+        let goal = |id| {
+            let stats = self.stats_under(id, leader)?;
+            Some((id, self.cluster.survey(id, &stats, None)?.next_goal()))
+        };
+        let goals: Vec<_> = self.machines().into_iter().filter_map(goal).collect();
+        self.pass(SURVEY_TIME)?;
+        let claim = |(machine, goal)| {
+            let stats = self.stats_under(machine, leader)?;
+            let mut survey = self.cluster.survey(machine, &stats, goal)?;
+            survey.goal = survey.next_goal();
+            let counts = |id: &NodeId| {
+                survey.member(*id).is_some_and(|it| it.votes) && survey.problem(*id).is_none()
+            };
+            let verdict = survey.verdict();
+            (verdict.tolerates > 0).then(|| Claim {
+                machine,
+                text: verdict.text,
+                tolerates: verdict.tolerates,
+                counted: survey.ids().filter(counts).collect(),
+            })
+        };
+        Ok(goals
+            .into_iter()
+            .filter_map(claim)
+            .max_by_key(|it| it.tolerates))
+    }
+
+    /// The leader is often among them, because the others then need each other.
+    fn choose_voters(&mut self, claim: &Claim) -> Vec<NodeId> {
+        let leader = self.cluster.leader().map(|it| self.node_id_of(it));
+        let mut chosen = Vec::from_iter(leader.filter(|_| !self.dice.one_in(3)));
+        while chosen.len() < claim.tolerates {
+            let mut rest = claim.counted.clone();
+            rest.retain(|id| !chosen.contains(id));
+            chosen.push(self.dice.pick(&rest));
+        }
+        chosen
+    }
+
+    fn test_claim(&mut self, claim: &Claim) -> Result<(), Failure> {
+        let (voters, mut stopped) = (self.choose_voters(claim), self.running());
+        let (machine, text) = (claim.machine, &claim.text);
+        let text = format!("node {machine} has said \"{text}\", and {voters:?} were stopped");
+        self.note(text.clone());
+        stopped.retain(|id| voters.contains(&self.node_id_of(*id)));
+        for &machine in &stopped {
+            self.cluster.crash(machine, Crash::Kill);
+        }
+        self.set_load(Load::None);
+        let (before, began) = (self.condition(), self.cluster.now());
+        let commits = self.rest_commits(&before)?;
+        self.was_checked(Promise::ToleratesFailures, began);
+        if !commits && !(self.cluster).exempts(Exemption::LateFault, self.is_struck_since(&before))
+        {
+            let text = format!("{text}, but no majority of the voters applies a new command");
+            return Err(self.cluster.broken(Promise::ToleratesFailures, text));
+        }
+        for machine in stopped {
+            if self.machines().contains(&machine) {
+                self.start(machine);
+            }
+        }
+        Ok(())
+    }
+
+    fn commands_of(&self, machine: NodeId) -> u64 {
+        let member = self.cluster.member(machine);
+        member.map_or(0, |it| it.machine().replica().state().ledger().count())
+    }
+
+    /// Whether a majority of the voters applies a command that follows all present entries.
+    fn rest_commits(&mut self, before: &Condition) -> Result<bool, Failure> {
+        let (last, mut earlier) = (self.last_of_all(), None);
+        for timeouts in 0..COMMIT_TIMEOUTS {
+            self.send_commands(timeouts)?;
+            let mut done = self.running();
+            done.retain(|id| self.applied(*id) > last);
+            if timeouts < STEADY_TIMEOUTS {
+                continue;
+            }
+            earlier = earlier.or(done.iter().map(|id| self.commands_of(*id)).max());
+            done.retain(|id| Some(self.commands_of(*id)) > earlier);
+            let ids: BTreeSet<_> = done.iter().map(|id| self.node_id_of(*id)).collect();
+            let mut members = done.iter().filter_map(|id| self.cluster.member(*id));
+            if members.any(|it| {
+                let members = it.member().state().membership();
+                members.voters().filter(|id| ids.contains(id)).count() >= members.majority()
+            }) {
+                return Ok(true);
+            }
+            if self.is_struck_since(before) {
+                break;
+            }
+        }
+        Ok(false)
+    }
+}

@@ -1,0 +1,199 @@
+//! No member counts a voter that could not help the others to commit, whoever leads.
+
+use raft_core::NodeId;
+use raft_driver_sim::cluster::{Crash, Setup};
+use raft_replica::member::{Admin, Lane};
+
+use super::helpers::{Nodes, T, VOTERS, bootstrap, leader, log_status, others, run_until, write};
+
+const UNRESPONSIVE: &str =
+    "does not respond to heartbeats in time (check its disk and its network)";
+
+fn verdict(cluster: &Nodes, node: NodeId) -> String {
+    cluster.verdict(node).unwrap().text
+}
+
+/// A healthy cluster, with its leader and its followers.
+fn healthy(voters: usize) -> (Nodes, NodeId, Vec<NodeId>) {
+    let mut setup = Setup::default();
+    setup.founders = voters;
+    let mut cluster = bootstrap(&setup);
+    let (leader, _) = leader(&mut cluster);
+    cluster.run_for(2 * T).unwrap();
+    let ids = (0..voters as u64).map(NodeId);
+    for node in ids.clone() {
+        let verdict = cluster.verdict(node).unwrap();
+        assert!(
+            verdict.text.starts_with("healthy") && verdict.tolerates == voters / 2,
+            "{verdict:?}"
+        );
+    }
+    (cluster, leader, ids.filter(|id| *id != leader).collect())
+}
+
+fn transfer(cluster: &mut Nodes, from: NodeId, to: NodeId) {
+    cluster.admin(from, Admin::Transfer(Some(to)));
+    run_until(cluster, |it| it.leader() == Some(to));
+}
+
+/// The two other nodes name the problem of a follower before and after a leader change, and all are healthy once the fault has ended.
+#[track_caller]
+fn assert_not_counted(fault: impl Fn(&mut Nodes, NodeId), problem: &str) {
+    let (mut cluster, leader, followers) = healthy(3);
+    let (faulty, successor) = (followers[0], followers[1]);
+    fault(&mut cluster, faulty);
+    write(&mut cluster, leader);
+    cluster.run_for(30 * T).unwrap();
+    let expected = format!("degraded, tolerates no failure: node {faulty} {problem}");
+    for node in others(faulty) {
+        assert_eq!(verdict(&cluster, node), expected);
+    }
+    transfer(&mut cluster, leader, successor);
+    cluster.run_for(8 * T).unwrap();
+    for node in others(faulty) {
+        let verdict = verdict(&cluster, node);
+        assert!(
+            verdict.starts_with("degraded, tolerates no failure"),
+            "{verdict}"
+        );
+    }
+    cluster.heal(faulty);
+    run_until(&mut cluster, |it| {
+        VOTERS
+            .iter()
+            .all(|id| verdict(it, *id) == "healthy, tolerates 1 failure")
+    });
+}
+
+#[test]
+fn a_follower_whose_disk_hangs_in_a_quiet_cluster_does_not_count() {
+    assert_not_counted(|it, node| it.stall_disk(node), UNRESPONSIVE);
+}
+
+#[test]
+fn a_follower_that_responds_too_late_does_not_count() {
+    assert_not_counted(|it, node| it.set_link_delay(node, T * 5 / 4), UNRESPONSIVE);
+}
+
+#[test]
+fn a_follower_whose_disk_is_full_does_not_count() {
+    let fill = |it: &mut Nodes, node| {
+        it.disk(node).fill(64 << 10);
+        it.run_for(4 * T).unwrap();
+    };
+    assert_not_counted(fill, "accepts no entries (a disk is full)");
+}
+
+#[test]
+fn a_follower_whose_state_machine_is_stuck_does_not_count() {
+    assert_not_counted(
+        |it, node| it.set_stalled(node, Lane::Apply, true),
+        "has not caught up",
+    );
+}
+
+/// That is all that a member of 0.1.4 learns about it.
+#[test]
+fn a_follower_reports_only_the_commits_that_its_disk_has_stored() {
+    let (mut cluster, leader, followers) = healthy(3);
+    let stored = log_status(&cluster, followers[0]).commit;
+    cluster.stall_disk(followers[0]);
+    write(&mut cluster, leader);
+    cluster.run_for(T).unwrap();
+    let known = cluster
+        .member(followers[0])
+        .unwrap()
+        .member()
+        .state()
+        .commit();
+    assert!(known > stored);
+    assert_eq!(log_status(&cluster, followers[0]).commit, stored);
+}
+
+#[test]
+fn the_inputs_of_the_alerts_keep_showing_a_hung_follower() {
+    let (mut cluster, leader, followers) = healthy(3);
+    let hung = followers[0];
+    cluster.stall_disk(hung);
+    write(&mut cluster, leader);
+    cluster.run_for(6 * T).unwrap();
+    let watch = |cluster: &mut Nodes, leader| {
+        for _ in 0..300 {
+            let member = &log_status(cluster, leader).members[hung.0 as usize];
+            assert_eq!(member.caught_up, Some(false));
+            cluster.run_for(T / 10).unwrap();
+        }
+        let member = cluster.member(leader).unwrap().member();
+        assert_eq!(member.voters_reachable(|_| true), 2);
+    };
+    watch(&mut cluster, leader);
+    transfer(&mut cluster, leader, followers[1]);
+    watch(&mut cluster, followers[1]);
+}
+
+/// The follower hears as many voters as the leader does, but not the same ones.
+#[test]
+fn a_broken_link_is_not_hidden_by_a_hung_voter() {
+    let (mut cluster, leader, followers) = healthy(5);
+    cluster.stall_disk(followers[0]);
+    cluster.set_cut(followers[1], followers[2], true);
+    write(&mut cluster, leader);
+    cluster.run_for(30 * T).unwrap();
+    let expected = format!(
+        "degraded, tolerates no failure: node {} {UNRESPONSIVE}; node {} does not hear all other voters",
+        followers[0], followers[2]
+    );
+    for node in [leader, followers[3]] {
+        assert_eq!(verdict(&cluster, node), expected);
+    }
+}
+
+#[test]
+fn a_node_that_misses_a_leader_change_promises_nothing() {
+    let (mut cluster, leader, followers) = healthy(5);
+    cluster.stall_disk(followers[0]);
+    transfer(&mut cluster, leader, followers[1]);
+    cluster.run_for(4 * T).unwrap();
+    let unknown = verdict(&cluster, followers[0]);
+    assert!(
+        unknown.starts_with("unknown: this node is out of touch"),
+        "{unknown}"
+    );
+    assert_eq!(cluster.verdict(leader).unwrap().tolerates, 1);
+}
+
+#[test]
+fn a_node_that_hangs_while_it_installs_a_snapshot_promises_nothing() {
+    let (mut cluster, leader, followers) = healthy(5);
+    cluster.crash(followers[0], Crash::Kill);
+    write(&mut cluster, leader);
+    cluster.run_for(30 * T).unwrap();
+    cluster.admin(leader, Admin::Compact);
+    cluster.run_for(4 * T).unwrap();
+    cluster.start(followers[0]);
+    run_until(&mut cluster, |it| it.counts(followers[0]).snapshots > 0);
+    cluster.set_stalled(followers[0], Lane::Log, true);
+    cluster.run_for(8 * T).unwrap();
+    assert_eq!(cluster.view(followers[0]).unwrap().leader, Some(leader));
+    assert_eq!(log_status(&cluster, followers[0]).spare_voters, None);
+    let unknown = verdict(&cluster, followers[0]);
+    assert!(
+        unknown.starts_with("unknown: this node is out of touch"),
+        "{unknown}"
+    );
+}
+
+#[test]
+fn a_follower_also_discounts_the_voters_that_no_heartbeat_can_name() {
+    let (mut cluster, leader, followers) = healthy(11);
+    for node in &followers[..5] {
+        cluster.set_stalled(*node, Lane::Apply, true);
+    }
+    write(&mut cluster, leader);
+    cluster.run_for(8 * T).unwrap();
+    let verdict = verdict(&cluster, followers[5]);
+    assert!(
+        verdict.starts_with("degraded, tolerates no failure"),
+        "{verdict}"
+    );
+}
