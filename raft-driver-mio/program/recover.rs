@@ -20,6 +20,17 @@ other members. A recovery gives this state to all nodes. Recover from another
 node, unless this one has the state that you want to keep.
 ";
 
+const ENDS_REHEARSAL: &str = "\
+Warning: this directory is from a rehearsal, and this command removes that mark.
+It can then stop the real cluster, and it lacks that cluster's later writes.
+To keep the mark, answer no, and add --rehearsal.
+";
+
+const INTERRUPTED: &str = "\
+An earlier recovery of this directory was interrupted. The last entry may be one
+that it has added, so do not compare it with those of other nodes.
+";
+
 /// Continue with this node alone, after the majority is permanently lost
 ///
 /// If you can bring a majority back, do that instead. Run this on only one stopped node. If several survived, choose the one whose last log
@@ -31,7 +42,7 @@ node, unless this one has the state that you want to keep.
 ///
 /// The other members exit for good when they reach this node at its address, even if they are healthy. On a copy, use --rehearsal.
 ///
-/// If the command is interrupted, the node refuses to start until you have run it again.
+/// If the command is interrupted, the node refuses to start until you have run it again, with the same options.
 ///
 /// After restoring all nodes from snapshots, run this on the newest copy. Use --term-only only if all copies are from one instant.
 #[derive(Debug, clap::Args)]
@@ -87,8 +98,14 @@ fn confirm_and_recover(args: &Args) -> Result<u8, Failure> {
     }
     let confirm = |survivor: &Survivor| {
         crate::output::print(describe(survivor, args.rehearsal));
-        if survivor.state_differs {
-            crate::output::print(DIFFERS);
+        for (applies, remark) in [
+            (survivor.interrupted, INTERRUPTED),
+            (survivor.rehearsal && !args.rehearsal, ENDS_REHEARSAL),
+            (survivor.state_differs, DIFFERS),
+        ] {
+            if applies {
+                crate::output::print(remark);
+            }
         }
         args.yes || confirms()
     };
@@ -153,7 +170,10 @@ fn describe(survivor: &Survivor, is_rehearsal: bool) -> String {
         ..
     } = survivor;
     let list: Vec<_> = others.iter().map(NodeId::to_string).collect();
-    let others = list.join(", ");
+    let others = match list.is_empty() {
+        true => "none".to_owned(),
+        false => list.join(", "),
+    };
     let consequences = match is_rehearsal {
         true => format!(
             "\

@@ -112,6 +112,7 @@ fn an_interrupted_recovery_refuses_to_start_and_can_be_repeated() {
         hosts.crash(C, Crash::PowerCut);
         hosts.expect_error(C, "a recovery of this directory was interrupted");
         hosts.start(C);
+        let is_refused = hosts.member(C).is_none();
         match hosts.member(C) {
             Some(it) => assert_eq!(it.member().identity(), cluster_id),
             None => refusals += 1,
@@ -121,8 +122,8 @@ fn an_interrupted_recovery_refuses_to_start_and_can_be_repeated() {
 
         hosts.partition(&[C]);
         hosts.crash(C, Crash::Kill);
-        let has_both = |it: &Survivor| it.others == [A, B];
-        assert!(recover(disk, random_at(&hosts), Duration::ZERO, has_both).unwrap());
+        let is_right = |it: &Survivor| it.others == [A, B] && it.interrupted == is_refused;
+        assert!(recover(disk, random_at(&hosts), Duration::ZERO, is_right).unwrap());
         hosts.start(C);
         stops_the_former_majority(&mut hosts);
         wipe(&mut hosts, A, Start::Auto);

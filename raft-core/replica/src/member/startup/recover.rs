@@ -43,6 +43,11 @@ pub struct Survivor {
     /// Whether a comparison has found that its state [differs](crate::member::LogStatus::differing) from that of other members. A recovery
     /// gives this state to all nodes that join, and later comparisons then find them equal.
     pub state_differs: bool,
+    /// Whether it belongs to a [rehearsal](rehearse_recovery), or was about to. [`recover`] removes that mark.
+    pub rehearsal: bool,
+    /// Whether an earlier recovery was interrupted. [`last`](Self::last) may then be an entry of that recovery, and says nothing about which
+    /// survivor has the most data.
+    pub interrupted: bool,
 }
 
 /// Makes a stopped member the only voter of its cluster, and [raises its term](crate::term_after_loss) by `unix`, the time since 1970.
@@ -119,7 +124,8 @@ fn recover_as(
         return Err(Conflict::SurvivorWithoutLog.into());
     }
     let others: Vec<_> = members.peers_of(id).collect();
-    let mut recovered = last_identity(&files.state, &*dir)?.recovered(id, &others, cluster_id);
+    let before = last_identity(&files.state, &*dir)?;
+    let mut recovered = before.recovered(id, &others, cluster_id);
     if intent == Intent::Rehearsal {
         recovered.mark_rehearsal(id);
     }
@@ -130,6 +136,8 @@ fn recover_as(
         last,
         others: ids.filter(|other| *other != id).collect(),
         state_differs: differences::includes(&*dir, id),
+        rehearsal: before.is_rehearsal(),
+        interrupted: before.is_unfinished(),
     }) {
         return Ok(false);
     }

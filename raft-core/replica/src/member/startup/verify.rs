@@ -58,6 +58,8 @@ pub enum Finding {
     /// A comparison has found that the state [differs](crate::member::LogStatus::differing) from that of other members. Checksums cannot
     /// show that.
     StateDiffers,
+    /// The directory belongs to a [rehearsal](crate::member::rehearse_recovery).
+    Rehearsal,
 }
 
 impl fmt::Display for Finding {
@@ -80,6 +82,9 @@ impl fmt::Display for Finding {
                 "{}: no such file; that is normal if 0.1.1 ran last, or a recovery found it damaged, but otherwise the other members will take this \
                  directory for an old copy",
                 path.display()
+            ),
+            Finding::Rehearsal => f.write_str(
+                "this directory belongs to a rehearsal, so do not choose it to recover the real cluster, although it has a higher term",
             ),
             Finding::StateDiffers => f.write_str(
                 "a comparison has found that the state of this node differs from that of other members; recover from another node, unless \
@@ -118,6 +123,9 @@ pub fn verify<S: Storage>(
     }
     if differences::includes(&*dir, settings.config.id()) {
         findings.push(Finding::StateDiffers);
+    }
+    if (files.state.disk_identity()).is_some_and(|it| it.is_rehearsal()) {
+        findings.push(Finding::Rehearsal);
     }
     Ok(Verified {
         id: settings.config.id(),
