@@ -71,6 +71,16 @@ fn a_follower_whose_disk_hangs_in_a_quiet_cluster_does_not_count() {
 }
 
 #[test]
+fn a_follower_that_cannot_replace_files_does_not_count() {
+    let stall = |it: &mut Nodes, node| {
+        it.stall_disk(node);
+        it.set_stalled(node, Lane::Log, false);
+    };
+    let problem = "cannot replace files, and could not vote (check its disk and the permissions of its data directory)";
+    assert_not_counted(stall, problem);
+}
+
+#[test]
 fn a_follower_that_responds_too_late_does_not_count() {
     assert_not_counted(|it, node| it.set_link_delay(node, T * 5 / 4), UNRESPONSIVE);
 }

@@ -186,6 +186,8 @@ pub(super) enum Fault {
     /// Restores all links, and leaves the other faults.
     Reconnect,
     DiskStall,
+    /// Appending to the log works, but the jobs that replace a file hang.
+    RenameStall,
     LaneStall(Lane),
     SlowLane(Lane),
     SlowSyncs(Syncs),

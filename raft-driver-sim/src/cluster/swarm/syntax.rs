@@ -164,6 +164,7 @@ syntax! {
         (Fault::Reconnect) = ["and-all-others" "reconnect"],
         (Fault::LaneStall(lane)) = ["stall-lane" lane],
         (Fault::DiskStall) = ["disk-stall"],
+        (Fault::RenameStall) = ["rename-stall"],
         (Fault::SlowLane(lane)) = ["slow-lane" lane],
         (Fault::SlowSyncs(syncs)) = ["slow-syncs" syncs],
         (Fault::SlowSyncsOfAll(syncs)) = ["and-all-others" "slow-syncs" syncs],

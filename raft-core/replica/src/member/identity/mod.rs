@@ -442,6 +442,7 @@ impl Admission {
                 self.send_handshakes(cx, book),
                 self.write_record(cx, state_writer, book),
             ];
+            cx.unrecorded_since = self.rollback.unrecorded_since;
             self.due = due.into_iter().flatten().min().unwrap_or(Duration::MAX);
             let reason = self.reason_to_wait(cx, book);
             self.warnings.serve(cx, reason, book);

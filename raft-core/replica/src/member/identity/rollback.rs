@@ -30,6 +30,8 @@ pub(super) struct Rollback {
     /// The state that the wanted counter covers.
     counted: PersistedState,
     writer: Writer,
+    /// When the first write since the latest successful one began.
+    pub(super) unrecorded_since: Option<Duration>,
 }
 
 enum Writer {
@@ -65,6 +67,7 @@ impl Rollback {
             stored: record,
             process,
             counted: persisted_state,
+            unrecorded_since: None,
             writer: Writer::Idle {
                 not_before: Duration::ZERO,
             },
@@ -137,6 +140,7 @@ impl Rollback {
             return Some(not_before);
         }
         self.writer = Writer::Busy;
+        self.unrecorded_since.get_or_insert(cx.now);
         cx.run(Task::Record(self.wanted.clone()));
         None
     }
@@ -159,6 +163,7 @@ impl Rollback {
         let before = self.stored.counter;
         if let Some(record) = written {
             self.stored = record;
+            self.unrecorded_since = None;
         }
         self.stored.counter > before
     }

@@ -1,7 +1,7 @@
 //! Decides on which voters a leader can count, and keeps that [`Assessment`] on its followers.
 //!
-//! A voter may run and respond to an operator, yet be of no use in a majority: its disk hangs or is full, its state machine is stuck, or it
-//! does not hear another voter. Only the leader sees all of that. The voters without a doubt store entries and hear each other, so any
+//! A voter may run and respond to an operator, yet be of no use in a majority: its disk hangs or is full, its state machine is stuck, it cannot
+//! store a vote, or it does not hear another voter. Only the leader sees all of that. The voters without a doubt store entries and hear each other, so any
 //! majority of them elects a leader and commits.
 
 use std::collections::BTreeMap;
@@ -15,12 +15,12 @@ use crate::member::report::stats::LogStatus;
 use crate::member::times;
 use crate::member::wire::assessment::{Assessment, Doubt};
 use crate::member::wire::cause::Cause;
-use crate::member::wire::trailer::Trailer;
+use crate::member::wire::trailer::{Handicaps, Trailer};
 
 #[derive(Default)]
 pub(crate) struct Assessor {
-    /// On a leader: the voters that each follower has last said that it does not hear, with a bit for each slot.
-    unheard: BTreeMap<NodeId, u64>,
+    /// On a leader: what each follower has last reported.
+    handicaps: BTreeMap<NodeId, Handicaps>,
     /// The latest assessment that this member has sent or received.
     latest: Option<Dated>,
 }
@@ -42,7 +42,7 @@ pub(super) fn responds(cx: &Context, id: NodeId) -> bool {
 }
 
 /// The voters from which this member gets no handshakes, with a bit for each slot. A hung member sends none, although its transport runs.
-pub(crate) fn unheard_voters(cx: &Context) -> u64 {
+fn unheard_voters(cx: &Context) -> u64 {
     let is_heard = |id: NodeId| cx.recent_handshake(id).is_some() && !cx.is_excluded(id);
     let voters = cx.state().membership().voters();
     // Without a cluster id, a member may run 0.1.0, which sends no handshakes.
@@ -51,7 +51,21 @@ pub(crate) fn unheard_voters(cx: &Context) -> u64 {
     unheard.map(|id| bit(cx, id)).sum()
 }
 
-/// What a leader holds against a voter, apart from its links to the other voters.
+/// A vote replaces a file, which can fail while appending to the log works. The file `disk` is replaced in the same way after every write
+/// of the log, so it shows that before an election does.
+fn cannot_vote(cx: &Context) -> bool {
+    let limit = times::REPLACE_FILE_TIMEOUTS * cx.election_timeout();
+    cx.unrecorded_since.is_some_and(|at| cx.since(at) > limit)
+}
+
+pub(crate) fn own_handicaps(cx: &Context) -> Handicaps {
+    Handicaps {
+        unheard: unheard_voters(cx),
+        cannot_vote: cannot_vote(cx),
+    }
+}
+
+/// What a leader holds against a voter, apart from its part in an election.
 pub(super) fn doubt(
     cx: &Context,
     id: NodeId,
@@ -89,11 +103,19 @@ impl Assessor {
     }
 
     /// Adds the doubts about voters that would be of no help in electing a successor.
-    pub(super) fn doubt_links(&self, cx: &Context, doubts: &mut Doubts) {
+    pub(super) fn doubt_electors(&self, cx: &Context, doubts: &mut Doubts) {
+        let reported = |id: &NodeId| self.handicaps.get(id).copied().unwrap_or_default();
+        for (id, doubt) in doubts.iter_mut() {
+            let is_unable = match *id == cx.id {
+                true => cannot_vote(cx),
+                false => reported(id).cannot_vote,
+            };
+            *doubt = doubt.or(is_unable.then_some(Doubt::CannotVote));
+        }
         let working = doubts.iter().filter(|(_, doubt)| doubt.is_none());
         let working: u64 = working.map(|(id, _)| bit(cx, *id)).sum();
         for (id, doubt) in doubts {
-            if self.unheard.get(id).is_some_and(|it| it & working != 0) && *id != cx.id {
+            if reported(id).unheard & working != 0 && *id != cx.id {
                 doubt.get_or_insert(Doubt::MissesVoters);
             }
         }
@@ -137,8 +159,8 @@ impl Assessor {
                 }
             }
             (Message::HeartbeatResponse(_), Some(Trailer::Follower(report))) => {
-                self.unheard.insert(from, report.unheard);
-                self.unheard.retain(|id, _| cx.progress(*id).is_some());
+                self.handicaps.insert(from, report.handicaps);
+                self.handicaps.retain(|id, _| cx.progress(*id).is_some());
             }
             _ => {}
         }

@@ -171,7 +171,7 @@ impl Health {
             )
         };
         let mut doubts = cx.state().membership().voters().map(doubt).collect();
-        self.assessor.doubt_links(cx, &mut doubts);
+        self.assessor.doubt_electors(cx, &mut doubts);
         doubts
     }
 

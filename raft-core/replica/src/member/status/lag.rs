@@ -199,7 +199,7 @@ impl Lag {
             applied,
             lag,
             is_caught_up: current_at.is_some_and(|(at, _)| cx.since(*at) <= max_age),
-            unheard: 0,
+            handicaps: Default::default(),
         }
     }
 

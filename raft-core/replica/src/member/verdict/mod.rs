@@ -159,8 +159,12 @@ impl Voters<'_> {
             });
         };
         let problems = self.problems().join("; ");
-        let storing =
-            self.count(|it| matches!(it, None | Some(Problem::Behind | Problem::MissesVoters)));
+        let storing = self.count(|it| {
+            matches!(
+                it,
+                None | Some(Problem::Behind | Problem::MissesVoters | Problem::CannotVote)
+            )
+        });
         // The fault may be between this node and the silent ones.
         let may_commit =
             leader != node && report.voters_reachable >= majority && storing + silent >= majority;

@@ -27,6 +27,8 @@ pub enum Problem {
     Behind,
     /// It does not hear another voter, so it may be of no help in electing a successor.
     MissesVoters,
+    /// It stores entries, but could not store a vote.
+    CannotVote,
 }
 
 impl fmt::Display for Problem {
@@ -45,6 +47,9 @@ impl fmt::Display for Problem {
             ),
             Problem::Behind => f.write_str("has not caught up"),
             Problem::MissesVoters => f.write_str("does not hear all other voters"),
+            Problem::CannotVote => f.write_str(
+                "cannot replace files, and could not vote (check its disk and the permissions of its data directory)",
+            ),
         }
     }
 }
@@ -75,6 +80,7 @@ impl Survey<'_> {
             Some(Doubt::Behind) => Some(Problem::Behind),
             _ if is_behind => Some(Problem::Behind),
             Some(Doubt::MissesVoters) => Some(Problem::MissesVoters),
+            Some(Doubt::CannotVote) => Some(Problem::CannotVote),
             // A count shows a broken link sooner than handshakes do, and earlier releases report nothing else. For a moment, the leader still
             // counts a voter that has stopped.
             None => {

@@ -20,6 +20,8 @@ pub enum Doubt {
     MissesVoters,
     /// Its disk has no free space for more entries.
     DiskFull,
+    /// It can append to its log, but cannot replace a file, so it would fail at the next election.
+    CannotVote,
     /// It accepts no entries for another reason, including any that only a later release reports.
     #[serde(other)]
     Other,

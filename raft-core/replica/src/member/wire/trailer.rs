@@ -57,10 +57,17 @@ pub(crate) struct FollowerReport {
     pub(crate) applied: LogIndex,
     pub(crate) lag: Option<u64>,
     pub(crate) is_caught_up: bool,
-    /// The voters that it does not hear, with a bit for each slot. It follows the other fields, where releases before 0.1.5 ignore it, and is
-    /// left out if it is 0.
+    /// It follows the other fields, where releases before 0.1.5 ignore it, and is left out if it is the default.
     #[serde(skip)]
+    pub(crate) handicaps: Handicaps,
+}
+
+/// What would keep a follower from helping to elect a successor.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct Handicaps {
+    /// The voters that it does not hear, with a bit for each slot.
     pub(crate) unheard: u64,
+    pub(crate) cannot_vote: bool,
 }
 
 /// The message in a [`Packet::Datagram`], and its trailer. `None` if either is malformed.
@@ -84,7 +91,9 @@ pub(crate) fn decode(datagram: &[u8]) -> Option<(Message, Option<(usize, Trailer
                         (*reading, *assessment) = (Some(first), postcard::from_bytes(rest).ok());
                     }
                 }
-                Trailer::Follower(it) => it.unheard = postcard::from_bytes(appended).unwrap_or(0),
+                Trailer::Follower(it) => {
+                    it.handicaps = postcard::from_bytes(appended).unwrap_or_default()
+                }
                 Trailer::Voter(_) => {}
             }
             Some((message, Some((datagram.len() - rest.len(), trailer))))
@@ -109,8 +118,8 @@ impl Trailer {
                 reading: Some(reading),
                 ..
             } => postcard::to_extend(&(self, reading), before),
-            Trailer::Follower(it) if it.unheard != 0 => {
-                postcard::to_extend(&(self, it.unheard), before)
+            Trailer::Follower(it) if it.handicaps != Handicaps::default() => {
+                postcard::to_extend(&(self, it.handicaps), before)
             }
             _ => postcard::to_extend(&self, before),
         };
@@ -182,7 +191,10 @@ mod tests {
                 applied: LogIndex(7),
                 lag: Some(3),
                 is_caught_up: true,
-                unheard,
+                handicaps: Handicaps {
+                    unheard,
+                    cannot_vote: unheard != 0,
+                },
             })
         };
         for (trailer, bytes) in [
@@ -193,7 +205,7 @@ mod tests {
                 &[0, 172, 2, 2, 5, 3, 8, 1, 1, 2, 3, 0, 0, 0],
             ),
             (follower(0), &[1, 7, 1, 3, 1]),
-            (follower(4), &[1, 7, 1, 3, 1, 4]),
+            (follower(4), &[1, 7, 1, 3, 1, 4, 1]),
             (Trailer::Voter(reading), &[2, 3, 8]),
         ] {
             let (message, plain) = longest_response();
@@ -203,7 +215,7 @@ mod tests {
             assert_eq!(packet.message(), Some(message));
             // A later release may append a field, after all that are optional.
             let appended: &[u8] = if trailer == follower(0) {
-                &[0, 9]
+                &[0, 0, 9]
             } else {
                 &[9]
             };

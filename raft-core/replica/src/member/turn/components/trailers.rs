@@ -5,7 +5,7 @@ use raft_core::{Message, NodeId};
 use super::Components;
 use crate::member::context::Context;
 use crate::member::io::Output;
-use crate::member::status::assessor::unheard_voters;
+use crate::member::status::assessor::own_handicaps;
 use crate::member::wire::handshake::Level;
 use crate::member::wire::packet::Packet;
 use crate::member::wire::trailer::Trailer;
@@ -32,7 +32,7 @@ impl Components {
                 *reading = clock.reading(cx);
                 *assessment = Some(self.health.assess(cx, &self.space, applied));
             }
-            (Some(Trailer::Follower(report)), _) => report.unheard = unheard_voters(cx),
+            (Some(Trailer::Follower(report)), _) => report.handicaps = own_handicaps(cx),
             (_, Message::RequestVoteResponse(_)) => {
                 (trailer, level) = (clock.reading(cx).map(Trailer::Voter), Level::CLOCK);
             }
