@@ -30,8 +30,13 @@ fn stops_the_former_majority(hosts: &mut Hosts) {
 
 #[test]
 fn a_recovery_of_an_old_copy_stops_the_former_majority_even_if_that_has_refused_the_copy() {
-    for was_refused in [false, true] {
+    for (was_refused, has_healed) in [(false, false), (true, false), (true, true)] {
         let mut hosts = before_two_histories();
+        if has_healed {
+            wipe(&mut hosts, C, Start::Auto);
+            until(&mut hosts, 60, |it| is_ready(it, C));
+            pass(&mut hosts, 8);
+        }
         let copy = copy_of(&hosts, C);
         write(&mut hosts, A);
         pass(&mut hosts, 8);
@@ -40,6 +45,8 @@ fn a_recovery_of_an_old_copy_stops_the_former_majority_even_if_that_has_refused_
             hosts.settings_mut(C).start = Start::Restart;
             hosts.start(C);
             stops(&mut hosts, C, "old copy");
+            // A recovery must not depend on this file.
+            hosts.disk(C).flip_bit("disk").unwrap();
         }
         hosts.partition(&[C]);
         recover_node(&mut hosts, C);

@@ -13,6 +13,8 @@ use std::collections::{BTreeSet, VecDeque};
 use bytes::Bytes;
 use raft_core::{LogIndex, LogPosition, Membership, NodeId};
 
+use crate::files::snapshots::Snapshot;
+use crate::log::Outline;
 use crate::member::context::Context;
 use crate::member::invariants::{Violation, ensure};
 use crate::member::wire::incarnations::{Incarnation, Incarnations, Leaving, Origin, Purpose};
@@ -55,6 +57,22 @@ fn own_address<'a>(set: Option<&'a String>, stored: Option<&'a String>) -> Optio
 }
 
 impl AddressBook {
+    /// The book of a stored log, of which only the snapshot is known to be committed.
+    pub(crate) fn of_log(
+        entries: &Outline<Bytes>,
+        snapshot: Option<&Snapshot>,
+        initial_members: Option<&Membership>,
+    ) -> AddressBook {
+        let through = snapshot.map_or(entries.base(), |it| it.position).index;
+        let mut book = AddressBook::default();
+        book.load(snapshot.map_or(&[], |it| &it.addresses), initial_members);
+        book.commit(through);
+        for (after, command) in entries.commands(through) {
+            book.write(after, [command]);
+        }
+        book
+    }
+
     /// Resets the book to the record of a snapshot, or to the initial members at the start of the log.
     pub(crate) fn load(&mut self, stored: &[u8], initial_members: Option<&Membership>) {
         self.committed = read(stored).unwrap_or_default();

@@ -16,11 +16,12 @@ use raft_core::{
 use rand_core::Rng;
 
 use super::files::{Opening, usable_snapshots};
-use crate::files::disk_identity::{DiskIdentity, DiskStatus};
+use crate::files::disk_identity::{DiskId, DiskIdentity, DiskStatus};
 use crate::files::disk_record::{self, DiskRecord};
-use crate::files::snapshots::Snapshots;
+use crate::files::snapshots::{Snapshot, Snapshots};
 use crate::files::{Dir, MAX_TERM, StateFile, StoreError, differences, segments};
-use crate::log::Batch;
+use crate::log::{Batch, Outline};
+use crate::member::address_book::AddressBook;
 use crate::member::conflict::Conflict;
 use crate::member::error::OpenError;
 use crate::member::jobs::disk::mark;
@@ -124,7 +125,7 @@ fn recover_as(
         return Err(Conflict::SurvivorWithoutLog.into());
     }
     let others: Vec<_> = members.peers_of(id).collect();
-    let before = last_identity(&files.state, &*dir)?;
+    let before = last_identity(&files.state, id, (&entries, newest.as_ref()))?;
     let mut recovered = before.recovered(id, &others, cluster_id);
     if intent == Intent::Rehearsal {
         recovered.mark_rehearsal(id);
@@ -171,14 +172,22 @@ fn recover_as(
 }
 
 /// The identity under which the former members know this directory. One that has given up its disk has drawn a new disk id, for which
-/// they would not stop.
-fn last_identity(state: &StateFile, dir: &dyn Dir) -> Result<DiskIdentity, StoreError> {
+/// they would not stop. Its log has the one that they record.
+fn last_identity(
+    state: &StateFile,
+    id: NodeId,
+    (entries, snapshot): (&Outline<Bytes>, Option<&Snapshot>),
+) -> Result<DiskIdentity, Conflict> {
     let identity = state.disk_identity().cloned();
-    let mut identity = identity.ok_or(StoreError::NoLog(dir.path(segments::FOLDER)))?;
-    if identity.status == DiskStatus::Lost
-        && let Ok(Some(record)) = DiskRecord::read(dir)
-    {
-        identity.rank.disk = record.disk;
+    let mut identity = identity.ok_or(Conflict::SurvivorWithoutLog)?;
+    if identity.status == DiskStatus::Lost {
+        let book = AddressBook::of_log(entries, snapshot, None);
+        let logged = book.latest_incarnations().and_then(|it| it.all.get(&id));
+        let logged = logged.filter(|it| it.number == identity.incarnation);
+        let disk = logged.map(|it| it.disk).or(identity.bootstrap.disk(id));
+        identity.rank.disk = disk
+            .filter(|it| *it != DiskId::NONE)
+            .unwrap_or(identity.rank.disk);
     }
     Ok(identity)
 }

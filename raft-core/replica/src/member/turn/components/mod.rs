@@ -89,13 +89,8 @@ impl Components {
         }
         let snapshot = stored.snapshot.as_ref();
         let given = snapshot.map_or(stored.entries.base(), |it| it.position);
-        let mut book = AddressBook::default();
-        let addresses = snapshot.map_or(&[][..], |it| &it.addresses);
-        book.load(addresses, cx.state().members_at(LogIndex(0)));
-        book.commit(given.index);
-        for (after, command) in stored.entries.commands(given.index) {
-            book.write(after, [command]);
-        }
+        let initial_members = cx.state().members_at(LogIndex(0));
+        let book = AddressBook::of_log(&stored.entries, snapshot, initial_members);
         let size = stored.applied.size;
         let mut applier = Applier::new(given, stored.applied, terms);
         if let Some(snapshot) = snapshot.filter(|_| stored.needs_import) {
