@@ -159,6 +159,32 @@ fn a_member_without_entries_exits_beside_a_directory_of_another_cluster_and_star
     assert_eq!(write(&mut hosts, A), 1);
 }
 
+#[test]
+fn an_old_copy_of_the_only_voter_does_not_serve_a_read_replica_before_their_handshakes() {
+    let mut hosts = bootstrapped(1, Start::Found);
+    allow_two_histories(&mut hosts);
+    hosts.start(B);
+    for _ in 0..12 {
+        hosts.admin(A, Admin::AddLearner(B, address(B)));
+        pass(&mut hosts, 1);
+    }
+    let copy = copy_of(&hosts, A);
+    write(&mut hosts, B);
+    pass(&mut hosts, 8);
+    let term = hosts.view(B).unwrap().term;
+
+    put_back(&mut hosts, A, &copy);
+    hosts.set_drops_hellos(B, true);
+    hosts.start(A);
+    let read = hosts.begin_read(B).unwrap();
+    pass(&mut hosts, 8);
+    assert!(hosts.view(A).unwrap().tenure.is_some());
+    assert!(hosts.member(B).unwrap().read(read).is_none());
+    assert_eq!(hosts.view(B).unwrap().term, term);
+    hosts.set_drops_hellos(B, false);
+    stops(&mut hosts, A, "old copy");
+}
+
 /// The lost writes include the removal of the node that leads without them.
 #[test]
 fn a_leader_whose_word_does_not_count_cannot_overwrite_committed_entries() {

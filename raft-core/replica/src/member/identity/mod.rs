@@ -40,6 +40,7 @@
 //! 7. A member keeps the files of a refused directory at least until their own cluster has admitted it again, and never heals one that
 //!    may hold the only copy of acknowledged writes.
 //! 8. The core sees no message of a process whose handshake this member has not checked. Only 0.1.0, which sends none, is exempt.
+//!    Frames do not name their process, so there the sender waits: no leader is elected, and an only voter serves no peer, without handshakes.
 //! 9. A process at an unconfigured address takes part only if it [succeeds](moves) one that has stopped in order.
 //! 10. A member with entries stops or gives up its disk only on the word of a disk that it [trusts](trust). A
 //!     [recovered cluster](successors) must also respond at the address of a current member.

@@ -69,6 +69,9 @@ impl Reads {
 
     /// Begins a follower's read at this leader.
     pub(crate) fn begin_for(&mut self, cx: &Context, follower: NodeId, request: u64) {
+        if cx.awaits_handshake_of(follower) {
+            return;
+        }
         if let Some(read) = cx.node.read(cx.now) {
             self.for_peers.entry(follower).or_insert((read, request));
         }

@@ -156,7 +156,7 @@ impl Components {
             Next::CarryOut(Action::Send {
                 to,
                 message: Message::AppendEntries(message),
-            }) => self.send_entries(cx, to, message),
+            }) if !cx.awaits_handshake_of(to) => self.send_entries(cx, to, message),
             Next::CarryOut(Action::Log(LogAction::Commit { through })) => {
                 if self.snapshots.has_state() {
                     self.log.commit = self.log.commit.max(through);
