@@ -157,7 +157,9 @@ fn put_back(hosts: &mut Hosts, node: NodeId, copy: &Files) {
     hosts.expect_error(node, "old copy");
     hosts.wipe(node);
     let disk = hosts.disk(node);
-    disk.create_folder("log").unwrap();
+    for folder in ["log", "snapshots"] {
+        disk.create_folder(folder).unwrap();
+    }
     for (name, bytes) in copy {
         disk.create(name).unwrap().write_at(0, bytes).unwrap();
     }

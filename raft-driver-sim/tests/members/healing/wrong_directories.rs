@@ -204,12 +204,13 @@ fn a_leader_whose_word_does_not_count_cannot_overwrite_committed_entries() {
     (0..8).for_each(|_| _ = write(&mut hosts, B));
     compact(&mut hosts, B);
 
-    for (from, to) in [(A, B), (A, C), (C, A)] {
-        hosts.set_cut(from, to, true);
-    }
+    hosts.partition(&[C]);
     hosts.start(A);
-    pass(&mut hosts, 8);
-    assert_eq!(hosts.view(A).unwrap().leader, None);
+    // `B` leads for another two election timeouts without `C`.
+    for _ in 0..32 {
+        hosts.run_for(T / 4).unwrap();
+        assert_eq!(hosts.view(A).unwrap().leader, None);
+    }
     assert_eq!(other_cluster(&hosts, A), Some(B));
     [A, B, C]
         .into_iter()
