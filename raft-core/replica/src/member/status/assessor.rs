@@ -21,7 +21,7 @@ use crate::member::wire::trailer::{Handicaps, Trailer};
 pub(crate) struct Assessor {
     /// On a leader: what each follower has last reported.
     handicaps: BTreeMap<NodeId, Handicaps>,
-    /// The latest assessment that this member has sent or received.
+    /// The latest round of heartbeats that this member has sent or received.
     latest: Option<Dated>,
 }
 
@@ -29,7 +29,8 @@ pub(crate) struct Assessor {
 struct Dated {
     round: (Term, Round),
     at: Duration,
-    assessment: Assessment,
+    /// `None` from a leader of 0.1.4 or earlier.
+    assessment: Option<Assessment>,
 }
 
 fn bit(cx: &Context, id: NodeId) -> u64 {
@@ -124,7 +125,7 @@ impl Assessor {
     /// The assessment for the heartbeats of the present round, if one was made.
     pub(super) fn of_round(&self, cx: &Context) -> Option<Assessment> {
         let round = (cx.state().current_term(), cx.state().round());
-        Some(self.latest.filter(|it| it.round == round)?.assessment)
+        self.latest.filter(|it| it.round == round)?.assessment
     }
 
     pub(super) fn begin_round(&mut self, cx: &Context, doubts: &Doubts) -> Assessment {
@@ -132,7 +133,7 @@ impl Assessor {
         self.latest = Some(Dated {
             round: (cx.state().current_term(), cx.state().round()),
             at: cx.now,
-            assessment,
+            assessment: Some(assessment),
         });
         assessment
     }
@@ -146,15 +147,13 @@ impl Assessor {
     ) {
         match (message, trailer) {
             _ if message.term() != cx.state().current_term() => {}
-            (Message::Heartbeat(it), Some(Trailer::Leader { assessment, .. }))
-                if cx.state().leader() == Some(from) =>
-            {
+            (Message::Heartbeat(it), _) if cx.state().leader() == Some(from) => {
                 let round = (it.term, it.round);
-                if self.latest.is_none_or(|it| it.round < round) {
-                    self.latest = assessment.map(|assessment| Dated {
+                if self.latest.is_none_or(|it| it.round <= round) {
+                    self.latest = Some(Dated {
                         round,
                         at: cx.now,
-                        assessment,
+                        assessment: trailer.and_then(Trailer::assessment),
                     });
                 }
             }
@@ -168,18 +167,19 @@ impl Assessor {
 
     /// Adds the leader's assessment to a status. On the leader, `doubts` are its present ones.
     pub(super) fn complete(&self, cx: &Context, doubts: Option<Doubts>, status: &mut LogStatus) {
-        let is_present = |it: &Dated| it.round.0 == cx.state().current_term();
-        let (spare, doubts) = match (doubts, self.latest.filter(is_present)) {
+        let is_present = |it: &Dated| {
+            it.round.0 == cx.state().current_term()
+                && cx.since(it.at) <= times::SILENCE_TIMEOUTS * cx.election_timeout()
+        };
+        let heartbeat = self.latest.filter(is_present).map(|it| it.assessment);
+        let (spare, doubts) = match (doubts, heartbeat) {
             (Some(doubts), _) => (Some(summarize(cx, &doubts).spare), doubts),
-            (None, None) => return,
-            (None, Some(_)) if cx.known_leader().is_none() => return,
+            (None, _) if cx.known_leader().is_none() => return,
             // While a write of the vote or of a snapshot hangs, this member reads no heartbeats, and does not notice that they are missing.
-            (None, Some(it))
-                if cx.since(it.at) > times::SILENCE_TIMEOUTS * cx.election_timeout() =>
-            {
-                (None, vec![(cx.id, Some(Doubt::Unresponsive))])
-            }
-            (None, Some(Dated { assessment, .. })) => {
+            // It may know its leader only from the entries that have come before.
+            (None, None) => (None, vec![(cx.id, Some(Doubt::Unresponsive))]),
+            (None, Some(None)) => return,
+            (None, Some(Some(assessment))) => {
                 let members = cx.state().membership();
                 let doubt = |id| {
                     let mut named = assessment.doubts.into_iter().flatten();

@@ -136,6 +136,13 @@ impl Trailer {
         }
     }
 
+    pub(crate) fn assessment(self) -> Option<Assessment> {
+        match self {
+            Trailer::Leader { assessment, .. } => assessment,
+            Trailer::Follower(_) | Trailer::Voter(_) => None,
+        }
+    }
+
     /// Removes the trailer of a packet. A malformed one stays, so that the packet is dropped.
     pub(crate) fn split_off(packet: &mut Packet) -> Option<Trailer> {
         let Packet::Datagram(bytes) = packet else {
