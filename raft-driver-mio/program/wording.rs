@@ -6,7 +6,7 @@
 //! `tests/messages.rs` checks that the table covers every name.
 
 /// The name in the library, and the option or command that does the same. A name comes before any other that it starts with.
-pub(crate) const NAMES: [(&str, &str); 23] = [
+pub(crate) const NAMES: [(&str, &str); 26] = [
     ("Start::Auto", "--auto"),
     ("Start::Found", "--init"),
     ("Start::Join", "--join"),
@@ -23,12 +23,15 @@ pub(crate) const NAMES: [(&str, &str); 23] = [
     ("Handle::add_read_replica", "raft add --learner"),
     ("Handle::add_voter", "raft add"),
     ("Handle::promote_member", "raft promote"),
+    ("Handle::remove_member", "raft remove"),
     ("Handle::replace_member", "raft replace"),
     ("Handle::status", "raft status"),
     ("Handle::unpause", "raft resume"),
     ("Keyring::write_new_with_id", "raft keygen --id N"),
     ("Keyring::write_new", "raft keygen"),
     ("LogStatus::members", "raft members"),
+    ("Options::election_timeout", "--election-timeout"),
+    ("Replicated::compare", "raft compare"),
     ("raft_driver_mio::recover", "raft recover"),
 ];
 

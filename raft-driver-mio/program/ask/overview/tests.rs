@@ -3,6 +3,7 @@ use raft_driver_mio::{Cause, LogStatus, Status};
 use serde_json::{from_value, json};
 
 use super::*;
+use crate::wording::for_operator;
 
 /// A healthy cluster that node 1 leads, as node `local` sees it. The ids after the voters are read replicas.
 fn cluster(local: u64, voters: u64, learners: u64) -> Survey {
@@ -61,7 +62,7 @@ fn assert_verdict(voters: u64, change: impl Fn(&mut Survey), expected: &str) {
         let mut survey = cluster(local, voters, 1);
         change(&mut survey);
         assert_eq!(
-            survey.findings().verdict().text,
+            for_operator(survey.findings().verdict().text),
             expected,
             "on node {local}"
         );

@@ -37,7 +37,7 @@ impl Verdict {
 /// A sentence with the remedy for links that are too slow for the lease, given an election timeout that would work.
 pub fn describe_slow_links(seconds: f64) -> String {
     format!(
-        "the links are too slow for the leader's lease (stop all nodes, and start them with --election-timeout {seconds}s)"
+        "the links are too slow for the leader's lease (stop all nodes, and start them with Options::election_timeout {seconds}s)"
     )
 }
 
@@ -99,7 +99,7 @@ impl Voters<'_> {
         for &id in &log.missing {
             match self.survey.member(id) {
                 None => problems.push(format!(
-                    "node {id} is missing (start it, or use raft remove)"
+                    "node {id} is missing (start it, or use Handle::remove_member)"
                 )),
                 Some(_) if self.survey.problem(id).is_none() => {
                     problems.push(format!("node {id} has not regained its vote"))
@@ -128,7 +128,7 @@ impl Voters<'_> {
         }
         if !log.differing.is_empty() {
             problems.push(format!(
-                "{} (see raft compare)",
+                "{} (see Replicated::compare)",
                 describe_differing(&log.differing)
             ));
         }
