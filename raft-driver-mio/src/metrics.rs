@@ -1,14 +1,11 @@
 //! The metrics, in the Prometheus text format.
 
 use std::fmt::{Display, Write};
-use std::time::Duration;
 
 use serde_json::{Value, json};
 
+use crate::shared::MAX_STATUS_AGE;
 use crate::{Handle, Status, TIMING_BOUNDS};
-
-/// A running event loop refreshes the status within a heartbeat interval and this time.
-const MAX_STATUS_AGE: Duration = Duration::from_secs(2);
 
 /// Metrics that are copied from the status, as (name, label, field, help). The label determines how the field is read:
 /// - `peer` or `member`: from each peer or member;

@@ -16,6 +16,12 @@ use crate::clock::Instant;
 use crate::error::{NodeError, Stopped};
 use crate::status::{Leadership, ProgramStatus, Status};
 
+/// A running event loop refreshes the status within a heartbeat interval and this time.
+pub(crate) const MAX_STATUS_AGE: Duration = Duration::from_secs(2);
+/// A status is stale once it is this many election timeouts older than that. A slow write of the vote, for which the loop waits, must not
+/// count.
+const STALE_TIMEOUTS: u32 = 3;
+
 #[derive(Debug)]
 struct Watched {
     /// Shows only state that is already durable.
@@ -61,6 +67,8 @@ pub(crate) struct Shared {
     cluster_id: AtomicU64,
     watched: Mutex<Watched>,
     changed: Condvar,
+    /// The age at which a status is stale.
+    stale_after: Duration,
 }
 
 /// Ignores poison: the locks guard plain data.
@@ -69,8 +77,9 @@ fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
 }
 
 impl Shared {
-    pub(crate) fn new() -> Shared {
+    pub(crate) fn new(election_timeout: Duration) -> Shared {
         Shared {
+            stale_after: MAX_STATUS_AGE + election_timeout * STALE_TIMEOUTS,
             view: Mutex::default(),
             lease_changed: Condvar::new(),
             is_lease_watched: false.into(),
@@ -191,6 +200,8 @@ impl Shared {
             )
         };
         let mut watched = lock(&self.watched);
+        // A subscriber may have seen the status as stale, and be waiting for it to become ready again.
+        watched.status.is_stale = watched.written.elapsed() > self.stale_after;
         let before = watched_fields(&watched.status);
         watched.status = Status {
             seq: watched.status.seq,
@@ -265,17 +276,18 @@ impl Shared {
     /// The latest status, with the lease and the child process evaluated at the time of the call.
     pub(crate) fn status(&self) -> Status {
         let watched = lock(&self.watched);
-        let (status, written) = (watched.status.clone(), watched.written);
+        // The age is taken under the lock, so that the next write also finds a stale status stale.
+        let (status, age) = (watched.status.clone(), watched.written.elapsed());
         drop(watched);
-        let age = written.elapsed().as_secs_f64();
         // The lease may belong to another term if leadership changed after the status was copied.
         let is_same = |(term, _): &(Term, Duration)| *term == status.term;
         let lease = self.lease().filter(is_same);
         Status {
             active: self.serving().is_some_and(|serving| is_same(&serving)),
             lease_remaining_seconds: lease.map_or(0.0, |(_, left)| left.as_secs_f64()),
-            uptime_seconds: status.uptime_seconds + age,
-            age_seconds: age,
+            uptime_seconds: status.uptime_seconds + age.as_secs_f64(),
+            age_seconds: age.as_secs_f64(),
+            is_stale: age > self.stale_after,
             program: self.program(),
             ..status
         }
@@ -297,5 +309,29 @@ impl Shared {
         let woken = self.changed.wait_while(lock(&self.watched), runs);
         let watched = woken.unwrap_or_else(PoisonError::into_inner);
         watched.ended.clone().unwrap_or(Ok(()))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use raft_core::NodeId;
+
+    use super::*;
+
+    #[test]
+    fn a_stale_status_is_not_ready_and_its_refresh_wakes_subscribers() {
+        let shared = Shared::new(Duration::from_secs(10));
+        let ready = Status {
+            leader: Some(NodeId(1)),
+            ..Status::default()
+        };
+        shared.write(ready.clone());
+        assert!(shared.status().is_ready());
+        lock(&shared.watched).written -= shared.stale_after + Duration::from_secs(1);
+        let stale = shared.status();
+        assert!(!stale.is_ready());
+        shared.write(ready);
+        assert!(shared.wait_changed(stale.seq, Duration::ZERO));
+        assert!(shared.status().is_ready());
     }
 }

@@ -79,6 +79,9 @@ pub struct Status {
     /// JSON.
     #[serde(skip)]
     pub age_seconds: f64,
+    /// Whether the node's thread had long stopped refreshing this status when it was read.
+    #[serde(skip)]
+    pub(crate) is_stale: bool,
     /// Datagrams sent.
     pub datagrams_sent: u64,
     /// Datagrams received, including dropped ones.
@@ -149,6 +152,7 @@ impl Default for Status {
             stopped: false,
             uptime_seconds: 0.0,
             age_seconds: 0.0,
+            is_stale: false,
             datagrams_sent: 0,
             datagrams_received: 0,
             bytes_sent: 0,
@@ -176,8 +180,12 @@ impl Status {
     }
 
     /// Whether the node runs and knows a leader, and its log, if it has one, [is ready](LogStatus::is_ready). `/readyz` reports this.
+    ///
+    /// A status is not ready if it was [older](Status::age_seconds) than two seconds plus three election timeouts when it was read. The
+    /// node's thread then hangs, or this process was forked without it.
     pub fn is_ready(&self) -> bool {
         !self.stopped
+            && !self.is_stale
             && self.leader.is_some()
             && self
                 .log
