@@ -193,9 +193,9 @@ pub enum NodeError {
     Violation(raft_replica::member::Violation),
 }
 
-/// The node has stopped. [`Handle::join`](crate::Handle::join) returns the reason.
+/// The node has stopped. [`Handle::failure`](crate::Handle::failure) returns the error, if there was one.
 #[derive(Clone, Copy, PartialEq, Eq, thiserror::Error)]
-#[error("the node has stopped")]
+#[error("the node has stopped: see Handle::failure for any error")]
 #[non_exhaustive]
 pub struct Stopped;
 
@@ -212,7 +212,7 @@ pub enum ReplaceError {
     #[error("{0}")]
     Address(SettingsError),
     /// The node has stopped.
-    #[error("the node has stopped")]
+    #[error("the node has stopped: see Handle::failure for any error")]
     Stopped,
 }
 

@@ -368,6 +368,15 @@ impl Handle {
         self.inner.shared.join()
     }
 
+    /// The error that has stopped the node, or is stopping it. Returns `None` while it runs, and after an orderly stop. Unlike
+    /// [`join`](Handle::join), this never blocks.
+    ///
+    /// The error is also logged, as `node_failed`.
+    #[must_use]
+    pub fn failure(&self) -> Option<Arc<NodeError>> {
+        self.inner.shared.failure()
+    }
+
     /// The asynchronous version of [`join`](Handle::join), for any runtime. A service should await this beside its own work, because a
     /// node can stop by itself, for example after a disk error. The future is cancel safe, and does not keep the node running.
     ///

@@ -11,6 +11,7 @@ use std::time::{Duration, Instant as StdInstant};
 
 use raft_core::{LogPosition, Term};
 use raft_replica::member::View;
+use tracing::error;
 
 use crate::clock::Instant;
 use crate::error::{NodeError, Stopped};
@@ -34,7 +35,8 @@ struct Watched {
     idle: bool,
     /// The latest log position that the node has not seen yet.
     log_tail: Option<LogPosition>,
-    ended: Option<Result<(), Arc<NodeError>>>,
+    /// The error that stops the node. It is set before any waiter is released, and so before `status.stopped`.
+    failure: Option<Arc<NodeError>>,
     /// The tasks that are waiting for a change, keyed by a unique number.
     tasks: BTreeMap<u64, Waker>,
     last_wait: u64,
@@ -91,7 +93,7 @@ impl Shared {
                 program: None,
                 idle: false,
                 log_tail: None,
-                ended: None,
+                failure: None,
                 tasks: BTreeMap::new(),
                 last_wait: 0,
             }),
@@ -261,15 +263,26 @@ impl Shared {
         lock(&self.watched).log_tail.take()
     }
 
+    /// Logs and stores the error that stops the node. Most programs never call `join`, so the log may be its only trace.
+    pub(crate) fn fail(&self, error: NodeError) {
+        let node = lock(&self.watched).status.node_id.0;
+        let remedy = "fix the cause in the error, and restart the node";
+        error!(event = "node_failed", node, %error, remedy);
+        lock(&self.watched).failure.get_or_insert(Arc::new(error));
+    }
+
+    pub(crate) fn failure(&self) -> Option<Arc<NodeError>> {
+        lock(&self.watched).failure.clone()
+    }
+
     /// Marks the node as stopped, revokes the lease, and releases all waiters.
-    pub(crate) fn end(&self, result: Result<(), NodeError>) {
+    pub(crate) fn end(&self) {
         lock(&self.view).lease = None;
         self.lease_changed.notify_all();
         let mut watched = lock(&self.watched);
         watched.status.leadership = None;
         watched.status.handing_over = false;
         watched.status.stopped = true;
-        watched.ended.get_or_insert(result.map_err(Arc::new));
         self.announce(watched);
     }
 
@@ -305,10 +318,10 @@ impl Shared {
 
     /// Waits until the node has stopped.
     pub(crate) fn join(&self) -> Result<(), Arc<NodeError>> {
-        let runs = |watched: &mut Watched| watched.ended.is_none();
+        let runs = |watched: &mut Watched| !watched.status.stopped;
         let woken = self.changed.wait_while(lock(&self.watched), runs);
         let watched = woken.unwrap_or_else(PoisonError::into_inner);
-        watched.ended.clone().unwrap_or(Ok(()))
+        watched.failure.clone().map_or(Ok(()), Err)
     }
 }
 

@@ -45,7 +45,8 @@ impl Drop for Owner {
     }
 }
 
-pub(crate) fn run(mut driver: Driver, mut poll: Poll, wakeup: &Wakeup) -> Result<(), NodeError> {
+pub(crate) fn run(mut driver: Driver, mut poll: Poll, wakeup: &Wakeup) {
+    let shared = Arc::clone(&driver.shared);
     let node = driver.member.settings().config.id().0;
     let term = driver.member.state().current_term().0;
     info!(event = "ready", node, term, listen = %driver.network.listen);
@@ -58,6 +59,15 @@ pub(crate) fn run(mut driver: Driver, mut poll: Poll, wakeup: &Wakeup) -> Result
     wakeup
         .node
         .get_or_init(|| Arc::downgrade(&owner.0) as Weak<dyn Turns>);
+    // The driver is dropped afterwards. That fails the pending calls, whose callers then look for the cause, and it waits for a state
+    // machine that may hang.
+    match take_turns(&owner, &mut poll, wakeup) {
+        Ok(()) => info!(event = "stopped", node),
+        Err(error) => shared.fail(error),
+    }
+}
+
+fn take_turns(owner: &Owner, poll: &mut Poll, wakeup: &Wakeup) -> Result<(), NodeError> {
     let mut events = Events::with_capacity(64);
     loop {
         wakeup.reset();
@@ -65,7 +75,7 @@ pub(crate) fn run(mut driver: Driver, mut poll: Poll, wakeup: &Wakeup) -> Result
         let driver = slot.driver.as_mut().ok_or(NodeError::Panicked)?;
         let due = driver.take_own_turn(&events).unwrap_or_default();
         if let Some(result) = driver.take_end() {
-            return result.inspect(|()| info!(event = "stopped", node));
+            return result;
         }
         slot.wakes_at = due;
         drop(slot);

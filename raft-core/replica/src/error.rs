@@ -48,7 +48,7 @@ pub enum Refusal {
     #[error("the disk of this member or of the leader is full: free it")]
     Full,
     /// This member has stopped, or is stopping. Use another one.
-    #[error("this member has stopped")]
+    #[error("this member has stopped: see Handle::failure for any error")]
     Stopped,
     /// This node has been removed from the cluster.
     #[error("this node was removed from the cluster: stop it")]

@@ -179,7 +179,7 @@ pub enum TransferError {
     )]
     WouldNotCampaign(NodeId),
     /// The node has stopped.
-    #[error("the node has stopped")]
+    #[error("the node has stopped: see Handle::failure for any error")]
     Stopped,
 }
 
@@ -206,7 +206,7 @@ pub enum CompactError {
     #[error("too many requests to compact the log are waiting: try again later")]
     Busy,
     /// The node has stopped.
-    #[error("the node has stopped")]
+    #[error("the node has stopped: see Handle::failure for any error")]
     Stopped,
 }
 

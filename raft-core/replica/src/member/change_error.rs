@@ -65,7 +65,7 @@ pub enum ChangeError {
     #[error("this node was removed from the cluster: ask a member")]
     Removed,
     /// The node that was asked has stopped. Repeat the call on another member.
-    #[error("the node has stopped")]
+    #[error("the node has stopped: see Handle::failure for any error")]
     Stopped,
 }
 

@@ -131,6 +131,7 @@ fn the_log_is_compacted_on_demand_and_the_state_survives_a_restart() {
     assert!(log().bytes < before / 2, "{} of {before}", log().bytes);
     member.abort();
     member.join().expect("it stops");
+    assert!(member.failure().is_none());
     assert_eq!(member.compact(), Err(CompactError::Stopped));
     assert_eq!(start(&cluster.members[0], false).propose(page), Ok(21));
 }
@@ -252,8 +253,14 @@ fn a_panic_stops_the_member_and_keeps_the_command() {
     let member = &cluster.members[0];
     let picky = replicate(member.settings(true), Picky).expect("a member");
     assert_eq!(picky.propose("food".to_owned()), Ok(()));
+    assert!(picky.failure().is_none());
     assert!(picky.propose("poison".to_owned()).is_err());
-    let error = picky.join().expect_err("it has stopped").to_string();
+    let error = picky.failure().expect("a cause").to_string();
+    assert_eq!(
+        picky.join().map_err(|it| it.to_string()),
+        Err(error.clone())
+    );
+    assert!(Refusal::Stopped.to_string().contains("Handle::failure"));
     assert_eq!(picky.try_peek(|_| ()), Err(Refusal::Stopped));
     assert_eq!(picky.read(|_| ()), Err(Refusal::Stopped));
     let peek = std::panic::AssertUnwindSafe(|| picky.peek(|_| ()));

@@ -317,6 +317,7 @@ impl Connection {
         if !self.needs_contact() {
             return false;
         }
+        let reason = steps::for_client(reason);
         let text = format!(
             "TRYAGAIN this member is not receiving changes, connect to another one: {reason}"
         );

@@ -301,9 +301,21 @@ impl Steps {
 }
 
 pub(super) fn refusal(error: &CommandError) -> Reply {
-    let code = match error {
-        CommandError::Refused(Refusal::TooLarge { .. }) | CommandError::Unknown(_) => "ERR",
-        CommandError::Refused(_) => "TRYAGAIN",
+    let text = match *error {
+        CommandError::Unknown(_) => "ERR the command may have run or not".to_owned(),
+        CommandError::Refused(Refusal::TooLarge { .. }) => format!("ERR {error}"),
+        CommandError::Refused(reason) => {
+            format!("TRYAGAIN the command has not run: {}", for_client(reason))
+        }
     };
-    Reply::Error(format!("{code} {error}").into())
+    Reply::Error(text.into())
+}
+
+/// The library's texts point to its methods, which a client of the store cannot call.
+pub(super) fn for_client(reason: Refusal) -> String {
+    match reason {
+        Refusal::NoLeader => "there was no leader in time".to_owned(),
+        Refusal::Stopped => "this member has stopped".to_owned(),
+        other => other.to_string(),
+    }
 }

@@ -90,7 +90,7 @@ pub enum CompareError {
     #[error("too many requests for a comparison are waiting: try again later")]
     Busy,
     /// The node has stopped.
-    #[error("the node has stopped")]
+    #[error("the node has stopped: see Handle::failure for any error")]
     Stopped,
 }
 
