@@ -364,7 +364,15 @@ impl Handle {
     /// # Errors
     ///
     /// The error that stopped the node.
+    ///
+    /// # Panics
+    ///
+    /// Panics if it would block inside the node's own state machine, or inside a closure that reads it, because the node waits for those.
     pub fn join(&self) -> Result<(), Arc<NodeError>> {
+        #[cfg(feature = "replication")]
+        if !self.latest().stopped {
+            crate::replicate::Scope::of(self.requests()).assert_outside("join");
+        }
         self.inner.shared.join()
     }
 

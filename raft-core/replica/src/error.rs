@@ -72,6 +72,11 @@ pub enum Refusal {
         /// The maximum depth.
         limit: usize,
     },
+    /// The call would wait for the state machine, but comes from one of its methods, or from a closure that reads it.
+    #[error(
+        "the call could deadlock, because it comes from inside `apply`, `read` or `peek` of the same member: make it after that has returned"
+    )]
+    Nested,
 }
 
 // An error returned from `main` is printed with `Debug`, so `Debug` shows the message too.

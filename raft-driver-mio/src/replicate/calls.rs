@@ -8,6 +8,7 @@ use std::time::{Duration, Instant};
 
 use raft_replica::{Caller, CommandError, Prepared, Refusal, StateMachine, Ticket};
 
+use super::nesting::Scope;
 use super::promise::{Promise, Supplier, promise};
 use crate::command::{Requests, Turn};
 use raft_replica::member::{Input, News};
@@ -49,6 +50,10 @@ impl<S: StateMachine> Calls<S> {
             has_deadline: true.into(),
             is_removed: false.into(),
         }
+    }
+
+    pub(super) fn scope(&self) -> Scope {
+        Scope::of(&self.requests)
     }
 
     /// Whether the caller has a retry timer running, and so needs ticks.

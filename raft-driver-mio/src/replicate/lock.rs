@@ -3,7 +3,10 @@
 //! The state machine may hold the lock for seconds, and a task that blocked on it would stall its executor. So a task waits to be woken
 //! instead. A busy writer would take the lock again before that task is polled, and so starve it. The writer therefore pauses for the tasks
 //! that it has woken, but only for a limited time, because their executor may be slow to poll them, or never do so.
+//!
+//! A reader may read again while it holds the lock. With a plain `RwLock`, it would queue behind a writer that is waiting for it.
 
+use std::ops::Deref;
 use std::sync::mpsc::{Receiver, Sender, channel};
 use std::sync::{Mutex, MutexGuard, PoisonError, RwLock, RwLockReadGuard};
 use std::time::{Duration, Instant};
@@ -18,8 +21,23 @@ const MAX_PAUSE: Duration = Duration::from_millis(100);
 type Pass = Sender<()>;
 
 pub(super) struct Lock<T> {
+    /// Is taken before `value` and released after it, so a writer never waits for `value` itself.
+    gate: RwLock<()>,
     value: RwLock<T>,
     queue: Mutex<Queue>,
+}
+
+pub(super) struct ReadGuard<'a, T> {
+    value: RwLockReadGuard<'a, T>,
+    _gate: RwLockReadGuard<'a, ()>,
+}
+
+impl<T> Deref for ReadGuard<'_, T> {
+    type Target = T;
+
+    fn deref(&self) -> &T {
+        &self.value
+    }
 }
 
 #[derive(Default)]
@@ -54,6 +72,7 @@ impl<T> Drop for Writer<'_, T> {
 impl<T> Lock<T> {
     pub(super) fn new(value: T) -> Self {
         Lock {
+            gate: RwLock::new(()),
             value: RwLock::new(value),
             queue: Mutex::default(),
         }
@@ -70,12 +89,20 @@ impl<T> Lock<T> {
         }
         self.queue().writers += 1;
         let _writer = Writer(self);
+        let _gate = self.gate.write().unwrap_or_else(PoisonError::into_inner);
         let mut value = self.value.write().unwrap_or_else(PoisonError::into_inner);
         change(&mut value)
     }
 
     /// Blocks while a thread writes.
-    pub(super) fn read(&self) -> RwLockReadGuard<'_, T> {
+    pub(super) fn read(&self) -> ReadGuard<'_, T> {
+        let _gate = self.gate.read().unwrap_or_else(PoisonError::into_inner);
+        let value = self.read_again();
+        ReadGuard { value, _gate }
+    }
+
+    /// For a thread that already holds the read lock. This never blocks.
+    pub(super) fn read_again(&self) -> RwLockReadGuard<'_, T> {
         self.value.read().unwrap_or_else(PoisonError::into_inner)
     }
 
@@ -93,7 +120,7 @@ impl<T> Lock<T> {
         }
     }
 
-    fn read_or_enqueue(&self, pause: Duration) -> Result<RwLockReadGuard<'_, T>, Promise<Pass>> {
+    fn read_or_enqueue(&self, pause: Duration) -> Result<ReadGuard<'_, T>, Promise<Pass>> {
         let mut queue = self.queue();
         if queue.writers == 0 {
             return Ok(self.read());

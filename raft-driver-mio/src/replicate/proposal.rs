@@ -75,9 +75,24 @@ impl<S: StateMachine> Proposal<S> {
     /// # Errors
     ///
     /// As for [`Replicated::propose`](crate::Replicated::propose), including on timeout.
+    ///
+    /// # Panics
+    ///
+    /// Panics if it would block [inside the state machine](crate::Replicated#nested-calls) for a command that was already proposed.
     pub fn wait(self, timeout: Duration) -> Result<S::Answer, CommandError> {
         // This thread cannot propose anything while it blocks, and there is no ordering between threads.
         let mut proposal = self.in_any_order();
+        let scope = proposal.calls.scope();
+        if let Err(refusal) = scope.check_outside()
+            && !timeout.is_zero()
+        {
+            if matches!(proposal.stage, Stage::New(_)) {
+                return Err(CommandError::Refused(refusal));
+            }
+            // This command may still be applied, so it cannot be reported as refused.
+            return wait(&mut proposal, Duration::ZERO)
+                .unwrap_or_else(|| panic!("`wait`: {refusal}"));
+        }
         wait(&mut proposal, timeout).unwrap_or_else(|| proposal.give_up())
     }
 

@@ -4,6 +4,7 @@ mod backup;
 mod comparison;
 mod initial_state;
 mod kinds;
+mod nested;
 mod slow;
 
 use std::collections::BTreeMap;
