@@ -173,8 +173,8 @@ pub enum NodeError {
     /// The log could not be read or written. The node can restart from what is on disk.
     #[error("the log cannot be read or written: {0}")]
     Log(io::Error),
-    /// A snapshot or the state machine's own storage failed, or its thread did.
-    #[error("the state cannot be loaded or saved: {0}")]
+    /// A snapshot or the state machine's own storage failed, or the state machine panicked outside of `apply`.
+    #[error("the state machine or its storage has failed: {0}")]
     State(io::Error),
     /// A committed entry cannot be applied.
     #[error("{0}")]

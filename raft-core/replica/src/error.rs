@@ -101,7 +101,7 @@ pub(crate) const CHOOSE_INITIAL_STATE: &str = "if this member has the state that
 #[non_exhaustive]
 pub enum ApplyError {
     /// The state machine panicked.
-    #[error("the state machine panicked at entry {} ({reason}): fix the bug, and restart all members with the new binary", at.index)]
+    #[error("the state machine panicked in `apply` at entry {} ({reason}): fix the bug, and restart all members with the new binary", at.index)]
     Panicked {
         /// The command's position in the log, with its time and seed.
         at: At,

@@ -60,8 +60,8 @@ pub enum Failure {
     /// The log could not be read or written.
     #[error("the log cannot be read or written: {0}")]
     Log(io::Error),
-    /// The state machine could not be loaded or saved.
-    #[error("the state cannot be loaded or saved: {0}")]
+    /// The state machine could not be loaded or saved, or has panicked outside of `apply`.
+    #[error("the state machine or its storage has failed: {0}")]
     State(io::Error),
     /// The data directory must not be used any more: for example, it is an old copy, its log is damaged, or the cluster has replaced it.
     #[error(transparent)]

@@ -8,6 +8,7 @@ use std::io::{self, Read};
 use raft_core::LogPosition;
 
 use super::{Durability, Replica};
+use crate::activity::Method;
 use crate::database::Transactions;
 use crate::error::CHOOSE_INITIAL_STATE;
 use crate::image::ChunkReader;
@@ -38,7 +39,7 @@ impl<S: Storage> Replica<S> {
 
     /// Reads the progress from the database.
     pub(super) fn read_records(&mut self) -> io::Result<()> {
-        let records = database(&mut self.state)?.progress()?;
+        let records = self.call_mut(Method::Progress, |it| database(it)?.progress())?;
         // At index 0, the progress of a `Storage` implementation does not have the fingerprint of the initial state.
         let stored = Progress::from_records::<S>(records)?
             .filter(|it| it.through.is_some() || it.applied != LogPosition::default());
@@ -61,7 +62,7 @@ impl<S: Storage> Replica<S> {
         let records = self
             .progress
             .changed_records(through, self.owner, self.record_part)?;
-        database(&mut self.state)?.commit(&records)?;
+        self.call_mut(Method::Commit, |it| database(it)?.commit(&records))?;
         self.progress
             .records_stored(records.iter().map(|(key, it)| (*key, it.as_ref())));
         self.through = through;
@@ -71,14 +72,14 @@ impl<S: Storage> Replica<S> {
 
     /// Returns to the latest commit.
     pub(crate) fn roll_back(&mut self) -> io::Result<()> {
-        database(&mut self.state)?.rollback()?;
+        self.call_mut(Method::Rollback, |it| database(it)?.rollback())?;
         self.read_records()?;
         self.stopped = None;
         Ok(())
     }
 
     pub(crate) fn sync(&mut self) -> io::Result<()> {
-        database(&mut self.state)?.sync()
+        self.call_mut(Method::Sync, |it| database(it)?.sync())
     }
 
     /// Replaces the contents by an image that includes the entries up to `through`. This does not sync.
@@ -102,7 +103,9 @@ impl<S: Storage> Replica<S> {
             .changed_records(through, self.owner, self.record_part)?
             .into_iter();
         let records: BTreeMap<_, _> = records.filter_map(|(key, it)| Some((key, it?))).collect();
-        database(&mut self.state)?.import(&mut chunks, &records)?;
+        self.call_mut(Method::Import, |it| {
+            database(it)?.import(&mut chunks, &records)
+        })?;
         progress.records_stored(records.iter().map(|(key, it)| (*key, Some(it))));
         self.progress = progress;
         self.through = through;
@@ -125,7 +128,7 @@ impl<S: Storage> Replica<S> {
 
     /// Discards a failed [`commit_initial_state`](Self::commit_initial_state), which can then be repeated.
     pub(crate) fn roll_back_initial_state(&mut self) -> io::Result<()> {
-        database(&mut self.state)?.rollback()
+        self.call_mut(Method::Rollback, |it| database(it)?.rollback())
     }
 
     /// Stores the initial progress of a database.

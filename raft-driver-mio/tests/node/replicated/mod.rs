@@ -2,6 +2,7 @@
 
 mod backup;
 mod comparison;
+mod failures;
 mod initial_state;
 mod kinds;
 mod nested;

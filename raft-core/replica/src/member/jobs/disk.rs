@@ -8,6 +8,7 @@ use raft_core::LogPosition;
 use tracing::warn;
 
 use super::log_files::UnopenedLog;
+use crate::activity::text_of;
 use crate::files::quota::QuotaDir;
 use crate::files::segments::{SegmentFiles, explain};
 use crate::files::snapshots::{self, Incoming, Kind, Snapshots};
@@ -37,6 +38,12 @@ pub(crate) fn mark(log: &mut DiskLog<SegmentFiles>, commit: LogPosition) -> io::
     let end = log.end();
     log.files_mut().record_end(end, commit)?;
     log.seal()
+}
+
+fn image_panicked(message: &str) -> io::Error {
+    let text =
+        format!("the state machine panicked while its image was written or checked ({message})");
+    io::Error::new(io::ErrorKind::InvalidData, text)
 }
 
 impl Disk {
@@ -248,13 +255,9 @@ impl Disk {
                 let written = catch_unwind(AssertUnwindSafe(|| {
                     self.snapshots.write(snapshot, image, check, floor)
                 }));
-                let panicked = |_| {
-                    Err(io::Error::new(
-                        io::ErrorKind::InvalidData,
-                        "the state machine panicked",
-                    ))
-                };
-                return finished(written.unwrap_or_else(panicked));
+                return finished(
+                    written.unwrap_or_else(|panic| Err(image_panicked(&text_of(&*panic)))),
+                );
             }
             // After an error, the files stay until the next snapshot.
             ImageTask::Prune {

@@ -11,6 +11,7 @@ use tracing::warn;
 use super::machine::Machine;
 use super::{ComparisonResult, Finished};
 use crate::Storage;
+use crate::activity::{Method, text_of};
 use crate::member::error::Failure;
 use crate::member::wire::compared::Compared;
 use crate::member::wire::comparison::{Fingerprint, Hashing, Response};
@@ -20,7 +21,10 @@ pub(crate) type Hash = Box<dyn FnOnce() -> Response + Send>;
 
 fn attempt<T>(node: NodeId, work: impl FnOnce() -> io::Result<T>) -> Result<T, Compared> {
     let result = catch_unwind(AssertUnwindSafe(work));
-    let result = result.unwrap_or_else(|_| Err(io::Error::other("the state machine panicked")));
+    let result = result.unwrap_or_else(|panic| {
+        let text = text_of(&*panic);
+        Err(io::Error::other(format!("the state machine panicked in `pin_fingerprint`, or while its state was hashed ({text})")))
+    });
     result.map_err(|error| {
         let remedy = "fix the cause: until then, this node is not compared with the others";
         warn!(event = "fingerprint_failed", node = node.0, %error, remedy);
@@ -55,10 +59,10 @@ impl<S: Storage> Machine<S> {
         }
         let pinned = attempt(node, || {
             replica.check_saved()?;
-            match hashing {
-                Hashing::Bitwise => replica.state().pin_fingerprint(),
-                Hashing::Portable => replica.state().pin_portable_fingerprint(),
-            }
+            replica.call(Method::PinFingerprint, |state| match hashing {
+                Hashing::Bitwise => state.pin_fingerprint(),
+                Hashing::Portable => state.pin_portable_fingerprint(),
+            })
         })?;
         let (hash, version) = (pinned.ok_or(Compared::Unsupported)?, S::VERSION);
         Ok(Box::new(move || {

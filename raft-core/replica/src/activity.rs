@@ -1,0 +1,95 @@
+//! Records which method of the state machine is running, so that a panic or a hang in the user's code can be named.
+//!
+//! Another thread reads the record while the call is blocked, so it consists of atomics. It is only used for messages, and never
+//! influences the protocol.
+
+use std::any::Any;
+use std::sync::atomic::Ordering::Relaxed;
+use std::sync::atomic::{AtomicU8, AtomicU64};
+
+use raft_core::LogIndex;
+
+/// A method of [`StateMachine`](crate::StateMachine), [`Storage`](crate::Storage) or [`Database`](crate::Database).
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Method {
+    Apply = 1,
+    Alarm,
+    SizeHint,
+    Save,
+    Image,
+    Restore,
+    PinFingerprint,
+    Commit,
+    Rollback,
+    Sync,
+    Progress,
+    Export,
+    Import,
+    FreeSpace,
+}
+
+/// The code of no method.
+const NONE: u8 = 0;
+
+const NAMES: [(Method, &str); 14] = [
+    (Method::Apply, "apply"),
+    (Method::Alarm, "alarm"),
+    (Method::SizeHint, "size_hint"),
+    (Method::Save, "save"),
+    (Method::Image, "image"),
+    (Method::Restore, "restore"),
+    (Method::PinFingerprint, "pin_fingerprint"),
+    (Method::Commit, "commit"),
+    (Method::Rollback, "rollback"),
+    (Method::Sync, "sync"),
+    (Method::Progress, "progress"),
+    (Method::Export, "export"),
+    (Method::Import, "import"),
+    (Method::FreeSpace, "free_space"),
+];
+
+fn name_of(code: u8) -> Option<&'static str> {
+    Some(NAMES.iter().find(|(method, _)| *method as u8 == code)?.1)
+}
+
+#[derive(Debug, Default)]
+pub(crate) struct Activity {
+    running: AtomicU8,
+    /// The method that a panic has left.
+    unwound: AtomicU8,
+    /// The entry that is being applied, or else the last one.
+    entry: AtomicU64,
+}
+
+/// Ends a call, even if it panics.
+struct Running<'a>(&'a Activity, Method);
+
+impl Drop for Running<'_> {
+    fn drop(&mut self) {
+        self.0.running.store(NONE, Relaxed);
+        if std::thread::panicking() {
+            self.0.unwound.store(self.1 as u8, Relaxed);
+        }
+    }
+}
+
+impl Activity {
+    pub(crate) fn during<T>(&self, method: Method, entry: LogIndex, call: impl FnOnce() -> T) -> T {
+        self.entry.store(entry.0, Relaxed);
+        self.running.store(method as u8, Relaxed);
+        let _running = Running(self, method);
+        call()
+    }
+
+    /// Returns the name of the method that has last panicked, and forgets it.
+    pub(crate) fn take_panicked(&self) -> Option<&'static str> {
+        name_of(self.unwound.swap(NONE, Relaxed))
+    }
+}
+
+/// The message of a panic.
+pub(crate) fn text_of(panic: &(dyn Any + Send)) -> String {
+    let text = panic.downcast_ref::<&str>().copied();
+    let text = text.or_else(|| panic.downcast_ref::<String>().map(String::as_str));
+    text.unwrap_or("no message").to_owned()
+}
