@@ -407,7 +407,6 @@ impl Handle {
         }
     }
 
-    #[cfg(feature = "replication")]
     pub(crate) fn shared(&self) -> &Shared {
         &self.inner.shared
     }

@@ -33,6 +33,8 @@ struct Watched {
     program: Option<(StdInstant, ProgramStatus)>,
     /// Whether the application has stopped its work, or is stopping it.
     idle: bool,
+    /// The call in which the state machine has been busy for seconds, as a sentence.
+    slow_call: Option<String>,
     /// The latest log position that the node has not seen yet.
     log_tail: Option<LogPosition>,
     /// The error that stops the node. It is set before any waiter is released, and so before `status.stopped`.
@@ -92,6 +94,7 @@ impl Shared {
                 written: StdInstant::now(),
                 program: None,
                 idle: false,
+                slow_call: None,
                 log_tail: None,
                 failure: None,
                 tasks: BTreeMap::new(),
@@ -158,6 +161,14 @@ impl Shared {
 
     pub(crate) fn set_idle(&self, idle: bool) {
         lock(&self.watched).idle = idle;
+    }
+
+    pub(crate) fn set_slow_call(&self, call: Option<String>) {
+        lock(&self.watched).slow_call = call;
+    }
+
+    pub(crate) fn slow_call(&self) -> Option<String> {
+        lock(&self.watched).slow_call.clone()
     }
 
     pub(crate) fn set_program(&self, program: ProgramStatus) {

@@ -19,7 +19,8 @@ const LIBRARIES: [&str; 5] = [
 ];
 
 /// Names in messages that are meant for the author of a program, and that the binary leaves alone.
-const LIBRARY_ONLY: [&str; 5] = [
+const LIBRARY_ONLY: [&str; 6] = [
+    "Handle::diagnosis",
     "Limits::largest_packet",
     "Start::ReplaceVoters",
     "Storage::save",

@@ -55,6 +55,8 @@ fn name_of(code: u8) -> Option<&'static str> {
 #[derive(Debug, Default)]
 pub(crate) struct Activity {
     running: AtomicU8,
+    /// How many calls have begun, which tells one long call from many short ones.
+    calls: AtomicU64,
     /// The method that a panic has left.
     unwound: AtomicU8,
     /// The entry that is being applied, or else the last one.
@@ -75,10 +77,23 @@ impl Drop for Running<'_> {
 
 impl Activity {
     pub(crate) fn during<T>(&self, method: Method, entry: LogIndex, call: impl FnOnce() -> T) -> T {
+        self.calls.fetch_add(1, Relaxed);
         self.entry.store(entry.0, Relaxed);
         self.running.store(method as u8, Relaxed);
         let _running = Running(self, method);
         call()
+    }
+
+    /// The name of the running method, and the number of that call.
+    pub(crate) fn running(&self) -> Option<(&'static str, u64)> {
+        Some((
+            name_of(self.running.load(Relaxed))?,
+            self.calls.load(Relaxed),
+        ))
+    }
+
+    pub(crate) fn entry(&self) -> LogIndex {
+        LogIndex(self.entry.load(Relaxed))
     }
 
     /// Returns the name of the method that has last panicked, and forgets it.

@@ -17,7 +17,7 @@ pub enum CommandError {
     /// The command may or may not have run. Use the ticket to ask for its [result](crate::Session::answer) later. There is no ticket if the
     /// result can no longer be learned, for example because the session has expired after an idle hour, or because it has
     /// arrived in a snapshot from a binary with another [`Answer`](crate::StateMachine::Answer) type.
-    #[error("the command may have run or not")]
+    #[error("the command may have run or not: see Handle::diagnosis for the cause")]
     Unknown(Option<Ticket>),
 }
 
@@ -25,8 +25,10 @@ pub enum CommandError {
 #[derive(Clone, Copy, PartialEq, Eq, Error)]
 #[non_exhaustive]
 pub enum Refusal {
-    /// No leader was available before the client stopped waiting.
-    #[error("there was no leader in time")]
+    /// The client stopped waiting. Usually no leader was available, but the state machine may also have been busy.
+    #[error(
+        "this member could not serve it in time: see Handle::diagnosis, which finds the cause in its status"
+    )]
     NoLeader,
     /// The command failed to serialize.
     #[error("it failed to serialize")]

@@ -1,6 +1,7 @@
 //! Assigns each lane of jobs to a thread.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use raft_files::StateDir;
 use raft_replica::member::{Disk, Done, Job, Lane, Notice, View};
@@ -14,6 +15,8 @@ pub(crate) trait StateThread: Send {
     /// Returns false if the thread has panicked.
     fn run(&mut self, job: Job) -> bool;
     fn notify(&self, notice: Notice);
+    /// Describes the call in which the state machine has been busy for seconds, if there is one.
+    fn watch(&mut self, now: Duration) -> Option<String>;
     fn publish(&mut self, view: &View);
 }
 

@@ -78,26 +78,43 @@ fn the_readme_shows_the_tested_code() {
     assert_eq!(blocks("rust"), [&program, include_str!("check.rs")]);
 }
 
+fn example(id: &str, dir: &tempfile::TempDir) -> Command {
+    assert!(readme().contains(&format!("`cargo run -- {id}`")));
+    let mut command = Command::new(std::env::current_exe().expect("a path"));
+    // The example reads the id from its first argument. The harness treats it as a filter that matches no test.
+    command.args([
+        id,
+        "--exact",
+        "readme::printed::member",
+        "--ignored",
+        "--nocapture",
+    ]);
+    command.env(RUN_EXAMPLE, "1").current_dir(dir);
+    command.stdin(Stdio::piped()).stdout(Stdio::piped());
+    command
+}
+
+#[test]
+#[ignore = "slow: .ci/run runs it"]
+fn the_example_names_a_missing_member_when_its_call_times_out_in_ci() {
+    let (_ports, dir) = (reserve_ports(), directory());
+    let Process(member) = &mut Process(
+        example("1", &dir)
+            .stderr(Stdio::piped())
+            .spawn()
+            .expect("it runs"),
+    );
+    writeln!(member.stdin.as_mut().expect("a pipe"), "home").expect("a reader");
+    Lines::of(member.stderr.take().expect("a pipe")).find(&["node 2 has not responded"]);
+}
+
 #[test]
 fn the_example_runs_as_printed_and_keeps_its_count_across_a_restart() {
     let (_ports, dir) = (reserve_ports(), directory());
     let mut count = 0;
     for _start in 0..2 {
-        let mut members = ["1", "2", "3"].map(|id| {
-            assert!(readme().contains(&format!("`cargo run -- {id}`")));
-            let mut command = Command::new(std::env::current_exe().expect("a path"));
-            // The example reads the id from its first argument. The harness treats it as a filter that matches no test.
-            command.args([
-                id,
-                "--exact",
-                "readme::printed::member",
-                "--ignored",
-                "--nocapture",
-            ]);
-            command.env(RUN_EXAMPLE, "1").current_dir(&dir);
-            command.stdin(Stdio::piped()).stdout(Stdio::piped());
-            Process(command.spawn().expect("it runs"))
-        });
+        let mut members =
+            ["1", "2", "3"].map(|id| Process(example(id, &dir).spawn().expect("it runs")));
         for Process(member) in &mut members {
             count += 1;
             writeln!(member.stdin.as_mut().expect("a pipe"), "home").expect("a reader");

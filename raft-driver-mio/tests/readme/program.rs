@@ -15,12 +15,13 @@ fn main() -> Result<(), Box<dyn std::error::Error>> {
         .collect();
     // `Auto` bootstraps, restarts or rejoins, as needed.
     let visits = replicate(settings.with_start(Start::Auto), Visits::default())?;
+    let show_cause = || eprintln!("{}", visits.diagnosis());
 
     for page in std::io::stdin().lines() {
         // Applied exactly once, after a majority has it on disk.
-        let count = visits.propose(page?)?;
+        let count = visits.propose(page?).inspect_err(|_| show_cause())?;
         // Reads are linearizable.
-        let pages = visits.read(|visits| visits.0.len())?;
+        let pages = visits.read(|it| it.0.len()).inspect_err(|_| show_cause())?;
         println!("visit {count}, {pages} pages");
     }
     Ok(())

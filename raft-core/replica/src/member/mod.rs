@@ -65,6 +65,8 @@ pub use invariants::Violation;
 pub use io::{Checked, Input, News, Notice, Output};
 pub use jobs::disk::Disk;
 pub use jobs::machine::{Machine, Outcomes};
+#[doc(hidden)]
+pub use jobs::watchdog::Watchdog;
 pub use jobs::{Done, Job, Lane};
 pub use leadership::contacts::Contact;
 pub use leadership::takeover::{kill_budget, takeover_wait};

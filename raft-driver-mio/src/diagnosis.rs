@@ -1,0 +1,88 @@
+//! Explains why a node's calls fail. Their errors are small `Copy` values, which cannot carry what the node knows.
+
+use raft_replica::Refusal;
+use raft_replica::member::Cause;
+
+use crate::handle::Handle;
+use crate::status::Status;
+
+impl Handle {
+    /// Says why calls to this node fail or time out, as a sentence with the remedy. Show it beside the error of such a call.
+    ///
+    /// It names the [error that has stopped the node](Handle::failure), a state machine that has been busy in one call for seconds, or the
+    /// problem in the [latest status](Handle::latest), such as a missing initial member. This never blocks. The text is for people, and
+    /// may change in any release.
+    #[must_use]
+    pub fn diagnosis(&self) -> String {
+        // A status that says "stopped" is published after the failure, so read it first.
+        let status = self.latest();
+        match self.failure() {
+            Some(error) => format!("this node has stopped: {error}"),
+            None => explain(&status, self.shared().slow_call()),
+        }
+    }
+}
+
+/// Names the first problem, because it may cause the later ones.
+fn explain(status: &Status, slow_call: Option<String>) -> String {
+    let log = status.log.as_ref();
+    let no_leader = status.leader.is_none().then_some(Cause::NoLeader);
+    if status.stopped {
+        "this node was told to stop: use another one".to_owned()
+    } else if status.is_stale {
+        format!(
+            "this node's thread has not run for {:.0} s: check its disk, and if the process forks, start the node after that",
+            status.age_seconds
+        )
+    } else if let Some(slow_call) = slow_call {
+        slow_call
+    } else if log.is_some_and(|log| log.stopping) {
+        "this node is stopping: use another one".to_owned()
+    } else if log.is_some_and(|log| log.removed) {
+        Refusal::Removed.to_string()
+    } else if let Some(reason) = log.and_then(|log| log.waits_for.as_ref()) {
+        format!("this node is not ready: {reason}")
+    } else if let Some(cause) = log.and_then(|log| log.cannot_commit).or(no_leader) {
+        format!("{cause}: {}", cause.remedy())
+    } else if !status.is_ready() {
+        "this node is catching up with the leader: try again, or use another one".to_owned()
+    } else {
+        "this node knows of no problem now: its log shows earlier ones".to_owned()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use raft_core::NodeId;
+    use raft_replica::member::LogStatus;
+
+    use super::*;
+
+    #[test]
+    fn each_problem_hides_those_that_it_may_cause() {
+        fn log(status: &mut Status) -> &mut LogStatus {
+            status.log.get_or_insert_default()
+        }
+        type Problem = fn(&mut Status);
+        let problems: [(Problem, &str); 9] = [
+            (|it| it.leader = Some(NodeId(1)), "no problem"),
+            (|it| log(it).term_committed = false, "catching up"),
+            (|it| it.leader = None, Cause::NoLeader.remedy()),
+            (
+                |it| log(it).cannot_commit = Some(Cause::DiskFull),
+                Cause::DiskFull.remedy(),
+            ),
+            (|it| log(it).waits_for = Some("node 3".into()), "node 3"),
+            (|it| log(it).removed = true, "removed"),
+            (|it| log(it).stopping = true, "is stopping"),
+            (|it| it.is_stale = true, "has not run"),
+            (|it| it.stopped = true, "told to stop"),
+        ];
+        let mut status = Status::default();
+        for (add, expected) in problems {
+            add(&mut status);
+            let text = explain(&status, None);
+            assert!(text.contains(expected), "{text}");
+        }
+    }
+}
