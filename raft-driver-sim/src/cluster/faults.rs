@@ -130,6 +130,12 @@ impl Hosts<'_> {
         self.host_mut(node).stalled = LANES.map(|lane| lane != Lane::Apply);
     }
 
+    /// The same, but appending to the log still works.
+    pub(super) fn stall_renames(&mut self, node: NodeId) {
+        self.stall_disk(node);
+        self.set_stalled(node, Lane::Log, false);
+    }
+
     /// Sets the duration of the next jobs of a lane.
     pub fn set_job_time(&mut self, node: NodeId, lane: Lane, time: RangeInclusive<Duration>) {
         self.host_mut(node).durations[lane as usize] = time;

@@ -82,10 +82,7 @@ impl Run<'_> {
             Fault::Reconnect => cluster.partition(&[]),
             Fault::LaneStall(lane) => cluster.set_stalled(node, lane, true),
             Fault::DiskStall => cluster.stall_disk(node),
-            Fault::RenameStall => {
-                cluster.stall_disk(node);
-                cluster.set_stalled(node, Lane::Log, false);
-            }
+            Fault::RenameStall => cluster.stall_renames(node),
             Fault::SlowLane(lane) => {
                 cluster.set_job_time(node, lane, Duration::ZERO..=self.plan.timeout())
             }
