@@ -232,7 +232,9 @@ fn a_rehearsal_at_the_address_of_a_member_says_what_it_is_and_stops_nobody() {
     let mut nodes = hosts.start_all();
     leader(&nodes);
     wait_for_voters(&hosts, 3, &[1, 2, 3]);
-    nodes[2].line(&["event=admitted"]);
+    for node in &nodes {
+        node.line(&["event=admitted"]);
+    }
     nodes[2].kill();
     let (code, text, words) = hosts.ask(3, &["recover", "--yes", "--rehearsal"]);
     assert_eq!(code, Some(0), "{words}");
@@ -253,7 +255,10 @@ fn a_rehearsal_at_the_address_of_a_member_says_what_it_is_and_stops_nobody() {
         let log = node.status().and_then(|it| it.log).expect("it runs");
         assert!(!log.rehearsal);
     }
-    leader(&nodes[..2]);
+    wait_until("a real member leads", || {
+        let mut statuses = nodes[..2].iter().filter_map(Node::status);
+        statuses.any(|it| it.active)
+    });
 }
 
 #[test]
