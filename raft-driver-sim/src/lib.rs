@@ -1,10 +1,10 @@
 //! Test your replicated state machine in a simulated Raft cluster, under crashes, lost writes and network faults.
 //!
-//! | your state is | it implements | test it with |
-//! |---|---|---|
-//! | in memory | [`StateMachine`](raft_replica::StateMachine) | [`check`] |
-//! | in a transactional database, such as SQLite | [`Database`](raft_replica::Database) | [`check_database`] |
-//! | in other files | [`Storage`](raft_replica::Storage) | [`check_on_disk`] |
+//! | your state is | it implements | test it with | or its shorthand |
+//! |---|---|---|---|
+//! | in memory | [`StateMachine`](raft_replica::StateMachine) | [`Check::new`] | [`check`] |
+//! | in a transactional database, such as SQLite | [`Database`](raft_replica::Database) | [`Check::database`] | [`check_database`] |
+//! | in other files | [`Storage`](raft_replica::Storage) | [`Check::on_disk`] | [`check_on_disk`] |
 //!
 //! Give [`check`] an initial state, a function that generates random commands, and a range of seeds. For each seed it runs a cluster in
 //! simulated time, injects faults, and verifies that all replicas reach the same state, that each command is applied exactly once, and
@@ -35,18 +35,23 @@
 //! check(Visits::default(), random_page, 0..3).unwrap();
 //! ```
 //!
+//! With [`Check`], the generator also sees the state, so it can use the ids that your state machine hands out. It checks your own
+//! invariants after every command, and returns the [`Coverage`].
+//!
 //! The simulation is deterministic: a seed produces the same run on any machine, so even a rare failure can be reproduced. A
 //! [`CheckFailure`] contains a recording of the failed run, which [`timeline`] can draw as an interactive HTML page.
 //!
 //! [`check_every_fault`] replaces random faults with a systematic search, which injects each kind of fault at each point of a few short
 //! scenarios.
 //!
-//! Before you ship a new version of your state machine, [`check_upgrade`] or [`check_database_upgrade`] tests that it can run beside the
-//! old one, and that you can go back.
+//! Before you ship a new version of your state machine, [`Check::run_upgrade_from`] tests that it can run beside the old one, and that you
+//! can go back. Its shorthands are [`check_upgrade`] and [`check_database_upgrade`].
+//!
+//! To script a test yourself, run your state machine in a [`cluster`]. Its time is simulated, so a timer of ten minutes needs no waiting.
 //!
 //! # For authors of drivers, and of Raft itself
 //!
-//! An application needs none of the remaining items. [`cluster`] runs complete nodes under faults that you script yourself.
+//! An application needs none of the remaining items.
 //!
 //! A [`World`] runs [`raft_core`] nodes without an application. Its network delays, drops, duplicates and reorders messages, and links
 //! can be cut in one direction. Disks lose unsynced writes, clocks drift and stop, and a node can crash between any two actions. Raft's
@@ -100,7 +105,8 @@ pub use former::*;
 pub use linearizable::{NotLinearizable, Operation, linearizable};
 pub use random::{Chance, Random, Stream};
 pub use replicated::{
-    CheckFailure, check, check_database, check_database_upgrade, check_on_disk, check_upgrade,
+    Check, CheckFailure, Coverage, check, check_database, check_database_upgrade, check_on_disk,
+    check_upgrade,
 };
 pub use settings::{Conditions, DiskOptions, LogOptions, Settings, Syncing};
 pub use time::{LocalTime, Time};

@@ -82,6 +82,14 @@ impl Random {
         from + self.below(to.saturating_sub(from).saturating_add(1))
     }
 
+    /// Returns one of the items, or `None` if there is none. Sort those of a `HashMap` first, or a seed does not repeat its run.
+    #[doc(alias = "choose")]
+    pub fn pick<T>(&mut self, items: impl IntoIterator<Item = T>) -> Option<T> {
+        let items = Vec::from_iter(items);
+        let index = self.below(items.len() as u64);
+        items.into_iter().nth(index as usize)
+    }
+
     /// Returns true with the given probability. It consumes no random number if the probability is 0 or 1.
     #[inline]
     pub fn chance(&mut self, chance: Chance) -> bool {

@@ -1,7 +1,9 @@
 //! The integration tests of the library are in one binary, so that they are linked once and run in parallel. `binary/` tests `raft-sim`.
 
+mod check_builder;
 mod check_database;
 mod check_upgrade;
+mod check_upgrade_types;
 mod election_times;
 mod explore;
 mod kv;

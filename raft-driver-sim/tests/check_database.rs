@@ -83,9 +83,7 @@ impl Database for Stock {
     /// What was on the shelf.
     type Answer = Option<u8>;
 
-    fn apply(&mut self, (shelf, amount): (u8, u8), at: &At) -> io::Result<Option<u8>> {
-        // Outside a cluster, each command has a time of whole seconds.
-        self.is_in_cluster |= at.time.subsec_nanos() != 0;
+    fn apply(&mut self, (shelf, amount): (u8, u8), _: &At) -> io::Result<Option<u8>> {
         let before = self.get(shelf);
         if amount == 0 {
             if before.is_none() && self.makes(Mistake::FailsOnEmptyShelf) {
@@ -108,6 +106,8 @@ impl Database for Stock {
     }
 
     fn commit(&mut self, changes: &BTreeMap<u64, Option<Vec<u8>>>) -> io::Result<()> {
+        // Outside a cluster, a record has at most three bytes.
+        self.is_in_cluster |= changes.values().flatten().any(|it| it.len() > 3);
         let (rows, progress) = &mut *self.place.0.borrow_mut();
         let is_empty = self.writes.is_empty() && self.deletions.is_empty();
         match self.mistake {

@@ -6,14 +6,14 @@ use std::io::{self, Read};
 use std::rc::Rc;
 use std::time::Duration;
 
-use raft_driver_sim::{CheckFailure, Random, check_database_upgrade, check_upgrade};
+use raft_driver_sim::{Check, CheckFailure, Random, check_database_upgrade, check_upgrade};
 use raft_replica::{At, Database, StateMachine, WriteImage};
 use serde::{Deserialize, Serialize};
 
 const SEEDS: std::ops::Range<u64> = 0..2;
 
 #[track_caller]
-fn assert_names(result: Result<(), CheckFailure>, parts: &[&str]) {
+pub(crate) fn assert_names(result: Result<impl std::fmt::Debug, CheckFailure>, parts: &[&str]) {
     let text = result.expect_err("the mistake is missed").to_string();
     assert!(parts.iter().all(|it| text.contains(it)), "{text}");
 }
@@ -201,9 +201,21 @@ fn the_old_binary_must_lose_no_data() {
 }
 
 /// A state machine that ignores its commands.
-#[derive(Clone, Default, Serialize, Deserialize)]
+#[derive(Clone, Serialize, Deserialize)]
 #[serde(transparent)]
-struct Inert<S, C>(S, #[serde(skip)] std::marker::PhantomData<fn(C)>);
+pub(crate) struct Inert<S, C>(S, #[serde(skip)] std::marker::PhantomData<fn(C)>);
+
+impl<S, C> Inert<S, C> {
+    pub(crate) fn new(state: S) -> Self {
+        Inert(state, std::marker::PhantomData)
+    }
+}
+
+impl<S: Default, C> Default for Inert<S, C> {
+    fn default() -> Self {
+        Inert::new(S::default())
+    }
+}
 
 impl<S, C: Clone + Serialize + serde::de::DeserializeOwned> StateMachine for Inert<S, C> {
     type Command = C;
@@ -420,6 +432,22 @@ fn a_database_changes_its_schema_and_its_exports_only_with_the_version() {
         upgrade(Migration::NewExportFormat),
         &["the old binary cannot import", "format of exports"],
     );
+}
+
+#[test]
+fn a_database_has_invariants_and_hotfixes_too() {
+    fn tables<const VERSION: u32>() -> Check<'static, raft_replica::OnDisk<Tables<VERSION>>, Place>
+    {
+        let open = |place: &mut Place| Tables::open(place, Migration::InApply);
+        Check::database(open, |_, database| 1 + database.tables["sum"] % 7).seeds(SEEDS)
+    }
+    let old = tables::<1>().stops_at(|_, amount, _| *amount == 4);
+    let coverage = tables::<2>().run_upgrade_from(&old).unwrap();
+    assert_eq!(coverage.changes("command"), coverage.runs("command"));
+    let new = tables::<2>().invariant("small", |database| database.tables["largest"] < 4);
+    for result in [new.run(), new.run_upgrade_from(&old)] {
+        assert_names(result, &["\"small\"", "version 2, seed"]);
+    }
 }
 
 #[derive(Clone, Serialize, Deserialize)]

@@ -6,7 +6,7 @@ use std::io;
 use std::rc::Rc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
-use raft_driver_sim::{Random, check, check_on_disk};
+use raft_driver_sim::{Check, Random, check, check_on_disk};
 use raft_replica::{At, StateMachine, Storage, WriteImage};
 use serde::{Deserialize, Serialize};
 
@@ -156,6 +156,21 @@ fn a_state_machine_on_disk_survives_crashes_between_any_two_steps() {
     if let Err(failure) = check_on_disk(OnDisk::open, command, 0..2) {
         panic!("{failure}");
     }
+}
+
+#[test]
+fn a_state_machine_on_disk_has_invariants_and_upgrades_too() {
+    let check = Check::on_disk(OnDisk::open, |_, state| state.list.len() as u64).seeds(0..1);
+    assert!(check.run_upgrade_from(&check).unwrap().changes("command") > 100);
+    let failure = check
+        .invariant("short", |it| it.list.len() < 3)
+        .run()
+        .unwrap_err();
+    assert_eq!(
+        failure.explanation.matches(" at index ").count(),
+        3,
+        "{failure}"
+    );
 }
 
 /// Its image also has a counter that differs between hosts, like the header of a database file.

@@ -5,6 +5,9 @@
 //! each other's address. Every step checks the [invariants](Promise) `OneLeader`, `Durable`, `EqualStates`, `Runs` and `ReportsHealth`. The
 //! [`swarm`] and the [`search`] check more.
 //!
+//! [`Cluster::new`] takes your own state machine, for example to test a timer without waiting for it. The guide "Test your application"
+//! shows that.
+//!
 //! ```
 //! use std::time::Duration;
 //! use raft_core::NodeId;

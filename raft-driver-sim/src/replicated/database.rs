@@ -9,12 +9,13 @@ use std::io;
 
 use raft_replica::{Database, OnDisk};
 
-use super::{CheckFailure, Comparison, Plan, check_by};
+use super::clusters::{Comparison, Judge, Plan, check_by};
+use super::{Check, CheckFailure, Coverage};
 use crate::random::Random;
 use faults::Faulty;
 use rules::Rules;
 
-/// Like [`check`](crate::check), for a [`Database`] on real files.
+/// Like [`check`](crate::check), for a [`Database`] on real files. It is a shorthand for [`Check::database`].
 ///
 /// `P` is the place of one database, such as a temporary directory. `open` opens the database there, and creates it if necessary. A
 /// crash drops the database without a commit, and opens it again. Databases are compared by their
@@ -36,17 +37,27 @@ pub fn check_database<P: Default, D: Database>(
     command: impl Fn(&mut Random) -> D::Command,
     seeds: Range<u64>,
 ) -> Result<(), CheckFailure> {
+    let check = Check::database(open, |random, _| command(random));
+    check.seeds(seeds).run().map(Coverage::print)
+}
+
+pub(super) fn run<P: Default, D: Database>(
+    open: &dyn Fn(&mut P) -> D,
+    command: &dyn Fn(&mut Random, &D) -> D::Command,
+    seeds: Range<u64>,
+    judge: &mut dyn Judge<D::Command>,
+) -> Result<(), CheckFailure> {
     let plan = Plan {
         comparison: Comparison::Fingerprint,
         open: &|place: &mut P| OnDisk::new(Faulty::new(open(place))),
-        command: &command,
+        command: &|random, state: &OnDisk<Faulty<D>>| command(random, &state.database),
         inject: faults::inject,
     };
     let mut first = None;
     for seed in seeds {
-        let rules = Rules::new(&open, &command, seed).map_err(failure(seed))?;
+        let rules = Rules::new(open, command, seed).map_err(failure(seed))?;
         rules.check().map_err(failure(seed))?;
-        if let Err(found) = check_by(&plan, seed..seed + 1) {
+        if let Err(found) = check_by(&plan, seed..seed + 1, judge) {
             // If the clock has ticked since, this names the cause.
             return rules.hosts_agree().map_err(failure(seed)).and(Err(found));
         }

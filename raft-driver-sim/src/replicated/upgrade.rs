@@ -3,29 +3,33 @@
 //! Replicas suffice for that, because whether two binaries agree depends only on the entries and the snapshots that they exchange.
 
 mod binary;
-mod difference;
 mod mistakes;
+mod results;
 mod rollout;
+mod widths;
 
 use core::ops::Range;
 
-use raft_replica::{Database, OnDisk, Shape, StateMachine};
+use raft_replica::{Database, StateMachine, Storage};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
-use super::CheckFailure;
+use super::{Check, CheckFailure, Coverage};
 use crate::random::Random;
-use binary::{Binary, Typed};
 
 /// Tests that a running cluster can go from `old` to `new`, and back as long as the new version is not active. It needs the code of both
 /// versions, so keep a copy of the old one in your tests. The guide "Upgrade your application" has more.
+///
+/// This is a shorthand for [`Check::run_upgrade_from`], and prints the [`Coverage`]. Use [`Check`] if commands contain ids that the state
+/// machine hands out, to test a migration against your invariants, or to test [a fix](Check::stops_at) for a panic.
 ///
 /// For each seed, three replicas go through a partial rollout, a rollback, a full rollout and the activation. At each stage they get
 /// commands and [alarms](StateMachine::alarm) from the binaries that are running, take snapshots, restart, and load each other's snapshots.
 /// After each command, the state that one binary has computed is compared with the one that it loads from the other's snapshot. This finds
 ///
 /// - a new command without [`needs`](StateMachine::needs), or without a higher [`VERSION`](StateMachine::VERSION);
-/// - a new field of the state without a default;
+/// - a new field of the state without a default, or with another one than in the initial state;
+/// - an integer of a command or of the state that was narrowed;
 /// - a field or variant of a command that was renamed or removed;
 /// - an `apply` whose effect or result has changed without branching on [`At::version`](raft_replica::At::version);
 /// - a branch for an earlier version that was removed, and an old command that now `needs` the new version;
@@ -58,7 +62,7 @@ use binary::{Binary, Typed};
 /// ```
 ///
 /// It sees only what the generators produce, so let them produce every variant, and values other than the default in every field. Before
-/// the activation, a run has 100 commands in about five hours, and every twentieth has 1,250, so test larger limits with smaller values.
+/// the activation, a run has 100 commands, and every twentieth has 1,250, so test larger limits with smaller values.
 /// The type of the results may change. Results that neither binary can decode from the other are not compared. Run
 /// [`check`](crate::check) on the new version too, because this injects no faults.
 ///
@@ -76,10 +80,9 @@ where
     Old: StateMachine + Clone + Serialize + DeserializeOwned + Send + 'static,
     New: StateMachine + Clone + Serialize + DeserializeOwned + Send + 'static,
 {
-    let (open_old, open_new) = (|(): &mut ()| old.clone(), |(): &mut ()| new.clone());
-    let old = Typed::new(&open_old, &old_command, |it| Shape::of(it).ok());
-    let new = Typed::new(&open_new, &new_command, |it| Shape::of(it).ok());
-    check_binaries([&old, &new], seeds)
+    let old = Check::new(old, |random, _| old_command(random));
+    let new = Check::new(new, |random, _| new_command(random));
+    new.seeds(seeds).run_upgrade_from(&old).map(Coverage::print)
 }
 
 /// Like [`check_upgrade`], for a [`Database`]. `P` is the place of one database, as in [`check_database`](crate::check_database), and both
@@ -97,18 +100,34 @@ pub fn check_database_upgrade<P: Default, Old: Database, New: Database>(
     new_command: impl Fn(&mut Random) -> New::Command,
     seeds: Range<u64>,
 ) -> Result<(), CheckFailure> {
-    let open_old = |place: &mut P| OnDisk::new(open_old(place));
-    let open_new = |place: &mut P| OnDisk::new(open_new(place));
-    let old = Typed::new(&open_old, &old_command, |_| None);
-    let new = Typed::new(&open_new, &new_command, |_| None);
-    check_binaries([&old, &new], seeds)
+    let old = Check::database(open_old, |random, _| old_command(random));
+    let new = Check::database(open_new, |random, _| new_command(random));
+    new.seeds(seeds).run_upgrade_from(&old).map(Coverage::print)
 }
 
-fn check_binaries<P: Default>(
-    binaries: [&dyn Binary<P>; 2],
-    mut seeds: Range<u64>,
-) -> Result<(), CheckFailure> {
-    seeds.try_for_each(|seed| {
-        rollout::run(binaries, seed).map_err(|text| CheckFailure::without_recording(seed, text))
-    })
+/// What all runs of a check have tested.
+#[derive(Default)]
+struct Tested {
+    coverage: Coverage,
+    /// Whether the old binary has stopped at a command, as the user has declared.
+    has_stopped: bool,
+}
+
+pub(super) fn run<P: Default>(
+    old: &Check<'_, impl Storage, P>,
+    new: &Check<'_, impl Storage, P>,
+) -> Result<Coverage, CheckFailure> {
+    let mut tested = Tested::default();
+    for seed in new.seeds.clone() {
+        rollout::run([old, new], seed, &mut tested)
+            .map_err(|text| CheckFailure::without_recording(seed, text))?;
+    }
+    if !old.stops_at.is_empty() && !tested.has_stopped {
+        let text = "`stops_at` has matched no command, so the fix was not tested: let the generators produce that command";
+        return Err(CheckFailure::without_recording(
+            new.seeds.start,
+            text.to_owned(),
+        ));
+    }
+    Ok(tested.coverage)
 }

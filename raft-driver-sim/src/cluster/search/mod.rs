@@ -25,11 +25,11 @@ use std::panic::{AssertUnwindSafe, catch_unwind};
 use raft_replica::Storage;
 
 use super::any_ledger::AnyLedger;
-use super::{Cluster, Failure, SimDir, Write};
-use crate::CheckFailure;
+use super::{Cluster, Failure, Promise, SimDir, Write};
 use crate::random::{Random, Stream};
 use crate::timeline::Recorder;
 use crate::world::Observer;
+use crate::{Check, CheckFailure};
 use fault::{Injection, KINDS, parse_plan, plan_text};
 use run::{Commands, Run};
 use scenarios::{SCENARIOS, Scenario};
@@ -37,7 +37,7 @@ use scenarios::{SCENARIOS, Scenario};
 /// Runs a state machine through every scenario of the [search](crate::cluster::search), with every single fault at every point.
 ///
 /// It checks the same invariants as [`check`](crate::check), and that reads are linearizable. That takes tens of thousands of short runs,
-/// so build it with optimizations, or select a subset with [`Search`].
+/// so build it with optimizations, or select a subset with [`Search`]. It is a shorthand for [`Check::run_every_fault`].
 ///
 /// ```no_run
 /// use raft_replica::{At, StateMachine};
@@ -66,9 +66,8 @@ pub fn check_every_fault<S: Storage + Clone>(
     initial: S,
     command: impl Fn(&mut Random) -> S::Command,
 ) -> Result<(), CheckFailure> {
-    Search::all()
-        .filter(|it| !it.scenario.has_database && !it.scenario.has_addresses)
-        .try_for_each(|search| search.run_with(initial.clone(), &command).map(drop))
+    let check = Check::cloning(initial, |random, _| command(random));
+    check.run_every_fault().map(crate::Coverage::print)
 }
 
 /// The search of one scenario. By default each run has one fault, of any kind.
@@ -102,6 +101,8 @@ struct Subject<'a, S: Storage> {
     commands: Commands<'a, S>,
     /// Compares states more quickly than by their images.
     digest: Option<fn(&S) -> u64>,
+    /// Checks the application's own invariants after each run.
+    judge: &'a dyn Fn() -> Result<(), String>,
 }
 
 impl Search {
@@ -130,6 +131,11 @@ impl Search {
             faults: 1,
             stride: 1,
         })
+    }
+
+    /// The searches that work with any state in memory.
+    pub(crate) fn for_applications() -> impl Iterator<Item = Search> {
+        Search::all().filter(|it| !it.scenario.has_database && !it.scenario.has_addresses)
     }
 
     /// The name of the scenario.
@@ -188,7 +194,7 @@ impl Search {
     ///
     /// The first run that violates an invariant. No run with fewer faults violates one.
     pub fn run(&self) -> Result<Coverage, CheckFailure> {
-        let command = |number, bytes| {
+        let command = |number, bytes, _: Option<&AnyLedger>| {
             let mut write = Write::put(0, bytes);
             write.0 = number;
             write
@@ -197,6 +203,7 @@ impl Search {
             initial: &|dir| AnyLedger::open(dir, raft_core::NodeId(0), self.scenario.kind()),
             commands: &command,
             digest: Some(|it| it.ledger().digest()),
+            judge: &|| Ok(()),
         })
     }
 
@@ -210,10 +217,24 @@ impl Search {
         initial: S,
         command: impl Fn(&mut Random) -> S::Command,
     ) -> Result<Coverage, CheckFailure> {
+        self.run_judged(
+            &|| initial.clone(),
+            &|random, _| command(random),
+            &|| Ok(()),
+        )
+    }
+
+    pub(crate) fn run_judged<S: Storage>(
+        &self,
+        initial: &dyn Fn() -> S,
+        command: &impl Fn(&mut Random, Option<&S>) -> S::Command,
+        judge: &dyn Fn() -> Result<(), String>,
+    ) -> Result<Coverage, CheckFailure> {
         let random = |number| Random::new(super::hash(&(self.seed, number)), Stream::Script);
         self.search(&Subject {
-            initial: &|_| initial.clone(),
-            commands: &|number, _| command(&mut random(number)),
+            initial: &|_| initial(),
+            commands: &|number, _, state| command(&mut random(number), state),
+            judge,
             digest: None,
         })
     }
@@ -222,7 +243,7 @@ impl Search {
     fn search<S: Storage>(&self, subject: &Subject<'_, S>) -> Result<Coverage, CheckFailure> {
         let play = |plan: &[Injection]| {
             let mut run = self.start(subject, plan, None);
-            match self.play(&mut run) {
+            match self.play(subject, &mut run) {
                 Ok(()) => Ok((run.points, run.possible)),
                 Err(failure) => Err(self.explain(subject, plan, failure)),
             }
@@ -269,9 +290,14 @@ impl Search {
         Run::new(cluster, subject.commands, plan)
     }
 
-    fn play<S: Storage>(&self, run: &mut Run<'_, S>) -> Result<(), Failure> {
-        catch_unwind(AssertUnwindSafe(|| run.play(self.scenario)))
-            .unwrap_or_else(|_| Err(run.panicked()))
+    fn play<S: Storage>(
+        &self,
+        subject: &Subject<'_, S>,
+        run: &mut Run<'_, S>,
+    ) -> Result<(), Failure> {
+        let played = catch_unwind(AssertUnwindSafe(|| run.play(self.scenario)));
+        let judged = (subject.judge)().map_err(|text| run.cluster.broken(Promise::Runs, text));
+        played.unwrap_or_else(|_| Err(run.panicked())).and(judged)
     }
 
     /// Repeats a failed run, and records it.
@@ -285,7 +311,7 @@ impl Search {
         let mut run = self.start(subject, plan, Some(&mut recorder));
         run.notes = Some(Vec::new());
         // A state machine that draws random numbers may fail in another way, or not at all.
-        let failure = self.play(&mut run).err().unwrap_or(failure);
+        let failure = self.play(subject, &mut run).err().unwrap_or(failure);
         run.note_members();
         let (name, plan, mut header) = (self.scenario(), plan_text(plan), setup.header(seed));
         let explanation = format!(

@@ -30,9 +30,10 @@ const INJECTED_DELAY: Duration = T.saturating_mul(3);
 /// How long a step may take without any outage. Self-healing waits for 10 T, and twice as long when it is repeated.
 const STEP_TIMEOUT: Duration = T.saturating_mul(100);
 
-/// Makes the command with this number. It should have about this size, if the state machine has such commands.
+/// Makes the command with this number. It should have about this size, if the state machine has such commands. It gets the state of
+/// the node that will propose it, unless that is down.
 pub(super) type Commands<'a, S> =
-    &'a dyn Fn(u64, usize) -> <S as raft_replica::StateMachine>::Command;
+    &'a dyn Fn(u64, usize, Option<&S>) -> <S as raft_replica::StateMachine>::Command;
 
 pub(super) struct Run<'a, S: Storage> {
     pub(super) cluster: Cluster<'a, S>,

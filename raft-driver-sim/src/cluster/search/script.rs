@@ -260,7 +260,9 @@ impl<S: Storage> Run<'_, S> {
     }
 
     fn submit(&mut self, node: NodeId, bytes: usize) {
-        let command = (self.commands)(self.clients.submitted as u64, bytes);
+        let member = self.cluster.member(node);
+        let state = member.and_then(|it| it.machine().state().ok());
+        let command = (self.commands)(self.clients.submitted as u64, bytes, state);
         // A member that is down or busy may refuse it.
         let _ = self.clients.submit(&mut self.cluster, node, &command);
     }

@@ -13,7 +13,8 @@ use raft_replica::{At, Database, Fingerprinter, OnDisk, WriteImage};
 
 use crate::cluster::Cluster;
 use crate::random::{Chance, Random};
-use crate::replicated::crash_or_disconnect;
+use crate::replicated::clusters::crash_or_disconnect;
+use crate::replicated::recorded::Recorded;
 
 /// This member applies commands, and is then cut off until the others have deleted the entries that it needs.
 const IMPORTER: NodeId = NodeId(0);
@@ -26,7 +27,7 @@ const FIRST_CRASH: u32 = 90;
 const FULL_DISK: Chance = Chance::percent(4);
 
 pub(super) fn inject<D: Database>(
-    cluster: &mut Cluster<'_, OnDisk<Faulty<D>>>,
+    cluster: &mut Cluster<'_, Recorded<'_, OnDisk<Faulty<D>>>>,
     turn: u32,
     node: NodeId,
     random: &mut Random,
@@ -40,7 +41,8 @@ pub(super) fn inject<D: Database>(
         _ if random.chance(FULL_DISK) => {
             let step = [Step::Apply, Step::Commit][random.below(2) as usize];
             if let Some(member) = cluster.member(node) {
-                member.machine().replica().state().fails.set(Some(step));
+                let recorded = member.machine().replica().state();
+                recorded.state.fails.set(Some(step));
             }
         }
         _ => crash_or_disconnect(cluster, turn, node, random),
@@ -55,7 +57,7 @@ enum Step {
 
 /// A database that reports a full disk once when it is told to. It accepts no command as a deletion, so that none displaces another.
 pub(super) struct Faulty<D> {
-    database: D,
+    pub(super) database: D,
     fails: Cell<Option<Step>>,
 }
 

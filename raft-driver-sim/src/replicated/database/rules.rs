@@ -117,14 +117,14 @@ impl<'a, P: Default, D: Database> Rules<'a, P, D> {
     /// Generates the batches, and runs them undisturbed.
     pub(super) fn new(
         open: &'a dyn Fn(&mut P) -> D,
-        command: &dyn Fn(&mut Random) -> D::Command,
+        command: &dyn Fn(&mut Random, &D) -> D::Command,
         seed: u64,
     ) -> io::Result<Self> {
         let (mut place, mut random) = (P::default(), Random::new(seed, Stream::Script));
         let mut database = open(&mut place);
         let is_new = database.progress()?.is_empty();
         ensure(is_new, "a new database has progress")?;
-        let mut generate = |index| {
+        let mut generate = |index, database: &D| {
             let at = At {
                 index: LogIndex(index),
                 term: Term(1),
@@ -132,11 +132,11 @@ impl<'a, P: Default, D: Database> Rules<'a, P, D> {
                 seed: random.below(u64::MAX),
                 version: D::VERSION,
             };
-            (command(&mut random), at)
+            (command(&mut random, database), at)
         };
         let run = |number| {
             let indexes = number * BATCH..(number + 1) * BATCH;
-            let commands: Vec<_> = indexes.map(&mut generate).collect();
+            let commands: Vec<_> = indexes.map(|it| generate(it, &database)).collect();
             let before = observe(&database)?;
             let results = apply(&mut database, &commands)?;
             commit(&mut database, number)?;

@@ -1,26 +1,37 @@
 //! One version of an application behind trait objects, so that a node can run either.
 
 use core::time::Duration;
-use std::io;
-use std::panic::{AssertUnwindSafe, catch_unwind};
 
 use raft_core::LogPosition;
-use raft_replica::{ApplyError, CommandError, Outcome, Prepared, Replica, Session, Shape, Storage};
+use raft_replica::{ApplyError, At, Outcome, Prepared, Replica, Session, Shape, Storage};
 
-use crate::random::Random;
+use super::mistakes::Side;
+use crate::random::{Random, Stream};
+use crate::replicated::difference::Difference;
+use crate::replicated::recorded::{Recorded, Tape};
+use crate::replicated::sequence::{Step, apply, load};
+use crate::replicated::workload::{Clock, next_command};
+use crate::replicated::{Check, Coverage, attempt, refused, written};
 
-type ShapeOf<S> = fn(&S) -> Option<Shape>;
+/// A client that was idle for this long opens another session, because an expired one would lose its command.
+const SESSION_RENEWAL: Duration = Duration::from_secs(30 * 60);
+/// How many commands are tried as the first one after the activation.
+const FIRST_COMMANDS: u64 = 20;
 
 /// `P` is the place of a node's files.
 pub(super) trait Binary<P> {
     fn version(&self) -> u32;
-    fn start(&self, place: &mut P, nonce: u64) -> Result<Box<dyn Process + '_>, String>;
+    fn start(&self, place: &mut P, side: Side) -> Result<Box<dyn Process + '_>, String>;
     /// A state without a replica, into which snapshots are loaded to look at them.
     fn open(&self, place: &mut P) -> Result<Box<dyn Scratch + '_>, String>;
     /// The version that a command of the other binary needs, if this one can decode it.
     fn needs(&self, command: &[u8]) -> Option<u32>;
     /// A result, as this binary decodes it.
     fn decode_result(&self, bytes: &[u8]) -> Option<Shape>;
+    /// Whether this binary decodes a command.
+    fn decodes(&self, command: &[u8]) -> bool;
+    /// A new field that differs between the initial state and the old binary's, and that no migration sets.
+    fn lost_initial_value(&self, old_export: &[u8], old: &Shape) -> Option<Difference>;
 }
 
 pub(super) trait State {
@@ -48,13 +59,17 @@ pub(super) trait Process: State {
         position: LogPosition,
         entry: &[u8],
     ) -> Result<Option<CommandResult>, ApplyError>;
-    fn alarm(&self) -> Option<Duration>;
+    /// Checks the invariants after the latest command, which must be saved, and counts it.
+    fn review(&mut self, coverage: &mut Coverage) -> Result<(), String>;
+    /// Makes the present state the one from which a failure lists the commands.
+    fn begin_history(&mut self) -> Result<(), String>;
     /// Draws a command, or takes that of the alarm. It is submitted unless it must wait for another version than the active one.
     fn submit(
         &mut self,
-        random: Option<&mut Random>,
+        clock: &mut Clock,
+        random: &mut Random,
         active: u32,
-    ) -> Result<Option<Command>, String>;
+    ) -> Result<Command, String>;
     fn request(&mut self) -> Option<Vec<u8>>;
 }
 
@@ -70,61 +85,58 @@ pub(super) struct CommandResult {
     pub(super) bytes: Vec<u8>,
 }
 
-/// Runs the user's code, whose panic is an error like any other.
-fn attempt<T>(work: impl FnOnce() -> io::Result<T>) -> Result<T, String> {
-    match catch_unwind(AssertUnwindSafe(work)) {
-        Ok(result) => result.map_err(|error| error.to_string()),
-        Err(panic) => {
-            let text = panic.downcast_ref::<String>().map(String::as_str);
-            let text = text.or(panic.downcast_ref::<&str>().copied());
-            Err(format!("it panics: {}", text.unwrap_or_default()))
-        }
-    }
-}
-
-fn written(image: io::Result<raft_replica::WriteImage>) -> io::Result<Vec<u8>> {
-    let mut bytes = Vec::new();
-    image?(&mut bytes).map(|()| bytes)
-}
-
-pub(super) struct Typed<'a, P, S: Storage> {
-    open: &'a dyn Fn(&mut P) -> S,
-    command: &'a dyn Fn(&mut Random) -> S::Command,
-    shape: ShapeOf<S>,
-}
-
-impl<'a, P, S: Storage> Typed<'a, P, S> {
-    pub(super) fn new(
-        open: &'a dyn Fn(&mut P) -> S,
-        command: &'a dyn Fn(&mut Random) -> S::Command,
-        shape: ShapeOf<S>,
-    ) -> Self {
-        Typed {
-            open,
-            command,
-            shape,
-        }
-    }
-}
-
-impl<P, S: Storage> Binary<P> for Typed<'_, P, S> {
+impl<P: Default, S: Storage> Binary<P> for Check<'_, S, P> {
     fn version(&self) -> u32 {
         S::VERSION
     }
 
-    fn start(&self, place: &mut P, nonce: u64) -> Result<Box<dyn Process + '_>, String> {
+    fn start(&self, place: &mut P, side: Side) -> Result<Box<dyn Process + '_>, String> {
+        let mut state = attempt(|| Ok(Recorded::new((self.open)(place), &Tape::default())))?;
+        if side == Side::Old {
+            state.stops_at = &self.stops_at;
+        }
         Ok(Box::new(Running {
-            replica: attempt(|| Replica::open((self.open)(place)))?,
-            session: Session::new(None, nonce),
-            binary: self,
+            replica: attempt(|| Replica::open(state))?,
+            session: Session::new(None, 0),
+            last_sent: None,
+            delayed: Vec::new(),
+            origin: Vec::new(),
+            history: Vec::new(),
+            reviewed: 0,
+            check: self,
         }))
     }
 
     fn open(&self, place: &mut P) -> Result<Box<dyn Scratch + '_>, String> {
-        Ok(Box::new(Loaded(
-            attempt(|| Ok((self.open)(place)))?,
-            self.shape,
-        )))
+        Ok(Box::new(Loaded(attempt(|| Ok((self.open)(place)))?, self)))
+    }
+
+    fn decodes(&self, command: &[u8]) -> bool {
+        attempt(|| Ok(rmp_serde::from_slice::<S::Command>(command).is_ok())) == Ok(true)
+    }
+
+    fn lost_initial_value(&self, old_export: &[u8], old: &Shape) -> Option<Difference> {
+        let differences = |states: &[S; 2]| {
+            let [initial, loaded] = states.each_ref().map(self.shape);
+            Some(Difference::in_new_fields([&initial?, &loaded?], old))
+        };
+        (0..FIRST_COMMANDS).find_map(|seed| {
+            let mut places = [P::default(), P::default()];
+            let mut states = places.each_mut().map(&self.open);
+            load(&mut states[1], old_export).ok()?;
+            let before = differences(&states).filter(|it| !it.is_empty())?;
+            let command = (self.command)(&mut Random::new(seed, Stream::Script), &states[0]);
+            let at = At {
+                version: S::VERSION,
+                ..At::new(1, Duration::from_secs(1))
+            };
+            // If the lost value causes a panic, it is still the better explanation.
+            states
+                .iter_mut()
+                .for_each(|it| _ = apply(it, &command, &at));
+            let after = differences(&states)?;
+            (before.into_iter()).find(|it| after.iter().any(|other| other.place() == it.place()))
+        })
     }
 
     fn needs(&self, command: &[u8]) -> Option<u32> {
@@ -136,33 +148,42 @@ impl<P, S: Storage> Binary<P> for Typed<'_, P, S> {
     }
 }
 
-struct Loaded<S>(S, ShapeOf<S>);
+struct Loaded<'a, P, S: Storage>(S, &'a Check<'a, S, P>);
 
 struct Running<'a, P, S: Storage> {
-    replica: Replica<S>,
-    session: Session<S>,
-    binary: &'a Typed<'a, P, S>,
+    replica: Replica<Recorded<'a, S>>,
+    session: Session<Recorded<'a, S>>,
+    last_sent: Option<Duration>,
+    delayed: Vec<S::Command>,
+    /// An export, the commands that were reviewed since, and the fingerprint after them.
+    origin: Vec<u8>,
+    history: Vec<Step<S::Command>>,
+    reviewed: u64,
+    check: &'a Check<'a, S, P>,
 }
 
 trait HoldsState {
     type State: Storage;
+    type Place: Default;
 
-    fn state(&self) -> (&Self::State, ShapeOf<Self::State>);
+    fn state(&self) -> (&Self::State, &Check<'_, Self::State, Self::Place>);
 }
 
-impl<S: Storage> HoldsState for Loaded<S> {
+impl<P: Default, S: Storage> HoldsState for Loaded<'_, P, S> {
     type State = S;
+    type Place = P;
 
-    fn state(&self) -> (&S, ShapeOf<S>) {
+    fn state(&self) -> (&S, &Check<'_, S, P>) {
         (&self.0, self.1)
     }
 }
 
-impl<P, S: Storage> HoldsState for Running<'_, P, S> {
+impl<P: Default, S: Storage> HoldsState for Running<'_, P, S> {
     type State = S;
+    type Place = P;
 
-    fn state(&self) -> (&S, ShapeOf<S>) {
-        (self.replica.state(), self.binary.shape)
+    fn state(&self) -> (&S, &Check<'_, S, P>) {
+        (&self.replica.state().state, self.check)
     }
 }
 
@@ -176,30 +197,24 @@ impl<T: HoldsState> State for T {
     }
 
     fn fingerprint(&self) -> Result<u64, String> {
-        let state = self.state().0;
-        let hash = attempt(|| match self.is_database() {
-            true => state.fingerprint(),
-            false => state
-                .pin_portable_fingerprint()?
-                .map(|hash| hash())
-                .transpose(),
-        });
+        let (state, check) = self.state();
+        let hash = check.fingerprint(state);
         hash?.ok_or("it has no fingerprint: implement Database::pin_fingerprint".to_owned())
     }
 
     fn shape(&self) -> Option<Shape> {
-        let (state, shape) = self.state();
-        shape(state)
+        let (state, check) = self.state();
+        (check.shape)(state)
     }
 }
 
-impl<S: Storage> Scratch for Loaded<S> {
-    fn import(&mut self, mut export: &[u8]) -> Result<(), String> {
-        attempt(|| self.0.restore(&mut export))
+impl<P: Default, S: Storage> Scratch for Loaded<'_, P, S> {
+    fn import(&mut self, export: &[u8]) -> Result<(), String> {
+        load(&mut self.0, export)
     }
 }
 
-impl<P, S: Storage> Process for Running<'_, P, S> {
+impl<P: Default, S: Storage> Process for Running<'_, P, S> {
     fn bootstrap(&mut self) -> Result<(), String> {
         attempt(|| self.replica.found())
     }
@@ -239,34 +254,54 @@ impl<P, S: Storage> Process for Running<'_, P, S> {
         }))
     }
 
-    fn alarm(&self) -> Option<Duration> {
-        Some(self.replica.state().alarm()?.0)
+    fn review(&mut self, coverage: &mut Coverage) -> Result<(), String> {
+        let Some(Step::Apply(command, at)) = self.replica.state().tape.take().pop() else {
+            return Ok(());
+        };
+        let fingerprint = self.fingerprint()?;
+        coverage.count(&command, fingerprint != self.reviewed);
+        self.reviewed = fingerprint;
+        self.history.push(Step::Apply(command, at));
+        if at.version < S::VERSION {
+            return Ok(());
+        }
+        let (state, check) = self.state();
+        (check.invariants_hold(state))
+            .map_err(|it| check.explain(Some(&self.origin), (self.history.clone(), it)))
+    }
+
+    fn begin_history(&mut self) -> Result<(), String> {
+        (self.origin, self.reviewed) = (self.export()?, self.fingerprint()?);
+        Ok(())
     }
 
     fn submit(
         &mut self,
-        random: Option<&mut Random>,
+        clock: &mut Clock,
+        random: &mut Random,
         active: u32,
-    ) -> Result<Option<Command>, String> {
-        let alarm = || Some(self.replica.state().alarm()?.1);
-        let Some(command) = random.map(self.binary.command).or_else(alarm) else {
-            return Ok(None);
-        };
-        Prepared::<S>::new(&command).map_err(|it| CommandError::Refused(it).to_string())?;
+    ) -> Result<Command, String> {
+        let (state, generate) = (&self.replica.state().state, &self.check.command);
+        let command = next_command(state, generate, &mut self.delayed, clock, random);
+        Prepared::<S>::new(&command).map_err(refused)?;
         let (shape, needs) = (
             Shape::of(&command).map_err(|it| it.to_string())?,
             S::needs(&command),
         );
         let bytes = rmp_serde::to_vec_named(&command).unwrap_or_default();
         if needs <= active {
+            let last_sent = self.last_sent.replace(clock.now);
+            if last_sent.is_none_or(|it| clock.now - it > SESSION_RENEWAL) {
+                self.session = Session::new(None, random.below(u64::MAX / 2));
+            }
             self.session.know(active);
             self.session.submit(command);
         }
-        Ok(Some(Command {
+        Ok(Command {
             shape,
             bytes,
             needs,
-        }))
+        })
     }
 
     fn request(&mut self) -> Option<Vec<u8>> {

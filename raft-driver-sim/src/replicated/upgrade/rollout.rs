@@ -4,16 +4,21 @@
 //! command shows which command is to blame. Three further nodes change their binary, restart and load snapshots, and must stay equal to the
 //! reference of the binary that they run.
 
-use core::time::Duration;
+mod comparisons;
 
 use raft_core::{LogIndex, LogPosition, Term};
-use raft_replica::{Shape, Stamp};
+use raft_replica::{ApplyError, Stamp};
 
-use super::binary::{Binary, CommandResult, Process, Scratch};
-use super::difference::{Difference, show};
+use super::Tested;
+use super::binary::{Binary, Process, Scratch};
 use super::mistakes::Side::{self, New, Old};
 use super::mistakes::{Sent, Situation};
+use super::results::results_differ;
+use super::widths::Widths;
 use crate::random::{Random, Stream};
+use crate::replicated::difference::show;
+use crate::replicated::recorded::DECLARED_STOP;
+use crate::replicated::workload::Clock;
 
 /// The binaries of the nodes before the activation: at first, in a partial rollout, after a rollback, and in a full rollout.
 const STAGES: [[Side; 3]; 5] = [
@@ -29,10 +34,6 @@ const SEEDS_PER_LONG_RUN: u64 = 20;
 const COMMANDS_PER_LONG_STAGE: u32 = 250;
 /// A run begins with version 1, and with this many versions below that of the old binary.
 const EARLIER_VERSIONS: u32 = 3;
-/// The time between two commands is one of these, so that it also passes the time limits of the application.
-const PAUSE_MILLIS: [u64; 12] = [
-    0, 1, 1, 10, 10, 100, 100, 1_000, 1_000, 10_000, 60_000, 2_000_000,
-];
 
 /// The fields are dropped in this order, so a database is closed before its files are deleted.
 struct Placed<T, P> {
@@ -65,7 +66,10 @@ struct Rollout<'a, P> {
     /// Each entry, with its command.
     log: Vec<(Vec<u8>, Option<Sent>)>,
     commands_per_stage: u32,
-    time: Duration,
+    clock: Clock,
+    command_widths: Widths,
+    state_widths: Widths,
+    tested: &'a mut Tested,
     random: Random,
     at: Situation,
 }
@@ -91,31 +95,18 @@ fn position(index: usize) -> LogPosition {
     }
 }
 
-/// The content of an enum variant such as `Ok(5)`, in MessagePack: a map with one entry, whose key is a short string.
-fn content_of_variant(bytes: &[u8]) -> Option<&[u8]> {
-    match bytes {
-        [0x81, key @ 0xa0..=0xbf, rest @ ..] => rest.get(usize::from(key - 0xa0)..),
-        _ => None,
-    }
-}
-
-/// A result as it is, without a wrapper around it, and without one inside its variant.
-fn forms_of(bytes: &[u8]) -> impl Iterator<Item = Vec<u8>> {
-    let content = content_of_variant(bytes);
-    let variant = &bytes[..bytes.len() - content.map_or(0, <[u8]>::len)];
-    let unwrapped = content
-        .and_then(content_of_variant)
-        .map(|it| [variant, it].concat());
-    [Some(bytes), content]
-        .into_iter()
-        .flatten()
-        .map(<[u8]>::to_vec)
-        .chain(unwrapped)
-}
-
-pub(super) fn run<P: Default>(binaries: [&dyn Binary<P>; 2], seed: u64) -> Result<(), String> {
-    let mut rollout = Rollout::bootstrap(binaries, seed)?;
+pub(super) fn run<P: Default>(
+    binaries: [&dyn Binary<P>; 2],
+    seed: u64,
+    tested: &mut Tested,
+) -> Result<(), String> {
+    let mut rollout = Rollout::bootstrap(binaries, seed, tested)?;
     rollout.compare_references()?;
+    rollout.compare_initial_states()?;
+    for side in [Old, New] {
+        let reference = &mut rollout.references[side as usize].content;
+        reference.begin_history().map_err(fails(side))?;
+    }
     // Every cluster begins at version 1, and its log may still hold those entries.
     let [old, new] = rollout.at.versions;
     let recent = old.saturating_sub(EARLIER_VERSIONS).max(2)..old;
@@ -136,18 +127,22 @@ pub(super) fn run<P: Default>(binaries: [&dyn Binary<P>; 2], seed: u64) -> Resul
     let snapshot = rollout.references[Old as usize].content.snapshot();
     rollout.install(2, (snapshot.map_err(fails(Old))?, Old))?;
     (rollout.at.is_activated, rollout.at.active) = (true, new);
+    // This command usually runs a migration, whose traces later ones may remove.
+    rollout.send(New)?;
+    rollout.compare_nodes()?;
     rollout.serve()?;
     rollout.serve()
 }
 
 impl<'a, P: Default> Rollout<'a, P> {
-    fn bootstrap(binaries: [&'a dyn Binary<P>; 2], seed: u64) -> Result<Self, String> {
-        // The nonces are far apart, because a session counts upwards from its own.
-        let start = |side: Side, number: u64| {
-            placed(side, |it| binaries[side as usize].start(it, number << 32))
-        };
+    fn bootstrap(
+        binaries: [&'a dyn Binary<P>; 2],
+        seed: u64,
+        tested: &'a mut Tested,
+    ) -> Result<Self, String> {
+        let start = |side: Side| placed(side, |it| binaries[side as usize].start(it, side));
         let open = |side: Side| placed(side, |it| binaries[side as usize].open(it));
-        let (mut old, mut new) = (start(Old, 1)?, start(New, 2)?);
+        let (mut old, mut new) = (start(Old)?, start(New)?);
         let at = Situation {
             versions: binaries.map(|it| it.version()),
             is_database: old.content.is_database(),
@@ -164,7 +159,7 @@ impl<'a, P: Default> Rollout<'a, P> {
             .restore(&initial)
             .map_err(|it| at.cannot_load(New, Old, &it))?;
         let node = |_| {
-            let Placed { mut content, place } = start(Old, 0)?;
+            let Placed { mut content, place } = start(Old)?;
             content.bootstrap().map_err(fails(Old))?;
             let (snapshot, origin) = ((initial.clone(), Old), "on its own state".to_owned());
             Ok(Node {
@@ -188,7 +183,10 @@ impl<'a, P: Default> Rollout<'a, P> {
                 true => COMMANDS_PER_LONG_STAGE,
                 false => COMMANDS_PER_STAGE,
             },
-            time: Duration::ZERO,
+            clock: Clock::default(),
+            command_widths: Widths::default(),
+            state_widths: Widths::default(),
+            tested,
             random: Random::new(seed, Stream::Script),
             at,
         })
@@ -214,22 +212,16 @@ impl<'a, P: Default> Rollout<'a, P> {
                 _ => {}
             }
         }
-        (0..self.nodes.len()).try_for_each(|node| self.compare_with_reference(node))
+        self.compare_nodes()
     }
 
     fn send(&mut self, sender: Side) -> Result<(), String> {
-        let (active, pause) = (self.at.active, self.random.below(PAUSE_MILLIS.len() as u64));
-        self.time += Duration::from_millis(PAUSE_MILLIS[pause as usize]);
-        let client = &mut self.references[sender as usize].content;
-        // An alarm that lies centuries ahead stands for "never".
-        let alarm = client
-            .alarm()
-            .filter(|it| it.as_secs() < u32::MAX.into() && self.random.below(5) == 0);
-        self.time = self.time.max(alarm.unwrap_or_default());
-        let random = alarm.is_none().then_some(&mut self.random);
-        let Some(command) = client.submit(random, active).map_err(fails(sender))? else {
-            return Ok(());
-        };
+        let (active, client) = (
+            self.at.active,
+            &mut self.references[sender as usize].content,
+        );
+        let command = client.submit(&mut self.clock, &mut self.random, active);
+        let command = command.map_err(fails(sender))?;
         let before = self.at.command.replace((sender, show(&command.shape)));
         if command.needs > self.at.versions[sender as usize] {
             return Err(self.at.never_allowed(sender, command.needs));
@@ -244,13 +236,31 @@ impl<'a, P: Default> Rollout<'a, P> {
         }
         while let Some(request) = self.references[sender as usize].content.request() {
             let stamp = Stamp {
-                time: self.time,
+                time: self.clock.now,
                 seed: self.random.below(u64::MAX),
                 version: active,
             };
             self.commit(stamp.entry(&request))?;
         }
-        self.compare_references()
+        self.compare_references()?;
+        self.compare_widths((sender == Old).then_some(&command))?;
+        self.review()
+    }
+
+    /// No old binary gets past this entry. The new one applies it, and all nodes continue from its snapshot, which also tests a rollback.
+    fn commit_in_new_binary(&mut self, entry: Vec<u8>) -> Result<(), String> {
+        self.tested.has_stopped = true;
+        let new = &mut self.references[New as usize].content;
+        let result = new.apply(position(self.log.len() + 1), &entry);
+        result.map_err(|it| self.at.cannot_apply(New, "at which the old one stops", &it))?;
+        self.log.push((entry, self.at.command.clone()));
+        let snapshot = new.snapshot().map_err(fails(New))?;
+        let mut old = placed(Old, |it| self.binaries[Old as usize].start(it, Old))?;
+        let restored = old.content.restore(&snapshot);
+        restored.map_err(|it| self.at.cannot_load(Old, New, &it))?;
+        old.content.begin_history().map_err(fails(Old))?;
+        self.references[Old as usize] = old;
+        (0..self.nodes.len()).try_for_each(|node| self.install(node, (snapshot.clone(), New)))
     }
 
     /// Applies an entry everywhere, and compares the results.
@@ -264,12 +274,16 @@ impl<'a, P: Default> Rollout<'a, P> {
                 let result = self.references[side as usize]
                     .content
                     .apply(position, &entry);
+                if matches!(&result, Err(ApplyError::Panicked { reason, .. }) if reason == DECLARED_STOP)
+                {
+                    return self.commit_in_new_binary(entry);
+                }
                 results[side as usize] =
                     result.map_err(|it| self.at.cannot_apply(side, origin, &it))?;
             }
         }
         if let [Some(old), Some(new)] = &results
-            && self.results_differ(old, new)
+            && results_differ(self.binaries, old, new)
         {
             // A changed effect is the deeper cause, if there is one.
             self.compare_references()?;
@@ -291,119 +305,6 @@ impl<'a, P: Default> Rollout<'a, P> {
         }
         self.log.push((entry, self.at.command.clone()));
         Ok(())
-    }
-
-    /// The type of the results may change. So they are compared as either binary decodes the other's, also from inside a new wrapper.
-    fn results_differ(&self, old: &CommandResult, new: &CommandResult) -> bool {
-        let views =
-            [(Old, old, new), (New, new, old)]
-                .into_iter()
-                .flat_map(|(side, own, other)| {
-                    forms_of(&other.bytes).filter_map(move |it| {
-                        Some(self.binaries[side as usize].decode_result(&it)? == own.shape)
-                    })
-                });
-        // A number also decodes as the variant with that index, and a client would get that from a snapshot.
-        let is_misread = |side: Side, own: &CommandResult, other: &CommandResult| {
-            let decoded = self.binaries[side as usize].decode_result(&other.bytes);
-            matches!(other.shape, Shape::Scalar(_)) && decoded.is_some_and(|it| it != own.shape)
-        };
-        old.shape != new.shape
-            && (views.max() == Some(false)
-                || is_misread(Old, old, new)
-                || is_misread(New, new, old))
-    }
-
-    /// Whether one binary loads from the other's snapshot what it has computed itself. If not, returns the difference, if it has a name.
-    fn load(&mut self, reader: Side, writer: Side) -> Result<Option<Option<Difference>>, String> {
-        let export = self.references[writer as usize]
-            .content
-            .export()
-            .map_err(fails(writer))?;
-        let (own, loaded) = (
-            &self.references[reader as usize].content,
-            &mut self.scratches[reader as usize].content,
-        );
-        let cannot_load = |error: String| self.at.cannot_load(reader, writer, &error);
-        loaded.import(&export).map_err(cannot_load)?;
-        let expected = own.fingerprint().map_err(fails(reader))?;
-        if loaded.fingerprint().map_err(cannot_load)? == expected {
-            return Ok(None);
-        }
-        let (old, shapes) = (
-            self.references[Old as usize].content.shape(),
-            own.shape().zip(loaded.shape()),
-        );
-        Ok(Some(shapes.map(|(own, loaded)| {
-            Difference::between([&own, &loaded], old.as_ref())
-        })))
-    }
-
-    fn compare_references(&mut self) -> Result<(), String> {
-        for side in [Old, New] {
-            self.references[side as usize]
-                .content
-                .save()
-                .map_err(fails(side))?;
-        }
-        if self.at.is_activated {
-            return self.check_own_snapshot(New);
-        }
-        if let Some(difference) = self.load(New, Old)? {
-            self.check_own_snapshot(Old)?;
-            return Err(self.at.effect_differs(difference));
-        }
-        if let Some(difference) = self.load(Old, New)? {
-            return Err(self.at.data_is_lost(difference));
-        }
-        let fingerprint = |side: Side| self.references[side as usize].content.fingerprint();
-        match self.at.versions[0] == self.at.versions[1] && fingerprint(Old) != fingerprint(New) {
-            true => Err(self.at.fingerprints_differ()),
-            false => Ok(()),
-        }
-    }
-
-    fn check_own_snapshot(&mut self, side: Side) -> Result<(), String> {
-        match self.load(side, side)? {
-            Some(difference) => {
-                Err(self.differs(side, "after loading its own snapshot", difference))
-            }
-            None => Ok(()),
-        }
-    }
-
-    fn differs(&self, side: Side, origin: &str, difference: Option<Difference>) -> String {
-        let detail = difference.map_or("another state".to_owned(), |it| {
-            format!(
-                "another state ({} is {} instead of {})",
-                it.place(),
-                it.values[1],
-                it.values[0]
-            )
-        });
-        self.at.replica_differs(side, origin, &detail)
-    }
-
-    fn compare_with_reference(&mut self, node: usize) -> Result<(), String> {
-        let side = self.nodes[node].side;
-        let (own, reference) = (
-            self.nodes[node].process(),
-            &self.references[side as usize].content,
-        );
-        let fingerprint = own.save().and_then(|()| own.fingerprint());
-        let shapes = match fingerprint {
-            Ok(_) if fingerprint == reference.fingerprint() => return Ok(()),
-            Ok(_) => reference.shape().zip(own.shape()),
-            Err(error) => {
-                return Err(self.differs(
-                    side,
-                    &format!("{} ({error})", self.nodes[node].origin),
-                    None,
-                ));
-            }
-        };
-        let difference = shapes.map(|(expected, own)| Difference::between([&expected, &own], None));
-        Err(self.differs(side, &self.nodes[node].origin, difference))
     }
 
     fn snapshot_of(&mut self, node: usize) -> Result<(Vec<u8>, Side), String> {
@@ -430,7 +331,7 @@ impl<'a, P: Default> Rollout<'a, P> {
         let node = &mut self.nodes[index];
         node.process = None;
         let mut writer = std::mem::replace(&mut node.side, side);
-        let started = self.binaries[side as usize].start(&mut node.place, 0);
+        let started = self.binaries[side as usize].start(&mut node.place, side);
         let process = node
             .process
             .insert(started.map_err(|it| self.at.cannot_open(side, writer, &it))?);

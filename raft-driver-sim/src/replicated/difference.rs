@@ -1,5 +1,7 @@
 //! Finds the first place at which two states differ, for an error message.
 
+use std::collections::BTreeMap;
+
 use raft_replica::Shape;
 
 /// The most characters of a value in a message.
@@ -44,6 +46,35 @@ fn part<'a>(shape: &'a Shape, name: &str) -> Option<&'a Shape> {
 }
 
 impl Difference {
+    /// The differences in all fields that `old` does not have.
+    pub(super) fn in_new_fields(pair: [&Shape; 2], old: &Shape) -> Vec<Difference> {
+        let [others, olds] = [pair[1], old].map(|it| BTreeMap::from_iter(parts(it)));
+        let mut found = Vec::new();
+        for (name, a) in parts(pair[0]) {
+            let b = others.get(&name).copied().filter(|b| *b != a);
+            let inner = match (b, olds.get(&name)) {
+                (Some(b), Some(old)) => Difference::in_new_fields([a, b], old),
+                _ => continue,
+            };
+            found.extend(inner.into_iter().map(|it| Difference {
+                path: format!("{name}{}", it.path),
+                ..it
+            }));
+        }
+        if matches!(old, Shape::Struct(_)) {
+            let names = pair.into_iter().flat_map(parts).map(|it| it.0);
+            for path in names.filter(|it| !olds.contains_key(it)) {
+                let values = pair.map(|it| part(it, &path));
+                found.extend((values[0] != values[1]).then(|| Difference {
+                    values: values.map(|it| it.map_or("omitted".to_owned(), show)),
+                    path,
+                    is_new_field: true,
+                }));
+            }
+        }
+        found
+    }
+
     /// `old` is the old version's state after the same entry.
     pub(super) fn between(mut pair: [&Shape; 2], mut old: Option<&Shape>) -> Difference {
         let (mut path, mut is_new_field) = (String::new(), false);

@@ -1,0 +1,121 @@
+//! Counts what the commands of a check have done, because a check also passes if the state machine rejects them all.
+
+use core::fmt;
+use std::collections::BTreeMap;
+
+use raft_replica::Shape;
+use serde::Serialize;
+use serde::de::DeserializeOwned;
+
+/// The only row for a command type without variants.
+const ANY_COMMAND: &str = "command";
+
+/// For each variant of the command, how often a [`Check`](crate::Check) ran it, and how often that changed the state. It prints as a table.
+///
+/// Variants have the names that serde stores, and an `alias` appears as a variant that never ran. A struct counts by its field whose enum has
+/// the most variants. Any other type has the single variant `command`.
+#[derive(Clone, Default, PartialEq, Eq)]
+pub struct Coverage {
+    variants: BTreeMap<String, Counts>,
+    /// The field that has the variant, unless the command itself does.
+    field: Option<String>,
+}
+
+#[derive(Clone, Copy, Default, PartialEq, Eq)]
+struct Counts {
+    runs: u64,
+    changes: u64,
+}
+
+/// The variants of `C`, or of one of its fields. Serde lists them when it rejects an unknown one.
+fn variants_of<C: DeserializeOwned>(field: Option<&String>) -> Vec<String> {
+    let unknown = match field {
+        Some(field) => rmp_serde::to_vec(&BTreeMap::from([(field, "?")])),
+        None => rmp_serde::to_vec("?"),
+    };
+    let error = rmp_serde::from_slice::<C>(&unknown.unwrap_or_default()).err();
+    let error = error.map(|it| it.to_string()).unwrap_or_default();
+    let names = error.strip_prefix("unknown variant `?`").unwrap_or("");
+    let names = names.split('`').skip(1).step_by(2);
+    names.map(str::to_owned).collect()
+}
+
+fn variant_in<'a>(shape: &'a Shape, field: Option<&String>) -> Option<&'a str> {
+    match shape {
+        Shape::Scalar(name) => Some(name.trim_matches('"')),
+        Shape::Map(pairs) => match pairs.first_key_value()? {
+            (name, content) if variant_in(name, None) == Some("Some") => variant_in(content, None),
+            (name, _) => variant_in(name, None),
+        },
+        Shape::Struct(fields) => variant_in(fields.get(field?)?, None),
+        Shape::List(_) => None,
+    }
+}
+
+impl Coverage {
+    /// How many commands of this variant were applied.
+    pub fn runs(&self, variant: &str) -> u64 {
+        self.variants.get(variant).map_or(0, |it| it.runs)
+    }
+
+    /// How many of them changed the state.
+    pub fn changes(&self, variant: &str) -> u64 {
+        self.variants.get(variant).map_or(0, |it| it.changes)
+    }
+
+    /// The variants that never changed the state, including those that never ran, in alphabetical order.
+    pub fn without_effect(&self) -> Vec<&str> {
+        let idle = self.variants.iter().filter(|it| it.1.changes == 0);
+        idle.map(|it| it.0.as_str()).collect()
+    }
+
+    pub(super) fn count<C: Serialize + DeserializeOwned>(&mut self, command: &C, changes: bool) {
+        let Ok(shape) = Shape::of(command) else {
+            return;
+        };
+        if self.variants.is_empty() {
+            let fields = match &shape {
+                Shape::Struct(fields) => fields.keys().map(Some).collect(),
+                _ => vec![None],
+            };
+            let enums = fields.into_iter().map(|it| (it, variants_of::<C>(it)));
+            let (field, names) = enums.max_by_key(|it| it.1.len()).unwrap_or_default();
+            self.field = field.cloned();
+            self.variants = (names.into_iter().map(|it| (it, Counts::default()))).collect();
+        }
+        let name = variant_in(&shape, self.field.as_ref());
+        let name = name.filter(|it| self.variants.contains_key(*it));
+        let name = name.unwrap_or(ANY_COMMAND).to_owned();
+        let counts = self.variants.entry(name).or_default();
+        counts.runs += 1;
+        counts.changes += u64::from(changes);
+    }
+
+    /// For the functions that cannot return it.
+    pub(crate) fn print(self) {
+        eprintln!("{self}");
+    }
+}
+
+impl fmt::Display for Coverage {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let title = "variant";
+        let width = (self.variants.keys().map(String::len)).fold(title.len(), usize::max);
+        write!(f, "{title:width$}      ran  changed the state")?;
+        for (name, Counts { runs, changes }) in &self.variants {
+            write!(f, "\n{name:width$} {runs:8} {changes:18}")?;
+            match (runs, changes) {
+                (0, _) => f.write_str("  not tested: generate it")?,
+                (_, 0) => f.write_str("  if it should, take its arguments from the state")?,
+                _ => {}
+            }
+        }
+        Ok(())
+    }
+}
+
+impl fmt::Debug for Coverage {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        fmt::Display::fmt(self, f)
+    }
+}

@@ -1,0 +1,255 @@
+//! `Check` reaches the code behind random ids and timers, finds broken invariants, and says what it has covered.
+
+use std::collections::{BTreeMap, BTreeSet, HashSet};
+use std::time::Duration;
+
+use raft_driver_sim::{Check, Random};
+use raft_replica::{At, StateMachine};
+use serde::{Deserialize, Serialize};
+
+use crate::check_upgrade::{Inert, assert_names};
+
+const DAY: Duration = Duration::from_secs(86_400);
+const MOST_HOLDS: usize = 12;
+
+#[derive(Clone, Copy, Default, PartialEq, Serialize, Deserialize)]
+enum Bug {
+    #[default]
+    None,
+    ConfirmsTwice,
+    IndexAsToken,
+    ExpiryKeepsSeat,
+    LateConfirmKeepsSeat,
+    ExceedsLimit,
+    CachesSeats,
+    ExpiresInHashOrder,
+    PanicsAtRepeatedAlarm,
+    // Only version 2 has these.
+    OtherFee,
+    OtherLimit,
+    OtherDeadline,
+    NoMigration,
+    MigratesInHashOrder,
+}
+
+/// Version 2 also lists the booked seats. The bug is part of the state, so that all tests share two types.
+#[derive(Clone, Default, Serialize, Deserialize)]
+struct Hall<const VERSION: u32> {
+    bug: Bug,
+    holds: BTreeMap<u64, (u64, Duration)>,
+    bookings: BTreeMap<u64, u64>,
+    taken: BTreeSet<u64>,
+    revenue: u64,
+    last_expired: u64,
+    listed: Option<Vec<u64>>,
+    #[serde(skip)]
+    cache: BTreeSet<u64>,
+}
+
+#[derive(Clone, Serialize, Deserialize)]
+enum Command {
+    Hold { seat: u64 },
+    Confirm(u64),
+    Expire,
+}
+
+impl<const VERSION: u32> StateMachine for Hall<VERSION> {
+    type Command = Command;
+    type Answer = Option<()>;
+    const VERSION: u32 = VERSION;
+
+    fn apply(&mut self, command: Command, at: &At) -> Option<()> {
+        let bug = if VERSION == 2 { self.bug } else { Bug::None };
+        if at.version >= 2 && self.listed.is_none() {
+            let seats = self.bookings.values().copied();
+            self.listed = Some(match bug {
+                Bug::NoMigration => Vec::new(),
+                Bug::MigratesInHashOrder => seats.collect::<HashSet<_>>().into_iter().collect(),
+                _ => seats.collect(),
+            });
+        }
+        match command {
+            Command::Hold { seat } => {
+                let most = MOST_HOLDS + usize::from(bug == Bug::ExceedsLimit)
+                    - usize::from(bug == Bug::OtherLimit);
+                let taken = if bug == Bug::CachesSeats {
+                    &self.cache
+                } else {
+                    &self.taken
+                };
+                (self.holds.len() < most && !taken.contains(&seat)).then_some(())?;
+                let token = if bug == Bug::IndexAsToken {
+                    at.index.0
+                } else {
+                    at.seed
+                };
+                self.holds.insert(token, (seat, at.time + DAY));
+                self.taken.insert(seat);
+                self.cache.insert(seat);
+            }
+            Command::Confirm(token) => {
+                self.revenue +=
+                    u64::from(bug == Bug::ConfirmsTwice && self.bookings.contains_key(&token));
+                let (seat, end) = self.holds.remove(&token)?;
+                if end < at.time || end == at.time && bug != Bug::OtherDeadline {
+                    self.taken
+                        .retain(|it| *it != seat || bug == Bug::LateConfirmKeepsSeat);
+                    return None;
+                }
+                self.bookings.insert(token, seat);
+                self.revenue += 1 + u64::from(bug == Bug::OtherFee);
+                self.listed.iter_mut().for_each(|it| it.push(seat));
+            }
+            Command::Expire => {
+                let due = self.holds.iter().filter(|it| it.1.1 <= at.time);
+                let mut due: Vec<_> = due.map(|it| *it.0).collect();
+                assert!(
+                    bug != Bug::PanicsAtRepeatedAlarm || !due.is_empty(),
+                    "nothing is due"
+                );
+                if bug == Bug::ExpiresInHashOrder {
+                    due = Vec::from_iter(HashSet::<u64>::from_iter(due));
+                }
+                for token in due {
+                    self.last_expired = self.holds.remove(&token)?.0;
+                    self.taken
+                        .retain(|it| *it != self.last_expired || bug == Bug::ExpiryKeepsSeat);
+                }
+            }
+        }
+        Some(())
+    }
+
+    fn alarm(&self) -> Option<(Duration, Command)> {
+        Some((self.holds.values().map(|it| it.1).min()?, Command::Expire))
+    }
+}
+
+fn hall<const VERSION: u32>(bug: Bug) -> Check<'static, Hall<VERSION>> {
+    let command = |random: &mut Random, hall: &Hall<VERSION>| match random.pick(hall.holds.keys()) {
+        Some(token) if random.below(3) == 0 => Command::Confirm(*token),
+        _ => Command::Hold {
+            seat: random.below(100),
+        },
+    };
+    Check::new(
+        Hall {
+            bug,
+            ..Hall::default()
+        },
+        command,
+    )
+    .invariant("seats", |it| {
+        it.taken.len() == it.holds.len() + it.bookings.len()
+    })
+    .invariant("revenue", |it| it.revenue == it.bookings.len() as u64)
+    .invariant("limit", |it| it.holds.len() <= MOST_HOLDS)
+    .invariant("list", |it| {
+        VERSION == 1 || it.listed.as_ref().unwrap().len() == it.bookings.len()
+    })
+}
+
+#[test]
+fn a_correct_service_passes_and_every_variant_has_an_effect() {
+    let check = hall::<2>(Bug::None).seeds(0..2);
+    for coverage in [check.run(), check.run_upgrade_from(&hall::<1>(Bug::None))] {
+        let coverage = coverage.unwrap();
+        assert!(coverage.without_effect().is_empty(), "{coverage}");
+        let (runs, changes) = (coverage.runs("Confirm"), coverage.changes("Confirm"));
+        assert!((runs / 2..runs).contains(&changes), "{coverage}");
+    }
+}
+
+#[test]
+fn a_bug_is_reported_with_a_short_list_of_commands() {
+    for (bug, name, commands) in [
+        (Bug::ConfirmsTwice, "\"revenue\"", 3),
+        (Bug::IndexAsToken, "\"seats\"", 2),
+        (Bug::ExpiryKeepsSeat, "\"seats\"", 2),
+        (Bug::LateConfirmKeepsSeat, "\"seats\"", 2),
+        (Bug::ExceedsLimit, "\"limit\"", MOST_HOLDS + 1),
+        (Bug::PanicsAtRepeatedAlarm, "nothing is due", 1),
+    ] {
+        let text = hall::<2>(bug).run().unwrap_err().to_string();
+        assert!(text.contains(name) && text.contains("(seed "), "{text}");
+        // A bug in the first commands of a cluster shows only with the next one, once version 2 is active.
+        let listed = text.matches(" at index ").count();
+        assert!((commands..=commands + 1).contains(&listed), "{text}");
+    }
+}
+
+#[test]
+fn a_divergence_is_found_after_a_snapshot_and_behind_a_long_timer() {
+    assert_names(hall::<2>(Bug::CachesSeats).run(), &["snapshot"]);
+    assert_names(
+        hall::<2>(Bug::ExpiresInHashOrder).run(),
+        &["`last_expired`", "HashSet"],
+    );
+}
+
+#[test]
+fn the_systematic_search_checks_invariants() {
+    let check = hall::<1>(Bug::None).invariant("unused", |it| it.holds.is_empty());
+    assert_names(check.run_every_fault(), &["\"unused\"", "Hold", "plan"]);
+}
+
+#[test]
+fn wrong_upgrades_are_found_behind_ids_limits_and_timers() {
+    for (bug, parts) in [
+        (Bug::OtherFee, ["`revenue`", "At::version"]),
+        (Bug::OtherLimit, ["Hold", "At::version"]),
+        (Bug::OtherDeadline, ["Confirm", "At::version"]),
+        (Bug::NoMigration, ["\"list\"", "migration is missing"]),
+        (Bug::MigratesInHashOrder, ["`listed", "HashSet: sort"]),
+    ] {
+        assert_names(hall::<2>(bug).run_upgrade_from(&hall::<1>(bug)), &parts);
+    }
+}
+
+#[test]
+fn the_coverage_shows_that_guessed_ids_test_nothing() {
+    let guess = |random: &mut Random, _: &Hall<1>| Command::Confirm(random.below(20));
+    let coverage = Check::new(Hall::default(), guess)
+        .seeds(0..1)
+        .run()
+        .unwrap();
+    assert_eq!(coverage.without_effect(), ["Confirm", "Expire", "Hold"]);
+    assert!(coverage.runs("Confirm") > 500 && coverage.runs("Hold") == 0);
+    assert!(coverage.to_string().contains("not tested"), "{coverage}");
+}
+
+#[derive(Clone, Serialize, Deserialize)]
+#[serde(tag = "type", rename_all = "lowercase")]
+enum Tagged {
+    Open { user: String },
+    Close,
+}
+
+#[derive(Clone, Serialize, Deserialize)]
+struct Envelope {
+    command: Command,
+    user: String,
+}
+
+#[test]
+fn the_coverage_finds_the_variant_in_a_tag_or_a_field() {
+    macro_rules! assert_variants {
+        ($command:expr, $variants:expr, $sent:expr) => {
+            let check = Check::new(Inert::<u8, _>::default(), |_, _| $command).seeds(0..1);
+            let coverage = check.run_upgrade_from(&check).unwrap();
+            assert_eq!(coverage.without_effect(), $variants);
+            assert!(coverage.runs($sent) > 100, "{coverage}");
+        };
+    }
+    let (user, command) = (|| "ann".to_owned(), || Command::Confirm(1));
+    assert_variants!(Tagged::Open { user: user() }, ["close", "open"], "open");
+    assert_variants!(
+        Envelope {
+            command: command(),
+            user: user()
+        },
+        ["Confirm", "Expire", "Hold"],
+        "Confirm"
+    );
+    assert_variants!(user(), ["command"], "command");
+}
