@@ -1,13 +1,20 @@
-use raft_driver_sim::{Random, check_upgrade};
+use raft_driver_sim::{Check, Random};
 
 #[test]
 fn version_2_can_run_beside_version_1() {
-    let page = |random: &mut Random| ["home", "Home", "news"][random.below(3) as usize].to_owned();
-    let old = |random: &mut Random| v1::Command::Visit { page: page(random) };
-    let new = |random: &mut Random| match random.below(5) {
-        0 => v2::Command::Reset { page: page(random) },
-        _ => v2::Command::Visit { page: page(random) },
-    };
-    let (first, second) = (v1::Visits::default(), v2::Visits::default());
-    check_upgrade(first, old, second, new, 0..20).unwrap();
+    let page = |random: &mut Random| random.pick(["home", "Home", "news"]).unwrap().to_owned();
+    let old = Check::new(v1::Visits::default(), |random, _| v1::Command::Visit {
+        page: page(random),
+    });
+    let new = Check::new(v2::Visits::default(), |random, visits| {
+        match random.pick(visits.pages.keys()).cloned() {
+            Some(page) if random.below(5) == 0 => v2::Command::Reset { page },
+            _ => v2::Command::Visit { page: page(random) },
+        }
+    })
+    .invariant("all names are in lower case", |visits| {
+        visits.pages.keys().all(|it| *it == it.to_lowercase())
+    });
+    let coverage = new.run_upgrade_from(&old).unwrap();
+    assert!(coverage.without_effect().is_empty(), "{coverage}");
 }

@@ -4,6 +4,7 @@
 use crate::common::{directory, wait_until};
 
 mod recipes;
+mod testing;
 mod upgrades;
 
 // These are never compiled as modules. Declaring them makes `cargo fmt` check the guide's code.
@@ -16,6 +17,8 @@ mod feed;
 #[cfg(any())]
 mod grow;
 #[cfg(any())]
+mod hotfix;
+#[cfg(any())]
 mod idempotency;
 #[cfg(any())]
 mod logging;
@@ -23,6 +26,14 @@ mod logging;
 mod outbox;
 #[cfg(any())]
 mod own_write;
+#[cfg(any())]
+mod seats;
+#[cfg(any())]
+mod seats_apply;
+#[cfg(any())]
+mod seats_check;
+#[cfg(any())]
+mod seats_timer;
 #[cfg(any())]
 mod timers;
 #[cfg(any())]
