@@ -1,5 +1,6 @@
-//! Kills all descendants of this process, including those that have left their process group or session.
+//! Finds and kills all descendants of this process, including those that have left their process group or session.
 
+use std::collections::HashMap;
 use std::fs::{self, File};
 use std::io::{self, ErrorKind, Read, Seek};
 use std::time::Duration;
@@ -108,22 +109,48 @@ fn read_children(list: &mut File) -> io::Result<Vec<Pid>> {
     Ok(text.split_whitespace().filter_map(parse).collect())
 }
 
-/// Finds the children by scanning all of /proc.
-fn children_among_all() -> io::Result<Vec<Pid>> {
-    let me = getpid();
-    let mut children = Vec::new();
-    for entry in fs::read_dir("/proc")? {
-        if let Some(pid) = entry?.file_name().to_str().and_then(parse)
-            && parent(pid)? == Some(me)
-        {
-            children.push(pid);
-        }
-    }
-    Ok(children)
+/// A process's place among the others.
+struct Process {
+    pid: Pid,
+    parent: Pid,
+    /// `None` if the group's leader is in another PID namespace.
+    group: Option<Pid>,
 }
 
-/// The parent of a process, or `None` if the process has exited or belongs to another user.
-fn parent(pid: Pid) -> io::Result<Option<Pid>> {
+fn all_processes() -> io::Result<Vec<Process>> {
+    let mut all = Vec::new();
+    for entry in fs::read_dir("/proc")? {
+        if let Some(pid) = entry?.file_name().to_str().and_then(parse) {
+            all.extend(process(pid)?);
+        }
+    }
+    Ok(all)
+}
+
+/// Finds the children by scanning all of /proc.
+fn children_among_all() -> io::Result<Vec<Pid>> {
+    let (me, all) = (getpid(), all_processes()?.into_iter());
+    Ok(all.filter(|it| it.parent == me).map(|it| it.pid).collect())
+}
+
+/// The descendants of this process that a signal to `group` does not reach.
+pub(super) fn outside_of(group: Option<Pid>) -> io::Result<Vec<Pid>> {
+    let mut children = HashMap::<Pid, Vec<Process>>::new();
+    for process in all_processes()? {
+        children.entry(process.parent).or_default().push(process);
+    }
+    let (mut parents, mut found) = (vec![getpid()], Vec::new());
+    while let Some(parent) = parents.pop() {
+        for child in children.remove(&parent).unwrap_or_default() {
+            parents.push(child.pid);
+            found.extend((child.group != group).then_some(child.pid));
+        }
+    }
+    Ok(found)
+}
+
+/// `None` if the process has exited, has no parent, or is hidden from this user.
+fn process(pid: Pid) -> io::Result<Option<Process>> {
     let stat = match crate::input::file::read_proc(format!("/proc/{pid}/stat")) {
         Ok(stat) => stat,
         Err(error) if error.kind() == ErrorKind::NotFound => return Ok(None),
@@ -133,13 +160,16 @@ fn parent(pid: Pid) -> io::Result<Option<Pid>> {
         Err(error) if Errno::from_io_error(&error) == Some(Errno::SRCH) => return Ok(None),
         Err(error) => return Err(error),
     };
-    // The name is in parentheses, and may contain any character. The state and the parent's pid follow it.
-    let after_name = stat.rsplit_once(')').map(|(_, after)| after);
-    Ok(after_name.and_then(|fields| parse(fields.split_whitespace().nth(1)?)))
+    // The name is in parentheses, and may contain any character. The state, the parent and the group follow it.
+    let (_, after_name) = stat.rsplit_once(')').unwrap_or_default();
+    let mut fields = after_name.split_whitespace().skip(1).map(parse);
+    let (parent, group) = (fields.next().flatten(), fields.next().flatten());
+    Ok(parent.map(|parent| Process { pid, parent, group }))
 }
 
 fn parse(text: &str) -> Option<Pid> {
-    Pid::from_raw(text.parse().ok()?)
+    // A process that is being reaped has the group -1.
+    Pid::from_raw(text.parse().ok().filter(|pid| *pid > 0)?)
 }
 
 #[cfg(test)]

@@ -11,18 +11,23 @@ use std::os::unix::process::CommandExt;
 use std::process::{Command, ExitCode, Stdio};
 use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
+use std::thread;
 use std::time::Duration;
 
 use raft_driver_mio::Instant;
 use rustix::event::{PollFd, PollFlags, poll};
-use rustix::process::{Pid, Signal, WaitOptions, WaitStatus, getpid, kill_process_group, wait};
+use rustix::io::Errno;
+use rustix::process::{
+    Pid, Signal, WaitOptions, WaitStatus, getpid, kill_process, kill_process_group,
+    test_kill_process_group, wait,
+};
 use rustix::time::{
     Itimerspec, TimerfdClockId, TimerfdFlags, TimerfdTimerFlags, Timespec, timerfd_create,
     timerfd_settime,
 };
 use signal_hook::consts::{SIGCHLD, SIGCONT, SIGHUP, SIGINT, SIGQUIT, SIGTERM, SIGUSR1, SIGUSR2};
 
-use super::descendants::Descendants;
+use super::descendants::{self, Descendants};
 use super::exit::FAILED;
 use super::link::CURRENT_EXE;
 use super::protocol::{End, Notice, Order, line, next_line};
@@ -63,8 +68,11 @@ struct Keeper {
 /// The running child process.
 struct ChildProcess {
     term: u64,
-    /// The child is also the leader of its process group.
     pid: Pid,
+    /// The process group that the child leads. `None` once it is empty, because another process may then get its id.
+    group: Option<Pid>,
+    /// Dropped with this run, which tells a late thread not to signal the processes of the next one.
+    is_current: Arc<()>,
     lease_end: Instant,
     /// Whether the lease has expired. After that, a late order cannot extend it.
     lease_over: bool,
@@ -106,8 +114,8 @@ impl Keeper {
             self.wait()?;
             // Read orders first, because a lease extension may have arrived just in time.
             let connected = self.read_orders();
-            self.reap();
-            self.enforce();
+            let has_descendants = self.reap();
+            self.enforce(has_descendants);
             if !connected {
                 self.kill();
                 return Ok(());
@@ -123,7 +131,7 @@ impl Keeper {
             PollFd::new(&self.timer, PollFlags::IN),
         ];
         match poll(&mut sources, None) {
-            Ok(_) | Err(rustix::io::Errno::INTR) => Ok(()),
+            Ok(_) | Err(Errno::INTR) => Ok(()),
             Err(error) => Err(error.into()),
         }
     }
@@ -185,7 +193,7 @@ impl Keeper {
             (Order::GiveUp, Some(program)) => {
                 program.end_lease(program.lease_end.min(now), self.grace);
             }
-            (Order::Signal { signal }, Some(program)) => program.send(signal),
+            (Order::Signal { signal }, Some(program)) => send(signal, program.group, &[]),
             (Order::Stop { signal, timeout }, Some(program)) => {
                 program.kill_by(now + Duration::from_nanos(timeout));
                 if timeout > 0 {
@@ -215,6 +223,8 @@ impl Keeper {
                 self.program = Some(ChildProcess {
                     term,
                     pid,
+                    group: Some(pid),
+                    is_current: Arc::default(),
                     lease_end,
                     lease_over: false,
                     kill_at: None,
@@ -227,25 +237,28 @@ impl Keeper {
         }
     }
 
-    /// Reaps exited processes, and records the child's exit status.
-    fn reap(&mut self) {
+    /// Reaps exited processes, and records the child's exit status. Returns whether any descendant is left.
+    fn reap(&mut self) -> bool {
         let mut buffer = [0; 64];
         while self
             .child_ended
             .read(&mut buffer)
             .is_ok_and(|read| read > 0)
         {}
-        while let Ok(Some((child, status))) = wait(WaitOptions::NOHANG) {
-            if let Some(program) = &mut self.program
-                && program.pid == child
-            {
-                program.status = Some(status);
+        loop {
+            match (wait(WaitOptions::NOHANG), &mut self.program) {
+                (Ok(Some((child, status))), Some(program)) if program.pid == child => {
+                    program.status.get_or_insert(status);
+                }
+                (Ok(Some(_)), _) => {}
+                // This process adopts all orphans, so it has a child for as long as it has a descendant.
+                (result, _) => return !matches!(result, Err(Errno::CHILD)),
             }
         }
     }
 
     /// Kills the child once its deadline has passed. If it has exited by itself, kills any processes that it left behind.
-    fn enforce(&mut self) {
+    fn enforce(&mut self, has_descendants: bool) {
         let Some(program) = &mut self.program else {
             return;
         };
@@ -253,7 +266,18 @@ impl Keeper {
         if program.lease_end <= now {
             program.end_lease(program.lease_end, self.grace);
         }
-        if program.status.is_some() || program.kill_at.is_some_and(|at| at <= now) {
+        if program.status.is_some() {
+            (program.group).take_if(|it| test_kill_process_group(*it) == Err(Errno::SRCH));
+        }
+        let is_over = match program.kill_at {
+            // A start script dies of the stop signal at once, while the program that it started is still saving its work.
+            Some(at) => at <= now || !has_descendants,
+            None => program.status.is_some(),
+        };
+        if is_over {
+            if has_descendants && program.kill_at.is_some() && !program.lease_over {
+                self.notify(&Notice::StopCutShort);
+            }
             self.kill();
         }
     }
@@ -263,9 +287,9 @@ impl Keeper {
         let Some(mut program) = self.program.take() else {
             return self.descendants.kill(None, |_, _| {});
         };
-        self.descendants.kill(Some(program.pid), |child, status| {
+        self.descendants.kill(program.group, |child, status| {
             if child == program.pid {
-                program.status = Some(status);
+                program.status.get_or_insert(status);
             }
         });
         self.notify(&Notice::Ended(if program.lease_over {
@@ -305,18 +329,38 @@ impl ChildProcess {
         self.kill_at = Some(self.kill_at.map_or(at, |earlier| earlier.min(at)));
     }
 
+    /// Sends a signal to every descendant, once.
     fn ask_to_exit(&self, signal: i32) {
-        self.send(signal);
-        // A stopped process handles the signal only once it continues.
-        self.send(SIGCONT);
-    }
-
-    /// Sends a signal to the process group.
-    fn send(&self, signal: i32) {
-        if let Some(signal) = Signal::from_named_raw(signal) {
-            // This fails if the group no longer exists.
-            let _ = kill_process_group(self.pid, signal);
+        let (group, run) = (self.group, Arc::downgrade(&self.is_current));
+        let ask = move |others: &[Pid]| {
+            send(signal, group, others);
+            // A stopped process handles the signal only once it continues.
+            send(SIGCONT, group, others);
+        };
+        // Reading /proc can take long, and must not delay the kill at the end of the lease. It comes before the first signal, so that the
+        // processes which a signal handler starts are left alone.
+        let search = thread::Builder::new().spawn(move || {
+            let others = descendants::outside_of(group).unwrap_or_default();
+            if run.upgrade().is_some() {
+                ask(&others);
+            }
+        });
+        if search.is_err() {
+            ask(&[]);
         }
+    }
+}
+
+/// Sends a signal to a process group and to other processes, unless they have exited.
+fn send(signal: i32, group: Option<Pid>, others: &[Pid]) {
+    let Some(signal) = Signal::from_named_raw(signal) else {
+        return;
+    };
+    if let Some(group) = group {
+        let _ = kill_process_group(group, signal);
+    }
+    for other in others {
+        let _ = kill_process(*other, signal);
     }
 }
 

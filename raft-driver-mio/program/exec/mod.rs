@@ -43,7 +43,7 @@ pub(crate) use shim::{Args as ProgramArgs, run as become_program};
 /// Run a command on one host of the cluster at a time
 ///
 /// This process is a cluster member, like raft node. It runs CMD as a child process only while it is the leader and holds the lease. CMD
-/// runs in its own process group, without a shell or standard input. It must stay in the foreground: when it exits, any processes that it
+/// runs in its own process group, without a shell or standard input. It must stay in the foreground: when it exits by itself, any processes that it
 /// left behind are killed. Requires Linux.
 #[derive(Debug, clap::Args)]
 #[command(after_help = "\
@@ -75,8 +75,9 @@ How CMD stops:
                The delay doubles with each further exit, up to 60 s. If no other
                member can take over, CMD restarts here after the delay.
   Lease lost:  CMD and its descendants get SIGKILL; with --grace, SIGTERM first.
-  Transfer:    CMD gets --stop-signal while this member is still the leader, and
-               SIGKILL after --stop-timeout. Leadership moves when CMD exits.
+  Transfer:    CMD and its descendants get --stop-signal while this member is
+               still the leader, and SIGKILL after --stop-timeout. Leadership
+               moves when all of them have exited.
                Triggered by SIGTERM or SIGINT to this process, raft transfer,
                raft step-down and --take-back.
 

@@ -18,7 +18,7 @@ pub(crate) enum Order {
     GiveUp,
     /// Send a signal to the child's process group.
     Signal { signal: i32 },
-    /// Stop the child: send this signal, and SIGKILL after `timeout` nanoseconds.
+    /// Stop the child and its descendants: send this signal, and SIGKILL after `timeout` nanoseconds.
     Stop { signal: i32, timeout: u64 },
 }
 
@@ -28,6 +28,8 @@ pub(crate) enum Order {
 pub(crate) enum Notice {
     /// The child is running, as the leader of its own process group.
     Started { pid: i32 },
+    /// The timeout of [`Order::Stop`] has passed, so the remaining processes are killed.
+    StopCutShort,
     /// The child and all its descendants are dead, or were never started.
     Ended(End),
 }

@@ -148,6 +148,11 @@ impl Supervisor {
                 }
                 Event::Keeper(number, notice) if self.keepers.is_current(number) => match notice {
                     Some(Notice::Started { pid }) => self.started(pid),
+                    Some(Notice::StopCutShort) => {
+                        let remedy =
+                            "make every process exit on --stop-signal, or increase --stop-timeout";
+                        warn!(event = "stop_cut_short", node = self.node.0, remedy);
+                    }
                     Some(Notice::Ended(end)) => self.ended(end),
                     None => self.keeper_lost(),
                 },

@@ -4,6 +4,7 @@ use raft_driver_mio::control::Request;
 use raft_driver_mio::raft_core::NodeId;
 use rustix::process::Signal;
 
+use super::members::runs;
 use crate::common::hosts::{Hosts, Node, leader};
 use crate::common::wait_until;
 
@@ -106,4 +107,42 @@ fn signals_are_forwarded() {
     wait_until("the first signal again", || {
         hosts.written() == "start\nusr1\nhup\nusr1\n"
     });
+}
+
+/// Starts a script with two programs, of which one has its own session. After SIGTERM, each works until the file `ledger.go` exists.
+/// Stops the member, and returns once the script is dead.
+fn stopping_script(hosts: &Hosts, stop_timeout: &str) -> Node {
+    let program = "trap 'echo asked >> $TEST_LEDGER; until [ -e $TEST_LEDGER.go ]; do sleep 0.01; done; \
+                   echo saved >> $TEST_LEDGER; exit' TERM; echo $$ >> $TEST_LEDGER.pids; while :; do sleep 0.01; done";
+    let script = "echo $$ >> $TEST_LEDGER.pids; setsid sh -c \"$0\" & sh -c \"$0\"; true";
+    let member = hosts.start_program(1, &[stop_timeout], &["sh", "-c", script, program]);
+    let script = hosts.pids("ledger.pids", 3)[0];
+    member.signal(Signal::TERM);
+    wait_until("the script is dead", || !runs(script));
+    member
+}
+
+#[test]
+fn a_stop_signals_all_descendants_and_waits_for_them() {
+    let hosts = Hosts::steady(1);
+    let mut member = stopping_script(&hosts, "--stop-timeout=1h");
+    wait_until("both are asked", || hosts.written() == "asked\nasked\n");
+    std::fs::write(hosts.path("ledger.go"), "").expect("a file");
+    assert_eq!(member.wait(), Some(0));
+    assert_eq!(hosts.written(), "asked\nasked\nsaved\nsaved\n");
+    assert!(!member.log().contains("stop_cut_short"));
+}
+
+#[test]
+fn the_timeout_and_the_lease_bound_the_wait_for_descendants() {
+    let are_dead = |hosts: &Hosts| !hosts.pids("ledger.pids", 3).into_iter().any(runs);
+    let hosts = Hosts::steady(1);
+    let mut member = stopping_script(&hosts, "--stop-timeout=100ms");
+    assert_eq!(member.wait(), Some(0));
+    assert!(are_dead(&hosts) && member.log().contains("event=stop_cut_short"));
+
+    let hosts = Hosts::steady(1);
+    let member = stopping_script(&hosts, "--stop-timeout=1h");
+    member.signal(Signal::STOP);
+    wait_until("the lease ends", || are_dead(&hosts));
 }
