@@ -100,6 +100,12 @@ impl Handle {
         let _ = self.inner.requests.wake();
     }
 
+    /// For the `raft` binary, which checks the health of its child process.
+    #[doc(hidden)]
+    pub fn set_program_health(&self, health: crate::ProgramHealth) {
+        self.inner.shared.set_program_health(health);
+    }
+
     /// Reports that the application is stopping its work as leader (`true`), or starting it (`false`). Never blocks.
     ///
     /// Set it before you stop the work, so that a job that checks [`serving`](Handle::serving) cannot start and overlap with the

@@ -5,7 +5,7 @@ use std::fmt::{Display, Write};
 use serde_json::{Value, json};
 
 use crate::shared::MAX_STATUS_AGE;
-use crate::{Handle, Status, TIMING_BOUNDS};
+use crate::{Handle, HealthState, Status, TIMING_BOUNDS};
 
 /// Metrics that are copied from the status, as (name, label, field, help). The label determines how the field is read:
 /// - `peer` or `member`: from each peer or member;
@@ -97,7 +97,7 @@ fn render(node: &Handle, status: Option<&Status>, hook_failures: Option<u64>) ->
     text.value("has_leader", "Whether the node knows a leader.", has_leader);
     text.value("term", "Term of the node.", latest.term.0);
     let restarts = program.as_ref().map_or(0, |program| program.restarts);
-    let help = "How often the child process exited by itself and was scheduled for a restart.";
+    let help = "How often the child process exited by itself or was unhealthy, and was scheduled for a restart.";
     text.value("child_restarts_total", help, restarts);
     if let Some(failures) = hook_failures {
         let help = "How often a hook failed or timed out.";
@@ -116,6 +116,16 @@ fn render(node: &Handle, status: Option<&Status>, hook_failures: Option<u64>) ->
             let help = "Last exit status of the child.";
             text.value("program_last_exit_status", help, status);
         }
+    }
+    if let Some(health) = latest.program_health {
+        let help = "Whether the child process is running and healthy.";
+        text.value(
+            "program_healthy",
+            help,
+            health.state == HealthState::Healthy,
+        );
+        let help = "How often a health check failed outside the start period.";
+        text.value("health_check_failures_total", help, health.failures);
     }
     let status = status.and_then(|status| serde_json::to_value(status).ok());
     let help = "Whether the node's event loop responds. If it does not, many metrics are missing.";

@@ -15,6 +15,7 @@ use tracing::error;
 
 use crate::clock::Instant;
 use crate::error::{NodeError, Stopped};
+use crate::health::ProgramHealth;
 use crate::status::{Leadership, ProgramStatus, Status};
 
 /// A running event loop refreshes the status within a heartbeat interval and this time.
@@ -31,6 +32,7 @@ struct Watched {
     written: StdInstant,
     /// The application's child process, and when it was reported.
     program: Option<(StdInstant, ProgramStatus)>,
+    program_health: Option<ProgramHealth>,
     /// Whether the application has stopped its work, or is stopping it.
     idle: bool,
     /// The call in which the state machine has been busy for seconds, as a sentence.
@@ -93,6 +95,7 @@ impl Shared {
                 status: Status::default(),
                 written: StdInstant::now(),
                 program: None,
+                program_health: None,
                 idle: false,
                 slow_call: None,
                 log_tail: None,
@@ -173,6 +176,10 @@ impl Shared {
 
     pub(crate) fn set_program(&self, program: ProgramStatus) {
         lock(&self.watched).program = Some((StdInstant::now(), program));
+    }
+
+    pub(crate) fn set_program_health(&self, health: ProgramHealth) {
+        lock(&self.watched).program_health = Some(health);
     }
 
     pub(crate) fn program(&self) -> Option<ProgramStatus> {
@@ -302,6 +309,7 @@ impl Shared {
         let watched = lock(&self.watched);
         // The age is taken under the lock, so that the next write also finds a stale status stale.
         let (status, age) = (watched.status.clone(), watched.written.elapsed());
+        let program_health = watched.program_health.clone();
         drop(watched);
         // The lease may belong to another term if leadership changed after the status was copied.
         let is_same = |(term, _): &(Term, Duration)| *term == status.term;
@@ -313,6 +321,7 @@ impl Shared {
             age_seconds: age.as_secs_f64(),
             is_stale: age > self.stale_after,
             program: self.program(),
+            program_health,
             ..status
         }
     }

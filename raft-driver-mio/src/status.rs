@@ -7,6 +7,7 @@ use raft_core::{LogIndex, NodeId, RoleKind, Round, Term};
 use serde::{Deserialize, Serialize};
 
 use crate::clock::Instant;
+use crate::health::ProgramHealth;
 use raft_net::PeerReport;
 use raft_replica::member::{Elections, LogStatus, Timings};
 
@@ -118,6 +119,9 @@ pub struct Status {
     /// The child process that runs while this node is leader. `None` if there is none, as with `raft node`.
     #[serde(default)]
     pub program: Option<ProgramStatus>,
+    /// The results of that process's health check. `None` if it has none.
+    #[serde(default)]
+    pub program_health: Option<ProgramHealth>,
     /// The status of the log. `None` for a node that only takes part in elections.
     #[serde(default)]
     pub log: Option<LogStatus>,
@@ -167,6 +171,7 @@ impl Default for Status {
             leader_changes: 0,
             elections: Elections::default(),
             program: None,
+            program_health: None,
             log: None,
         }
     }
@@ -252,7 +257,7 @@ pub struct ProgramStatus {
     pub last_end: Option<ProgramEnd>,
     /// Its last exit status, if it exited by itself or was asked to stop. This is 128+N if signal N killed it.
     pub last_status: Option<u8>,
-    /// How often it has exited by itself and been scheduled for a restart.
+    /// How often it has exited by itself or been unhealthy, and been scheduled for a restart.
     pub restarts: u64,
 }
 
@@ -260,7 +265,7 @@ pub struct ProgramStatus {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum ProgramEnd {
-    /// It exited by itself.
+    /// It exited by itself, or was stopped because it was [unhealthy](crate::HealthState::Unhealthy).
     Exited,
     /// It was asked to stop, because its node transferred leadership or shut down.
     Stopped,

@@ -7,7 +7,10 @@ use raft_core::NodeId;
 use raft_driver_mio::control::client::{self, AskError};
 use raft_driver_mio::duration;
 use raft_driver_mio::raft_replica::member::verdict;
-use raft_driver_mio::{Carrier, Cause, LogStatus, PeerStatus, ProgramEnd, ProgramStatus, Status};
+use raft_driver_mio::{
+    Carrier, Cause, HealthState, LogStatus, PeerStatus, ProgramEnd, ProgramHealth, ProgramStatus,
+    Status,
+};
 
 use super::survey::Survey;
 use super::{Failure, NO, NO_LEADER, Target, overview};
@@ -128,6 +131,9 @@ fn describe(status: &Status) -> String {
     text += &format!(", up {:.0} s\n", status.uptime_seconds);
     if let Some(program) = &status.program {
         text += &format!("  program: {}\n", describe_program(program));
+    }
+    if let Some(health) = &status.program_health {
+        text += &format!("  health check: {}\n", describe_health(health));
     }
     if let Some(log) = &status.log {
         text += &format!("  log: {}\n", describe_log(log));
@@ -289,6 +295,20 @@ fn describe_program(program: &ProgramStatus) -> String {
         (Some(ProgramEnd::NotStarted), _) => "could not be started (see the log)".to_owned(),
     };
     format!("{state}; last run: {last}; restarts: {}", program.restarts)
+}
+
+fn describe_health(health: &ProgramHealth) -> String {
+    let state = match health.state {
+        HealthState::Starting => "starting",
+        HealthState::Healthy => "healthy",
+        HealthState::Unhealthy => "the last run was unhealthy",
+        _ => "idle",
+    };
+    match (&health.last_error, health.consecutive_failures) {
+        (None, _) => state.to_owned(),
+        (Some(error), 0) => format!("{state}; {error}"),
+        (Some(error), count) => format!("{state}; {error}; consecutive failures: {count}"),
+    }
 }
 
 #[cfg(test)]

@@ -24,6 +24,8 @@ pub(super) enum Event {
     TransferFinished,
     /// A notice from the keeper with this number, or `None` when its connection closes.
     Keeper(u64, Option<Notice>),
+    /// The same from the keeper of the health checks.
+    HealthKeeper(u64, Option<Notice>),
 }
 
 /// The connection to the current keeper, shared with the thread that extends the lease.

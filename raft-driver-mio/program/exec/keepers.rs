@@ -2,6 +2,7 @@
 
 use std::ffi::OsString;
 use std::io;
+use std::process::Stdio;
 use std::sync::mpsc::Sender;
 use std::time::{Duration, Instant};
 
@@ -63,7 +64,7 @@ impl Keepers {
         self.number += 1;
         self.last_start = Some(Instant::now());
         let (number, events) = (self.number, self.events.clone());
-        let keeper = Keeper::start(&self.command, self.grace, move |notice| {
+        let keeper = Keeper::start(&self.command, self.grace, Stdio::inherit(), move |notice| {
             let _ = events.send(Event::Keeper(number, notice));
         })?;
         *lock(&self.link) = Some(keeper.link());

@@ -37,6 +37,7 @@ impl Keeper {
     pub(crate) fn start(
         command: &[OsString],
         grace: Duration,
+        stdout: Stdio,
         mut on_notice: impl FnMut(Option<Notice>) + Send + 'static,
     ) -> io::Result<Keeper> {
         let (ours, theirs) = UnixStream::pair()?;
@@ -47,6 +48,7 @@ impl Keeper {
             .args(["exec-keeper", &grace.to_string(), "--"])
             .args(command)
             .stdin(Stdio::from(OwnedFd::from(theirs)))
+            .stdout(stdout)
             // Ctrl-C and Ctrl-Z go to the supervisor only.
             .process_group(0);
         let process = crate::allocator::with_inherited_setting(move || keeper.spawn())?;

@@ -10,11 +10,13 @@ mod cgroup;
 mod descendants;
 mod events;
 mod exit;
+mod health;
 mod keeper;
 mod keepers;
 mod link;
 mod options;
 mod protocol;
+mod run;
 mod shim;
 mod signals;
 mod supervisor;
@@ -80,8 +82,10 @@ How CMD stops:
                moves when all of them have exited.
                Triggered by SIGTERM or SIGINT to this process, raft transfer,
                raft step-down and --take-back.
+  Unhealthy:   After --health-retries consecutive failures of --health-cmd, CMD
+               is stopped as for a transfer, and that counts as its exit.
 
-CMD inherits the environment of this process, plus:
+CMD and --health-cmd inherit the environment of this process, plus:
   RAFT_TERM           fencing token: increases with each new leader, and is
                       never reused on another host
   RAFT_NODE_ID        this member's id   RAFT_CLUSTER      cluster name
@@ -103,7 +107,8 @@ Exit status:
   126  CMD is not executable
   127  CMD was not found
   With --once: the status of CMD, 128+N if signal N killed it, or 75 if CMD was
-  stopped because leadership was lost or transferred
+  stopped because leadership was lost or transferred. It is never 0 if CMD was
+  unhealthy
 
 Example, on the first of three hosts:
   raft exec --cluster billing --id 1 --listen 10.0.0.1:7400 \\

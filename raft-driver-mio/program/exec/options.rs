@@ -9,7 +9,7 @@ use super::signals::{self, List};
 // No doc comment, because clap would use it as the subcommand's description.
 #[derive(Clone, Debug, clap::Args)]
 pub(crate) struct ChildOptions {
-    /// Time between --stop-signal and SIGKILL during a leadership transfer or shutdown
+    /// Time between --stop-signal and SIGKILL during a leadership transfer or shutdown, or after failed health checks
     #[arg(long, value_name = "DURATION", value_parser = duration::parse, env = "RAFT_STOP_TIMEOUT", default_value = "10s")]
     pub(crate) stop_timeout: Duration,
     /// Signal that asks CMD and its descendants to exit
@@ -28,4 +28,37 @@ pub(crate) struct ChildOptions {
     /// The default, and the opposite of --once. It overrides `once` in the configuration file
     #[arg(long, hide = true, env = "RAFT_RESTART")]
     pub(crate) restart: bool,
+    #[command(flatten)]
+    pub(crate) health: HealthOptions,
+}
+
+#[derive(Clone, Debug, clap::Args)]
+pub(crate) struct HealthOptions {
+    /// Shell command that checks CMD while it runs, and exits with 0 if it works
+    #[arg(long, value_name = "COMMAND", env = "RAFT_HEALTH_CMD")]
+    pub(crate) health_cmd: Option<String>,
+    /// Time before the first health check, and between the end of one and the next
+    #[arg(long, value_name = "DURATION", value_parser = positive_duration, env = "RAFT_HEALTH_INTERVAL", default_value = "3s")]
+    pub(crate) health_interval: Duration,
+    /// Time after which a health check is killed, and has failed
+    #[arg(long, value_name = "DURATION", value_parser = positive_duration, env = "RAFT_HEALTH_TIMEOUT", default_value = "3s")]
+    pub(crate) health_timeout: Duration,
+    /// Number of consecutive failed health checks after which CMD is stopped
+    #[arg(long, value_name = "N", value_parser = retries, env = "RAFT_HEALTH_RETRIES", default_value = "3")]
+    pub(crate) health_retries: u32,
+    /// Time for CMD to start, in which failed health checks do not count. The first success ends it
+    #[arg(long, value_name = "DURATION", value_parser = duration::parse, env = "RAFT_HEALTH_START_PERIOD", default_value = "0s")]
+    pub(crate) health_start_period: Duration,
+}
+
+fn positive_duration(text: &str) -> Result<Duration, String> {
+    match duration::parse(text) {
+        Ok(Duration::ZERO) => Err("expected a positive duration, such as 3s".to_owned()),
+        parsed => parsed.map_err(|error| error.to_string()),
+    }
+}
+
+fn retries(text: &str) -> Result<u32, &'static str> {
+    let number = crate::input::trimmed(text).ok().filter(|it| *it > 0);
+    number.ok_or("expected a positive number, such as 3")
 }

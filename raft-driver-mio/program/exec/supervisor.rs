@@ -17,10 +17,12 @@ use super::events::{
     Event, IDLE_TIMEOUT, extend_lease, nanoseconds, report_changes, report_signals,
     start_transfer_task,
 };
-use super::exit::{FAILED, LEADERSHIP_LOST};
+use super::exit::{FAILED, LEADERSHIP_LOST, UNHEALTHY};
+use super::health::Health;
 use super::keepers::Keepers;
 use super::options::ChildOptions;
 use super::protocol::{End, Notice, Order};
+use super::run::{Run, Stop};
 use super::throttling::Monitor;
 use crate::backoff::Backoff;
 use crate::member::background::Task;
@@ -40,20 +42,6 @@ pub(crate) struct Plan {
     pub(crate) notifier: Notifier,
 }
 
-/// One run of the child.
-struct Run {
-    term: Term,
-    began: StdInstant,
-    /// The child's process group, once it has started.
-    group: Option<Pid>,
-    /// Whether the child has been asked to exit.
-    stopping: bool,
-    /// Whether the lease is lost.
-    lost: bool,
-    /// When to kill the keeper, because the child should have exited by then.
-    deadline: Option<StdInstant>,
-}
-
 /// A decision to exit, which is pending until the child and the node have stopped.
 struct Exit {
     status: u8,
@@ -71,6 +59,8 @@ struct Supervisor {
     notifier: Notifier,
     keepers: Keepers,
     run: Option<Run>,
+    /// `None` without a health check.
+    health: Option<Health>,
     /// The child's status, as published through the node.
     program: ProgramStatus,
     backoff: Backoff,
@@ -102,6 +92,7 @@ pub(crate) fn run(member: Member, signals: Signals, plan: Plan) -> Result<u8, Re
     let throttling = throttling.transpose().map_err(no_thread)?;
     report_changes(&handle, &sender);
     report_signals(signals, &sender);
+    let health = Health::new(&plan.options.health, &handle, &sender);
     let keepers = Keepers::new(plan.command, plan.options.grace, plan.descendants, sender);
     extend_lease(&handle, keepers.link());
     handle.set_program(ProgramStatus::default());
@@ -113,6 +104,7 @@ pub(crate) fn run(member: Member, signals: Signals, plan: Plan) -> Result<u8, Re
         notifier: plan.notifier,
         keepers,
         run: None,
+        health,
         program: ProgramStatus::default(),
         backoff: Backoff::default(),
         reload,
@@ -157,6 +149,11 @@ impl Supervisor {
                     None => self.keeper_lost(),
                 },
                 Event::Keeper(..) => {}
+                Event::HealthKeeper(number, notice) => {
+                    if let Some(health) = &mut self.health {
+                        health.on_notice(number, notice);
+                    }
+                }
             }
         }
     }
@@ -164,6 +161,7 @@ impl Supervisor {
     /// Performs the actions that are due. Returns the exit status once the member has stopped.
     fn advance(&mut self) -> Option<Result<u8, Refusal>> {
         if self.run.is_some() {
+            self.health.iter_mut().for_each(Health::advance);
             self.stop_if_needed();
             return None;
         }
@@ -220,24 +218,24 @@ impl Supervisor {
             environment: notification.variables(),
         };
         if self.keepers.send(&order) {
-            self.run = Some(Run {
-                term,
-                began: StdInstant::now(),
-                group: None,
-                stopping: false,
-                lost: false,
-                deadline: None,
-            });
+            self.run = Some(Run::new(term));
+            if let Some(health) = &mut self.health {
+                health.begin(notification.variables());
+            }
         }
     }
 
-    /// Stops the child if the lease is lost, or if a shutdown or leadership transfer was requested.
+    /// Stops the child if the lease is lost, if it is unhealthy, or if a shutdown or leadership transfer was requested.
     fn stop_if_needed(&mut self) {
         let Some(run) = &mut self.run else {
             return;
         };
         let now = StdInstant::now();
         let asked = self.exit.is_some() || self.handle.latest().handing_over;
+        let stop = match self.health.as_ref().is_some_and(Health::has_failed) {
+            true => Some(Stop::Unhealthy),
+            false => asked.then_some(Stop::Requested),
+        };
         let leased = |(term, _)| term == run.term;
         if !run.lost && !self.handle.lease().is_some_and(leased) {
             run.lost = true;
@@ -245,8 +243,10 @@ impl Supervisor {
             // The keeper gets half of the time. The other half is left for the kernel, in case the supervisor has to kill the keeper.
             run.deadline = Some(now + self.options.grace + self.time_to_kill / 2);
             self.keepers.send(&Order::GiveUp);
-        } else if asked && !run.stopping && !run.lost {
-            run.stopping = true;
+            self.health.iter_mut().for_each(Health::end);
+        } else if stop.is_some() && run.stop.is_none() && !run.lost {
+            run.stop = stop;
+            self.health.iter_mut().for_each(Health::end);
             // From here on, load balancers and jobs must not rely on the child.
             self.handle.set_idle(true);
             let timeout = self.options.stop_timeout;
@@ -271,7 +271,7 @@ impl Supervisor {
             info!(event = "program_started", node, term, pid);
             self.program.pid = u32::try_from(pid).ok();
             self.handle.set_program(self.program.clone());
-            self.handle.set_idle(run.stopping);
+            self.handle.set_idle(run.stop.is_some());
         }
     }
 
@@ -280,29 +280,15 @@ impl Supervisor {
         let Some(run) = self.run.take() else {
             return;
         };
-        let (node, term) = (self.node.0, run.term.0);
-        let (reason, status) = match end {
-            End::Status(status) => {
-                info!(event = "program_ended", node, term, status);
-                let stopped = run.stopping || run.lost;
-                let reason = if stopped {
-                    ProgramEnd::Stopped
-                } else {
-                    ProgramEnd::Exited
-                };
-                (reason, Some(status))
-            }
-            End::LeaseOver => {
-                info!(event = "program_killed", node, term);
-                (ProgramEnd::LeaseLost, None)
-            }
-            End::Failed(error) => {
-                error!(event = "program_not_started", node, term, error);
-                (ProgramEnd::NotStarted, None)
-            }
-        };
+        self.health.iter_mut().for_each(Health::end);
+        let (reason, status) = run.conclude(self.node, end);
         let lost = run.lost || reason == ProgramEnd::LeaseLost;
-        let restart = !lost && !run.stopping && !self.options.once;
+        let has_failed = match run.stop {
+            None => !lost,
+            Some(Stop::Unhealthy) => self.exit.is_none(),
+            Some(Stop::Requested) => false,
+        };
+        let restart = has_failed && !self.options.once;
         self.program = ProgramStatus {
             pid: None,
             since_seconds: 0.0,
@@ -313,8 +299,11 @@ impl Supervisor {
         self.handle.set_program(self.program.clone());
         if restart {
             let delay = self.backoff.begin(run.began.elapsed());
-            let remedy = "find out why the child process exited: it must stay in the foreground";
-            let seconds = delay.as_secs_f64();
+            let remedy = match run.stop {
+                None => "find out why the child process exited: it must stay in the foreground",
+                Some(_) => "find out why the child process was unhealthy",
+            };
+            let (node, seconds) = (self.node.0, delay.as_secs_f64());
             warn!(event = "program_waits", node, seconds, remedy);
             // The child may succeed on another host, so do not campaign during the backoff.
             let _ = self.handle.set_fit(false);
@@ -322,8 +311,9 @@ impl Supervisor {
         } else if lost {
             self.throttling.iter().for_each(Monitor::lease_lost);
             self.leadership_lost();
-        } else if !run.stopping {
-            self.exit_with(status.unwrap_or(FAILED), None);
+        } else if has_failed {
+            let least = run.stop.map_or(0, |_| UNHEALTHY);
+            self.exit_with(status.unwrap_or(FAILED).max(least), None);
         } else if self.exit.is_none() {
             self.request_transfer();
             self.leadership_lost();
@@ -402,6 +392,11 @@ impl Supervisor {
 
     fn keeper_lost(&mut self) {
         let program = self.run.as_ref().and_then(|run| run.group);
+        // The cleanup kills and reaps every child of this process, so no handle to one may outlive it.
+        if let Some(health) = &mut self.health {
+            health.end();
+            health.drop_keeper();
+        }
         self.keepers.clean_up(program);
         error!(event = "keeper_lost", node = self.node.0);
         // If this member is still leader, the next keeper restarts the child.
@@ -413,7 +408,8 @@ impl Supervisor {
         let now = StdInstant::now();
         let until = |at: StdInstant| at.saturating_duration_since(now);
         if let Some(run) = &self.run {
-            let deadline = run.deadline.map_or(IDLE_TIMEOUT, until);
+            let check = self.health.as_ref().and_then(Health::deadline);
+            let deadline = run.deadline.or(check).map_or(IDLE_TIMEOUT, until);
             let lease = match self.handle.lease() {
                 _ if run.lost => IDLE_TIMEOUT,
                 Some((_, left)) => left,

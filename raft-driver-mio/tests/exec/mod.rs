@@ -3,6 +3,7 @@
 
 mod exits;
 mod faults;
+mod health;
 mod hooks;
 mod hung;
 mod ledger;

@@ -7,7 +7,7 @@ mod container;
 mod control;
 mod fence;
 mod health;
-mod http;
+pub(crate) mod http;
 mod input;
 mod interface;
 mod isolated;

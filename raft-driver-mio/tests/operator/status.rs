@@ -125,7 +125,10 @@ fn the_fields_of_the_status_are_documented() {
             ),
             ("object", "dropped elections sync_seconds loop_seconds log"),
             ("array", "peers"),
-            ("null", "program lost needed_election_timeout_seconds"),
+            (
+                "null",
+                "program program_health lost needed_election_timeout_seconds",
+            ),
         ],
     );
     assert_fields(&status["elections"], &[("number", "won lost timeout")]);

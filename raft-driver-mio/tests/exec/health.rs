@@ -1,0 +1,115 @@
+//! The health check of `raft exec`.
+
+use std::fs;
+
+use raft_driver_mio::{HealthState, ProgramEnd};
+use rustix::process::{Signal, kill_process};
+
+use super::members::runs;
+use crate::common::hosts::{Hosts, Node};
+use crate::common::wait_until;
+use crate::operator::http::{ask, http_address};
+
+const OFTEN: &str = "--health-interval=50ms";
+const PATIENT: &str = "--health-timeout=1h";
+const SLEEP: [&str; 2] = ["sleep", "10000"];
+
+fn wait_for_state(member: &Node, state: HealthState) {
+    wait_until(&format!("{state:?}"), || {
+        let health = member.status().and_then(|it| it.program_health);
+        health.is_some_and(|it| it.state == state)
+    });
+}
+
+#[test]
+fn an_unhealthy_child_is_stopped_in_order_and_moves() {
+    let hosts = Hosts::steady(3);
+    let members = [1, 2, 3].map(|id| {
+        let check = "--health-cmd=test ! -e $TEST_LEDGER.$RAFT_NODE_ID";
+        let http = http_address(&hosts, id);
+        hosts.start_instance(id, &[check, OFTEN, PATIENT, "--http", &http])
+    });
+    let first = hosts.active_after(0);
+    let member = &members[first.node as usize - 1];
+    let metrics = || {
+        let text = ask(&http_address(&hosts, member.id), "GET", "/metrics").2;
+        ["raft_program_healthy{", "raft_health_check_failures_total{"].map(|name| {
+            let line = text.lines().find(|line| line.starts_with(name));
+            line.and_then(|it| it.rsplit(' ').next()?.parse::<u64>().ok())
+        })
+    };
+    member.wait_for_log("event=program_healthy");
+    assert_eq!(metrics(), [Some(1), Some(0)]);
+    crate::common::hosts::leader(&members);
+
+    fs::write(hosts.path(format!("ledger.{}", member.id)), "").expect("a file");
+    let second = hosts.active_after(first.term);
+    assert_ne!(second.node, first.node);
+    wait_for_state(&members[second.node as usize - 1], HealthState::Healthy);
+    member.line(&["event=health_check_failed", "failures=2"]);
+    member.line(&["event=program_unhealthy", "failures=3", "status 1"]);
+    member.line(&["event=program_waits", "seconds=1"]);
+    let program = member.status().and_then(|it| it.program).expect("a status");
+    assert_eq!(
+        (program.last_end, program.last_status, program.restarts),
+        (Some(ProgramEnd::Exited), Some(143), 1)
+    );
+    assert_eq!(metrics(), [Some(0), Some(3)]);
+    let (_, text, _) = hosts.ask(member.id, &["status"]);
+    assert!(
+        text.contains("unhealthy; the check exited with status 1"),
+        "{text}"
+    );
+}
+
+#[test]
+fn checks_that_hang_or_leave_processes_behind_are_killed_and_cost_no_lease() {
+    let hosts = Hosts::steady(1);
+    // The first check hangs for longer than the lease, and the second one passes.
+    let check = "--health-cmd=f=$TEST_LEDGER.1; [ -e $f ] && f=$TEST_LEDGER.2; [ -e $f ] && exit; \
+                 setsid sleep 10000 & echo $! > $f; [ -e $TEST_LEDGER.2 ] || wait";
+    let member = hosts.start_program(1, &[check, OFTEN, "--health-retries=1000"], &SLEEP);
+    member.line(&["event=health_check_failed", "longer than --health-timeout"]);
+    member.wait_for_log("event=program_healthy");
+    for file in ["ledger.1", "ledger.2"] {
+        let left = hosts.pids(file, 1)[0];
+        assert!(
+            fs::metadata(format!("/proc/{left}")).is_err(),
+            "not even a zombie"
+        );
+    }
+    assert_eq!(member.log().matches("event=program_started").count(), 1);
+}
+
+/// The check stops its own keeper, which is then as silent as if the check were blocked on a device.
+#[test]
+fn a_check_that_is_not_killed_still_fails_and_delays_no_stop() {
+    let hosts = Hosts::steady(1);
+    let options = ["--health-cmd=kill -STOP $PPID", OFTEN, "--once"];
+    let program = ["sh", "-c", "trap 'exit 0' TERM; sleep 10000 & wait"];
+    let mut member = hosts.start_program(1, &options, &program);
+    assert_eq!(member.wait(), Some(1));
+    member.line(&["event=program_unhealthy", "cannot be killed"]);
+    member.line(&["event=program_ended", "status=0"]);
+}
+
+#[test]
+fn checks_go_on_after_either_keeper_is_killed_and_end_with_the_supervisor() {
+    let hosts = Hosts::steady(1);
+    let check =
+        "sleep 10000 & echo $! >> $TEST_LEDGER.checks; echo $PPID >> $TEST_LEDGER.keepers; wait";
+    let config = hosts.path("config");
+    fs::write(
+        &config,
+        format!("health-cmd = '{check}'\nhealth-retries = 9"),
+    )
+    .expect("a file");
+    let program = ["sh", "-c", "echo $PPID > $TEST_LEDGER; exec sleep 10000"];
+    let mut member = hosts.start_program(1, &["--config", &config, OFTEN, PATIENT], &program);
+    kill_process(hosts.pids("ledger.keepers", 1)[0], Signal::KILL).expect("a keeper");
+    hosts.pids("ledger.keepers", 2);
+    kill_process(hosts.pids("ledger", 1)[0], Signal::KILL).expect("a keeper");
+    let checks = hosts.pids("ledger.checks", 3);
+    member.kill();
+    wait_until("no check is left", || !checks.iter().copied().any(runs));
+}
