@@ -30,7 +30,7 @@ mod wording;
 use std::io::IsTerminal;
 use std::process::ExitCode;
 
-use ask::{compare, leader, members, status, transfer, watch};
+use ask::{compare, leader, members, pause, status, transfer, watch};
 use clap::{CommandFactory, FromArgMatches, Parser, Subcommand};
 use definition::{command, parser};
 use reaper::Group;
@@ -69,8 +69,8 @@ enum Command {
     Recover(recover::Args),
     Transfer(transfer::TransferArgs),
     StepDown(transfer::StepDownArgs),
-    Pause(transfer::PauseArgs),
-    Resume(transfer::ResumeArgs),
+    Pause(pause::PauseArgs),
+    Resume(pause::ResumeArgs),
     Reload(reload::Args),
     Fence(fence::Args),
     Kv(kv::Args),
@@ -137,8 +137,8 @@ fn run(subcommand: Command) -> ExitCode {
         Command::Recover(args) => recover::run(args),
         Command::Transfer(args) => transfer::transfer(args),
         Command::StepDown(args) => transfer::step_down(args),
-        Command::Pause(args) => transfer::pause(args),
-        Command::Resume(args) => transfer::resume(args),
+        Command::Pause(args) => pause::pause(args),
+        Command::Resume(args) => pause::resume(args),
         Command::Reload(args) => reload::run(args),
         Command::Fence(args) => fence::run(args),
         Command::Kv(args) => kv::run(args),

@@ -285,7 +285,7 @@ impl Handle {
         self.send(Admin::SetPaused(true).into())
     }
 
-    /// Lets the node campaign again after [`pause`](Handle::pause).
+    /// Lets the node campaign again after [`pause`](Handle::pause). After `raft pause --persist`, it still starts paused until `raft resume`.
     pub fn unpause(&self) -> Result<(), Stopped> {
         self.send(Admin::SetPaused(false).into())
     }

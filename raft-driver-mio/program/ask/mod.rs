@@ -5,6 +5,7 @@ pub(crate) mod compare;
 pub(crate) mod leader;
 pub(crate) mod members;
 mod overview;
+pub(crate) mod pause;
 pub(crate) mod status;
 mod survey;
 pub(crate) mod transfer;

@@ -1,4 +1,4 @@
-//! `raft transfer`, `raft step-down`, `raft pause` and `raft resume`.
+//! `raft transfer` and `raft step-down`.
 
 use std::path::Path;
 use std::process::ExitCode;
@@ -60,39 +60,13 @@ Exit status:
 
 Example, before maintenance on a host:
   export RAFT_STATE_DIR=/var/lib/raft
-  raft pause && raft step-down")]
+  raft pause --persist && raft step-down")]
 pub(crate) struct StepDownArgs {
     #[command(flatten)]
     target: Target,
     /// How long to wait for the node to step down
     #[arg(long, value_name = "DURATION", value_parser = duration::parse, default_value = "30s")]
     timeout: Duration,
-}
-
-/// Prevent this node from becoming the leader
-///
-/// The node still votes. It stays paused until raft resume or a restart. If it is already the leader, it remains so (see raft step-down).
-#[derive(Debug, clap::Args)]
-#[command(after_help = "\
-Exit status:
-  0   the node is paused
-  3   the node is not running
-  78  --state-dir is missing, or the configuration file is invalid")]
-pub(crate) struct PauseArgs {
-    #[command(flatten)]
-    target: Target,
-}
-
-/// Allow a paused node to become the leader again
-#[derive(Debug, clap::Args)]
-#[command(after_help = "\
-Exit status:
-  0   the node is not paused
-  3   the node is not running
-  78  --state-dir is missing, or the configuration file is invalid")]
-pub(crate) struct ResumeArgs {
-    #[command(flatten)]
-    target: Target,
 }
 
 pub(crate) fn transfer(args: TransferArgs) -> ExitCode {
@@ -112,19 +86,6 @@ pub(crate) fn step_down(args: StepDownArgs) -> ExitCode {
         Ok(0)
     });
     super::exit("step-down", result)
-}
-
-pub(crate) fn pause(args: PauseArgs) -> ExitCode {
-    super::exit("pause", send(&args.target, &Request::Pause))
-}
-
-pub(crate) fn resume(args: ResumeArgs) -> ExitCode {
-    super::exit("resume", send(&args.target, &Request::Resume))
-}
-
-fn send(target: &Target, request: &Request) -> Result<u8, Failure> {
-    client::ask(&target.state_dir()?, request)?;
-    Ok(0)
 }
 
 /// Requests a transfer, and waits until this node has stepped down or, with `await_successor`, until another node is leader. Returns the

@@ -35,6 +35,10 @@ use connection::{Client, Progress};
 /// Name of the control socket in the state directory.
 pub const SOCKET_NAME: &str = "control.sock";
 
+/// A node starts paused while its data directory has a file of this name, which `raft pause --persist` creates.
+#[doc(hidden)]
+pub const PAUSE_FILE: &str = "paused";
+
 /// The maximum number of watching clients. They are never evicted, because they would conclude that the node has stopped.
 const MAX_WATCHERS: usize = 64;
 /// The number of slots reserved for other clients. If all are in use, a new client evicts the one that has been idle longest.

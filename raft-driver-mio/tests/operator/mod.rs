@@ -15,6 +15,7 @@ mod kv;
 mod members;
 mod memory;
 mod metrics;
+mod pause;
 mod process;
 mod root;
 mod status;
