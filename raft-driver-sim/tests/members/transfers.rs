@@ -164,6 +164,8 @@ fn every_new_leader_waits_for_a_long_kill_delay() {
 fn take_back_returns_the_leadership_to_the_most_preferred_node() {
     let [last, second, preferred] = VOTERS;
     let mut cluster = bootstrap_with(|settings| settings.take_back = vec![preferred, second]);
+    // After a brief leadership, the preferred node would have to wait.
+    cluster.run_for(Duration::from_secs(320)).unwrap();
     let term = make_leader(&mut cluster, last);
     run_until(&mut cluster, |it| lease_term(it, preferred).is_some());
     // No other node led in between.
@@ -230,4 +232,52 @@ fn a_preferred_node_must_respond_steadily_again_after_a_gap() {
     }
     assert_eq!(lease_term(&cluster, first), Some(term));
     run_until(&mut cluster, |it| lease_term(it, preferred).is_some());
+}
+
+/// Lets `node` lead for `time`, and then transfer to `to`, as after an exit of its program. Returns the seconds until it leads again.
+fn absence_after(cluster: &mut Nodes, node: NodeId, time: Duration, to: NodeId) -> u64 {
+    cluster.run_for(time).unwrap();
+    assert_eq!(hand_over(cluster, node, Some(to)), Ok(to));
+    let has_returned = |_: &u64| {
+        cluster.run_for(Duration::from_secs(1)).unwrap();
+        lease_term(cluster, node).is_some()
+    };
+    (0..1_000).find(has_returned).unwrap()
+}
+
+#[test]
+fn a_preferred_node_that_leads_only_briefly_waits_ever_longer_under_any_leader() {
+    let [first, second, preferred] = VOTERS;
+    let mut cluster = bootstrap_with(|settings| settings.take_back = vec![preferred]);
+    make_leader(&mut cluster, preferred);
+    for (leads, successor, wait) in [
+        (0, first, 10),
+        (1, second, 20),
+        (200, first, 40),
+        (1, first, 80),
+        // A long leadership resets the wait.
+        (300, second, (10 * T).as_secs()),
+        (1, first, 10),
+    ] {
+        let absence = absence_after(
+            &mut cluster,
+            preferred,
+            T + Duration::from_secs(leads),
+            successor,
+        );
+        assert!((wait..wait + 2).contains(&absence), "{absence} for {wait}");
+    }
+}
+
+#[test]
+fn a_node_that_yields_to_a_more_preferred_one_has_not_failed() {
+    let [last, second, preferred] = VOTERS;
+    let mut cluster = bootstrap_with(|settings| settings.take_back = vec![preferred, second]);
+    for _ in 0..4 {
+        make_leader(&mut cluster, second);
+        make_leader(&mut cluster, preferred);
+    }
+    make_leader(&mut cluster, last);
+    cluster.run_for(13 * T).unwrap();
+    assert!(lease_term(&cluster, second).is_some());
 }

@@ -45,6 +45,7 @@ markers! {
     ComparisonRepeated,
     ComparisonSplitsReplay,
     DifferingLeaderTransfers,
+    TakeBackDelayed,
     DifferingStateReceived,
     // Full disks.
     LogWriteRetried,

@@ -108,6 +108,8 @@ pub(crate) const HEALTHY_TIME: Duration = Duration::from_secs(10);
 pub(crate) const LONGEST_BACKOFF: Duration = Duration::from_secs(3_600);
 /// How long a preferred voter must respond without a gap before it gets the leadership.
 pub(crate) const PREFERRED_TIMEOUTS: u32 = 10;
+/// How long it must then lead for the transfer to count as a success. That outlasts the slow start of a program that never becomes healthy.
+pub(crate) const PROBATION_TIME: Duration = Duration::from_secs(300);
 /// A disk or a link is slow only if it also takes this much longer than another one. Clients would hardly notice less.
 pub(crate) const SLOW_SYNC_MARGIN: Duration = Duration::from_millis(50);
 pub(crate) const SLOW_LINK_MARGIN: Duration = Duration::from_millis(100);

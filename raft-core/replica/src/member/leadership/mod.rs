@@ -121,7 +121,7 @@ impl LeadershipState {
             )?;
         }
         self.contacts.check()?;
-        self.attempts.check(cx)
+        self.attempts.check(cx, &self.preferred)
     }
 
     /// Records a message that the core has accepted.
@@ -146,7 +146,7 @@ impl LeadershipState {
                     predecessor_stopped
                 );
                 self.contacts.forget_responses();
-                self.preferred = PreferredLeaders::default();
+                self.preferred.forget_responses();
                 self.slow.leadership_gained(cx.now);
                 let may_start = match predecessor_stopped {
                     true => cx.now,

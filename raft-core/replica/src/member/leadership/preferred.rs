@@ -1,18 +1,41 @@
 //! Tells when a preferred voter (`--take-back`) is ready to have the leadership back.
 //!
-//! Each transfer interrupts the leader's work, so the voter must first respond steadily.
+//! Each transfer interrupts the leader's work, so the voter must first respond steadily. That does not show that it can do the work: its
+//! program may fail a second after each start. So a voter that has led only briefly must wait, twice as long each time. Every member keeps
+//! that count, because any of them may be the next leader.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
 
 use raft_core::{Message, NodeId};
+use tracing::info;
 
+use crate::backoff::Backoff;
 use crate::member::context::Context;
+use crate::member::markers::Marker;
 use crate::member::times;
 
-/// Since when each preferred voter has responded to this leader without a gap, and when it last did.
 #[derive(Debug, Default)]
-pub(super) struct PreferredLeaders(BTreeMap<NodeId, (Duration, Duration)>);
+pub(super) struct PreferredLeaders {
+    /// Since when each preferred voter has responded to this leader without a gap, and when it last did.
+    responses: BTreeMap<NodeId, (Duration, Duration)>,
+    /// The latest leader that this member has known, and since when.
+    leader: Option<(NodeId, Duration)>,
+    /// The preferred voters whose latest leadership was brief.
+    failures: BTreeMap<NodeId, Failure>,
+}
+
+#[derive(Clone, Copy, Debug)]
+struct Failure {
+    at: Duration,
+    backoff: Backoff,
+}
+
+impl Failure {
+    fn wait(self) -> Duration {
+        (self.backoff.of(times::HEALTHY_TIME)).min(times::LONGEST_BACKOFF)
+    }
+}
 
 /// The place of a voter among those that are preferred to this node.
 fn place(cx: &Context, id: NodeId) -> Option<usize> {
@@ -23,31 +46,71 @@ fn place(cx: &Context, id: NodeId) -> Option<usize> {
 impl PreferredLeaders {
     /// Records a message that the core has accepted.
     pub(super) fn note(&mut self, cx: &Context, from: NodeId, message: &Message) {
+        self.follow_leader(cx);
         if let (Message::HeartbeatResponse(response), Some(_)) = (message, place(cx, from)) {
             let since = self.responds_since(cx, from).unwrap_or(cx.now);
             match response.can_campaign {
-                true => self.0.insert(from, (since, cx.now)),
-                false => self.0.remove(&from),
+                true => self.responses.insert(from, (since, cx.now)),
+                false => self.responses.remove(&from),
             };
         }
     }
 
+    /// Called when a leadership begins, because responses to an earlier one are outdated.
+    pub(super) fn forget_responses(&mut self) {
+        self.responses.clear();
+    }
+
+    /// Judges the leadership of a preferred voter once another node has taken over.
+    fn follow_leader(&mut self, cx: &Context) {
+        let is_new = |id: &NodeId| self.leader.is_none_or(|(known, _)| known != *id);
+        let Some(new) = cx.known_leader().filter(is_new) else {
+            return;
+        };
+        let Some((old, since)) = self.leader.replace((new, cx.now)) else {
+            return;
+        };
+        // It is no failure to be replaced by a voter that the operator prefers even more.
+        let was_better =
+            place(cx, old).is_some_and(|old| place(cx, new).is_none_or(|new| old < new));
+        if cx.since(since) >= times::PROBATION_TIME {
+            self.failures.remove(&old);
+        } else if was_better {
+            let (at, mut backoff) = (cx.now, Backoff::default());
+            if let Some(earlier) = self.failures.get(&old) {
+                backoff = earlier.backoff;
+                backoff.double();
+            }
+            let failure = Failure { at, backoff };
+            self.failures.insert(old, failure);
+            cx.mark(Marker::TakeBackDelayed);
+            let (peer, wait) = (old.0, failure.wait().as_secs_f64());
+            info!(event = "take_back_delayed", node = cx.id.0, peer, wait);
+        }
+    }
+
+    /// Whether `time` falls into the wait after a voter's brief leadership.
+    pub(super) fn is_delayed(&self, id: NodeId, time: Duration) -> bool {
+        let failure = self.failures.get(&id);
+        failure.is_some_and(|it| it.at < time && time < it.at + it.wait())
+    }
+
     fn responds_since(&self, cx: &Context, id: NodeId) -> Option<Duration> {
-        let (since, last) = *self.0.get(&id)?;
+        let (since, last) = *self.responses.get(&id)?;
         (cx.since(last) <= cx.election_timeout()).then_some(since)
     }
 
     /// Whether a preferred voter is responding, and so may soon be the successor.
     pub(super) fn has_candidate(&self, cx: &Context) -> bool {
-        self.0
+        self.responses
             .keys()
             .any(|id| self.responds_since(cx, *id).is_some())
     }
 
-    /// The place of a voter in the operator's order, once it has responded steadily.
+    /// The place of a voter in the operator's order, once it has responded steadily and need not wait.
     pub(super) fn rank(&self, cx: &Context, id: NodeId) -> Option<u64> {
         let is_steady = cx.since(self.responds_since(cx, id)?)
             >= times::PREFERRED_TIMEOUTS * cx.election_timeout();
-        Some(place(cx, id).filter(|_| is_steady)? as u64)
+        Some(place(cx, id).filter(|_| is_steady && !self.is_delayed(id, cx.now))? as u64)
     }
 }

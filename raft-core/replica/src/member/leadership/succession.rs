@@ -14,6 +14,7 @@ use raft_core::{NodeId, SendMode};
 use tracing::{info, warn};
 
 use super::contacts::Contacts;
+use super::preferred::PreferredLeaders;
 use super::slow::{self, Fitness};
 use super::{LeadershipState, slow_link};
 use crate::backoff::Backoff;
@@ -119,7 +120,19 @@ impl Attempt {
 }
 
 impl Attempts {
-    pub(super) fn check(&self, cx: &Context) -> Result<(), Violation> {
+    pub(super) fn check(
+        &self,
+        cx: &Context,
+        preferred: &PreferredLeaders,
+    ) -> Result<(), Violation> {
+        let is_early = |it: &Attempt| {
+            (it.reason, it.outcome) == (Reason::Preferred, Outcome::Unknown)
+                && preferred.is_delayed(it.to, it.at)
+        };
+        ensure(
+            !self.0.iter().any(is_early),
+            "a preferred voter that has led only briefly waits for its next turn",
+        )?;
         let is_allowed = |it: &Attempt| !(it.reason.is_slowness() && cx.settings.keep_slow_leader);
         ensure(
             self.0.iter().all(is_allowed),
