@@ -23,6 +23,8 @@ mod output;
 mod reaper;
 mod recover;
 mod reload;
+#[path = "../src/system_call.rs"]
+mod system_call;
 mod tls;
 mod verify;
 mod wording;

@@ -91,7 +91,7 @@ pub(crate) fn run() -> ExitCode {
 fn start_and_wait() -> Result<(), Refusal> {
     let failed = |error| Refusal { error, status: 1 };
     // Install the handlers before the node starts, so that no signal is missed.
-    let mut signals = Signals::new(SIGNALS).map_err(|error| failed(format!("signals: {error}")))?;
+    let mut signals = Signals::new(SIGNALS).map_err(|error| failed(member::no_signals(error)))?;
     let (args, raw_options) = config::read::<Args>(None)?;
     let programs = args.hooks.check()?;
     let mut settings = args.options.settings()?;
@@ -117,7 +117,7 @@ fn start_and_wait() -> Result<(), Refusal> {
         }
     };
     handle_signals(signals, handle.clone(), reload, stop)
-        .map_err(|error| failed(format!("a thread cannot be started: {error}")))?;
+        .map_err(|error| failed(member::no_thread(error)))?;
     if args.exit {
         handle.abort();
     }

@@ -61,7 +61,7 @@ pub enum StartError {
         "the state cannot be opened: {0}; if its type has a new field, mark the field with #[serde(default)]"
     )]
     State(io::Error),
-    /// The operating system could not provide the named resource.
+    /// A system call failed. The text names it, and what the node needs it for.
     #[error("{0}: {1}")]
     System(&'static str, io::Error),
     /// This backup cannot be read.
@@ -180,7 +180,7 @@ pub enum NodeError {
     #[error("{0}")]
     Apply(raft_replica::ApplyError),
     /// Waiting for events failed.
-    #[error("waiting for events failed: {0}")]
+    #[error("epoll_wait, which the node needs to wait for events: {0}")]
     Poll(io::Error),
     /// The node's thread panicked, which is a bug.
     #[error("the node's thread panicked: please report this bug")]

@@ -5,6 +5,9 @@ use std::thread::{Builder, JoinHandle};
 
 use crate::error::StartError;
 
+/// For the error when [`spawn`] fails.
+pub(crate) const SPAWN: &str = "clone, which the node needs to start a thread";
+
 /// The stack size of threads that serialize or deserialize the state. Serde is recursive, and unused stack pages cost no memory.
 const STACK_SIZE: usize = 64 << 20;
 
@@ -31,7 +34,7 @@ impl<T: Send + 'static> Worker<T> {
     ) -> Result<Self, StartError> {
         let (work, queue) = channel();
         let thread = spawn(name, move || queue.into_iter().for_each(run));
-        let thread = thread.map_err(|error| StartError::System("a thread", error))?;
+        let thread = thread.map_err(|error| StartError::System(SPAWN, error))?;
         Ok(Worker {
             work: Some(work),
             thread: Some(thread),

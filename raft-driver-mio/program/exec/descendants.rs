@@ -11,6 +11,8 @@ use rustix::process::{
     set_child_subreaper, wait,
 };
 
+use crate::system_call::failed;
+
 /// The delay before retrying a failed read of /proc.
 const PROC_RETRY_DELAY: Duration = Duration::from_millis(10);
 
@@ -38,12 +40,17 @@ impl Descendants {
                  /proc first (unshare --mount-proc, or mount -t proc proc /proc)",
             ));
         }
-        set_child_subreaper(Some(me))?;
+        set_child_subreaper(Some(me)).map_err(failed(
+            "prctl(PR_SET_CHILD_SUBREAPER)",
+            "adopt and kill the child's descendants",
+        ))?;
         let mut descendants = Descendants {
             main_thread: File::open(format!("/proc/self/task/{me}/children")).ok(),
             spared: Vec::new(),
         };
-        descendants.spared = descendants.children()?;
+        descendants.spared = descendants
+            .children()
+            .map_err(failed("reading /proc", "find the child's descendants"))?;
         Ok(descendants)
     }
 

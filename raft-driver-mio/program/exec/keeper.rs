@@ -29,8 +29,14 @@ use signal_hook::consts::{SIGCHLD, SIGCONT, SIGHUP, SIGINT, SIGQUIT, SIGTERM, SI
 
 use super::descendants::{self, Descendants};
 use super::exit::FAILED;
-use super::link::CURRENT_EXE;
+use super::link::{CURRENT_EXE, SPAWN};
 use super::protocol::{End, Notice, Order, line, next_line};
+use crate::system_call::failed;
+
+// What the keeper's system calls are for.
+const WATCH: &str = "notice the child's exit";
+const RECEIVE: &str = "pass the lease to the keeper";
+const ENFORCE: &str = "kill the child when the lease ends";
 
 /// Runs a command for the supervisor that is connected to standard input.
 #[derive(Debug, clap::Args)]
@@ -85,16 +91,23 @@ struct ChildProcess {
 impl Keeper {
     fn new(args: Args) -> io::Result<Keeper> {
         let descendants = Descendants::adopt()?;
-        let (child_ended, sender) = UnixStream::pair()?;
-        child_ended.set_nonblocking(true)?;
-        signal_hook::low_level::pipe::register(SIGCHLD, sender)?;
+        let (child_ended, sender) = UnixStream::pair().map_err(failed("socketpair", WATCH))?;
+        child_ended
+            .set_nonblocking(true)
+            .map_err(failed("ioctl(FIONBIO)", WATCH))?;
+        signal_hook::low_level::pipe::register(SIGCHLD, sender)
+            .map_err(failed("sigaction", WATCH))?;
         // A signal sent to all processes of a service must not terminate the keeper before the child. Install handlers instead of ignoring
         // the signals, because the child would inherit that.
         for signal in [SIGTERM, SIGINT, SIGHUP, SIGQUIT, SIGUSR1, SIGUSR2] {
-            signal_hook::flag::register(signal, Arc::<AtomicBool>::default())?;
+            signal_hook::flag::register(signal, Arc::<AtomicBool>::default())
+                .map_err(failed("sigaction", "handle signals"))?;
         }
-        let supervisor = UnixStream::from(io::stdin().as_fd().try_clone_to_owned()?);
-        supervisor.set_nonblocking(true)?;
+        let stdin = io::stdin().as_fd().try_clone_to_owned();
+        let supervisor = UnixStream::from(stdin.map_err(failed("fcntl(F_DUPFD)", RECEIVE))?);
+        supervisor
+            .set_nonblocking(true)
+            .map_err(failed("ioctl(FIONBIO)", RECEIVE))?;
         let flags = TimerfdFlags::CLOEXEC | TimerfdFlags::NONBLOCK;
         Ok(Keeper {
             command: args.command,
@@ -102,7 +115,8 @@ impl Keeper {
             supervisor,
             received: Vec::new(),
             child_ended,
-            timer: timerfd_create(TimerfdClockId::Boottime, flags)?,
+            timer: timerfd_create(TimerfdClockId::Boottime, flags)
+                .map_err(failed("timerfd_create(CLOCK_BOOTTIME)", ENFORCE))?,
             descendants,
             program: None,
         })
@@ -132,7 +146,7 @@ impl Keeper {
         ];
         match poll(&mut sources, None) {
             Ok(_) | Err(Errno::INTR) => Ok(()),
-            Err(error) => Err(error.into()),
+            Err(error) => Err(failed("ppoll", ENFORCE)(error)),
         }
     }
 
@@ -150,7 +164,8 @@ impl Keeper {
                 tv_nsec: since_start.subsec_nanos().into(),
             },
         };
-        timerfd_settime(&self.timer, TimerfdTimerFlags::ABSTIME, &time)?;
+        timerfd_settime(&self.timer, TimerfdTimerFlags::ABSTIME, &time)
+            .map_err(failed("timerfd_settime", ENFORCE))?;
         Ok(())
     }
 
@@ -217,7 +232,8 @@ impl Keeper {
             .envs(environment)
             .stdin(Stdio::null())
             .process_group(0);
-        match crate::allocator::with_inherited_setting(|| shim.spawn()) {
+        let started = crate::allocator::with_inherited_setting(|| shim.spawn());
+        match started.map_err(failed(SPAWN, "start the child")) {
             Ok(child) => {
                 let pid = Pid::from_child(&child);
                 self.program = Some(ChildProcess {

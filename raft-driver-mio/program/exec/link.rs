@@ -14,9 +14,13 @@ use std::time::{Duration, Instant};
 use rustix::net::{SendFlags, send};
 
 use super::protocol::{Notice, Order, line, next_line};
+use crate::system_call::failed;
 
 /// The running binary, even if its file has been replaced or removed.
 pub(crate) const CURRENT_EXE: &str = "/proc/self/exe";
+
+/// The system calls that start it, for error messages.
+pub(crate) const SPAWN: &str = "clone or execve(/proc/self/exe)";
 
 /// How long a keeper may take to exit after its connection is closed.
 const EXIT_TIMEOUT: Duration = Duration::from_secs(1);
@@ -40,7 +44,8 @@ impl Keeper {
         stdout: Stdio,
         mut on_notice: impl FnMut(Option<Notice>) + Send + 'static,
     ) -> io::Result<Keeper> {
-        let (ours, theirs) = UnixStream::pair()?;
+        let (ours, theirs) =
+            UnixStream::pair().map_err(failed("socketpair", "talk to the keeper"))?;
         let grace = u64::try_from(grace.as_nanos()).unwrap_or(u64::MAX);
         let mut keeper = Command::new(CURRENT_EXE);
         keeper
@@ -51,7 +56,8 @@ impl Keeper {
             .stdout(stdout)
             // Ctrl-C and Ctrl-Z go to the supervisor only.
             .process_group(0);
-        let process = crate::allocator::with_inherited_setting(move || keeper.spawn())?;
+        let process = crate::allocator::with_inherited_setting(move || keeper.spawn())
+            .map_err(failed(SPAWN, "start the keeper"))?;
         let link = Link(Arc::new(ours));
         let keeper = Keeper { process, link };
         let from = Arc::clone(&keeper.link.0);
@@ -60,7 +66,8 @@ impl Keeper {
             .spawn(move || {
                 read_notices(&from, |notice| on_notice(Some(notice)));
                 on_notice(None);
-            })?;
+            })
+            .map_err(failed("clone", "start a thread"))?;
         Ok(keeper)
     }
 

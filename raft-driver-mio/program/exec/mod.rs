@@ -141,7 +141,7 @@ pub(crate) fn run(args: Args) -> ExitCode {
 fn supervise() -> Result<u8, Refusal> {
     // Install the handlers before the member starts, so that no signal is missed.
     let mut signals = Signals::new(signals::HANDLED).map_err(|error| Refusal {
-        error: format!("signals: {error}"),
+        error: member::no_signals(error),
         status: FAILED,
     })?;
     let descendants = Descendants::adopt().map_err(|error: io::Error| error.to_string())?;

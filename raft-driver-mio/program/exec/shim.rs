@@ -10,6 +10,7 @@ use super::cgroup::Quota;
 use super::exit::FAILED;
 use super::throttling;
 use crate::executable::ExecError;
+use crate::system_call::failed;
 
 /// Executes a command that is killed when its parent dies.
 #[derive(Debug, clap::Args)]
@@ -23,10 +24,11 @@ pub(crate) struct Args {
 
 pub(crate) fn run(args: Args) -> ExitCode {
     if let Err(error) = set_parent_process_death_signal(Some(Signal::KILL)) {
-        crate::output::print_last_error(
-            "exec",
-            format!("cannot set the child's parent-death signal: {error}"),
+        let explain = failed(
+            "prctl(PR_SET_PDEATHSIG)",
+            "kill the child if the keeper dies",
         );
+        crate::output::print_last_error("exec", explain(error));
         return ExitCode::from(FAILED);
     }
     // The keeper may have died before the death signal was set.

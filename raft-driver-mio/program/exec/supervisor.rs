@@ -26,7 +26,7 @@ use super::run::{Run, Stop};
 use super::throttling::Monitor;
 use crate::backoff::Backoff;
 use crate::member::background::Task;
-use crate::member::{Member, Refusal, systemd};
+use crate::member::{self, Member, Refusal, systemd};
 use crate::notification::{Event as LeaderEvent, Notifier};
 
 /// How long the keeper may take to report the child's exit, in addition to the child's own stop timeout.
@@ -84,7 +84,7 @@ pub(crate) fn run(member: Member, signals: Signals, plan: Plan) -> Result<u8, Re
     } = member;
     let (sender, events) = channel();
     let no_thread = |error| Refusal {
-        error: format!("a thread cannot be started: {error}"),
+        error: member::no_thread(error),
         status: FAILED,
     };
     let transfer = start_transfer_task(&handle, &sender).map_err(no_thread)?;

@@ -30,6 +30,7 @@ use raft_driver_mio::{
 };
 use tracing::info;
 
+use crate::system_call;
 use background::Task;
 use config::RawOptions;
 use http::Http;
@@ -88,7 +89,7 @@ pub(crate) fn start(
     if_missing: IfMissing<'_>,
 ) -> Result<Member, Refusal> {
     let refuse = |error, status| Refusal { error, status };
-    let thread = |error| refuse(format!("a thread cannot be started: {error}"), 1);
+    let thread = |error| refuse(no_thread(error), 1);
     let log = log::start(options.log_level, options.log_format).map_err(thread)?;
     let (version, cluster) = (env!("CARGO_PKG_VERSION"), settings.cluster.as_str());
     info!(event = "starting", node = settings.id.0, version, cluster);
@@ -156,6 +157,14 @@ pub(crate) fn start(
         kv,
         log,
     })
+}
+
+pub(crate) fn no_thread(error: io::Error) -> String {
+    system_call::failed("clone", "start a thread")(error).to_string()
+}
+
+pub(crate) fn no_signals(error: io::Error) -> String {
+    system_call::failed("socketpair or sigaction", "handle signals")(error).to_string()
 }
 
 /// A lack of threads or file descriptors may pass, so it must not keep the service manager from restarting the node.

@@ -20,10 +20,14 @@ use super::access::Access;
 use super::host::Member;
 use super::tls::{self, Stream};
 use crate::replicate::Replicated;
+use crate::system_call::failed;
 
 const LISTENER: Token = Token(0);
 const SENTINEL: Token = Token(1);
 const WAKER: Token = Token(2);
+
+/// What the system calls here are for.
+const SERVE: &str = "serve the store's clients";
 
 /// How often to refresh the member list and the statistics, and to retry connections that could not be accepted for lack of file descriptors.
 const REFRESH_INTERVAL: Duration = Duration::from_secs(1);
@@ -116,15 +120,17 @@ impl Sockets {
         settings: Settings,
         connections: usize,
     ) -> io::Result<Sockets> {
-        let poll = Poll::new()?;
+        let poll = Poll::new().map_err(failed("epoll_create1", SERVE))?;
         let listener = register(listener, poll.registry(), LISTENER, connections)?;
+        let registry = poll.registry().try_clone();
         let signal = Arc::new(Signal {
-            waker: Waker::new(poll.registry(), WAKER)?,
+            waker: Waker::new(poll.registry(), WAKER)
+                .map_err(failed("eventfd2 or epoll_ctl", SERVE))?,
             is_woken: false.into(),
             is_stopping: false.into(),
             access: Mutex::default(),
             statistics: Mutex::default(),
-            registry: poll.registry().try_clone()?,
+            registry: registry.map_err(failed("fcntl(F_DUPFD)", SERVE))?,
             sentinel: Mutex::default(),
         });
         Ok(Sockets {
@@ -264,10 +270,14 @@ impl Sockets {
             _ => &self.listener,
         };
         let (mut socket, _) = listener.accept()?;
-        socket.set_nodelay(true)?;
+        socket
+            .set_nodelay(true)
+            .map_err(failed("setsockopt(TCP_NODELAY)", SERVE))?;
         // Without keepalive, a connection to a crashed host would stay open forever.
-        sockopt::set_socket_keepalive(&socket, true)?;
-        sockopt::set_tcp_keepidle(&socket, KEEPALIVE)?;
+        sockopt::set_socket_keepalive(&socket, true)
+            .map_err(failed("setsockopt(SO_KEEPALIVE)", SERVE))?;
+        sockopt::set_tcp_keepidle(&socket, KEEPALIVE)
+            .map_err(failed("setsockopt(TCP_KEEPIDLE)", SERVE))?;
         let local = socket.local_addr()?;
         let reached = local.ip().to_canonical();
         let access = self.signal.access();
@@ -300,9 +310,14 @@ fn register(
     backlog: usize,
 ) -> io::Result<TcpListener> {
     // After a failover, all clients connect at once. With the standard library's backlog of 128, the rest would wait a second to retry.
-    rustix::net::listen(&listener, backlog.clamp(128, MAX_BACKLOG) as i32)?;
-    listener.set_nonblocking(true)?;
+    rustix::net::listen(&listener, backlog.clamp(128, MAX_BACKLOG) as i32)
+        .map_err(failed("listen", SERVE))?;
+    listener
+        .set_nonblocking(true)
+        .map_err(failed("ioctl(FIONBIO)", SERVE))?;
     let mut listener = TcpListener::from_std(listener);
-    registry.register(&mut listener, token, Interest::READABLE)?;
+    registry
+        .register(&mut listener, token, Interest::READABLE)
+        .map_err(failed("epoll_ctl", SERVE))?;
     Ok(listener)
 }

@@ -1,0 +1,35 @@
+//! `raft exec` where a system call is rejected, as in a sandbox.
+
+use std::process::Command;
+
+use crate::common::hosts::{Hosts, Node};
+use crate::common::skip::skip;
+
+#[test]
+fn the_error_names_a_rejected_system_call_and_its_purpose() {
+    let strace = || {
+        let mut command = Command::new("strace");
+        // With -D, the member is the direct child, and so is killed at the end of the test.
+        command.args(["-D", "-f", "-o", "/dev/null"]);
+        command
+    };
+    if !strace().arg("true").status().is_ok_and(|it| it.success()) {
+        return skip("strace");
+    }
+    for (call, purpose) in [
+        ("prctl", "descendants"),
+        ("socketpair", "signals"),
+        ("epoll_create1", "events"),
+        ("eventfd2", "event loop"),
+        ("getsockname", "address"),
+        ("timerfd_create", "lease"),
+        ("timerfd_settime", "lease"),
+    ] {
+        let hosts = Hosts::new(1);
+        let (member, mut command) = (hosts.exec(1, &[]), strace());
+        command.arg(format!("--inject={call}:error=EINVAL"));
+        command.arg(member.get_program()).args(member.get_args());
+        command.args(["--", "true"]);
+        Node::spawn(command, 1, hosts.state_dir(1)).line(&[call, purpose, "Invalid argument"]);
+    }
+}
