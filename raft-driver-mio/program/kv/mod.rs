@@ -23,7 +23,7 @@ use client::Target;
 const STATUSES: &str = "\
 Exit status:
   0   success
-  1   the key does not exist (get)
+  1   the key does not exist (get), or already exists (set --if-absent)
   3   the store did not respond, or returned an error
   78  --kv is missing, or the configuration file is invalid";
 
@@ -55,7 +55,7 @@ enum Command {
     /// Set a key
     #[command(after_help = STATUSES)]
     Set {
-        /// Key to set. Any existing value is replaced
+        /// Key to set. Any existing value is replaced, unless --if-absent is given
         key: String,
         /// New value
         #[arg(allow_negative_numbers = true)]
@@ -63,6 +63,9 @@ enum Command {
         /// Remove the key after this time [default: never]
         #[arg(long, value_name = "DURATION", value_parser = duration::parse)]
         ttl: Option<Duration>,
+        /// Set the key only if it does not exist, and otherwise exit with 1. Of several concurrent commands, at most one succeeds
+        #[arg(long)]
+        if_absent: bool,
     },
     /// Delete a key, if it exists
     #[command(after_help = STATUSES)]
@@ -96,11 +99,20 @@ fn execute(args: &Args) -> Result<u8, Failure> {
             };
             crate::output::print([value, &b"\n"[..]].concat());
         }
-        Command::Set { key, value, ttl } => {
+        Command::Set {
+            key,
+            value,
+            ttl,
+            if_absent,
+        } => {
             let ttl = ttl.map(|ttl| ttl.as_nanos().div_ceil(1_000_000).to_string());
             let ttl = ttl.iter().flat_map(|ttl| ["PX", ttl]);
-            let words: Vec<&str> = ["SET", key, value].into_iter().chain(ttl).collect();
-            client.ask(&words)?;
+            let mut words: Vec<&str> = ["SET", key, value].into_iter().chain(ttl).collect();
+            words.extend(if_absent.then_some("NX"));
+            client.send(&words);
+            if !client.succeeded()? {
+                return Ok(NO);
+            }
         }
         Command::Del { key } => drop(client.ask(&["DEL", key])?),
         Command::Watch { prefix } => watch::run(client, &args.target, prefix)?,

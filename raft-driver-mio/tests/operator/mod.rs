@@ -18,6 +18,7 @@ mod metrics;
 mod pause;
 mod process;
 mod root;
+mod scheduled;
 mod status;
 mod syncs;
 mod systemd;
