@@ -82,9 +82,11 @@ class Cluster:
         with open(f"{self.base}/{host}.log") as file:
             return file.read()
 
-    def start(self, host, *more):
+    def start(self, host, *more, script=None):
+        """`script` is a shell script that gets the instance's command as its arguments."""
         command = self.network.inside(host) + [self.raft, "exec", "--config", f"{self.base}/{host}.toml"]
-        command += [*more, "--", self.instance, "instance", self.ledger.path, str(host)]
+        command += [*more, "--", *(["sh", "-c", script, "sh"] if script else [])]
+        command += [self.instance, "instance", self.ledger.path, str(host)]
         environment = {name: os.environ[name] for name in ("PATH", "HOME") if name in os.environ}
         if self.faketime:
             environment |= {"LD_PRELOAD": self.faketime, "FAKETIME_TIMESTAMP_FILE": f"{self.base}/clock"}
@@ -93,6 +95,11 @@ class Cluster:
             self.members[host] = subprocess.Popen(
                 command, env=environment, stdin=subprocess.DEVNULL, stdout=log, stderr=log
             )
+
+    def restart(self, host, *more, script=None):
+        self.signal(host, signal.SIGTERM)
+        self.ended(host)
+        self.start(host, *more, script=script)
 
     def signal(self, host, which):
         self.members[host].send_signal(which)

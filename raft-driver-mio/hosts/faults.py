@@ -56,9 +56,61 @@ def child_killed(cluster, leader):
             leader = cluster.settle()
     yield
     # A restart resets the back-off of this host.
-    cluster.signal(leader.host, signal.SIGTERM)
-    cluster.ended(leader.host)
-    cluster.start(leader.host)
+    cluster.restart(leader.host)
+
+
+def lead_with(cluster, leader, *options, script=None):
+    """Restarts a follower with these options, and moves the instance there. Returns its latest line."""
+    host = next(host for host in cluster.ids if host != leader.host)
+    cluster.restart(host, *options, script=script)
+
+    def moved():
+        active = cluster.ledger.active()
+        if active and active.host != host:
+            cluster.ask(active.host, "transfer", str(cluster.ids[host]))
+        return active and active.host == host and active
+
+    return wait_until("the instance runs on the restarted host", moved, 0.05)
+
+
+def has_written(cluster, instance, event):
+    return any((line.pid, line.event) == (instance.pid, event) for line in cluster.ledger.read())
+
+
+@fault("SIGSTOP of the child, which has a health check")
+def child_hung(cluster, leader):
+    size = f"$(stat -c %s {cluster.ledger.path})"
+    grows = f"size={size}; sleep 0.1; [ $size != {size} ]"
+    hung = lead_with(cluster, leader, f"--health-cmd={grows}", "--health-interval=50ms")
+    os.kill(hung.pid, signal.SIGSTOP)
+    cluster.moved_from(hung)
+    yield
+    cluster.restart(hung.host)
+
+
+@fault("`raft transfer` with a start script, whose child saves its work")
+def script_stopped(cluster, leader):
+    old = lead_with(cluster, leader, script='setsid "$@" 250; exit')
+    mark = len(cluster.log(old.host))
+    cluster.ask(old.host, "transfer")
+    cluster.moved_from(old)
+    yield
+    # On a busy machine the lease may have ended meanwhile.
+    check(has_written(cluster, old, "stop") or "event=program_killed" in cluster.log(old.host)[mark:], "the stop was cut short")
+    cluster.restart(old.host)
+
+
+@fault("SIGTERM with a start script, and the host cut off while the child saves its work")
+def script_cut_off(cluster, leader):
+    old = lead_with(cluster, leader, script='setsid "$@" 100000; exit')
+    cluster.signal(old.host, signal.SIGTERM)
+    wait_until("the instance saves its work", lambda: has_written(cluster, old, "saving"))
+    cluster.network.harm(lost=lambda source, target: old.host in (source, target))
+    cluster.moved_from(old)
+    yield
+    cluster.network.heal()
+    cluster.ended(old.host)
+    cluster.start(old.host)
 
 
 @fault("SIGSTOP of the supervisor, SIGCONT when another leads")

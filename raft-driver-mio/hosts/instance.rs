@@ -1,6 +1,7 @@
 //! The programs of `run.py`: an instance, which must be active on one host at a time, and a flood.
 //!
-//! `instance LOG HOST` appends a line to the shared log when it starts, every two milliseconds, and when it is told to stop.
+//! `instance LOG HOST [LINES]` appends a line to the shared log when it starts, every two milliseconds, and when it stops.
+//! After SIGTERM, it first writes LINES more lines, like a program that saves its work.
 //! A line has the time (CLOCK_BOOTTIME in nanoseconds), the event, the fencing token, the host and the process.
 //!
 //! `flood ADDRESS RATE SECONDS CLUSTER NODE PEER KEY` sends forged datagrams to a node, as if they came from its peer.
@@ -27,13 +28,15 @@ fn main() -> ExitCode {
     let arguments: Vec<String> = env::args().skip(1).collect();
     let arguments: Vec<&str> = arguments.iter().map(String::as_str).collect();
     let done = match arguments[..] {
-        ["instance", log, host] => instance(log, host),
+        ["instance", log, host] => instance(log, host, "0"),
+        ["instance", log, host, lines] => instance(log, host, lines),
         ["flood", address, rate, seconds, cluster, node, peer, key] => {
             let header = header(cluster, node, peer, key);
             header.and_then(|header| flood(address, rate, seconds, header))
         }
         _ => Err(
-            "usage: instance LOG HOST | flood ADDRESS RATE SECONDS CLUSTER NODE PEER KEY".into(),
+            "usage: instance LOG HOST [LINES] | flood ADDRESS RATE SECONDS CLUSTER NODE PEER KEY"
+                .into(),
         ),
     };
     match done {
@@ -45,7 +48,8 @@ fn main() -> ExitCode {
     }
 }
 
-fn instance(log: &str, host: &str) -> Result<(), Box<dyn Error>> {
+fn instance(log: &str, host: &str, lines: &str) -> Result<(), Box<dyn Error>> {
+    let lines: u32 = lines.parse()?;
     let stop = Arc::new(AtomicBool::new(false));
     signal_hook::flag::register(SIGTERM, Arc::clone(&stop))?;
     let log = Log::open(log, host)?;
@@ -53,6 +57,10 @@ fn instance(log: &str, host: &str) -> Result<(), Box<dyn Error>> {
     while !stop.load(Ordering::Relaxed) {
         sleep(PACE);
         log.write("alive")?;
+    }
+    for _ in 0..lines {
+        sleep(PACE);
+        log.write("saving")?;
     }
     log.write("stop")?;
     Ok(())
