@@ -262,7 +262,7 @@ fn a_client_of_a_member_that_shuts_down_learns_the_result_of_every_write_that_ra
             // The connection may be closed, or reset.
             let _ = client.0.get_mut().write_all(b"INCR n\r\n");
             let _ = client.0.read_line(&mut line);
-            if line.is_empty() || line.starts_with("-TRYAGAIN") {
+            if line.is_empty() {
                 return count;
             }
             assert!(line.starts_with(':'), "{line}");

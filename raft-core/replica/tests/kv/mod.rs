@@ -3,6 +3,7 @@
 mod abandoned;
 mod capacity;
 mod commands;
+mod dismissal;
 mod fairness;
 mod follow;
 mod images;

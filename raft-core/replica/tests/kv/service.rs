@@ -49,6 +49,8 @@ pub(super) struct Follower {
     pub(super) has_leader: bool,
     /// Whether it has noticed that it has no leader.
     pub(super) is_leaderless: bool,
+    /// The reason for which it refuses all commands and reads.
+    pub(super) refusal: Option<Refusal>,
     is_full: bool,
     has_lease: bool,
     /// The number of commands in each proposal.
@@ -70,6 +72,9 @@ impl Host for Follower {
     }
 
     fn answer(&mut self, command: &mut Command) -> Option<Answer> {
+        if let Some(refusal) = self.refusal {
+            return Some(Err(CommandError::Refused(refusal)));
+        }
         match self.is_full && !Store::shrinks(command) {
             true => Some(Err(CommandError::Refused(Refusal::Full))),
             false => self
@@ -96,7 +101,8 @@ impl Host for Follower {
     }
 
     fn caught_up(&mut self, read: &mut usize) -> Option<Result<(), Refusal>> {
-        (self.has_leader || *read <= self.confirmed).then_some(Ok(()))
+        let is_confirmed = self.has_leader || *read <= self.confirmed;
+        self.refusal.map(Err).or(is_confirmed.then_some(Ok(())))
     }
 
     fn changed(&mut self, seen: LogIndex) -> Option<LogIndex> {
@@ -138,6 +144,7 @@ impl Server {
                 member: Member::new(),
                 has_leader,
                 is_leaderless: false,
+                refusal: None,
                 is_full: false,
                 has_lease: false,
                 proposed: Vec::new(),
@@ -268,11 +275,7 @@ fn without_a_leader_every_wait_ends_within_30_seconds() {
     server.pass(6 * SECOND);
     assert!((0..3).all(|id| server.output(id).starts_with("-TRYAGAIN")));
     assert!(server.output(3).contains("may have run"));
-    assert_eq!(
-        Rc::strong_count(&server.sockets[&0].0),
-        1,
-        "the subscriber stays"
-    );
+    assert_eq!([0, 1, 2, 3].map(|id| server.is_open(id)), [false; 4]);
 }
 
 #[test]
@@ -330,7 +333,7 @@ fn a_raise_is_not_proposed_while_a_member_is_old() {
 }
 
 #[test]
-fn a_shutdown_replies_to_every_request_before_it_closes_the_connection() {
+fn a_shutdown_replies_to_every_command_that_ran_before_it_closes_the_connection() {
     let mut server = Server::new(true);
     server.send(&["XREAD BLOCK 0 STREAMS changes:k $", "PING"]);
     server.host.has_leader = false;
@@ -342,9 +345,7 @@ fn a_shutdown_replies_to_every_request_before_it_closes_the_connection() {
     server.pass(SECOND / 2);
     let is_open = |id| server.is_open(id);
     assert_eq!([0, 1, 2].map(is_open), [false, false, true]);
-    for id in [0, 1] {
-        assert!(server.output(id).starts_with("-TRYAGAIN"));
-    }
+    assert_eq!([0, 1].map(|id| server.output(id)), [""; 2]);
     server.host.has_leader = true;
     server.pass(Duration::ZERO);
     assert!(server.service.has_shut_down());

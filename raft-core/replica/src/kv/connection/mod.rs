@@ -336,6 +336,23 @@ impl Connection {
             self.fail_first(error.clone());
         }
         self.steps.write(&error);
+        self.close();
+    }
+
+    /// Runs no further command, and closes the connection once the output is sent. The commands that have been parsed get an error, unless
+    /// this member is stopping. No proposal may be in flight.
+    pub(crate) fn dismiss(&mut self, reason: Refusal) {
+        if reason == Refusal::Stopped {
+            self.steps.clear();
+        }
+        while self.steps.first().is_some() {
+            self.fail_first(refusal(&CommandError::Refused(reason)));
+        }
+        self.task = Task::Nothing;
+        self.close();
+    }
+
+    fn close(&mut self) {
         self.client.subscriptions = Default::default();
         self.client.is_closing = true;
         self.has_changes = false;

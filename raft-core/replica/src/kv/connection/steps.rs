@@ -116,6 +116,12 @@ impl Steps {
         }
     }
 
+    /// Drops the pending commands without a reply.
+    pub(super) fn clear(&mut self) {
+        self.waiting.clear();
+        self.size = 0;
+    }
+
     /// A fast path that replies to `GET`s at the front of the queue without cloning their values. Returns whether it replied to any.
     pub(super) fn reply_to_gets(&mut self, store: &Store) -> bool {
         let keys = self.waiting.iter().map_while(|step| match &step.work {

@@ -4,6 +4,7 @@ use std::io::{self, ErrorKind, Read, Write};
 use std::net::IpAddr;
 use std::time::Duration;
 
+use super::dismissal::{self, Dismissal, Drain};
 use super::host::{Host, ProposalResult};
 use super::watchers::Watchers;
 use crate::kv::command::Command;
@@ -25,6 +26,7 @@ pub(super) struct Client<S> {
     /// Whether the socket may have unread bytes.
     has_input: bool,
     presence: Presence,
+    pub(super) dismissal: Option<Dismissal>,
     /// Everything that the client sent has been read.
     is_drained: bool,
     /// The client is not reading its output, and may have sent more input.
@@ -76,6 +78,7 @@ impl<S: Read + Write> Client<S> {
             socket,
             has_input: true,
             presence: Presence::Open,
+            dismissal: None,
             is_drained: false,
             is_stalled: false,
             is_queued: false,
@@ -190,7 +193,15 @@ impl<S: Read + Write> Client<S> {
                 Next::Propose(command) => return Ok(self.wait(Served::Proposes(command))),
                 Next::Close => {
                     self.send()?;
-                    return Ok(Served::Closed);
+                    let drained = self
+                        .dismissal
+                        .as_mut()
+                        .map(|it| it.drain(&mut self.socket, buffer));
+                    match drained.transpose()? {
+                        Some(Drain::Continue) => {}
+                        Some(Drain::Wait) => return Ok(Served::Waits),
+                        Some(Drain::Close) | None => return Ok(Served::Closed),
+                    }
                 }
                 Next::Wait => {
                     let had_output = !self.connection.output().is_empty();
@@ -280,9 +291,10 @@ impl<S: Read + Write> Client<S> {
         served
     }
 
-    /// Whether the client is owed nothing: it waits for no proposal or read, and its socket has taken all replies.
+    /// Whether the client is owed nothing: it waits for no proposal or read, its socket has taken all replies, and it needs no time to
+    /// read them.
     pub(super) fn is_idle(&self) -> bool {
-        !self.is_waiting && self.connection.output().is_empty()
+        !self.is_waiting && self.connection.output().is_empty() && self.dismissal.is_none()
     }
 
     /// Cancels the wait. Returns whether the client was waiting for a proposal or a read.
@@ -300,7 +312,39 @@ impl<S: Read + Write> Client<S> {
     /// Delivers the result of the client's proposal.
     pub(super) fn answer(&mut self, result: ProposalResult) {
         self.resume();
-        self.connection.answer(result);
+        match result {
+            Ok(_) => self.connection.answer(result),
+            Err(error) => self.fail(error, |it| it.answer(result)),
+        }
+    }
+
+    /// Fails the pending proposal or read. `reply` gives the error to the connection.
+    fn fail(&mut self, error: CommandError, reply: impl FnOnce(&mut Connection)) {
+        let reason = dismissal::reason(error);
+        if reason != Some(Refusal::Stopped) {
+            reply(&mut self.connection);
+        }
+        if let Some(reason) = reason {
+            self.dismiss(reason);
+        }
+    }
+
+    fn dismiss(&mut self, reason: Refusal) {
+        self.connection.dismiss(reason);
+        self.dismissal.get_or_insert_default();
+    }
+
+    /// Dismisses the client if it waits for changes, which this member no longer receives. Returns whether it did.
+    pub(super) fn cut_off(&mut self, reason: Refusal) -> bool {
+        let is_affected = match reason {
+            // A pending proposal or read is about to end by itself.
+            Refusal::Stopped => self.connection.needs_contact() && !self.is_waiting,
+            _ => self.connection.cut_off(reason),
+        };
+        if is_affected {
+            self.dismiss(reason);
+        }
+        is_affected
     }
 
     /// Delivers the outcome of the client's read.
@@ -312,7 +356,8 @@ impl<S: Read + Write> Client<S> {
     fn read(&mut self, host: &impl Host, caught_up: Result<(), Refusal>, now: &Now) {
         let read = |()| host.peek(|store| self.connection.read(store, now));
         if let Err(refusal) = caught_up.and_then(read) {
-            self.connection.refuse(&CommandError::Refused(refusal));
+            let error = CommandError::Refused(refusal);
+            self.fail(error, |it| it.refuse(&error));
         }
     }
 

@@ -3,8 +3,10 @@
 mod batches;
 mod client;
 mod cluster;
+mod dismissal;
 mod host;
 mod index;
+mod sweep;
 mod trie;
 mod watchers;
 
@@ -15,7 +17,7 @@ use std::net::IpAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
-use tracing::{info, warn};
+use tracing::warn;
 
 use super::command::Command;
 use super::connection::{Connection, Port, Settings};
@@ -30,10 +32,6 @@ use watchers::{Due, Watchers};
 
 /// How much is read from a socket at a time, in bytes.
 const READ_BUFFER_BYTES: usize = 16 << 10;
-
-/// How often unused client buffers are freed, and contact with the cluster is checked for clients that wait for changes. Without a leader,
-/// a closed connection is dropped after one or two of these intervals.
-const SWEEP_INTERVAL: Duration = Duration::from_secs(1);
 
 /// How long queued clients are served before the driver polls the sockets again.
 const QUEUE_TIME_SLICE: Duration = Duration::from_millis(2);
@@ -158,8 +156,8 @@ impl<H: Host, S: Read + Write> Service<H, S> {
     /// Begins to close all connections. Call this when the member has stopped, and continue the turns until the service
     /// [has shut down](Service::has_shut_down), which takes at most a second.
     ///
-    /// A connection is closed once each of its requests has a reply. New writes get `TRYAGAIN`. If the service were simply dropped, a
-    /// client could lose the result of a write that has run.
+    /// A connection is closed once each command that has run has its reply. New writes neither run nor get a reply, so that a client
+    /// library retries them elsewhere. If the service were simply dropped, a client could lose the result of a write that has run.
     pub fn shut_down(&mut self, now: Duration) {
         if self.closes_at.is_none() {
             self.closes_at = Some(now + SHUTDOWN_TIMEOUT);
@@ -306,13 +304,7 @@ impl<H: Host, S: Read + Write> Service<H, S> {
         self.load.memory += client.memory;
         let is_closing = self.closes_at.is_some();
         match served {
-            Ok(Served::Waits) if is_closing && client.is_idle() => {
-                // A client that waits for changes gets an error first.
-                match client.connection.cut_off(Refusal::Stopped) {
-                    true => self.enqueue(id),
-                    false => self.close(host, id),
-                }
-            }
+            Ok(Served::Waits) if is_closing && client.is_idle() => self.close(host, id),
             Ok(Served::Proposes(_)) if is_closing => {
                 client.answer(Err(CommandError::Refused(Refusal::Stopped)));
                 self.enqueue(id);
@@ -394,61 +386,6 @@ impl<H: Host, S: Read + Write> Service<H, S> {
             if let Some(client) = self.clients.get_mut(&id) {
                 client.connection.skip_to(due.skipped);
                 client.connection.changed();
-                self.enqueue(id);
-            }
-        }
-    }
-
-    /// Keeps the commands of clients that have given up from running when a leader returns, and frees their connections.
-    fn drop_gone_clients(&mut self, host: &mut H) {
-        let (has_leader, clients) = (host.has_leader(), self.clients.iter_mut());
-        let gone: Vec<_> = clients
-            .filter_map(|(id, it)| it.is_gone(has_leader).then_some(*id))
-            .collect();
-        if !gone.is_empty() {
-            info!(event = "kv_abandoned", clients = gone.len());
-        }
-        for id in gone {
-            self.close(host, id);
-        }
-        if !has_leader {
-            self.writes.expire_batches_of_gone_clients();
-            let unread = self.clients.iter().filter(|(_, it)| it.may_hide_end());
-            let unread: Vec<_> = unread.map(|(id, _)| *id).collect();
-            unread.into_iter().for_each(|id| self.enqueue(id));
-        }
-    }
-
-    fn sweep(&mut self, host: &mut H, turn: &Serving) {
-        let now = (turn.clock)();
-        self.next_sweep = now + SWEEP_INTERVAL;
-        self.drop_gone_clients(host);
-        self.shared.set_uptime(now.saturating_sub(self.started));
-        self.load.memory = self
-            .clients
-            .values_mut()
-            .map(|client| client.clean(&turn.now))
-            .sum();
-        for script in self.shared.take_refused_scripts() {
-            warn!(
-                event = "kv_script_refused",
-                sha1 = script.sha1,
-                reason = script.reason
-            );
-        }
-        if self
-            .clients
-            .values()
-            .any(|it| it.connection.needs_contact())
-            && let Some(reason) = self.watchers.lost_contact(host, now)
-        {
-            let clients = self.clients.iter_mut();
-            let ended: Vec<_> = clients
-                .filter_map(|(id, it)| it.connection.cut_off(reason).then_some(*id))
-                .collect();
-            warn!(event = "kv_watches_ended", %reason, clients = ended.len());
-            for id in ended {
-                self.end_wait(host, id);
                 self.enqueue(id);
             }
         }

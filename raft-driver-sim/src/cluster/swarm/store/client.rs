@@ -46,11 +46,13 @@ impl Client {
         }
     }
 
-    /// Returns whether a request has ended with an unknown outcome.
+    /// Returns whether a reply has reported an unknown outcome. In an orderly stop, a request without a reply must not have run. It
+    /// is recorded as refused, so that the history is not linearizable otherwise.
     pub(super) fn observe(
         &mut self,
         history: &mut History,
         age: Age,
+        is_orderly_stop: bool,
     ) -> Result<bool, (Promise, String)> {
         let mut is_in_doubt = false;
         let bytes = self
@@ -74,9 +76,12 @@ impl Client {
             }
         }
         if self.socket.take_if(|socket| socket.is_closed()).is_some() {
-            is_in_doubt |= self.is_waiting();
+            let reply = match is_orderly_stop {
+                true => Reply::Refused,
+                false => Reply::Unknown,
+            };
             for (request, called) in self.waiting.drain(..) {
-                history.add(&request, called, Reply::Unknown, age)?;
+                history.add(&request, called, reply, age)?;
             }
         }
         Ok(is_in_doubt)

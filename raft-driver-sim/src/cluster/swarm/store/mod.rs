@@ -382,11 +382,12 @@ impl<'a> Run<'a> {
             self.age.now = self.cluster.now();
             self.age.leaders = self.cluster.leaders().len() as u32;
             for client in &mut self.clients {
-                let observed = client.observe(&mut self.history, self.age);
                 let (cluster, node) = (&self.cluster, client.node);
+                let stop = self.stops.get(&node).copied().flatten();
+                let is_orderly = stop.is_some_and(|it| it.must_wait(cluster, node));
+                let observed = client.observe(&mut self.history, self.age, is_orderly);
                 if observed.map_err(|(invariant, text)| cluster.broken(invariant, text))?
-                    && let Some(Some(stop)) = self.stops.get(&node)
-                    && stop.must_wait(cluster, node)
+                    && is_orderly
                 {
                     let text =
                         format!("the orderly stop of node {node} has left a request in doubt");

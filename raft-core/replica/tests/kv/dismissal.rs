@@ -1,0 +1,57 @@
+//! A member that cannot serve a client closes its connection, because only that makes a library go elsewhere.
+
+use raft_replica::Refusal;
+
+use super::service::{SECOND, Server};
+
+#[test]
+fn a_connection_is_closed_only_if_another_member_could_do_better() {
+    for (refusal, errors, stays_open) in [
+        (Refusal::Stopped, 0, false),
+        (Refusal::NoLeader, 2, false),
+        (Refusal::Removed, 2, false),
+        (Refusal::Busy, 2, true),
+        (Refusal::Full, 2, true),
+    ] {
+        let mut server = Server::new(true);
+        server.host.refusal = Some(refusal);
+        server.send(&[
+            "PING\nINCR a\nGET a",
+            "PING\nGET a\nGET b",
+            "MULTI\nEXISTS a\nEXEC\nINCR a",
+        ]);
+        for id in 0..3 {
+            let output = server.output(id);
+            assert!(output.starts_with('+'), "{output}");
+            assert_eq!(output.matches("\n-").count(), errors, "{output}");
+            assert_eq!(server.is_open(id), stays_open, "{refusal}");
+        }
+    }
+}
+
+#[test]
+fn a_stopping_member_disconnects_waiting_clients_without_an_error() {
+    let mut server = Server::new(true);
+    server.send(&["SUBSCRIBE news", "XREAD BLOCK 0 STREAMS changes: $"]);
+    server.output(0);
+    server.host.refusal = Some(Refusal::Stopped);
+    server.pass(3 * SECOND);
+    for id in [0, 1] {
+        assert_eq!((&*server.output(id), server.is_open(id)), ("", false));
+    }
+}
+
+#[test]
+fn the_rest_of_a_long_pipeline_is_read_but_does_not_run() {
+    let mut server = Server::new(true);
+    server.host.refusal = Some(Refusal::Stopped);
+    server.send(&[&"INCR a\n".repeat(20_000)]);
+    server.host.refusal = None;
+    server.pass(SECOND);
+    server.send_as(0, "INCR a");
+    assert!(server.is_open(0) && !server.has_unread(0));
+    server.pass(SECOND);
+    assert_eq!((&*server.output(0), server.is_open(0)), ("", false));
+    server.send(&["EXISTS a"]);
+    assert_eq!(server.output(1), ":0\r\n");
+}
