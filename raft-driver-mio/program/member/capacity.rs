@@ -18,7 +18,7 @@ const RETRY_INTERVAL: Duration = Duration::from_millis(20);
 /// Keeps the announcement up to date until the node stops. A member without `--kv` stores the keys too, so it also needs this.
 pub(super) fn announce(store: Replicated<Store>, sizes: &Sizes) -> io::Result<()> {
     let (node, capacity) = (store.id().0, sizes.capacity);
-    if let Some(limit) = sizes.cgroup {
+    if let Some(limit) = sizes.total {
         info!(event = "memory_limit", node, limit, capacity);
     }
     let check = move || {

@@ -4,7 +4,7 @@ use raft_driver_mio::MAX_COMMAND;
 use raft_driver_mio::kv::{CONNECTIONS, Limits};
 use raft_replica::kv::MemoryPlan;
 
-use super::cgroup;
+use super::{cgroup, memory};
 use crate::input::{self, size};
 
 /// The space in a log entry for one request and the pipelined commands before it. The rest is reserved for the encoding.
@@ -13,7 +13,7 @@ const ENTRY_CAPACITY: usize = MAX_COMMAND - (512 << 10);
 /// What a request needs in addition to its largest value.
 const REQUEST_OVERHEAD: usize = 64 << 10;
 
-/// Below this cgroup limit, the allocator must return freed memory at once. Under large writes it would otherwise hold tens of megabytes.
+/// With less memory than this, the allocator must return freed memory at once. Under large writes it would otherwise hold tens of megabytes.
 const TIGHT_MEMORY: u64 = 512 << 20;
 
 // No doc comment, because clap would use it as the subcommand's description.
@@ -29,7 +29,7 @@ pub(crate) struct LimitOptions {
     /// or less under a cgroup memory limit]
     #[arg(long, value_name = "SIZE", value_parser = size, env = "RAFT_KV_MAX_REQUEST")]
     kv_max_request: Option<usize>,
-    /// Memory limit for all keys and values [default: 1GiB, or less under a cgroup memory limit]
+    /// Memory limit for all keys and values [default: 1GiB, or less on a small machine or under a cgroup memory limit]
     #[arg(long, value_name = "SIZE", value_parser = size, env = "RAFT_KV_MAX_MEMORY")]
     kv_max_memory: Option<usize>,
     /// Maximum size of one client's pipelined commands that run as a batch. Further commands wait
@@ -56,25 +56,26 @@ pub(crate) struct Sizes {
     pub(crate) connections: usize,
     /// The size of each queue of the node.
     pub(crate) queued: usize,
-    /// The limit of the control group, and the memory for keys that is announced to the other members.
-    pub(crate) cgroup: Option<u64>,
+    /// The limit of the control group or the memory of the machine, whichever is less.
+    pub(crate) total: Option<u64>,
+    /// The memory for keys that is announced to the other members.
     pub(crate) capacity: Option<u64>,
 }
 
 impl Sizes {
     pub(crate) fn is_tight(&self) -> bool {
-        self.cgroup.is_some_and(|limit| limit < TIGHT_MEMORY)
+        self.total.is_some_and(|limit| limit < TIGHT_MEMORY)
     }
 }
 
 impl LimitOptions {
     /// The limits, unless they contradict each other.
     pub(crate) fn sizes(&self) -> Result<Sizes, String> {
-        self.sizes_within(cgroup::memory_limit())
+        self.sizes_within(cgroup::memory_limit(), memory::of_machine())
     }
 
     /// An option that is given always takes precedence over the plan.
-    fn sizes_within(&self, cgroup: Option<u64>) -> Result<Sizes, String> {
+    fn sizes_within(&self, cgroup: Option<u64>, machine: Option<u64>) -> Result<Sizes, String> {
         let (plan, defaults) = (
             MemoryPlan::new(cgroup.unwrap_or(u64::MAX)),
             Limits::default(),
@@ -86,7 +87,11 @@ impl LimitOptions {
             .unwrap_or(plan.request.max(least_request));
         let least_clients = request.saturating_add(pipeline).saturating_mul(2);
         let given_memory = self.kv_max_memory.map(|it| it as u64);
-        let capacity = plan.capacity.max(given_memory.unwrap_or(value as u64));
+        let total = cgroup.into_iter().chain(machine).min();
+        let fitting = plan
+            .capacity
+            .min(machine.map_or(u64::MAX, MemoryPlan::capacity_of_machine));
+        let capacity = fitting.max(given_memory.unwrap_or(value as u64));
         let store = Limits {
             key,
             value,
@@ -104,8 +109,8 @@ impl LimitOptions {
                 .kv_max_connections
                 .unwrap_or(plan.connections.clamp(1, CONNECTIONS)),
             queued: plan.backlog,
-            cgroup,
-            capacity: cgroup.map(|_| capacity),
+            total,
+            capacity: total.map(|_| capacity),
         })
     }
 }
@@ -160,15 +165,17 @@ mod tests {
     }
 
     fn sizes(options: &str, cgroup: Option<u64>) -> Result<Sizes, String> {
+        parse(options).sizes_within(cgroup, None)
+    }
+
+    fn parse(options: &str) -> LimitOptions {
         let command = LimitOptions::augment_args(Command::new("raft").no_binary_name(true));
         let given = command.try_get_matches_from(
             options
                 .split_whitespace()
                 .map(|it| format!("--kv-max-{it}")),
         );
-        LimitOptions::from_arg_matches(&given.expect("options"))
-            .expect("options")
-            .sizes_within(cgroup)
+        LimitOptions::from_arg_matches(&given.expect("options")).expect("options")
     }
 
     #[test]
@@ -208,6 +215,35 @@ mod tests {
         for total in [0, 1 << 20, 1 << 40] {
             assert!(sizes("", Some(total)).is_ok(), "{total}");
         }
+    }
+
+    #[test]
+    fn a_machine_that_was_sized_by_the_rule_holds_its_data_and_keeps_the_other_defaults() {
+        let on = |options, cgroup, machine| {
+            parse(options)
+                .sizes_within(cgroup, Some(machine))
+                .expect(options)
+        };
+        let (sized, memory) = (on("", None, 530_000_000), 300_000_000);
+        assert_eq!(
+            sized.store,
+            Limits {
+                memory,
+                ..Limits::default()
+            }
+        );
+        assert_eq!(
+            (sized.capacity, sized.connections),
+            (Some(memory), CONNECTIONS)
+        );
+        assert_eq!(on("", Some(1 << 40), 530_000_000), sized);
+        assert_eq!(on("", None, 2 << 30).store, Limits::default());
+        assert_eq!(on("", Some(128 << 20), 2 << 30).capacity, Some(24 << 20));
+        let given = on("memory=2GiB", None, 530_000_000);
+        assert_eq!(
+            (given.store.memory, given.capacity),
+            (2 << 30, Some(2 << 30))
+        );
     }
 
     #[test]

@@ -10,6 +10,7 @@ mod late_address;
 mod limits;
 mod log;
 mod members;
+mod memory;
 pub(crate) mod options;
 pub(crate) mod peers;
 mod reload;

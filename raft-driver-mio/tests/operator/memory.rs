@@ -15,28 +15,54 @@ echo 134217728 | tee /sys/fs/cgroup/memory.max >/sys/fs/cgroup/memory/memory.lim
 odd=$(printf '/sys/fs/cgroup/\\374'); mkdir $odd; mount -t tmpfs none $odd
 exec \"$@\"";
 
-/// A command that runs its arguments in a mount namespace with that limit.
-fn limited() -> Command {
+/// A command that runs its arguments in a mount namespace that `script` prepares.
+fn limited(script: &str) -> Command {
     let mut command = Command::new("unshare");
-    command.args(["--map-root-user", "--mount", "sh", "-ec", SHOW_LIMIT, "sh"]);
+    command.args(["--map-root-user", "--mount", "sh", "-ec", script, "sh"]);
     command
+}
+
+/// Starts three members, of which the first serves clients, and the third sees what `script` shows it.
+fn with_small_member(hosts: &Hosts, script: &str) -> Option<[Node; 3]> {
+    let probe = limited(script).arg("true").output();
+    if !probe.is_ok_and(|it| it.status.success()) {
+        skip("namespaces");
+        return None;
+    }
+    let kv = format!("--kv={}", hosts.address(1));
+    let (member, mut small) = (hosts.member("node", 3, &[]), limited(script));
+    small.arg(member.get_program()).args(member.get_args());
+    let small = Node::spawn(small, 3, hosts.state_dir(3));
+    let nodes = [hosts.start(1, &[&kv]), hosts.start(2, &[]), small];
+    nodes[0].line(&["kv_ready"]);
+    leader(&nodes);
+    Some(nodes)
+}
+
+/// A script that shows the file `meminfo` as /proc/meminfo, for a machine with 192 MiB.
+fn small_machine(hosts: &Hosts) -> String {
+    let path = hosts.path("meminfo");
+    std::fs::write(&path, "MemTotal:   196608 kB\n").expect("a file");
+    format!("mount --bind {path} /proc/meminfo; exec \"$@\"")
+}
+
+#[test]
+fn the_smallest_machine_limits_the_store() {
+    let hosts = Hosts::steady(3);
+    if let Some(_nodes) = with_small_member(&hosts, &small_machine(&hosts)) {
+        wait_until("the capacity of 95 MB is known", || {
+            responses(&hosts.address(1), "INFO memory").contains("\nmaxmemory:94579120\r")
+        });
+    }
 }
 
 #[test]
 fn roomy_members_stop_at_the_capacity_of_a_small_one_even_while_it_is_down() {
-    let probe = limited().arg("true").output();
-    if !probe.is_ok_and(|it| it.status.success()) {
-        return skip("namespaces");
-    }
     let hosts = Hosts::steady(3);
-    let kv = format!("--kv={}", hosts.address(1));
-    let (member, mut small) = (hosts.member("node", 3, &[]), limited());
-    small.arg(member.get_program()).args(member.get_args());
-    let small = Node::spawn(small, 3, hosts.state_dir(3));
-    let mut nodes = [hosts.start(1, &[&kv]), hosts.start(2, &[]), small];
-    nodes[0].line(&["kv_ready"]);
+    let Some(mut nodes) = with_small_member(&hosts, SHOW_LIMIT) else {
+        return;
+    };
     nodes[2].line(&["event=memory_limit", "limit=134217728"]);
-    leader(&nodes);
     wait_until("the capacity of 24 MiB is known", || {
         responses(&hosts.address(1), "INFO memory").contains("\nmaxmemory:25165824\r")
     });

@@ -1,0 +1,15 @@
+//! Reads amounts of memory from /proc, in bytes. Each is `None` on a system without it.
+
+use crate::input::file::read_proc;
+
+pub(super) fn of_machine() -> Option<u64> {
+    field("/proc/meminfo", "MemTotal:")
+}
+
+/// Finds a line such as `MemTotal: 1024 kB`.
+fn field(path: &str, name: &str) -> Option<u64> {
+    let text = read_proc(path).ok()?;
+    let value = text.lines().find_map(|line| line.strip_prefix(name))?;
+    let kibibytes: u64 = value.strip_suffix("kB")?.trim().parse().ok()?;
+    kibibytes.checked_mul(1024)
+}
