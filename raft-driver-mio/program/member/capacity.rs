@@ -1,13 +1,15 @@
-//! Tells the other members how much data this one can hold, so that none of them accepts more.
+//! Tells the other members how much data this one can hold, and when its memory runs short, so that none of them accepts more.
 
-use std::time::Duration;
+use std::time::{Duration, Instant};
 use std::{io, thread};
 
 use raft_driver_mio::Replicated;
 use raft_driver_mio::kv::Store;
+use raft_replica::kv::MemoryGuard;
 use tracing::info;
 
 use super::limits::Sizes;
+use super::memory;
 
 /// The announcement is checked repeatedly, because the log may still be replaying, and a snapshot from an older release omits it.
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);
@@ -20,6 +22,11 @@ pub(super) fn announce(store: Replicated<Store>, sizes: &Sizes) -> io::Result<()
     let (node, capacity) = (store.id().0, sizes.capacity);
     if let Some(limit) = sizes.total {
         info!(event = "memory_limit", node, limit, capacity);
+        let (store, thread) = (
+            store.clone(),
+            thread::Builder::new().name("raft-resident".to_owned()),
+        );
+        thread.spawn(move || report_shortages(&store, limit))?;
     }
     let check = move || {
         while let Ok(due) = store.try_peek(|it| it.announcement(store.id(), capacity)) {
@@ -39,4 +46,26 @@ pub(super) fn announce(store: Replicated<Store>, sizes: &Sizes) -> io::Result<()
     };
     let thread = thread::Builder::new().name("raft-capacity".to_owned());
     thread.spawn(check).map(drop)
+}
+
+/// Watches the memory of this process until the node stops.
+fn report_shortages(store: &Replicated<Store>, total: u64) {
+    let mut guard = MemoryGuard::new(store.id());
+    while let status = store.latest()
+        && !status.stopped
+    {
+        let Some(resident) = memory::resident() else {
+            thread::sleep(CHECK_INTERVAL);
+            continue;
+        };
+        // The kernel and other programs have a part of the machine's memory.
+        let reachable = memory::available().map_or(total, |it| it.saturating_add(resident));
+        let (report, pause) = guard.check(resident, total.min(reachable));
+        let began = Instant::now();
+        if let (Some(report), Some(_)) = (report, status.leader) {
+            // Even if this member is slow to apply a report, it must renew it on time.
+            let _ = store.proposal(report).wait(pause);
+        }
+        thread::sleep(pause.saturating_sub(began.elapsed()));
+    }
 }

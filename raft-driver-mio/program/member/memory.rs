@@ -6,6 +6,16 @@ pub(super) fn of_machine() -> Option<u64> {
     field("/proc/meminfo", "MemTotal:")
 }
 
+/// How much more the machine could give to any process.
+pub(super) fn available() -> Option<u64> {
+    field("/proc/meminfo", "MemAvailable:")
+}
+
+/// The resident memory of this process, without the pages of files, which the kernel can reclaim.
+pub(super) fn resident() -> Option<u64> {
+    field("/proc/self/status", "RssAnon:")
+}
+
 /// Finds a line such as `MemTotal: 1024 kB`.
 fn field(path: &str, name: &str) -> Option<u64> {
     let text = read_proc(path).ok()?;

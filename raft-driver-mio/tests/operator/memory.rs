@@ -74,3 +74,30 @@ fn roomy_members_stop_at_the_capacity_of_a_small_one_even_while_it_is_down() {
     assert!(client.ask("FLUSHALL").starts_with("+OK"));
     assert!(client.ask(&format!("SET a {value}")).starts_with("+OK"));
 }
+
+#[test]
+fn a_member_that_is_short_of_memory_stops_growth_under_any_leader_until_it_is_gone() {
+    let hosts = Hosts::steady(3);
+    let Some(mut nodes) = with_small_member(&hosts, &small_machine(&hosts)) else {
+        return;
+    };
+    let mut client = Client::connect(hosts.address(1));
+    assert_eq!(client.ask("SET a 1"), "+OK");
+    std::fs::write(hosts.path("meminfo"), "MemAvailable: 0 kB\n").expect("a file");
+    nodes[2].line(&["event=memory_short", "restart this node"]);
+    let mut is_refused = || {
+        client
+            .ask("APPEND b x")
+            .contains("node 3 is nearly out of memory")
+    };
+    wait_until("growth is refused", &mut is_refused);
+    wait_until("a transfer", || {
+        hosts.ask(leader(&nodes), &["transfer"]).0 == Some(0)
+    });
+    wait_until("growth is still refused", &mut is_refused);
+    assert_eq!(client.ask("DEL a"), ":1");
+    let (code, text, _) = hosts.ask(1, &["compare"]);
+    assert_eq!(code, Some(0), "{text}");
+    nodes[2].kill();
+    wait_until("the report expires", || client.ask("SET c 1") == "+OK");
+}

@@ -14,8 +14,9 @@ pub struct Command {
     /// The memory and value limits of the member that proposed the entry. Storing them in the entry makes all members agree on its effect,
     /// even if they are configured with different limits.
     ///
-    /// An empty batch with a memory limit [announces](super::Store::announcement) the capacity of the node whose id is in `value`. A new
-    /// field would stop the members of an older release.
+    /// An empty batch with a memory limit [announces](super::Store::announcement) the capacity of the node whose id is in `value`. One
+    /// with only a `value` reports that the node with that id minus one is short of memory. A new field would stop the members of an
+    /// older release.
     #[serde(rename = "m")]
     pub(crate) memory: u64,
     #[serde(rename = "v")]

@@ -14,6 +14,7 @@ mod map;
 mod now;
 mod parse;
 mod plan;
+mod pressure;
 mod reply;
 mod request;
 mod scripts;
@@ -29,6 +30,8 @@ pub use contact::Contact;
 pub use limits::Limits;
 pub use now::{Leader, Members, Now};
 pub use plan::MemoryPlan;
+#[doc(hidden)]
+pub use pressure::MemoryGuard;
 pub use reply::Reply;
 pub use scripts::RefusedScript;
 pub use service::{Host, Service};

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use allocation_counter::measure;
 use raft_core::NodeId;
-use raft_replica::kv::{Limits, MemoryPlan, Settings};
+use raft_replica::kv::{Limits, MemoryGuard, MemoryPlan, Settings};
 
 use super::member::{Member, bulk};
 use super::service::{SECOND, Server};
@@ -128,4 +128,66 @@ fn the_plan_is_the_one_in_the_manual() {
     assert_eq!(row(256), (72, 16, 2, 4_096));
     assert_eq!(row(1_024), (360, 64, 4, 16_384));
     assert_eq!(row(32).0, 4, "a tiny member leaves some room for keys");
+}
+
+fn report_shortage(server: &mut Server, node: u64) {
+    let (report, _) = MemoryGuard::new(NodeId(node)).check(MIB, MIB);
+    server.host.member.propose(report.expect("a report"));
+    server.pass(Duration::ZERO);
+}
+
+#[test]
+fn a_shortage_begins_near_the_limit_and_ends_well_below_it() {
+    let mut guard = MemoryGuard::new(NodeId(1));
+    let checks = [100, 899, 900, 850, 849, 899].map(|resident| {
+        let (report, pause) = guard.check(resident * MIB, 1_000 * MIB);
+        (report.is_some(), pause.as_millis())
+    });
+    let (short, near) = ((true, 1_000), (false, 10));
+    assert_eq!(checks, [(false, 800), near, short, short, near, near]);
+}
+
+#[test]
+fn a_shortage_refuses_only_growth_and_ends_unless_it_is_renewed() {
+    let server = &mut connected();
+    run(server, "MSET b 1 c 2");
+    report_shortage(server, 0);
+    for command in [
+        "SET a 1",
+        "APPEND b 1",
+        "MULTI\nSET a 1\nEXEC",
+        "RAFT ONCE x INCR a",
+    ] {
+        let reply = run(server, command);
+        assert!(
+            reply.contains("OOM command not allowed when node 0 is"),
+            "{reply}"
+        );
+    }
+    assert_eq!(
+        run(server, "SET b 2 EX 90\nDEL c\nDBSIZE"),
+        "+OK\r\n:1\r\n:1\r\n"
+    );
+    server.pass(4 * SECOND);
+    assert!(accepts(server, 1));
+}
+
+/// Older releases ignore a report, and no snapshot has one.
+#[test]
+fn an_entry_is_applied_by_its_own_limit_during_a_shortage() {
+    let server = &mut connected();
+    announce(server, 2, Some(1_000));
+    report_shortage(server, 2);
+    assert!(!announce(server, 2, Some(1_000)), "the capacity stays");
+    let member = &mut server.host.member;
+    assert_eq!(member.run(&mut member.connect(), "SET a 1"), "+OK\r\n");
+}
+
+#[test]
+fn a_shortage_frees_the_flushed_keys_without_further_writes() {
+    let server = &mut connected();
+    let filled = measure(|| server.host.member.set_many(20_000));
+    run(server, "FLUSHALL");
+    let freed = -measure(|| report_shortage(server, 1)).bytes_current;
+    assert!(freed > filled.bytes_current / 2, "{freed} of {filled:?}");
 }

@@ -9,6 +9,7 @@ use std::time::Duration;
 use super::host::{Host, ProposalResult};
 use crate::Refusal;
 use crate::kv::command::Command;
+use crate::kv::pressure::{NO_GROWTH, Shortage};
 use crate::kv::shared::Shared;
 
 /// How long a command or read waits for a leader. An election takes about a second.
@@ -34,12 +35,16 @@ pub(super) struct Writes<H: Host> {
     /// The recent peak number of waiting clients.
     busy: usize,
     shared: Arc<Shared>,
+    /// The cluster time of the current turn.
+    pub(super) time: Duration,
 }
 
 struct Batch<H: Host> {
     proposal: H::Proposal,
     /// Each client, or `None` if it has disconnected, and its number of replies.
     clients: Vec<(Option<usize>, usize)>,
+    /// The reason why it may not grow the store.
+    shortage: Option<Shortage>,
     since: Duration,
     /// When the batch is abandoned.
     deadline: Duration,
@@ -53,6 +58,7 @@ impl<H: Host> Writes<H> {
             in_flight: Vec::new(),
             busy: 0,
             shared,
+            time: Duration::ZERO,
         }
     }
 
@@ -115,13 +121,15 @@ impl<H: Host> Writes<H> {
             shared.append(command);
         }
         // The entry carries the limit, so all members apply it alike, whichever announcements they know.
-        let capacity = host.peek(|store| self.shared.capacity(store));
+        let known = host.peek(|store| (self.shared.capacity(store), store.shortage(self.time)));
+        let (capacity, shortage) = known.unwrap_or((u64::MAX, None));
         for (clients, mut shared) in [deletions, others] {
             if !clients.is_empty() {
-                shared.memory = shared.memory.min(capacity.unwrap_or(u64::MAX));
+                shared.memory = shared.memory.min(shortage.map_or(capacity, |_| NO_GROWTH));
                 self.in_flight.push(Batch {
                     proposal: host.propose(shared, now),
                     clients,
+                    shortage,
                     since: now,
                     deadline: now + REQUEST_TIMEOUT,
                 });
@@ -133,7 +141,7 @@ impl<H: Host> Writes<H> {
     pub(super) fn results(&mut self, host: &mut H, now: Duration) -> Vec<(usize, ProposalResult)> {
         let mut results = Vec::new();
         for mut batch in take(&mut self.in_flight) {
-            let result = match host.answer(&mut batch.proposal) {
+            let mut result = match host.answer(&mut batch.proposal) {
                 Some(result) => result,
                 None if now >= batch.deadline => host.abandon(batch.proposal),
                 None => {
@@ -141,6 +149,9 @@ impl<H: Host> Writes<H> {
                     continue;
                 }
             };
+            if let (Some(shortage), Ok(replies)) = (batch.shortage, &mut result) {
+                replies.iter_mut().for_each(|it| shortage.explain(it));
+            }
             let mut rest = result.map(Vec::into_iter);
             for (client, count) in batch.clients {
                 let rest = rest.as_mut().map_err(|error| *error);

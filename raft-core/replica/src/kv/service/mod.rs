@@ -182,6 +182,7 @@ impl<H: Host, S: Read + Write> Service<H, S> {
     pub fn turn(&mut self, host: &mut H, now: &dyn Fn() -> Duration, unix: Duration) -> Duration {
         let (began, members) = (now(), self.members.clone());
         let cluster = self.cluster_time(host.time(), began);
+        self.writes.time = cluster;
         let turn = &Serving {
             clock: now,
             now: Now {

@@ -87,6 +87,11 @@ impl Data {
         );
     }
 
+    /// Frees many more of them. While writes are refused for lack of memory, few entries would otherwise do that.
+    pub(super) fn reclaim(&mut self) {
+        Garbage::free(&mut self.flushed, MAX_KEYS_PER_COMMAND);
+    }
+
     pub(super) fn savepoint(&self) -> Savepoint {
         Savepoint {
             keys: self.keys.clone(),
