@@ -13,6 +13,9 @@ use serde::de::{DeserializeOwned, IgnoredAny};
 const ITEMS: usize = 8;
 const BITS: [u32; 4] = [64, 32, 16, 8];
 
+/// Whether one binary decodes these bytes.
+type Decodes<'a> = &'a mut dyn FnMut(&[u8]) -> bool;
+
 /// An integer that the old binary decodes, and the new one does not.
 pub(super) struct Narrowed {
     pub(super) path: String,
@@ -24,12 +27,12 @@ pub(super) struct Narrowed {
 pub(super) struct Widths(BTreeMap<String, BTreeSet<Vec<usize>>>);
 
 impl Widths {
-    /// `bytes` encodes `shape`. `decodes` has the old and the new binary's decoders.
+    /// `bytes` encodes `shape`.
     pub(super) fn compare(
         &mut self,
         bytes: &[u8],
         shape: &Shape,
-        [old, new]: [&mut dyn FnMut(&[u8]) -> bool; 2],
+        [old, new]: [Decodes<'_>; 2],
     ) -> Result<(), Narrowed> {
         let mut scan = Scan {
             bytes,
