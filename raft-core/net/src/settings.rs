@@ -41,6 +41,8 @@ pub struct Settings {
     /// Whether to send by TCP to peers that accept it. The driver must then [serve connections](crate#for-authors-of-drivers). Default:
     /// false.
     pub tcp: bool,
+    /// The time within which a broken connection should work again.
+    pub(crate) lease: Duration,
 }
 
 impl Settings {
@@ -62,6 +64,7 @@ impl Settings {
             may_fragment: true,
             receive_window: MAX_RECEIVE_WINDOW,
             tcp: false,
+            lease: config.lease().unwrap_or(config.election_timeout()),
         }
     }
 

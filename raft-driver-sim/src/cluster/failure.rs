@@ -58,7 +58,8 @@ pub enum Promise {
     StaysOut,
     /// The members of a cluster exit soon after they can reach the cluster that was recovered from it.
     StopsPredecessor,
-    /// On steady links without foreign traffic, the cluster's own traffic never costs the leader its lease.
+    /// On steady links without foreign traffic, the cluster's own traffic never costs the leader its lease. Neither does a TCP
+    /// proxy that is down for less than a quarter of the lease.
     KeepsLease,
     /// Members report states that differ, until they are equal again, and never report equal ones.
     ReportsDivergence,

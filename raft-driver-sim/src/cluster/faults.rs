@@ -10,6 +10,7 @@ use super::dir::SimDir;
 use super::failure::Promise;
 use super::host::{CpuQuota, Crash, LANES, Moment};
 use super::hosts::Hosts;
+use super::transport::Restart;
 use crate::settings::Conditions;
 use crate::world::{ClockRate, Observation, ObservedFault};
 
@@ -90,6 +91,11 @@ impl Hosts<'_> {
         if before != machine && before != sender {
             self.disconnect(sender, before);
         }
+    }
+
+    pub(super) fn restart_proxy(&mut self, node: NodeId, how: Restart, time: Duration) {
+        let until = self.now() + time;
+        (self.transport).restart_proxy(&mut self.wires, node.0 as usize, how, until);
     }
 
     /// Drops all handshakes to and from a node, so that it looks like an older release that does not send them.

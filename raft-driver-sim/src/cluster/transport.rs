@@ -18,6 +18,19 @@ pub fn address(node: NodeId) -> String {
     format!("192.0.2.{}:7000", node.0 + 1)
 }
 
+/// What the TCP proxy in front of a machine does while it restarts.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Restart {
+    Refuses,
+    AcceptsAndCloses,
+    /// A soft reload: the established connections keep leading to this machine, wherever new ones go.
+    #[cfg_attr(
+        not(test),
+        allow(dead_code, reason = "the swarm moves hosts without it")
+    )]
+    KeepsConnections,
+}
+
 /// The transports of all machines, by index.
 pub(super) trait Transport {
     /// A process has started.
@@ -30,6 +43,8 @@ pub(super) trait Transport {
     fn receive(&mut self, wires: &mut Wires, node: usize, member: &Member) -> Option<Input>;
     /// Breaks the connection between two nodes, as a fault.
     fn disconnect(&mut self, wires: &mut Wires, a: usize, b: usize);
+    /// Restarts the TCP proxy of a machine, which takes until that time.
+    fn restart_proxy(&mut self, _wires: &mut Wires, _node: usize, _how: Restart, _until: Time) {}
     /// Whether this is the real transport, which routes by address and has its own datagrams below the packets.
     fn is_real(&self) -> bool {
         false

@@ -21,7 +21,7 @@ use raft_replica::member::{Channel, Input, LinkOrder, Member, Packet};
 
 use super::setup::{Carriers, Setup};
 use super::traffic::{Flow, PacketFault};
-use super::transport::{Agenda, Transport, Wires};
+use super::transport::{Agenda, Restart, Transport, Wires};
 use crate::random::{Random, Stream};
 use crate::time::Time;
 use links::Links;
@@ -304,6 +304,11 @@ impl Transport for Endpoints {
             self.order(wires, node, LinkOrder::Reset(peer));
             wires.wake(node);
         }
+    }
+
+    fn restart_proxy(&mut self, wires: &mut Wires, node: usize, how: Restart, until: Time) {
+        self.connections.restart_proxy(node, how, until);
+        self.deliver_news(wires);
     }
 
     fn due(&self) -> Option<Time> {

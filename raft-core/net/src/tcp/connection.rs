@@ -58,6 +58,8 @@ pub(super) struct End {
     pub(super) phase: Phase,
     /// Whether the socket has taken a byte, which shows that the connection is established.
     pub(super) has_written: bool,
+    /// Whether a successor is being opened. This one is used until that is fresh, and then expires, because it sends no signs of life.
+    pub(super) is_retired: bool,
     pub(super) began: Duration,
     pub(super) heard: Duration,
     next_sign: Duration,
@@ -73,6 +75,7 @@ impl End {
             lane: None,
             phase: Phase::Anonymous,
             has_written: false,
+            is_retired: false,
             began: now,
             heard: now,
             next_sign: now,
@@ -152,7 +155,7 @@ impl End {
 
     /// Sends a sign of life if one is due, and no other before `next`.
     pub(super) fn send_sign(&mut self, now: Duration, next: Duration) {
-        if self.is_fresh() && self.next_sign <= now {
+        if self.is_fresh() && !self.is_retired && self.next_sign <= now {
             self.next_sign = next;
             if self.queue.len() == 0 {
                 self.queue.shrink();

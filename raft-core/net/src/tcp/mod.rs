@@ -8,6 +8,7 @@
 
 mod connection;
 mod records;
+mod route;
 
 use std::mem::take;
 use std::net::SocketAddr;
@@ -18,9 +19,9 @@ use raft_core::NodeId;
 use crate::datagrams::Datagrams;
 use crate::drops::Drops;
 use crate::io::{Carrier, Connection, Sink, Transmit};
-use crate::rate::RateLimit;
 use crate::transport::{Challenge, DropReason, Transport};
 use connection::{End, Lane, Phase};
+use route::{MAX_MISSED, Route};
 
 /// The limit on accepted connections that are not fresh, or not from a peer.
 const MAX_STRANGERS: usize = 64;
@@ -28,8 +29,10 @@ const MAX_STRANGERS: usize = 64;
 const MAX_PER_PEER: usize = 8;
 /// For how many election timeouts an address keeps its connections after a datagram. Even an idle peer gets one within three.
 const WANTED_TIMEOUTS: u32 = 5;
-/// A connection that has worked is opened again at most this often in an election timeout, and any other once.
-const REOPENINGS_PER_TIMEOUT: u32 = 8;
+/// Stale frames for this many election timeouts are more than a restart of their sender causes.
+const STALE_TIMEOUTS: u32 = 2;
+/// While they continue, a connection is replaced at this age in election timeouts.
+const RETIREMENT_TIMEOUTS: u32 = 8;
 /// A segment of this size fits into the MTU of 1,280 bytes that the transport requires.
 const SMALL_SEGMENT: u16 = 1_220;
 
@@ -37,6 +40,7 @@ const SMALL_SEGMENT: u16 = 1_220;
 pub(crate) struct Tcp {
     /// The election timeout.
     timeout: Duration,
+    lease: Duration,
     /// The time of the latest call that had one.
     now: Duration,
     /// By ascending id, and so by age.
@@ -49,20 +53,6 @@ pub(crate) struct Tcp {
     deadline: Duration,
 }
 
-/// The way to one peer.
-#[derive(Debug)]
-struct Route {
-    peer: NodeId,
-    address: Option<SocketAddr>,
-    wanted_until: Duration,
-    /// For each lane, when it may next be opened.
-    next_attempts: [Duration; 2],
-    /// Limits how often a greeting, which may be a replay, restarts the attempts.
-    restarts: RateLimit,
-    /// Whether the streams have stalled while frames passed. The path may drop large packets without a word, which TCP does not survive.
-    needs_small_segments: bool,
-}
-
 /// A datagram that has arrived over TCP.
 pub(crate) struct Arrival<'a> {
     pub(crate) datagram: &'a [u8],
@@ -71,9 +61,10 @@ pub(crate) struct Arrival<'a> {
 }
 
 impl Tcp {
-    pub(crate) fn new(now: Duration, timeout: Duration) -> Tcp {
+    pub(crate) fn new(now: Duration, timeout: Duration, lease: Duration) -> Tcp {
         Tcp {
             timeout,
+            lease,
             now,
             ends: Vec::new(),
             next_id: 0,
@@ -143,9 +134,9 @@ impl Tcp {
         self.closing.push(id);
         if let (Some(lane), Phase::Fresh(peer)) = (end.lane, end.phase)
             && let Some(route) = self.routes.iter_mut().find(|it| it.peer == peer)
-            && let Some(next) = route.next_attempts.get_mut(lane as usize)
+            && let Some(attempts) = route.attempts.get_mut(lane as usize)
         {
-            *next = end.began + self.timeout / REOPENINGS_PER_TIMEOUT;
+            attempts.hurry(end.began, self.lease);
         }
     }
 
@@ -186,7 +177,7 @@ impl Tcp {
             (Ok(Some(record)), _) => match end.greeted(now, record, &mut datagrams.transport) {
                 Ok(()) => {
                     let (phase, lane) = (end.phase, end.lane);
-                    self.follow_greeting(phase, lane, datagrams);
+                    self.follow_greeting(id, phase, lane, datagrams);
                     return None;
                 }
                 Err(reason) => (reason, datagrams.transport.sender()),
@@ -197,14 +188,20 @@ impl Tcp {
         None
     }
 
-    fn follow_greeting(&mut self, phase: Phase, lane: Option<Lane>, datagrams: &mut Datagrams) {
+    fn follow_greeting(
+        &mut self,
+        id: Connection,
+        phase: Phase,
+        lane: Option<Lane>,
+        datagrams: &mut Datagrams,
+    ) {
         match (phase, lane) {
             // The peer is back, so waiting for the next attempt or the kernel's next SYN would only lose time.
             (Phase::Greeting(peer, _), None) => {
                 if let Some(route) = self.routes.iter_mut().find(|it| it.peer == peer)
                     && route.restarts.allows(1, self.timeout, self.now)
                 {
-                    route.next_attempts = [self.now; 2];
+                    route.attempts.iter_mut().for_each(|it| it.next = self.now);
                     route.wanted_until = match datagrams.sends_to(self.now, peer) {
                         true => self.now + self.timeout * WANTED_TIMEOUTS,
                         false => route.wanted_until,
@@ -224,14 +221,21 @@ impl Tcp {
             }
             // What was sent so far took UDP, which may be blocked.
             (Phase::Fresh(peer), Some(Lane::Frames)) => {
+                let route = self.routes.iter_mut().find(|it| it.peer == peer);
+                let missed = route.map(|it| take(&mut it.missed)).unwrap_or_default();
+                for (time, frame) in missed {
+                    if self.now < time + self.lease {
+                        self.send_on(id, &frame, &mut datagrams.drops);
+                    }
+                }
                 datagrams.send_challenge_to_new_address(self.now, peer);
             }
             _ => {}
         }
     }
 
-    /// Sends the news of a recovery back on the connection on which a former cluster has spoken.
-    pub(crate) fn respond(&mut self, id: Connection, datagram: &[u8], drops: &mut Drops) {
+    /// Sends a datagram on this very connection, such as the news of a recovery where a former cluster has spoken.
+    pub(crate) fn send_on(&mut self, id: Connection, datagram: &[u8], drops: &mut Drops) {
         let now = self.now;
         if !self.end_mut(id).is_some_and(|end| end.push(now, datagram)) {
             drops.count("send_would_block");
@@ -248,14 +252,8 @@ impl Tcp {
         for peer in datagrams.peers.iter() {
             let is_kept = |it: &mut Route| (it.peer, it.address) == (peer.id, peer.configured());
             let kept = before.extract_if(.., is_kept).next();
-            self.routes.push(kept.unwrap_or(Route {
-                peer: peer.id,
-                address: peer.configured(),
-                wanted_until: Duration::ZERO,
-                next_attempts: Default::default(),
-                restarts: RateLimit::default(),
-                needs_small_segments: false,
-            }));
+            self.routes
+                .push(kept.unwrap_or(Route::new(peer.id, peer.configured())));
         }
         self.close_matching(|tcp, end| end.lane.is_some() && tcp.route_of(end).is_none());
     }
@@ -275,6 +273,25 @@ impl Tcp {
         Router { tcp: self, udp }
     }
 
+    /// A proxy that is pointed at another host keeps its established connections. That host then never gets our challenge, so its frames stay
+    /// stale, and only a new connection reaches it. It may also be a clone, so the present connections must work until then.
+    fn retire_doubtful_connections(&mut self, datagrams: &Datagrams) {
+        for peer in datagrams.peers.iter() {
+            let Some(stale) = peer.latest_stale_after(self.timeout * STALE_TIMEOUTS) else {
+                continue;
+            };
+            let is_its = |it: &End| it.lane.is_some() && it.phase == Phase::Fresh(peer.id);
+            let ends = || self.ends.iter().filter(|it| is_its(it));
+            if ends().any(|it| it.began + self.timeout * RETIREMENT_TIMEOUTS <= stale)
+                && !ends().any(|it| it.is_retired)
+            {
+                self.ends
+                    .iter_mut()
+                    .for_each(|it| it.is_retired |= is_its(it));
+            }
+        }
+    }
+
     /// Closes and opens connections, and queues the signs of life.
     pub(crate) fn serve(&mut self, datagrams: &mut Datagrams, sink: &mut dyn Sink) {
         let (now, timeout) = (self.now, self.timeout);
@@ -282,7 +299,7 @@ impl Tcp {
             let end = |lane| {
                 let is_it =
                     |it: &&End| (it.lane, it.phase) == (Some(lane), Phase::Fresh(route.peer));
-                self.ends.iter().find(is_it)
+                self.ends.iter().filter(|it| !it.is_retired).find(is_it)
             };
             if let (Some(frames), Some(streams)) = (end(Lane::Frames), end(Lane::Streams)) {
                 route.needs_small_segments |=
@@ -294,6 +311,7 @@ impl Tcp {
                 || end.lane.is_some() && tcp.route_of(end).is_none_or(|it| it.wanted_until <= now)
         });
         self.closing.drain(..).for_each(|id| sink.close(id));
+        self.retire_doubtful_connections(datagrams);
         self.deadline = Duration::MAX;
         for index in 0..self.routes.len() {
             for lane in Lane::ALL {
@@ -331,20 +349,20 @@ impl Tcp {
             return;
         };
         let peer = route.peer;
-        let is_open = |it: &End| it.lane == Some(lane) && it.peer() == Some(peer);
-        let (Some(address), Some(next)) =
-            (route.address, route.next_attempts.get_mut(lane as usize))
+        let is_open = |it: &End| it.lane == Some(lane) && it.peer() == Some(peer) && !it.is_retired;
+        let (Some(address), Some(attempts)) =
+            (route.address, route.attempts.get_mut(lane as usize))
         else {
             return;
         };
         if route.wanted_until <= now || self.ends.iter().any(is_open) {
             return;
         }
-        if now < *next {
-            self.deadline = self.deadline.min(*next);
+        if now < attempts.next {
+            self.deadline = self.deadline.min(attempts.next);
             return;
         }
-        *next = now + self.timeout;
+        attempts.begin(now, self.timeout);
         let is_small = lane == Lane::Frames || route.needs_small_segments;
         let mut end = self.new_end(address);
         end.lane = Some(lane);
@@ -365,13 +383,19 @@ impl Tcp {
                 end.lane.is_none() || self.route_of(end).is_some(),
                 "an opened connection leads to its peer's configured address",
             )?;
-            let is_twin = |it: &&End| (it.lane, it.peer()) == (end.lane, end.peer());
+            let is_twin = |it: &&End| {
+                (it.lane, it.peer(), it.is_retired) == (end.lane, end.peer(), end.is_retired)
+            };
             ensure(
                 end.lane.is_none() || self.ends.iter().filter(is_twin).count() == 1,
-                "a peer has one connection in each lane",
+                "a peer has one connection in each lane, and at most one that is retired",
             )?;
             ensure(end.queue.len() <= 2 * end.limit(), "queues are bounded")?;
         }
+        ensure(
+            self.routes.iter().all(|it| it.missed.len() <= MAX_MISSED),
+            "the missed frames are limited",
+        )?;
         let mut counts = self.routes.iter().map(|it| self.accepted_from(it.peer));
         ensure(
             counts.all(|it| it.count() <= MAX_PER_PEER),
@@ -399,7 +423,11 @@ impl Sink for Router<'_> {
         };
         let leads_there =
             |it: &&mut End| it.address == transmit.to && it.lane == Some(lane) && it.is_fresh();
-        let Some(end) = tcp.ends.iter_mut().find(leads_there) else {
+        let Some(end) = tcp.ends.iter_mut().rfind(leads_there) else {
+            let is_its = |it: &&mut Route| it.address == Some(transmit.to) && lane == Lane::Frames;
+            for route in tcp.routes.iter_mut().filter(is_its) {
+                route.miss(now, transmit.bytes);
+            }
             return self.udp.send(transmit, drops);
         };
         for datagram in transmit.datagrams() {

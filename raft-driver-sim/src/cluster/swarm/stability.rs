@@ -10,6 +10,8 @@ use super::plan::Disks;
 use super::run::Run;
 use super::step::Load;
 use crate::cluster::exemptions::Exemption;
+use crate::cluster::setup::Carriers;
+use crate::cluster::transport::Restart;
 use crate::cluster::{Failure, Promise, Write};
 use crate::time::Time;
 
@@ -93,6 +95,12 @@ impl Run<'_> {
                 && !cluster.exempts(Exemption::PreferredLeader, tenure.may_pass_to_node_0)
                 && !cluster.exempts(Exemption::DifferingLeader, tenure.may_differ)
         });
+        if let Some(leader) = self
+            .lease_holder
+            .filter(|_| self.plan.carriers != Carriers::Udp)
+        {
+            self.restart_proxies(leader)?;
+        }
         // A small disk may refuse a large write.
         if self.plan.large_write() > 0 && self.plan.disks == Disks::Ample {
             self.call(
@@ -114,6 +122,27 @@ impl Run<'_> {
             self.cluster.admin(node, Admin::SetPaused(true));
         }
         self.expect_responses()
+    }
+
+    /// The proxy of the leader, or those of all machines, are down for up to a quarter of the lease.
+    fn restart_proxies(&mut self, leader: NodeId) -> Result<(), Failure> {
+        let lease = self.cluster.host(leader).settings.config.lease();
+        let time = self.dice.up_to(lease.unwrap_or_default() / 4);
+        let how = self
+            .dice
+            .pick(&[Restart::Refuses, Restart::AcceptsAndCloses]);
+        let nodes = match self.dice.one_in(2) {
+            true => vec![leader],
+            false => self.machines(),
+        };
+        self.note(format!(
+            "the proxies of {nodes:?} restart for {time:?}: {how:?}"
+        ));
+        *self.faults.entry("RestartProxy".to_owned()).or_default() += 1;
+        for node in nodes {
+            self.cluster.restart_proxy(node, how, time);
+        }
+        self.pass(2 * self.plan.timeout())
     }
 
     /// Lets the clients write, while the slow members return over links that carry this percentage of the load.

@@ -9,7 +9,7 @@ use raft_core::NodeId;
 use raft_net::Connection;
 
 use super::super::traffic::{Flow, PacketFault};
-use super::super::transport::{Agenda, Wires};
+use super::super::transport::{Agenda, Restart, Wires};
 use super::links::Links;
 use super::receiver_at;
 use crate::time::Time;
@@ -50,6 +50,8 @@ pub(super) struct Connections {
     /// Each event concerns the direction that begins at its side.
     agenda: Agenda<(Side, Due)>,
     timeout: Duration,
+    /// The latest restart of each machine's proxy, and its end.
+    restarts: BTreeMap<usize, (Restart, Time)>,
     /// The news that the processes of these machines have yet to get.
     pub(super) news: Vec<(usize, Side, News)>,
 }
@@ -68,6 +70,8 @@ struct Half {
     /// The endpoint's name for it.
     name: Option<Connection>,
     is_established: bool,
+    /// Whether a proxy keeps the connection on this machine, wherever its address leads now.
+    is_kept: bool,
     unsent: VecDeque<Segment>,
     buffered: usize,
     /// Whether a write did not fit.
@@ -85,6 +89,7 @@ impl Connections {
             opened: 0,
             agenda: Agenda::new(),
             timeout,
+            restarts: BTreeMap::new(),
             news: Vec::new(),
         }
     }
@@ -174,6 +179,19 @@ impl Connections {
         }
     }
 
+    pub(super) fn restart_proxy(&mut self, machine: usize, how: Restart, until: Time) {
+        self.restarts.insert(machine, (how, until));
+        let sides = self.sides(|it, _| it.machine == Some(machine) && it.is_held);
+        for side in sides.into_iter().filter(|it| it.1 == ACCEPTOR) {
+            if how == Restart::KeepsConnections {
+                self.half(side).into_iter().for_each(|it| it.is_kept = true);
+            } else {
+                self.tell(side, News::Closed);
+                self.tell((side.0, OPENER), News::Closed);
+            }
+        }
+    }
+
     fn tell(&mut self, side: Side, news: News) {
         let machine = self
             .half(side)
@@ -196,7 +214,10 @@ impl Connections {
         let Pair { address, halves } = self.all.get_mut(&side.0)?;
         let opener = halves[OPENER].machine?;
         // The connection does not follow an address to another machine.
-        let acceptor = receiver_at(wires, opener, *address);
+        let kept = halves[ACCEPTOR]
+            .machine
+            .filter(|_| halves[ACCEPTOR].is_kept);
+        let acceptor = kept.or_else(|| receiver_at(wires, opener, *address));
         let acceptor = acceptor.filter(|it| halves[ACCEPTOR].machine.is_none_or(|own| own == *it));
         halves[ACCEPTOR].machine = halves[ACCEPTOR].machine.or(acceptor);
         let path = acceptor.map(|it| {
@@ -291,9 +312,21 @@ impl Connections {
         listens: impl Fn(usize) -> Option<bool>,
     ) -> Option<()> {
         let sender = NodeId(self.half((to.0, 1 - to.1))?.machine? as u64);
-        let half = self.half(to)?;
-        let listens = listens(half.machine?)?;
+        let machine = self.half(to)?.machine?;
+        let restart = self
+            .restarts
+            .get(&machine)
+            .filter(|it| to.1 == ACCEPTOR && wires.now < it.1)
+            .map(|it| it.0);
+        let (half, listens) = (self.half(to)?, listens(machine)?);
         match segment {
+            Segment::Syn if restart == Some(Restart::Refuses) => {
+                half.unsent.push_back(Segment::Reset)
+            }
+            // The first bytes then get a reset, because no process holds this side.
+            Segment::Syn if restart == Some(Restart::AcceptsAndCloses) => {
+                half.unsent.push_back(Segment::Syn)
+            }
             Segment::Syn if to.1 == ACCEPTOR && listens => {
                 (half.is_held, half.is_established) = (true, true);
                 half.unsent.push_back(Segment::Syn);

@@ -5,6 +5,7 @@ use core::time::Duration;
 use raft_core::NodeId;
 
 use crate::cluster::setup::{Carriers, Uplinks};
+use crate::cluster::transport::Restart;
 use crate::cluster::{Cluster, Crash, Ledger, Setup, Write};
 use crate::settings::Conditions;
 
@@ -255,5 +256,74 @@ fn resets_of_all_connections_cost_no_lease() {
         }
         led.write(1, VALUE);
         led.pass(ms(200));
+    }
+}
+
+#[test]
+fn proxies_that_are_down_for_a_quarter_of_the_lease_cost_no_lease() {
+    for (timeout, heartbeat, lease, round_trip) in [
+        (500, 50, 400, 40),
+        (500, 125, 400, 30),
+        (4_000, 200, 3_200, 2),
+        (4_000, 100, 400, 2),
+    ] {
+        let mut setup = over_tcp(setup(3, round_trip, 100));
+        setup.options.election_timeout = ms(timeout);
+        setup.options.heartbeat_interval = ms(heartbeat);
+        setup.options.lease = Some(ms(lease));
+        let mut led = Led::new(&setup);
+        for how in [Restart::Refuses, Restart::AcceptsAndCloses] {
+            led.cluster.run_for(10 * ms(timeout)).unwrap();
+            // The outages begin at all phases of the heartbeats, and hit all sets of nodes.
+            for nodes in 0..40 {
+                for node in (0..3).filter(|it| nodes >> it & 1 == 1) {
+                    led.cluster.restart_proxy(NodeId(node), how, ms(lease) / 4);
+                }
+                led.pass(ms(timeout) + ms(heartbeat) / 13);
+            }
+            led.write(1, VALUE);
+            led.cluster.crash(led.leader, Crash::Kill);
+            led.cluster.start(led.leader);
+            led.leader = led.cluster.elect(WITHIN).unwrap();
+        }
+    }
+}
+
+#[test]
+fn a_second_host_costs_no_lease_and_takes_over_after_a_soft_reload_of_the_proxy() {
+    for replaces_leader in [false, true] {
+        let mut led = Led::new(&Setup {
+            heals: true,
+            twins: 1,
+            ..over_tcp(setup(3, 150, 100))
+        });
+        led.write(1, 10);
+        let (old, new) = (
+            if replaces_leader {
+                led.leader
+            } else {
+                led.followers()[0]
+            },
+            NodeId(3),
+        );
+        led.cluster.make_twin(new, old);
+        led.cluster.start(new);
+        led.pass(20 * SECOND);
+        assert_eq!(led.applied(new), 0);
+
+        led.cluster
+            .restart_proxy(old, Restart::KeepsConnections, Duration::ZERO);
+        let routes = (0..3).map(|sender| ((NodeId(sender), old), new));
+        led.cluster.wires.names.routes.extend(routes);
+        led.cluster.run_for(30 * SECOND).unwrap();
+        let log = led
+            .cluster
+            .member(new)
+            .unwrap()
+            .member()
+            .stats()
+            .log
+            .unwrap();
+        assert!(log.is_ready(old), "{:?}", log.waits_for);
     }
 }

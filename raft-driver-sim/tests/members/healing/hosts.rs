@@ -170,3 +170,9 @@ fn the_recovery_of_a_removed_node_stops_no_member() {
     let settings = format!("{BY_ADDRESS}\ninitial_members = 4");
     holds(&settings, &steps, "RecoverRemoved");
 }
+
+#[test]
+fn proxies_that_restart_cost_no_lease() {
+    let step = "expect stable-leader load busy periods 0 slow-link-percent 115 idle 0ms";
+    holds(OVER_TCP, &[step; 3], "RestartProxy");
+}

@@ -33,6 +33,7 @@ pub(super) fn settings(me: NodeId, peers: &[NodeId]) -> Settings {
     let config = Config::new(me, Options::default()).expect("a configuration");
     Settings {
         election_timeout: T,
+        lease: T * 4 / 5,
         peers: peers.iter().map(|id| (*id, address(*id).into())).collect(),
         keys: Some(keyring(&[1])),
         ..Settings::new(identity, &config, address(me), Instant::now())

@@ -349,3 +349,21 @@ fn a_host_that_is_not_at_the_configured_address_is_never_heard() {
         );
     }
 }
+
+#[test]
+fn attempts_to_reconnect_are_frequent_only_at_first() {
+    let mut net = Net::over_tcp();
+    net.b.has_tcp = false;
+    let mut attempts_within = |time| {
+        let (before, end) = (net.a.sockets.opened, net.now + time);
+        while net.now < end {
+            for id in take(&mut net.a.sockets.open).into_keys() {
+                net.a.node.endpoint.closed(id);
+            }
+            net.pass(STEP);
+        }
+        (net.a.sockets.opened - before) / 2
+    };
+    let attempts = [T / 5, 10 * T, 10 * T].map(&mut attempts_within);
+    assert!(matches!(attempts, [4..=6, 10..=20, 9..=11]), "{attempts:?}");
+}
