@@ -43,7 +43,7 @@ fn explain(status: &Status, slow_call: Option<String>) -> String {
     } else if let Some(reason) = log.and_then(|log| log.waits_for.as_ref()) {
         format!("this node is not ready: {reason}")
     } else if let Some(cause) = log.and_then(|log| log.cannot_commit).or(no_leader) {
-        format!("{cause}: {}", cause.remedy())
+        format!("{cause}: {}", cause.remedy_for(status.tcp))
     } else if !status.is_ready() {
         "this node is catching up with the leader: try again, or use another one".to_owned()
     } else {

@@ -64,6 +64,9 @@ pub(crate) struct Args {
     json: bool,
 }
 
+const CHECK_TCP: &str =
+    "check that each node accepts TCP at the address that the others have for it";
+
 /// The output of `--json`. It includes `ok`, like a response of the control socket, because scripts may test it.
 #[derive(serde::Serialize)]
 struct JsonOutput<'a> {
@@ -155,16 +158,21 @@ fn describe(status: &Status) -> String {
             text += &format!("  not ready: it lags {lag} entries behind the leader\n");
         }
         if let Some(cause) = log.cannot_commit {
-            text += &format!("  cannot commit: {cause}: {}\n", cause.remedy());
+            text += &format!(
+                "  cannot commit: {cause}: {}\n",
+                cause.remedy_for(status.tcp)
+            );
         }
         if !log.differing.is_empty() {
             let sentence = verdict::describe_differing(&log.differing);
             text += &format!("  {sentence} (see raft compare)\n");
         }
         for id in &log.unreachable {
-            text += &format!(
-                "  this node does not hear node {id}: allow UDP between all voters, or use --tcp\n"
-            );
+            let remedy = match status.tcp {
+                true => CHECK_TCP,
+                false => "allow UDP between all voters, or use --tcp",
+            };
+            text += &format!("  this node does not hear node {id}: {remedy}\n");
         }
         if let Some(sentence) = &log.cannot_export {
             text += &format!("  cannot export its database: {sentence}\n");
@@ -172,6 +180,9 @@ fn describe(status: &Status) -> String {
     }
     if let Some(seconds) = status.needed_election_timeout_seconds {
         text += &format!("  {}\n", verdict::describe_slow_links(seconds));
+    }
+    if status.needs_key {
+        text += "  no cluster key: anyone who reaches a node's proxy can act as a member; give all nodes --key-file\n";
     }
     let dropped = status.dropped.iter();
     for (reason, count) in dropped.filter(|(it, _)| !NORMAL_DROPS.contains(&it.as_str())) {
@@ -201,8 +212,11 @@ fn describe_peers(status: &Status) -> String {
     let refusals = refusals.map(|sentence| format!("  {sentence}\n"));
     let is_unheard = |peer: &PeerStatus| peer.last_received_seconds.is_none();
     let hint = (!status.peers.is_empty() && status.peers.iter().all(is_unheard)).then(|| {
-        "  no peer is heard: start them, and allow UDP between the nodes or use --tcp on all\n"
-            .to_owned()
+        let remedy = match status.tcp {
+            true => CHECK_TCP,
+            false => "allow UDP between the nodes or use --tcp on all",
+        };
+        format!("  no peer is heard: start them, and {remedy}\n")
     });
     status
         .peers
@@ -377,6 +391,19 @@ mod tests {
             assert_eq!([false, true].map(|all| exit_status(&status, all)), codes);
             let text = describe(&status) + &describe_peers(&status);
             assert!(text.contains(words), "{words}");
+        }
+    }
+
+    #[test]
+    fn tcp_is_advised_only_while_it_is_off() {
+        let mut status = Status::default();
+        status.log =
+            from_value(json!({ "cannot_commit": "no_stream", "unreachable": [2] })).unwrap();
+        status.peers = from_value(json!([{ "id": 2, "name": "b:1" }])).unwrap();
+        for (tcp, count) in [(false, 3), (true, 0)] {
+            status.tcp = tcp;
+            let text = describe(&status) + &describe_peers(&status);
+            assert_eq!(text.matches("tcp").count(), count, "{text}");
         }
     }
 

@@ -2,6 +2,7 @@
 
 use std::io::{self, ErrorKind, Read, Write};
 use std::net::SocketAddr;
+use std::time::Duration;
 
 use mio::event::Event as Readiness;
 use mio::net::{TcpListener, TcpStream};
@@ -10,6 +11,7 @@ use raft_net::{Connection, Endpoint, Event};
 use rustix::io::Errno;
 use socket2::{Domain, Socket, Type};
 
+use super::sources::{Outcome, Sources};
 use crate::clock::now;
 
 /// The token of the listener. The connections use the following ones.
@@ -17,9 +19,12 @@ pub(crate) const LISTENER: Token = Token(1 << 16);
 const READ_SIZE: usize = 1 << 16;
 /// Each connection is read before this many more are accepted, so a flood cannot displace one whose greeting has arrived.
 const MAX_ACCEPTS_PER_TURN: usize = 16;
+/// An attempt that the endpoint gives up sooner says nothing about its source address.
+const UNREACHABLE_AFTER: Duration = Duration::from_secs(1);
 
 pub(crate) struct Tcp {
     listener: TcpListener,
+    sources: Sources,
     /// Whether the kernel may hold connections to accept.
     pub(super) is_acceptable: bool,
     registry: Registry,
@@ -39,15 +44,32 @@ pub(crate) struct Tcp {
 struct Stream {
     id: Connection,
     socket: TcpStream,
+    /// `None` once the connection is established, or has failed.
+    attempt: Option<Attempt>,
     is_readable: bool,
     is_writable: bool,
     /// Whether a read will report the end of the connection, so that a short one does not imply that there is no more.
     is_ending: bool,
 }
 
-fn open(to: SocketAddr, max_segment: Option<u16>) -> io::Result<TcpStream> {
+#[derive(Clone, Copy)]
+struct Attempt {
+    from: Option<SocketAddr>,
+    to: SocketAddr,
+    began: Duration,
+}
+
+fn outcome_of(error: &io::Error) -> Outcome {
+    match error.kind() {
+        ErrorKind::ConnectionRefused | ErrorKind::ConnectionReset => Outcome::Refused,
+        _ => Outcome::Unreachable,
+    }
+}
+
+fn open(Attempt { from, to, .. }: Attempt, max_segment: Option<u16>) -> io::Result<TcpStream> {
     let socket = Socket::new(Domain::for_address(to), Type::STREAM, None)?;
     socket.set_nonblocking(true)?;
+    from.map_or(Ok(()), |it| socket.bind(&it.into()))?;
     // Some systems allow this only on an established connection.
     let _ = max_segment.map(|it| socket.set_tcp_mss(it.into()));
     match socket.connect(&to.into()) {
@@ -57,10 +79,15 @@ fn open(to: SocketAddr, max_segment: Option<u16>) -> io::Result<TcpStream> {
 }
 
 impl Tcp {
-    pub(super) fn new(mut listener: TcpListener, registry: &Registry) -> io::Result<Tcp> {
+    pub(super) fn new(
+        mut listener: TcpListener,
+        listen: SocketAddr,
+        registry: &Registry,
+    ) -> io::Result<Tcp> {
         registry.register(&mut listener, LISTENER, Interest::READABLE)?;
         Ok(Tcp {
             listener,
+            sources: Sources::new(listen),
             is_acceptable: true,
             registry: registry.try_clone()?,
             streams: Vec::new(),
@@ -81,6 +108,15 @@ impl Tcp {
             stream.is_ending |= event.is_read_closed() || event.is_error();
             stream.is_readable |= event.is_readable() || stream.is_ending;
             stream.is_writable |= event.is_writable();
+            if let Some(Attempt { from, to, .. }) = stream.attempt {
+                let outcome = match stream.socket.take_error() {
+                    Ok(Some(error)) => outcome_of(&error),
+                    _ if stream.socket.peer_addr().is_ok() => Outcome::Established,
+                    _ => return,
+                };
+                stream.attempt = None;
+                self.sources.learn(from, to, outcome);
+            }
         }
     }
 
@@ -92,7 +128,12 @@ impl Tcp {
             || self.streams.iter().flatten().any(|it| it.is_readable)
     }
 
-    fn add(&mut self, id: Connection, mut socket: TcpStream, is_open: bool) -> io::Result<()> {
+    fn add(
+        &mut self,
+        id: Connection,
+        mut socket: TcpStream,
+        attempt: Option<Attempt>,
+    ) -> io::Result<()> {
         let free = self.streams.iter().position(Option::is_none);
         let slot = free.unwrap_or(self.streams.len());
         let interest = Interest::READABLE | Interest::WRITABLE;
@@ -101,8 +142,9 @@ impl Tcp {
         let stream = Some(Stream {
             id,
             socket,
-            is_readable: is_open,
-            is_writable: is_open,
+            attempt,
+            is_readable: attempt.is_none(),
+            is_writable: attempt.is_none(),
             is_ending: false,
         });
         match self.streams.get_mut(slot) {
@@ -121,7 +163,7 @@ impl Tcp {
             match self.listener.accept() {
                 Ok((socket, source)) => {
                     let id = endpoint.accepted(now(), source);
-                    let added = self.add(id, socket, true);
+                    let added = self.add(id, socket, None);
                     self.failed.extend(added.is_err().then_some(id));
                 }
                 Err(error) if error.kind() == ErrorKind::ConnectionAborted => {}
@@ -171,7 +213,11 @@ impl Tcp {
     pub(super) fn connect(&mut self, id: Connection, mut to: SocketAddr, max_segment: Option<u16>) {
         // The UDP socket of a dual-stack node needs mapped addresses, which not every system accepts for TCP.
         to.set_ip(to.ip().to_canonical());
-        let added = open(to, max_segment).and_then(|socket| self.add(id, socket, false));
+        let (from, began) = (self.sources.choose(to), now());
+        let attempt = Attempt { from, to, began };
+        let opened = open(attempt, max_segment)
+            .inspect_err(|it| self.sources.learn(from, to, outcome_of(it)));
+        let added = opened.and_then(|socket| self.add(id, socket, Some(attempt)));
         self.failed.extend(added.is_err().then_some(id));
     }
 
@@ -196,7 +242,10 @@ impl Tcp {
         // The listener may have been waiting for a descriptor.
         self.is_acceptable = true;
         for place in &mut self.streams {
-            place.take_if(|it| it.id == id);
+            let attempt = place.take_if(|it| it.id == id).and_then(|it| it.attempt);
+            if let Some(it) = attempt.filter(|it| it.began + UNREACHABLE_AFTER <= now()) {
+                self.sources.learn(it.from, it.to, Outcome::Unreachable);
+            }
         }
     }
 

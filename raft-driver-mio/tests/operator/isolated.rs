@@ -110,3 +110,27 @@ fn a_missing_address_delays_neither_a_stop_nor_an_error() {
         assert_eq!(node.wait(), Some(status), "{words}");
     }
 }
+
+#[test]
+fn a_node_on_loopback_warns_if_it_uses_the_network_without_a_key() {
+    let Some(network) = Network::new() else {
+        return skip("network namespaces");
+    };
+    network.run("ip", "address add 192.0.2.9/32 dev lo");
+    for (id, more, warns) in [
+        (1, "192.0.2.9:7400", true),
+        (2, "192.0.2.9:7400 --insecure", false),
+        (3, "192.0.2.9:7400 --key-file=key", false),
+        (4, "127.0.0.9:7400", false),
+    ] {
+        let own = format!("--id={id} --state-dir={id} --listen=127.0.0.{id}:7400");
+        let words = format!("node --auto --tcp {own} --peer=9={more}");
+        let node = Node::spawn(network.command(RAFT, &words), id, network.hosts.path(id));
+        crate::common::wait_until("it runs", || node.status().is_some_and(|it| it.tcp));
+        let text = said(&mut network.command(RAFT, &format!("status --state-dir={id}"))).1;
+        assert_eq!(text.contains("no cluster key"), warns, "{text}");
+        if warns {
+            node.line(&["level=warn", "no_cluster_key", "--key-file"]);
+        }
+    }
+}

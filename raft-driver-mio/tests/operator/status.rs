@@ -112,7 +112,10 @@ fn the_fields_of_the_status_are_documented() {
     assert_fields(
         &status,
         &[
-            ("bool", "ok active paused fit handing_over witness isolated"),
+            (
+                "bool",
+                "ok active paused fit handing_over witness isolated tcp needs_key",
+            ),
             ("string", "cluster version listen role leader_address"),
             (
                 "number",

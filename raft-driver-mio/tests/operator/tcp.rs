@@ -1,6 +1,6 @@
 //! Nodes with --tcp.
 
-use std::net::TcpStream;
+use std::net::{TcpListener, TcpStream};
 use std::process::{Command, Stdio};
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::SeqCst};
 
@@ -142,4 +142,18 @@ fn a_port_that_the_store_has_too_is_refused() {
         error.contains("cannot be bound for TCP") && error.contains("--tcp"),
         "{error}"
     );
+}
+
+#[test]
+fn a_node_connects_from_its_listen_address() {
+    let hosts = Hosts::new(2);
+    let peer = TcpListener::bind(hosts.address(1)).expect("a port");
+    let mut options = hosts.options(2);
+    options.extend(["--auto", "--tcp"].map(str::to_owned));
+    let _node = Node::spawn(raft(options), 2, hosts.state_dir(2));
+    peer.set_nonblocking(true).expect("a socket");
+    wait_until("it connects from there", || {
+        let source = peer.accept().map(|it| format!("{}:7400", it.1.ip()));
+        source.is_ok_and(|it| it == hosts.address(2))
+    });
 }

@@ -76,7 +76,7 @@ fn connected() -> [Node; 2] {
         let poll = Poll::new().unwrap();
         let waker = Arc::new(Waker::new(poll.registry(), Token(1)).unwrap());
         Node {
-            network: Network::new(settings, (socket, None), poll.registry(), waker).unwrap(),
+            network: Network::new(settings, false, (socket, None), poll.registry(), waker).unwrap(),
             received: Vec::new(),
             credit: 0,
             poll,

@@ -31,6 +31,18 @@ pub enum Cause {
 }
 
 impl Cause {
+    /// For drivers: the [remedy](Cause::remedy) on a node that may already use TCP.
+    #[doc(hidden)]
+    pub fn remedy_for(self, has_tcp: bool) -> &'static str {
+        match self {
+            Cause::NoStream if has_tcp => {
+                "check that all members listen for TCP, and that their proxies accept several connections from each peer; raise the \
+                 election timeout if the round trip exceeds it"
+            }
+            _ => self.remedy(),
+        }
+    }
+
     /// The operator's next step.
     pub fn remedy(self) -> &'static str {
         match self {
