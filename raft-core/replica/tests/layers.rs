@@ -26,7 +26,7 @@ const LAYERS: &[&[&str]] = &[
     &["change_plan", "verdict"],
     &["admin"],
     &["jobs"],
-    &["io"],
+    &["history", "io"],
     // What the components share.
     &["context", "inbox"],
     &["links", "plausibility", "state_writer"],

@@ -5,6 +5,7 @@ mod django;
 mod foreign_keys;
 mod kills;
 mod ordinary;
+mod replay;
 mod shortages;
 mod sql;
 mod upgrade;

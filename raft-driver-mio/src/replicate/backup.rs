@@ -77,6 +77,17 @@ pub(super) fn open(path: &Path, check: Check) -> io::Result<BufReader<File>> {
     Ok(file)
 }
 
+/// After a disaster, a mistyped path could be the last copy of the data.
+pub(super) fn require_new(path: &Path) -> io::Result<()> {
+    match path.symlink_metadata() {
+        Ok(_) => Err(io::Error::new(
+            ErrorKind::AlreadyExists,
+            "it already exists: choose a new path",
+        )),
+        Err(_) => Ok(()),
+    }
+}
+
 /// A pipe cannot be read twice, and a rename would replace a device.
 fn require_regular_file(path: &Path) -> io::Result<()> {
     match path.metadata() {

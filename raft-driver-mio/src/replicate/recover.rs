@@ -1,6 +1,5 @@
 //! Disaster recovery for a cluster that has permanently lost its majority.
 
-use std::io;
 use std::path::Path;
 use std::time::UNIX_EPOCH;
 
@@ -71,11 +70,7 @@ pub fn rehearse_recovery(
 pub fn salvage<S: Storage>(state: S, path: impl AsRef<Path>) -> Result<LogIndex, BackupError> {
     let path = path.as_ref();
     let write = || {
-        // A mistyped path could be the last copy of the database.
-        if path.symlink_metadata().is_ok() {
-            let error = "it already exists: choose a new path";
-            return Err(io::Error::new(io::ErrorKind::AlreadyExists, error));
-        }
+        backup::require_new(path)?;
         // The image may need the database to stay open.
         let mut replica = Replica::open(state)?;
         let (image, index) = replica.salvage()?;

@@ -4,6 +4,7 @@
 use crate::common::{directory, wait_until};
 
 mod recipes;
+mod replay;
 mod testing;
 mod upgrades;
 

@@ -5,7 +5,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use raft_core::{LogIndex, NodeId, Role, State, Term};
+use raft_core::{LogIndex, LogPosition, NodeId, Role, State, Term};
 use raft_replica::member::Member;
 
 use super::members::hash;
@@ -29,6 +29,10 @@ impl Agreement {
     /// sync. It acts on that only after the sync, so a crash can still undo it.
     pub(super) fn commit(&self) -> LogIndex {
         self.terms.keys().next_back().copied().unwrap_or_default()
+    }
+
+    pub(super) fn is_committed(&self, entry: LogPosition) -> bool {
+        self.terms.get(&entry.index) == Some(&entry.term)
     }
 
     /// Restarts the comparison for a new process. A disk that a test has prepared may hold entries that no leader of this run committed.

@@ -4,12 +4,14 @@
 use std::io::{self, Read};
 
 use raft_core::{ConfigError, NodeId};
-use raft_replica::{At, Fingerprinter, OnDisk, StateMachine, Storage, Transactions, WriteImage};
+use raft_replica::{
+    At, Fingerprinter, OnDisk, Replica, StateMachine, Storage, Transactions, WriteImage,
+};
 
 use super::database::SimDatabase;
 use super::dir::SimDir;
 use super::ledger::{Ledger, Receipt, Write};
-use super::members::Cluster;
+use super::members::{Cluster, hash};
 use super::setup::Setup;
 use crate::world::Observer;
 
@@ -26,6 +28,15 @@ pub(super) enum AnyLedger {
 pub(super) enum Kind {
     InMemory,
     Database { has_size_hint: bool },
+}
+
+/// The sessions are left out, because the two binaries store results differently.
+pub(super) fn digest(replica: &Replica<AnyLedger>) -> u64 {
+    hash(&(
+        replica.state().ledger().digest(),
+        replica.time(),
+        replica.version(),
+    ))
 }
 
 impl AnyLedger {
@@ -59,7 +70,8 @@ impl AnyLedger {
             ..setup.clone()
         };
         let mut cluster = Cluster::on_disks(&setup, seed, Box::new(open), observer)?;
-        cluster.compare_by(|replica| Ok(replica.state().ledger().digest()));
+        cluster.compare_by(|replica| Ok(digest(replica)));
+        cluster.check_replay = Some(super::replays::check_replay);
         Ok(cluster)
     }
 

@@ -25,6 +25,7 @@ use crate::world::Observer;
 /// Creates the state machine for a machine, given its node id and its disk.
 type Open<'a, S> = Box<dyn FnMut(NodeId, NodeId, &SimDir) -> S + 'a>;
 type Digest<'a, S> = Box<dyn FnMut(&Replica<S>) -> Result<u64, String> + 'a>;
+type CheckReplay<S> = fn(&mut Hosts<'_>, NodeId, &SimDir, &S);
 
 /// A simulated cluster whose members run the state machine `S`. The [module documentation](super) has an example. Faults are injected with
 /// the methods of [`Hosts`], to which it dereferences.
@@ -37,6 +38,8 @@ pub struct Cluster<'a, S: Storage> {
     disks: Vec<Option<[Disk; LANES.len()]>>,
     open: Open<'a, S>,
     digest: Digest<'a, S>,
+    /// Runs at each start, on a copy of the files.
+    pub(super) check_replay: Option<CheckReplay<S>>,
     outcomes: Vec<Outcome<S::Answer>>,
     /// The lane of the job that the latest step has run.
     pub(super) last_lane: Option<Lane>,
@@ -108,6 +111,7 @@ impl<'a, S: Storage> Cluster<'a, S> {
             disks: (0..setup.nodes()).map(|_| None).collect(),
             open,
             digest: Box::new(|replica| Ok(hash(&image_of(replica)?))),
+            check_replay: None,
             outcomes: Vec::new(),
             last_lane: None,
             last_token: Token(0),
@@ -138,6 +142,7 @@ impl<'a, S: Storage> Cluster<'a, S> {
         );
         self.hosts.load_binary(node, &mut settings);
         let (backup, mut opened) = (self.host_mut(node).backup.take(), None);
+        let replay = self.check_replay.map(|check| (check, dir.copy()));
         let survives = self.hosts.survives(node, None, &mut || {
             let state = (self.open)(node, settings.config.id(), &dir);
             let random = Box::new(random.clone());
@@ -156,6 +161,9 @@ impl<'a, S: Storage> Cluster<'a, S> {
                 if replica.has_begun() {
                     self.hosts
                         .compare(node, replica.applied().index, (self.digest)(replica), true);
+                }
+                if let Some((check, copy)) = replay {
+                    check(&mut self.hosts, node, &copy, replica.state());
                 }
                 self.members[node.0 as usize] = Some(member);
             }

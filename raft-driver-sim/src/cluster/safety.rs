@@ -87,6 +87,11 @@ impl Safety {
         }
     }
 
+    /// Whether a member has had another state after this entry.
+    pub(super) fn contradicts(&self, index: LogIndex, digest: u64) -> bool {
+        self.digests.get(&index).is_some_and(|it| *it != digest)
+    }
+
     /// Records the digest of the state after an entry. Returns whether it equals all earlier digests for that entry.
     pub(super) fn agrees(&mut self, index: LogIndex, digest: u64) -> bool {
         *self.digests.entry(index).or_insert(digest) == digest

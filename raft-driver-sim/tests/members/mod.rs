@@ -7,6 +7,7 @@ mod database;
 mod dir;
 mod healing;
 mod helpers;
+mod history;
 mod limits;
 mod on_disk;
 mod outages;

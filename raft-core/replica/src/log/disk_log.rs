@@ -221,6 +221,17 @@ impl<F: Files> DiskLog<F> {
         DiskLog { limit, ..self }
     }
 
+    /// The same log through another handle to its files. Use it only to read, and only while nothing writes.
+    pub(crate) fn reader(&self, files: F) -> Self {
+        DiskLog {
+            files,
+            cluster: self.cluster.clone(),
+            segments: self.segments.clone(),
+            extents: self.extents.clone(),
+            ..*self
+        }
+    }
+
     /// Writes a batch durably.
     ///
     /// # Errors

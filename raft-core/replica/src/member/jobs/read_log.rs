@@ -52,6 +52,11 @@ impl ReadLog {
         Ok((!is_zeros(&tail)).then_some(cut))
     }
 
+    /// See [`DiskLog::reader`].
+    pub(crate) fn reader(&self, files: SegmentFiles) -> DiskLog<SegmentFiles> {
+        self.0.reader(files)
+    }
+
     /// Damage to entries that a snapshot covers.
     pub(crate) fn skipped_damage(&self) -> Option<&Damage> {
         self.1.skipped.as_ref()

@@ -1,0 +1,263 @@
+//! Chooses the state from which a replay begins, and applies the entries to it.
+
+use std::io;
+use std::sync::Arc;
+
+use raft_core::{LogIndex, LogPosition};
+
+use super::error::ReplayError;
+use super::reader::Reader;
+use super::warnings::{ReplayWarning, warnings};
+use super::{History, Log, following};
+use crate::files::disk_record::DiskRecord;
+use crate::files::founding;
+use crate::files::snapshots::{Kind, Snapshots};
+use crate::{Outcome, Replica, StateMachine, Storage, WriteImage};
+
+/// The disk id that a replay stores in a state machine on disk. If the user has passed the member's own files instead of a copy, the member
+/// then refuses them. It would otherwise take every entry in them for committed.
+pub(crate) fn replayed_disk(disk: u64) -> u64 {
+    !disk
+}
+
+/// A state that advances through a [`History`]. Not a stable interface.
+pub struct Replay<S: StateMachine> {
+    history: History,
+    replica: Replica<S>,
+    reader: Reader,
+    /// The last entry that the state includes.
+    position: LogPosition,
+    has_failed: bool,
+}
+
+/// A state in the data directory.
+#[derive(Clone, Copy)]
+enum Origin {
+    Snapshot(LogPosition),
+    Initial,
+}
+
+impl Origin {
+    fn position(self) -> LogPosition {
+        match self {
+            Origin::Snapshot(position) => position,
+            Origin::Initial => LogPosition::default(),
+        }
+    }
+}
+
+impl History {
+    /// Applies the entries before `index`. With `None`, it stops at the earliest state that it can load.
+    pub fn replay<S: Storage>(
+        &self,
+        state: S,
+        index: Option<LogIndex>,
+    ) -> Result<Replay<S>, ReplayError> {
+        let mut replica = Replica::open(state).map_err(ReplayError::State)?;
+        let mut history = self.clone();
+        let position = match replica.is_database() || replica.is_used() {
+            true => history.continue_files(&mut replica, index)?,
+            false => history.load(&mut replica, index)?,
+        };
+        let mut replay = Replay {
+            reader: Reader::after(self, position.index),
+            history,
+            replica,
+            position,
+            has_failed: false,
+        };
+        while Some(following(replay.position.index)) < index {
+            replay.apply_next()?;
+            if replay.reader.is_between_chunks() {
+                replay.commit()?;
+            }
+        }
+        replay.commit()?;
+        Ok(replay)
+    }
+
+    fn check_range(
+        &self,
+        earliest: LogPosition,
+        index: Option<LogIndex>,
+    ) -> Result<(), ReplayError> {
+        let (first, last) = (following(earliest.index), following(self.last().index));
+        match (index.filter(|it| !(first..=last).contains(it)), &*self.log) {
+            (None, _) => Ok(()),
+            (Some(index), Log::Intact(..)) => Err(ReplayError::OutOfRange { index, first, last }),
+            (Some(_), Log::Damaged { cause, .. }) => Err(ReplayError::Damaged {
+                index: last,
+                cause: cause.clone(),
+            }),
+        }
+    }
+
+    fn other_state(&self) -> ReplayError {
+        match &*self.log {
+            Log::Intact(..) => ReplayError::OtherState {
+                first: following(self.base()),
+                last: self.last().index,
+            },
+            Log::Damaged { cause, snapshot } => ReplayError::Damaged {
+                index: following(snapshot.index),
+                cause: cause.clone(),
+            },
+        }
+    }
+
+    fn disk(&self) -> Result<Option<u64>, ReplayError> {
+        Ok(DiskRecord::read(&*self.dir)?.map(|it| it.disk.0))
+    }
+
+    /// Begins from what a state machine on disk holds. The disk id tells it from that of another cluster with the same last entry.
+    fn continue_files<S: Storage>(
+        &mut self,
+        replica: &mut Replica<S>,
+        index: Option<LogIndex>,
+    ) -> Result<LogPosition, ReplayError> {
+        let (position, disk) = (replica.position(), self.disk()?);
+        let mark = Some(replayed_disk(disk.unwrap_or_default()));
+        let is_own = [None, disk, mark].contains(&replica.disk());
+        if !(is_own && replica.has_contents() && self.contains(position)) {
+            return Err(self.other_state());
+        }
+        self.check_range(position, index)?;
+        if replica.disk() != mark {
+            // A member applies only committed entries.
+            self.commit = self.commit.max(position.index);
+        }
+        replica.set_disk(mark);
+        Ok(position)
+    }
+
+    /// The states from which the log continues, the newest first.
+    fn origins(&self) -> Result<Vec<Origin>, ReplayError> {
+        let (files, mut positions) = (Snapshots(Arc::clone(&self.dir)), self.snapshots()?);
+        // Loading a damaged one reports its damage.
+        let is_empty = |it| {
+            (files.header(it)).is_ok_and(|it| it.is_placeholder() || it.kind == Kind::Checkpoint)
+        };
+        // 0.1.0 did not store the initial state, so the given one stands in for it, as it does at a start.
+        let has_initial = positions.is_empty() || self.dir.open(founding::NAME).is_ok();
+        positions.retain(|it| !is_empty(*it));
+        let origins = positions.into_iter().map(Origin::Snapshot);
+        let origins = origins.chain(has_initial.then_some(Origin::Initial));
+        Ok(origins.filter(|it| self.contains(it.position())).collect())
+    }
+
+    /// Loads the newest readable state before `index`, or the oldest one.
+    fn load<S: Storage>(
+        &self,
+        replica: &mut Replica<S>,
+        index: Option<LogIndex>,
+    ) -> Result<LogPosition, ReplayError> {
+        if replica.state().holds_data().map_err(ReplayError::State)? == Some(true) {
+            return Err(self.other_state());
+        }
+        let disk = self.disk().ok().flatten().unwrap_or_default();
+        replica.set_disk(Some(replayed_disk(disk)));
+        let mut origins = self.origins()?;
+        let earliest = origins.last().ok_or(ReplayError::NoSnapshot)?;
+        self.check_range(earliest.position(), index)?;
+        match index {
+            Some(index) => origins.retain(|it| it.position().index < index),
+            None => origins.reverse(),
+        }
+        let mut failure = None;
+        for origin in origins {
+            match self.restore(replica, origin) {
+                Ok(()) => return Ok(origin.position()),
+                Err(error) => _ = failure.get_or_insert(error),
+            }
+        }
+        Err(failure.unwrap_or(ReplayError::NoSnapshot))
+    }
+
+    fn restore<S: Storage>(
+        &self,
+        replica: &mut Replica<S>,
+        origin: Origin,
+    ) -> Result<(), ReplayError> {
+        let restored = match origin {
+            Origin::Snapshot(position) => {
+                let files = Snapshots(Arc::clone(&self.dir));
+                files.check(position)?;
+                replica.restore(files.image(position)?)
+            }
+            Origin::Initial => match founding::read(&*self.dir)? {
+                Some(image) => replica.restore(image),
+                None => replica.found(),
+            },
+        };
+        restored.map_err(ReplayError::State)
+    }
+}
+
+impl<S: Storage> Replay<S> {
+    /// The state, with its sessions, time and version.
+    pub fn replica(&self) -> &Replica<S> {
+        &self.replica
+    }
+
+    /// The entry that the next step applies, or `None` at the end of the log.
+    pub fn next_index(&self) -> Option<LogIndex> {
+        (self.has_failed || !self.reader.is_at_end()).then(|| following(self.position.index))
+    }
+
+    /// Applies the next entry, and returns the results of its commands.
+    pub fn step(&mut self) -> Result<Vec<S::Answer>, ReplayError> {
+        let outcomes = self.apply_next()?;
+        self.commit()?;
+        let result = |outcome| match outcome {
+            Outcome::Answered { answer, .. } => Some(answer),
+            _ => None,
+        };
+        Ok(outcomes.into_iter().filter_map(result).collect())
+    }
+
+    fn check_intact(&self) -> Result<(), ReplayError> {
+        match self.has_failed {
+            true => Err(ReplayError::Stopped(following(self.position.index))),
+            false => Ok(()),
+        }
+    }
+
+    fn apply_next(&mut self) -> Result<Vec<Outcome<S::Answer>>, ReplayError> {
+        self.check_intact()?;
+        let (position, request) = self.reader.next()?.ok_or(ReplayError::End)?;
+        // This also covers a panic outside of `apply`, which the caller may catch.
+        self.has_failed = true;
+        let outcomes = request.map(|it| self.replica.apply(position, &it));
+        let outcomes = outcomes.transpose().map_err(ReplayError::Apply)?;
+        (self.position, self.has_failed) = (position, false);
+        Ok(outcomes.unwrap_or_default())
+    }
+
+    /// The readers of a state machine on disk see only what it has committed.
+    fn commit(&mut self) -> Result<(), ReplayError> {
+        let committed = match self.replica.is_database() {
+            _ if !self.replica.has_unsaved_commands() => return Ok(()),
+            true => self.replica.commit(self.position),
+            false => self.replica.save().map(drop),
+        };
+        self.has_failed |= committed.is_err();
+        committed.map_err(ReplayError::State)
+    }
+
+    /// An image of the state, from which a new cluster can bootstrap, and what speaks against doing that.
+    pub fn backup(&self) -> io::Result<(WriteImage, Vec<ReplayWarning>)> {
+        self.check_intact().map_err(io::Error::other)?;
+        self.replica.check_saved()?;
+        let progress = self.replica.agreed();
+        let has_run = |session, number| {
+            (progress.sessions.get(&session)).is_some_and(|it| {
+                number < it.answered
+                    || it.answers.get(number).is_some()
+                    || it.has_lost_result(number)
+            })
+        };
+        let warnings = warnings(&self.history, self.position.index, &has_run);
+        let warnings = warnings.map_err(io::Error::other)?;
+        Ok((self.replica.image_without_sessions()?, warnings))
+    }
+}

@@ -1,0 +1,127 @@
+//! Looks for signs that a backup from a replay is not what the clients of the cluster have seen.
+
+use std::collections::BTreeMap;
+use std::fmt;
+
+use raft_core::LogIndex;
+use serde::de::IgnoredAny;
+
+use super::error::ReplayError;
+use super::reader::Reader;
+use super::{History, following};
+use crate::SessionId;
+use crate::files::differences;
+use crate::files::snapshots::Snapshots;
+use crate::request::{Request, Sender};
+use crate::stamp::Stamp;
+
+/// What to consider before you restore a backup from a replay.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum ReplayWarning {
+    /// The directory shows that a member has applied this entry, which the backup omits.
+    LaterEntryApplied(LogIndex),
+    /// The backup omits a command of this entry, for which its sender no longer waited. So the command was acknowledged, unless the sender had
+    /// abandoned it.
+    LaterCommandFinished(LogIndex),
+    /// The backup includes entries from this one on, which the directory does not show as committed.
+    Unconfirmed(LogIndex),
+    /// The log cannot be read from this entry on.
+    Damaged(LogIndex),
+    /// A comparison has found that this member's state differs from that of others.
+    StateDiffers,
+}
+
+impl fmt::Display for ReplayWarning {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        const GO_BACK: &str = "to keep all acknowledged commands, go back to the binary that has applied it instead of restoring";
+        match self {
+            Self::LaterEntryApplied(index) => {
+                write!(f, "a member has applied entry {index}, which this backup omits: {GO_BACK}")
+            }
+            Self::LaterCommandFinished(index) => write!(
+                f,
+                "this backup omits a command in entry {index}, which was acknowledged unless its sender had abandoned it: {GO_BACK}"
+            ),
+            Self::Unconfirmed(index) => write!(
+                f,
+                "the directory does not show that the entries from {index} on were committed: that is normal if a member has failed at a later entry of this log, but otherwise use the directory with the highest last entry"
+            ),
+            Self::Damaged(index) => write!(
+                f,
+                "the log is unreadable from entry {index} on, and may have held acknowledged commands: use the directory of another member"
+            ),
+            Self::StateDiffers => f.write_str(
+                "a comparison has found that the state of this member differs: use the directory of another one, unless you want to keep this state",
+            ),
+        }
+    }
+}
+
+/// The backup includes the entries up to `through`. `has_run` says whether it includes the command with this number in its session.
+pub(super) fn warnings(
+    history: &History,
+    through: LogIndex,
+    has_run: &dyn Fn(SessionId, u64) -> bool,
+) -> Result<Vec<ReplayWarning>, ReplayError> {
+    let (files, mut later) = (Snapshots(history.dir.clone()), history.snapshots()?);
+    later.retain(|it| it.index > through && files.header(*it).is_ok());
+    let snapshot = later
+        .first()
+        .map(|it| ReplayWarning::LaterEntryApplied(it.index));
+    let unconfirmed = ReplayWarning::Unconfirmed(following(history.commit));
+    let all = [
+        snapshot.or_else(|| sign_in_later_requests(history, through, has_run)),
+        (through > history.commit).then_some(unconfirmed),
+        differences::includes(&*history.dir, history.id).then_some(ReplayWarning::StateDiffers),
+    ];
+    Ok(all.into_iter().flatten().collect())
+}
+
+/// A member stores no applied index, but its requests reveal one. It learns the id of its session by applying the entry that has opened
+/// it, and each request says for which commands it no longer waits.
+fn sign_in_later_requests(
+    history: &History,
+    through: LogIndex,
+    has_run: &dyn Fn(SessionId, u64) -> bool,
+) -> Option<ReplayWarning> {
+    let mut reader = Reader::after(history, through);
+    // The lowest number of an omitted command in each session, with its entry.
+    let mut omitted: BTreeMap<SessionId, (u64, LogIndex)> = BTreeMap::new();
+    let mut finished = None;
+    for index in (following(through).0..).map(LogIndex) {
+        let request = match reader.next() {
+            Ok(Some((_, request))) => request.and_then(|it| read_untyped(&it)),
+            Ok(None) => break,
+            Err(_) => return Some(ReplayWarning::Damaged(index)),
+        };
+        let Some(Request {
+            from: Sender::Session(session),
+            answered,
+            commands,
+            ..
+        }) = request
+        else {
+            continue;
+        };
+        if session.0 > through {
+            return Some(ReplayWarning::LaterEntryApplied(session.0));
+        }
+        finished = finished.or(omitted
+            .get(&session)
+            .filter(|it| it.0 < answered)
+            .map(|it| it.1));
+        let numbers = commands.iter().map(|it| it.0);
+        if let Some(number) = numbers.filter(|it| !has_run(session, *it)).min() {
+            let lowest = omitted.entry(session).or_insert((number, index));
+            *lowest = (number, index).min(*lowest);
+        }
+    }
+    finished.map(ReplayWarning::LaterCommandFinished)
+}
+
+/// This runs no code of the application, whose decoder may be what has failed.
+fn read_untyped(mut entry: &[u8]) -> Option<Request<IgnoredAny>> {
+    Stamp::read(&mut entry).ok()?;
+    rmp_serde::from_slice(entry).ok()
+}

@@ -1,0 +1,182 @@
+//! Runs the code of the guide to replay.
+
+mod procedure;
+
+// These are never compiled as modules. Declaring them makes `cargo fmt` check the guide's code.
+#[cfg(any())]
+mod back_up;
+#[cfg(any())]
+mod compare;
+#[cfg(any())]
+mod find;
+#[cfg(any())]
+mod list;
+
+use std::net::UdpSocket;
+use std::path::Path;
+
+use raft_driver_mio::raft_replica::Storage;
+use raft_driver_mio::{
+    At, History, LogIndex, NodeId, ReplayError, ReplayWarning, Replicated, Settings, Start,
+    StateMachine, Work, replicate,
+};
+use serde::{Deserialize, Serialize};
+
+use crate::common::directory;
+use procedure::{Texts, assert_nothing_is_lost, fail_on};
+
+include!("compare.rs");
+
+const ORIGINAL: u8 = 0;
+/// Trims a text, which hardly any needs.
+const TRIMMING: u8 = 1;
+/// Keeps at most 10,000 texts.
+const LIMITED: u8 = 2;
+/// Panics at a text that the original accepts.
+const FRAGILE: u8 = 3;
+
+#[derive(Clone, Default, Serialize, Deserialize)]
+struct Notes<const BINARY: u8 = ORIGINAL>(Vec<String>);
+
+impl<const BINARY: u8> StateMachine for Notes<BINARY> {
+    type Command = Vec<String>;
+    type Answer = usize;
+
+    fn apply(&mut self, texts: Vec<String>, _: &At) -> usize {
+        for text in texts {
+            match BINARY {
+                TRIMMING => self.0.push(text.trim().to_owned()),
+                LIMITED if self.0.len() >= 10_000 => {}
+                FRAGILE if text.is_empty() => panic!("an empty text"),
+                _ => self.0.push(text.clone()),
+            }
+            fail_on(&text);
+        }
+        self.0.len()
+    }
+}
+
+impl Texts for Notes {
+    const PROCESS: &str = "guide::replay::process";
+
+    fn open(_: &Path) -> Notes {
+        Notes::default()
+    }
+
+    fn add(text: String) -> Vec<String> {
+        vec![text]
+    }
+
+    fn texts(&self) -> Vec<String> {
+        self.0.clone()
+    }
+}
+
+#[test]
+fn the_document_shows_the_tested_code() {
+    let code = [
+        include_str!("list.rs"),
+        include_str!("find.rs"),
+        include_str!("back_up.rs"),
+        include_str!("compare.rs"),
+    ];
+    super::assert_shows(include_str!("../../../../raft-core/docs/replay.md"), &code);
+}
+
+#[test]
+#[ignore = "other tests run it as a process"]
+fn process() {
+    procedure::process::<Notes>();
+}
+
+#[test]
+fn the_procedure_loses_nothing_after_a_panic() {
+    assert_nothing_is_lost::<Notes>("panic");
+}
+
+#[test]
+fn the_procedure_loses_nothing_after_an_abort() {
+    assert_nothing_is_lost::<Notes>("abort");
+}
+
+#[test]
+fn the_procedure_loses_nothing_after_an_endless_loop() {
+    assert_nothing_is_lost::<Notes>("loop");
+}
+
+fn start(dir: &Path) -> Replicated<Notes> {
+    let socket = UdpSocket::bind("127.0.0.1:0").unwrap();
+    let mut settings = Settings::new("notes", NodeId(1), socket, dir).with_start(Start::Found);
+    settings.alone = true;
+    replicate(settings, Notes::default()).unwrap()
+}
+
+/// Proposes these texts, stops the node, and returns their entries.
+fn finish<const N: usize>(node: &Replicated<Notes>, dir: &Path, texts: [&str; N]) -> [LogIndex; N] {
+    for text in texts {
+        node.propose(vec![text.to_owned()]).unwrap();
+    }
+    node.shutdown(Work::Ended);
+    node.join().unwrap();
+    let history = History::open(dir).unwrap();
+    texts.map(|text| {
+        let mut entries = history.entries::<Notes>().map(Result::unwrap);
+        entries.find(|it| it.commands == [[text]]).unwrap().index
+    })
+}
+
+#[test]
+fn two_versions_side_by_side_differ_at_a_rare_branch_and_at_a_new_limit() {
+    fn difference<const BINARY: u8>(dir: &Path) -> Option<LogIndex> {
+        let states = (<Notes>::default(), Notes::<BINARY>::default());
+        first_difference(dir, states, |a, b| a == b, |a, b| a.0 == b.0).unwrap()
+    }
+    let dir = directory();
+    let node = start(dir.path());
+    node.propose(vec!["old".to_owned(); 9_997]).unwrap();
+    node.compact().unwrap();
+    let [_, rare, _, excess] = finish(&node, dir.path(), ["a", " b", "c", "d"]);
+    assert_eq!(difference::<ORIGINAL>(dir.path()), None);
+    assert_eq!(difference::<TRIMMING>(dir.path()), Some(rare));
+    assert_eq!(difference::<LIMITED>(dir.path()), Some(excess));
+}
+
+#[test]
+fn a_backup_warns_if_another_binary_has_applied_the_entry() {
+    let (dir, backups) = (directory(), directory());
+    let [_, bad, _] = finish(&start(dir.path()), dir.path(), ["a", "", "c"]);
+    let history = History::open(dir.path()).unwrap();
+    let mut replay = history.replay(Notes::<FRAGILE>::default(), bad).unwrap();
+    assert_eq!(replay.state().0, ["a"]);
+    let warnings = replay.backup(backups.path().join("before")).unwrap();
+    assert!(
+        warnings.contains(&ReplayWarning::LaterCommandFinished(bad)),
+        "{warnings:?}"
+    );
+
+    let error = replay.step().unwrap_err().to_string();
+    assert!(
+        error.contains("an empty text") && error.contains("replay.md"),
+        "{error}"
+    );
+    assert!(matches!(replay.step(), Err(ReplayError::Stopped(at)) if at == bad));
+    assert!(replay.backup(backups.path().join("half-changed")).is_err());
+}
+
+#[test]
+fn a_running_node_a_wrong_path_and_an_existing_file_are_refused() {
+    let dir = directory();
+    let node = start(dir.path());
+    let error = |path: &Path| History::open(path).unwrap_err().to_string();
+    assert!(error(dir.path()).contains("stop the node"));
+    let missing = dir.path().join("missing");
+    assert!(error(&missing).contains("check the path") && !missing.exists());
+
+    let [index] = finish(&node, dir.path(), ["a"]);
+    let replay = History::open(dir.path())
+        .unwrap()
+        .replay(<Notes>::default(), index)
+        .unwrap();
+    let refused = replay.backup(dir.path().join("state")).unwrap_err();
+    assert!(refused.to_string().contains("already exists"));
+}

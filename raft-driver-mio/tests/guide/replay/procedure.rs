@@ -1,0 +1,240 @@
+//! Follows the procedure for a command that stops every member, on real processes. The tests of the SQLite example use this file too.
+
+use std::collections::BTreeSet;
+use std::io::{BufRead, BufReader, Write};
+use std::net::{SocketAddr, UdpSocket};
+use std::process::{Child, Command, Stdio};
+use std::sync::mpsc::{Receiver, channel};
+use std::time::Duration;
+use std::{env, fs, thread};
+
+use raft_driver_mio::{NodeId, ReplayWarning, Settings, Start, replicate, restore};
+
+include!("list.rs");
+include!("find.rs");
+include!("back_up.rs");
+
+/// A node id, or `find`.
+const ROLE: &str = "TEST_REPLAY_ROLE";
+/// Only a test that has already failed waits this long.
+const PATIENCE: Duration = Duration::from_secs(120);
+
+/// A list of texts. Its `apply` calls [`fail_on`] after it has added one.
+pub(crate) trait Texts:
+    Storage<Command: Debug + Send, Answer: Send + Sync> + Send + Sync + 'static
+{
+    /// The name of the test that calls [`process`].
+    const PROCESS: &str;
+
+    fn open(dir: &Path) -> Self;
+    fn add(text: String) -> Self::Command;
+    fn texts(&self) -> Vec<String>;
+}
+
+pub(crate) fn fail_on(text: &str) {
+    let fail: fn() = match text {
+        "panic" => || panic!("a planted bug"),
+        "abort" => || std::process::abort(),
+        "loop" => || loop {
+            thread::park();
+        },
+        _ => return,
+    };
+    println!("failing");
+    fail();
+}
+
+pub(crate) fn process<S: Texts>() {
+    let Ok(role) = env::var(ROLE) else { return };
+    // The test harness may have left a line unfinished.
+    println!();
+    let (dir, state) = (Path::new("raft"), S::open(Path::new("db")));
+    let Ok(id) = role.parse() else {
+        list::<S>(dir).unwrap();
+        return find_bad_entry(dir, state).unwrap();
+    };
+    let socket = UdpSocket::bind("127.0.0.1:0").unwrap();
+    println!("address {}", socket.local_addr().unwrap());
+    let mut orders = std::io::stdin().lines().map(Result::unwrap);
+    let mut settings = Settings::new("old", NodeId(id), socket, dir).with_start(Start::Found);
+    for peer in 1..=3 {
+        let address: SocketAddr = orders.next().unwrap().parse().unwrap();
+        settings
+            .peers
+            .extend((peer != id).then(|| (NodeId(peer), address.into())));
+    }
+    let node = replicate(settings, state).unwrap();
+    let client = node.clone();
+    thread::spawn(move || {
+        for text in (0..u64::MAX).map(|number| format!("{id}-{number}")) {
+            match client.propose(S::add(text.clone())) {
+                Ok(_) => println!("acknowledged {text}"),
+                Err(_) => return,
+            }
+        }
+    });
+    for order in orders {
+        match order.as_str() {
+            "compact" => println!("compacted {}", node.compact().unwrap()),
+            _ => drop(node.propose(S::add(order))),
+        }
+    }
+}
+
+struct Process {
+    child: Child,
+    output: Receiver<String>,
+    lines: Vec<String>,
+}
+
+impl Process {
+    fn spawn<S: Texts>(role: &str, dir: &Path) -> Process {
+        fs::create_dir_all(dir).unwrap();
+        let mut command = Command::new(env::current_exe().unwrap());
+        command.args(["--exact", S::PROCESS, "--ignored", "--nocapture"]);
+        command
+            .env(ROLE, role)
+            .current_dir(dir)
+            .stderr(Stdio::null());
+        let mut child = command
+            .stdin(Stdio::piped())
+            .stdout(Stdio::piped())
+            .spawn()
+            .unwrap();
+        let ((sender, output), stdout) = (channel(), BufReader::new(child.stdout.take().unwrap()));
+        thread::spawn(move || {
+            stdout
+                .lines()
+                .map_while(Result::ok)
+                .try_for_each(|it| sender.send(it))
+        });
+        Process {
+            child,
+            output,
+            lines: Vec::new(),
+        }
+    }
+
+    fn tell(&self, order: &str) {
+        writeln!(self.child.stdin.as_ref().unwrap(), "{order}").unwrap();
+    }
+
+    /// Returns the rest of the next line with this beginning.
+    fn expect(&mut self, prefix: &str) -> String {
+        loop {
+            let line = self.output.recv_timeout(PATIENCE).expect(prefix);
+            self.lines.push(line.clone());
+            if let Some(rest) = line.strip_prefix(prefix) {
+                return rest.to_owned();
+            }
+        }
+    }
+
+    fn has_failed(&mut self) -> bool {
+        self.lines
+            .extend(self.output.recv_timeout(Duration::from_millis(5)));
+        self.lines.extend(self.output.try_iter());
+        self.lines.iter().any(|it| it == "failing")
+    }
+
+    /// Kills it, and returns the rests of all its lines with this beginning.
+    fn finish(mut self, prefix: &str) -> Vec<String> {
+        self.child.kill().unwrap();
+        self.lines.extend(self.output.iter());
+        self.lines
+            .iter()
+            .filter_map(|it| Some(it.strip_prefix(prefix)?.to_owned()))
+            .collect()
+    }
+}
+
+impl Drop for Process {
+    fn drop(&mut self) {
+        let _ = (self.child.kill(), self.child.wait());
+    }
+}
+
+fn copy_folder(from: &Path, to: &Path) {
+    fs::create_dir(to).unwrap();
+    for entry in fs::read_dir(from).unwrap().map(Result::unwrap) {
+        match entry.path().is_dir() {
+            true => copy_folder(&entry.path(), &to.join(entry.file_name())),
+            false => _ = fs::copy(entry.path(), to.join(entry.file_name())).unwrap(),
+        }
+    }
+}
+
+/// Sends the bad command while a client writes on each member. Returns the acknowledged texts.
+fn run_into<S: Texts>(bad: &str, root: &Path) -> Vec<String> {
+    let mut members = ["1", "2", "3"].map(|id| Process::spawn::<S>(id, &root.join(id)));
+    for address in members.each_mut().map(|it| it.expect("address ")) {
+        members.iter().for_each(|it| it.tell(&address));
+    }
+    for member in &mut members {
+        member.expect("acknowledged ");
+        member.tell("compact");
+        member.expect("compacted ");
+        (0..5).for_each(|_| drop(member.expect("acknowledged ")));
+    }
+    members[0].tell(bad);
+    // The last member may never learn that the entry is committed.
+    let began = std::time::Instant::now();
+    while members
+        .iter_mut()
+        .map(|it| u32::from(it.has_failed()))
+        .sum::<u32>()
+        < 2
+    {
+        assert!(began.elapsed() < PATIENCE, "no majority has failed");
+    }
+    members.map(|it| it.finish("acknowledged ")).concat()
+}
+
+pub(crate) fn assert_nothing_is_lost<S: Texts>(bad: &str) {
+    let root = tempfile::tempdir().unwrap();
+    let path = |name: &str| root.path().join(name);
+    let acknowledged = run_into::<S>(bad, root.path());
+
+    let last = |id: &&str| History::open(path(id).join("raft")).unwrap().last();
+    let longest = ["1", "2", "3"].into_iter().max_by_key(last).unwrap();
+    copy_folder(&path(longest), &path("copy"));
+    let mut search = Process::spawn::<S>("find", &path("copy"));
+    search.expect("failing");
+    let listed = search
+        .lines
+        .iter()
+        .find(|it| it.contains(&format!("{bad:?}")))
+        .unwrap()
+        .clone();
+    let index = LogIndex(search.finish("applying ").pop().unwrap().parse().unwrap());
+    assert!(listed.starts_with(&format!("{index} ")), "{listed}");
+
+    let (copy, state) = (path("copy/raft"), || S::open(&path("copy/db")));
+    back_up_before(index, &copy, state(), &path("backup")).unwrap();
+    let replay = History::open(&copy)
+        .unwrap()
+        .replay(state(), index)
+        .unwrap();
+    let warnings = replay.backup(path("second")).unwrap();
+    assert!(
+        matches!(warnings[..], [] | [ReplayWarning::Unconfirmed(_)]),
+        "{warnings:?}"
+    );
+
+    let socket = UdpSocket::bind("127.0.0.1:0").unwrap();
+    let mut settings = Settings::new("new", NodeId(1), socket, path("new-raft"));
+    settings.alone = true;
+    let node = restore(settings, S::open(&path("new-db")), path("backup")).unwrap();
+    node.propose(S::add("afterwards".to_owned())).unwrap();
+    let texts = node.read(S::texts).unwrap();
+    node.abort();
+    node.join().unwrap();
+    let distinct: BTreeSet<_> = texts.iter().map(String::as_str).collect();
+    assert_eq!(distinct.len(), texts.len(), "a command has run twice");
+    assert!(distinct.contains("afterwards") && !distinct.contains(bad));
+    let lost: Vec<_> = acknowledged
+        .iter()
+        .filter(|it| !distinct.contains(it.as_str()))
+        .collect();
+    assert!(lost.is_empty(), "{lost:?}");
+}
