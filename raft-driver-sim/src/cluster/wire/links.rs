@@ -77,13 +77,34 @@ impl Links {
         to: usize,
         bytes: usize,
     ) -> [Option<Time>; 2] {
+        self.arrivals_within(wires, (from, to), bytes, Duration::MAX)
+    }
+
+    /// When a segment of TCP arrives. Its sender cannot tell a straggler from a loss, so a `retransmission` overtakes it.
+    pub(super) fn segment_arrival(
+        &mut self,
+        wires: &mut Wires,
+        path: (usize, usize),
+        bytes: usize,
+        retransmission: Duration,
+    ) -> Option<Time> {
+        self.arrivals_within(wires, path, bytes, retransmission)[0]
+    }
+
+    fn arrivals_within(
+        &mut self,
+        wires: &mut Wires,
+        (from, to): (usize, usize),
+        bytes: usize,
+        max_lateness: Duration,
+    ) -> [Option<Time>; 2] {
         let Some(departure) = self.departure(wires, from, to, HEADER_BYTES + bytes) else {
             return [None; 2];
         };
         let (copies, usual) = wires.network.datagram_copies(from, to);
         let line = &mut self.lines[from][to];
         copies.map(|delay| {
-            let mut arrives = departure + delay?;
+            let mut arrives = departure + delay?.min(usual.saturating_add(max_lateness));
             // Most networks reorder only stragglers.
             if delay? <= usual && !self.setup.reorders {
                 arrives = arrives.max(line.last_arrival);

@@ -240,7 +240,12 @@ impl Connections {
                     is_stream: length == SEGMENT,
                 };
                 match wires.fault_of(flow) {
-                    None => links.arrivals(wires, from, to, length)[0],
+                    None => links.segment_arrival(
+                        wires,
+                        (from, to),
+                        length,
+                        self.timeout / RETRANSMISSIONS_PER_TIMEOUT,
+                    ),
                     Some(PacketFault::Delay(delay)) => Some(wires.now + delay),
                     // Only a reset loses data.
                     Some(PacketFault::Drop) => {
