@@ -242,7 +242,7 @@ impl<'a, S: Storage> Cluster<'a, S> {
         self.last_lane = Some(lane);
         let machine = self.process(node).machine();
         let (is_database, applied) = (
-            machine.replica().state().database().is_some(),
+            machine.state().is_ok_and(|it| it.database().is_some()),
             machine.applied(),
         );
         let files_before = self.disk(node).files_created();

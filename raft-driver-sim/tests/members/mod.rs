@@ -8,6 +8,7 @@ mod dir;
 mod healing;
 mod helpers;
 mod history;
+mod large_states;
 mod limits;
 mod on_disk;
 mod outages;

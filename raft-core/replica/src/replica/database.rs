@@ -24,7 +24,7 @@ fn database<S: Storage>(state: &mut S) -> io::Result<Handle<'_, S>> {
 
 impl<S: Storage> Replica<S> {
     pub(crate) fn is_database(&self) -> bool {
-        self.state.database().is_some()
+        self.state.0.as_ref().and_then(S::database).is_some()
     }
 
     /// False if the database has no progress, or if its contents must not be used.
