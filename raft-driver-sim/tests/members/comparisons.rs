@@ -17,6 +17,11 @@ use super::helpers::{T, TIMEOUT, VOTERS, others};
 
 const HOUR: Duration = Duration::from_secs(3_600);
 
+thread_local! {
+    /// How often any member has pinned its state.
+    static PINS: Cell<u32> = const { Cell::new(0) };
+}
+
 /// How the binary on one host behaves.
 #[derive(Clone, Copy, Default, PartialEq)]
 enum Build {
@@ -57,6 +62,7 @@ impl Storage for Sum {
     }
 
     fn pin_fingerprint(&self) -> io::Result<Option<Fingerprinter>> {
+        PINS.set(PINS.get() + 1);
         let sum = self.0;
         Ok(match self.1.get() {
             Build::WithoutPin => None,
@@ -455,4 +461,44 @@ fn without_a_majority_of_equal_voters_any_member_leads() {
     let leader = sums.leader_after(6 * T).unwrap();
     sums.cluster.admin(leader, Admin::Transfer(Some(odd)));
     assert_eq!(sums.leader_after(30 * T), Some(odd));
+}
+
+impl Sums {
+    /// Every job of each state machine takes a quarter of a second.
+    fn with_slow_clones() -> Sums {
+        let mut sums = Sums::new();
+        for node in VOTERS {
+            sums.cluster.set_job_time(node, Lane::Apply, T / 2..=T / 2);
+        }
+        sums
+    }
+
+    fn pins_within(&mut self, time: Duration) -> u32 {
+        PINS.set(0);
+        self.cluster.run_for(time).unwrap();
+        PINS.get()
+    }
+}
+
+#[test]
+fn only_each_leader_clones_a_slow_state_unasked_and_only_once() {
+    let mut sums = Sums::with_slow_clones();
+    assert_eq!(sums.pins_within(2 * TIMEOUT), 1);
+    let [leader, follower, _] = sums.roles();
+    sums.restart(follower, Build::Right);
+    assert_eq!(sums.pins_within(2 * TIMEOUT), 0);
+    sums.restart(leader, Build::Right);
+    assert_eq!(sums.pins_within(2 * TIMEOUT), 1);
+    assert!(VOTERS.iter().all(|id| sums.log(*id).comparison.is_none()));
+}
+
+#[test]
+fn a_slow_state_is_compared_for_a_client_or_an_explicit_schedule() {
+    let mut sums = Sums::with_slow_clones();
+    sums.cluster.run_for(2 * TIMEOUT).unwrap();
+    let [_, follower, _] = sums.roles();
+    assert_eq!(sums.compare(follower), [Compared::Equal; 3]);
+    sums.cluster.settings_mut(follower).compare = CompareSchedule::Every(HOUR);
+    sums.restart(follower, Build::Right);
+    assert_eq!(sums.pins_within(2 * TIMEOUT), 3);
 }

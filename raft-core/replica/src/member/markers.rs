@@ -43,6 +43,7 @@ markers! {
     DatabaseOutOfSpace,
     // Comparisons.
     ComparisonRepeated,
+    ComparisonSkipped,
     ComparisonSplitsReplay,
     DifferingLeaderTransfers,
     TakeBackDelayed,

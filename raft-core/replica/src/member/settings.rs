@@ -65,10 +65,11 @@ pub struct Settings {
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum CompareSchedule {
-    /// Every hour for a state in memory. Never for a state on disk, because a comparison reads all its data.
+    /// Every hour for a state in memory, unless the leader finds it slow to clone. Never for a state on disk,
+    /// because a comparison reads all its data.
     #[default]
     Default,
-    /// Ten seconds after the member's start, or as soon as it has caught up, and then at this interval.
+    /// Ten seconds after the member's start, or as soon as it has caught up, and then at this interval, however long a clone takes.
     Every(Duration),
     /// Only on request.
     Never,

@@ -161,3 +161,9 @@ pub(crate) const FIRST_COMPARISON: Duration = Duration::from_secs(10);
 pub(crate) const COMPARISON_PAUSE_TIMEOUTS: u32 = 4;
 /// How long a comparison waits without any progress. Hashing a large state takes long, and reports none.
 pub(crate) const COMPARISON_TIMEOUTS: u32 = 60;
+/// A clone of the state that takes this long is too slow for a comparison that nobody has asked for.
+pub(crate) const SLOW_CLONE: Duration = Duration::from_millis(200);
+/// A slow clone counts for this many times its duration. It may have been a hiccup, but measuring again pauses the leader.
+pub(crate) const SLOW_CLONE_FACTOR: u32 = 10_000;
+/// For how long a fast clone counts. The state may grow quickly, and measuring again costs little.
+pub(crate) const FAST_CLONE_LIFETIME: Duration = Duration::from_secs(10);

@@ -8,14 +8,16 @@ use std::mem::take;
 use std::time::Duration;
 
 use raft_core::{LogIndex, NodeId};
+use tracing::warn;
 
 use super::Outbox;
+use super::clone_time::Cost;
 use crate::member::context::Context;
 use crate::member::invariants::{Violation, ensure};
 use crate::member::markers::Marker;
 use crate::member::times;
 use crate::member::wire::compared::{Compared, Comparison};
-use crate::member::wire::comparison::{Hashing, Message, Response};
+use crate::member::wire::comparison::{Hashing, Message, Response, is_optional};
 use crate::member::wire::handshake::Level;
 
 /// How often a comparison is attempted while some member is [busy](Compared::Busy).
@@ -63,6 +65,13 @@ struct Published {
     comparison: Comparison,
     tickets: Tickets,
     received_by: BTreeSet<NodeId>,
+}
+
+/// Whether these requests justify a clone on every member.
+fn is_justified(tickets: &Tickets, cost: Cost) -> bool {
+    tickets
+        .values()
+        .any(|it| cost == Cost::Low || !is_optional(*it))
 }
 
 fn supports(cx: &Context, id: NodeId) -> bool {
@@ -217,10 +226,20 @@ impl Coordinator {
     }
 
     /// Begins and ends attempts. `last_round` is the number of this process's latest one.
-    pub(super) fn serve(&mut self, cx: &Context, last_round: &mut u64, outbox: &mut Outbox) {
-        self.end_attempt(cx, outbox);
-        if self.running.is_none() && !self.wanted.is_empty() {
+    pub(super) fn serve(
+        &mut self,
+        cx: &Context,
+        cost: Cost,
+        last_round: &mut u64,
+        outbox: &mut Outbox,
+    ) {
+        self.end_attempt(cx, cost, outbox);
+        if self.is_waiting() && is_justified(&self.wanted, cost) {
             self.begin(cx, outbox);
+        } else if self.is_waiting()
+            && let Cost::High(took) = cost
+        {
+            self.skip(cx, took, outbox);
         }
         if let Some(running) = &mut self.running
             && matches!(running.stage, Stage::Pausing { until } if until <= cx.now)
@@ -249,6 +268,25 @@ impl Coordinator {
         }
     }
 
+    /// Whether requests wait, although no comparison runs.
+    pub(super) fn is_waiting(&self) -> bool {
+        self.running.is_none() && !self.wanted.is_empty()
+    }
+
+    fn skip(&mut self, cx: &Context, took: Duration, outbox: &mut Outbox) {
+        cx.mark(Marker::ComparisonSkipped);
+        let remedy = "a comparison would pause all members for that long: keep the state in persistent collections, which are cheap to \
+                      clone, or call `compare` when a pause is acceptable";
+        warn!(
+            event = "comparison_skipped",
+            node = cx.id.0,
+            clone_seconds = took.as_secs_f64(),
+            remedy
+        );
+        let refuse = |(id, ticket)| (id, Message::Refused { ticket, old: cx.id });
+        outbox.extend(take(&mut self.wanted).into_iter().map(refuse));
+    }
+
     fn begin(&mut self, cx: &Context, outbox: &mut Outbox) {
         let tickets = take(&mut self.wanted);
         if let Some(old) = old_member(cx) {
@@ -263,7 +301,7 @@ impl Coordinator {
         });
     }
 
-    fn end_attempt(&mut self, cx: &Context, outbox: &mut Outbox) {
+    fn end_attempt(&mut self, cx: &Context, cost: Cost, outbox: &mut Outbox) {
         let Some(round) = self.round().filter(|it| it.has_ended(cx)) else {
             return;
         };
@@ -276,7 +314,8 @@ impl Coordinator {
             Some(best) if best.fingerprints() > result.fingerprints() => best,
             _ => result,
         };
-        if is_busy && running.attempts < MAX_ATTEMPTS {
+        let may_repeat = cost == Cost::Unknown || is_justified(&running.tickets, cost);
+        if may_repeat && is_busy && running.attempts < MAX_ATTEMPTS {
             cx.mark(Marker::ComparisonRepeated);
             // The snapshot that made a member busy takes about as long as a fingerprint.
             let until = cx.now + took.max(times::COMPARISON_PAUSE_TIMEOUTS * cx.election_timeout());

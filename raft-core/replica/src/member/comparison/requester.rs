@@ -14,16 +14,17 @@ use crate::member::admin::{MAX_WAITING, Reply, Token};
 use crate::member::context::Context;
 use crate::member::invariants::{Violation, ensure};
 use crate::member::io::Notice;
+use crate::member::settings::CompareSchedule;
 use crate::member::times;
 use crate::member::wire::compared::{CompareError, Comparison};
-use crate::member::wire::comparison::Message;
+use crate::member::wire::comparison::{Message, is_optional, ticket};
 use crate::member::wire::handshake::Level;
 
 pub(super) struct Requester {
     asked: Option<Asked>,
     /// The clients that have arrived since.
     queued: Vec<Token>,
-    last_ticket: u64,
+    last_ticket: u32,
     /// When the delay began. `None` before the first tick.
     since: Option<Duration>,
     /// The time until the next scheduled comparison, unless the interval is shorter. It doubles while this member is left out of them, and
@@ -47,13 +48,17 @@ impl Requester {
         Requester {
             asked: None,
             queued: Vec::new(),
-            last_ticket: random,
+            last_ticket: random as u32,
             since: None,
             delay: Some(Backoff::default()),
         }
     }
 
     pub(super) fn check(&self) -> Result<(), Violation> {
+        ensure(
+            (self.asked.as_ref()).is_none_or(|it| it.clients.is_empty() || !is_optional(it.ticket)),
+            "the comparison of a client is never optional",
+        )?;
         ensure(
             self.queued.is_empty() || self.asked.is_some(),
             "every request for a comparison is under way, or waits for one that is",
@@ -73,8 +78,9 @@ impl Requester {
 
     fn ask(&mut self, cx: &mut Context, outbox: &mut Outbox) {
         self.last_ticket = self.last_ticket.wrapping_add(1);
+        let is_optional = self.queued.is_empty() && cx.settings.compare == CompareSchedule::Default;
         self.asked = Some(Asked {
-            ticket: self.last_ticket,
+            ticket: ticket(self.last_ticket, is_optional),
             clients: take(&mut self.queued),
             heard: cx.now,
         });
@@ -124,6 +130,13 @@ impl Requester {
     pub(super) fn pending(&mut self, cx: &Context) {
         if let Some(asked) = &mut self.asked {
             asked.heard = cx.now;
+        }
+    }
+
+    /// The next attempt follows after the whole interval.
+    pub(super) fn skipped(&mut self, cx: &Context, ticket: u64) {
+        if self.asked.take_if(|it| it.ticket == ticket).is_some() {
+            (self.since, self.delay) = (Some(cx.now), None);
         }
     }
 

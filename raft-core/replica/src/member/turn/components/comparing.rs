@@ -65,6 +65,12 @@ impl Components {
             && cx.known_leader().is_some()
             && self.health.lag.is_caught_up(cx, cx.id, applied.through) != Some(false);
         let interval = cx.settings.compare.interval(applied.is_on_disk);
-        self.comparisons.tick(cx, interval.filter(|_| is_ready));
+        self.comparisons.may_clone_slowly = applied.may_clone_slowly;
+        self.comparisons.tick(
+            cx,
+            self.applier.given().index,
+            interval.filter(|_| is_ready),
+        );
+        self.pin_if_reached(cx);
     }
 }
