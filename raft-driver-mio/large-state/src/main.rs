@@ -1,0 +1,99 @@
+//! Pauses and memory of a large state in memory, with three members in separate processes. Linux only.
+//!
+//! The arguments are `btree` or `imbl`, and the number of objects. Two million need up to 6 GB. Set `LOG=1` to see the logs of the members.
+
+mod cluster;
+mod member;
+#[cfg(test)]
+mod recipe;
+
+use std::collections::BTreeMap;
+use std::process::ExitCode;
+use std::thread::sleep;
+use std::time::Duration;
+
+use cluster::{Cluster, until};
+use member::Object;
+
+const OBJECTS: u64 = 200_000;
+
+fn main() -> ExitCode {
+    let args: Vec<String> = std::env::args().skip(1).collect();
+    match args.iter().map(String::as_str).collect::<Vec<_>>()[..] {
+        [] => ["btree", "imbl"]
+            .into_iter()
+            .for_each(|map| measure(map, OBJECTS)),
+        [map @ ("btree" | "imbl"), objects] => {
+            measure(map, objects.parse().expect("a number of objects"))
+        }
+        ["member", "btree", ..] => member::run::<BTreeMap<String, Object>>(&args[2..]),
+        ["member", "imbl", ..] => member::run::<imbl::OrdMap<String, Object>>(&args[2..]),
+        _ => {
+            eprintln!("usage: large-state [btree OBJECTS | imbl OBJECTS]");
+            return ExitCode::from(2);
+        }
+    }
+    ExitCode::SUCCESS
+}
+
+fn measure(map: &str, objects: u64) {
+    let mut cluster = Cluster::start(map, objects);
+    cluster.during("nothing", |_| sleep(Duration::from_secs(2)));
+    snapshot(&mut cluster, "snapshot");
+    comparison(&mut cluster);
+    let follower = cluster.follower();
+    cluster.ask(follower, "compact");
+    cluster.restart(follower, "never");
+    installation(&mut cluster, follower);
+    automatic_comparison(&mut cluster);
+    // Such a type has a compact and a readable form, as a UUID has. So the library tests which one reads back.
+    cluster.ask(cluster.leader, "add-address");
+    snapshot(&mut cluster, "snapshot with an IpAddr");
+}
+
+fn snapshot(cluster: &mut Cluster, name: &str) {
+    cluster.during(name, |it| _ = it.ask(it.leader, "compact"))
+}
+
+fn comparison(cluster: &mut Cluster) {
+    cluster.during("requested comparison", |it| {
+        it.requested = it.ask(it.leader, "compare")
+    })
+}
+
+/// A member asks for one ten seconds after its start.
+fn automatic_comparison(cluster: &mut Cluster) {
+    cluster.restart(cluster.follower(), "default");
+    cluster.during("automatic comparison", |it| {
+        assert_eq!(
+            it.last_comparison(it.leader),
+            it.requested,
+            "the comparison has ended before its measurement"
+        );
+        if !until(25, || it.last_comparison(it.leader) > it.requested) {
+            println!("no automatic comparison within 25 s");
+        }
+    })
+}
+
+/// The follower still has its old state in memory.
+fn installation(cluster: &mut Cluster, follower: usize) {
+    cluster.ask(follower, "isolate");
+    cluster.ask(cluster.leader, "write");
+    sleep(Duration::from_secs(3));
+    cluster.ask(cluster.leader, "pause");
+    let index = cluster.ask(cluster.leader, "compact");
+    sleep(Duration::from_secs(2));
+    cluster.during("installation", |it| {
+        it.ask(follower, "reconnect");
+        assert!(
+            until(120, || it.ask(follower, "applied") >= index),
+            "the follower has not caught up"
+        );
+    });
+    assert_eq!(
+        cluster.ask(follower, "snapshot-index"),
+        index,
+        "the follower has not needed the snapshot"
+    );
+}
