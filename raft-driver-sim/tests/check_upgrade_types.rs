@@ -2,6 +2,7 @@
 
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
 
 use raft_driver_sim::{Check, Random, check_upgrade};
 use raft_replica::{At, StateMachine};
@@ -166,4 +167,57 @@ fn a_hotfix_passes_if_it_changes_only_the_commands_that_stop_the_old_binary() {
     );
     let never = bill::<1>(5).stops_at(|_, people, _| *people == 9);
     assert_names(bill::<1>(5).run_upgrade_from(&never), &["not tested"]);
+}
+
+/// The deadlines of at most `LIMIT` offers.
+#[derive(Clone, Default, Serialize, Deserialize)]
+struct Offers<const LIMIT: usize, const VERSION: u32>(Vec<Duration>);
+
+#[derive(Clone, Serialize, Deserialize)]
+enum Offer {
+    Open,
+    Cancel,
+    Expire,
+    /// The alarm of version 2.
+    Sweep,
+}
+
+impl<const LIMIT: usize, const VERSION: u32> StateMachine for Offers<LIMIT, VERSION> {
+    type Command = Offer;
+    type Answer = ();
+    const VERSION: u32 = VERSION;
+
+    fn needs(command: &Offer) -> u32 {
+        1 + u32::from(matches!(command, Offer::Sweep))
+    }
+
+    fn apply(&mut self, command: Offer, at: &At) {
+        match command {
+            Offer::Open if self.0.len() < LIMIT => self.0.push(at.time + Duration::from_secs(1)),
+            Offer::Cancel => _ = self.0.pop(),
+            _ => self.0.retain(|end| *end > at.time),
+        }
+    }
+
+    fn alarm(&self) -> Option<(Duration, Offer)> {
+        Some((
+            *self.0.first()?,
+            if VERSION == 1 {
+                Offer::Expire
+            } else {
+                Offer::Sweep
+            },
+        ))
+    }
+}
+
+fn offers<const LIMIT: usize, const VERSION: u32>() -> Check<'static, Offers<LIMIT, VERSION>> {
+    let command = |random: &mut Random, _: &_| random.pick([Offer::Open, Offer::Cancel]).unwrap();
+    Check::new(Offers::default(), command)
+}
+
+#[test]
+fn a_new_alarm_must_not_hide_an_existing_one() {
+    let result = offers::<100, 2>().run_upgrade_from(&offers::<100, 1>());
+    assert_names(result, &["existing timers would stop"]);
 }

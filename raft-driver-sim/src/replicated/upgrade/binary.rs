@@ -71,6 +71,8 @@ pub(super) trait Process: State {
         active: u32,
     ) -> Result<Command, String>;
     fn request(&mut self) -> Option<Vec<u8>>;
+    /// When the alarm is due, unless its command must wait for another version than the active one.
+    fn alarm(&self, active: u32) -> Option<Duration>;
 }
 
 pub(super) struct Command {
@@ -306,5 +308,10 @@ impl<P: Default, S: Storage> Process for Running<'_, P, S> {
 
     fn request(&mut self) -> Option<Vec<u8>> {
         self.session.request()
+    }
+
+    fn alarm(&self, active: u32) -> Option<Duration> {
+        let (due, command) = self.state().0.alarm()?;
+        (S::needs(&command) <= active).then_some(due)
     }
 }

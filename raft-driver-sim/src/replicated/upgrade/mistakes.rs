@@ -318,6 +318,15 @@ impl Situation {
         )
     }
 
+    pub(super) fn alarm_is_lost(&self) -> String {
+        format!(
+            "after {}, the old binary has an alarm, but the new one has none that can run before the activation, so existing timers would \
+             stop under a new leader: keep the old alarm, and return a new command from `alarm` only after a migration has set a flag in \
+             the state",
+            self.command()
+        )
+    }
+
     pub(super) fn fingerprints_differ(&self) -> String {
         format!(
             "after {}, the binaries have different fingerprints and the same VERSION, so they would be reported as differing during \

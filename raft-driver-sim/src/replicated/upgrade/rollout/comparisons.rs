@@ -97,6 +97,13 @@ impl<P: Default> Rollout<'_, P> {
         if let Some(difference) = self.load(Old, New)? {
             return Err(self.at.data_is_lost(difference));
         }
+        let alarms = self
+            .references
+            .each_ref()
+            .map(|it| it.content.alarm(self.at.active));
+        if let [Some(_), None] = alarms {
+            return Err(self.at.alarm_is_lost());
+        }
         let fingerprint = |side: Side| self.references[side as usize].content.fingerprint();
         match self.at.versions[0] == self.at.versions[1] && fingerprint(Old) != fingerprint(New) {
             true => Err(self.at.fingerprints_differ()),
