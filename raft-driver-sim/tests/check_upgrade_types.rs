@@ -221,3 +221,9 @@ fn a_new_alarm_must_not_hide_an_existing_one() {
     let result = offers::<100, 2>().run_upgrade_from(&offers::<100, 1>());
     assert_names(result, &["existing timers would stop"]);
 }
+
+#[test]
+fn a_changed_limit_is_found_although_the_collection_is_usually_drained() {
+    let result = offers::<101, 1>().run_upgrade_from(&offers::<100, 1>());
+    assert_names(result, &["\"Open\" has another effect"]);
+}

@@ -3,6 +3,7 @@
 //! Replicas suffice for that, because whether two binaries agree depends only on the entries and the snapshots that they exchange.
 
 mod binary;
+mod growth;
 mod mistakes;
 mod results;
 mod rollout;

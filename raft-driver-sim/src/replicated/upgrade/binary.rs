@@ -5,6 +5,7 @@ use core::time::Duration;
 use raft_core::LogPosition;
 use raft_replica::{ApplyError, At, Outcome, Prepared, Replica, Session, Shape, Storage};
 
+use super::growth::Growth;
 use super::mistakes::Side;
 use crate::random::{Random, Stream};
 use crate::replicated::difference::Difference;
@@ -63,6 +64,8 @@ pub(super) trait Process: State {
     fn review(&mut self, coverage: &mut Coverage) -> Result<(), String>;
     /// Makes the present state the one from which a failure lists the commands.
     fn begin_history(&mut self) -> Result<(), String>;
+    /// From now on, time almost stands still, and commands that shrink the state are avoided.
+    fn favour_growth(&mut self);
     /// Draws a command, or takes that of the alarm. It is submitted unless it must wait for another version than the active one.
     fn submit(
         &mut self,
@@ -105,6 +108,7 @@ impl<P: Default, S: Storage> Binary<P> for Check<'_, S, P> {
             origin: Vec::new(),
             history: Vec::new(),
             reviewed: 0,
+            growth: None,
             check: self,
         }))
     }
@@ -161,6 +165,7 @@ struct Running<'a, P, S: Storage> {
     origin: Vec<u8>,
     history: Vec<Step<S::Command>>,
     reviewed: u64,
+    growth: Option<Growth<S::Command>>,
     check: &'a Check<'a, S, P>,
 }
 
@@ -263,6 +268,10 @@ impl<P: Default, S: Storage> Process for Running<'_, P, S> {
         let fingerprint = self.fingerprint()?;
         coverage.count(&command, fingerprint != self.reviewed);
         self.reviewed = fingerprint;
+        if let Some(mut growth) = self.growth.take() {
+            growth.record(&command, self.export()?.len());
+            self.growth = Some(growth);
+        }
         self.history.push(Step::Apply(command, at));
         if at.version < S::VERSION {
             return Ok(());
@@ -277,6 +286,10 @@ impl<P: Default, S: Storage> Process for Running<'_, P, S> {
         Ok(())
     }
 
+    fn favour_growth(&mut self) {
+        self.growth = Some(Growth::new(self.origin.len()));
+    }
+
     fn submit(
         &mut self,
         clock: &mut Clock,
@@ -284,7 +297,13 @@ impl<P: Default, S: Storage> Process for Running<'_, P, S> {
         active: u32,
     ) -> Result<Command, String> {
         let (state, generate) = (&self.replica.state().state, &self.check.command);
-        let command = next_command(state, generate, &mut self.delayed, clock, random);
+        let command = match &self.growth {
+            Some(growth) => {
+                clock.now += Duration::from_micros(1);
+                growth.choose(|| generate(random, state))
+            }
+            None => next_command(state, generate, &mut self.delayed, clock, random),
+        };
         Prepared::<S>::new(&command).map_err(refused)?;
         let (shape, needs) = (
             Shape::of(&command).map_err(|it| it.to_string())?,

@@ -32,6 +32,9 @@ const COMMANDS_PER_STAGE: u32 = 20;
 /// The last of every twenty seeds has longer stages, which reach limits such as the length of a queue.
 const SEEDS_PER_LONG_RUN: u64 = 20;
 const COMMANDS_PER_LONG_STAGE: u32 = 250;
+/// Another one of them lets the state [grow](super::growth).
+const GROWING_SEED: u64 = 9;
+const COMMANDS_PER_GROWING_STAGE: u32 = 80;
 /// A run begins with version 1, and with this many versions below that of the old binary.
 const EARLIER_VERSIONS: u32 = 3;
 
@@ -106,6 +109,9 @@ pub(super) fn run<P: Default>(
     for side in [Old, New] {
         let reference = &mut rollout.references[side as usize].content;
         reference.begin_history().map_err(fails(side))?;
+        if seed % SEEDS_PER_LONG_RUN == GROWING_SEED {
+            reference.favour_growth();
+        }
     }
     // Every cluster begins at version 1, and its log may still hold those entries.
     let [old, new] = rollout.at.versions;
@@ -179,9 +185,10 @@ impl<'a, P: Default> Rollout<'a, P> {
             references: [old, new],
             scratches: [open(Old)?, open(New)?],
             log: Vec::new(),
-            commands_per_stage: match seed % SEEDS_PER_LONG_RUN == SEEDS_PER_LONG_RUN - 1 {
-                true => COMMANDS_PER_LONG_STAGE,
-                false => COMMANDS_PER_STAGE,
+            commands_per_stage: match seed % SEEDS_PER_LONG_RUN {
+                GROWING_SEED => COMMANDS_PER_GROWING_STAGE,
+                last if last == SEEDS_PER_LONG_RUN - 1 => COMMANDS_PER_LONG_STAGE,
+                _ => COMMANDS_PER_STAGE,
             },
             clock: Clock::default(),
             command_widths: Widths::default(),
