@@ -155,7 +155,7 @@ fn a_hotfix_passes_if_it_changes_only_the_commands_that_stop_the_old_binary() {
     bill::<1>(9).run_upgrade_from(&old(9)).unwrap();
     assert_names(
         bill::<2>(9).run_upgrade_from(&old(9)),
-        &["the command 1 has another effect"],
+        &["the command 1 has another effect", "undo this change"],
     );
     assert_names(
         bill::<0>(5).run_upgrade_from(&old(5)),

@@ -105,7 +105,7 @@ impl fmt::Display for Coverage {
         for (name, Counts { runs, changes }) in &self.variants {
             write!(f, "\n{name:width$} {runs:8} {changes:18}")?;
             match (runs, changes) {
-                (0, _) => f.write_str("  not tested: generate it")?,
+                (0, _) => f.write_str("  not tested: generate it, or what sets its alarm")?,
                 (_, 0) => f.write_str("  if it should, take its arguments from the state")?,
                 _ => {}
             }

@@ -120,8 +120,12 @@ pub(super) fn run<P: Default>(
 ) -> Result<Coverage, CheckFailure> {
     let mut tested = Tested::default();
     for seed in new.seeds.clone() {
-        rollout::run([old, new], seed, &mut tested)
-            .map_err(|text| CheckFailure::without_recording(seed, text))?;
+        rollout::run([old, new], seed, &mut tested).map_err(|mut text| {
+            if !old.stops_at.is_empty() && text.contains("raise VERSION") {
+                text += "\nA fix for `stops_at` must change nothing else, so undo this change now, and ship it with a later version.";
+            }
+            CheckFailure::without_recording(seed, text)
+        })?;
     }
     if !old.stops_at.is_empty() && !tested.has_stopped {
         let text = "`stops_at` has matched no command, so the fix was not tested: let the generators produce that command";
