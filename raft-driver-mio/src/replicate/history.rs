@@ -22,9 +22,9 @@ use super::backup::{self, BackupError};
 /// 1. Make sure that no member has ever got past the entry. If one still runs, keep the cluster and heal the others. If a new binary fails
 ///    on an entry that the previous one has applied, go back to that binary, because a restore would lose acknowledged commands.
 /// 2. Stop all members, and whatever sends the command.
-/// 3. Copy the directory of a member whose error names the entry. If none does, copy the one with the highest [`last`](History::last)
-///    entry, and print [`next_index`](Replay::next_index) before each [`step`](Replay::step) until that fails.
-/// 4. Write a [`backup`](Replay::backup) from before that entry, read its warnings, and [`restore`](crate::restore) it.
+/// 3. Copy the directory of a member that has logged the failure, or else the one with the highest [`last`](History::last) entry. Replay it
+///    from the start, and print [`next_index`](Replay::next_index) before each [`step`](Replay::step). If no step fails, do not restore.
+/// 4. Write a [`backup`](Replay::backup) from before the entry that fails, read its warnings, and [`restore`](crate::restore) it.
 ///
 /// The guide `replay.md` has the code for these steps.
 #[derive(Debug)]

@@ -54,6 +54,13 @@ impl<const BINARY: u8> StateMachine for Notes<BINARY> {
         }
         self.0.len()
     }
+
+    fn alarm(&self) -> Option<(std::time::Duration, Vec<String>)> {
+        if self.0.iter().any(|it| it == "alarm") {
+            fail_on("panic");
+        }
+        None
+    }
 }
 
 impl Texts for Notes {
@@ -102,6 +109,11 @@ fn the_procedure_loses_nothing_after_an_abort() {
 #[test]
 fn the_procedure_loses_nothing_after_an_endless_loop() {
     assert_nothing_is_lost::<Notes>("loop");
+}
+
+#[test]
+fn the_procedure_loses_nothing_after_a_command_that_makes_the_alarm_panic() {
+    assert_nothing_is_lost::<Notes>("alarm");
 }
 
 fn start(dir: &Path) -> Replicated<Notes> {

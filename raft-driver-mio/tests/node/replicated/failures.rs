@@ -75,7 +75,13 @@ fn fragile() -> (Cluster, Replicated<Fragile>) {
 fn a_panic_names_the_method_and_its_message() {
     for method in ["apply", "alarm", "size_hint", "save", "image"] {
         let (_cluster, member) = fragile();
-        let _ = member.propose(method.to_owned());
+        // The result is withheld if a replay would fail at its entry.
+        let result = member.propose(method.to_owned());
+        assert_eq!(
+            result.is_ok(),
+            ["save", "image"].contains(&method),
+            "{method}"
+        );
         if method == "image" {
             assert!(member.compact().is_err());
         }

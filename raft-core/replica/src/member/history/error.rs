@@ -59,6 +59,16 @@ pub enum ReplayError {
     /// An entry cannot be decoded or applied.
     #[error(transparent)]
     Apply(ApplyError),
+    /// The state makes `alarm` or `size_hint` panic, so no member can run with it.
+    #[error(
+        "the state machine panicked in `alarm` or `size_hint` after entry {index} ({reason}): fix the bug, or stop before the first entry whose step fails"
+    )]
+    Panicked {
+        /// The last entry in that state.
+        index: LogIndex,
+        /// The message of the panic.
+        reason: String,
+    },
     /// The replay has applied the last entry.
     #[error("the replay has reached the end of the log: check `next_index` before each step")]
     End,

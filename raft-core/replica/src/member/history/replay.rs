@@ -1,6 +1,7 @@
 //! Chooses the state from which a replay begins, and applies the entries to it.
 
 use std::io;
+use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::Arc;
 
 use raft_core::{LogIndex, LogPosition};
@@ -9,6 +10,7 @@ use super::error::ReplayError;
 use super::reader::Reader;
 use super::warnings::{ReplayWarning, warnings};
 use super::{History, Log, following};
+use crate::activity::text_of;
 use crate::files::disk_record::DiskRecord;
 use crate::files::founding;
 use crate::files::snapshots::{Kind, Snapshots};
@@ -206,13 +208,27 @@ impl<S: Storage> Replay<S> {
 
     /// Applies the next entry, and returns the results of its commands.
     pub fn step(&mut self) -> Result<Vec<S::Answer>, ReplayError> {
+        let before = self.position;
         let outcomes = self.apply_next()?;
-        self.commit()?;
+        if let Err(error) = self.commit().and_then(|()| self.check_usable()) {
+            (self.position, self.has_failed) = (before, true);
+            return Err(error);
+        }
         let result = |outcome| match outcome {
             Outcome::Answered { answer, .. } => Some(answer),
             _ => None,
         };
         Ok(outcomes.into_iter().filter_map(result).collect())
+    }
+
+    /// Makes the calls that a member makes after each batch.
+    fn check_usable(&self) -> Result<(), ReplayError> {
+        let state = self.replica.state();
+        let calls = AssertUnwindSafe(|| drop((state.alarm_in_member(), state.size_hint())));
+        catch_unwind(calls).map_err(|panic| ReplayError::Panicked {
+            index: self.position.index,
+            reason: text_of(&*panic),
+        })
     }
 
     fn check_intact(&self) -> Result<(), ReplayError> {
@@ -247,6 +263,7 @@ impl<S: Storage> Replay<S> {
     /// An image of the state, from which a new cluster can bootstrap, and what speaks against doing that.
     pub fn backup(&self) -> io::Result<(WriteImage, Vec<ReplayWarning>)> {
         self.check_intact().map_err(io::Error::other)?;
+        self.check_usable().map_err(io::Error::other)?;
         self.replica.check_saved()?;
         let progress = self.replica.agreed();
         let has_run = |session, number| {
