@@ -109,6 +109,8 @@ mod tests {
         let end = Some(LogIndex(history.last().index.0 + 1));
         let replay = |disk: &SimDir| history.replay(AnyLedger::open(disk, node, kind), end);
 
+        let in_memory = history.replay(AnyLedger::open(&disk, node, Kind::InMemory), end);
+        assert!(matches!(in_memory, Err(ReplayError::NoSnapshot)));
         for wrong in [
             cluster.disk(other).copy(),
             cluster.host_mut(other).new_dir(),

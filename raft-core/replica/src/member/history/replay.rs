@@ -139,8 +139,10 @@ impl History {
         let is_empty = |it| {
             (files.header(it)).is_ok_and(|it| it.is_placeholder() || it.kind == Kind::Checkpoint)
         };
-        // 0.1.0 did not store the initial state, so the given one stands in for it, as it does at a start.
-        let has_initial = positions.is_empty() || self.dir.open(founding::NAME).is_ok();
+        // 0.1.0 did not store the initial state, so the given one stands in for it, as it does at a start. A later directory
+        // without it belongs to a database.
+        let has_initial = positions.is_empty() && matches!(self.disk(), Ok(None))
+            || self.dir.open(founding::NAME).is_ok();
         positions.retain(|it| !is_empty(*it));
         let origins = positions.into_iter().map(Origin::Snapshot);
         let origins = origins.chain(has_initial.then_some(Origin::Initial));
