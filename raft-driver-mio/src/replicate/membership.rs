@@ -9,6 +9,7 @@ use std::time::Duration;
 use raft_core::NodeId;
 use raft_replica::member::{ChangeError, ChangePlan};
 
+use super::nesting::Scope;
 use super::promise::{Promise, Supplier, promise, wait};
 use crate::address::PeerAddress;
 use crate::command::{Command, Requests};
@@ -41,14 +42,14 @@ impl Handle {
     /// ```
     #[doc(alias = "add_member", alias = "change_membership")]
     pub fn add_voter(&self, id: NodeId, address: PeerAddress) -> PendingChange {
-        PendingChange::new(self, ChangePlan::add_voter(id, address.to_string()))
+        PendingChange::adding(self, ChangePlan::add_voter(id, address.to_string()))
     }
 
     /// Like [`add_voter`](Handle::add_voter), but the node stays a learner: it serves reads and forwards commands, and does not vote. The
     /// change is done when the node has caught up.
     #[doc(alias = "learner")]
     pub fn add_read_replica(&self, id: NodeId, address: PeerAddress) -> PendingChange {
-        PendingChange::new(self, ChangePlan::add_read_replica(id, address.to_string()))
+        PendingChange::adding(self, ChangePlan::add_read_replica(id, address.to_string()))
     }
 
     /// Makes a read replica a voter, once it responds and has caught up. With [automatic scaling](crate::Settings::auto_scale), this also
@@ -69,7 +70,7 @@ impl Handle {
     ///
     /// A node with [`Start::Auto`](crate::Start::Auto) that has only lost its disk needs no replacement, because it rejoins by itself.
     pub fn replace_member(&self, old: NodeId, new: NodeId, address: PeerAddress) -> PendingChange {
-        PendingChange::new(self, ChangePlan::replace(old, new, address.to_string()))
+        PendingChange::adding(self, ChangePlan::replace(old, new, address.to_string()))
     }
 }
 
@@ -87,6 +88,8 @@ pub struct PendingChange {
     unsent: Option<(Requests, ChangePlan, Supplier<Outcome>)>,
     waits_for: Arc<Mutex<String>>,
     result: Promise<Outcome>,
+    /// The member whose state machine may have to take a snapshot for a new node.
+    needs: Option<Scope>,
 }
 
 impl PendingChange {
@@ -97,6 +100,14 @@ impl PendingChange {
             unsent: Some((node.requests().clone(), plan, supplier)),
             waits_for,
             result,
+            needs: None,
+        }
+    }
+
+    fn adding(node: &Handle, plan: ChangePlan) -> PendingChange {
+        PendingChange {
+            needs: Some(Scope::of(node.requests())),
+            ..PendingChange::new(node, plan)
         }
     }
 
@@ -106,6 +117,9 @@ impl PendingChange {
     ///
     /// [`ChangeError`] names the cause. [`ChangeError::TimedOut`] says what the change was waiting for.
     pub fn wait(mut self, timeout: Duration) -> Result<(), ChangeError> {
+        if let Some(Err(refusal)) = self.needs.map(Scope::check_outside) {
+            return Err(ChangeError::Refused(refusal.to_string()));
+        }
         wait(&mut self, timeout).unwrap_or_else(|| Err(ChangeError::TimedOut(self.waits_for())))
     }
 

@@ -52,7 +52,7 @@ pub enum ChangeError {
     /// The node to remove is the only voter.
     #[error("the last voter cannot be removed")]
     LastVoter,
-    /// The leader has refused for another reason, such as a member whose release is too old.
+    /// The change was refused for another reason, such as a member whose release is too old.
     #[error("{0}")]
     Refused(String),
     /// The change was still waiting for this when the caller's time was up. Repeat the call to resume it.

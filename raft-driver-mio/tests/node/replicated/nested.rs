@@ -31,6 +31,11 @@ where
     assert_eq!(block_on(member.reading(|_| ())), Err(Refusal::Nested));
     let backup = member.backup(directory().path().join("backup"));
     assert!(matches!(backup, Err(BackupError::Refused(Refusal::Nested))));
+    let addition = member.add_voter(raft_driver_mio::NodeId(9), member.local_address().into());
+    assert_eq!(
+        addition.wait(PATIENCE).map_err(|it| it.to_string()),
+        Err(Refusal::Nested.to_string())
+    );
     let never = raft_driver_mio::LogIndex(u64::MAX);
     assert_eq!(member.try_wait(never, PATIENCE), Err(Refusal::Nested));
     assert_panics_as_nested("wait", || member.wait(never, PATIENCE));
