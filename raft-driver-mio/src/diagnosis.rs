@@ -31,7 +31,8 @@ fn explain(status: &Status, slow_call: Option<String>) -> String {
         "this node was told to stop: use another one".to_owned()
     } else if status.is_stale {
         format!(
-            "this node's thread has not run for {:.0} s: check its disk, and if the process forks, start the node after that",
+            "this node's thread has not run for {:.0} s: check its disk, and if the process forks, start the node after that; \
+             if it was told to stop, it may be waiting for a call of its state machine to return",
             status.age_seconds
         )
     } else if let Some(slow_call) = slow_call {

@@ -275,8 +275,8 @@ impl Coordinator {
 
     fn skip(&mut self, cx: &Context, took: Duration, outbox: &mut Outbox) {
         cx.mark(Marker::ComparisonSkipped);
-        let remedy = "a comparison would pause all members for that long: keep the state in persistent collections, which are cheap to \
-                      clone, or call `compare` when a pause is acceptable";
+        let remedy = "unless a slow command or read has delayed the clone, a comparison would pause all members for that long: keep \
+                      the state in persistent collections, or call `compare` when a pause is acceptable";
         warn!(
             event = "comparison_skipped",
             node = cx.id.0,
