@@ -51,6 +51,7 @@ pub(super) struct Follower {
     pub(super) is_leaderless: bool,
     /// The reason for which it refuses all commands and reads.
     pub(super) refusal: Option<Refusal>,
+    stops_after_write: bool,
     is_full: bool,
     has_lease: bool,
     /// The number of commands in each proposal.
@@ -75,6 +76,7 @@ impl Host for Follower {
         if let Some(refusal) = self.refusal {
             return Some(Err(CommandError::Refused(refusal)));
         }
+        self.refusal = self.stops_after_write.then_some(Refusal::Stopped);
         match self.is_full && !Store::shrinks(command) {
             true => Some(Err(CommandError::Refused(Refusal::Full))),
             false => self
@@ -145,6 +147,7 @@ impl Server {
                 has_leader,
                 is_leaderless: false,
                 refusal: None,
+                stops_after_write: false,
                 is_full: false,
                 has_lease: false,
                 proposed: Vec::new(),
@@ -330,6 +333,26 @@ fn a_raise_is_not_proposed_while_a_member_is_old() {
     server.host.member.version = 1;
     server.send(&["RAFT RAISE 9", "SET a 1"]);
     assert_eq!(server.host.proposed, [1]);
+}
+
+#[test]
+fn a_stop_within_a_pipeline_is_an_error_because_a_retry_would_repeat_its_writes() {
+    let mut server = Server::new(true);
+    server.send(&["INCR a"]);
+    assert_eq!(server.output(0), ":1\r\n");
+    server.host.has_leader = false;
+    server.send(&["INCR b\nGET b"]);
+    (server.host.has_leader, server.host.stops_after_write) = (true, true);
+    server.pass(SECOND);
+    let output = server.output(1);
+    assert!(
+        output.starts_with(":1") && output.matches("-TRYAGAIN").count() == 1,
+        "{output}"
+    );
+    for id in [0, 1] {
+        server.send_as(id, "INCR c");
+        assert_eq!((&*server.output(id), server.is_open(id)), ("", false));
+    }
 }
 
 #[test]

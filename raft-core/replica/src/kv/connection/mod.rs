@@ -352,6 +352,11 @@ impl Connection {
         self.close();
     }
 
+    /// Whether anything that has been received still needs a reply.
+    pub(crate) fn has_requests(&self) -> bool {
+        self.steps.first().is_some() || self.requests.input.len > 0
+    }
+
     fn close(&mut self) {
         self.client.subscriptions = Default::default();
         self.client.is_closing = true;

@@ -25,6 +25,10 @@ pub(super) struct Client<S> {
     socket: S,
     /// Whether the socket may have unread bytes.
     has_input: bool,
+    /// Whether that is only assumed, because the service is shutting down.
+    is_input_assumed: bool,
+    /// A write has run, and the client had sent more before it got the reply.
+    is_within_pipeline: bool,
     presence: Presence,
     pub(super) dismissal: Option<Dismissal>,
     /// Everything that the client sent has been read.
@@ -77,6 +81,8 @@ impl<S: Read + Write> Client<S> {
         Client {
             socket,
             has_input: true,
+            is_input_assumed: false,
+            is_within_pipeline: false,
             presence: Presence::Open,
             dismissal: None,
             is_drained: false,
@@ -96,6 +102,16 @@ impl<S: Read + Write> Client<S> {
             self.presence = Presence::Ended;
         }
         self.has_input |= has_input || self.presence != Presence::Open;
+    }
+
+    /// A request may have arrived that the driver has not reported yet.
+    pub(super) fn assume_input(&mut self) {
+        self.is_input_assumed = !std::mem::replace(&mut self.has_input, true);
+    }
+
+    fn notice_end_of_pipeline(&mut self) {
+        self.is_within_pipeline &=
+            self.connection.has_requests() || self.has_input && !self.is_input_assumed;
     }
 
     /// Call this once per sweep. Returns whether the client is presumed gone, because it was stranded at the previous sweep too.
@@ -204,6 +220,7 @@ impl<S: Read + Write> Client<S> {
                     }
                 }
                 Next::Wait => {
+                    self.notice_end_of_pipeline();
                     let had_output = !self.connection.output().is_empty();
                     if !self.send()? {
                         match self.read_ahead(now, buffer, others)? {
@@ -223,6 +240,7 @@ impl<S: Read + Write> Client<S> {
                         Ok(_) => {}
                         Err(error) if error.kind() == ErrorKind::WouldBlock => {
                             self.has_input = false;
+                            self.notice_end_of_pipeline();
                             return Ok(Served::Waits);
                         }
                         Err(error) if error.kind() == ErrorKind::Interrupted => {}
@@ -313,14 +331,17 @@ impl<S: Read + Write> Client<S> {
     pub(super) fn answer(&mut self, result: ProposalResult) {
         self.resume();
         match result {
-            Ok(_) => self.connection.answer(result),
+            Ok(_) => {
+                self.is_within_pipeline = true;
+                self.connection.answer(result);
+            }
             Err(error) => self.fail(error, |it| it.answer(result)),
         }
     }
 
     /// Fails the pending proposal or read. `reply` gives the error to the connection.
     fn fail(&mut self, error: CommandError, reply: impl FnOnce(&mut Connection)) {
-        let reason = dismissal::reason(error);
+        let reason = dismissal::reason(error, self.is_within_pipeline);
         if reason != Some(Refusal::Stopped) {
             reply(&mut self.connection);
         }

@@ -15,8 +15,10 @@ const LONG_PIPELINE_BYTES: usize = 16 << 10;
 const LINGER_SWEEPS: u32 = 2;
 
 /// Why the client should go to another member after this error, if it should.
-pub(super) fn reason(error: CommandError) -> Option<Refusal> {
+pub(super) fn reason(error: CommandError, is_within_pipeline: bool) -> Option<Refusal> {
     match error {
+        // A library would resend the whole pipeline, and so silently repeat the writes that have run.
+        CommandError::Refused(Refusal::Stopped) if is_within_pipeline => None,
         CommandError::Unknown(_) => Some(Refusal::NoLeader),
         CommandError::Refused(
             reason @ (Refusal::NoLeader | Refusal::Stopped | Refusal::Removed),

@@ -162,8 +162,7 @@ impl<H: Host, S: Read + Write> Service<H, S> {
         if self.closes_at.is_none() {
             self.closes_at = Some(now + SHUTDOWN_TIMEOUT);
             for (id, client) in &mut self.clients {
-                // A request may have arrived that the driver has not reported yet.
-                client.notice(true, false);
+                client.assume_input();
                 self.ready.push(*id);
             }
         }
