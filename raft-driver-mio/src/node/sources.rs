@@ -1,13 +1,16 @@
 //! Chooses the source address of each TCP connection.
 //!
 //! A node connects from its listen address, so that a firewall can admit only members. But behind a proxy, that address may have no route to
-//! the peer, or none back. So until the peer's host has responded to it, it takes turns with the address that the system chooses.
+//! the peer, or none back. So until the peer's host has accepted it, it takes turns with the address that the system chooses.
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
 
 /// With more destinations than this, all are forgotten. A cluster has at most 64 at a time.
 const MAX_DESTINATIONS: usize = 1_024;
+
+/// A refusal usually means that the peer has not started yet. After this many, one attempt tests whether a firewall rejects the address.
+const MAX_REFUSALS: u8 = 8;
 
 /// How an attempt to connect has ended.
 #[derive(Clone, Copy)]
@@ -21,6 +24,8 @@ pub(super) enum Outcome {
 enum Choice {
     #[default]
     TryListen,
+    /// The listen address has had only refusals, this many in a row.
+    Refused(u8),
     Listen,
     TrySystem,
     System,
@@ -45,7 +50,12 @@ impl Sources {
         let scope = |it: SocketAddr| (it.is_ipv4(), it.ip().is_loopback());
         let may_reach = !self.listen.ip().is_unspecified() && scope(self.listen) == scope(to);
         let choice = self.choices.get(&to).copied().unwrap_or_default();
-        (may_reach && matches!(choice, Choice::TryListen | Choice::Listen)).then_some(self.listen)
+        (may_reach
+            && matches!(
+                choice,
+                Choice::TryListen | Choice::Refused(..MAX_REFUSALS) | Choice::Listen
+            ))
+        .then_some(self.listen)
     }
 
     pub(super) fn learn(&mut self, from: Option<SocketAddr>, to: SocketAddr, outcome: Outcome) {
@@ -54,14 +64,15 @@ impl Sources {
         }
         let choice = self.choices.entry(to).or_default();
         *choice = match (*choice, from, outcome) {
-            (Choice::Listen, ..) | (_, Some(_), Outcome::Established | Outcome::Refused) => {
-                Choice::Listen
-            }
+            (Choice::Listen, ..) | (_, Some(_), Outcome::Established) => Choice::Listen,
+            (_, Some(_), Outcome::Refused) if to.ip().is_loopback() => Choice::Listen,
             (_, None, Outcome::Established) => Choice::System,
             // While a proxy restarts, there is no time for an attempt that gets no response.
             (Choice::System, None, Outcome::Refused) | (Choice::System, Some(_), _) => {
                 Choice::System
             }
+            (Choice::Refused(count), Some(_), _) => Choice::Refused(count.saturating_add(1)),
+            (_, Some(_), Outcome::Refused) => Choice::Refused(1),
             (_, Some(_), Outcome::Unreachable) => Choice::TrySystem,
             (_, None, Outcome::Refused | Outcome::Unreachable) => Choice::TryListen,
         };
@@ -84,6 +95,8 @@ mod tests {
             ("0.0.0.0:1", peer, &[], false),
             (own, peer, &[Refused, Unreachable], true),
             (own, peer, &[Established, Unreachable], true),
+            (own, peer, &[Refused; 8], false),
+            (own, peer, &[Refused; 9], true),
             (own, peer, &[Unreachable], false),
             (own, peer, &[Unreachable, Refused], true),
             (own, peer, &[Unreachable, Established, Refused], false),
