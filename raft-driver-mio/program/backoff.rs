@@ -6,6 +6,9 @@ use std::time::{Duration, Instant};
 const INITIAL_DELAY: Duration = Duration::from_secs(1);
 /// The maximum delay. A run that lasts this long resets the backoff.
 const MAX_DELAY: Duration = Duration::from_secs(60);
+/// How long a failing start may take on another host, relative to this one.
+#[cfg(target_os = "linux")]
+const TURN_PERCENT: u32 = 150;
 
 #[derive(Debug, Default)]
 pub(crate) struct Backoff {
@@ -21,6 +24,22 @@ impl Backoff {
             Some(_) | None => INITIAL_DELAY,
         };
         self.last = Some(delay);
+        self.until = Some(Instant::now() + delay);
+        delay
+    }
+
+    /// The same after a run that never passed its health check. With a long start period, the usual delay ends while the next host is still
+    /// trying, so two broken hosts would take turns for ever. A repeated failure therefore waits until the last other voter has had its turn.
+    #[cfg(target_os = "linux")]
+    pub(crate) fn begin_after_failed_start(&mut self, ran: Duration, voters: usize) -> Duration {
+        let turns = if self.last.is_some() {
+            voters.saturating_sub(2)
+        } else {
+            0
+        };
+        let delay = self
+            .begin(Duration::ZERO)
+            .max(ran * turns as u32 * TURN_PERCENT / 100);
         self.until = Some(Instant::now() + delay);
         delay
     }
@@ -48,6 +67,18 @@ impl Backoff {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    #[cfg(target_os = "linux")]
+    fn a_start_that_fails_again_outwaits_the_other_hosts() {
+        for (voters, expected) in [(1, [1, 2]), (3, [1, 105]), (5, [1, 315])] {
+            let (mut backoff, ran) = (Backoff::default(), Duration::from_secs(70));
+            assert_eq!(
+                [(); 2].map(|()| backoff.begin_after_failed_start(ran, voters).as_secs()),
+                expected
+            );
+        }
+    }
 
     #[test]
     fn delays_double_up_to_a_minute_and_a_long_run_resets_them() {

@@ -298,7 +298,11 @@ impl Supervisor {
         };
         self.handle.set_program(self.program.clone());
         if restart {
-            let delay = self.backoff.begin(run.began.elapsed());
+            let (ran, voters) = (run.began.elapsed(), self.handle.latest().voters);
+            let delay = match self.health.as_ref().is_some_and(|it| !it.has_passed) {
+                true => self.backoff.begin_after_failed_start(ran, voters),
+                false => self.backoff.begin(ran),
+            };
             let remedy = match run.stop {
                 None => "find out why the child process exited: it must stay in the foreground",
                 Some(_) => "find out why the child process was unhealthy",

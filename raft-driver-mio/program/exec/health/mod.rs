@@ -40,6 +40,8 @@ pub(super) struct Health {
     /// The number of keepers dropped so far, which identifies the current one.
     number: u64,
     check: Check,
+    /// Whether a check of the latest run has succeeded.
+    pub(super) has_passed: bool,
     /// The process group of the running check.
     group: Option<Pid>,
 }
@@ -65,6 +67,7 @@ impl Health {
             keeper: None,
             number: 0,
             check: Check::None,
+            has_passed: false,
             group: None,
         };
         // Starting a process may wait for a disk, so do it before a child depends on this thread. The first check reports any error.
@@ -75,7 +78,7 @@ impl Health {
 
     /// Begins to check a new run of the child.
     pub(super) fn begin(&mut self, environment: Vec<(String, String)>) {
-        self.environment = environment;
+        (self.environment, self.has_passed) = (environment, false);
         self.schedule.begin(now());
         self.publish();
     }
@@ -182,6 +185,7 @@ impl Health {
 
     fn record(&mut self, result: Result<(), Failure>) {
         let before = self.schedule.status().clone();
+        self.has_passed |= result.is_ok();
         self.schedule.record(result, now());
         self.publish();
         let (node, status) = (self.handle.id().0, self.schedule.status());
