@@ -78,6 +78,10 @@ impl Health {
 
     /// Begins to check a new run of the child.
     pub(super) fn begin(&mut self, environment: Vec<(String, String)>) {
+        // A keeper that has not ended the previous run's check would fail every check of this one.
+        if self.check == Check::Cancelled {
+            self.drop_keeper();
+        }
         (self.environment, self.has_passed) = (environment, false);
         self.schedule.begin(now());
         self.publish();
