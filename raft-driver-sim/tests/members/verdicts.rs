@@ -172,6 +172,19 @@ fn followers_count_only_if_the_path_between_them_allows_an_election() {
     }
 }
 
+/// It responds just in time to keep the leader in office, but could not elect it again.
+#[test]
+fn a_follower_whose_path_to_the_leader_is_too_slow_for_an_election_never_counts() {
+    let (mut cluster, leader, followers) = healthy(3);
+    cluster.set_link_delay(followers[0], T * 185 / 200);
+    cluster.set_link_delay(followers[1], Duration::ZERO);
+    cluster.run_for(16 * T).unwrap();
+    for _ in 0..100 {
+        cluster.run_for(T / 100).unwrap();
+        assert_eq!(log_status(&cluster, leader).spare_voters, Some(0));
+    }
+}
+
 /// The follower hears as many voters as the leader does, but not the same ones.
 #[test]
 fn a_broken_link_is_not_hidden_by_a_hung_voter() {

@@ -119,6 +119,8 @@ impl Assessor {
                 false => reported(id).cannot_vote,
             };
             *doubt = doubt.or(is_unable.then_some(Doubt::CannotVote));
+            let is_late = cx.late_followers.contains(id);
+            *doubt = doubt.or(is_late.then_some(Doubt::MissesVoters));
         }
         let working = doubts.iter().filter(|(_, doubt)| doubt.is_none());
         let working: u64 = working.map(|(id, _)| bit(cx, *id)).sum();

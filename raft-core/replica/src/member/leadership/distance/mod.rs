@@ -147,10 +147,10 @@ impl Distances {
         self.probe_unless_done_within(cx, self.period);
     }
 
-    /// On a follower, returns the other followers whose latest response came too late for an election. The leader cannot see that,
-    /// and would count on them to elect its successor.
+    /// Returns the followers whose latest response to this member came too late for an election, so that the verdict does not count on them.
+    /// A leader knows that from its heartbeats, and a follower probes the others.
     pub(super) fn watch_followers(&mut self, cx: &mut Context) -> Vec<NodeId> {
-        let Some(leader) = cx.known_leader().filter(|it| *it != cx.id) else {
+        let Some(leader) = cx.known_leader() else {
             return Vec::new();
         };
         let timeout = cx.election_timeout();
@@ -171,7 +171,7 @@ impl Distances {
             1
         };
         let latest = self.probed_at.max(self.watched_at);
-        if latest.is_none_or(|at| cx.since(at) >= pause * timeout) {
+        if !cx.leads() && latest.is_none_or(|at| cx.since(at) >= pause * timeout) {
             self.watched_at = Some(cx.now);
             self.send_probes(cx, Some(leader));
         }
