@@ -310,11 +310,11 @@ fn followers_probe_rarely_and_only_peers_that_respond() {
         cluster.run_for(MINUTE).unwrap();
         cluster.counts(NodeId(1)).requests - before
     };
-    // Each second, one request and one response for each running peer.
+    // Each second, one request and one response for each running peer. On fast links, the followers do that half as often.
     for (down, peers) in [(&[][..], 4), (&[NodeId(3), NodeId(4)], 2)] {
         let probes = requests_in_a_minute(150, down) - requests_in_a_minute(0, down);
         assert!(
-            probes.abs_diff(2 * 60 * peers) <= 20,
+            probes.abs_diff(2 * 60 * peers - 60 * (peers - 1)) <= 20,
             "{probes} with {peers}"
         );
     }

@@ -1,7 +1,9 @@
 //! No member counts a voter that could not help the others to commit, whoever leads.
 
+use std::time::Duration;
+
 use raft_core::NodeId;
-use raft_driver_sim::cluster::{Crash, Setup};
+use raft_driver_sim::cluster::{Crash, Setup, Write};
 use raft_replica::member::{Admin, Lane};
 
 use super::helpers::{Nodes, T, VOTERS, bootstrap, leader, log_status, others, run_until, write};
@@ -139,6 +141,48 @@ fn the_inputs_of_the_alerts_keep_showing_a_hung_follower() {
     watch(&mut cluster, leader);
     transfer(&mut cluster, leader, followers[1]);
     watch(&mut cluster, followers[1]);
+}
+
+/// Whatever the round trip between two followers is, they either elect a successor, or the verdict says that they cannot.
+#[test]
+fn followers_count_only_if_the_path_between_them_allows_an_election() {
+    for (percent, tolerates) in [(50, 1), (145, 1), (195, 0), (600, 0)] {
+        let (mut cluster, former, followers) = healthy(3);
+        let (leader, other) = (followers[0], followers[1]);
+        transfer(&mut cluster, former, leader);
+        cluster.set_link_delay(other, T * percent / 200);
+        cluster.set_link_delay(leader, Duration::ZERO);
+        cluster.run_for(16 * T).unwrap();
+        for node in VOTERS {
+            assert_eq!(
+                cluster.verdict(node).unwrap().tolerates,
+                tolerates,
+                "{percent}"
+            );
+        }
+        if tolerates == 0 {
+            cluster.heal(other);
+            run_until(&mut cluster, |it| {
+                verdict(it, leader) == "healthy, tolerates 1 failure"
+            });
+        }
+        cluster.crash(leader, Crash::Kill);
+        let result = cluster.call(other, &Write::pad(0), 300 * T).unwrap();
+        assert!(result.is_ok(), "{percent}");
+    }
+}
+
+/// It responds just in time to keep the leader in office, but could not elect it again.
+#[test]
+fn a_follower_whose_path_to_the_leader_is_too_slow_for_an_election_never_counts() {
+    let (mut cluster, leader, followers) = healthy(3);
+    cluster.set_link_delay(followers[0], T * 185 / 200);
+    cluster.set_link_delay(followers[1], Duration::ZERO);
+    cluster.run_for(16 * T).unwrap();
+    for _ in 0..100 {
+        cluster.run_for(T / 100).unwrap();
+        assert_eq!(log_status(&cluster, leader).spare_voters, Some(0));
+    }
 }
 
 /// The follower hears as many voters as the leader does, but not the same ones.

@@ -13,6 +13,8 @@ use std::time::Duration;
 pub(crate) const SILENCE_TIMEOUTS: u32 = 3;
 /// A leader steps down if a majority takes this long to respond to a heartbeat. So a voter that does cannot stand in for another one.
 pub(crate) const QUORUM_TIMEOUTS: u32 = 2;
+/// A candidate starts over after one to two election timeouts, so most of its attempts fail if a round trip takes this many percent of one.
+pub(crate) const ELECTION_ROUND_TRIP_PERCENT: u32 = 150;
 /// A member that has needed this long to replace the file `disk` could not store a vote either. Two very slow syncs take less.
 pub(crate) const REPLACE_FILE_TIMEOUTS: u32 = 10;
 /// The time between periodic handshakes. After a change of identity, the fast rate lasts equally long.

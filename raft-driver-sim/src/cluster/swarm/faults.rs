@@ -31,6 +31,7 @@ impl Run<'_> {
             && match fault {
                 Fault::Partition(other)
                 | Fault::OneWayCut(other)
+                | Fault::OneWayDelay(other, _)
                 | Fault::Disconnect(other)
                 | Fault::HandOver(_, Some(other)) => machines.contains(&other),
                 // A self-healing member discards a corrupt disk, so this counts as a disk loss.
@@ -78,6 +79,7 @@ impl Run<'_> {
             }
             Fault::Partition(other) => cluster.partition(&[node, other]),
             Fault::OneWayCut(other) => cluster.set_cut(node, other, true),
+            Fault::OneWayDelay(other, percent) => self.delay_path(node, other, percent),
             Fault::Disconnect(other) => cluster.disconnect(node, other),
             Fault::Reconnect => cluster.partition(&[]),
             Fault::LaneStall(lane) => cluster.set_stalled(node, lane, true),
@@ -89,9 +91,7 @@ impl Run<'_> {
             Fault::SlowSyncs(syncs) => self.slow_down(&[node], syncs),
             Fault::SlowSyncsOfAll(syncs) => self.slow_down(&self.machines(), syncs),
             Fault::LongRoundTrips(percent) => self.lengthen_round_trips(&[node], percent),
-            Fault::LongRoundTripsOfAll(percent) => {
-                self.lengthen_round_trips(&self.machines(), percent)
-            }
+            Fault::LongRoundTripsOfAll(it) => self.lengthen_round_trips(&self.machines(), it),
             Fault::Starve(period) => cluster.throttle(node, period / 4, period),
             Fault::DiskFull(bytes) => cluster.disk(node).fill(bytes),
             Fault::QuotaUsedUp(bytes) => cluster.disk(node).use_up_quota(bytes),
@@ -166,6 +166,14 @@ impl Run<'_> {
             .with_duplication(Chance::percent(copies))
             .with_stragglers(Chance::percent(late), 3 * self.plan.timeout());
         self.cluster.set_conditions(network, network);
+    }
+
+    fn delay_path(&mut self, from: NodeId, to: NodeId, percent: u32) {
+        let (network, delay) = (
+            &mut self.cluster.wires.network,
+            self.plan.timeout() * percent / 100,
+        );
+        network.set_extra_delay(from.0 as usize, to.0 as usize, delay);
     }
 
     fn cut_power_of_all(&mut self) {

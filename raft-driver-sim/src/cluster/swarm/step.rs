@@ -180,6 +180,8 @@ pub(super) enum Fault {
     Drift(u32),
     Partition(NodeId),
     OneWayCut(NodeId),
+    /// Packets to that node take this much longer, in percent of the election timeout.
+    OneWayDelay(NodeId, u32),
     Disconnect(NodeId),
     /// A frame of more than this many bytes breaks its connection.
     PacketLimit(u64),

@@ -160,6 +160,7 @@ syntax! {
         (Fault::Drift(percent)) = ["clock-percent" percent],
         (Fault::Partition(other)) = ["partition-with" other],
         (Fault::OneWayCut(other)) = ["cut-to" other],
+        (Fault::OneWayDelay(other, percent)) = ["delay-to" other "percent-of-timeout" percent],
         (Fault::Disconnect(other)) = ["disconnect" other],
         (Fault::Reconnect) = ["and-all-others" "reconnect"],
         (Fault::LaneStall(lane)) = ["stall-lane" lane],

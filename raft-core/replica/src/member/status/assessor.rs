@@ -42,9 +42,12 @@ pub(super) fn responds(cx: &Context, id: NodeId) -> bool {
     cx.answered(id) > Some(Round(0)) && cx.responds_within(id, times::QUORUM_TIMEOUTS)
 }
 
-/// The voters from which this member gets no handshakes, with a bit for each slot. A hung member sends none, although its transport runs.
+/// The voters from which this member gets no handshakes, or only late responses, with a bit for each slot. A hung member sends no
+/// handshakes, although its transport runs.
 fn unheard_voters(cx: &Context) -> u64 {
-    let is_heard = |id: NodeId| cx.recent_handshake(id).is_some() && !cx.is_excluded(id);
+    let is_heard = |id: NodeId| {
+        cx.recent_handshake(id).is_some() && !cx.is_excluded(id) && !cx.late_followers.contains(&id)
+    };
     let voters = cx.state().membership().voters();
     // Without a cluster id, a member may run 0.1.0, which sends no handshakes.
     let unheard =
@@ -98,6 +101,10 @@ fn summarize(cx: &Context, doubts: &Doubts) -> Assessment {
 impl Assessor {
     pub(super) fn check(&self, cx: &Context) -> Result<(), Violation> {
         ensure(
+            !cx.late_followers.contains(&cx.id),
+            "only a peer is reported as responding late",
+        )?;
+        ensure(
             (self.latest).is_none_or(|it| it.round.0 <= cx.state().current_term()),
             "an assessment of the voters is from a term that has begun",
         )
@@ -112,6 +119,8 @@ impl Assessor {
                 false => reported(id).cannot_vote,
             };
             *doubt = doubt.or(is_unable.then_some(Doubt::CannotVote));
+            let is_late = cx.late_followers.contains(id);
+            *doubt = doubt.or(is_late.then_some(Doubt::MissesVoters));
         }
         let working = doubts.iter().filter(|(_, doubt)| doubt.is_none());
         let working: u64 = working.map(|(id, _)| bit(cx, *id)).sum();

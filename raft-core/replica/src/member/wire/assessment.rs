@@ -16,7 +16,7 @@ pub enum Doubt {
     Unresponsive,
     /// It has not applied what was committed a moment ago.
     Behind,
-    /// It does not hear another voter on which the leader counts.
+    /// It does not hear another voter on which the leader counts, or only too late.
     MissesVoters,
     /// Its disk has no free space for more entries.
     DiskFull,

@@ -52,13 +52,14 @@ impl Draw<'_, '_> {
     fn quiet_fault(&mut self) -> Step {
         let nodes = self.run.operator.established();
         let (node, other) = (self.dice.pick(&nodes), self.dice.pick(&nodes));
-        let fault = match self.dice.below(7) {
+        let fault = match self.dice.below(8) {
             0 => Fault::DiskStall,
             1 => Fault::DiskFull(0),
             2 => Fault::LaneStall(Lane::Apply),
             3 => Fault::LongRoundTrips(250),
             4 => Fault::OneWayCut(other),
             5 => Fault::RenameStall,
+            6 => Fault::OneWayDelay(other, self.dice.pick(&[195, 400])),
             _ => {
                 let kind = self.dice.below(FAULT_KINDS);
                 return self.fault(kind, node, other);

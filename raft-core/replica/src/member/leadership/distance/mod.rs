@@ -2,8 +2,8 @@
 //! renew its lease.
 //!
 //! A leader knows its own distance from its heartbeats. Followers exchange no such messages, so they must
-//! [probe](crate::member::wire::probe) each other. They do that only while the leader surveys them, or while there is no leader, so a
-//! healthy cluster on fast links sends no probes.
+//! [probe](crate::member::wire::probe) each other. They do that in every period while the leader surveys them, or while there is no
+//! leader. Otherwise they probe only as often as they send handshakes, to learn whether they could elect a successor.
 //!
 //! [`slow_link`](super::slow_link) decides what follows from the distances. Safety depends on none of them.
 
@@ -28,6 +28,8 @@ pub(crate) struct Distances {
     pub(super) period: Duration,
     peers: BTreeMap<NodeId, Peer>,
     probed_at: Option<Duration>,
+    /// When this follower has last probed only the other followers.
+    watched_at: Option<Duration>,
     /// When this leader's lease ends, and when it was last renewed too late.
     lease_end: Option<Duration>,
     gap_at: Option<Duration>,
@@ -60,6 +62,7 @@ impl Distances {
                 .max(times::SURVEY_TIMEOUTS * config.election_timeout()),
             peers: BTreeMap::new(),
             probed_at: None,
+            watched_at: None,
             lease_end: None,
             gap_at: None,
         }
@@ -144,11 +147,48 @@ impl Distances {
         self.probe_unless_done_within(cx, self.period);
     }
 
+    /// Returns the followers whose latest response to this member came too late for an election, so that the verdict does not count on them.
+    /// A leader knows that from its heartbeats, and a follower probes the others.
+    pub(super) fn watch_followers(&mut self, cx: &mut Context) -> Vec<NodeId> {
+        let Some(leader) = cx.known_leader() else {
+            return Vec::new();
+        };
+        let timeout = cx.election_timeout();
+        let is_late = |id: &NodeId| {
+            let peer = self
+                .peers
+                .get(id)
+                .filter(|_| *id != leader && reads_probes(cx, *id));
+            peer.is_some_and(|it| {
+                it.latest_round_trip >= timeout * times::ELECTION_ROUND_TRIP_PERCENT / 100
+            })
+        };
+        let late: Vec<_> = cx.state().membership().voters().filter(is_late).collect();
+        // A pause of either process also makes a response late, which the next one should correct soon.
+        let pause = if late.is_empty() {
+            times::HANDSHAKE_TIMEOUTS
+        } else {
+            1
+        };
+        let latest = self.probed_at.max(self.watched_at);
+        if !cx.leads() && latest.is_none_or(|at| cx.since(at) >= pause * timeout) {
+            self.watched_at = Some(cx.now);
+            self.send_probes(cx, Some(leader));
+        }
+        late
+    }
+
     fn probe_unless_done_within(&mut self, cx: &mut Context, pause: Duration) {
-        if cx.votes(cx.id) != Some(true) || self.probed_at.is_some_and(|at| cx.since(at) < pause) {
+        if self.probed_at.is_none_or(|at| cx.since(at) >= pause) {
+            self.probed_at = Some(cx.now);
+            self.send_probes(cx, None);
+        }
+    }
+
+    fn send_probes(&self, cx: &mut Context, except: Option<NodeId>) {
+        if cx.votes(cx.id) != Some(true) {
             return;
         }
-        self.probed_at = Some(cx.now);
         let probe = Probe {
             kind: if cx.leads() {
                 Kind::Survey
@@ -156,14 +196,14 @@ impl Distances {
                 Kind::Request
             },
             sent_at: cx.now,
-            report: self.report_of(cx, cx.id),
+            report: self.report_of(cx, cx.id).filter(|_| except.is_none()),
         };
         // A read replica needs only the leader's report, for its status.
         let is_needed = |id: &NodeId| cx.leads() || cx.votes(*id) == Some(true);
         let peers = cx.state().membership().peers_of(cx.id).filter(is_needed);
         // Datagrams for a host that is switched off wait in the send buffer, where they take the space of heartbeats.
         let peers: Vec<_> = peers
-            .filter(|id| cx.recent_handshake(*id).is_some())
+            .filter(|id| Some(*id) != except && cx.recent_handshake(*id).is_some())
             .collect();
         peers.into_iter().for_each(|id| send(cx, id, probe));
     }
@@ -175,7 +215,13 @@ impl Distances {
         if cx.votes(from).is_none() {
             return;
         }
-        self.peers.entry(from).or_default().latest = Some((cx.now, probe.report));
+        let peer = self.peers.entry(from).or_default();
+        // A probe of only the followers must not change the distance, because the leader may be the closest voter.
+        if probe.kind == Kind::Response && Some(probe.sent_at) > self.probed_at {
+            peer.latest_round_trip = cx.since(probe.sent_at);
+            return;
+        }
+        peer.latest = Some((cx.now, probe.report));
         if probe.kind == Kind::Response {
             if let Some(round_trip) = cx.now.checked_sub(probe.sent_at) {
                 self.measured(from, cx.now, round_trip);
@@ -195,9 +241,13 @@ impl Distances {
     }
 }
 
+fn reads_probes(cx: &Context, peer: NodeId) -> bool {
+    cx.peer_has(peer, Level::PROCESS) == Some(true) && cx.gate.uses_headers(peer)
+}
+
 /// Sends a probe, if the receiver can read it.
 fn send(cx: &mut Context, to: NodeId, probe: Probe) {
-    if cx.peer_has(to, Level::PROCESS) == Some(true) && cx.gate.uses_headers(to) {
+    if reads_probes(cx, to) {
         cx.send(to, Packet::Datagram(probe.encode().into()));
     }
 }
