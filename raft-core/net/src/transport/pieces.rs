@@ -56,6 +56,10 @@ impl Piece {
 }
 
 /// The fragments received so far of a peer's latest handshake. A retransmission of the same handshake fills in lost fragments.
+///
+/// The checksum does not tell handshakes apart: they end with their own CRC-32, and the CRC-32 of such data is a constant. So fragments
+/// that do not fit together are kept until newer ones replace them. Otherwise, after one loss, each handshake would be spoiled by the
+/// end of the previous one.
 #[derive(Debug, Default)]
 pub(crate) struct Reassembly(Vec<Piece>);
 
@@ -72,7 +76,11 @@ impl Reassembly {
             return None;
         }
         self.0.sort_unstable_by_key(|it| it.index);
-        let handshake: Bytes = self.0.drain(..).flat_map(|it| it.bytes).collect();
-        (crc32fast::hash(&handshake).to_le_bytes() == sum).then_some(handshake)
+        let handshake: Bytes = self.0.iter().flat_map(|it| it.bytes.clone()).collect();
+        if crc32fast::hash(&handshake).to_le_bytes() != sum {
+            return None;
+        }
+        self.0.clear();
+        Some(handshake)
     }
 }

@@ -11,6 +11,13 @@ fn bytes(length: usize) -> bytes::Bytes {
     (0..length).map(|place| (place % 251) as u8).collect()
 }
 
+/// Like a real handshake, this ends with its own CRC-32.
+pub(super) fn with_checksum(filler: u8, length: usize) -> bytes::Bytes {
+    let mut bytes = vec![filler; length];
+    bytes.extend(crc32fast::hash(&bytes).to_le_bytes());
+    bytes.into()
+}
+
 /// Sends a packet from `a`, and returns its datagrams.
 fn datagrams_of(pair: &mut Pair, packet: &Packet) -> Vec<Vec<u8>> {
     let mut sent = Vec::new();
@@ -52,6 +59,24 @@ fn only_a_retransmission_of_the_same_handshake_fills_in_lost_fragments() {
         pair.b.receive(pair.now, &datagram, address(A));
     }
     assert_eq!(pair.b.packets, [one]);
+}
+
+#[test]
+fn a_handshake_arrives_whichever_fragments_of_the_previous_one_were_lost() {
+    let [previous, next] = [1, 2].map(|filler| Packet::Hello(with_checksum(filler, 1000)));
+    for (lost, first) in (1..8).flat_map(|lost| (0..3).map(move |first| (lost, first))) {
+        let mut pair = Pair::connected();
+        let mut datagrams = datagrams_of(&mut pair, &previous);
+        for index in (0..3).rev().filter(|index| lost >> index & 1 == 1) {
+            datagrams.remove(index);
+        }
+        let mut whole = datagrams_of(&mut pair, &next);
+        whole.rotate_left(first);
+        for datagram in datagrams.iter().chain(&whole) {
+            pair.b.receive(pair.now, datagram, address(A));
+        }
+        assert_eq!(pair.b.packets, std::slice::from_ref(&next), "{lost:03b}");
+    }
 }
 
 #[test]
