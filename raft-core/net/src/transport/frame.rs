@@ -4,6 +4,7 @@
 //! is omitted and a CRC-32 replaces the tag. Nothing after the header is parsed until the tag or checksum has been verified.
 
 use std::fmt;
+use std::hash::{DefaultHasher, Hasher};
 
 use chacha20::ChaCha20Rng;
 use chacha20poly1305::aead::AeadInOut;
@@ -157,9 +158,13 @@ impl Codec {
                 match &mut self.nonces {
                     Some(nonces) => {
                         nonces.fill_bytes(&mut nonce);
-                        // A clone of a running virtual machine generates the same numbers until it reseeds. Mixing in the checksum keeps
-                        // the two from encrypting different data under the same nonce.
-                        let sum = checksum(&self.associated, inner);
+                        // A clone of a running virtual machine generates the same numbers until it reseeds. Mixing in a hash keeps
+                        // the two from encrypting different data under the same nonce. A CRC-32 would not tell two handshakes apart,
+                        // because each ends with its own.
+                        let mut hasher = DefaultHasher::new();
+                        hasher.write(&self.associated);
+                        hasher.write(inner);
+                        let sum = hasher.finish().to_le_bytes();
                         nonce
                             .iter_mut()
                             .zip(sum)

@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use rand_core::Rng;
 
+use super::handshakes::with_checksum;
 use super::pair::{A, B, Counter, Pair, T, is_quic, settings};
 use crate::Transport;
 
@@ -27,7 +28,7 @@ fn eight_frames_share_an_acknowledgment() {
 #[test]
 fn nonces_have_their_own_generator_and_differ_between_clones() {
     let (settings, mut nonces) = (settings(A, &[B]), BTreeSet::new());
-    for content in ["one copy", "the other copy"] {
+    for content in [1, 2].map(|copy| with_checksum(copy, 20)) {
         let mut counter = Counter(0);
         let random = move |buffer: &mut [u8]| {
             assert!(counter.0 < 10);
@@ -41,7 +42,7 @@ fn nonces_have_their_own_generator_and_differ_between_clones() {
         );
         transport.seed_nonces();
         for _ in 0..100 {
-            assert!(nonces.insert(transport.seal_datagram(B, content.into())[8..32].to_vec()));
+            assert!(nonces.insert(transport.seal_datagram(B, content.clone())[8..32].to_vec()));
         }
     }
 }
