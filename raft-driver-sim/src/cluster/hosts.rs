@@ -298,11 +298,11 @@ impl<'a> Hosts<'a> {
             .start(&mut self.wires, node.0 as usize, member);
         self.wires.wake(node.0 as usize);
         self.host_mut(node).placement.started(member);
+        self.health.started(node);
         if !self.host(node).placement.may_count() {
             return;
         }
         self.agreement.started(node, member);
-        self.health.started(node);
         if let Err(explanation) = self.safety.started(node, disk, member.state()) {
             self.fail(Promise::Durable, explanation);
         }

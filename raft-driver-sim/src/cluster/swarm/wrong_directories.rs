@@ -6,6 +6,7 @@
 
 use raft_core::NodeId;
 use raft_replica::files::has_seen_later_disk;
+use raft_replica::member::Member;
 
 use super::run::{Phase, Run};
 use super::step::Load;
@@ -20,6 +21,7 @@ const CONTACT_TIMEOUTS: u32 = 4;
 
 /// The directory that a host has at the moment.
 pub(super) struct Attached {
+    /// `None` if the directory was empty, because the cluster would admit it with the same disk id.
     disk: Option<u64>,
     /// The id of the real cluster.
     cluster_id: u64,
@@ -75,7 +77,9 @@ impl Run<'_> {
         }
         self.cluster.heal(node);
         self.cluster.start(node);
-        let disk = self.cluster.member(node).and_then(|it| it.member().disk());
+        let member = self.cluster.member(node).map(|it| it.member());
+        let has_data = |it: &&Member| it.identity().is_some() || it.view().term.0 > 0;
+        let disk = member.filter(has_data).and_then(Member::disk);
         self.attached = Some(Attached { disk, cluster_id });
         match self.excuse_of_directory(node, own_disk, is_undeclared) {
             Some(cause) => _ = self.cluster.exempts(cause, true),
