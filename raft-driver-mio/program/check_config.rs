@@ -8,6 +8,7 @@ use raft_driver_mio::duration;
 use raft_driver_mio::{Settings, StartError, kill_budget, takeover_wait};
 
 use crate::ask::{self, Failure};
+use crate::exec::options::HealthOptions;
 use crate::input::path::requires_systemd;
 use crate::member::options::Options;
 use crate::member::{self, EX_CONFIG, config};
@@ -53,6 +54,8 @@ pub(crate) struct Args {
     /// Time between SIGTERM and SIGKILL when raft exec loses the lease
     #[arg(long, value_name = "DURATION", value_parser = duration::parse, env = "RAFT_GRACE", default_value = "0s")]
     grace: Duration,
+    #[command(flatten)]
+    health: HealthOptions,
 }
 
 pub(crate) fn run(args: Args) -> ExitCode {

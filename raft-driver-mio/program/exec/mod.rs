@@ -14,7 +14,7 @@ mod health;
 mod keeper;
 mod keepers;
 mod link;
-mod options;
+pub(crate) mod options;
 mod protocol;
 mod run;
 mod shim;

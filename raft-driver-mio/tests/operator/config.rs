@@ -211,6 +211,10 @@ fn check_config_checks_all_nodes_and_starts_nothing() {
     for (text, parts) in [
         (good.replace("40ms", "400ms"), ["400ms", "--heartbeat"]),
         (
+            format!("health-retries = 0\n{good}"),
+            ["health-retries", "positive"],
+        ),
+        (
             good.replace(&two, "[::1]:7400"),
             ["[::1]:7400", "IPv4 or IPv6"],
         ),
