@@ -94,6 +94,15 @@ fn a_check_that_is_not_killed_still_fails_and_delays_no_stop() {
 }
 
 #[test]
+fn a_keeper_that_hangs_does_not_fail_the_next_run() {
+    let hosts = Hosts::steady(1);
+    let check = "--health-cmd=[ -e $TEST_LEDGER.1 ] || { touch $TEST_LEDGER.1; kill -STOP $PPID; }";
+    let member = hosts.start_program(1, &[check, OFTEN], &SLEEP);
+    member.line(&["event=program_unhealthy", "cannot be killed"]);
+    wait_for_state(&member, HealthState::Healthy);
+}
+
+#[test]
 fn checks_go_on_after_either_keeper_is_killed_and_end_with_the_supervisor() {
     let hosts = Hosts::steady(1);
     let check =
