@@ -8,7 +8,6 @@ use raft_driver_mio::duration;
 use raft_driver_mio::{Settings, StartError, kill_budget, takeover_wait};
 
 use crate::ask::{self, Failure};
-use crate::exec::options::HealthOptions;
 use crate::input::path::requires_systemd;
 use crate::member::options::Options;
 use crate::member::{self, EX_CONFIG, config};
@@ -54,8 +53,9 @@ pub(crate) struct Args {
     /// Time between SIGTERM and SIGKILL when raft exec loses the lease
     #[arg(long, value_name = "DURATION", value_parser = duration::parse, env = "RAFT_GRACE", default_value = "0s")]
     grace: Duration,
+    #[cfg(target_os = "linux")]
     #[command(flatten)]
-    health: HealthOptions,
+    health: crate::exec::options::HealthOptions,
 }
 
 pub(crate) fn run(args: Args) -> ExitCode {

@@ -211,10 +211,6 @@ fn check_config_checks_all_nodes_and_starts_nothing() {
     for (text, parts) in [
         (good.replace("40ms", "400ms"), ["400ms", "--heartbeat"]),
         (
-            format!("health-retries = 0\n{good}"),
-            ["health-retries", "positive"],
-        ),
-        (
             good.replace(&two, "[::1]:7400"),
             ["[::1]:7400", "IPv4 or IPv6"],
         ),
@@ -316,6 +312,18 @@ fn an_open_store_is_refused_before_there_is_state() {
     fs::write(&password, "secret").expect("a file");
     let right = [open, &of_file(&password)];
     assert_eq!(check("check-config", &right).0, Some(0));
+}
+
+#[test]
+#[cfg(target_os = "linux")]
+fn check_config_refuses_a_health_check_that_exec_refuses() {
+    let hosts = Hosts::steady(3);
+    let file = for_all(&hosts);
+    let keys = format!("health-retries = 0\nstate-dir = {:?}\n", hosts.path(1));
+    fs::write(&file, keys + &fs::read_to_string(&file).expect("a file")).expect("a file");
+    let (code, _, words) = said(&mut raft(["check-config", "--config", &file]));
+    assert_eq!(code, Some(78), "{words}");
+    assert!(words.contains("health-retries"), "{words}");
 }
 
 #[test]
