@@ -349,6 +349,30 @@ fn a_request_survives_its_leader_and_fails_without_one() {
 }
 
 #[test]
+fn a_result_that_arrives_after_a_transfer_counts_unless_there_is_a_later_one() {
+    for is_superseded in [false, true] {
+        let mut sums = Sums::new();
+        let [leader, successor, late] = sums.roles();
+        sums.cluster.set_stalled(leader, Lane::Image, true);
+        let token = sums.cluster.admin(leader, Admin::Compare);
+        sums.cluster.run_for(T).unwrap();
+        sums.cluster.set_cut(leader, late, true);
+        sums.cluster.set_stalled(leader, Lane::Image, false);
+        let mut expected = sums.reply(token).unwrap();
+        sums.cluster.admin(leader, Admin::Transfer(Some(successor)));
+        sums.cluster.run_for(T / 2).unwrap();
+        assert_eq!(sums.cluster.view(late).unwrap().leader, Some(successor));
+        if is_superseded {
+            let token = sums.cluster.admin(late, Admin::Compare);
+            expected = sums.reply(token).unwrap();
+        }
+        sums.cluster.set_cut(leader, late, false);
+        sums.cluster.run_for(4 * T).unwrap();
+        assert_eq!(sums.log(late).comparison, Some(expected));
+    }
+}
+
+#[test]
 fn no_comparison_begins_until_all_members_support_it() {
     let open = |_| Sum(0, Rc::default());
     let mut cluster = Cluster::new(&Setup::default(), 1, open, None).unwrap();

@@ -65,6 +65,11 @@ fn log(
 }
 
 impl Report {
+    /// Whether no result for a later entry is known. Each leader begins with an entry, so its comparisons follow those of earlier leaders.
+    pub(super) fn precedes(&self, comparison: &Comparison) -> bool {
+        (self.latest.as_ref()).is_none_or(|it| it.1.index <= comparison.index)
+    }
+
     pub(super) fn compared(&mut self, cx: &mut Context, round: u64, comparison: &Comparison) {
         if self.latest.as_ref().is_some_and(|it| it.0 == round) {
             return;
