@@ -64,8 +64,9 @@ pub(super) fn bind(dir: &Path, owner: Owner) -> io::Result<UnixListener> {
     remove(dir);
     bind_in(dir, owner).or_else(|error| {
         // systemd's folder comes first, because a service may have a /tmp of its own. A read-only container has only /dev/shm.
-        let runtime = std::env::var_os("RUNTIME_DIRECTORY").map(PathBuf::from);
-        let places = runtime.into_iter();
+        let runtime = std::env::var_os("RUNTIME_DIRECTORY").unwrap_or_default();
+        // systemd joins several folders with colons.
+        let places = std::env::split_paths(&runtime).filter(|it| !it.as_os_str().is_empty());
         let mut places = places.chain([std::env::temp_dir(), "/dev/shm".into()]);
         let bound = places.find_map(|place| bind_elsewhere(dir, &place, owner).ok());
         bound.ok_or(error)

@@ -165,3 +165,25 @@ fn the_unit_restarts_without_a_limit() {
     assert!(general.contains("\nStartLimitIntervalSec=0\n"));
     assert!(service.contains("\nRestart=on-failure\nRestartSec="));
 }
+
+#[test]
+#[cfg_attr(
+    not(target_os = "linux"),
+    ignore = "its socket has a long path, which needs /proc"
+)]
+fn the_control_socket_goes_to_the_first_usable_runtime_directory() {
+    let hosts = Hosts::new(1);
+    let mut command = hosts.member("node", 1, &[]);
+    for folder in ["1", "first", "second"] {
+        std::fs::create_dir(hosts.path(folder)).expect("a folder");
+    }
+    // This keeps the socket out of the data directory.
+    File::create(hosts.path("1/control")).expect("a file");
+    let folders = ["missing", "first", "second"].map(|name| hosts.path(name));
+    command.env("RUNTIME_DIRECTORY", folders.join(":"));
+    let node = Node::spawn(command, 1, hosts.state_dir(1));
+    node.wait_for_log("event=ready");
+    let entries = folders.map(|it| std::fs::read_dir(it).map_or(0, Iterator::count));
+    assert_eq!(entries, [0, 1, 0]);
+    assert!(node.status().is_some());
+}
