@@ -1,7 +1,7 @@
 //! Reads the store's certificate chain and its key. A chain is read completely or refused: with a certificate missing, the server would
 //! start without a complaint, and no client would trust it.
 
-use std::ops::RangeInclusive;
+use std::ops::{Range, RangeInclusive};
 use std::sync::Arc;
 use std::time::{SystemTime, UNIX_EPOCH};
 
@@ -156,14 +156,47 @@ fn validity(certificate: &CertificateDer) -> Option<RangeInclusive<SystemTime>> 
     let mut sequences = fields.into_iter().filter(|it| it.tag() == Tag::Sequence);
     let dates: Vec<AnyRef> = sequences.nth(2)?.decode_as().ok()?;
     let [first, last] = dates.try_into().ok()?;
-    Some(date(first)..=date(last))
+    // An unreadable start sets no limit, and must not hide the expiry.
+    Some(date(first).unwrap_or(UNIX_EPOCH)..=date(last)?)
 }
 
-/// The parser refuses a date before 1970, which therefore counts as the start of that year.
-fn date(field: AnyRef) -> SystemTime {
+/// Returns `None` for an unreadable date. One before 1970 counts as the start of that year.
+fn date(field: AnyRef) -> Option<SystemTime> {
+    let (leap_year, early_years): (&[u8], Range<&[u8]>) = match field.tag() {
+        Tag::UtcTime => (b"72", b"50"..b"70"),
+        _ => (b"1972", b"0000"..b"1970"),
+    };
+    let (year, rest) = field.value().split_at_checked(leap_year.len())?;
+    if year.iter().all(u8::is_ascii_digit) && early_years.contains(&year) {
+        // The parser refuses these years, so it checks the rest of the date in another one.
+        let moved = [leap_year, rest].concat();
+        return date(AnyRef::new(field.tag(), &moved).ok()?).and(Some(UNIX_EPOCH));
+    }
     let since_epoch = match field.tag() {
         Tag::UtcTime => field.decode_as().map(|it: UtcTime| it.to_unix_duration()),
         _ => (field.decode_as()).map(|it: GeneralizedTime| it.to_unix_duration()),
     };
-    UNIX_EPOCH + since_epoch.unwrap_or_default()
+    Some(UNIX_EPOCH + since_epoch.ok()?)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_unreadable_date_is_unknown() {
+        for (tag, text, seconds) in [
+            (Tag::UtcTime, "010909014640Z", Some(1_000_000_000)),
+            (Tag::UtcTime, "600229000000Z", Some(0)),
+            (Tag::GeneralizedTime, "19491231235959Z", Some(0)),
+            (Tag::UtcTime, "3001010000Z", None),
+            (Tag::UtcTime, "601301000000Z", None),
+            (Tag::GeneralizedTime, "20600101000000+0100", None),
+            (Tag::GeneralizedTime, "", None),
+        ] {
+            let expected = seconds.map(|it| UNIX_EPOCH + std::time::Duration::from_secs(it));
+            let field = AnyRef::new(tag, text.as_bytes()).unwrap();
+            assert_eq!(date(field), expected, "{text}");
+        }
+    }
 }
