@@ -10,10 +10,8 @@ use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
-use rustix::io::Errno;
+use crate::system::{RESERVED, is_shortage};
 
-/// More than the lanes of a member open at the same time, so that they never wait for each other.
-const RESERVED: usize = 12;
 const RETRY_INTERVAL: Duration = Duration::from_millis(20);
 
 #[derive(Debug)]
@@ -59,7 +57,7 @@ impl Reserve {
     }
 
     pub(crate) fn is_in_use(&self) -> bool {
-        self.files().as_ref().is_none_or(|it| it.len() < RESERVED)
+        self.files().as_ref().is_none_or(|it| it.len() != RESERVED)
     }
 
     pub(crate) fn stop_waiting(&self) {
@@ -70,13 +68,6 @@ impl Reserve {
         self.stop_waiting();
         *self.files() = None;
     }
-}
-
-fn is_shortage(error: &io::Error) -> bool {
-    matches!(
-        Errno::from_io_error(error),
-        Some(Errno::MFILE | Errno::NFILE)
-    )
 }
 
 /// Returns a closed file's descriptor to the reserve, before whatever has caused the shortage takes that one too.
@@ -92,8 +83,10 @@ impl Drop for Refill {
     }
 }
 
-#[cfg(test)]
+#[cfg(all(test, unix))]
 mod tests {
+    use rustix::io::Errno;
+
     use super::*;
 
     #[test]

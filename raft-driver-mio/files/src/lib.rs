@@ -1,4 +1,4 @@
-//! Unix file I/O for a Raft member that runs in your own event loop or runtime.
+//! File I/O for a Raft member that runs in your own event loop or runtime.
 //!
 //! This crate is for authors of drivers. To replicate an application, implement one of these traits, and run it with
 //! `raft_driver_mio::replicate`, which includes this crate:
@@ -52,15 +52,16 @@
 mod descriptors;
 mod owner;
 mod read_only;
+#[cfg_attr(unix, path = "system/unix.rs")]
+#[cfg_attr(windows, path = "system/windows.rs")]
+mod system;
 
-use std::fs::{self, DirBuilder, OpenOptions, TryLockError};
+use std::fs::{self, OpenOptions, TryLockError};
 use std::io::{self, ErrorKind};
-use std::os::unix::fs::{DirBuilderExt, FileExt, OpenOptionsExt};
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, PoisonError, RwLock};
 
 use raft_replica::files::{Dir, File, StoreError};
-use rustix::io::Errno;
 
 use descriptors::{Refill, Reserve};
 pub use owner::Owner;
@@ -69,7 +70,8 @@ pub use read_only::ReadOnlyDir;
 /// A locked data directory.
 ///
 /// The lock keeps other processes out until this value is dropped or [closed](StateDir::close), or the process exits. Files are created
-/// with mode 0600, and directories with mode 0700. If root creates them, they go to the [`Owner`] of the state file.
+/// with mode 0600, and directories with mode 0700. If root creates them, they go to the [`Owner`] of the state file. On Windows, they
+/// inherit the access control list of their folder instead.
 ///
 /// It keeps a few file descriptors in reserve. If the process runs out of them all the same, a call blocks until one is free.
 #[doc(alias = "DataDir")]
@@ -186,7 +188,7 @@ impl Dir for StateDir {
     }
 
     fn open(&self, name: &str) -> io::Result<Box<dyn File>> {
-        self.open_file(name, |path| match options().open(path) {
+        self.open_file(name, |path| match system::open(&options(), path) {
             // A state file or a snapshot from a backup may be read-only, and is never written in place.
             Err(error) if error.kind() == ErrorKind::PermissionDenied => fs::File::open(path),
             opened => opened,
@@ -202,20 +204,15 @@ impl Dir for StateDir {
     }
 
     fn rename(&self, from: &str, to: &str) -> io::Result<()> {
-        self.while_locked(from, |from| fs::rename(from, self.path(to)))
+        self.while_locked(from, |from| rename(from, &self.path(to)))
     }
 
     fn remove(&self, name: &str) -> io::Result<()> {
-        self.while_locked(name, |path| fs::remove_file(path))
+        self.while_locked(name, system::remove)
     }
 
     fn list(&self, folder: &str) -> io::Result<Vec<String>> {
-        let list = || match self.path(folder).read_dir() {
-            Err(error) if error.kind() == ErrorKind::NotFound => Ok(Vec::new()),
-            entries => entries?
-                .map(|entry| Ok(entry?.file_name().to_string_lossy().into_owned()))
-                .collect(),
-        };
+        let list = || empty_if_missing(system::list(&self.path(folder)));
         Ok(self.descriptors.open(list)?.0)
     }
 
@@ -233,14 +230,7 @@ impl Dir for StateDir {
     }
 
     fn free(&self) -> io::Result<u64> {
-        let disk = match rustix::fs::statvfs(&self.path) {
-            Err(Errno::NOSYS | Errno::OPNOTSUPP) => return Ok(u64::MAX),
-            disk => disk?,
-        };
-        Ok(match disk.f_blocks.min(disk.f_frsize) {
-            0 => u64::MAX,
-            _ => disk.f_bavail.saturating_mul(disk.f_frsize),
-        })
+        system::free_space(&self.path)
     }
 }
 
@@ -252,11 +242,11 @@ struct OpenFile(
 
 impl File for OpenFile {
     fn read_at(&self, offset: u64, buffer: &mut [u8]) -> io::Result<usize> {
-        self.0.read_at(buffer, offset)
+        system::read_at(&self.0, offset, buffer)
     }
 
     fn write_at(&self, offset: u64, bytes: &[u8]) -> io::Result<()> {
-        self.0.write_all_at(bytes, offset)
+        system::write_at(&self.0, offset, bytes)
     }
 
     fn length(&self) -> io::Result<u64> {
@@ -272,34 +262,17 @@ impl File for OpenFile {
     }
 
     fn drop_cache(&self) -> io::Result<()> {
-        #[cfg(target_os = "linux")]
-        rustix::fs::fadvise(&self.0, 0, None, rustix::fs::Advice::DontNeed)?;
-        Ok(())
+        system::drop_cache(&self.0)
     }
 
-    #[cfg(target_os = "linux")]
     fn allocate(&self, length: u64) -> io::Result<()> {
-        use rustix::fs::{FallocateFlags, FsWord, fallocate, fstatfs};
-
-        const TMPFS_MAGIC: FsWord = 0x0102_1994;
-        // There it would take as much memory and time as a write.
-        if fstatfs(&self.0)?.f_type == TMPFS_MAGIC {
-            return Err(ErrorKind::Unsupported.into());
-        }
-        let end = self.length()?;
-        if length <= end {
-            return Ok(());
-        }
-        match fallocate(&self.0, FallocateFlags::empty(), end, length - end) {
-            Err(Errno::NOSYS | Errno::OPNOTSUPP) => Err(ErrorKind::Unsupported.into()),
-            allocated => Ok(allocated?),
-        }
+        system::allocate(&self.0, length)
     }
 }
 
 fn options() -> OpenOptions {
-    let mut options = OpenOptions::new();
-    options.read(true).write(true).mode(0o600);
+    let mut options = system::private_file();
+    options.read(true).write(true);
     options
 }
 
@@ -307,12 +280,37 @@ fn failed(action: &'static str, path: &Path) -> impl Fn(io::Error) -> StoreError
     move |error| StoreError::Io(path.to_owned(), action, error)
 }
 
-fn sync_folder(path: &Path) -> io::Result<()> {
-    fs::File::open(path)?.sync_all()
+/// Makes the names in a folder durable. Not a stable interface.
+#[doc(hidden)]
+pub fn sync_folder(path: &Path) -> io::Result<()> {
+    match system::folder_options() {
+        Some(options) => options.open(path)?.sync_all(),
+        None => fs::File::open(path)?.sync_all(),
+    }
+}
+
+/// Renames a file, and waits briefly if another program blocks that. Not a stable interface.
+#[doc(hidden)]
+pub fn rename(from: &Path, to: &Path) -> io::Result<()> {
+    system::rename(from, to)
+}
+
+fn names_in(folder: &Path) -> io::Result<Vec<String>> {
+    let entries = folder.read_dir()?;
+    entries
+        .map(|entry| Ok(entry?.file_name().to_string_lossy().into_owned()))
+        .collect()
+}
+
+fn empty_if_missing(names: io::Result<Vec<String>>) -> io::Result<Vec<String>> {
+    match names {
+        Err(error) if error.kind() == ErrorKind::NotFound => Ok(Vec::new()),
+        names => names,
+    }
 }
 
 fn create_folder(path: &Path, owner: Owner) -> io::Result<()> {
-    match DirBuilder::new().mode(0o700).create(path) {
+    match system::create_private_folder(path) {
         Err(error) if error.kind() == ErrorKind::AlreadyExists && path.is_dir() => Ok(()),
         made => made.map(|()| owner.give(path)),
     }
@@ -380,7 +378,7 @@ mod tests {
     #[test]
     fn a_file_system_that_cannot_sync_a_directory_is_named_as_the_cause() {
         let root = tempfile::tempdir().unwrap();
-        let mut sync = |_: &Path| Err(Errno::INVAL.into());
+        let mut sync = |_: &Path| Err(ErrorKind::Unsupported.into());
         let error = create_with_parents(&root.path().join("a"), &mut sync).unwrap_err();
         let (text, start) = (error.to_string(), root.path().display());
         assert!(
@@ -391,7 +389,10 @@ mod tests {
     }
 
     #[test]
+    #[cfg(unix)]
     fn the_remedy_follows_the_cause() {
+        use rustix::io::Errno;
+
         for (errors, remedy) in [
             (&[Errno::NOSPC, Errno::DQUOT][..], "free some space"),
             (&[Errno::ACCESS, Errno::PERM], "let this user"),
@@ -412,6 +413,18 @@ mod tests {
                 assert!(text.contains(&format!("; {remedy}")), "{text}");
             }
         }
+    }
+
+    #[test]
+    fn a_removed_file_stays_readable_and_frees_its_name() {
+        let root = tempfile::tempdir().unwrap();
+        let dir = StateDir::create(root.path()).unwrap();
+        let old = Dir::create(&*dir, "file").unwrap();
+        old.write_at(0, b"old").unwrap();
+        dir.remove("file").unwrap();
+        assert_eq!(dir.list("").unwrap(), ["lock"]);
+        assert_eq!(Dir::create(&*dir, "file").unwrap().length().unwrap(), 0);
+        assert_eq!(old.read_at(0, &mut [0; 8]).unwrap(), 3);
     }
 
     #[test]

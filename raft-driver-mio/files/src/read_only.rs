@@ -1,15 +1,14 @@
 //! A view of a stopped member's data directory that cannot change it.
 
 use std::fs::{self, TryLockError};
-use std::io::{self, ErrorKind};
+use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use raft_replica::files::{Dir, File, StoreError};
-use rustix::fs::{Mode, OFlags};
-use rustix::io::Errno;
 
-use super::{OpenFile, failed, is_file};
+use super::system::{self, open_read_only};
+use super::{OpenFile, empty_if_missing, failed, is_file};
 
 /// The data directory of a stopped member, for [`verify`](raft_replica::member::verify). It needs no permission to write, and rejects
 /// every change. No member can start in the directory until this value is dropped.
@@ -28,7 +27,7 @@ impl ReadOnlyDir {
     /// As for [`StateDir::open`](crate::StateDir::open).
     pub fn open(directory: &Path) -> Result<Arc<ReadOnlyDir>, StoreError> {
         let [state, path] = ["state", "lock"].map(|name| directory.join(name));
-        let lock = is_file(&path)?.then(|| open(&path)).transpose();
+        let lock = is_file(&path)?.then(|| open_read_only(&path)).transpose();
         let lock = lock.map_err(failed("open", &path))?;
         match lock.as_ref().map(fs::File::try_lock_shared) {
             Some(Err(TryLockError::WouldBlock)) => return Err(StoreError::Locked(path)),
@@ -51,20 +50,8 @@ impl Drop for ReadOnlyDir {
     }
 }
 
-/// Opens a file or a folder. Reading it leaves its access time unchanged, if this process is its owner's or root's.
-fn open(path: &Path) -> io::Result<fs::File> {
-    // Opening a FIFO would block forever.
-    let flags = OFlags::RDONLY | OFlags::CLOEXEC | OFlags::NONBLOCK;
-    #[cfg(target_os = "linux")]
-    match rustix::fs::open(path, flags | OFlags::NOATIME, Mode::empty()) {
-        Err(rustix::io::Errno::PERM) => {}
-        opened => return Ok(opened?.into()),
-    }
-    Ok(rustix::fs::open(path, flags, Mode::empty())?.into())
-}
-
 fn refuse<T>() -> io::Result<T> {
-    Err(Errno::ROFS.into())
+    Err(system::read_only_error())
 }
 
 impl Dir for ReadOnlyDir {
@@ -73,19 +60,12 @@ impl Dir for ReadOnlyDir {
     }
 
     fn open(&self, name: &str) -> io::Result<Box<dyn File>> {
-        let file = OpenFile(open(&self.path(name))?, None);
+        let file = OpenFile(open_read_only(&self.path(name))?, None);
         Ok(Box::new(ReadOnlyFile(file)))
     }
 
     fn list(&self, folder: &str) -> io::Result<Vec<String>> {
-        let entries = match open(&self.path(folder)) {
-            Err(error) if error.kind() == ErrorKind::NotFound => return Ok(Vec::new()),
-            opened => rustix::fs::Dir::new(opened?)?,
-        };
-        let names = entries.map(|entry| Ok(entry?.file_name().to_string_lossy().into_owned()));
-        let mut names = names.collect::<io::Result<Vec<String>>>()?;
-        names.retain(|name| name != "." && name != "..");
-        Ok(names)
+        empty_if_missing(system::list_read_only(&self.path(folder)))
     }
 
     fn create(&self, _: &str) -> io::Result<Box<dyn File>> {

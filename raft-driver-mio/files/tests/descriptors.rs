@@ -1,4 +1,5 @@
-//! A data directory in a process without free file descriptors.
+//! A data directory in a process without free file descriptors. Windows has no such limit.
+#![cfg(unix)]
 
 use std::process::Command;
 use std::{env, fs, iter, thread};

@@ -172,6 +172,9 @@ pub fn file_system_remedy(error: &io::Error) -> Option<&'static str> {
             | (_, Some(ENOLCK)) => {
                 "this file system does not support the operation, so choose a directory on a local one, such as ext4 or XFS"
             }
+            (ErrorKind::ResourceBusy, None) => {
+                "close any other program that has the file open, exclude the directory from virus scans, and check its permissions"
+            }
             (_, Some(ENFILE | EMFILE)) => "raise the limit on open files",
             (_, Some(EIO)) => "check the disk and the kernel's log",
             _ => return None,
