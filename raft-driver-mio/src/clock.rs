@@ -4,26 +4,15 @@
 use std::ops::Add;
 use std::time::Duration;
 
-use rustix::time::{ClockId, clock_gettime};
-
-#[cfg(any(target_os = "linux", target_os = "android"))]
-const CLOCK: ClockId = ClockId::Boottime;
-// On macOS, the monotonic clock includes time spent suspended.
-#[cfg(not(any(target_os = "linux", target_os = "android")))]
-const CLOCK: ClockId = ClockId::Monotonic;
-
 /// A reading of this machine's monotonic clock, which includes time spent suspended. It is independent of the time of day, and readings
-/// from different processes on one machine are comparable.
+/// from different processes on one machine are comparable, except on Windows.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Instant(Duration);
 
 impl Instant {
     /// Reads the clock.
     pub fn now() -> Instant {
-        let time = clock_gettime(CLOCK);
-        let seconds = u64::try_from(time.tv_sec).unwrap_or(0);
-        let nanoseconds = u32::try_from(time.tv_nsec).unwrap_or(0);
-        Instant(Duration::new(seconds, nanoseconds))
+        Instant(crate::system::now())
     }
 
     /// Reconstructs an instant from its [`since_start`](Instant::since_start), for example in another process.
@@ -31,7 +20,8 @@ impl Instant {
         Instant(since_start)
     }
 
-    /// The time since the clock's origin, which is roughly when the machine booted.
+    /// The time since the clock's origin, which is roughly when the machine booted. On Windows, it is the first reading in this
+    /// process.
     pub fn since_start(self) -> Duration {
         self.0
     }

@@ -47,7 +47,7 @@ pub enum StartError {
     )]
     BindTcp(SocketAddr, io::Error),
     /// The control socket cannot be created in this data directory.
-    #[error("{0}: cannot create the control socket: {1}: {remedy}", remedy = control_remedy(.1))]
+    #[error("{0}: cannot create the control socket: {1}: {remedy}", remedy = crate::system::control_remedy(.1))]
     Control(PathBuf, io::Error),
     /// The trace cannot be written to this file.
     #[error("{0}: the trace cannot be written: {1}: {remedy}",
@@ -244,12 +244,6 @@ impl From<Failure> for NodeError {
             other => NodeError::State(io::Error::other(other)),
         }
     }
-}
-
-fn control_remedy(error: &io::Error) -> &'static str {
-    file_system_remedy(error).unwrap_or(
-        "use a writable data directory. If its file system cannot hold a Unix socket, set TMPDIR to a writable folder that can",
-    )
 }
 
 fn bind_remedy(address: &SocketAddr) -> &'static str {

@@ -1,14 +1,15 @@
 //! Key files, which hold the pre-shared keys that encrypt and authenticate datagrams.
 
 use std::fmt;
-use std::fs::{File, OpenOptions};
+use std::fs::File;
 use std::io::{self, Read, Write};
-use std::os::unix::fs::{MetadataExt, OpenOptionsExt, PermissionsExt};
 use std::path::{Path, PathBuf};
 
 use raft_net::KEY_LEN;
 use raft_replica::files::file_system_remedy;
 use zeroize::Zeroizing;
+
+use crate::system;
 
 /// Enough for eight keys and a page of comments.
 const MAX_FILE_LEN: u64 = 16 * 1024;
@@ -23,7 +24,8 @@ const MAX_FILE_LEN: u64 = 16 * 1024;
 /// ids.
 ///
 /// The file must be accessible only to its owner (mode 0600 or stricter). If root owns it, its group may also read it (0640), as is usual
-/// for a secret mounted into a container. Symbolic links are followed.
+/// for a secret mounted into a container. Symbolic links are followed. On Windows, access is neither restricted nor checked, and the
+/// warning `key_file_unprotected` says so.
 ///
 /// ```text
 /// # raft key file: ID:KEY, one per line. The first key encrypts; all keys decrypt.
@@ -84,39 +86,19 @@ impl Keyring {
         let error = |problem| KeyError::new(path, problem);
         let io = |source: io::Error| {
             let remedy = match source.kind() {
-                io::ErrorKind::PermissionDenied => {
-                    "give it to this user, or to root with mode 0640 and one of this user's groups"
-                }
+                io::ErrorKind::PermissionDenied => system::KEY_ACCESS_REMEDY,
                 _ => "specify a readable file created by Keyring::write_new",
             };
             error(format!("cannot be read: {source}; {remedy}"))
         };
-        // Opening a named pipe would wait for a writer.
-        let flags = rustix::fs::OFlags::NONBLOCK.bits().cast_signed();
-        let file = File::options().read(true).custom_flags(flags).open(path);
-        let file = file.map_err(io)?;
+        let file = system::open_key_file(path).map_err(io)?;
         let metadata = file.metadata().map_err(io)?;
         if !metadata.is_file() {
             return Err(error(
                 "is not a regular file; specify a file created by Keyring::write_new".to_owned(),
             ));
         }
-        let mode = metadata.permissions().mode() & 0o7777;
-        let (forbidden, mounted) = match metadata.uid() {
-            0 => (
-                0o037,
-                "for a mounted secret, use mode 0440 and one of this user's groups; otherwise ",
-            ),
-            _ => (forbidden, ""),
-        };
-        if mode & forbidden != 0 {
-            let name = path.to_string_lossy();
-            let here = if name.starts_with('-') { "./" } else { "" };
-            return Err(error(format!(
-                "has mode {mode:04o}, so other users can access it; {mounted}run: chmod 600 {here}{}",
-                shlex::try_quote(&name).unwrap_or_default()
-            )));
-        }
+        system::check_private(path, &metadata, forbidden).map_err(error)?;
         if metadata.len() > MAX_FILE_LEN {
             return Err(error(format!(
                 "is longer than {MAX_FILE_LEN} bytes, too long for a key file; create one with Keyring::write_new"
@@ -162,12 +144,7 @@ impl Keyring {
         let mut key = Zeroizing::new([0; KEY_LEN]);
         getrandom::fill(&mut *key).map_err(|error| failed(error.into()))?;
         let owner = raft_files::Owner::of(path);
-        let mut file = OpenOptions::new()
-            .write(true)
-            .create_new(true)
-            .mode(0o600)
-            .open(path)
-            .map_err(failed)?;
+        let mut file = system::create_key_file(path).map_err(failed)?;
         owner.give(path);
         write_key(&mut file, id, &key)
             .and_then(|()| sync_directory_of(path))
@@ -207,7 +184,7 @@ fn sync_directory_of(path: &Path) -> io::Result<()> {
         Some(parent) if !parent.as_os_str().is_empty() => parent,
         _ => Path::new("."),
     };
-    File::open(directory)?.sync_all()
+    raft_files::sync_folder(directory)
 }
 
 /// Why a key file cannot be used. The message gives the file, the line and the remedy. It never contains a key.

@@ -168,7 +168,7 @@ impl Writer {
         let mut aside = self.path.clone().into_os_string();
         aside.push(".1");
         let owner = Owner::of(&self.path);
-        std::fs::rename(&self.path, aside)?;
+        raft_files::rename(&self.path, aside.as_ref())?;
         *self = Writer::open(&self.path, std::mem::take(&mut self.header), self.max)?;
         owner.give(&self.path);
         Ok(())

@@ -2,6 +2,8 @@
 
 pub(crate) mod backup;
 mod client;
+#[path = "../../src/system/closed.rs"]
+mod closed;
 mod expiries;
 mod fencing;
 mod format;

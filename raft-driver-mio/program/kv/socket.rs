@@ -9,6 +9,8 @@ use raft_driver_mio::PeerAddress;
 use rustls::pki_types::ServerName;
 use rustls::{ClientConfig, ClientConnection, Stream};
 
+use super::closed::unless_closed;
+
 /// Longer than a member waits for a leader before it rejects a command.
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(60);
 
@@ -30,17 +32,15 @@ impl Socket {
             _ => TcpStream::connect(address),
         };
         let mut socket = socket.map_err(failed)?;
-        socket.set_nodelay(true).map_err(failed)?;
+        unless_closed(socket.set_nodelay(true)).map_err(failed)?;
         let session = tls.map(|config| handshake(&mut socket, address, config));
         let session = session.transpose().map_err(explain)?;
-        socket
-            .set_read_timeout(Some(RESPONSE_TIMEOUT))
-            .map_err(failed)?;
+        unless_closed(socket.set_read_timeout(Some(RESPONSE_TIMEOUT))).map_err(failed)?;
         Ok(Socket { socket, session })
     }
 
     pub(super) fn set_read_timeout(&self, timeout: Option<Duration>) -> io::Result<()> {
-        self.socket.set_read_timeout(timeout)
+        unless_closed(self.socket.set_read_timeout(timeout))
     }
 }
 
@@ -56,7 +56,7 @@ fn handshake(
         _ => socket.peer_addr()?.ip().into(),
     };
     let mut session = ClientConnection::new(config, name).map_err(io::Error::other)?;
-    socket.set_read_timeout(Some(HANDSHAKE_TIMEOUT))?;
+    unless_closed(socket.set_read_timeout(Some(HANDSHAKE_TIMEOUT)))?;
     while session.is_handshaking() {
         session.complete_io(socket)?;
     }

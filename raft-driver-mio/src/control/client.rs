@@ -1,17 +1,15 @@
 //! Sends requests to the control socket of a running node.
 
 use std::io::{self, BufRead, BufReader, ErrorKind, Write};
-use std::os::unix::net::UnixStream;
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
-#[cfg(target_os = "linux")]
-use rustix::net::{AddressFamily, SocketAddrUnix, SocketFlags, SocketType, socket_with};
 use serde::de::DeserializeOwned;
 use serde_json::Value;
 
-use super::{Request, place};
+use super::Request;
 use crate::status::Status;
+use crate::system::{self, ControlClient, connect_control, place, unless_closed};
 
 /// The default timeout for a request.
 pub const TIMEOUT: Duration = Duration::from_secs(5);
@@ -85,7 +83,7 @@ pub fn watch_within(state_dir: &Path, timeout: Duration) -> Result<Watch, AskErr
 #[derive(Debug)]
 pub struct Watch {
     path: PathBuf,
-    stream: BufReader<UnixStream>,
+    stream: BufReader<ControlClient>,
     line: Vec<u8>,
     /// Timeout for the first status.
     timeout: Duration,
@@ -142,7 +140,7 @@ impl Watch {
                 (None, true) => None,
             };
             let socket = self.stream.get_ref();
-            socket.set_read_timeout(timeout).map_err(unreachable)?;
+            unless_closed(socket.set_read_timeout(timeout)).map_err(unreachable)?;
             match self.stream.read_until(b'\n', &mut self.line) {
                 Ok(_) if self.line.ends_with(b"\n") => break,
                 Ok(_) => return Err(unreachable(ErrorKind::UnexpectedEof.into())),
@@ -167,27 +165,6 @@ fn is_timeout(error: &io::Error) -> bool {
     matches!(error.kind(), ErrorKind::WouldBlock | ErrorKind::TimedOut)
 }
 
-/// Connects with a timeout. A hung node accepts no connections, so `connect` blocks once its backlog is full.
-#[cfg(target_os = "linux")]
-fn connect(path: &Path, timeout: Duration) -> io::Result<UnixStream> {
-    let socket = socket_with(
-        AddressFamily::UNIX,
-        SocketType::STREAM,
-        SocketFlags::CLOEXEC,
-        None,
-    )?;
-    let stream = UnixStream::from(socket);
-    stream.set_write_timeout(Some(timeout))?;
-    rustix::net::connect(&stream, &SocketAddrUnix::new(path)?)?;
-    Ok(stream)
-}
-
-/// Other systems refuse the connection immediately if the backlog is full.
-#[cfg(not(target_os = "linux"))]
-fn connect(path: &Path, _timeout: Duration) -> io::Result<UnixStream> {
-    UnixStream::connect(path)
-}
-
 /// Deadline `timeout` from now; saturates on overflow.
 fn deadline_after(time: Duration) -> Instant {
     let now = Instant::now();
@@ -202,14 +179,21 @@ fn left(until: Instant) -> io::Result<Option<Duration>> {
     }
 }
 
-fn send(path: &Path, request: &Request, until: Instant) -> io::Result<UnixStream> {
-    let mut stream = connect(path, left(until)?.unwrap_or_default())?;
+fn send(path: &Path, request: &Request, until: Instant) -> io::Result<ControlClient> {
+    let mut stream = connect_control(path, left(until)?.unwrap_or_default())?;
     let mut line = serde_json::to_vec(request)?;
     line.push(b'\n');
-    stream.set_write_timeout(left(until)?)?;
+    unless_closed(stream.set_write_timeout(left(until)?))?;
     match stream.write_all(&line) {
         // A node that has evicted this connection has left the reason in it.
-        Err(error) if error.kind() != ErrorKind::BrokenPipe => Err(error),
+        Err(error)
+            if !matches!(
+                error.kind(),
+                ErrorKind::BrokenPipe | ErrorKind::NotConnected
+            ) =>
+        {
+            Err(error)
+        }
         Ok(()) | Err(_) => Ok(stream),
     }
 }
@@ -219,10 +203,7 @@ fn send(path: &Path, request: &Request, until: Instant) -> io::Result<UnixStream
 #[non_exhaustive]
 pub enum AskError {
     /// The control socket cannot be reached.
-    #[error(
-        "{path}: cannot reach the node: {error}: check that a node is running with this data directory, and that you have \
-         permission to access it"
-    )]
+    #[error("{path}: cannot reach the node: {error}: {remedy}", remedy = system::UNREACHABLE_REMEDY)]
     Unreachable {
         /// The control socket.
         path: PathBuf,

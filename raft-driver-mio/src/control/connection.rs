@@ -3,12 +3,11 @@
 use std::io::{self, ErrorKind, Read, Write};
 use std::sync::mpsc::{Receiver, TryRecvError};
 
-use mio::net::UnixStream;
-
 use super::{Response, error_response};
 use crate::clock::Instant;
 use crate::error::Stopped;
 use crate::status::Status;
+use crate::system::ControlStream;
 
 /// The longest request, in bytes.
 const MAX_LINE: usize = 1024;
@@ -17,7 +16,7 @@ const MAX_STEPS_PER_TURN: usize = 16;
 
 #[derive(Debug)]
 pub(super) struct Client {
-    stream: UnixStream,
+    stream: ControlStream,
     input: Vec<u8>,
     output: Vec<u8>,
     state: State,
@@ -45,7 +44,7 @@ pub(super) enum Progress {
 }
 
 impl Client {
-    pub(super) fn new(stream: UnixStream, reword: fn(String) -> String) -> Client {
+    pub(super) fn new(stream: ControlStream, reword: fn(String) -> String) -> Client {
         Client {
             reword,
             stream,

@@ -2,11 +2,10 @@
 //!
 //! It is a Unix socket that only its owner can open. It is in the data directory, unless that cannot hold one. Requests and responses are
 //! JSON objects, one per line. The node's event loop serves the socket, so the server never blocks, and it limits the memory and time
-//! that clients can use.
+//! that clients can use. Windows has no control socket.
 
 pub mod client;
 mod connection;
-mod place;
 mod reload;
 mod starting;
 
@@ -22,7 +21,6 @@ use std::path::PathBuf;
 use std::sync::mpsc::Receiver;
 
 use mio::event::Event;
-use mio::net::UnixListener;
 use mio::{Interest, Registry, Token};
 use raft_core::NodeId;
 use raft_files::Owner;
@@ -30,6 +28,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::settings::Settings;
 use crate::status::Status;
+use crate::system::{ControlListener, place};
 use connection::{Client, Progress};
 
 /// Name of the control socket in the state directory.
@@ -121,7 +120,7 @@ pub(crate) fn error_response(error: &str) -> String {
 #[derive(Debug)]
 pub(crate) struct Control {
     dir: PathBuf,
-    listener: UnixListener,
+    listener: ControlListener,
     acceptable: bool,
     first_token: usize,
     clients: Vec<Option<Client>>,

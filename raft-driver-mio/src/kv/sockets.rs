@@ -20,6 +20,7 @@ use super::access::Access;
 use super::host::Member;
 use super::tls::{self, Stream};
 use crate::replicate::Replicated;
+use crate::system::unless_closed;
 use crate::system_call::failed;
 
 const LISTENER: Token = Token(0);
@@ -269,16 +270,19 @@ impl Sockets {
             SENTINEL => self.sentinel.as_ref().ok_or(ErrorKind::WouldBlock)?,
             _ => &self.listener,
         };
-        let (mut socket, _) = listener.accept()?;
-        socket
-            .set_nodelay(true)
+        let (mut socket, _) = match listener.accept() {
+            // The client has left already, which must not delay those behind it.
+            Err(error) if error.kind() == ErrorKind::ConnectionAborted => return Ok(()),
+            accepted => accepted?,
+        };
+        unless_closed(socket.set_nodelay(true))
             .map_err(failed("setsockopt(TCP_NODELAY)", SERVE))?;
         // Without keepalive, a connection to a crashed host would stay open forever.
-        sockopt::set_socket_keepalive(&socket, true)
+        unless_closed(sockopt::set_socket_keepalive(&socket, true))
             .map_err(failed("setsockopt(SO_KEEPALIVE)", SERVE))?;
-        sockopt::set_tcp_keepidle(&socket, KEEPALIVE)
+        unless_closed(sockopt::set_tcp_keepidle(&socket, KEEPALIVE))
             .map_err(failed("setsockopt(TCP_KEEPIDLE)", SERVE))?;
-        let local = socket.local_addr()?;
+        let local = socket.local_addr().or_else(|_| listener.local_addr())?;
         let reached = local.ip().to_canonical();
         let access = self.signal.access();
         let is_configured = access.configured(self.member.store.id()).is_some();

@@ -149,20 +149,23 @@ fn has_left(socket: &TcpStream) -> bool {
 
 impl Read for Stream {
     fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
-        let Stream {
-            socket,
-            tls: Some(tls),
-        } = self
-        else {
-            return self.socket.read(buffer);
-        };
+        let Stream { socket, tls } = self;
+        if tls.is_none() && crate::system::SHORT_READ_DRAINS {
+            return socket.read(buffer);
+        }
         // Fill the buffer, because the service treats a short read as the end of the available input.
         let mut length = 0;
         while length < buffer.len() {
-            match tls.read(socket, &mut buffer[length..]) {
+            let read = match tls {
+                Some(tls) => tls.read(socket, &mut buffer[length..]),
+                None => socket.read(&mut buffer[length..]),
+            };
+            match read {
                 Ok(0) => break,
                 Ok(more) => length += more,
                 Err(error) if length > 0 && error.kind() == ErrorKind::WouldBlock => break,
+                // The commands that arrived before a reset must still run.
+                Err(_) if length > 0 && tls.is_none() => break,
                 Err(error) => return Err(error),
             }
         }

@@ -9,10 +9,11 @@ use mio::net::{TcpListener, TcpStream};
 use mio::{Interest, Registry, Token};
 use raft_net::{Connection, Endpoint, Event};
 use rustix::io::Errno;
-use socket2::{Domain, Socket, Type};
+use socket2::{Domain, SockRef, Socket, Type};
 
 use super::sources::{Outcome, Sources};
 use crate::clock::now;
+use crate::system::{CONNECTING, SHORT_READ_DRAINS, limit_segments, unless_closed};
 
 /// The token of the listener. The connections use the following ones.
 pub(crate) const LISTENER: Token = Token(1 << 16);
@@ -57,6 +58,8 @@ struct Attempt {
     from: Option<SocketAddr>,
     to: SocketAddr,
     began: Duration,
+    /// A limit that is not set yet. macOS accepts it only on an established connection.
+    max_segment: Option<u16>,
 }
 
 fn outcome_of(error: &io::Error) -> Outcome {
@@ -66,14 +69,18 @@ fn outcome_of(error: &io::Error) -> Outcome {
     }
 }
 
-fn open(Attempt { from, to, .. }: Attempt, max_segment: Option<u16>) -> io::Result<TcpStream> {
+fn open(attempt: &mut Attempt) -> io::Result<TcpStream> {
+    let Attempt { from, to, .. } = *attempt;
     let socket = Socket::new(Domain::for_address(to), Type::STREAM, None)?;
     socket.set_nonblocking(true)?;
+    // Windows rejects this while the socket is connecting.
+    socket.set_tcp_nodelay(true)?;
     from.map_or(Ok(()), |it| socket.bind(&it.into()))?;
-    // Some systems allow this only on an established connection.
-    let _ = max_segment.map(|it| socket.set_tcp_mss(it.into()));
+    attempt
+        .max_segment
+        .take_if(|it| limit_segments(&socket, *it).is_ok());
     match socket.connect(&to.into()) {
-        Err(error) if Errno::from_io_error(&error) != Some(Errno::INPROGRESS) => Err(error),
+        Err(error) if Errno::from_io_error(&error) != Some(CONNECTING) => Err(error),
         Ok(()) | Err(_) => Ok(TcpStream::from_std(socket.into())),
     }
 }
@@ -108,14 +115,17 @@ impl Tcp {
             stream.is_ending |= event.is_read_closed() || event.is_error();
             stream.is_readable |= event.is_readable() || stream.is_ending;
             stream.is_writable |= event.is_writable();
-            if let Some(Attempt { from, to, .. }) = stream.attempt {
+            if let Some(attempt) = stream.attempt {
                 let outcome = match stream.socket.take_error() {
                     Ok(Some(error)) => outcome_of(&error),
                     _ if stream.socket.peer_addr().is_ok() => Outcome::Established,
                     _ => return,
                 };
                 stream.attempt = None;
-                self.sources.learn(from, to, outcome);
+                self.sources.learn(attempt.from, attempt.to, outcome);
+                if let Some(size) = attempt.max_segment {
+                    let _ = limit_segments(&SockRef::from(&stream.socket), size);
+                }
             }
         }
     }
@@ -137,7 +147,6 @@ impl Tcp {
         let free = self.streams.iter().position(Option::is_none);
         let slot = free.unwrap_or(self.streams.len());
         let interest = Interest::READABLE | Interest::WRITABLE;
-        socket.set_nodelay(true)?;
         (self.registry).register(&mut socket, Token(LISTENER.0 + 1 + slot), interest)?;
         let stream = Some(Stream {
             id,
@@ -163,10 +172,15 @@ impl Tcp {
             match self.listener.accept() {
                 Ok((socket, source)) => {
                     let id = endpoint.accepted(now(), source);
-                    let added = self.add(id, socket, None);
+                    let added = unless_closed(socket.set_nodelay(true))
+                        .and_then(|()| self.add(id, socket, None));
                     self.failed.extend(added.is_err().then_some(id));
                 }
-                Err(error) if error.kind() == ErrorKind::ConnectionAborted => {}
+                Err(error)
+                    if matches!(
+                        error.kind(),
+                        ErrorKind::ConnectionAborted | ErrorKind::ConnectionReset
+                    ) => {}
                 Err(error) => {
                     if error.kind() != ErrorKind::WouldBlock {
                         let drops = endpoint.drops_mut();
@@ -198,7 +212,8 @@ impl Tcp {
             };
             match stream.socket.read(&mut self.buffer) {
                 Ok(length @ 1..) => {
-                    stream.is_readable = length == READ_SIZE || stream.is_ending;
+                    stream.is_readable =
+                        length == READ_SIZE || stream.is_ending || !SHORT_READ_DRAINS;
                     self.bytes_received += length as u64;
                     return Some((stream.id, 0, length));
                 }
@@ -214,9 +229,14 @@ impl Tcp {
         // The UDP socket of a dual-stack node needs mapped addresses, which not every system accepts for TCP.
         to.set_ip(to.ip().to_canonical());
         let (from, began) = (self.sources.choose(to), now());
-        let attempt = Attempt { from, to, began };
-        let opened = open(attempt, max_segment)
-            .inspect_err(|it| self.sources.learn(from, to, outcome_of(it)));
+        let mut attempt = Attempt {
+            from,
+            to,
+            began,
+            max_segment,
+        };
+        let opened =
+            open(&mut attempt).inspect_err(|it| self.sources.learn(from, to, outcome_of(it)));
         let added = opened.and_then(|socket| self.add(id, socket, Some(attempt)));
         self.failed.extend(added.is_err().then_some(id));
     }
@@ -226,13 +246,20 @@ impl Tcp {
         let Some(stream) = streams.find(|it| it.id == id && it.is_writable) else {
             return 0;
         };
-        let written = stream.socket.write(bytes).unwrap_or_else(|error| {
-            // The connection is closed when a read has found its end, so that the peer's last bytes are not lost.
-            if !matches!(error.kind(), ErrorKind::WouldBlock | ErrorKind::Interrupted) {
-                (stream.is_ending, stream.is_readable) = (true, true);
+        let mut written = 0;
+        // A short write is not enough, because mio guarantees another event only after `WouldBlock`.
+        while written < bytes.len() {
+            match stream.socket.write(&bytes[written..]) {
+                Ok(length @ 1..) => written += length,
+                Err(error) if error.kind() == ErrorKind::WouldBlock => break,
+                Err(error) if error.kind() == ErrorKind::Interrupted => {}
+                // The connection is closed when a read has found its end, so that the peer's last bytes are not lost.
+                Ok(0) | Err(_) => {
+                    (stream.is_ending, stream.is_readable) = (true, true);
+                    break;
+                }
             }
-            0
-        });
+        }
         stream.is_writable = written == bytes.len();
         self.bytes_sent += written as u64;
         written

@@ -1,7 +1,7 @@
 //! Backup files. A backup contains an image of the replica, in the same format as a snapshot.
 
 use std::fmt;
-use std::fs::File;
+use std::fs::{self, File};
 use std::io::{self, BufReader, ErrorKind, Seek};
 use std::path::{Path, PathBuf};
 
@@ -50,8 +50,9 @@ pub(super) fn write<S: Storage>(
     let length = file.as_file().metadata()?.len();
     let new = Backup { cluster_id, length };
     let kept = keep_if_foreign((folder, &path), new, Replica::<S>::cluster_of)?;
-    file.persist(&path)?;
-    File::open(folder)?.sync_all()?;
+    let (_, temporary) = file.keep()?;
+    raft_files::rename(&temporary, &path).inspect_err(|_| drop(fs::remove_file(&temporary)))?;
+    raft_files::sync_folder(folder)?;
     Ok(kept)
 }
 

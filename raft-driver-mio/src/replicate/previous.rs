@@ -50,9 +50,9 @@ pub(super) fn keep_if_foreign(
             Ok(()) => {}
             Err(_) if kept.symlink_metadata().is_ok() => continue,
             // Some file systems have no links.
-            Err(_) => fs::rename(path, &kept)?,
+            Err(_) => raft_files::rename(path, &kept)?,
         }
-        File::open(folder)?.sync_all()?;
+        raft_files::sync_folder(folder)?;
         return Ok(Some(kept));
     }
 }

@@ -17,7 +17,6 @@ use raft_net::{Event, Settings};
 use raft_replica::files::Identity;
 use raft_replica::member::{Channel, Input, LinkEvent, LinkOrder, Packet};
 use rustix::net::sockopt::set_socket_recv_buffer_size;
-use rustix::time::{ClockId, clock_gettime};
 
 use super::Network;
 use crate::clock::now;
@@ -235,7 +234,15 @@ fn wait(node: &mut Node, until: Option<Instant>) {
     }
 }
 
+#[cfg(windows)]
 fn processor_seconds() -> f64 {
+    f64::NAN
+}
+
+#[cfg(unix)]
+fn processor_seconds() -> f64 {
+    use rustix::time::{ClockId, clock_gettime};
+
     let time = clock_gettime(ClockId::ProcessCPUTime);
     time.tv_sec as f64 + time.tv_nsec as f64 / 1e9
 }

@@ -15,14 +15,14 @@ use std::path::{Path, PathBuf};
 use mio::net::UnixListener;
 use raft_files::Owner;
 
-use super::SOCKET_NAME;
+use crate::control::SOCKET_NAME;
 
 /// The file that points to a socket elsewhere. It holds the data directory, the socket and its owner, each followed by a zero byte.
 const POINTER_NAME: &str = "control.path";
 const FOLDER_PREFIX: &str = "raft-control-";
 
 /// Calls `action` with a path for this socket that fits into a socket address.
-pub(super) fn with_short_path<T>(
+pub(crate) fn with_short_path<T>(
     socket: &Path,
     action: impl FnOnce(&Path) -> io::Result<T>,
 ) -> io::Result<T> {
@@ -36,7 +36,7 @@ pub(super) fn with_short_path<T>(
 }
 
 /// The path of the socket of a data directory.
-pub(super) fn find(dir: &Path) -> PathBuf {
+pub(crate) fn find(dir: &Path) -> PathBuf {
     pointed_to(dir).unwrap_or_else(|| dir.join(SOCKET_NAME))
 }
 
@@ -60,7 +60,7 @@ fn pointer_to(dir: &Path, socket: &Path) -> io::Result<Vec<u8>> {
 }
 
 /// Creates the socket, and replaces any that a killed node has left. The caller must hold the directory's lock.
-pub(super) fn bind(dir: &Path, owner: Owner) -> io::Result<UnixListener> {
+pub(crate) fn bind(dir: &Path, owner: Owner) -> io::Result<UnixListener> {
     remove(dir);
     bind_in(dir, owner).or_else(|error| {
         // systemd's folder comes first, because a service may have a /tmp of its own. A read-only container has only /dev/shm.
@@ -118,7 +118,7 @@ fn remove_with_folder(socket: &Path) {
 }
 
 /// Removes the socket of a data directory, as far as that is possible.
-pub(super) fn remove(dir: &Path) {
+pub(crate) fn remove(dir: &Path) {
     pointed_to(dir).iter().for_each(|it| remove_with_folder(it));
     for name in [POINTER_NAME, SOCKET_NAME] {
         let _ = fs::remove_file(dir.join(name));
@@ -131,7 +131,8 @@ mod tests {
 
     #[test]
     fn a_socket_elsewhere_is_private_and_belongs_to_one_directory() {
-        let [dir, copy, place] = [(); 3].map(|()| tempfile::tempdir().unwrap());
+        // The usual temporary folder of macOS has too long a path.
+        let [dir, copy, place] = [(); 3].map(|()| tempfile::tempdir_in("/tmp").unwrap());
         let [dir, copy, place] = [&dir, &copy, &place].map(|it| it.path());
         let _listener = bind_elsewhere(dir, place, Owner::of(dir)).unwrap();
         let socket = find(dir);
