@@ -13,7 +13,7 @@ use std::error::Error;
 use std::fmt;
 use std::hash::{DefaultHasher, Hash, Hasher};
 use std::io::{self, Read};
-use std::net::{IpAddr, Ipv4Addr, SocketAddr};
+use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 
 use raft_driver_mio::raft_replica::{
@@ -192,12 +192,12 @@ fn main() -> Result<(), Box<dyn Error>> {
     let id = std::env::args()
         .nth(1)
         .ok_or("usage: database ID, where ID is 1, 2 or 3")?;
-    run(id.parse()?, Ipv4Addr::LOCALHOST.into())
+    run(id.parse()?, 7400)
 }
 
-/// Runs member `id`. Its files are in the directory `database-ID`.
-pub(crate) fn run(id: u64, host: IpAddr) -> Result<(), Box<dyn Error>> {
-    let address = |id: u64| SocketAddr::new(host, 7400 + id as u16);
+/// Runs member `id` on the port `base_port + id`. Its files are in the directory `database-ID`.
+pub(crate) fn run(id: u64, base_port: u16) -> Result<(), Box<dyn Error>> {
+    let address = |id: u64| SocketAddr::from(([127, 0, 0, 1], base_port + id as u16));
     let dir = PathBuf::from(format!("database-{id}"));
     // The members bootstrap when all three are new, and one that has lost its files heals.
     let mut settings = Settings::new("database", NodeId(id), address(id), dir.join("raft"))

@@ -10,7 +10,7 @@
 
 use std::collections::BTreeMap;
 use std::error::Error;
-use std::net::{IpAddr, Ipv4Addr, SocketAddr};
+use std::net::SocketAddr;
 use std::path::PathBuf;
 
 use raft_driver_mio::{At, NodeId, Settings, Start, StateMachine, replicate};
@@ -35,12 +35,12 @@ fn main() -> Result<(), Box<dyn Error>> {
     let id = std::env::args()
         .nth(1)
         .ok_or("usage: visits ID, where ID is 1, 2 or 3")?;
-    run(id.parse()?, Ipv4Addr::LOCALHOST.into())
+    run(id.parse()?, 7400)
 }
 
-/// Runs member `id`. Its files are in the directory `visits-ID`.
-pub(crate) fn run(id: u64, host: IpAddr) -> Result<(), Box<dyn Error>> {
-    let address = |id: u64| SocketAddr::new(host, 7400 + id as u16);
+/// Runs member `id` on the port `base_port + id`. Its files are in the directory `visits-ID`.
+pub(crate) fn run(id: u64, base_port: u16) -> Result<(), Box<dyn Error>> {
+    let address = |id: u64| SocketAddr::from(([127, 0, 0, 1], base_port + id as u16));
     let dir = PathBuf::from(format!("visits-{id}"));
     let mut settings =
         Settings::new("visits", NodeId(id), address(id), &dir).with_start(Start::Auto);

@@ -20,3 +20,4 @@ mod threats;
 mod transport;
 mod troubleshooting;
 mod tutorial;
+mod windows;

@@ -1,10 +1,11 @@
 //! Key files.
 
-use std::fs::{self, Permissions};
-use std::os::unix::fs::PermissionsExt;
+use std::fs;
 use std::path::{Path, PathBuf};
 
 use raft_driver_mio::{KeyError, Keyring};
+
+use crate::common::system::{mode, set_mode};
 
 const SECRET: &str = "00112233445566778899aabbccddeeff00112233445566778899AABBCCDDEEFF";
 
@@ -17,8 +18,9 @@ fn key_file(text: &str, mode: u32) -> KeyFile {
     let directory = tempfile::tempdir().unwrap();
     let path = directory.path().join("key");
     fs::write(&path, text).unwrap();
-    fs::set_permissions(&path, Permissions::from_mode(mode)).unwrap();
+    set_mode(&path, mode);
     // Files that root owns follow a different rule, so change the owner. This fails, harmlessly, unless the test runs as root.
+    #[cfg(unix)]
     let _ = std::os::unix::fs::chown(&path, Some(1), None);
     KeyFile {
         _directory: directory,
@@ -30,7 +32,9 @@ fn key_file(text: &str, mode: u32) -> KeyFile {
 fn refused(text: &str, mode: u32) -> KeyError {
     let file = key_file(text, mode);
     let error = Keyring::read(&file.path).unwrap_err();
-    for shown in [error.to_string(), format!("{error:?}")] {
+    // `Debug` doubles the backslashes in a path of Windows.
+    let debug = format!("{error:?}").replace(r"\\", r"\");
+    for shown in [error.to_string(), debug] {
         assert!(shown.contains(file.path.to_str().unwrap()), "{shown}");
         assert!(!shown.contains(&SECRET[..8]), "{shown}");
         assert!(!shown.contains(&SECRET[56..]), "{shown}");
@@ -45,13 +49,13 @@ fn check_refusal(text: &str, words: &str) {
 }
 
 #[test]
+#[cfg_attr(windows, ignore = "Windows has no file modes")]
 fn only_the_owner_can_read_a_new_key_file() {
     let directory = tempfile::tempdir().unwrap();
     let [one, two] = ["one", "two"].map(|name| directory.path().join(name));
     Keyring::write_new(&one).unwrap();
     Keyring::write_new(&two).unwrap();
-    let mode = fs::metadata(&one).unwrap().permissions().mode();
-    assert_eq!(mode & 0o7777, 0o600);
+    assert_eq!(mode(&one), Some(0o600));
     let keyring = Keyring::read(&one).unwrap();
     assert_eq!(
         format!("{keyring:?}"),
@@ -96,6 +100,7 @@ fn comments_blank_lines_and_case_do_not_matter() {
 }
 
 #[test]
+#[cfg_attr(windows, ignore = "Windows has no file modes")]
 fn a_key_file_that_others_can_access_is_refused() {
     let text = format!("1:{SECRET}\n");
     for mode in [0o640, 0o604, 0o610, 0o601, 0o620, 0o602, 0o644, 0o777] {
@@ -112,10 +117,11 @@ fn a_key_file_that_others_can_access_is_refused() {
 }
 
 #[test]
+#[cfg_attr(windows, ignore = "Windows has no file modes")]
 fn a_directory_is_no_key_file_whatever_its_mode() {
     let directory = tempfile::tempdir().unwrap();
     for mode in [0o755, 0o700] {
-        fs::set_permissions(&directory, Permissions::from_mode(mode)).unwrap();
+        set_mode(directory.path(), mode);
         let error = Keyring::read(directory.path()).unwrap_err();
         let words = error.to_string();
         assert!(words.contains("not a regular file"), "{words}");

@@ -2,15 +2,15 @@
 
 use std::collections::BTreeMap;
 use std::fs;
-use std::os::unix::fs::{PermissionsExt, symlink};
 use std::path::Path;
 use std::time::Duration;
 
 use quickcheck::quickcheck;
 use raft_core::{HardState, Membership, NodeId, Term};
 use raft_driver_mio::{Identity, MAX_TERM, StartError, Store, StoreError};
-use rustix::fs::{CWD, Mode, mkfifoat};
 use tempfile::TempDir;
+
+use crate::common::system;
 
 const CLUSTER: &str = "test";
 const ME: NodeId = NodeId(3);
@@ -38,6 +38,7 @@ fn state(term: u64) -> HardState {
 
 /// The directory of a node in term 7. The store is closed.
 fn directory() -> TempDir {
+    system::raise_file_limit();
     let directory = tempfile::tempdir().unwrap();
     let (mut store, _) = Store::create(directory.path(), me()).unwrap();
     store.persist(&state(7)).unwrap();
@@ -119,12 +120,13 @@ fn a_new_node_starts_with_empty_state() {
 }
 
 #[test]
+#[cfg_attr(windows, ignore = "Windows has no file modes")]
 fn only_the_owner_has_access_to_files_and_directory() {
     let parent = tempfile::tempdir().unwrap();
     let directory = parent.path().join("of-this-host/state-of-3");
     let (mut store, _) = Store::create(&directory, me()).unwrap();
     store.persist(&state(1)).unwrap();
-    let mode = |path: &Path| fs::metadata(path).unwrap().permissions().mode() & 0o7777;
+    let mode = |path: &Path| system::mode(path).unwrap();
     assert_eq!(mode(directory.parent().unwrap()), 0o700);
     assert_eq!(mode(&directory), 0o700);
     assert_eq!(mode(&directory.join("state")), 0o600);
@@ -322,12 +324,16 @@ fn a_file_that_is_far_too_long_is_refused() {
 /// To open a FIFO would block for ever. With a link to a missing file, `--init` says that there is state, and a start
 /// without it says that there is none.
 #[test]
+#[cfg(unix)]
 fn special_files_in_place_of_the_state_or_the_lock_are_refused() {
+    use std::os::unix::fs::symlink;
+
+    let mkfifo = |path: &Path| std::process::Command::new("mkfifo").arg(path).status();
     for name in ["state", "lock"] {
         let directory = directory();
         let path = directory.path().join(name);
         let special: [&dyn Fn(); 3] = [
-            &|| mkfifoat(CWD, &path, Mode::RWXU).unwrap(),
+            &|| assert!(mkfifo(&path).unwrap().success()),
             &|| fs::create_dir(&path).unwrap(),
             &|| symlink("nowhere", &path).unwrap(),
         ];

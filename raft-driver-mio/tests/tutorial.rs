@@ -11,7 +11,7 @@ use rustix::process::{Signal, kill_process_group};
 use tempfile::TempDir;
 
 use crate::common::hosts::{Lines, Process};
-use crate::common::{Subnet, directory, wait_until};
+use crate::common::{Ports, directory, wait_until};
 
 /// The shell prints this after each step, followed by the exit status of the step's last command.
 const STATUS_PREFIX: &str = "step exited with ";
@@ -104,9 +104,14 @@ fn has_same_words(left: &str, right: &str) -> bool {
 
 #[test]
 fn the_tutorial_works_as_printed() {
-    let subnet = Subnet::claim();
-    let document = include_str!("../docs/tutorial.md");
-    let document = document.replace("127.0.0.1", &subnet.host(1).to_string());
+    let ports = Ports::claim();
+    let mut document = include_str!("../docs/tutorial.md").to_owned();
+    for (printed, own) in [7401, 7402, 7403, 6381, 6382, 6383]
+        .iter()
+        .zip(ports.base() + 1..)
+    {
+        document = document.replace(&format!(":{printed}"), &format!(":{own}"));
+    }
     let steps = steps(&document);
     assert!(steps.iter().any(|step| step.output.is_some()));
 

@@ -31,7 +31,8 @@ impl raft_replica::StateMachine for Visits {
 
 fn address(id: NodeId) -> String {
     let host = env::var("VISITS_HOST").unwrap_or("127.0.0.1".into());
-    format!("{host}:{}", id.0.saturating_add(7400))
+    let base = env::var("VISITS_BASE_PORT").map_or(7400, |it| it.parse().expect("a port"));
+    format!("{host}:{}", id.0.saturating_add(base))
 }
 
 #[tokio::main]

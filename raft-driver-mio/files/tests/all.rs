@@ -1,6 +1,7 @@
 //! Runs the binaries in `examples/`. `cargo test -p raft-files` builds them, but not with a filter or `--test`.
 
 mod descriptors;
+mod ports;
 
 use std::io::{BufRead, BufReader, Write};
 use std::path::Path;
@@ -8,11 +9,14 @@ use std::process::{Child, Command, Stdio};
 use std::sync::mpsc::{Receiver, channel};
 use std::time::{Duration, Instant};
 
+use ports::Ports;
+
 const TIMEOUT: Duration = Duration::from_secs(60);
 
 fn example(name: &str) -> Command {
     let test = std::env::current_exe().unwrap();
     let path = test.parent().unwrap().with_file_name("examples").join(name);
+    let path = path.with_extension(std::env::consts::EXE_EXTENSION);
     assert!(path.exists(), "run cargo build -p raft-files --examples");
     Command::new(path)
 }
@@ -34,12 +38,10 @@ struct Member {
 }
 
 impl Member {
-    fn start(folder: &Path, id: u64, start: &str) -> Member {
-        // The ports are fixed, so each run has a loopback address of its own.
-        let [_, a, b, c] = std::process::id().to_be_bytes();
+    fn start(folder: &Path, ports: &Ports, id: u64, start: &str) -> Member {
         let mut process = example("tokio")
             .args([&id.to_string(), start])
-            .env("VISITS_HOST", format!("127.{}.{b}.{c}", a | 128))
+            .env("VISITS_BASE_PORT", ports.base().to_string())
             .current_dir(folder)
             .stdin(Stdio::piped())
             .stdout(Stdio::piped())
@@ -108,10 +110,9 @@ fn take_leader(members: &mut Vec<Member>) -> Member {
 }
 
 #[test]
-#[cfg_attr(not(target_os = "linux"), ignore = "it needs many loopback addresses")]
 fn tokio_members_are_killed_restarted_and_replaced() {
-    let folder = tempfile::tempdir().unwrap();
-    let start = |id, how| Member::start(folder.path(), id, how);
+    let (folder, ports) = (tempfile::tempdir().unwrap(), Ports::claim());
+    let start = |id, how| Member::start(folder.path(), &ports, id, how);
     let mut members = Vec::from([1, 2, 3].map(|id| start(id, "found")));
     let visit = format!("visit {}", "x".repeat(2_000));
 

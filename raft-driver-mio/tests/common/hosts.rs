@@ -1,4 +1,4 @@
-//! Runs nodes as `raft` processes, each on its own loopback address.
+//! Runs nodes as `raft` processes, each on its own ports of 127.0.0.1.
 
 use std::ffi::OsStr;
 use std::io::Read;
@@ -12,10 +12,10 @@ use rustix::process::{Pid, Signal, WaitOptions, kill_process, waitpid};
 use tempfile::TempDir;
 
 pub(crate) use super::lines::Lines;
-use super::{Subnet, wait_until};
+use super::{Ports, wait_until};
 
-/// All nodes can use the same port, because no other test uses their addresses.
-const PORT: u16 = 7400;
+/// Node ids are below this. Three ports for each fill a block of [`Ports`].
+const ID_LIMIT: u64 = 10;
 
 /// A command for the `raft` binary, without any options from the test's environment.
 pub(crate) fn raft<A: AsRef<OsStr>>(arguments: impl IntoIterator<Item = A>) -> Command {
@@ -116,7 +116,7 @@ impl Drop for Process {
 /// What the nodes of one cluster have in common.
 pub(crate) struct Hosts {
     pub(crate) dir: TempDir,
-    subnet: Subnet,
+    ports: Ports,
     count: u64,
     /// The default option for nodes that do not set their own election timeout.
     pub(crate) election_timeout: &'static str,
@@ -129,7 +129,7 @@ impl Hosts {
         Keyring::write_new(&dir.path().join("key")).expect("a key");
         Hosts {
             dir,
-            subnet: Subnet::claim(),
+            ports: Ports::claim(),
             count,
             election_timeout: "--election-timeout=1s",
         }
@@ -143,9 +143,18 @@ impl Hosts {
         }
     }
 
-    /// A loopback address that no other test has.
+    /// An address that no other test has.
     pub(crate) fn address(&self, id: u64) -> String {
-        format!("{}:{PORT}", self.subnet.host(id))
+        self.nth_address(id, 0)
+    }
+
+    /// Each node has the addresses 0, 1 and 2.
+    pub(crate) fn nth_address(&self, id: u64, n: u64) -> String {
+        assert!((1..ID_LIMIT).contains(&id) && n <= 2);
+        format!(
+            "127.0.0.1:{}",
+            u64::from(self.ports.base()) + n * ID_LIMIT + id
+        )
     }
 
     pub(crate) fn path(&self, name: impl ToString) -> String {

@@ -5,16 +5,21 @@ pub(crate) mod cluster;
 #[cfg(feature = "cli")]
 pub(crate) mod hosts;
 pub(crate) mod lines;
+#[path = "../../files/tests/ports.rs"]
+mod ports;
 pub(crate) mod redis;
 #[path = "../../../raft-core/tests/skip.rs"]
 pub(crate) mod skip;
+pub(crate) mod system;
 
-use std::net::{Ipv4Addr, UdpSocket};
+use std::net::UdpSocket;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
-use rustix::fs::{StatVfsMountFlags, statvfs};
 use tempfile::TempDir;
+
+#[cfg(feature = "replication")]
+pub(crate) use ports::Ports;
 
 /// A timeout that only a hung test reaches.
 pub(crate) const PATIENCE: Duration = Duration::from_secs(120);
@@ -31,38 +36,29 @@ pub(crate) fn wait_until(what: &str, mut condition: impl FnMut() -> bool) {
     }
 }
 
-/// A temporary directory, in memory if that has enough space and allows executing hooks. On a busy disk, one sync can outlast a lease.
+/// A temporary directory, in memory if possible. On a busy disk, one sync can outlast a lease.
 pub(crate) fn directory() -> TempDir {
-    const MEMORY: &str = "/dev/shm";
-    // Only Linux has that directory, and a name for this flag.
-    const NO_EXEC: StatVfsMountFlags = StatVfsMountFlags::from_bits_retain(8);
-    let suits = statvfs(MEMORY).is_ok_and(|system| {
-        system.f_bavail.saturating_mul(system.f_frsize) >= 2 << 30
-            && !system.f_flag.contains(NO_EXEC)
-    });
-    let in_memory = suits.then(|| tempfile::tempdir_in(MEMORY).ok()).flatten();
-    in_memory.unwrap_or_else(|| tempfile::tempdir().expect("a directory"))
+    // Each test that runs a node comes here first.
+    system::raise_file_limit();
+    system::directory_in_memory().unwrap_or_else(|| tempfile::tempdir().expect("a directory"))
 }
 
-/// Loopback addresses that no other test uses, in any process, so that a test can choose ports before it binds them.
-///
-/// The addresses embed an ephemeral port number, which the kernel assigns to only one socket at a time.
-pub(crate) struct Subnet(UdpSocket);
+/// Binds one of the test's [`Ports`]. A child process between fork and exec may still hold the socket that has found it free.
+pub(crate) fn bind_udp(address: &str) -> UdpSocket {
+    let mut socket = None;
+    wait_until("the port is free", || {
+        socket = UdpSocket::bind(address).ok();
+        socket.is_some()
+    });
+    socket.expect("a socket")
+}
 
-impl Subnet {
-    pub(crate) fn claim() -> Subnet {
-        Subnet(UdpSocket::bind("127.0.0.1:0").expect("the loopback"))
-    }
-
-    pub(crate) fn host(&self, id: u64) -> Ipv4Addr {
-        let [high, low] = self
-            .0
-            .local_addr()
-            .expect("an address")
-            .port()
-            .to_be_bytes();
-        Ipv4Addr::new(127, high, low, id.try_into().expect("a small id"))
-    }
+/// Whether this machine has the address 127.0.0.2. If not, the test is reported as skipped.
+pub(crate) fn has_second_address() -> bool {
+    let bound = UdpSocket::bind("127.0.0.2:0");
+    bound
+        .inspect_err(|_| skip::skip("the address 127.0.0.2"))
+        .is_ok()
 }
 
 /// Sets a flag on drop, to stop a test's threads even if it panics.

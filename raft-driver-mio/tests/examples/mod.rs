@@ -19,28 +19,25 @@ use raft_driver_mio::raft_replica::{At, Database, OnDisk};
 use raft_driver_mio::{Settings, Start, replicate};
 use tempfile::TempDir;
 
-use crate::common::Subnet;
+use crate::common::Ports;
 
 /// Passes the example's name and the node id to a member process.
 const MEMBER: &str = "TEST_MEMBER";
-/// Its address.
-const HOST: &str = "TEST_HOST";
+/// Passes the number to which it adds its id to get its port.
+const BASE_PORT: &str = "TEST_BASE_PORT";
 
 /// The entry point of the member processes that other tests start. Run as an ordinary test, it does nothing.
 #[test]
 fn member() {
-    let (Ok(member), Ok(host)) = (std::env::var(MEMBER), std::env::var(HOST)) else {
+    let (Ok(member), Ok(base)) = (std::env::var(MEMBER), std::env::var(BASE_PORT)) else {
         return;
     };
     let (example, id) = member.split_once('-').expect("a number");
-    let (id, host) = (
-        id.parse().expect("a number"),
-        host.parse().expect("an address"),
-    );
+    let (id, base) = (id.parse().expect("a number"), base.parse().expect("a port"));
     let ended = match example {
-        "visits" => visits::run(id, host),
-        "storage" => storage::run(id, host),
-        _ => database::run(id, host),
+        "visits" => visits::run(id, base),
+        "storage" => storage::run(id, base),
+        _ => database::run(id, base),
     };
     ended.expect("no error");
 }
@@ -51,12 +48,12 @@ struct Member {
 }
 
 impl Member {
-    fn start(example: &str, id: u64, subnet: &Subnet, directory: &Path) -> Member {
+    fn start(example: &str, id: u64, ports: &Ports, directory: &Path) -> Member {
         let mut command = Command::new(std::env::current_exe().expect("a path"));
         command
             .args(["--exact", "examples::member", "--nocapture"])
             .env(MEMBER, format!("{example}-{id}"))
-            .env(HOST, subnet.host(1).to_string())
+            .env(BASE_PORT, ports.base().to_string())
             .current_dir(directory)
             .stdin(Stdio::piped())
             .stdout(Stdio::piped());
@@ -83,16 +80,16 @@ impl Drop for Member {
     }
 }
 
-fn start_all(example: &str, subnet: &Subnet, directory: &TempDir) -> Vec<Member> {
-    let start = |id| Member::start(example, id, subnet, directory.path());
+fn start_all(example: &str, ports: &Ports, directory: &TempDir) -> Vec<Member> {
+    let start = |id| Member::start(example, id, ports, directory.path());
     (1..=3).map(start).collect()
 }
 
 #[test]
 fn three_members_count_visits() {
-    let subnet = Subnet::claim();
+    let ports = Ports::claim();
     let directory = TempDir::new().expect("a directory");
-    let mut members = start_all("visits", &subnet, &directory);
+    let mut members = start_all("visits", &ports, &directory);
     assert!(
         members[0]
             .visit("home")
@@ -117,10 +114,10 @@ fn count_on(members: &mut [Member], count: &mut usize) {
 }
 
 fn survives_the_death_of_all_members(example: &str) {
-    let (subnet, mut count) = (Subnet::claim(), 0);
+    let (ports, mut count) = (Ports::claim(), 0);
     let directory = TempDir::new().expect("a directory");
     for _ in 0..3 {
-        count_on(&mut start_all(example, &subnet, &directory), &mut count);
+        count_on(&mut start_all(example, &ports, &directory), &mut count);
     }
 }
 
@@ -136,19 +133,19 @@ fn a_storage_survives_the_death_of_all_members() {
 
 #[test]
 fn members_switch_from_a_storage_to_a_database_one_at_a_time() {
-    let (subnet, mut count) = (Subnet::claim(), 0);
+    let (ports, mut count) = (Ports::claim(), 0);
     let directory = TempDir::new().expect("a directory");
-    let mut members = start_all("storage", &subnet, &directory);
+    let mut members = start_all("storage", &ports, &directory);
     count_on(&mut members, &mut count);
     for id in 1..=3 {
         drop(members.remove(0));
-        members.push(Member::start("database", id, &subnet, directory.path()));
+        members.push(Member::start("database", id, &ports, directory.path()));
         count_on(&mut members, &mut count);
     }
     drop(members.remove(0));
     let file = directory.path().join("database-1/visits.redb");
     std::fs::remove_file(file).expect("the database");
-    members.push(Member::start("database", 1, &subnet, directory.path()));
+    members.push(Member::start("database", 1, &ports, directory.path()));
     count_on(&mut members, &mut count);
 }
 
@@ -174,8 +171,11 @@ fn the_example_keeps_the_rules_of_a_database() {
 fn a_member_keeps_no_copy_of_its_database() {
     const PAGE: usize = 10_000;
     const MAX_LOG: u64 = 1 << 18;
-    let (subnet, mut place) = (Subnet::claim(), Place::default());
-    let (dir, address) = (place.0.path().join("raft"), (subnet.host(1), 7401));
+    let (ports, mut place) = (Ports::claim(), Place::default());
+    let (dir, address) = (
+        place.0.path().join("raft"),
+        ([127, 0, 0, 1], ports.base() + 1),
+    );
     let mut settings =
         Settings::new("copy", NodeId(1), SocketAddr::from(address), &dir).with_start(Start::Found);
     (settings.alone, settings.max_log) = (true, MAX_LOG);

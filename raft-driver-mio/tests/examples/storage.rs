@@ -2,7 +2,7 @@
 
 use std::error::Error;
 use std::io::{self, Read};
-use std::net::{IpAddr, SocketAddr};
+use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
@@ -114,9 +114,9 @@ impl Storage for Visits {
     }
 }
 
-/// Runs member `id`. Its files are in the directory `database-ID`.
-pub(crate) fn run(id: u64, host: IpAddr) -> Result<(), Box<dyn Error>> {
-    let address = |id: u64| SocketAddr::new(host, 7400 + id as u16);
+/// Runs member `id` on the port `base_port + id`. Its files are in the directory `database-ID`.
+pub(crate) fn run(id: u64, base_port: u16) -> Result<(), Box<dyn Error>> {
+    let address = |id: u64| SocketAddr::from(([127, 0, 0, 1], base_port + id as u16));
     let dir = PathBuf::from(format!("database-{id}"));
     let mut settings = Settings::new("database", NodeId(id), address(id), dir.join("raft"));
     let peers = (1..=3).filter(|peer| *peer != id);

@@ -10,7 +10,7 @@ use raft_driver_mio::{Replicated, replicate};
 use super::linearizable::{History, check_under_faults};
 use crate::common::cluster::Cluster;
 use crate::common::redis::Client;
-use crate::common::{PATIENCE, wait_until};
+use crate::common::{PATIENCE, has_second_address, wait_until};
 
 fn connect(server: &Server) -> Client {
     Client::connect(server.address())
@@ -154,7 +154,11 @@ fn the_client_that_takes_too_much_memory_is_disconnected() {
 
 /// A member that binds a wildcard address must not advertise that address.
 #[test]
+#[cfg_attr(not(target_os = "linux"), ignore = "it needs 127.0.0.2 and /proc")]
 fn a_member_advertises_the_address_that_its_client_connected_to() {
+    if !has_second_address() {
+        return;
+    }
     let cluster = Cluster::bind(1, "127.0.0.1").expect("the loopback");
     let store = replicate(cluster.members[0].settings(true), Store::default()).expect("a member");
     let listener = TcpListener::bind("0.0.0.0:0").expect("a port");

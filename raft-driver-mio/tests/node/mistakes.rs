@@ -118,8 +118,8 @@ fn deliver_to_both(at: &UdpSocket, addresses: [&str; 2], done: &AtomicBool) {
 fn two_nodes_with_one_id_and_address_are_reported() {
     let hosts = Hosts::new(3);
     let address = hosts.address(2);
-    let at = UdpSocket::bind(&address).expect("the loopback");
-    let [meant, clone] = [":7401", ":7402"].map(|port| address.replace(":7400", port));
+    let at = crate::common::bind_udp(&address);
+    let [meant, clone] = [1, 2].map(|n| hosts.nth_address(2, n));
     let done = AtomicBool::new(false);
     std::thread::scope(|scope| {
         scope.spawn(|| deliver_to_both(&at, [&meant, &clone], &done));
@@ -147,7 +147,7 @@ fn a_copy_of_a_node_at_another_address_is_reported_and_ignored() {
     let (first, term) = take_leader(&mut nodes);
     let meant = &nodes[0];
     copy_state(&hosts, meant, 4);
-    let elsewhere = hosts.address(meant.id).replace(":7400", ":7401");
+    let elsewhere = hosts.nth_address(meant.id, 1);
     let options = [
         format!("--listen={elsewhere}"),
         format!("--state-dir={}", hosts.path("4")),

@@ -138,7 +138,7 @@ fn bootstrapping_a_single_node_requires_the_option_alone() {
 #[test]
 fn a_first_start_that_cannot_bind_leaves_no_state() {
     let hosts = Hosts::new(3);
-    let _taken = std::net::UdpSocket::bind(hosts.address(1)).expect("the loopback");
+    let _taken = crate::common::bind_udp(&hosts.address(1));
     let (code, words) = hosts.refusal(1, &["--init"]);
     assert_eq!(code, Some(1), "{words}");
     assert!(words.contains(&hosts.address(1)), "{words}");

@@ -244,8 +244,7 @@ fn a_node_that_moved_is_found_by_its_new_address() {
     assert_eq!(moved.wait(), Some(0));
     let mut addresses = files.addresses();
     let own = usize::try_from(moved.id - 1).expect("small");
-    // Another port of the same address, which belongs to this test.
-    addresses[own] = addresses[own].replace(":7400", ":7401");
+    addresses[own] = files.0.nth_address(moved.id, 1);
     for id in 1..=3 {
         files.write_config(id, TIMING, &addresses);
     }

@@ -2,13 +2,13 @@
 
 use std::fs;
 use std::io::BufRead;
-use std::net::{TcpStream, UdpSocket};
+use std::net::TcpStream;
 
 use rustix::process::Signal;
 
 use crate::common::hosts::{Hosts, Node, leader, raft, said};
 use crate::common::redis::{Client, responses};
-use crate::common::{PATIENCE, wait_until};
+use crate::common::{PATIENCE, bind_udp, has_second_address, wait_until};
 
 fn start(hosts: &Hosts, id: u64, more: &[&str]) -> Node {
     fs::write(hosts.path(format!("password{id}")), "secret").expect("a file");
@@ -37,9 +37,13 @@ fn sentinel(store: &str, question: &str) -> Vec<String> {
 
 #[test]
 fn all_nodes_accept_the_same_list_of_peers() {
+    if !has_second_address() {
+        return;
+    }
     let hosts = Hosts::new(3);
-    let [one, two] = [1, 2].map(|id| hosts.address(id));
-    let three = hosts.address(3).replace(":7400", ":7401");
+    let on_second_host = |address: &str| address.replace("127.0.0.1", "127.0.0.2");
+    let [one, three] = [1, 3].map(|id| hosts.address(id));
+    let two = on_second_host(&one);
     let peers = format!("--peer=1={one},2={two},3={three}");
     let nodes = [1, 2, 3].map(|id| start(&hosts, id, &[&peers, "--kv=0.0.0.0:0"]));
     leader(&nodes);
@@ -51,7 +55,7 @@ fn all_nodes_accept_the_same_list_of_peers() {
     }
     // Node 3 has another UDP port, so the port of its store cannot be inferred.
     let own = store(&nodes[0]);
-    let alike = two.replace(":7400", &own["127.0.0.1".len()..]);
+    let alike = on_second_host(&own);
     wait_until("two stores", || {
         sentinel(&own, "SENTINELS") == [&*own, &alike]
     });
@@ -74,19 +78,14 @@ fn a_node_advertises_its_own_entry_in_the_peer_list() {
 #[test]
 fn each_node_of_a_file_has_its_own_store_and_http() {
     let hosts = Hosts::new(3);
-    let at = |id, port: u64| {
-        hosts
-            .address(id)
-            .replace(":7400", &format!(":{}", port + id))
-    };
     let entry = |id| {
         format!(
             "[[node]]\nid = {id}\naddress = {:?}\nhttp = {:?}\n",
             hosts.address(id),
-            at(id, 7500)
+            hosts.nth_address(id, 1)
         )
     };
-    let (file, one) = (hosts.path("cluster.toml"), at(1, 7600));
+    let (file, one) = (hosts.path("cluster.toml"), hosts.nth_address(1, 2));
     let text = [
         entry(1) + &format!("kv = {one:?}\nwitness = true\n"),
         entry(2) + "kv = '0.0.0.0:0'\nkv-address = 'two.invalid:2'\n",
@@ -96,7 +95,7 @@ fn each_node_of_a_file_has_its_own_store_and_http() {
     let nodes = [1, 2, 3].map(|id| start(&hosts, id, &["--config", &file]));
     assert_eq!(leader(&nodes), 2);
     for id in 1..=3 {
-        TcpStream::connect(at(id, 7500)).expect("HTTP");
+        TcpStream::connect(hosts.nth_address(id, 1)).expect("HTTP");
     }
     for store in nodes[..2].iter().map(store) {
         wait_until("the leader", || {
@@ -118,12 +117,12 @@ fn each_node_of_a_file_has_its_own_store_and_http() {
 #[test]
 fn the_sentinel_port_announces_the_leader_after_a_failover() {
     let hosts = Hosts::steady(3);
-    let port = |id, port| hosts.address(id).replace(":7400", port);
-    let stores = [1, 2, 3].map(|id| format!("{id}={}", port(id, ":6379")));
+    let store = |id| hosts.nth_address(id, 1);
+    let stores = [1, 2, 3].map(|id| format!("{id}={}", store(id)));
     let mut nodes = [1, 2, 3].map(|id| {
         let options = [
-            format!("--kv={}", port(id, ":6379")),
-            format!("--kv-sentinel={}", port(id, ":26379")),
+            format!("--kv={}", store(id)),
+            format!("--kv-sentinel={}", hosts.nth_address(id, 2)),
             format!("--kv-address={}", stores.join(",")),
         ];
         let node = hosts.start(id, &options.each_ref().map(String::as_str));
@@ -131,9 +130,9 @@ fn the_sentinel_port_announces_the_leader_after_a_failover() {
         node
     });
     let old = leader(&nodes);
-    let asked = port(old % 3 + 1, ":26379");
+    let asked = hosts.nth_address(old % 3 + 1, 2);
     wait_until("the leader is named", || {
-        sentinel(&asked, "MASTER") == [port(old, ":6379")]
+        sentinel(&asked, "MASTER") == [store(old)]
     });
     assert_eq!(sentinel(&asked, "SENTINELS")[0], asked);
     let mut client = Client::connect(&asked);
@@ -143,7 +142,7 @@ fn the_sentinel_port_announces_the_leader_after_a_failover() {
     assert!(lines.any(|line| line == ":1"));
     nodes[old as usize - 1].kill();
     let survivors = (1..=3).filter(|id| *id != old);
-    let endings: Vec<_> = survivors.map(|id| port(id, " 6379")).collect();
+    let endings: Vec<_> = survivors.map(|id| store(id).replace(':', " ")).collect();
     assert!(
         lines.any(|line| line.starts_with("raft ") && endings.iter().any(|it| line.ends_with(it)))
     );
@@ -164,7 +163,7 @@ fn a_store_on_loopback_gets_no_public_sentinel() {
 #[test]
 fn a_node_introduces_itself_before_it_sends_anything_else() {
     let hosts = Hosts::new(2);
-    let peer = UdpSocket::bind(hosts.address(2)).expect("a socket");
+    let peer = bind_udp(&hosts.address(2));
     peer.set_read_timeout(Some(PATIENCE)).expect("a timeout");
     let kv = format!("--kv={}", hosts.address(1));
     let _node = hosts.start(1, &[&kv, "--election-timeout=30s"]);

@@ -188,6 +188,10 @@ fn commands_wait_for_a_hanging_node_no_longer_than_their_timeout() {
 }
 
 #[test]
+#[cfg_attr(
+    not(target_os = "linux"),
+    ignore = "other systems refuse a connection if the queue is full"
+)]
 fn a_full_queue_of_connections_does_not_block_a_command() {
     use rustix::net::{AddressFamily, SocketAddrUnix, SocketType, bind, listen, socket};
 

@@ -194,6 +194,7 @@ fn has_open(process: &Process, lock: &Path) -> bool {
 }
 
 #[test]
+#[cfg_attr(not(target_os = "linux"), ignore = "it needs /proc")]
 fn after_the_lock_file_was_removed_a_waiting_command_waits_for_the_new_one() {
     let fence = Fence::new();
     let lock = fs::canonicalize(fence.dir.path()).expect("a directory");

@@ -9,7 +9,7 @@ use crate::common::hosts::{Hosts, Node, raft};
 use crate::common::{Done, wait_until};
 
 fn published(hosts: &Hosts, id: u64) -> String {
-    hosts.address(id).replace(":7400", ":7402")
+    hosts.nth_address(id, 2)
 }
 
 /// Passes datagrams on to a node, which sees its own published port as their source.

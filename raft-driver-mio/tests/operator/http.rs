@@ -13,7 +13,7 @@ use crate::common::{PATIENCE, wait_until};
 
 /// The HTTP address of node `id`.
 pub(crate) fn http_address(hosts: &Hosts, id: u64) -> String {
-    hosts.address(id).replace(":7400", ":7401")
+    hosts.nth_address(id, 1)
 }
 
 pub(crate) fn start(hosts: &Hosts, id: u64) -> Node {

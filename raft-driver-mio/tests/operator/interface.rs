@@ -55,6 +55,7 @@ fn find_all<T>(kind: &str, fetch: impl Fn(&str) -> T, shows: impl Fn(&T, &str) -
 }
 
 #[test]
+#[cfg_attr(not(target_os = "linux"), ignore = "it needs raft exec")]
 fn released_commands_and_flags_remain() {
     for (_, command) in released("commands") {
         let (code, _, words) = said(raft(command.split('/')).arg("-h"));
@@ -78,6 +79,7 @@ fn released_commands_and_flags_remain() {
 }
 
 #[test]
+#[cfg_attr(not(target_os = "linux"), ignore = "it needs raft exec")]
 fn released_keys_and_variables_remain() {
     let hosts = Hosts::new(1);
     let line = |(_, key)| match key {
@@ -100,7 +102,7 @@ fn released_keys_and_variables_remain() {
 }
 
 #[test]
-#[cfg(target_os = "linux")]
+#[cfg_attr(not(target_os = "linux"), ignore = "it needs raft exec")]
 fn released_routes_metrics_and_fields_remain() {
     let hosts = Hosts::new(2);
     // The child fails, so each member gains and loses leadership.
@@ -175,7 +177,7 @@ fn released_hook_variables_remain_and_a_node_can_exit_with_its_input() {
 }
 
 #[test]
-#[cfg(target_os = "linux")]
+#[cfg_attr(not(target_os = "linux"), ignore = "it needs raft exec")]
 fn restart_is_the_opposite_of_once() {
     let hosts = Hosts::new(1);
     let exec = |file: &str, more: &[&str]| {

@@ -2,6 +2,7 @@
 
 mod addresses;
 mod backups;
+mod closed;
 mod config;
 mod container;
 mod control;

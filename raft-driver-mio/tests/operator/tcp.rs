@@ -9,14 +9,10 @@ use rustix::process::Signal;
 
 use crate::common::hosts::{Hosts, Node, Process, leader, raft, said};
 use crate::common::skip::skip;
-use crate::common::{Done, wait_until};
-
-fn address(hosts: &Hosts, id: u64, port: u16) -> String {
-    hosts.address(id).replace(":7400", &format!(":{port}"))
-}
+use crate::common::{Done, has_second_address, wait_until};
 
 fn store(hosts: &Hosts, id: u64) -> String {
-    format!("--kv={}", address(hosts, id, 7401))
+    format!("--kv={}", hosts.nth_address(id, 1))
 }
 
 fn wait_for_carriers(nodes: &[Node], carrier: impl Fn(u64, u64) -> Carrier) {
@@ -35,7 +31,7 @@ fn wait_for_carriers(nodes: &[Node], carrier: impl Fn(u64, u64) -> Carrier) {
 #[test]
 fn a_cluster_runs_behind_haproxy() {
     let hosts = Hosts::steady(3);
-    let published = |id| address(&hosts, id, 7402);
+    let published = |id| hosts.nth_address(id, 2);
     let mut config =
         "defaults\n mode tcp\n timeout connect 1s\n timeout client 1m\n timeout server 1m\n"
             .to_owned();
@@ -146,14 +142,20 @@ fn a_port_that_the_store_has_too_is_refused() {
 
 #[test]
 fn a_node_connects_from_its_listen_address() {
+    if !has_second_address() {
+        return;
+    }
     let hosts = Hosts::new(2);
     let peer = TcpListener::bind(hosts.address(1)).expect("a port");
     let mut options = hosts.options(2);
+    for option in &mut options {
+        *option = option.replace("--listen=127.0.0.1", "--listen=127.0.0.2");
+    }
     options.extend(["--auto", "--tcp"].map(str::to_owned));
     let _node = Node::spawn(raft(options), 2, hosts.state_dir(2));
     peer.set_nonblocking(true).expect("a socket");
     wait_until("it connects from there", || {
-        let source = peer.accept().map(|it| format!("{}:7400", it.1.ip()));
-        source.is_ok_and(|it| it == hosts.address(2))
+        let source = peer.accept().map(|it| it.1.ip().to_string());
+        source.is_ok_and(|it| it == "127.0.0.2")
     });
 }

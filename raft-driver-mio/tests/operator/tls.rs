@@ -21,12 +21,11 @@ use crate::common::PATIENCE;
 use crate::common::hosts::{Hosts, Node, raft, said};
 use crate::common::skip::skip;
 
-/// Writes NAME.crt and NAME.key for the address of a node.
-fn certify(hosts: &Hosts, name: &str, id: u64) {
-    let ip = hosts.address(id).replace(":7400", "");
+/// Writes NAME.crt and NAME.key for the address 127.0.0.HOST.
+fn certify(hosts: &Hosts, name: &str, host: u8) {
     let words = format!(
         "req -x509 -newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes -subj /CN={name} -keyout {name}.key -out {name}.crt \
-         -addext subjectAltName=IP:{ip} -addext basicConstraints=critical,CA:FALSE"
+         -addext subjectAltName=IP:127.0.0.{host} -addext basicConstraints=critical,CA:FALSE"
     );
     openssl(hosts, &words);
 }
@@ -71,6 +70,7 @@ fn check(hosts: &Hosts, trusted: &str, words: &str, status: i32, part: &str) {
 }
 
 #[test]
+#[cfg_attr(target_os = "macos", ignore = "it needs OpenSSL, not LibreSSL")]
 fn clients_use_the_store_over_tls() {
     let (hosts, node) = start();
     for words in ["kv set a kept", "backup file", "kv del a", "restore file"] {
@@ -99,6 +99,7 @@ fn clients_use_the_store_over_tls() {
 }
 
 #[test]
+#[cfg_attr(target_os = "macos", ignore = "it needs OpenSSL, not LibreSSL")]
 fn a_reload_accepts_a_new_certificate_only_with_its_key() {
     let (hosts, node) = start();
     let copy = |from, to| fs::copy(hosts.path(from), hosts.path(to)).expect("a file");
@@ -151,6 +152,7 @@ fn connect(hosts: &Hosts) -> StreamOwned<ClientConnection, TcpStream> {
 
 /// The client reads only after it has sent more than the sockets hold, so the member's writes block.
 #[test]
+#[cfg_attr(target_os = "macos", ignore = "it needs OpenSSL, not LibreSSL")]
 fn a_long_pipeline_arrives_whole() {
     let (hosts, _node) = start();
     let (mut client, mut expected) = (connect(&hosts), String::new());

@@ -1,4 +1,5 @@
-//! The same commands get the same replies from this store and from Redis. Requires `redis-server`.
+//! The same commands get the same replies from this store and from Redis. Requires `redis-server`, which needs Unix.
+#![cfg(unix)]
 
 #[path = "../../../tests/skip.rs"]
 mod skip;

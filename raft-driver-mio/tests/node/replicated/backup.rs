@@ -1,7 +1,6 @@
 //! Bootstrapping a new cluster from the backup of a running one.
 
 use std::fs;
-use std::os::unix::fs::PermissionsExt;
 
 use raft_driver_mio::{BackupError, Conflict, SettingsError, Start, StartError, restore};
 
@@ -35,8 +34,8 @@ fn a_backup_under_load_bootstraps_a_cluster_that_restarts_without_it() {
         .collect();
     let index = members[1].backup(&path).expect("a backup");
     assert_eq!(
-        path.metadata().expect("a file").permissions().mode() & 0o777,
-        0o600
+        crate::common::system::mode(&path),
+        cfg!(unix).then_some(0o600)
     );
     assert_eq!(members[0].propose("home".to_owned()), Ok(2));
     assert!(members[2].backup(&later).expect("a backup") > index);

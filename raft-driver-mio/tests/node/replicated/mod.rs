@@ -1,6 +1,8 @@
 //! Commands and reads in a healthy cluster.
 
 mod backup;
+mod carriers;
+#[cfg(feature = "cli")]
 mod comparison;
 mod failures;
 mod initial_state;

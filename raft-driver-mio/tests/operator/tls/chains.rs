@@ -17,15 +17,12 @@ fn read(hosts: &Hosts, name: &str) -> String {
 
 /// Creates root.crt, which signs middle.crt for 5 days, which signs own.crt for 90. Returns the last two.
 fn issue(hosts: &Hosts) -> [String; 2] {
-    let ip = hosts.address(1).replace(":7400", "");
     for (name, options) in [
-        ("root", "-days 90".to_owned()),
-        ("middle", "-days 5 -CA root.crt -CAkey root.key".to_owned()),
+        ("root", "-days 90"),
+        ("middle", "-days 5 -CA root.crt -CAkey root.key"),
         (
             "own",
-            format!(
-                "-days 90 -CA middle.crt -CAkey middle.key -addext subjectAltName=IP:{ip} -addext basicConstraints=CA:FALSE"
-            ),
+            "-days 90 -CA middle.crt -CAkey middle.key -addext subjectAltName=IP:127.0.0.1 -addext basicConstraints=CA:FALSE",
         ),
     ] {
         openssl(
@@ -64,6 +61,7 @@ fn length(chain: &str, key: &str) -> Result<usize, String> {
 }
 
 #[test]
+#[cfg_attr(target_os = "macos", ignore = "it needs OpenSSL, not LibreSSL")]
 fn a_chain_is_read_completely_or_refused() {
     let hosts = Hosts::new(1);
     let ([own, middle], key) = (issue(&hosts), read(&hosts, "own.key"));
@@ -103,6 +101,7 @@ fn a_chain_is_read_completely_or_refused() {
 }
 
 #[test]
+#[cfg_attr(target_os = "macos", ignore = "it needs OpenSSL, not LibreSSL")]
 fn a_binary_file_is_refused_with_the_command_that_converts_it() {
     let hosts = Hosts::new(1);
     certify(&hosts, "own", 1);
@@ -145,6 +144,7 @@ fn a_binary_file_is_refused_with_the_command_that_converts_it() {
 }
 
 #[test]
+#[cfg_attr(target_os = "macos", ignore = "it needs OpenSSL, not LibreSSL")]
 fn an_unsupported_key_is_refused_with_its_cause() {
     let hosts = Hosts::new(1);
     let [own, _] = issue(&hosts);
@@ -177,6 +177,7 @@ fn an_unsupported_key_is_refused_with_its_cause() {
 }
 
 #[test]
+#[cfg_attr(target_os = "macos", ignore = "it needs OpenSSL, not LibreSSL")]
 fn a_node_serves_a_whole_chain_warns_of_its_expiry_and_follows_a_renewal() {
     let hosts = Hosts::new(1);
     let [own, middle] = issue(&hosts);
@@ -239,6 +240,7 @@ fn issue_with_dates(hosts: &Hosts, name: &str, [from, until]: [&str; 2]) -> Stri
 }
 
 #[test]
+#[cfg_attr(target_os = "macos", ignore = "it needs OpenSSL, not LibreSSL")]
 fn a_date_before_1970_does_not_hide_the_expiry() {
     let hosts = Hosts::new(1);
     let ([own, _], key) = (issue(&hosts), read(&hosts, "own.key"));
@@ -252,6 +254,7 @@ fn a_date_before_1970_does_not_hide_the_expiry() {
 }
 
 #[test]
+#[cfg_attr(target_os = "macos", ignore = "it needs OpenSSL, not LibreSSL")]
 fn comments_in_a_key_file_are_skipped() {
     let hosts = Hosts::new(1);
     let ([own, _], key) = (issue(&hosts), read(&hosts, "own.key"));
@@ -267,6 +270,7 @@ fn comments_in_a_key_file_are_skipped() {
 }
 
 #[test]
+#[cfg_attr(target_os = "macos", ignore = "it needs OpenSSL, not LibreSSL")]
 fn a_certificate_is_loaded_only_between_its_dates() {
     const HOUR: Duration = Duration::from_secs(3600);
     let (hosts, node) = super::start();

@@ -25,6 +25,7 @@ fn ask(client: &mut Client, command: &str, expected: &str) {
 }
 
 #[test]
+#[cfg_attr(target_os = "macos", ignore = "it needs OpenSSL, not LibreSSL")]
 fn every_handshake_of_a_wave_completes() {
     let (hosts, node) = start();
     node.signal(Signal::STOP);
@@ -36,7 +37,7 @@ fn every_handshake_of_a_wave_completes() {
 }
 
 #[test]
-#[cfg(target_os = "linux")]
+#[cfg_attr(not(target_os = "linux"), ignore = "it needs POLLRDHUP")]
 fn a_client_that_has_left_gets_no_handshake() {
     let (hosts, node) = start();
     node.signal(Signal::STOP);
