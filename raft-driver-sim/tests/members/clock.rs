@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use raft_core::NodeId;
+use raft_core::{NodeId, State};
 use raft_driver_sim::cluster::{Cluster, Crash, Setup};
 use raft_replica::member::Admin;
 use raft_replica::{At, StateMachine};
@@ -180,6 +180,52 @@ fn a_time_from_before_the_last_command_is_ignored_although_it_is_later() {
     clocked.restart(other);
     clocked.cluster.partition(&[]);
     clocked.lost_after(None);
+}
+
+fn state<'a>(cluster: &'a Cluster<'_, Timer>, node: NodeId) -> &'a State {
+    cluster.member(node).unwrap().member().state()
+}
+
+#[track_caller]
+fn until(cluster: &mut Cluster<'_, Timer>, holds: impl Fn(&Cluster<'_, Timer>) -> bool) {
+    assert!(cluster.run_until(MINUTE, |it| holds(it)).unwrap());
+}
+
+/// A leader that has forgotten a minute stores a request alone. The next one remembers it, and crashes before its first commit. If
+/// the first one returned and continued from that time, a lock in its request would expire at once.
+#[test]
+fn a_leader_without_a_commit_does_not_spread_its_time() {
+    let leads = |it: &Cluster<'_, Timer>, node| it.view(node).unwrap().tenure.is_some();
+    let mut clocked = Clocked::new(&Setup::default(), None);
+    clocked.run(MINUTE);
+    let forgetful = clocked.leader();
+    let [voter, informed] = others(forgetful);
+    clocked.cluster.partition(&[informed]);
+    clocked.restart(forgetful);
+    clocked.restart(voter);
+    let cluster = &mut clocked.cluster;
+    cluster.admin(voter, Admin::SetPaused(true));
+    let shared = state(cluster, voter).last_log();
+
+    until(cluster, |it| state(it, voter).current_term() > shared.term);
+    cluster.set_cut(forgetful, voter, true);
+    until(cluster, |it| leads(it, forgetful));
+    cluster.run_for(2 * T).unwrap();
+    let stored = state(cluster, forgetful).last_log().index.0 - shared.index.0;
+    assert!(stored > 1, "its request for a session is not in its log");
+
+    // Only a heartbeat of the second leader reaches the voter.
+    cluster.partition(&[forgetful]);
+    until(cluster, |it| leads(it, informed));
+    cluster.disconnect(voter, informed);
+    until(cluster, |it| state(it, voter).leader() == Some(informed));
+    cluster.crash(informed, Crash::Kill);
+    cluster.partition(&[informed]);
+    assert_eq!(state(cluster, voter).last_log(), shared);
+
+    until(cluster, |it| leads(it, forgetful));
+    let time = cluster.call(forgetful, &None, TIMEOUT).unwrap().unwrap();
+    assert!(time < MINUTE, "the time has jumped to {time:?}");
 }
 
 #[test]

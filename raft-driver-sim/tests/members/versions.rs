@@ -6,11 +6,11 @@ use std::time::Duration;
 use raft_core::NodeId;
 use raft_driver_sim::cluster::{Cluster, Crash, Promise, Setup};
 use raft_driver_sim::{Random, Stream};
-use raft_replica::member::{Admin, Lane, LogStatus, MemberChange, Reply, recover};
+use raft_replica::member::{Admin, Lane, LogStatus, MemberChange, Reply, Work, recover};
 use raft_replica::{At, StateMachine};
 use serde::{Deserialize, Serialize};
 
-use super::helpers::{T, TIMEOUT, VOTERS, others};
+use super::helpers::{T, TIMEOUT, VOTERS};
 
 /// The number is the NaN that this host's processor produces.
 #[derive(Clone, Default, Serialize, Deserialize)]
@@ -92,28 +92,52 @@ fn a_version_becomes_active_when_the_last_limit_is_lifted_and_then_stays() {
     assert!(log.max_version.is_none() && log.version_held_by.is_empty());
 }
 
-#[test]
-fn a_leader_that_has_not_applied_a_committed_limit_respects_it() {
+/// `B` lifts the last limit, and then `C` sets one. The leader `A` has applied neither announcement, and `B` only the first, so it sees
+/// no limit.
+fn with_an_unapplied_limit() -> Nodes {
     let mut cluster = limited_on(&VOTERS);
     restart(&mut cluster, A, None);
     until(&mut cluster, |it| status(it, A).version_held_by == [B, C]);
     cluster.admin(cluster.leader().unwrap(), Admin::Transfer(Some(A)));
     until(&mut cluster, |it| it.leader() == Some(A));
-    let [first, second] = others(A);
-    restart(&mut cluster, second, None);
-    until(&mut cluster, |it| status(it, A).version_held_by == [first]);
-    // The two swap their settings, so a leader that has applied only the first announcement sees no limit.
+    restart(&mut cluster, C, None);
+    until(&mut cluster, |it| status(it, A).version_held_by == [B]);
     cluster.set_stalled(A, Lane::Apply, true);
-    restart(&mut cluster, first, None);
+    restart(&mut cluster, B, None);
     until(&mut cluster, |it| {
-        status(it, first).version_held_by.is_empty() && status(it, first).applied.0 > 0
+        status(it, B).version_held_by.is_empty() && status(it, B).applied.0 > 0
     });
-    restart(&mut cluster, second, Some(1));
-    until(&mut cluster, |it| status(it, second).max_version == Some(1));
+    cluster.set_stalled(B, Lane::Apply, true);
+    restart(&mut cluster, C, Some(1));
+    until(&mut cluster, |it| status(it, C).max_version == Some(1));
+    cluster
+}
+
+#[test]
+fn a_leader_that_has_not_applied_a_committed_limit_respects_it() {
+    let mut cluster = with_an_unapplied_limit();
     cluster.set_job_time(A, Lane::Apply, T / 10..=T / 10);
     cluster.set_stalled(A, Lane::Apply, false);
     cluster.run_for(10 * T).unwrap();
     assert_eq!((cluster.leader(), version(&mut cluster, A)), (Some(A), 1));
+}
+
+#[test]
+fn a_new_leader_respects_a_limit_that_it_has_inherited_and_not_applied() {
+    for request in [
+        Admin::Transfer(Some(B)),
+        Admin::ShutDown(Work::Ended),
+        Admin::Abort,
+    ] {
+        let mut cluster = with_an_unapplied_limit();
+        cluster.admin(C, Admin::SetPaused(true));
+        cluster.run_for(T).unwrap();
+        cluster.admin(A, request.clone());
+        until(&mut cluster, |it| it.leader() == Some(B));
+        assert_eq!(version(&mut cluster, C), 1, "{request:?}");
+        cluster.set_stalled(B, Lane::Apply, false);
+        assert_eq!(version(&mut cluster, B), 1, "{request:?}");
+    }
 }
 
 /// Wipes `C`, and turns it off as soon as the leader has removed its former disk.
