@@ -1,5 +1,6 @@
 //! A `Caller` keeps commands in order and enforces its limits, even if requests are lost, duplicated or delayed.
 
+use raft_replica::member::News;
 use raft_replica::{Caller, MAX_COMMAND, Prepared};
 
 use super::*;
@@ -7,7 +8,7 @@ use super::*;
 pub(super) const PATIENCE: Duration = Duration::from_secs(2);
 pub(super) const START: Duration = Duration::ZERO;
 
-/// A list of numbers. The string in a command only pads its size.
+/// A list of numbers. The string in a command pads its size, and a command without any counts as a deletion.
 #[derive(Clone, Default, Serialize, Deserialize)]
 struct Notes(Vec<usize>);
 
@@ -17,6 +18,10 @@ impl StateMachine for Notes {
 
     fn apply(&mut self, (number, _): Self::Command, _: &At) {
         self.0.push(number);
+    }
+
+    fn shrinks((_, padding): &Self::Command) -> bool {
+        padding.is_empty()
     }
 }
 
@@ -189,6 +194,87 @@ fn a_stop_tells_whether_each_command_may_have_run() {
         Err(CommandError::Refused(Refusal::Removed))
     );
     assert_eq!(caller.request(PATIENCE), None);
+}
+
+/// Whatever can end a command without its result, or make the caller forget that it was sent.
+#[derive(Clone, Copy, Debug)]
+enum Setback {
+    Timeout,
+    NewLeader,
+    /// A deletion takes its place on a full disk.
+    Displaced,
+    TooLarge,
+    SessionExpired,
+    GivenUp,
+    Abandoned,
+    Stopped,
+}
+
+/// Whether a command is reported as refused during or after these setbacks.
+fn is_refused_after(setbacks: [Setback; 3], is_sent: bool) -> bool {
+    let mut member = Member::bootstrap(1, Notes::default());
+    let opening = member.caller.request(START).unwrap();
+    // Without a session, the caller sends no command.
+    let opened = is_sent.then(|| member.commit(&opening).unwrap());
+    let ticket = member.caller.submit(note(0, 1), START).unwrap();
+    let bytes = member.requests(START).concat().len();
+    let (mut results, mut now) = (Vec::new(), START);
+    for setback in setbacks {
+        let caller = &mut member.caller;
+        match setback {
+            Setback::Timeout => {
+                now += 8 * PATIENCE;
+                caller.request(now);
+            }
+            Setback::NewLeader => caller.repeat(),
+            Setback::Displaced => {
+                now += 8 * PATIENCE;
+                let _ = caller.submit(note(1, 0), now);
+                caller.disk_is_full(now);
+                caller.request(now);
+            }
+            Setback::TooLarge => News::TooLarge(bytes).pass_to(caller, now),
+            Setback::SessionExpired => {
+                if let Some(&[Outcome::Opened { session, .. }]) = opened.as_deref() {
+                    caller.receive(&[Outcome::Forgotten { session }]);
+                }
+            }
+            Setback::GivenUp => results.push(caller.give_up(ticket)),
+            Setback::Abandoned => results.push(caller.abandon(ticket)),
+            Setback::Stopped => caller.stop(Refusal::Stopped),
+        }
+    }
+    results.push(member.caller.give_up(ticket));
+    results
+        .iter()
+        .any(|it| matches!(it, Err(CommandError::Refused(_))))
+}
+
+/// A client repeats a refused command, which would run twice if its request is still committed.
+#[test]
+fn after_any_three_setbacks_a_command_is_refused_exactly_if_it_was_never_sent() {
+    use Setback::*;
+
+    let all = [
+        Timeout,
+        NewLeader,
+        Displaced,
+        TooLarge,
+        SessionExpired,
+        GivenUp,
+        Abandoned,
+        Stopped,
+    ];
+    for number in 0..all.len().pow(3) {
+        let setbacks = [0, 1, 2].map(|place| all[number / all.len().pow(place) % all.len()]);
+        for is_sent in [false, true] {
+            assert_eq!(
+                is_refused_after(setbacks, is_sent),
+                !is_sent,
+                "{setbacks:?}"
+            );
+        }
+    }
 }
 
 #[test]
