@@ -1,6 +1,7 @@
 //! Runs the binaries in `examples/`. `cargo test -p raft-files` builds them, but not with a filter or `--test`.
 
 mod descriptors;
+mod kernel;
 mod ports;
 
 use std::io::{BufRead, BufReader, Write};
