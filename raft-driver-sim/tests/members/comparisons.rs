@@ -13,7 +13,7 @@ use raft_replica::member::{
 };
 use raft_replica::{At, Fingerprinter, StateMachine, Storage, WriteImage};
 
-use super::helpers::{T, TIMEOUT, VOTERS, others};
+use super::helpers::{T, TIMEOUT, VOTERS, each_follower, lead, others, successor_of};
 
 const HOUR: Duration = Duration::from_secs(3_600);
 
@@ -74,7 +74,7 @@ impl Storage for Sum {
 
 struct Sums {
     cluster: Cluster<'static, Sum>,
-    builds: [Rc<Cell<Build>>; 3],
+    builds: [Rc<Cell<Build>>; 5],
 }
 
 impl Sums {
@@ -84,7 +84,7 @@ impl Sums {
     }
 
     fn with(setup: &Setup) -> Sums {
-        let builds: [Rc<Cell<Build>>; 3] = Default::default();
+        let builds: [Rc<Cell<Build>>; 5] = Default::default();
         let hosts = builds.clone();
         let open = move |id: NodeId| Sum(0, hosts[id.0 as usize].clone());
         let mut cluster = Cluster::new(setup, 1, open, None).unwrap();
@@ -416,6 +416,27 @@ fn a_differing_member_leaves_the_leadership_to_the_others_even_if_it_is_preferre
     sums.cluster.run_for(40 * T).unwrap();
     assert_eq!([odd, first, second].map(|id| sums.value(id)), [12, 11, 11]);
     assert_eq!(sums.reports(), [[odd]; 3]);
+}
+
+#[test]
+fn a_differing_leader_passes_over_a_voter_that_is_paused_or_differs_too() {
+    for (voters, unfit) in each_follower() {
+        let (mut setup, first) = (Setup::default(), VOTERS[0]);
+        setup.founders = voters;
+        let mut sums = Sums::with(&setup);
+        lead(&mut sums.cluster, first);
+        sums.builds[0].set(Build::Edited);
+        match voters {
+            // Two equal states would be no majority.
+            4 => _ = sums.cluster.admin(unfit, Admin::SetPaused(true)),
+            _ => sums.builds[unfit.0 as usize].set(Build::Edited),
+        }
+        sums.add(first);
+        sums.cluster.admin(first, Admin::Compare);
+        let successor = successor_of(&mut sums.cluster, first);
+        assert_ne!(successor, unfit, "of {voters}");
+        assert_eq!(sums.leader_after(10 * T), Some(successor));
+    }
 }
 
 #[test]

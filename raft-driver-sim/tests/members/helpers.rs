@@ -3,10 +3,10 @@
 use std::time::Duration;
 
 use raft_core::{NodeId, Term};
-use raft_driver_sim::cluster::{Cluster, Crash, Ledger, Setup, Write};
+use raft_driver_sim::cluster::{Cluster, Crash, Hosts, Ledger, Setup, Write};
 use raft_replica::Storage;
 use raft_replica::files::Dir;
-use raft_replica::member::{LogStatus, Settings, Stats, View};
+use raft_replica::member::{Admin, LogStatus, Settings, Stats, View};
 
 /// The default election timeout.
 pub(super) const T: Duration = Duration::from_millis(500);
@@ -64,7 +64,7 @@ pub(super) fn leader(cluster: &mut Nodes) -> (NodeId, Term) {
 }
 
 /// The term in which a node holds a valid lease.
-pub(super) fn lease_term(cluster: &Nodes, node: NodeId) -> Option<Term> {
+pub(super) fn lease_term(cluster: &Hosts<'_>, node: NodeId) -> Option<Term> {
     let (term, _) = cluster.view(node)?.lease_at(cluster.local_time(node))?;
     Some(term)
 }
@@ -106,4 +106,35 @@ pub(super) fn state_file<S: Storage>(hosts: &Cluster<'_, S>, node: NodeId) -> Ve
     let mut bytes = vec![0; file.length().unwrap() as usize];
     assert_eq!(file.read_at(0, &mut bytes).unwrap(), bytes.len());
     bytes
+}
+
+/// Four and five voters, each time with every follower of node 0. A rule that chooses among followers must not depend on their ids.
+pub(super) fn each_follower() -> impl Iterator<Item = (usize, NodeId)> {
+    (4..=5).flat_map(|voters| (1..voters).map(move |id| (voters, NodeId(id as u64))))
+}
+
+/// Moves the leadership to a node, and lets it hear its followers.
+#[track_caller]
+pub(super) fn lead<S: Storage>(cluster: &mut Cluster<'_, S>, node: NodeId) {
+    let holder = |it: &Cluster<'_, S>| it.leader().filter(|id| lease_term(it, *id).is_some());
+    cluster
+        .run_until(TIMEOUT, |it| holder(it).is_some())
+        .unwrap();
+    let current = holder(cluster).expect("a leader");
+    cluster.run_for(4 * T).unwrap();
+    cluster.admin(current, Admin::Transfer(Some(node)));
+    assert!(
+        cluster
+            .run_until(TIMEOUT, |it| holder(it) == Some(node))
+            .unwrap()
+    );
+    cluster.run_for(4 * T).unwrap();
+}
+
+/// Waits for the first leader other than this one.
+#[track_caller]
+pub(super) fn successor_of<S: Storage>(cluster: &mut Cluster<'_, S>, node: NodeId) -> NodeId {
+    let find = |it: &Cluster<'_, S>| it.leader().filter(|id| *id != node);
+    cluster.run_until(TIMEOUT, |it| find(it).is_some()).unwrap();
+    find(cluster).expect("a successor")
 }

@@ -20,6 +20,7 @@ mod restored;
 mod slow;
 mod slow_links;
 mod stops;
+mod successors;
 mod transfers;
 mod verdicts;
 mod versions;

@@ -7,8 +7,8 @@ use raft_driver_sim::cluster::{Crash, Ledger, Setup, Write};
 use raft_replica::member::{Admin, Lane, Settings};
 
 use super::helpers::{
-    Nodes, T, TIMEOUT, VOTERS, bootstrap, bootstrap_with, leader, lease_term, others, run_until,
-    stats, write,
+    Nodes, T, TIMEOUT, VOTERS, bootstrap, bootstrap_with, lead, leader, lease_term, others,
+    run_until, stats, write,
 };
 
 const SECOND: Duration = Duration::from_secs(1);
@@ -22,14 +22,6 @@ fn led_by_first(configure: impl Fn(&mut Settings)) -> Nodes {
     let mut cluster = bootstrap_with(configure);
     lead(&mut cluster, FIRST);
     cluster
-}
-
-fn lead(cluster: &mut Nodes, node: NodeId) {
-    let (current, _) = leader(cluster);
-    cluster.run_for(2 * SECOND).unwrap();
-    cluster.admin(current, Admin::Transfer(Some(node)));
-    run_until(cluster, |it| lease_term(it, node).is_some());
-    cluster.run_for(2 * SECOND).unwrap();
 }
 
 fn set_round_trip(cluster: &mut Nodes, nodes: &[NodeId], millis: u64) {

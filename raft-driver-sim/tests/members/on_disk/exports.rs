@@ -1,6 +1,7 @@
 //! Exports that hang or fail.
 
 use super::*;
+use crate::members::helpers::{each_follower, lead};
 
 /// Longer than an export may be silent, and than the first leadership transfer takes after that.
 const STALL: Duration = Duration::from_secs(25);
@@ -98,4 +99,37 @@ fn leaders_that_all_cannot_export_transfer_leadership_ever_more_rarely() {
     test.insert(other, 1);
     set_error(&test, None);
     test.expect_rows(follower, 5);
+}
+
+#[test]
+fn the_leadership_reaches_the_only_voter_that_can_export() {
+    for (voters, able) in each_follower() {
+        let places: Vec<_> = (0..voters).map(|_| Place::default()).collect();
+        let (own, mut setup) = (places.clone(), setup());
+        setup.founders = voters;
+        let open = move |node: NodeId| OnDisk::new(own[node.0 as usize].open());
+        let mut hosts = Cluster::new(&setup, 1, open, None).unwrap();
+        hosts.compare_by(|replica| Ok(replica.state().fingerprint().unwrap().unwrap()));
+        lead(&mut hosts, A);
+        let waiting = if able == B { C } else { B };
+        hosts.crash(waiting, Crash::Kill);
+        hosts.call(A, &7, TIMEOUT).unwrap().unwrap();
+        for node in hosts.node_ids().filter(|id| *id != waiting) {
+            hosts.read(node, TIMEOUT).unwrap();
+            hosts.admin(node, Admin::Compact);
+            let error = (node != able).then_some(ExportError::Pin);
+            places[node.0 as usize].0.borrow_mut().export_error = error;
+        }
+        hosts.run_for(SETTLE).unwrap();
+        hosts.start(waiting);
+        let has_row = hosts.run_until(STALL * voters as u32, |_| {
+            places[waiting.0 as usize].get().rows == [7]
+        });
+        assert!(
+            has_row.unwrap(),
+            "{able} of {voters}: {:?}",
+            hosts.leaders()
+        );
+        assert_eq!(hosts.leader(), Some(able));
+    }
 }
