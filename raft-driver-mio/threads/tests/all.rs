@@ -68,7 +68,7 @@ fn clients_of_two_nodes_agree_during_a_snapshot_and_a_leadership_transfer() {
 
 #[test]
 fn a_stop_releases_every_waiter_and_loses_no_acknowledged_command() {
-    check(100, || {
+    check(1_000, || {
         let cluster = Cluster::new(1);
         let nodes = cluster.start(true);
         let node = &nodes[0];
@@ -93,5 +93,20 @@ fn a_stop_releases_every_waiter_and_loses_no_acknowledged_command() {
             waiter.join().expect("no panic");
         }
         history.check(&cluster.start(false)[0]);
+    });
+}
+
+/// A client that runs the node's turn may find any request in the queue, so it must hold no lock that the request needs.
+#[test]
+fn a_stop_succeeds_on_the_thread_of_a_client() {
+    check(300, || {
+        let cluster = Cluster::new(1);
+        let nodes = cluster.start(true);
+        let clients = [&[Operation::SentByFirstPoll][..]; 4];
+        run(&nodes, &clients, || {
+            (0..scheduler::random() % 16).for_each(|_| thread::yield_now());
+            nodes[0].shutdown(Work::Ended);
+        });
+        nodes[0].join().expect("an orderly end");
     });
 }
