@@ -17,7 +17,7 @@ use crate::value::{self, Opaque};
 pub(super) fn write_verified<T: Serialize + DeserializeOwned>(value: &T) -> io::Result<Vec<u8>> {
     let mut bytes = Vec::new();
     value::write(&mut bytes, value)?;
-    value::read::<T>(&*bytes).map_err(value::not_read_back)?;
+    value::read::<T>(&mut &*bytes).map_err(value::not_read_back)?;
     Ok(bytes)
 }
 
@@ -50,8 +50,8 @@ impl SessionState<Opaque> {
 
 impl<A: Serialize + DeserializeOwned> SessionState<A> {
     pub(super) fn decode(bytes: &[u8]) -> io::Result<Self> {
-        value::read(bytes).or_else(|_| {
-            let opaque: SessionState<Opaque> = value::read_untyped(bytes)?;
+        value::read(&mut &*bytes).or_else(|_| {
+            let opaque: SessionState<Opaque> = value::read_untyped(&mut &*bytes)?;
             Ok(opaque.decode_results(value::is_tree(bytes)))
         })
     }
@@ -61,7 +61,7 @@ impl<A: Serialize + DeserializeOwned> SessionState<A> {
         if self.foreign.is_empty() {
             return Ok(bytes);
         }
-        let mut opaque: SessionState<Opaque> = value::read_untyped(&*bytes)?;
+        let mut opaque: SessionState<Opaque> = value::read_untyped(&mut &*bytes)?;
         opaque.add_foreign_results(self);
         write_verified(&opaque)
     }
@@ -69,8 +69,8 @@ impl<A: Serialize + DeserializeOwned> SessionState<A> {
 
 impl<A: Serialize + DeserializeOwned> Progress<A> {
     pub(super) fn decode(bytes: &[u8]) -> io::Result<Self> {
-        value::read(bytes).or_else(|_| {
-            let opaque: Progress<Opaque> = value::read_untyped(bytes)?;
+        value::read(&mut &*bytes).or_else(|_| {
+            let opaque: Progress<Opaque> = value::read_untyped(&mut &*bytes)?;
             let mut progress = opaque.without_sessions();
             for (id, session) in opaque.sessions {
                 let session = session.decode_results(value::is_tree(bytes));
@@ -85,7 +85,7 @@ impl<A: Serialize + DeserializeOwned> Progress<A> {
         if self.sessions.values().all(|it| it.foreign.is_empty()) {
             return Ok(bytes);
         }
-        let mut opaque: Progress<Opaque> = value::read_untyped(&*bytes)?;
+        let mut opaque: Progress<Opaque> = value::read_untyped(&mut &*bytes)?;
         for (session, own) in opaque.sessions.values_mut().zip(self.sessions.values()) {
             session.add_foreign_results(own);
         }

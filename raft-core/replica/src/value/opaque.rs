@@ -6,7 +6,7 @@ use serde::de::{DeserializeOwned, Error, MapAccess, SeqAccess, Visitor};
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
 use super::tree::Tree;
-use crate::encoding::{decode, encode};
+use crate::encoding::encode;
 
 #[derive(Clone, Debug)]
 pub(crate) struct Opaque(Tree);
@@ -16,7 +16,7 @@ impl Opaque {
     pub(crate) fn decode<T: DeserializeOwned>(&self, is_tree: bool) -> Option<T> {
         match is_tree {
             true => T::deserialize(self.0.clone()).ok(),
-            false => decode(&*encode(self)).ok(),
+            false => super::read(&mut &*encode(self)).ok(),
         }
     }
 }
