@@ -18,6 +18,7 @@ mod scenarios;
 mod scorecard;
 mod search;
 mod swarm;
+mod visits;
 mod walk;
 #[cfg(feature = "wire")]
 mod wire;

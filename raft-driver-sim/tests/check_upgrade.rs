@@ -1,6 +1,6 @@
 //! `check_upgrade` passes correct upgrades, and names each planted mistake with its remedy.
 
-use std::cell::RefCell;
+use std::cell::{Cell, RefCell};
 use std::collections::{BTreeMap, HashMap};
 use std::io::{self, Read};
 use std::rc::Rc;
@@ -55,11 +55,11 @@ fn old_command(random: &mut Random) -> OldCommand {
     }
 }
 
-/// Version 2 counts the sales, limits deliveries, clears its shelves every night, and wraps its results. `MISTAKE` breaks one rule.
+/// Version 2 counts the sales, limits deliveries, clears its shelves every night, and wraps its results.
 #[derive(Clone, Default, Serialize, Deserialize)]
-struct New<const MISTAKE: u8> {
+struct New<const VERSION: u32> {
     stock: BTreeMap<u8, u64>,
-    #[serde(default, skip_serializing_if = "is_dropped::<MISTAKE>")]
+    #[serde(default, skip_serializing_if = "is_dropped")]
     deliveries: u64,
     #[serde(default)]
     sales: u64,
@@ -67,17 +67,33 @@ struct New<const MISTAKE: u8> {
     night: Duration,
 }
 
-const NONE: u8 = 0;
-const NO_NEEDS: u8 = 1;
-const SAME_VERSION: u8 = 2;
-const LIMITS_AT_ONCE: u8 = 3;
-const OTHER_RESULT: u8 = 4;
-const COUNTS_AT_ONCE: u8 = 5;
-const DROPS_A_FIELD: u8 = 6;
-const ALARM_WITHOUT_NEEDS: u8 = 7;
+/// A rule that the new binary breaks.
+#[derive(Clone, Copy, PartialEq)]
+enum Mistake {
+    NoNeeds,
+    LimitsAtOnce,
+    OtherResult,
+    CountsAtOnce,
+    DropsAField,
+    AlarmWithoutNeeds,
+    DropsTheOldBranch,
+    DelaysAnOldCommand,
+    ChangesLate,
+}
 
-fn is_dropped<const MISTAKE: u8>(_: &u64) -> bool {
-    MISTAKE == DROPS_A_FIELD
+use Mistake::*;
+
+thread_local! {
+    /// It cannot be in the state, which the binaries exchange. As a parameter of the type, each one would compile the whole check again.
+    static MISTAKE: Cell<Option<Mistake>> = const { Cell::new(None) };
+}
+
+fn makes(mistake: Mistake) -> bool {
+    MISTAKE.get() == Some(mistake)
+}
+
+fn is_dropped(_: &u64) -> bool {
+    makes(DropsAField)
 }
 
 #[derive(Clone, Serialize, Deserialize)]
@@ -95,15 +111,15 @@ enum NewCommand {
     Clear,
 }
 
-impl<const MISTAKE: u8> StateMachine for New<MISTAKE> {
+impl<const VERSION: u32> StateMachine for New<VERSION> {
     type Command = NewCommand;
     type Answer = Result<u64, String>;
-    const VERSION: u32 = if MISTAKE == SAME_VERSION { 1 } else { 2 };
+    const VERSION: u32 = VERSION;
 
     fn needs(command: &NewCommand) -> u32 {
         match command {
-            NewCommand::Deliver { is_gift: true, .. } if MISTAKE != NO_NEEDS => 2,
-            NewCommand::Clear if MISTAKE != ALARM_WITHOUT_NEEDS => 2,
+            NewCommand::Deliver { is_gift: true, .. } if !makes(NoNeeds) => 2,
+            NewCommand::Clear if !makes(AlarmWithoutNeeds) => 2,
             _ => 1,
         }
     }
@@ -113,13 +129,13 @@ impl<const MISTAKE: u8> StateMachine for New<MISTAKE> {
     }
 
     fn apply(&mut self, command: NewCommand, at: &At) -> Self::Answer {
-        let is_new = |mistake| at.version >= 2 || MISTAKE == mistake;
+        let is_new = |mistake| at.version >= 2 || makes(mistake);
         Ok(match command {
             NewCommand::Deliver {
                 article, amount, ..
             } => {
                 self.deliveries += 1;
-                *self.stock.entry(article).or_default() += if is_new(LIMITS_AT_ONCE) {
+                *self.stock.entry(article).or_default() += if is_new(LimitsAtOnce) {
                     amount.min(50)
                 } else {
                     amount
@@ -127,10 +143,10 @@ impl<const MISTAKE: u8> StateMachine for New<MISTAKE> {
                 self.stock[&article]
             }
             NewCommand::Sell { item } => {
-                self.sales += u64::from(is_new(COUNTS_AT_ONCE));
+                self.sales += u64::from(is_new(CountsAtOnce));
                 self.stock
                     .remove(&item)
-                    .unwrap_or(is_new(OTHER_RESULT).into())
+                    .unwrap_or(is_new(OtherResult).into())
             }
             NewCommand::Clear => {
                 self.night = at.time + Duration::from_secs(86_400);
@@ -140,7 +156,8 @@ impl<const MISTAKE: u8> StateMachine for New<MISTAKE> {
     }
 }
 
-fn upgrade<const MISTAKE: u8>() -> Result<(), CheckFailure> {
+fn upgrade<const VERSION: u32>(mistake: Option<Mistake>) -> Result<(), CheckFailure> {
+    MISTAKE.set(mistake);
     let new_command = |random: &mut Random| match old_command(random) {
         OldCommand::Deliver { item, amount } => NewCommand::Deliver {
             article: item,
@@ -152,7 +169,7 @@ fn upgrade<const MISTAKE: u8>() -> Result<(), CheckFailure> {
     check_upgrade(
         Old::default(),
         old_command,
-        New::<MISTAKE>::default(),
+        New::<VERSION>::default(),
         new_command,
         SEEDS,
     )
@@ -160,18 +177,21 @@ fn upgrade<const MISTAKE: u8>() -> Result<(), CheckFailure> {
 
 #[test]
 fn a_correct_upgrade_passes() {
-    upgrade::<NONE>().unwrap();
+    upgrade::<2>(None).unwrap();
 }
 
 #[test]
 fn a_new_command_must_wait_for_a_new_version() {
     assert_names(
-        upgrade::<NO_NEEDS>(),
+        upgrade::<2>(Some(NoNeeds)),
         &["`is_gift`", "return 2 for it from `needs`"],
     );
-    assert_names(upgrade::<ALARM_WITHOUT_NEEDS>(), &["\"Clear\"", "`needs`"]);
     assert_names(
-        upgrade::<SAME_VERSION>(),
+        upgrade::<2>(Some(AlarmWithoutNeeds)),
+        &["\"Clear\"", "`needs`"],
+    );
+    assert_names(
+        upgrade::<1>(None),
         &["needs version 2", "raise VERSION to 2"],
     );
 }
@@ -179,11 +199,11 @@ fn a_new_command_must_wait_for_a_new_version() {
 #[test]
 fn an_effect_or_a_result_may_change_only_with_the_version() {
     assert_names(
-        upgrade::<LIMITS_AT_ONCE>(),
+        upgrade::<2>(Some(LimitsAtOnce)),
         &["Deliver", "another effect", "`stock[", "At::version"],
     );
     assert_names(
-        upgrade::<OTHER_RESULT>(),
+        upgrade::<2>(Some(OtherResult)),
         &["Sell", "the result 0", "At::version"],
     );
 }
@@ -191,11 +211,11 @@ fn an_effect_or_a_result_may_change_only_with_the_version() {
 #[test]
 fn the_old_binary_must_lose_no_data() {
     assert_names(
-        upgrade::<COUNTS_AT_ONCE>(),
+        upgrade::<2>(Some(CountsAtOnce)),
         &["Sell", "`sales`", "loses that field"],
     );
     assert_names(
-        upgrade::<DROPS_A_FIELD>(),
+        upgrade::<2>(Some(DropsAField)),
         &["loses data", "`deliveries` is 0 instead of 1"],
     );
 }
@@ -457,19 +477,15 @@ struct Level {
 
 /// Version 2 doubles each amount.
 #[derive(Clone, Default, Serialize, Deserialize)]
-struct Sum<const VERSION: u32, const MISTAKE: u8>(u64, u64);
+struct Sum<const VERSION: u32>(u64, u64);
 
-const DROPS_THE_OLD_BRANCH: u8 = 8;
-const DELAYS_AN_OLD_COMMAND: u8 = 9;
-const CHANGES_LATE: u8 = 10;
-
-impl<const VERSION: u32, const MISTAKE: u8> StateMachine for Sum<VERSION, MISTAKE> {
+impl<const VERSION: u32> StateMachine for Sum<VERSION> {
     type Command = u64;
     type Answer = Result<u64, String>;
     const VERSION: u32 = VERSION;
 
     fn needs(_: &u64) -> u32 {
-        if MISTAKE == DELAYS_AN_OLD_COMMAND {
+        if makes(DelaysAnOldCommand) {
             VERSION
         } else {
             1
@@ -478,8 +494,8 @@ impl<const VERSION: u32, const MISTAKE: u8> StateMachine for Sum<VERSION, MISTAK
 
     fn apply(&mut self, amount: u64, at: &At) -> Self::Answer {
         let is_new = at.version >= 2
-            || MISTAKE == DROPS_THE_OLD_BRANCH
-            || MISTAKE == CHANGES_LATE && self.1 >= 1_000;
+            || VERSION == 3 && makes(DropsTheOldBranch)
+            || VERSION == 2 && makes(ChangesLate) && self.1 >= 1_000;
         (self.0, self.1) = (self.0 + (amount << u8::from(is_new)), self.1 + 1);
         Ok(self.0)
     }
@@ -487,19 +503,22 @@ impl<const VERSION: u32, const MISTAKE: u8> StateMachine for Sum<VERSION, MISTAK
 
 /// The same with a struct inside its result.
 #[derive(Clone, Default, Serialize, Deserialize)]
-struct Wrapped<const MISTAKE: u8>(Sum<1, NONE>);
+struct Wrapped(Sum<1>);
 
-impl<const MISTAKE: u8> StateMachine for Wrapped<MISTAKE> {
+impl StateMachine for Wrapped {
     type Command = u64;
     type Answer = Result<Level, String>;
 
     fn apply(&mut self, amount: u64, at: &At) -> Self::Answer {
-        let left = self.0.apply(amount, at)? + u64::from(MISTAKE == OTHER_RESULT);
+        let left = self.0.apply(amount, at)? + u64::from(makes(OtherResult));
         Ok(Level { left })
     }
 }
 
-fn upgrade_sum<const FROM: u32, New>(seed: u64) -> Result<(), CheckFailure>
+fn upgrade_sum<const FROM: u32, New>(
+    mistake: Option<Mistake>,
+    seed: u64,
+) -> Result<(), CheckFailure>
 where
     New: StateMachine<Command = u64>
         + Clone
@@ -509,14 +528,15 @@ where
         + Send
         + 'static,
 {
-    let (old, amount) = (Sum::<FROM, NONE>::default(), |it: &mut Random| it.below(9));
+    MISTAKE.set(mistake);
+    let (old, amount) = (Sum::<FROM>::default(), |it: &mut Random| it.below(9));
     check_upgrade(old, amount, New::default(), amount, seed..seed + 1)
 }
 
 #[test]
 fn version_3_keeps_the_branch_of_version_1() {
-    upgrade_sum::<2, Sum<3, NONE>>(0).unwrap();
-    let result = upgrade_sum::<2, Sum<3, DROPS_THE_OLD_BRANCH>>(0);
+    upgrade_sum::<2, Sum<3>>(None, 0).unwrap();
+    let result = upgrade_sum::<2, Sum<3>>(Some(DropsTheOldBranch), 0);
     assert_names(
         result,
         &["another effect", "branches of all earlier versions"],
@@ -525,23 +545,23 @@ fn version_3_keeps_the_branch_of_version_1() {
 
 #[test]
 fn an_old_command_must_not_need_the_new_version() {
-    let result = upgrade_sum::<1, Sum<2, DELAYS_AN_OLD_COMMAND>>(0);
+    let result = upgrade_sum::<1, Sum<2>>(Some(DelaysAnOldCommand), 0);
     assert_names(result, &["refused during the rollout", "`needs`"]);
 }
 
 #[test]
 fn a_long_run_finds_a_change_after_a_thousand_commands() {
     assert_names(
-        upgrade_sum::<1, Sum<2, CHANGES_LATE>>(19),
+        upgrade_sum::<1, Sum<2>>(Some(ChangesLate), 19),
         &["another effect"],
     );
 }
 
 #[test]
 fn a_result_is_compared_inside_a_new_struct() {
-    upgrade_sum::<1, Wrapped<NONE>>(0).unwrap();
+    upgrade_sum::<1, Wrapped>(None, 0).unwrap();
     assert_names(
-        upgrade_sum::<1, Wrapped<OTHER_RESULT>>(0),
+        upgrade_sum::<1, Wrapped>(Some(OtherResult), 0),
         &["has the result"],
     );
 }

@@ -1,28 +1,14 @@
 //! `check` runs a user's state machine under faults.
 
 use std::cell::RefCell;
-use std::collections::{BTreeMap, HashMap};
 use std::io;
 use std::rc::Rc;
-use std::sync::atomic::{AtomicU64, Ordering};
 
 use raft_driver_sim::{Check, Random, check, check_on_disk};
 use raft_replica::{At, StateMachine, Storage, WriteImage};
 use serde::{Deserialize, Serialize};
 
-#[derive(Clone, Default, Serialize, Deserialize)]
-struct Visits(BTreeMap<u64, u64>);
-
-impl StateMachine for Visits {
-    type Command = u64;
-    type Answer = u64;
-
-    fn apply(&mut self, page: u64, _: &At) -> u64 {
-        let visits = self.0.entry(page).or_default();
-        *visits += 1;
-        *visits
-    }
-}
+use crate::visits::{Flaw, Visits};
 
 #[test]
 fn a_sound_state_machine_passes() {
@@ -31,65 +17,14 @@ fn a_sound_state_machine_passes() {
     }
 }
 
-/// It numbers its visitors with a counter of the process.
-#[derive(Clone, Default, Serialize, Deserialize)]
-struct Numbered(Vec<u64>);
-
-static VISITORS: AtomicU64 = AtomicU64::new(0);
-
-impl StateMachine for Numbered {
-    type Command = ();
-    type Answer = usize;
-
-    fn apply(&mut self, (): (), _: &At) -> usize {
-        self.0.push(VISITORS.fetch_add(1, Ordering::Relaxed));
-        self.0.len()
-    }
-}
-
-/// Its image omits a field.
-#[derive(Clone, Default, Serialize, Deserialize)]
-struct Forgetful {
-    visits: u64,
-    #[serde(skip)]
-    latest: u64,
-}
-
-impl StateMachine for Forgetful {
-    type Command = u64;
-    type Answer = u64;
-
-    fn apply(&mut self, visitor: u64, _: &At) -> u64 {
-        self.visits += u64::from(visitor != self.latest);
-        self.latest = visitor;
-        self.visits
-    }
-}
-
-/// It forgets the first visitor of an unordered map.
-#[derive(Clone, Default, Serialize, Deserialize)]
-struct Unordered(HashMap<u64, ()>);
-
-impl StateMachine for Unordered {
-    type Command = u64;
-    type Answer = usize;
-
-    fn apply(&mut self, visitor: u64, _: &At) -> usize {
-        self.0.insert(visitor, ());
-        if self.0.len() > 3 {
-            let first = self.0.keys().next().copied();
-            self.0.remove(&first.unwrap_or_default());
-        }
-        self.0.len()
-    }
-}
-
 #[test]
 fn state_machines_that_differ_between_nodes_are_found() {
-    let numbered = check(Numbered::default(), |_| (), 0..3).unwrap_err();
-    let unordered = check(Unordered::default(), |random| random.below(9), 0..3).unwrap_err();
-    let forgetful = check(Forgetful::default(), |random| random.below(3), 0..12).unwrap_err();
-    for failure in [numbered, unordered, forgetful] {
+    for (flaw, pages, seeds) in [
+        (Flaw::SharedState, 1, 0..3),
+        (Flaw::Unordered, 9, 0..3),
+        (Flaw::ForgetsLatest, 3, 0..12),
+    ] {
+        let failure = check(Visits::with(flaw), |random| random.below(pages), seeds).unwrap_err();
         let text = failure.to_string();
         assert!(text.contains("differ"), "{text}");
         assert!(!failure.recording.records.is_empty());
@@ -100,6 +35,8 @@ fn state_machines_that_differ_between_nodes_are_found() {
 struct OnDisk {
     list: Vec<u64>,
     file: Rc<RefCell<Saved>>,
+    /// Whether it writes every change to its file at once.
+    is_hasty: bool,
 }
 
 /// The list, and the progress of the replica.
@@ -110,6 +47,7 @@ impl OnDisk {
         OnDisk {
             list: file.borrow().0.clone(),
             file: Rc::clone(file),
+            is_hasty: false,
         }
     }
 }
@@ -120,6 +58,9 @@ impl StateMachine for OnDisk {
 
     fn apply(&mut self, number: u64, _: &At) -> usize {
         self.list.push(number);
+        if self.is_hasty {
+            self.file.borrow_mut().0.clone_from(&self.list);
+        }
         self.list.len()
     }
 }
@@ -223,42 +164,13 @@ fn states_on_disk_are_compared_by_their_fingerprints() {
     assert!(failure.to_string().contains("differ"), "{failure}");
 }
 
-/// It writes every change to its file at once.
-struct Hasty(OnDisk);
-
-impl StateMachine for Hasty {
-    type Command = u64;
-    type Answer = usize;
-
-    fn apply(&mut self, number: u64, at: &At) -> usize {
-        let length = self.0.apply(number, at);
-        self.0.file.borrow_mut().0.clone_from(&self.0.list);
-        length
-    }
-}
-
-impl Storage for Hasty {
-    fn image(&self) -> io::Result<WriteImage> {
-        self.0.image()
-    }
-
-    fn restore(&mut self, image: &mut dyn io::Read) -> io::Result<()> {
-        self.0.restore(image)
-    }
-
-    fn save(&mut self, progress: &[u8]) -> io::Result<bool> {
-        self.0.save(progress)
-    }
-
-    fn saved(&self) -> io::Result<Option<Vec<u8>>> {
-        self.0.saved()
-    }
-}
-
 #[test]
 fn a_state_machine_that_keeps_more_than_it_saved_is_found() {
     let command = |random: &mut Random| random.below(9);
-    let open = |file: &mut _| Hasty(OnDisk::open(file));
+    let open = |file: &mut _| OnDisk {
+        is_hasty: true,
+        ..OnDisk::open(file)
+    };
     let failure = check_on_disk(open, command, 0..12).unwrap_err();
     assert!(
         failure.to_string().starts_with("after a crash"),
@@ -266,23 +178,9 @@ fn a_state_machine_that_keeps_more_than_it_saved_is_found() {
     );
 }
 
-/// It divides by a command.
-#[derive(Clone, Default, Serialize, Deserialize)]
-struct Divisor(u64);
-
-impl StateMachine for Divisor {
-    type Command = u64;
-    type Answer = u64;
-
-    fn apply(&mut self, by: u64, _: &At) -> u64 {
-        self.0 += 100 / by;
-        self.0
-    }
-}
-
 #[test]
 fn a_panic_is_found_and_named() {
-    let failure = check(Divisor::default(), |random| random.below(9), 0..12).unwrap_err();
+    let failure = check(Visits::with(Flaw::Divides), |random| random.below(9), 0..12).unwrap_err();
     assert!(failure.to_string().contains("divide by zero"), "{failure}");
 }
 

@@ -1,12 +1,10 @@
 //! The search over complete members. The default tests sample partitions in every scenario. `.ci/run` searches two scenarios
 //! exhaustively and samples every fault in the others, and `raft-sim explore --members` searches all of them exhaustively.
 
-use std::cell::Cell;
-
 use raft_driver_sim::check_every_fault;
 use raft_driver_sim::cluster::search::Search;
-use raft_replica::{At, StateMachine};
-use serde::{Deserialize, Serialize};
+
+use crate::visits::{Flaw, Visits};
 
 const EXHAUSTED: [&str; 2] = ["stop", "snapshot"];
 /// A sample has faults at the multiples of this point.
@@ -70,72 +68,36 @@ fn the_documentation_lists_every_scenario() {
     }
 }
 
-#[derive(Clone, Default, Serialize, Deserialize)]
-struct Sum(u64);
-
-impl StateMachine for Sum {
-    type Command = u64;
-    type Answer = ();
-
-    fn apply(&mut self, amount: u64, _: &At) {
-        self.0 += amount;
-    }
-}
-
 #[test]
 fn a_sound_state_machine_passes_every_scenario() {
     for search in Search::all() {
         let command = |random: &mut raft_driver_sim::Random| random.below(100);
-        search.faults(0).run_with(Sum::default(), command).unwrap();
-    }
-}
-
-/// It counts its commands in a field that snapshots omit.
-#[derive(Clone, Default, Serialize, Deserialize)]
-struct Forgetful {
-    #[serde(skip)]
-    count: u64,
-}
-
-impl StateMachine for Forgetful {
-    type Command = ();
-    type Answer = u64;
-
-    fn apply(&mut self, (): (), _: &At) -> u64 {
-        self.count += 1;
-        self.count
+        search
+            .faults(0)
+            .run_with(Visits::default(), command)
+            .unwrap();
     }
 }
 
 #[test]
 fn a_failure_names_a_plan_that_repeats_it() {
     let search = Search::new("snapshot").unwrap();
-    let failure = search.run_with(Forgetful::default(), |_| ()).unwrap_err();
+    let failure = search
+        .run_with(Visits::with(Flaw::ForgetsCount), |_| 0)
+        .unwrap_err();
     let command = failure.recording.header.command.as_deref().unwrap();
     let plan = command.rsplit(' ').next().unwrap();
     let named = format!("scenario snapshot with plan {plan}");
     assert!(failure.explanation.contains(&named), "{failure}");
     let replay = search.replay(plan).unwrap();
-    let again = replay.run_with(Forgetful::default(), |_| ()).unwrap_err();
+    let again = replay
+        .run_with(Visits::with(Flaw::ForgetsCount), |_| 0)
+        .unwrap_err();
     assert!(again.recording == failure.recording);
-}
-
-/// Its result depends on how many commands all its copies have run.
-#[derive(Clone, Default, Serialize, Deserialize)]
-struct Shared;
-
-impl StateMachine for Shared {
-    type Command = ();
-    type Answer = u64;
-
-    fn apply(&mut self, (): (), _: &At) -> u64 {
-        thread_local!(static RUNS: Cell<u64> = const { Cell::new(0) });
-        RUNS.replace(RUNS.get() + 1)
-    }
 }
 
 #[test]
 fn results_that_differ_between_nodes_are_found() {
-    let failure = check_every_fault(Shared, |_| ()).unwrap_err();
+    let failure = check_every_fault(Visits::with(Flaw::SharedResult), |_| 0).unwrap_err();
     assert!(failure.explanation.contains("differ"), "{failure}");
 }
