@@ -103,6 +103,14 @@ exemptions! {
     /// `LearnsRemoval`: the removed node has the address of no healthy member.
     NoKnownPeer,
 
+    // Steps that are skipped, because they would fail.
+    /// The states may differ, and the step needs a certain leader or successor. A differing member refuses to be that, and a node behind a
+    /// slow link must lead if it has the only correct state.
+    NoChoiceOfLeader,
+    /// Another program does not fill the disks, because the reserve would not protect them: a database shares the free space, and under a
+    /// quota the first failed write releases the whole reserve.
+    UnprotectedReserve,
+
     // What an operator must do, because the cluster cannot.
     /// Repairs a corrupt file, because this node does not start with it.
     RepairsFile,

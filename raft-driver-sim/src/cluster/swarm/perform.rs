@@ -12,10 +12,11 @@ use super::slow::MAX_SYNC_PERCENT;
 use super::step::{Check, DatabaseFault, Lasting, OtherHosts, Slowness, Step, Syncs, Target};
 use super::syntax;
 use crate::cluster::Failure;
+use crate::cluster::exemptions::Exemption;
 
 impl Run<'_> {
     pub(super) fn perform(&mut self, step: Step) -> Result<(), Failure> {
-        if self.has_ended || !self.is_possible(step) {
+        if self.has_ended || !self.is_possible(step) || self.is_exempt(step) {
             return Ok(());
         }
         self.steps.push(step);
@@ -84,6 +85,22 @@ impl Run<'_> {
         Ok(())
     }
 
+    /// Whether a step that is possible is known to fail.
+    fn is_exempt(&self, step: Step) -> bool {
+        let (cause, applies) = match step {
+            Step::Lasting(_, Lasting::SlowLink(_))
+            | Step::Expect(
+                Check::SlowLeader(_) | Check::BlockedExport(..) | Check::LastDatabase(_),
+            ) => (Exemption::NoChoiceOfLeader, self.may_differ()),
+            Step::Expect(Check::FilledDisks) => (
+                Exemption::UnprotectedReserve,
+                self.plan.state != State::InMemory || self.plan.has_quota,
+            ),
+            _ => return false,
+        };
+        self.cluster.exempts(cause, applies)
+    }
+
     fn is_possible(&self, step: Step) -> bool {
         let operator = &self.operator;
         let is_live = !self.is_majority_at_risk;
@@ -136,8 +153,6 @@ impl Run<'_> {
             Step::RequestChange(node) => {
                 operator.change.is_some() && self.machines().contains(&node)
             }
-            // The node behind the slow link may be the only one with a correct state, and must then lead.
-            Step::Lasting(_, Lasting::SlowLink(_)) if self.may_differ() => false,
             Step::Lasting(node, _) => {
                 let faulty = &self.minority.faulty;
                 is_live
@@ -158,12 +173,6 @@ impl Run<'_> {
     fn may_check(&self, check: Check) -> bool {
         let (operator, minority) = (&self.operator, &self.minority);
         match check {
-            // These need a certain leader or successor, which a differing member refuses to be.
-            Check::SlowLeader(_) | Check::BlockedExport(..) | Check::LastDatabase(_)
-                if self.may_differ() =>
-            {
-                false
-            }
             Check::Change(_) => operator.change.is_some(),
             Check::Removal(node) => {
                 operator.removed.contains(&node) && !minority.faulty.contains(&node)
@@ -186,13 +195,8 @@ impl Run<'_> {
                     && self.plan.disks == Disks::TooSmall
                     && !self.plan.has_quota
             }
-            // The limits of the other plans are too small for a reserve. A database shares the free space, and under a quota the
-            // first failed write releases the whole reserve.
-            Check::FilledDisks => {
-                self.plan.disks == Disks::Small
-                    && self.plan.state == State::InMemory
-                    && !self.plan.has_quota
-            }
+            // The limits of the other plans are too small for a reserve.
+            Check::FilledDisks => self.plan.disks == Disks::Small,
             Check::FreeSpace => minority.slow.is_empty(),
             Check::SlowDisks(Syncs::About(percent) | Syncs::UpTo(percent), _) => {
                 percent <= MAX_SYNC_PERCENT
