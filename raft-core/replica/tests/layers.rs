@@ -202,6 +202,22 @@ fn each_part_of_the_member_imports_only_lower_layers() {
     }
 }
 
+/// The compiler lets only a function that is given the `Stepper` change Raft's state.
+#[test]
+fn no_component_is_given_the_stepper() {
+    let member = Path::new(env!("CARGO_MANIFEST_DIR")).join("../src/member");
+    let mut users = files(&member);
+    users.retain(|file| {
+        let code = fs::read_to_string(member.join(file)).unwrap();
+        !file.starts_with("turn/") && tokens(&code).contains(&"Stepper")
+    });
+    assert_eq!(
+        users,
+        ["context/stepper.rs"],
+        "return the input to turn/ instead"
+    );
+}
+
 #[test]
 fn every_form_of_import_is_seen() {
     let reexports = reexports("mod turn; pub use turn::Member; pub use io::{Input, Output};");

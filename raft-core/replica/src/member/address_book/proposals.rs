@@ -1,6 +1,6 @@
-//! How a leader writes addresses and incarnations to the log. Each entry holds all addresses, so only the latest one matters.
+//! The entries with which a leader writes addresses and incarnations to the log. Each holds all addresses, so only the latest one matters.
 
-use raft_core::{LogIndex, LogPosition, NodeId, ProposalRefusal};
+use raft_core::{LogIndex, LogPosition, NodeId};
 
 use super::AddressBook;
 use crate::member::context::Context;
@@ -12,49 +12,36 @@ impl AddressBook {
         self.awaits_incarnations = false;
     }
 
-    pub(crate) fn propose(
-        &mut self,
-        cx: &mut Context,
-        update: &Update,
-    ) -> Result<(), ProposalRefusal> {
-        cx.propose(vec![Some(update.encode())])?;
+    /// The core has accepted this entry.
+    pub(crate) fn proposed(&mut self, update: &Update) {
         self.awaits_incarnations |= update.incarnations.is_some();
-        Ok(())
     }
 
-    pub(crate) fn propose_bootstrap_record(
-        &mut self,
-        cx: &mut Context,
-        incarnations: Incarnations,
-    ) {
+    pub(crate) fn bootstrap_update(&self, cx: &Context, incarnations: Incarnations) -> Update {
         // The node ids that a recovery has vacated keep their addresses.
         let mut addresses = self.latest().addresses.clone();
         addresses.extend(self.addresses(cx));
-        // After a refusal the leader tries again.
-        let _ = self.propose(
-            cx,
-            &Update {
-                addresses,
-                removed: None,
-                incarnations: Some(incarnations),
-            },
-        );
+        Update {
+            addresses,
+            removed: None,
+            incarnations: Some(incarnations),
+        }
     }
 
-    /// Writes a node's incarnation, address and mark to the log, unless they are there already.
-    pub(crate) fn propose_node(
-        &mut self,
+    /// The entry with a node's incarnation, address and mark, unless they are in the log already. It must be the next one.
+    pub(crate) fn node_update(
+        &self,
         cx: &mut Context,
         id: NodeId,
         incarnation: Option<Incarnation>,
         address: Option<&String>,
         purpose: Purpose,
-    ) -> Result<(), ProposalRefusal> {
+    ) -> Option<Update> {
         let (before, mut addresses) = (self.incarnation(cx, id), self.addresses(cx));
         let mut incarnation = incarnation.filter(|incarnation| Some(*incarnation) != before);
         let is_changed = incarnation.is_some() || purpose != self.purpose(cx, id);
         if !is_changed && address.is_none_or(|address| self.stored(id) == Some(address)) {
-            return Ok(());
+            return None;
         }
         if let Some(incarnation) = incarnation
             .as_mut()
@@ -77,28 +64,20 @@ impl AddressBook {
             .incarnations(cx)
             .filter(|_| is_changed)
             .map(|incarnations| incarnations.with(id, incarnation, purpose));
-        self.propose(
-            cx,
-            &Update {
-                addresses,
-                removed: None,
-                incarnations,
-            },
-        )
+        Some(Update {
+            addresses,
+            removed: None,
+            incarnations,
+        })
     }
 
     /// A new leader writes the members' addresses to the log if they have changed, so that members find each other without settings.
-    pub(crate) fn propose_if_changed(&mut self, cx: &mut Context) {
+    pub(crate) fn address_update(&self, cx: &Context) -> Option<Update> {
         let addresses = self.addresses(cx);
-        if addresses != self.latest().addresses && !self.awaits_incarnations {
-            // After a refusal, the next leader does it.
-            let _ = self.propose(
-                cx,
-                &Update {
-                    addresses,
-                    ..Update::default()
-                },
-            );
-        }
+        let is_due = addresses != self.latest().addresses && !self.awaits_incarnations;
+        is_due.then(|| Update {
+            addresses,
+            ..Update::default()
+        })
     }
 }

@@ -95,8 +95,5 @@ pub(crate) fn wait_for_database(cx: &mut Context) {
 
 /// Lets the election timer fire no sooner than `wait` from now.
 fn postpone_election(cx: &mut Context, wait: Duration) {
-    let (earliest, deadlines) = (cx.now + wait, cx.node.deadlines_mut());
-    if let Some(due) = deadlines.get(Timer::Election) {
-        deadlines.reschedule(Timer::Election, due.max(earliest));
-    }
+    cx.node.postpone_election(cx.now + wait);
 }

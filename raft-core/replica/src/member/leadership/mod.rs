@@ -43,7 +43,7 @@ use slow::{Fitness, SlowLeader};
 use succession::{Attempts, Reason};
 use takeover::takeover_wait;
 
-type Successor = Result<NodeId, TransferError>;
+pub(crate) type Successor = Result<NodeId, TransferError>;
 
 const ALREADY_STARTED: TransferError = TransferError::Refused(TransferRefusal::AlreadyStarted);
 
@@ -239,9 +239,9 @@ impl LeadershipState {
         self.tenure.is_some() && (self.requested.is_some() || self.pending.is_some())
     }
 
-    /// Starts a leadership transfer. A driver with work is asked to stop it first. That is disruptive, so a named successor is refused
-    /// unless it is likely to take over.
-    pub(crate) fn transfer(&mut self, cx: &mut Context, to: Option<NodeId>) -> Successor {
+    /// Accepts a request for a transfer. A driver with work is [asked](Self::waits_for_host) to stop it first. That is disruptive, so a
+    /// named successor is refused unless it is likely to take over.
+    pub(crate) fn request(&mut self, cx: &Context, to: Option<NodeId>) -> Successor {
         let successor = cx
             .node
             .raft()
@@ -263,7 +263,7 @@ impl LeadershipState {
             }
         }
         let Some(stop_timeout) = cx.settings.stop_timeout else {
-            return self.begin(cx, to, Work::MayRun);
+            return Ok(successor);
         };
         self.requested = Some(RequestedTransfer {
             to,
@@ -279,37 +279,34 @@ impl LeadershipState {
         Ok(successor)
     }
 
-    /// Continues a transfer after the driver has stopped its work, or has failed to. After a refusal the driver resumes it.
-    pub(crate) fn hand_over(
-        &mut self,
-        cx: &mut Context,
-        to: Option<NodeId>,
-        work: Work,
-    ) -> Successor {
-        let named = self.requested.take().and_then(|it| it.to);
-        self.begin(cx, to.or(named), work)
+    /// Ends the wait for the driver's work. Returns the successor that the request has named.
+    pub(crate) fn take_request(&mut self) -> Option<NodeId> {
+        self.requested.take()?.to
     }
 
-    fn begin(&mut self, cx: &mut Context, to: Option<NodeId>, work: Work) -> Successor {
+    /// The event that makes the core transfer leadership.
+    pub(crate) fn transfer_event(&self, cx: &Context, to: Option<NodeId>, work: Work) -> Event {
         // A leader that still waits for earlier work cannot spare its successor the wait.
         let stopped =
             work == Work::Ended && self.tenure.is_none_or(|tenure| tenure.may_start <= cx.now);
-        let successor = cx.node.raft().transfer_target(to);
-        let actions = cx.step(Event::TransferLeadership { to, stopped });
+        Event::TransferLeadership { to, stopped }
+    }
+
+    /// Takes the core's response to that event, and the successor that it would have chosen just before.
+    pub(crate) fn transfer_begun(
+        &mut self,
+        actions: &[Action],
+        successor: Result<NodeId, TransferRefusal>,
+    ) -> Successor {
         actions.iter().find_map(outcome).unwrap_or_else(|| {
             self.pending.get_or_insert_default();
             successor.map_err(TransferError::Refused)
         })
     }
 
-    /// Continues a transfer whose driver has not stopped its work in time. Returns whether there was one.
-    pub(crate) fn expire(&mut self, cx: &mut Context) -> bool {
-        let is_overdue = self.requested.is_some_and(|it| it.deadline <= cx.now);
-        if is_overdue {
-            // Nobody waits for the outcome.
-            let _ = self.hand_over(cx, None, Work::MayRun);
-        }
-        is_overdue
+    /// Whether the driver has not stopped its work in time.
+    pub(crate) fn is_overdue(&self, cx: &Context) -> bool {
+        self.requested.is_some_and(|it| it.deadline <= cx.now)
     }
 
     /// Whether this member leads, and has not begun to end that.
@@ -318,13 +315,13 @@ impl LeadershipState {
         self.tenure.is_some() && cx.leads() && !is_ending
     }
 
-    /// Looks for a reason to transfer leadership. Called once per election timeout. `fitness` is `None` without a log.
-    pub(crate) fn tick(&mut self, cx: &mut Context, fitness: Option<&impl Fitness>) {
+    /// Returns the reasons to transfer leadership, the most urgent first. Called once per election timeout. `fitness` is `None` without a log.
+    pub(crate) fn tick(&mut self, cx: &mut Context, fitness: Option<&impl Fitness>) -> Vec<Reason> {
         self.contacts.retain_members(cx.state().membership());
         self.measure_links(cx);
         self.attempts.tick(cx, self.is_settled(cx));
         if !self.is_settled(cx) {
-            return;
+            return Vec::new();
         }
         let slowness = fitness.map(|it| {
             [
@@ -342,12 +339,10 @@ impl LeadershipState {
         let is_preferred =
             self.preferred.has_candidate(cx) && cx.node.lease().valid_at(cx.now).is_some();
         let reasons = [differs].into_iter().chain(slowness.into_iter().flatten());
-        for reason in reasons
+        reasons
             .flatten()
             .chain(is_preferred.then_some(Reason::Preferred))
-        {
-            self.consider(cx, fitness, reason);
-        }
+            .collect()
     }
 
     /// Probes the links while a decision or the status depends on them.
@@ -369,22 +364,18 @@ impl LeadershipState {
         cx.latencies.set_slow_link(allowance);
     }
 
-    /// Transfers leadership if this leader's syncs have been slow for long enough.
-    pub(crate) fn log_synced(&mut self, cx: &mut Context, fitness: &impl Fitness, took: Duration) {
-        if self.is_settled(cx)
-            && let Some(reason) = self.slow.synced(cx, &self.contacts, took)
-        {
-            self.consider(cx, Some(fitness), reason);
-        }
+    /// Returns a reason to transfer leadership if this leader's syncs have been slow for long enough.
+    pub(crate) fn log_synced(&mut self, cx: &Context, took: Duration) -> Option<Reason> {
+        self.is_settled(cx)
+            .then(|| self.slow.synced(cx, &self.contacts, took))?
     }
 
-    /// Stops the member, after a leadership transfer if it leads. Without `to`, the core chooses the successor.
-    pub(crate) fn shut_down(&mut self, cx: &mut Context, to: Option<NodeId>, work: Work) {
-        if self.shutdown.is_some() {
-            return;
-        }
-        info!(event = "stopping", node = cx.id.0);
-        let begun = self.begin(cx, to, work);
+    pub(crate) fn is_shutting_down(&self) -> bool {
+        self.shutdown.is_some()
+    }
+
+    /// Stops the member, once the transfer that it has tried to begin has ended.
+    pub(crate) fn shut_down(&mut self, cx: &Context, begun: Successor) {
         if !cx.leads() || begun.is_err_and(|error| error != ALREADY_STARTED) {
             return self.end_now();
         }

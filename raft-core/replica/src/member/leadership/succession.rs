@@ -44,9 +44,9 @@ pub(crate) enum Reason {
 pub(super) struct Attempts(Vec<Attempt>);
 
 #[derive(Clone, Copy, Debug)]
-struct Attempt {
+pub(crate) struct Attempt {
     reason: Reason,
-    to: NodeId,
+    pub(crate) to: NodeId,
     /// When the pause began: with the transfer, or when its failure was noticed.
     at: Duration,
     backoff: Backoff,
@@ -178,49 +178,49 @@ fn by_log(cx: &Context, contacts: &Contacts, id: NodeId) -> Option<Rank> {
 }
 
 impl LeadershipState {
-    /// Transfers leadership for this reason, if the rules allow it. `fitness` is `None` without a log.
+    /// The transfer to begin for this reason, if the rules allow one. `fitness` is `None` without a log.
     pub(crate) fn consider(
-        &mut self,
-        cx: &mut Context,
+        &self,
+        cx: &Context,
         fitness: Option<&impl Fitness>,
         reason: Reason,
-    ) {
+    ) -> Option<Attempt> {
         let place = self.attempts.place_of(reason);
         let previous = place.map(|place| self.attempts.0[place]);
         if !self.is_settled(cx)
             || reason.is_slowness() && cx.settings.keep_slow_leader
             || previous.is_some_and(|it| cx.since(it.at) < it.pause(cx))
         {
-            return;
+            return None;
         }
         let failed = previous.filter(|it| it.outcome != Outcome::HasLed);
         let ranked = cx.state().membership().voters().filter_map(|id| {
             let rank = self.rank(cx, fitness, reason, id)?;
             Some((failed.is_some_and(|it| it.to == id), rank, id))
         });
-        let Some((.., to)) = ranked.min() else {
-            return;
-        };
-        if self.transfer(cx, Some(to)).is_err() {
-            return;
-        }
-        reason.log(cx, to);
+        let (.., to) = ranked.min()?;
         let mut backoff = Backoff::default();
         if let Some(useless) = failed.or(previous.filter(|_| reason.is_slowness())) {
             backoff = useless.backoff;
             backoff.double();
         }
-        if let Some(place) = place {
-            self.attempts.0.remove(place);
-        }
         let (at, outcome) = (cx.now, Outcome::Unknown);
-        self.attempts.0.push(Attempt {
+        Some(Attempt {
             reason,
             to,
             at,
             backoff,
             outcome,
-        });
+        })
+    }
+
+    /// That transfer has begun.
+    pub(crate) fn attempted(&mut self, cx: &Context, attempt: Attempt) {
+        attempt.reason.log(cx, attempt.to);
+        if let Some(place) = self.attempts.place_of(attempt.reason) {
+            self.attempts.0.remove(place);
+        }
+        self.attempts.0.push(attempt);
     }
 
     /// `None` if a voter is not fit to lead, or would be no better.

@@ -6,16 +6,17 @@
 
 use std::collections::VecDeque;
 
-use raft_core::{Change, ChangeRefusal, TransferRefusal};
+use raft_core::{Change, ChangeRefusal, ProposalRefusal, TransferRefusal};
 
 use super::goals::{self, state_of};
-use super::transition::Hindrance;
+use super::transition::{Hindrance, Transition};
 use crate::member::address_book::AddressBook;
 use crate::member::admin::TransferError;
 use crate::member::change_error::ChangeError;
 use crate::member::context::Context;
 use crate::member::invariants::{Violation, ensure};
-use crate::member::leadership::LeadershipState;
+use crate::member::leadership::Successor;
+use crate::member::leadership::contacts::Contacts;
 use crate::member::links::Links;
 use crate::member::markers::Marker;
 use crate::member::space::Space;
@@ -142,40 +143,66 @@ impl Changes {
     }
 }
 
-/// A leader takes the next step.
-pub(crate) fn lead(
-    cx: &mut Context,
-    leadership: &mut LeadershipState,
-    book: &mut AddressBook,
+/// What a leader does next for a goal.
+pub(crate) enum Move {
+    Propose(Transition),
+    /// A leader does not remove itself. Its successor does.
+    Transfer,
+    Reply(ChangeState),
+}
+
+pub(crate) fn next_move(
+    cx: &Context,
+    contacts: &Contacts,
+    book: &AddressBook,
     space: &Space,
     goal: &Goal,
-) -> ChangeState {
+) -> Move {
     if cx.node.is_stalled(cx.now) {
-        return waiting("the leader's disk is stalled");
+        return Move::Reply(waiting("the leader's disk is stalled"));
     }
-    let transition = match goals::next(cx, &leadership.contacts, book, goal) {
+    let transition = match goals::next(cx, contacts, book, goal) {
         Ok(transition) => transition,
-        Err(state) => return state,
+        Err(state) => return Move::Reply(state),
     };
-    if let Err(hindrance) = transition.check(cx, book, space) {
-        return explain(cx, leadership, goal, hindrance);
+    match transition.check(cx, book, space) {
+        Err(Hindrance::Core(ChangeRefusal::Leader | ChangeRefusal::Transferring))
+            if *goal == Goal::Remove(cx.id) =>
+        {
+            cx.mark(Marker::LeaderAskedToRemoveItself);
+            Move::Transfer
+        }
+        Err(hindrance) => Move::Reply(explain(cx, contacts, goal, hindrance)),
+        Ok(()) => {
+            if *goal == Goal::Promote(transition.id) && transition.change.is_some() {
+                cx.mark(Marker::ReadReplicaPromoted);
+            }
+            Move::Propose(transition)
+        }
     }
-    if *goal == Goal::Promote(transition.id) && transition.change.is_some() {
-        cx.mark(Marker::ReadReplicaPromoted);
-    }
-    match (transition.propose(cx, book), transition.change) {
+}
+
+pub(crate) fn after_proposal(
+    transition: &Transition,
+    result: Result<(), ProposalRefusal>,
+) -> ChangeState {
+    match (result, transition.change) {
         (Err(reason), _) => Waiting(reason.to_string()),
         (Ok(()), Some(Change::AddLearner(_))) => waiting("the new member is receiving the log"),
         (Ok(()), _) => waiting("the change is being committed"),
     }
 }
 
-fn explain(
-    cx: &mut Context,
-    leadership: &mut LeadershipState,
-    goal: &Goal,
-    hindrance: Hindrance,
-) -> ChangeState {
+pub(crate) fn after_transfer(successor: Successor) -> ChangeState {
+    match successor {
+        Err(TransferError::Refused(TransferRefusal::NobodyAnswered)) => waiting(
+            "the leader is removed once another voter can lead: start those that are down, resume those that are paused, and replace those that differ",
+        ),
+        _ => waiting("the leader is transferring leadership before it is removed"),
+    }
+}
+
+fn explain(cx: &Context, contacts: &Contacts, goal: &Goal, hindrance: Hindrance) -> ChangeState {
     match (hindrance, goal) {
         (Hindrance::Majority(Obstacle::ShortPeerList(id)), _) => {
             Refused(ChangeError::ShortPeerList(id))
@@ -187,24 +214,11 @@ fn explain(
         (Hindrance::Space, _) => waiting(
             "without this node, no majority has room on its disks: free the full disks, or delete data",
         ),
-        // A leader does not remove itself. Its successor does.
-        (
-            Hindrance::Core(ChangeRefusal::Leader | ChangeRefusal::Transferring),
-            Goal::Remove(id),
-        ) if *id == cx.id => {
-            cx.mark(Marker::LeaderAskedToRemoveItself);
-            match leadership.transfer(cx, None) {
-                Err(TransferError::Refused(TransferRefusal::NobodyAnswered)) => waiting(
-                    "the leader is removed once another voter can lead: start those that are down, resume those that are paused, and replace those that differ",
-                ),
-                _ => waiting("the leader is transferring leadership before it is removed"),
-            }
-        }
         (Hindrance::Core(ChangeRefusal::Behind), Goal::Promote(id)) if !cx.is_in_touch(*id) => {
             Waiting(format!("node {id} does not respond: start it"))
         }
         (Hindrance::Core(reason), Goal::Add(id, address)) => {
-            goals::state_of_learner(&leadership.contacts, *id, address, reason)
+            goals::state_of_learner(contacts, *id, address, reason)
         }
         (Hindrance::Core(reason), _) => state_of(reason),
     }

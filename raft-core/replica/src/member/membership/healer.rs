@@ -30,6 +30,7 @@ use crate::member::space::Space;
 use crate::member::times;
 use crate::member::wire::handshake::Obstacle;
 use crate::member::wire::incarnations::{Incarnations, Leaving, Origin, Purpose};
+use crate::member::wire::record::Update;
 
 /// A disk that asks for a node id.
 #[derive(Clone, Copy)]
@@ -42,6 +43,13 @@ pub(crate) struct RejoinRequest {
 }
 
 pub(crate) type RejoinRequests = BTreeMap<NodeId, RejoinRequest>;
+
+/// What the leader should propose next.
+pub(crate) enum Repair {
+    ClusterId(Update),
+    Healing(Transition),
+    Scaling(Transition),
+}
 
 #[derive(Default)]
 pub(crate) struct Healer {
@@ -76,19 +84,20 @@ impl Healer {
         self.assigned.clear();
     }
 
+    #[must_use]
     pub(crate) fn serve(
         &mut self,
-        cx: &mut Context,
-        book: &mut AddressBook,
+        cx: &Context,
+        book: &AddressBook,
         (compaction, space, standings): (&mut Compaction, &Space, &Standings),
         contacts: &Contacts,
         disk_identity: &DiskIdentity,
         rejoin_requests: &RejoinRequests,
-    ) {
+    ) -> Option<Repair> {
         self.vacated
             .retain(|_, it| cx.since(it.latest) < times::LONGEST_BACKOFF);
         if !book.is_settled(cx) {
-            return;
+            return None;
         }
         let Some(incarnations) = book.incarnations(cx) else {
             let is_lost = |id| {
@@ -104,9 +113,13 @@ impl Healer {
                 .iter()
                 .all(|id| disk_identity.bootstrap.disk(id).is_some() || is_lost(id))
             {
-                propose_cluster_id(cx, book, disk_identity);
+                return Some(Repair::ClusterId(cluster_id_update(
+                    cx,
+                    book,
+                    disk_identity,
+                )));
             }
-            return;
+            return None;
         };
         // A new disk would receive this leader's state, so it is admitted only if an operator has added it.
         let differs = standings.should_not_lead(cx, cx.id);
@@ -128,24 +141,24 @@ impl Healer {
             _ => true,
         };
         if let Some(step) = steps.into_iter().find(has_space) {
-            return self.take_step(cx, book, step);
+            return Some(Repair::Healing(step));
         }
         let joining = if differs {
             &RejoinRequests::new()
         } else {
             rejoin_requests
         };
-        self.scale(cx, book, space, contacts, joining);
+        self.scale(cx, book, space, contacts, joining)
     }
 
     fn scale(
         &mut self,
-        cx: &mut Context,
-        book: &mut AddressBook,
+        cx: &Context,
+        book: &AddressBook,
         space: &Space,
         contacts: &Contacts,
         rejoin_requests: &RejoinRequests,
-    ) {
+    ) -> Option<Repair> {
         self.report_refusals(cx, book);
         let peers = || cx.state().membership().peers_of(cx.id);
         let leaving = peers().filter_map(|id| {
@@ -170,13 +183,11 @@ impl Healer {
         let step = leaving
             .chain(joining)
             .chain(reclassified)
-            .find(|it| it.check(cx, book, space).is_ok());
-        if let Some(step) = step {
-            if matches!(step.change, Some(Change::Remove(id)) if self.is_unheard(contacts, id)) {
-                self.count_eviction(cx, step.id);
-            }
-            self.take_scaling_step(cx, book, step);
+            .find(|it| it.check(cx, book, space).is_ok())?;
+        if matches!(step.change, Some(Change::Remove(id)) if self.is_unheard(contacts, id)) {
+            self.count_eviction(cx, step.id);
         }
+        Some(Repair::Scaling(step))
     }
 
     fn report_refusals(&mut self, cx: &Context, book: &AddressBook) {
@@ -190,10 +201,7 @@ impl Healer {
         self.refused = refused;
     }
 
-    fn take_scaling_step(&mut self, cx: &mut Context, book: &mut AddressBook, step: Transition) {
-        if step.propose(cx, book).is_err() {
-            return;
-        }
+    pub(crate) fn scaling_proposed(&mut self, cx: &Context, step: &Transition) {
         let event = match (step.change, step.purpose) {
             (Some(Change::Remove(_)), _) => {
                 cx.mark(Marker::ExtraNodeLeft);
@@ -291,10 +299,7 @@ impl Healer {
         })
     }
 
-    fn take_step(&mut self, cx: &mut Context, book: &mut AddressBook, step: Transition) {
-        if step.propose(cx, book).is_err() {
-            return;
-        }
+    pub(crate) fn healing_proposed(&mut self, cx: &Context, book: &AddressBook, step: &Transition) {
         let (id, change) = (step.id, step.change);
         let event = match change {
             Some(Change::Remove(_)) => {
@@ -376,8 +381,8 @@ impl Healer {
     }
 }
 
-/// Writes the bootstrap record and the cluster id to the log.
-fn propose_cluster_id(cx: &mut Context, book: &mut AddressBook, disk_identity: &DiskIdentity) {
+/// The entry with the bootstrap record and the cluster id.
+fn cluster_id_update(cx: &Context, book: &AddressBook, disk_identity: &DiskIdentity) -> Update {
     let (mut bootstrap, members) = (disk_identity.bootstrap.clone(), cx.state().membership());
     members
         .iter()
@@ -388,5 +393,5 @@ fn propose_cluster_id(cx: &mut Context, book: &mut AddressBook, disk_identity: &
         members,
         book.latest_incarnations(),
     );
-    book.propose_bootstrap_record(cx, incarnations);
+    book.bootstrap_update(cx, incarnations)
 }

@@ -4,7 +4,7 @@
 //! apart](super::identity) it needs its incarnation. Both must be the same on all members, so the leader writes them to the log as ordinary
 //! entries. The state machine never sees these entries.
 //!
-//! - [`directory`](super::directory) follows them through appends, truncations and snapshots, and keeps the transport's list of peers.
+//! - [`address_book`](super::address_book) follows them through appends, truncations and snapshots, and keeps the transport's list of peers.
 //!   [`record`](super::wire::record) and [`incarnations`](super::wire::incarnations) define their content.
 //! - [`changes`] handles an operator's request, which names a [`goal`](super::wire::goal), and [`goals`] derives the next step.
 //! - [`healer`] replaces a lost disk without an operator, and carries out the decisions of [`scaling`].
@@ -22,4 +22,4 @@ mod goals;
 pub(super) mod healer;
 mod majorities;
 pub(super) mod scaling;
-mod transition;
+pub(super) mod transition;

@@ -1,6 +1,6 @@
 //! The one way in which a leader changes the membership, whether an operator, healing or scaling asks for it.
 
-use raft_core::{Change, ChangeRefusal, Event, NodeId, ProposalRefusal};
+use raft_core::{Change, ChangeRefusal, NodeId};
 
 use super::majorities::{self, Role};
 use crate::member::address_book::AddressBook;
@@ -12,12 +12,12 @@ use crate::member::wire::incarnations::{Incarnation, Leaving, Purpose};
 use crate::member::wire::record::Update;
 
 /// What to write to the log about a node id, and the change of membership that follows it. `None` leaves a part as it is.
-pub(super) struct Transition {
+pub(crate) struct Transition {
     pub(super) id: NodeId,
     pub(super) incarnation: Option<Incarnation>,
     pub(super) address: Option<String>,
     pub(super) purpose: Purpose,
-    pub(super) change: Option<Change>,
+    pub(crate) change: Option<Change>,
 }
 
 /// Why a transition is not possible now.
@@ -89,12 +89,8 @@ impl Transition {
         Ok(())
     }
 
-    /// Call this only after a successful [`check`](Self::check).
-    pub(super) fn propose(
-        &self,
-        cx: &mut Context,
-        book: &mut AddressBook,
-    ) -> Result<(), ProposalRefusal> {
+    /// The entry that precedes the change, if it needs one. Call this only after a successful [`check`](Self::check).
+    pub(crate) fn update(&self, cx: &mut Context, book: &AddressBook) -> Option<Update> {
         cx.require(
             book.is_settled(cx),
             "a change of membership begins only when the previous one is committed",
@@ -108,29 +104,18 @@ impl Transition {
         if self.incarnation.is_none() && self.is_final() && cx.votes(self.id) == Some(true) {
             // Without incarnations, only this entry keeps the id from being used again.
             let (addresses, removed) = (book.addresses(cx), Some(self.id));
-            book.propose(
-                cx,
-                &Update {
-                    addresses,
-                    removed,
-                    incarnations: None,
-                },
-            )?;
-        } else {
-            book.propose_node(
-                cx,
-                self.id,
-                self.incarnation,
-                self.address.as_ref(),
-                self.purpose,
-            )?;
-        }
-        if let Some(change) = self.change {
-            cx.step(Event::ChangeMembers {
-                change,
-                since: None,
+            return Some(Update {
+                addresses,
+                removed,
+                incarnations: None,
             });
         }
-        Ok(())
+        book.node_update(
+            cx,
+            self.id,
+            self.incarnation,
+            self.address.as_ref(),
+            self.purpose,
+        )
     }
 }

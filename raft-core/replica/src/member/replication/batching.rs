@@ -99,21 +99,21 @@ impl Batching {
         }
     }
 
-    /// Lets the core send its commit index, and returns the messages that have waited for long enough.
-    pub(crate) fn serve(&mut self, cx: &mut Context) -> Vec<(NodeId, AppendEntries)> {
-        let (commit, mut due) = (cx.state().commit(), Vec::new());
+    /// Returns the followers that are due to hear the commit index, and the messages that have waited for long enough.
+    pub(crate) fn serve(&mut self, cx: &Context) -> (Vec<NodeId>, Vec<(NodeId, AppendEntries)>) {
+        let (commit, mut uninformed, mut due) = (cx.state().commit(), Vec::new(), Vec::new());
         self.followers.retain(|id, follower| {
             let is_follower = cx.progress(*id).is_some();
             if is_follower && follower.batch_delay.waits_until(cx.now).is_none() {
                 let held = follower.held.take();
                 due.extend(held.map(|message| (*id, message)));
                 if follower.sent_commit < commit {
-                    cx.node.tell_commit(*id, commit);
+                    uninformed.push(*id);
                 }
             }
             is_follower
         });
-        due
+        (uninformed, due)
     }
 
     /// This is set even if nothing is held back, because a deadline that comes and goes would wake the driver with each commit.

@@ -383,14 +383,16 @@ impl Log {
         });
     }
 
+    /// Returns whether the job was the sync that the core waits for.
+    #[must_use]
     pub(crate) fn finished(
         &mut self,
         cx: &mut Context,
         state_writer: &mut StateWriter,
         result: LogResult,
-    ) {
+    ) -> bool {
         let Some((awaited, began)) = self.running.take() else {
-            return;
+            return false;
         };
         let probed = self.is_probing.then(|| cx.since(began));
         self.probe.job_finished(cx, result.has_quota, probed);
@@ -418,7 +420,7 @@ impl Log {
                 task @ LogTask::Write(_) => self.tasks.push_back(task),
                 task => self.tasks.push_front(task),
             }
-            return;
+            return false;
         }
         if cx.since(began) > cx.settings.config.heartbeat_interval() {
             self.report_progress(cx, cx.now);
@@ -440,11 +442,11 @@ impl Log {
                 self.syncing_bytes = 0;
                 self.syncs.add(cx.since(began));
                 state_writer.log_synced(self.syncing_last);
-                cx.node.synced();
             }
             Awaited::Install => self.is_installing = false,
             Awaited::Measure | Awaited::Nothing => {}
         }
+        matches!(awaited, Awaited::Sync)
     }
 
     pub(crate) fn stop(&mut self, cx: &mut Context) {

@@ -21,7 +21,7 @@ use crate::member::markers::Marker;
 use crate::member::random::Random;
 use crate::member::space::{Space, Verdict};
 use crate::member::times;
-use crate::member::wire::frames::{Frame, Note};
+use crate::member::wire::frames::{Contents, Frame, Note};
 use crate::member::wire::handshake::Level;
 use crate::member::wire::packet::Channel;
 use crate::request::{Request, Submission, opens_session};
@@ -287,8 +287,9 @@ impl Requests {
         (self.uncommitted + next) as u64 <= cx.settings.limits.reserve().new_leader()
     }
 
-    /// Proposes as many waiting requests as the limits and the disk allow.
-    pub(crate) fn propose(
+    /// Returns the entries for as many waiting requests as the limits and the disk allow.
+    #[must_use]
+    pub(crate) fn next_proposal(
         &mut self,
         cx: &mut Context,
         book: &AddressBook,
@@ -296,9 +297,9 @@ impl Requests {
         log: &Log,
         space: &mut Space,
         links: &mut Links,
-    ) {
+    ) -> Contents {
         if cx.node.raft().proposal_refusal().is_some() {
-            return;
+            return Contents::new();
         }
         let term = cx.state().current_term();
         let (mut contents, before) = (Vec::new(), self.uncommitted);
@@ -359,10 +360,12 @@ impl Requests {
                 self.proposed.record(term, from, sequence);
             }
         }
-        // This can fail only if the log has run out of indexes.
-        if !contents.is_empty() && cx.propose(contents).is_err() {
-            self.proposed = Proposed::default();
-        }
+        contents
+    }
+
+    /// The core has refused those entries, which happens only if the log has run out of indexes.
+    pub(crate) fn proposal_refused(&mut self) {
+        self.proposed = Proposed::default();
     }
 }
 

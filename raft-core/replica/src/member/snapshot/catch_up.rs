@@ -109,7 +109,7 @@ impl Snapshots {
     }
 
     /// Begins the download that the leader has offered, or first makes space for it.
-    pub(super) fn respond_to_offer(
+    pub(crate) fn respond_to_offer(
         &mut self,
         cx: &mut Context,
         log: &Log,

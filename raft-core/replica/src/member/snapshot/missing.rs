@@ -39,21 +39,21 @@ pub(super) fn holds(cx: &Context, position: LogPosition) -> bool {
 }
 
 /// Whether an export lets a member with a missing database continue with its log.
-pub(super) fn restores_database(cx: &Context, export: LogPosition) -> bool {
+pub(crate) fn restores_database(cx: &Context, export: LogPosition) -> bool {
     cx.backing
         .needs()
         .is_some_and(|needs| export.index >= needs.index)
         && holds(cx, export)
 }
 
-/// Commits the entries up to the checkpoint of a peer whose term is `term`, if the log has them.
-pub(crate) fn learn_commit(cx: &mut Context, position: LogPosition, term: Term) {
+/// The fact that commits the entries up to the checkpoint of a peer whose term is `term`, if the log has them.
+pub(crate) fn commit_of_peer(cx: &Context, position: LogPosition, term: Term) -> Option<Fact> {
     if position.index <= cx.state().commit() || !holds(cx, position) {
-        return;
+        return None;
     }
     cx.mark(Marker::CommitLearnedForExport);
     let term = Some(term);
-    cx.learn(Fact::Committed { position, term });
+    Some(Fact::Committed { position, term })
 }
 
 impl ExportSearch {

@@ -7,6 +7,9 @@
 //! `steps.rs` has the steps, `route.rs` delivers each input to the component that owns it, `actions.rs` carries out the actions of the
 //! core, and `inspect.rs` has the accessors and the invariants. `drain.rs` delays an orderly stop until the pending commands have finished.
 //! [`components`] owns the components that depend on the log, and builds them from the [`contents`] of the data directory.
+//!
+//! Only this folder gives the core an input, because only it has the [`Stepper`]. The components return their decisions, and [`transfers`]
+//! carries out those that end a leadership.
 
 mod actions;
 mod components;
@@ -15,6 +18,7 @@ mod drain;
 mod inspect;
 mod route;
 mod steps;
+mod transfers;
 
 use std::time::Duration;
 
@@ -22,7 +26,8 @@ use raft_core::trace::What;
 use raft_core::{Event, HardState, Leadership, LostReason, Node};
 use rand_core::Rng;
 
-use super::context::{Context, Core};
+use super::context::Context;
+use super::context::stepper::{Core, Stepper};
 use super::error::{Failure, OpenError};
 use super::identity::overwrite::StateOrigin;
 use super::identity::{Admission, NewCore};
@@ -48,7 +53,7 @@ use drain::Drain;
 
 /// A complete Raft node without I/O. See the [module](super) for the loop that drives it.
 pub struct Member {
-    cx: Context,
+    cx: Stepper,
     inbox: Inbox,
     state_writer: StateWriter,
     leadership: LeadershipState,
@@ -147,7 +152,7 @@ impl Member {
                 rng,
             )?),
         };
-        let mut cx = Context::new(settings, node);
+        let mut cx = Stepper::new(settings, node);
         cx.trace(|| What::Started {});
         let state_writer = StateWriter::new(state, contents.last_log);
         let files = contents
@@ -342,7 +347,7 @@ impl Member {
         let empty = log.empty_log.emptied(initial_members);
         let rng = Box::new(Random::new(log.admission.random.next()));
         match core_with(&cx.settings, HardState::first_boot(), &empty, rng) {
-            Ok(node) => cx.node = node,
+            Ok(node) => *cx.core() = node,
             Err(error) => return self.stop(Err(Failure::Log(std::io::Error::other(error)))),
         }
         if let Some(Tenure { term, .. }) = self.leadership.tenure {

@@ -6,13 +6,14 @@ use tracing::info;
 
 use super::components::Components;
 use super::drain::Drain;
-use super::{Member, Phase, WithLog};
+use super::{Member, Phase, WithLog, transfers};
 use crate::files::StoreError;
 use crate::member::admin::{Admin, CompactError, Reply, Token};
 use crate::member::change_error::ChangeError;
 use crate::member::change_plan::ChangePlan;
 use crate::member::comparison::requester;
-use crate::member::context::{Context, gate};
+use crate::member::context::gate;
+use crate::member::context::stepper::Stepper;
 use crate::member::error::Failure;
 use crate::member::identity::Route;
 use crate::member::io::{Checked, Input, News, Notice};
@@ -231,11 +232,11 @@ impl Member {
             }
             Admin::Promote(id) => self.change_members(token, &Goal::Promote(id)),
             Admin::Transfer(to) => {
-                let begun = leadership.transfer(cx, to);
+                let begun = transfers::request(cx, leadership, to);
                 leadership.reply(token, begun);
             }
             Admin::HandOver(to, work) => {
-                let begun = leadership.hand_over(cx, to, work);
+                let begun = transfers::hand_over(cx, leadership, to, work);
                 leadership.reply(token, begun);
             }
             Admin::SetPaused(is_paused) => self.set_candidacy(is_paused, self.is_fit),
@@ -256,7 +257,7 @@ impl Member {
             Admin::ShutDown(work) => {
                 let book = self.log.as_ref().map(|log| &log.components.book);
                 let to = book.and_then(|it| scaling::successor(cx, it, leadership));
-                leadership.shut_down(cx, to, work);
+                transfers::shut_down(cx, leadership, to, work);
                 self.start_drain();
             }
             Admin::Compact => match self.log.as_mut().filter(|_| is_admitted) {
@@ -330,7 +331,7 @@ impl Member {
 }
 
 fn route_frame(
-    cx: &mut Context,
+    cx: &mut Stepper,
     log: &mut WithLog,
     leadership: &mut LeadershipState,
     from: NodeId,
@@ -358,7 +359,7 @@ fn route_frame(
 }
 
 fn route_note(
-    cx: &mut Context,
+    cx: &mut Stepper,
     components: &mut Components,
     leadership: &mut LeadershipState,
     from: NodeId,
@@ -383,7 +384,7 @@ fn route_note(
         Note::SendSnapshot { position, offset } => snapshots.send(cx, from, position, offset),
         Note::NeedExport { at_least } => components.offer_export(cx, from, at_least),
         Note::ExportPending => snapshots.search.responded(from),
-        Note::HaveExport { position, term } => snapshots.export_offered(cx, from, position, term),
+        Note::HaveExport { position, term } => components.export_offered(cx, from, position, term),
         Note::CommittedBy { position, term } => components.learn_commit(cx, from, position, term),
         Note::Committed(position) => {
             let term = None;
@@ -392,7 +393,7 @@ fn route_note(
 
         Note::Full => space.leader_is_full(cx, links, from),
         Note::HasSpace if space.is_full() => {
-            leadership.consider(cx, Some(components), Reason::FullDisk(from))
+            transfers::consider(cx, leadership, Some(components), Reason::FullDisk(from))
         }
         Note::HasSpace => {}
         Note::TooLarge { bytes } => cx.notify(Notice::Caller(News::TooLarge(bytes))),

@@ -3,21 +3,21 @@
 use raft_core::{Event, Timer};
 
 use super::drain::Drain;
-use super::{Member, Phase, WithLog};
+use super::{Member, Phase, WithLog, transfers};
 use crate::member::io::Notice;
 use crate::member::leadership::candidacy::wait_for_database;
 
 impl Member {
     pub(super) fn serve_core(&mut self) -> bool {
         let now = self.cx.now;
-        let Some(next) = self.cx.node.next_action(|| now) else {
+        let Some(next) = self.cx.core().next_action(|| now) else {
             return false;
         };
         self.needs_serving = true;
         self.carry_out(next);
         // The actions of one event are one step, unless one of them changes the phase.
         while self.phase() == Phase::Running
-            && let Some(next) = self.cx.node.next_action(|| now)
+            && let Some(next) = self.cx.core().next_action(|| now)
         {
             self.carry_out(next);
         }
@@ -62,15 +62,15 @@ impl Member {
     pub(super) fn serve_timer(&mut self) -> bool {
         // A leader that has been away must step down before it sends a heartbeat, which would interrupt the election of its successor,
         // and show followers an old commit index as current.
-        let (now, deadlines) = (self.cx.now, self.cx.node.deadlines_mut());
+        let (now, deadlines) = (self.cx.now, self.cx.core().deadlines_mut());
         if deadlines.get(Timer::Election).is_some_and(|due| due < now) {
             deadlines.reschedule(Timer::Heartbeat, now);
         }
-        if let Some(event) = self.cx.node.expire(self.cx.now) {
+        if let Some(event) = self.cx.core().expire(now) {
             self.cx.step(event);
             return true;
         }
-        self.serve_tick(Phase::Running) || self.leadership.expire(&mut self.cx)
+        self.serve_tick(Phase::Running) || transfers::expire(&mut self.cx, &mut self.leadership)
     }
 
     /// Does the periodic work, once in each election timeout.
@@ -89,7 +89,9 @@ impl Member {
                 log.components.tick(cx);
             }
             let components = self.log.as_ref().map(|log| &log.components);
-            self.leadership.tick(cx, components);
+            for reason in self.leadership.tick(cx, components) {
+                transfers::consider(cx, &mut self.leadership, components, reason);
+            }
         }
         true
     }

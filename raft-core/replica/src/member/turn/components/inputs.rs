@@ -2,12 +2,16 @@
 
 use std::time::Duration;
 
-use raft_core::{AppendEntries, AppendResult, Entries, LogPosition, Message, NodeId, Term};
+use raft_core::{
+    Action, AppendEntries, AppendResult, Entries, Event, Fact, LogAction, LogPosition, Message,
+    NodeId, Term,
+};
 
 use super::Components;
 use crate::files::StoreError;
 use crate::member::admin::Token;
 use crate::member::context::Context;
+use crate::member::context::stepper::Stepper;
 use crate::member::error::Failure;
 use crate::member::jobs::{Finished, ReadResult};
 use crate::member::leadership::LeadershipState;
@@ -15,9 +19,10 @@ use crate::member::markers::Marker;
 use crate::member::plausibility::accepts_term;
 use crate::member::replication::recent::Chunk;
 use crate::member::replication::send_queues;
-use crate::member::snapshot::missing;
+use crate::member::snapshot::{NewSnapshot, missing};
 use crate::member::space::Space;
 use crate::member::state_writer::StateWriter;
+use crate::member::turn::transfers;
 use crate::member::wire::frames::Contents;
 use crate::member::wire::packet::LinkEvent;
 use crate::request::Submission;
@@ -30,13 +35,31 @@ impl Components {
     /// A member whose database is missing has named the entry that an export must include.
     pub(crate) fn learn_commit(
         &self,
-        cx: &mut Context,
+        cx: &mut Stepper,
         from: NodeId,
         entry: LogPosition,
         term: Term,
     ) {
-        if self.has_state(cx) && accepts_term(cx, from, term) {
-            missing::learn_commit(cx, entry, term);
+        if self.has_state(cx)
+            && accepts_term(cx, from, term)
+            && let Some(fact) = missing::commit_of_peer(cx, entry, term)
+        {
+            cx.learn(fact);
+        }
+    }
+
+    pub(crate) fn export_offered(
+        &mut self,
+        cx: &mut Stepper,
+        from: NodeId,
+        position: LogPosition,
+        term: Term,
+    ) {
+        self.snapshots.search.responded(from);
+        if missing::restores_database(cx, position) && accepts_term(cx, from, term) {
+            // The export commits its entries here, and a leader of an earlier term may not have them.
+            cx.learn(Fact::Term { at_least: term });
+            self.snapshots.receiver.offered(cx, from, position);
         }
     }
 
@@ -84,7 +107,7 @@ impl Components {
 
     pub(crate) fn receive_entries(
         &mut self,
-        cx: &mut Context,
+        cx: &mut Stepper,
         from: NodeId,
         message: AppendEntries,
         contents: Contents,
@@ -182,7 +205,7 @@ impl Components {
 
     pub(crate) fn finished(
         &mut self,
-        cx: &mut Context,
+        cx: &mut Stepper,
         state_writer: &mut StateWriter,
         leadership: &mut LeadershipState,
         finished: Finished,
@@ -192,15 +215,16 @@ impl Components {
                 if let Some(read) = result.read.take() {
                     self.entries_read(cx, *read)?;
                 }
-                let syncs = self.log.syncs().count;
-                self.log.finished(cx, state_writer, result);
-                if self.log.syncs().count > syncs {
+                if self.log.finished(cx, state_writer, result) {
+                    cx.core().synced();
                     let took = Duration::from_secs_f64(self.log.syncs().last);
                     cx.synced(took);
                     if took > cx.settings.config.heartbeat_interval() {
                         cx.adapt_timeouts();
                     }
-                    leadership.log_synced(cx, self, took);
+                    if let Some(reason) = leadership.log_synced(cx, took) {
+                        transfers::consider(cx, leadership, Some(self), reason);
+                    }
                 }
             }
             Finished::Applied(applied) => {
@@ -213,15 +237,28 @@ impl Components {
                 self.requests.clock.time(cx, &self.applier);
             }
             Finished::Comparison(result) => self.comparisons.job_finished(cx, result),
-            finished => self.snapshots.job_finished(
-                cx,
-                &mut self.log,
-                &mut self.links,
-                &self.space,
-                finished,
-            ),
+            finished => {
+                let (log, links) = (&mut self.log, &mut self.links);
+                if let Some(new) =
+                    (self.snapshots).job_finished(cx, log, links, &self.space, finished)
+                {
+                    self.report_snapshot(cx, new);
+                }
+            }
         }
         Ok(())
+    }
+
+    fn report_snapshot(&mut self, cx: &mut Stepper, new: NewSnapshot) {
+        let (NewSnapshot::Placeholder(snapshot) | NewSnapshot::Downloaded(snapshot)) = &new;
+        let (position, members) = (snapshot.position, Box::new(snapshot.members.clone()));
+        let actions = cx.step(Event::SnapshotReceived { position, members });
+        if let NewSnapshot::Downloaded(snapshot) = new {
+            let installs =
+                |it: &Action| matches!(it, Action::Log(LogAction::InstallSnapshot { .. }));
+            let is_installed = actions.iter().any(installs);
+            self.snapshots.receiver.keep(cx, snapshot, is_installed);
+        }
     }
 
     /// Old entries were read from disk. A snapshot can replace unreadable ones only if they have been applied.

@@ -1,36 +1,36 @@
 //! [`Components`] owns the components that depend on the log, and decides the order in which they run.
 //!
 //! A component imports only those below it. Work that involves several, or a higher one, is connected here: [`inputs`] delivers what
-//! arrives, [`comparing`] pins the state for a comparison, [`trailers`] extends heartbeats and votes, and [`inspect`] has the accessors and
-//! the invariants.
+//! arrives, [`comparing`] pins the state for a comparison, [`trailers`] extends heartbeats and votes, [`membership`] proposes changes of
+//! the members, and [`inspect`] has the accessors and the invariants.
 
 mod comparing;
 mod inputs;
 mod inspect;
+mod membership;
 mod trailers;
 
 use std::time::Duration;
 
 use raft_core::{
-    Action, AppendEntries, Fact, Leadership, LogAction, LogIndex, LogPosition, Message, Next,
-    NodeId, Term,
+    Action, AppendEntries, Event, Fact, Leadership, LogAction, LogIndex, LogPosition, Message,
+    Next, NodeId, Term,
 };
 use tracing::{info, warn};
 
 use super::contents::LogContents;
-use crate::files::disk_identity::DiskIdentity;
 use crate::member::address_book::AddressBook;
 use crate::member::admin::CompactError;
 use crate::member::comparison::Comparisons;
 use crate::member::context::Context;
+use crate::member::context::stepper::Stepper;
 use crate::member::error::Failure;
 use crate::member::io::{News, Notice};
 use crate::member::jobs::{ApplyTask, Task};
-use crate::member::leadership::LeadershipState;
 use crate::member::links::Links;
 use crate::member::markers::Marker;
-use crate::member::membership::changes::{self, Changes};
-use crate::member::membership::healer::{Healer, RejoinRequests};
+use crate::member::membership::changes::Changes;
+use crate::member::membership::healer::Healer;
 use crate::member::replication::alarm::Alarm;
 use crate::member::replication::applier::Applier;
 use crate::member::replication::batch_delay::BatchDelay;
@@ -46,9 +46,7 @@ use crate::member::space::Space;
 use crate::member::space::policy::{self, Cleanup, Usage};
 use crate::member::state_writer::StateWriter;
 use crate::member::status::health::Health;
-use crate::member::wire::frames::{Contents, Note};
-use crate::member::wire::goal::{ChangeState, Goal};
-use crate::member::wire::handshake::Level;
+use crate::member::wire::frames::Contents;
 
 /// The components that depend on the log. They are replaced together when the member starts over as a new disk.
 pub(crate) struct Components {
@@ -142,7 +140,7 @@ impl Components {
     /// Carries out the part of an action of the core that concerns the log.
     pub(crate) fn carry_out(
         &mut self,
-        cx: &mut Context,
+        cx: &mut Stepper,
         next: Next<Contents>,
         state_writer: &mut StateWriter,
     ) -> Result<(), Failure> {
@@ -187,7 +185,7 @@ impl Components {
             }
             Next::CarryOut(Action::Leadership(Leadership::Gained { .. })) => {
                 self.healer.begin_to_lead(cx);
-                cx.node.tell_commits_on_request();
+                cx.core().tell_commits_on_request();
                 self.requests
                     .leadership_gained(cx, &self.applier, &self.log);
             }
@@ -264,7 +262,7 @@ impl Components {
     }
 
     /// Continues all pending work. It runs after the inputs of a turn, so that their requests share one proposal.
-    pub(crate) fn serve(&mut self, cx: &mut Context) {
+    pub(crate) fn serve(&mut self, cx: &mut Stepper) {
         self.served_at = cx.now;
         self.book.follow_members(cx);
         self.requests.announce_pipelining(cx);
@@ -275,7 +273,11 @@ impl Components {
         self.requests.clock.serve(cx, &self.applier);
         let time = self.requests.clock.time(cx, &self.applier);
         self.alarm.serve(cx, self.applier.applied().alarm, time);
-        for (to, message) in self.batching.serve(cx) {
+        let (commit, (uninformed, due)) = (cx.state().commit(), self.batching.serve(cx));
+        for follower in uninformed {
+            cx.core().tell_commit(follower, commit);
+        }
+        for (to, message) in due {
             self.send_entries(cx, to, message);
         }
         self.reads.serve(cx, &mut self.links);
@@ -287,18 +289,24 @@ impl Components {
         self.requests
             .add_empty_request(cx, &self.book, &self.applier);
         match cx.leads() {
-            true => {
-                let (space, links) = (&mut self.space, &mut self.links);
-                (self.requests).propose(cx, &self.book, &self.applier, &self.log, space, links);
-            }
+            true => self.propose_requests(cx),
             false => self.requests.forward(cx, &mut self.links),
         }
         self.health.lag.serve(cx);
     }
 
+    fn propose_requests(&mut self, cx: &mut Stepper) {
+        let (space, links) = (&mut self.space, &mut self.links);
+        let contents =
+            (self.requests).next_proposal(cx, &self.book, &self.applier, &self.log, space, links);
+        if !contents.is_empty() && cx.propose(contents).is_err() {
+            self.requests.proposal_refused();
+        }
+    }
+
     /// Follows the free space, and takes and deletes snapshots. Each write causes several turns, so while the log grows and free
     /// space is ample, this happens once in each batch delay.
-    fn serve_disk(&mut self, cx: &mut Context) {
+    fn serve_disk(&mut self, cx: &mut Stepper) {
         let is_due = self.upkeep.0.waits_until(cx.now).is_none()
             || self.space.level() > policy::Level::Normal;
         if is_due {
@@ -312,8 +320,11 @@ impl Components {
         if !is_due {
             return;
         }
-        self.snapshots
-            .serve(cx, &mut self.log, &self.space, &self.applier, &self.book);
+        let (log, space, applier) = (&mut self.log, &self.space, &self.applier);
+        if let Some(through) = self.snapshots.serve(cx, log, space, applier, &self.book) {
+            cx.step(Event::Compacted { through });
+        }
+        self.snapshots.respond_to_offer(cx, log, space, applier);
         if !self.replay.is_under_way() && !self.holds_copy_for_comparison(cx) {
             self.snapshots
                 .compact(cx, &self.space, &self.book, self.applier.given());
@@ -340,7 +351,7 @@ impl Components {
         usage
     }
 
-    fn follow_leader(&mut self, cx: &mut Context) {
+    fn follow_leader(&mut self, cx: &mut Stepper) {
         let leader = cx
             .state()
             .leader()
@@ -350,8 +361,11 @@ impl Components {
             self.requests.breaks = Default::default();
             self.snapshots.receiver.abandon();
             self.retry_requests(cx);
-            if cx.leads() {
-                self.book.propose_if_changed(cx);
+            if cx.leads()
+                && let Some(update) = self.book.address_update(cx)
+            {
+                // After a refusal, the next leader does it.
+                let _ = self.propose_update(cx, &update);
             }
         }
     }
@@ -393,58 +407,6 @@ impl Components {
         cx.notify(Notice::Caller(News::Tick));
     }
 
-    /// Takes the next step of a membership change that an operator has requested on this node.
-    pub(crate) fn change_members(
-        &mut self,
-        cx: &mut Context,
-        leadership: &mut LeadershipState,
-        goal: &Goal,
-    ) -> ChangeState {
-        match cx.leads() {
-            true => changes::lead(cx, leadership, &mut self.book, &self.space, goal),
-            false => self.changes.ask(cx, &mut self.links, &self.book, goal),
-        }
-    }
-
-    /// Takes the next step of a membership change that a follower has forwarded, with the revision of the node id that it knew.
-    pub(crate) fn change_members_for(
-        &mut self,
-        cx: &mut Context,
-        leadership: &mut LeadershipState,
-        follower: NodeId,
-        goal: Goal,
-        revision: u64,
-    ) {
-        if cx.leads() {
-            let late = changes::check_revision(cx, &self.book, &goal, revision).err();
-            let state = late.unwrap_or_else(|| self.change_members(cx, leadership, &goal));
-            let knows_codes = cx.peer_has(follower, Level::CODES) == Some(true);
-            self.links
-                .send_note(cx, follower, Note::change_is(goal, state, knows_codes));
-        }
-    }
-
-    pub(crate) fn heal(
-        &mut self,
-        cx: &mut Context,
-        leadership: &LeadershipState,
-        disk_identity: &DiskIdentity,
-        rejoin_requests: &RejoinRequests,
-    ) {
-        self.healer.serve(
-            cx,
-            &mut self.book,
-            (
-                &mut self.snapshots.compaction,
-                &self.space,
-                self.comparisons.standings(),
-            ),
-            &leadership.contacts,
-            disk_identity,
-            rejoin_requests,
-        );
-    }
-
     pub(crate) fn start_log_job(&mut self, cx: &mut Context) {
         let snapshots = self.snapshots.space(cx);
         self.log.start_job(cx, &self.space, snapshots);
@@ -458,7 +420,7 @@ impl Components {
     }
 
     /// Moves to the term that a restored backup requires. Returns whether the term has risen.
-    pub(crate) fn raise_term(&self, cx: &mut Context) -> bool {
+    pub(crate) fn raise_term(&self, cx: &mut Stepper) -> bool {
         let at_least = self.applier.applied().least_term;
         at_least > cx.state().current_term() && !cx.learn(Fact::Term { at_least }).is_empty()
     }

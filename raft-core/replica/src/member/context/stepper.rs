@@ -1,0 +1,101 @@
+//! Keeps the components from giving the core an input, so that [`turn`](crate::member::turn) shows everything that changes Raft's state.
+//!
+//! The member owns a [`Stepper`], and lends its components only the [`Context`] inside. They return what the core should hear.
+
+use std::ops::{Deref, DerefMut};
+use std::time::Duration;
+
+use raft_core::trace::What;
+use raft_core::{Action, Event, Fact, Message, Node, NodeId, ProposalRefusal, Timer};
+use rand_core::Rng;
+
+use super::Context;
+use crate::member::io::Notice;
+use crate::member::settings::Settings;
+use crate::member::wire::frames::Contents;
+
+pub(crate) type Core = Node<Box<dyn Rng + Send>, Duration, Contents>;
+
+/// The core as a component sees it. It can be read, and its waits can be changed, on which safety does not depend.
+pub(crate) struct SharedCore(Core);
+
+impl Deref for SharedCore {
+    type Target = Core;
+
+    fn deref(&self) -> &Core {
+        &self.0
+    }
+}
+
+impl SharedCore {
+    /// Lets the election timer fire no sooner than at `earliest`.
+    pub(crate) fn postpone_election(&mut self, earliest: Duration) {
+        let deadlines = self.0.deadlines_mut();
+        if let Some(due) = deadlines.get(Timer::Election) {
+            deadlines.reschedule(Timer::Election, due.max(earliest));
+        }
+    }
+
+    pub(super) fn allow_for_slow_disks(&mut self, sync_time: Duration, stall_timeout: Duration) {
+        self.0.allow_for_slow_disks(sync_time, stall_timeout);
+    }
+}
+
+/// A context, and the right to step its core.
+pub(crate) struct Stepper(Context);
+
+impl Deref for Stepper {
+    type Target = Context;
+
+    fn deref(&self) -> &Context {
+        &self.0
+    }
+}
+
+impl DerefMut for Stepper {
+    fn deref_mut(&mut self) -> &mut Context {
+        &mut self.0
+    }
+}
+
+impl Stepper {
+    pub(crate) fn new(settings: Settings, core: Core) -> Stepper {
+        Stepper(Context::new(settings, SharedCore(core)))
+    }
+
+    /// For the calls that a trace does not record.
+    pub(crate) fn core(&mut self) -> &mut Core {
+        &mut self.0.node.0
+    }
+
+    /// Steps the core. The member carries out the actions before it looks at the next input.
+    pub(crate) fn step(&mut self, event: Event) -> &[Action] {
+        self.core().step(event.clone());
+        self.trace(|| What::Event(event));
+        self.node.latest_step()
+    }
+
+    /// Like [`step`](Self::step), for a term or a commit that no Raft message has carried.
+    pub(crate) fn learn(&mut self, fact: Fact) -> &[Action] {
+        self.core().learn(fact);
+        if self.settings.trace {
+            let (record, state) = Fact::record(self.state());
+            self.notify(Notice::Trace(Box::new((record, Some(state)))));
+        }
+        self.node.latest_step()
+    }
+
+    pub(crate) fn receive(&mut self, from: NodeId, message: Message, contents: Contents) {
+        self.core().receive(from, message, contents);
+        self.trace(|| What::Event(Event::Receive { from, message }));
+    }
+
+    pub(crate) fn propose(&mut self, contents: Contents) -> Result<(), ProposalRefusal> {
+        let count = contents.len() as u32;
+        self.core()
+            .propose(contents)
+            .map_err(|(reason, _)| reason)?;
+        self.trace(|| What::Event(Event::Propose { count }));
+        Ok(())
+    }
+}
