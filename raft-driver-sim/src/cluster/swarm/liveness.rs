@@ -151,6 +151,17 @@ impl Run<'_> {
     /// Whether a member says that its disk is full, and the disk agrees: without the log, it has no space for another copy of the state
     /// and the reserve. A member that only believes so must not excuse itself.
     pub(super) fn is_full(&self, node: NodeId) -> bool {
+        let log = self.cluster.disk(node).files("log/");
+        self.reports_full_disk(node) && self.lacks_space(node, log.iter().map(|it| it.1).sum())
+    }
+
+    /// The same, but a compaction of the log may still help.
+    pub(super) fn is_full_for_now(&self, node: NodeId) -> bool {
+        self.reports_full_disk(node) && self.lacks_space(node, 0)
+    }
+
+    /// Whether the simulated disk could not hold another copy of the state and the reserve, even with `freed` more bytes.
+    pub(super) fn lacks_space(&self, node: NodeId, freed: u64) -> bool {
         let disk = self.cluster.disk(node);
         let size = |folder| disk.files(folder).iter().map(|it| it.1).sum::<u64>();
         let states = self
@@ -159,8 +170,7 @@ impl Run<'_> {
             .into_iter()
             .map(|id| self.state_size(id));
         let copy = states.fold(size("snapshots/"), u64::max);
-        let free = disk.available().saturating_add(size("log/"));
-        self.reports_full_disk(node) && free < copy + 2 * self.plan.limits().segment()
+        disk.available().saturating_add(freed) < copy + 2 * self.plan.limits().segment()
     }
 
     pub(super) fn reports_full_disk(&self, node: NodeId) -> bool {

@@ -89,7 +89,8 @@ impl Run<'_> {
             it.pass(MEASURE_TIME)
         };
         self.pass(MEASURE_TIME)?;
-        if healthy.iter().any(|id| self.reports_full_disk(*id)) {
+        let is_full = healthy.iter().any(|id| self.is_full_for_now(*id));
+        if self.cluster.exempts(Exemption::FullDisk, is_full) {
             return Ok(());
         }
         for left in [reserve / 4, reserve / 8, 0, 0] {
@@ -123,10 +124,15 @@ impl Run<'_> {
         self.settle()?;
         self.set_load(Load::None);
         self.finish_commands()?;
+        let members = self.operator.members();
         // On full disks, any write waits.
-        let is_small =
-            |id: &NodeId| !self.cluster.disk(*id).is_unlimited() && !self.reports_full_disk(*id);
-        if !self.operator.members().iter().all(is_small) || !self.healthy().contains(&node) {
+        let is_full = members.iter().any(|id| self.is_full_for_now(*id));
+        if members
+            .iter()
+            .any(|id| self.cluster.disk(*id).is_unlimited())
+            || !self.healthy().contains(&node)
+            || self.cluster.exempts(Exemption::FullDisk, is_full)
+        {
             return Ok(());
         }
         // A disk may just have shrunk. A leader that has not measured it yet would accept the write.

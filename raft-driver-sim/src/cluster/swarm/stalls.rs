@@ -33,7 +33,10 @@ impl Run<'_> {
         if self.plan.disks == Disks::Ample || !matches!(self.load, Load::Busy | Load::Queue) {
             return;
         }
-        let members = self.leader().map(|id| self.log_status(id).members);
+        let leader = self
+            .leader()
+            .filter(|id| !self.cluster.disk(*id).is_unlimited());
+        let members = leader.map(|id| self.log_status(id).members);
         let mut troubles = members.into_iter().flatten().map(|it| it.trouble);
         let is_advised = troubles.any(|it| it == Some(Cause::LeaderDiskTooSmall));
         if self.cluster.exempts(Exemption::PausesWrites, is_advised) {
@@ -41,15 +44,20 @@ impl Run<'_> {
         }
     }
 
-    /// A deadline has passed. If a member reports a full disk, this enlarges all disks, and the caller waits once more.
+    /// A deadline has passed. If a member reports a full disk, and that is true, this enlarges all disks, and the caller waits once more.
     pub(super) fn enlarge_disks_or_fail(&mut self, mut failure: Failure) -> Result<(), Failure> {
         if self.stalls.is_pending {
             failure.explanation += ", although the disks were enlarged";
             return Err(failure);
         }
+        let is_any_full = self
+            .operator
+            .members()
+            .iter()
+            .any(|id| self.lacks_space(*id, 0));
         let reports_full_disk = |id: &NodeId| {
-            self.reports_full_disk(*id)
-                || self.log_status(*id).cannot_commit == Some(Cause::DiskFull)
+            self.is_full_for_now(*id)
+                || is_any_full && self.log_status(*id).cannot_commit == Some(Cause::DiskFull)
         };
         if !self.healthy().iter().any(reports_full_disk) {
             return Err(failure);

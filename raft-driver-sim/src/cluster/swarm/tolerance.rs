@@ -122,7 +122,9 @@ impl Run<'_> {
     fn is_struck_since(&self, before: &Condition) -> bool {
         let now = self.condition();
         before.iter().any(|(id, &(starts, disk, had_space))| {
-            (now.get(id)).is_none_or(|it| (it.0, it.1) != (starts, disk) || had_space && !it.2)
+            (now.get(id)).is_none_or(|it| {
+                (it.0, it.1) != (starts, disk) || had_space && self.is_full_for_now(*id)
+            })
         })
     }
 
