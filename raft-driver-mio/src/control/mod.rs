@@ -98,6 +98,12 @@ pub enum Request {
     /// Compares the states of all members. The response follows when that has finished, and has the
     /// [`comparison`](raft_replica::member::Comparison).
     Compare,
+    /// For the `raft` binary: takes one step of a membership change, and returns the rest as `plan`. Not a stable interface.
+    #[cfg(feature = "replication")]
+    #[doc(hidden)]
+    ContinueChange {
+        plan: raft_replica::member::ChangePlan,
+    },
 }
 
 /// The response to a request.

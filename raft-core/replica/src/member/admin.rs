@@ -112,8 +112,23 @@ impl From<MemberChange> for Goal {
     }
 }
 
-/// For a client in another process, whose node may run an earlier release and so takes only single goals.
+fn request_for(goal: Goal) -> Admin {
+    match goal {
+        Goal::Add(id, address) => Admin::ChangeMembers(MemberChange::Add(id, address)),
+        Goal::Remove(id) => Admin::ChangeMembers(MemberChange::Remove(id)),
+        Goal::Known(id) => Admin::ChangeMembers(MemberChange::Known(id)),
+        Goal::AddLearner(id, address) => Admin::AddLearner(id, address),
+        Goal::Promote(id) => Admin::Promote(id),
+    }
+}
+
+/// For a client in another process. A node of 0.1.4 or earlier takes only single goals, so its client takes the steps.
 impl ChangePlan {
+    /// The part of the plan that the latest step has completed.
+    pub fn completed(&self) -> Option<Admin> {
+        self.reached.clone().map(request_for)
+    }
+
     /// The request for the member `own`, which has the status `log`. `None` if the plan is done or has to wait. `responds` tells whether
     /// another node responds to that member now.
     ///
@@ -126,13 +141,7 @@ impl ChangePlan {
         log: Option<&LogStatus>,
         responds: impl FnOnce(NodeId) -> bool,
     ) -> Result<Option<Admin>, ChangeError> {
-        Ok(self.goal(own, log, responds)?.map(|goal| match goal {
-            Goal::Add(id, address) => Admin::ChangeMembers(MemberChange::Add(id, address)),
-            Goal::Remove(id) => Admin::ChangeMembers(MemberChange::Remove(id)),
-            Goal::Known(id) => Admin::ChangeMembers(MemberChange::Known(id)),
-            Goal::AddLearner(id, address) => Admin::AddLearner(id, address),
-            Goal::Promote(id) => Admin::Promote(id),
-        }))
+        Ok(self.goal(own, log, responds)?.map(request_for))
     }
 
     /// Takes the reply to that request.

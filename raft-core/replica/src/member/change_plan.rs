@@ -8,6 +8,7 @@ use std::collections::VecDeque;
 use std::time::Duration;
 
 use raft_core::NodeId;
+use serde::{Deserialize, Serialize};
 
 use super::change_error::ChangeError;
 use super::report::stats::LogStatus;
@@ -16,14 +17,26 @@ use super::wire::goal::{ChangeState, Goal};
 /// The remaining parts of a membership change. This is public for the drivers only, and may change in any release.
 ///
 /// Until it [is done](ChangePlan::is_done), periodically pass it to a member as [`Admin::Change`](super::Admin::Change).
-#[derive(Clone, Debug, PartialEq, Eq)]
+///
+/// The `raft` binary sends it to a node that may run another release. A node rejects a plan that it cannot read completely, and the binary
+/// then sends single goals.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
 pub struct ChangePlan {
     goals: VecDeque<Goal>,
     /// A node and its replacement, until that has been given the same role.
     succession: Option<(NodeId, NodeId)>,
+    /// The goal that the latest step has reached.
+    pub(super) reached: Option<Goal>,
+    /// A request omits this, because its length is limited.
+    #[serde(skip_serializing, default = "next_step")]
     waits_for: String,
     /// The member that took the latest step, and the time on its clock.
     pub(super) stepped: Option<(NodeId, Duration)>,
+}
+
+fn next_step() -> String {
+    "its next step has not been taken".to_owned()
 }
 
 impl ChangePlan {
@@ -31,6 +44,7 @@ impl ChangePlan {
         ChangePlan {
             goals: goals.into(),
             succession: None,
+            reached: None,
             waits_for: "this member is busy, for example with an earlier change".to_owned(),
             stepped: None,
         }
@@ -87,6 +101,7 @@ impl ChangePlan {
         log: Option<&LogStatus>,
         responds: impl FnOnce(NodeId) -> bool,
     ) -> Result<Option<Goal>, ChangeError> {
+        self.reached = None;
         let goal = self.first_goal(own, log)?;
         // For a while after a read replica has stopped, the leader still takes it for caught up. As a voter, it would use up a tolerated failure.
         if let (Some(Goal::Promote(id)), Some(log)) = (&goal, log)
@@ -152,8 +167,8 @@ impl ChangePlan {
     pub(super) fn follow(&mut self, state: ChangeState) -> Result<(), ChangeError> {
         match state {
             ChangeState::Done => {
-                self.goals.pop_front();
-                self.waits_for = "its next step has not been taken".to_owned();
+                self.reached = self.goals.pop_front();
+                self.waits_for = next_step();
             }
             ChangeState::Waiting(reason) => self.waits_for = reason,
             // The remedy for an addition would have the operator empty a healthy voter.
