@@ -74,8 +74,8 @@
 //! ```
 //!
 //! [`Node`] orders the actions, sets the timers and computes the lease. It handles expired timers before messages, so a flood of messages
-//! cannot stop heartbeats. `examples/threads.rs` runs a three-node cluster with this loop, and `docs/embedding.md` explains snapshots and
-//! membership changes.
+//! cannot stop heartbeats. `examples/threads.rs` runs a three-node cluster with this loop, and `docs/internals/drivers.md` explains
+//! snapshots and membership changes.
 //!
 //! # The driver's contract
 //!
@@ -97,7 +97,7 @@
 //! - All initial members must start with the same member list ([`Membership::new`]). The core cannot verify this.
 //! - A node that has lost its state or its log must rejoin with a new [`NodeId`], because it may have forgotten a vote. Use
 //!   [`HardState::first_boot`] only for a first start that an operator has requested. (`raft-replica` lets a node keep its id: see
-//!   `docs/healing.md`.)
+//!   `docs/internals/healing.md`.)
 //! - Give the random generator a fresh seed on every node and at every restart. `make_rng` in the `rand` crate does this.
 //!
 //! For the log:
@@ -172,12 +172,12 @@
 //!
 //! Call [`Lease::valid_at`] with a fresh clock reading immediately before you act. The clock must keep counting while the machine is
 //! suspended. No lease can protect against a pause between that check and the action. To be safe against such pauses, send the term as a
-//! fencing token to the service that you write to, and have it reject lower terms. `docs/lease.md` has the proof.
+//! fencing token to the service that you write to, and have it reject lower terms. `docs/internals/lease.md` has the proof.
 //!
 //! # Unreliable networks
 //!
 //! Pre-vote (thesis section 9.6), leader stickiness (4.2.3) and check-quorum (6.2) are enabled by default, and only work as a set
-//! ([`Protocol::Standard`]). `docs/bad-networks.md` explains how they handle partial and one-way partitions.
+//! ([`Protocol::Standard`]). `docs/internals/bad-networks.md` explains how they handle partial and one-way partitions.
 //!
 //! # Limits
 //!
@@ -205,7 +205,8 @@
 //! | replication | `replication`, `append_entries`, `commit`, `snapshots`, `changes` |
 //! | building blocks for drivers | `driver/` |
 //!
-//! `docs/figure2.md` maps each rule of the paper to its function and its tests. `docs/architecture.md` explains the whole project.
+//! `docs/internals/figure2.md` maps each rule of the paper to its function and its tests. `docs/internals/architecture.md` explains the
+//! whole project.
 //!
 //! "The paper" is Ongaro and Ousterhout, *In Search of an Understandable Consensus Algorithm* (extended version). Figures and section
 //! numbers refer to it unless they name "the thesis", which is Ongaro, *Consensus: Bridging Theory and Practice*.

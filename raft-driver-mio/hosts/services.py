@@ -1,5 +1,5 @@
 #!/usr/bin/env python3
-"""Runs the recipes of docs/services.md on three hosts, and freezes, stops and moves them: services.py [RAFT [SERVICE...]]
+"""Runs the documented recipes for services on three hosts, and freezes, stops and moves them: services.py [RAFT [SERVICE...]]
 
 RAFT is the binary, target/debug/raft by default. The services are address, nginx and postgres. A run fails if two hosts ever have the
 address, or listen on the server's port. Everything runs in new namespaces. Exit status 77: root or a program is missing.
@@ -20,7 +20,8 @@ from collections.abc import Callable
 from pathlib import Path
 
 HERE = Path(__file__).resolve().parent
-BLOCKS: list[str] = re.findall(r"```sh\n(.*?)```", (HERE.parent / "docs/services.md").read_text(), re.DOTALL)
+DOCUMENTS = "".join((HERE.parent / "docs" / name).read_text() for name in ("reference/services.md", "manual/exec.md"))
+BLOCKS: list[str] = re.findall(r"```sh\n(.*?)```", DOCUMENTS, re.DOTALL)
 HOSTS = (1, 2, 3)
 CLIENT = 4
 NOBODY = ("setpriv", "--reuid=65534", "--regid=65534", "--clear-groups")

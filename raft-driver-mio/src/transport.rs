@@ -79,7 +79,7 @@ pub enum Opened<'a> {
 /// # Ok::<(), raft_core::ConfigError>(())
 /// ```
 ///
-/// `docs/transport.md` in the crate `raft-net` specifies the protocol.
+/// `raft-core/docs/internals/transport.md` specifies the protocol.
 #[derive(Debug)]
 pub struct Transport(raft_net::Transport);
 

@@ -1,10 +1,10 @@
-//! Checks that docs/guarantee-tests.md covers every threat of docs/security.md with tests and faults that exist, and that no QUIC or TLS
-//! type is in the public API.
+//! Checks that raft-core/docs/internals/guarantee-tests.md covers every threat of docs/reference/security.md with tests and faults that
+//! exist, and that no QUIC or TLS type is in the public API.
 
 use std::fs;
 use std::path::Path;
 
-const TESTS: &str = include_str!("../docs/guarantee-tests.md");
+const TESTS: &str = include_str!("../../raft-core/docs/internals/guarantee-tests.md");
 
 /// The folders in which the module paths of the named tests begin, relative to this crate.
 const ROOTS: [&str; 4] = [
@@ -50,7 +50,10 @@ fn every_threat_has_a_row_of_tests() {
         let rows = rows(document, "| threat |");
         rows.into_iter().map(|(threat, _)| threat).collect()
     };
-    assert_eq!(threats(include_str!("../docs/security.md")), threats(TESTS));
+    assert_eq!(
+        threats(include_str!("../docs/reference/security.md")),
+        threats(TESTS)
+    );
 }
 
 #[test]

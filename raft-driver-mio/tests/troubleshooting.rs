@@ -1,4 +1,4 @@
-//! Keeps docs/troubleshooting.md in step with the warnings and errors that a node can log.
+//! Keeps docs/reference/troubleshooting.md in step with the warnings and errors that a node can log.
 
 use std::collections::BTreeSet;
 use std::fs;
@@ -60,7 +60,7 @@ fn logged_events() -> BTreeSet<String> {
 
 /// The events that have a cause and a fix in a table of events.
 fn documented_events() -> BTreeSet<String> {
-    let paragraphs = include_str!("../docs/troubleshooting.md").split("\n\n");
+    let paragraphs = include_str!("../docs/reference/troubleshooting.md").split("\n\n");
     let tables = paragraphs.filter(|text| text.starts_with("| event | cause | fix |"));
     let rows = tables.flat_map(|table| table.lines().skip(2));
     rows.map(|row| {
@@ -79,7 +79,7 @@ fn every_warning_and_error_is_documented() {
     let missing = &logged_events() - &documented_events();
     assert!(
         missing.is_empty(),
-        "add {missing:?} to docs/troubleshooting.md"
+        "add {missing:?} to docs/reference/troubleshooting.md"
     );
 }
 

@@ -1,4 +1,4 @@
-//! Runs the commands of docs/tutorial.md in one shell, and compares their output with the document.
+//! Runs the commands of docs/manual/tutorial.md in one shell, and compares their output with the document.
 #![cfg(all(feature = "cli", target_os = "linux"))]
 
 use std::io::Write;
@@ -105,7 +105,7 @@ fn has_same_words(left: &str, right: &str) -> bool {
 #[test]
 fn the_tutorial_works_as_printed() {
     let ports = Ports::claim();
-    let mut document = include_str!("../docs/tutorial.md").to_owned();
+    let mut document = include_str!("../docs/manual/tutorial.md").to_owned();
     for (printed, own) in [7401, 7402, 7403, 6381, 6382, 6383]
         .iter()
         .zip(ports.base() + 1..)

@@ -1,5 +1,5 @@
 #!/bin/sh
-# Checks a box of the specification with TLC. See ../docs/explorer.md.
+# Checks a box of the specification with TLC. See ../../raft-core/docs/internals/explorer.md.
 # usage: check.sh [plain|standard] NODES TERMS [--rounds N] [--questions N] [--no-crash] [--no-transfer] [--pause]
 #                 [--forget] [--symmetry] [--workers N] [--dump FILE.dot]
 set -eu

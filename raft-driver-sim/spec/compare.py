@@ -4,7 +4,7 @@
 usage: compare.py plain|standard NODES TERMS [--rounds N] [--no-crash] [--no-transfer] [--pause] [--forget]
        compare.py --mutate     changes the specification in several ways, each of which must show
 
-RAFT_SIM names the program raft-sim; without it, cargo builds it. TLC and Java: see ../docs/explorer.md.
+RAFT_SIM names the program raft-sim; without it, cargo builds it. TLC and Java: see ../../raft-core/docs/internals/explorer.md.
 Exit status: 0 the graphs are equal, 1 they differ, 2 one of them could not be had.
 """
 

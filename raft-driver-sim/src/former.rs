@@ -1,5 +1,5 @@
-//! Deprecated aliases, which keep code for earlier releases compiling. `raft-driver-mio/docs/upgrading.md` lists the names that could not
-//! be kept.
+//! Deprecated aliases, which keep code for earlier releases compiling. `raft-driver-mio/docs/reference/upgrading.md` lists the names that
+//! could not be kept.
 #![allow(deprecated, reason = "the former names refer to each other")]
 #![allow(
     non_snake_case,

@@ -48,6 +48,7 @@
 //! can go back. Its shorthands are [`check_upgrade`] and [`check_database_upgrade`].
 //!
 //! To script a test yourself, run your state machine in a [`cluster`]. Its time is simulated, so a timer of ten minutes needs no waiting.
+//! The manual has a complete example, in `raft-driver-mio/docs/manual/testing.md`.
 //!
 //! # For authors of drivers, and of Raft itself
 //!

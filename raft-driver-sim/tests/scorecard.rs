@@ -1,4 +1,4 @@
-//! Checks the scorecard results in `raft-core/docs/comparison.md`, with fewer seeds.
+//! Checks the scorecard results in `raft-driver-mio/docs/reference/comparison.md`, with fewer seeds.
 
 use std::sync::LazyLock;
 

@@ -62,7 +62,7 @@ fn two_faults_are_tried_in_every_combination() {
 
 #[test]
 fn the_documentation_lists_every_scenario() {
-    let document = include_str!("../docs/explorer.md");
+    let document = include_str!("../../raft-core/docs/internals/explorer.md");
     for name in Search::all().map(|it| it.scenario()) {
         assert!(document.contains(&format!("| `{name}` |")), "{name}");
     }

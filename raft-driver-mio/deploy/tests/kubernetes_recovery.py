@@ -1,5 +1,5 @@
 #!/usr/bin/env python3
-"""Runs the commands that operations.md gives for a lost majority on Kubernetes.
+"""Runs the commands that docs/reference/recovery.md gives for a lost majority on Kubernetes.
 
 It needs the same cluster as kubernetes.py. Exit status 77: there is none.
 """
@@ -21,8 +21,8 @@ sys.dont_write_bytecode = True
 from engine import DEPLOY, require
 from kubernetes import StatefulSet, run_in_namespace, wait_until
 
-GUIDE = DEPLOY.parent / "docs/operations.md"
-HEADING = "### A majority is lost on Kubernetes\n"
+GUIDE = DEPLOY.parent / "docs/reference/recovery.md"
+HEADING = "## A majority is lost on Kubernetes\n"
 MANIFEST = DEPLOY / "kubernetes-recover.yaml"
 # In seconds. Empty pods that do not wait for the survivor bootstrap after 4.
 DELAY = 15

@@ -1,5 +1,5 @@
 #!/usr/bin/env python3
-"""Rotates the key as docs/secrets.md describes, under Compose and under the packaged unit.
+"""Rotates the key as docs/reference/secrets.md describes, under Compose and under the packaged unit.
 
 It needs the results of `build`. Exit status 77: this machine cannot run it.
 """

@@ -1,5 +1,5 @@
 #!/usr/bin/env python3
-"""Scales up and down as docs/scaling.md describes, under Compose and under the packaged unit.
+"""Scales up and down as docs/reference/scaling.md describes, under Compose and under the packaged unit.
 
 It needs the results of `build`. Exit status 77: this machine cannot run it.
 """

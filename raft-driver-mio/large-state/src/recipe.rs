@@ -11,9 +11,7 @@ include!("profiles.rs");
 
 #[test]
 fn the_document_shows_the_tested_code() {
-    assert!(
-        include_str!("../../../raft-core/docs/recipes.md").contains(include_str!("profiles.rs"))
-    );
+    assert!(include_str!("../../docs/reference/recipes.md").contains(include_str!("profiles.rs")));
 }
 
 #[test]

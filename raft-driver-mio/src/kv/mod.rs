@@ -1,8 +1,8 @@
 //! A replicated key/value store for Redis clients. Pass a [`Store`] to [`replicate`](crate::replicate), and then [`serve`] it on each
 //! member.
 //!
-//! The [`Service`](raft_replica::kv::Service) handles all clients on the state machine's thread. This crate's `docs/kv.md` describes the
-//! commands and their guarantees.
+//! The [`Service`](raft_replica::kv::Service) handles all clients on the state machine's thread. This crate's `docs/reference/kv.md`
+//! describes the commands and their guarantees.
 
 mod access;
 mod host;

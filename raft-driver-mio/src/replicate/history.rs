@@ -26,7 +26,7 @@ use super::backup::{self, BackupError};
 ///    from the start, and print [`next_index`](Replay::next_index) before each [`step`](Replay::step). If no step fails, do not restore.
 /// 4. Write a [`backup`](Replay::backup) from before the entry that fails, read its warnings, and [`restore`](crate::restore) it.
 ///
-/// The guide `replay.md` has the code for these steps.
+/// This crate's `docs/manual/failures.md` has the code for these steps.
 #[derive(Debug)]
 pub struct History(member::History);
 

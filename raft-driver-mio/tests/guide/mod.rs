@@ -47,7 +47,7 @@ include!("grow.rs");
 include!("logging.rs");
 include!("outbox.rs");
 
-const GUIDE: &str = include_str!("../../../raft-core/docs/embedding.md");
+const GUIDE: &str = include_str!("../../docs/manual/state-machine.md");
 /// Set in the process that installs the global subscriber.
 const LOG: &str = "TEST_GUIDE_LOG";
 
@@ -63,12 +63,19 @@ fn assert_shows(document: &str, files: &[&str]) {
 #[test]
 fn the_guide_shows_the_tested_code() {
     let code = [
-        include_str!("cluster.rs"),
         include_str!("grow.rs"),
         include_str!("logging.rs"),
         include_str!("outbox.rs"),
     ];
     assert_shows(GUIDE, &code);
+}
+
+#[test]
+fn the_guide_to_databases_shows_the_tested_example() {
+    let example = include_str!("../../examples/database.rs");
+    let rest = &example[example.find("impl Database").expect("its start")..];
+    let code = rest.split_inclusive("\n}\n").next().expect("its end");
+    assert_shows(include_str!("../../docs/manual/database.md"), &[code]);
 }
 
 #[test]

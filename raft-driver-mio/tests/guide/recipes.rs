@@ -20,7 +20,7 @@ fn the_document_shows_the_tested_code() {
         include_str!("own_write.rs"),
         include_str!("idempotency.rs"),
     ];
-    super::assert_shows(include_str!("../../../raft-core/docs/recipes.md"), &code);
+    super::assert_shows(include_str!("../../docs/reference/recipes.md"), &code);
 }
 
 fn stop(node: &raft_driver_mio::Handle) {

@@ -28,8 +28,9 @@ fn the_guides_show_the_tested_code() {
         include_str!("seats_apply.rs"),
         include_str!("seats_check.rs"),
         include_str!("seats_timer.rs"),
+        include_str!("cluster.rs"),
     ];
-    super::assert_shows(include_str!("../../../raft-core/docs/testing.md"), &code);
-    let upgrades = include_str!("../../../raft-core/docs/upgrades.md");
-    super::assert_shows(upgrades, &[include_str!("hotfix.rs")]);
+    super::assert_shows(include_str!("../../docs/manual/testing.md"), &code);
+    let failures = include_str!("../../docs/manual/failures.md");
+    super::assert_shows(failures, &[include_str!("hotfix.rs")]);
 }

@@ -17,7 +17,7 @@ include!("check_upgrade.rs");
 
 #[test]
 fn the_guide_shows_the_tested_code() {
-    let guide = include_str!("../../../raft-core/docs/upgrades.md");
+    let guide = include_str!("../../docs/manual/upgrades.md");
     let code = [
         include_str!("version_1.rs"),
         include_str!("version_2.rs"),

@@ -392,7 +392,7 @@ fn block<'a>(text: &'a str, language: &str) -> &'a str {
 fn the_documented_configuration_is_valid() {
     let hosts = Hosts::steady(3);
     let file = hosts.path("cluster.toml");
-    let text = block(include_str!("../../docs/operations.md"), "toml");
+    let text = block(include_str!("../../docs/manual/install.md"), "toml");
     fs::write(&file, text).expect("a file");
     // Its key is a credential that only the service can read.
     let (code, text, words) = said(&mut raft(["check-config", "--config", &file]));

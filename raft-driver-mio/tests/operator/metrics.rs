@@ -47,7 +47,7 @@ fn samples(text: &str) -> BTreeMap<String, f64> {
 
 /// Whether the documentation names a metric, with or without labels.
 fn is_documented(name: &str) -> bool {
-    let text = include_str!("../../docs/status.md");
+    let text = include_str!("../../docs/reference/status.md");
     text.contains(&format!("`{name}`")) || text.contains(&format!("`{name}{{"))
 }
 
@@ -143,7 +143,7 @@ fn times_and_datagrams_are_counted() {
             .iter()
             .find_map(|end| name.strip_suffix(end))
             .unwrap_or(name);
-        assert!(is_documented(base), "docs/status.md lacks {base}");
+        assert!(is_documented(base), "docs/reference/status.md lacks {base}");
     }
     for (name, labels) in [
         ("state_fsync_seconds", ""),
@@ -204,7 +204,7 @@ fn the_store_and_the_learners_are_counted() {
     let names = metrics.samples.keys().filter_map(|it| it.split('{').next());
     let names: Vec<_> = names.filter(|it| it.starts_with("raft_kv_")).collect();
     for name in &names {
-        assert!(is_documented(name), "docs/status.md lacks {name}");
+        assert!(is_documented(name), "docs/reference/status.md lacks {name}");
     }
     // A rule with a misspelled metric would never fire.
     let rules = include_str!("../../deploy/alerts.yml");

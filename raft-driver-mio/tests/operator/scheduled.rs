@@ -1,4 +1,4 @@
-//! The recipe for scheduled jobs in docs/services.md.
+//! The recipe for scheduled jobs in docs/reference/services.md.
 
 use std::path::Path;
 use std::process::Command;
@@ -7,7 +7,7 @@ use crate::common::hosts::{Hosts, Process, leader, ready};
 
 #[test]
 fn a_job_that_is_due_during_a_failover_runs_once() {
-    let mut blocks = include_str!("../../docs/services.md").split("```");
+    let mut blocks = include_str!("../../docs/reference/services.md").split("```");
     let recipe = blocks.find_map(|it| {
         it.strip_prefix("sh\n")
             .filter(|it| it.contains("--if-absent"))

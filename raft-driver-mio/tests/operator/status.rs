@@ -44,10 +44,10 @@ fn assert_fields(value: &Value, expected: &[(&str, &str)]) {
         .flat_map(|(kind, names)| names.split(' ').map(|name| (name, *kind)))
         .collect();
     all.sort_unstable();
-    let text = include_str!("../../docs/status.md");
+    let text = include_str!("../../docs/reference/status.md");
     for (name, _) in &all {
         let named = text.contains(&format!("`{name}`"));
-        assert!(named, "docs/status.md lacks {name}");
+        assert!(named, "docs/reference/status.md lacks {name}");
     }
     assert_eq!(kinds(value), all);
 }
@@ -97,7 +97,7 @@ fn assert_log(log: &Value) {
     );
 }
 
-/// Schema 1 as in docs/status.md. Fields may be added there and here, but not removed.
+/// Schema 1 as in docs/reference/status.md. Fields may be added there and here, but not removed.
 #[test]
 fn the_fields_of_the_status_are_documented() {
     let hosts = Hosts::steady(3);

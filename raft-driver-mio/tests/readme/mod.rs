@@ -78,6 +78,14 @@ fn the_readme_shows_the_tested_code() {
     assert_eq!(blocks("rust"), [&program, include_str!("check.rs")]);
 }
 
+#[test]
+fn the_manual_begins_with_the_same_program() {
+    let chapter = include_str!("../../docs/manual/first-program.md");
+    for language in ["toml", "rust"] {
+        assert!(chapter.contains(&blocks(language)[0]), "{language}");
+    }
+}
+
 fn example(id: &str, dir: &tempfile::TempDir) -> Command {
     assert!(readme().contains(&format!("`cargo run -- {id}`")));
     let mut command = Command::new(std::env::current_exe().expect("a path"));

@@ -4,7 +4,7 @@ use core::fmt;
 
 use crate::time::Time;
 
-/// An invariant of a cluster. `docs/campaign.md` gives the time and size bounds.
+/// An invariant of a cluster. `raft-core/docs/internals/campaign.md` gives the time and size bounds.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 #[non_exhaustive]
 #[doc(alias = "Invariant")]

@@ -1,4 +1,5 @@
-//! Scenarios: the settings of a cluster together with a timed script of faults. `docs/scenario-files.md` describes the file format.
+//! Scenarios: the settings of a cluster together with a timed script of faults. `raft-core/docs/internals/scenario-files.md` describes the
+//! file format.
 
 pub mod bad_networks;
 mod fault;

@@ -85,7 +85,7 @@ pub struct Sizes {
 }
 
 impl Sizes {
-    /// The sizes of `raft-core/docs/comparison.md`.
+    /// The sizes of `raft-driver-mio/docs/reference/comparison.md`.
     pub const FULL: Sizes = Sizes {
         crashes: 1_000,
         steady: 20,

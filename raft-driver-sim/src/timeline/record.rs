@@ -1,4 +1,5 @@
-//! Recordings in memory and in trace files. A file has a header line followed by one record per line, as described in `docs/timelines.md`.
+//! Recordings in memory and in trace files. A file has a header line followed by one record per line, as described in
+//! `raft-core/docs/internals/timelines.md`.
 
 use core::fmt;
 use std::io::{BufRead, Write};

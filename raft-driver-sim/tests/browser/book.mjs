@@ -27,7 +27,7 @@ await run({
   },
 
   "a link to a source file shows that file": async (page) => {
-    await open(page, "raft-core/docs/figure2.html");
+    await open(page, "raft-core/docs/internals/figure2.html");
     await page.locator("main a", { hasText: "vote_for" }).first().click();
     await page.locator(".hljs-title", { hasText: "vote_for" }).first().waitFor();
   },

@@ -2,19 +2,19 @@
 
 use raft_driver_sim::scenario::bad_networks::Table;
 
-/// The table in `raft-core/docs/bad-networks.md` matches the simulation exactly.
+/// The table in `raft-core/docs/internals/bad-networks.md` matches the simulation exactly.
 #[test]
 #[ignore = "slow: .ci/run runs it"]
 fn the_published_table_is_what_happens_and_the_defaults_are_as_good_as_the_best_known_in_ci() {
     let table = Table::measure(10).expect("no invariant breaks");
     let published = std::fs::read_to_string(concat!(
         env!("CARGO_MANIFEST_DIR"),
-        "/../../raft-core/docs/bad-networks.md"
+        "/../../raft-core/docs/internals/bad-networks.md"
     ))
     .expect("the document exists");
     assert!(
         published.contains(&table.to_string()),
-        "raft-core/docs/bad-networks.md is stale; `raft-sim scenarios` prints:\n{table}"
+        "raft-core/docs/internals/bad-networks.md is stale; `raft-sim scenarios` prints:\n{table}"
     );
     let exceptions: Vec<&str> = table
         .rows

@@ -96,7 +96,7 @@ fn the_timing_digest_covers_exactly_the_shared_settings() {
     assert_ne!(digest(default, ms(1)), ours);
 }
 
-/// The sizes in raft-core/net/docs/transport.md.
+/// The sizes in raft-core/docs/internals/transport.md.
 #[test]
 fn sizes_of_datagrams() {
     let sizes = |term, index, round| {

@@ -8,7 +8,7 @@ const MIB: u64 = 1 << 20;
 /// that the log keeps (4 MiB), and the copies of a large entry on its way from the network to the disk.
 const FIXED_MEMORY: u64 = 48 * MIB;
 
-/// The fixed part of the sizing rule in performance.md.
+/// The fixed part of the sizing rule in limits.md.
 const RULE_BASE: u64 = 50_000_000;
 
 /// How many bytes of the limit allow one connection. It needs a tenth of that, including its socket in the kernel.

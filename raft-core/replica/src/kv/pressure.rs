@@ -15,7 +15,7 @@ use tracing::{info, warn};
 use super::command::Command;
 use super::reply::Reply;
 
-/// A shortage begins at this share of the limit. A node that was sized by performance.md peaks just below it.
+/// A shortage begins at this share of the limit. A node that was sized by limits.md peaks just below it.
 const SHORT_PERCENT: u64 = 90;
 /// It ends below this one, so that writes do not resume for every freed page.
 const RECOVERED_PERCENT: u64 = 85;

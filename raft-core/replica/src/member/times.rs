@@ -1,4 +1,4 @@
-//! Every time that a member waits for, with its reason.
+//! The times that the rules of a member share, each with its reason.
 //!
 //! A name that ends in `TIMEOUTS` counts election timeouts, so it scales with the network for which the operator has chosen them. Times
 //! for disks and for operators are absolute. No guarantee of Raft or of the lease depends on any of them. Before you add one, look for

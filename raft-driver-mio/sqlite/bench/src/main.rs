@@ -1,4 +1,4 @@
-//! The measurements of raft-core/docs/performance.md. Build with `cargo build --release`, and run:
+//! The measurements of raft-driver-mio/docs/reference/performance.md. Build with `cargo build --release`, and run:
 //!
 //! - `raft-sqlite-bench inserts [ROUNDS]` compares the rates of all systems.
 //! - `raft-sqlite-bench query` measures writes beside a long query.

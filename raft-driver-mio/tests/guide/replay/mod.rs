@@ -85,9 +85,10 @@ fn the_document_shows_the_tested_code() {
         include_str!("list.rs"),
         include_str!("find.rs"),
         include_str!("back_up.rs"),
-        include_str!("compare.rs"),
     ];
-    super::assert_shows(include_str!("../../../../raft-core/docs/replay.md"), &code);
+    super::assert_shows(include_str!("../../../docs/manual/failures.md"), &code);
+    let reference = include_str!("../../../docs/reference/replay.md");
+    super::assert_shows(reference, &[include_str!("compare.rs")]);
 }
 
 #[test]
@@ -168,7 +169,7 @@ fn a_backup_warns_if_another_binary_has_applied_the_entry() {
 
     let error = replay.step().unwrap_err().to_string();
     assert!(
-        error.contains("an empty text") && error.contains("replay.md"),
+        error.contains("an empty text") && error.contains("manual/failures.md"),
         "{error}"
     );
     assert!(matches!(replay.step(), Err(ReplayError::Stopped(at)) if at == bad));

@@ -75,7 +75,7 @@ pub(crate) struct Output {
     /// The time window of the SVG image, such as 500ms..2s [default: the scenario's window, or the whole run].
     #[arg(long, value_name = "FROM..TO", requires = "svg")]
     window: Option<String>,
-    /// Write a trace with one JSON object per line (see raft-driver-sim/docs/timelines.md).
+    /// Write a trace with one JSON object per line (see raft-core/docs/internals/timelines.md).
     #[arg(long, value_name = "FILE", value_parser = files::path())]
     trace: Option<PathBuf>,
 }

@@ -2,7 +2,7 @@
 //!
 //! A member has too many states to hash, so the search replays instead. It runs a scenario once without faults, and notes each *point*
 //! at which the state of a member changes. Then it runs the scenario again for every fault at every point. For a second fault it does
-//! the same with each of those runs. `docs/explorer.md` lists the scenarios, the faults and the checks.
+//! the same with each of those runs. `raft-core/docs/internals/explorer.md` lists the scenarios, the faults and the checks.
 //!
 //! ```
 //! use raft_driver_sim::cluster::search::Search;

@@ -1,6 +1,6 @@
 //! The scenarios of the search. Each is a short script, because the number of runs grows with its length.
 //!
-//! To add one, put it into [`SCENARIOS`] and into the table of `docs/explorer.md`. A new action is a [`Step`].
+//! To add one, put it into [`SCENARIOS`] and into the table of `raft-core/docs/internals/explorer.md`. A new action is a [`Step`].
 
 use core::time::Duration;
 

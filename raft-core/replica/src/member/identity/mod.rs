@@ -47,7 +47,7 @@
 //! 11. A node joins no cluster that would [`overwrite`] a state of another origin.
 //!
 //! An old copy has the right disk id, so these rules do not stop it. [`rollback`] and [`restart`] detect most old copies, and
-//! [`lost_writes`] limits the damage of the others. `docs/healing.md` in raft-core lists what remains undetected.
+//! [`lost_writes`] limits the damage of the others. `docs/internals/healing.md` in raft-core lists what remains undetected.
 //!
 //! [`Admission`] holds the state. The pure functions in [`rules`] decide, and [`transitions`] carries their decisions out.
 
