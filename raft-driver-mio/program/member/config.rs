@@ -26,7 +26,9 @@ pub(crate) fn read<A: FromArgMatches>(node: Option<u64>) -> Result<(A, RawOption
     if let Some(path) = given.get_one::<PathBuf>("config") {
         let named = |error| format!("{}: {error}", path.display());
         let mut file = File::read(path)?;
-        if command.get_arguments().any(|arg| arg.get_id() == "id") {
+        // Only --id names the local node. The positional id of a command such as `raft remove` names another one.
+        let is_own_id = |arg: &Arg| arg.get_long() == Some("id");
+        if command.get_arguments().any(is_own_id) {
             let id = node.or_else(|| given.get_one("id").copied());
             file.select(id, &given).map_err(named)?;
         } else {
