@@ -1,4 +1,4 @@
-"""Members of the program `raft` on loopback, and a client of their store. For `freeze` and `upgrade`."""
+"""Members of the program `raft` on loopback, and a client of their store. For `freeze`, `manual` and `upgrade`."""
 
 import os
 import shutil
