@@ -13,7 +13,7 @@ use socket2::{Domain, SockRef, Socket, Type};
 
 use super::sources::{Outcome, Sources};
 use crate::clock::now;
-use crate::system::{CONNECTING, SHORT_READ_DRAINS, limit_segments, unless_closed};
+use crate::system::{CONNECTING, limit_segments, unless_closed};
 
 /// The token of the listener. The connections use the following ones.
 pub(crate) const LISTENER: Token = Token(1 << 16);
@@ -49,8 +49,6 @@ struct Stream {
     attempt: Option<Attempt>,
     is_readable: bool,
     is_writable: bool,
-    /// Whether a read will report the end of the connection, so that a short one does not imply that there is no more.
-    is_ending: bool,
 }
 
 #[derive(Clone, Copy)]
@@ -112,8 +110,7 @@ impl Tcp {
             return self.is_acceptable = true;
         };
         if let Some(Some(stream)) = self.streams.get_mut(slot) {
-            stream.is_ending |= event.is_read_closed() || event.is_error();
-            stream.is_readable |= event.is_readable() || stream.is_ending;
+            stream.is_readable |= event.is_readable() || event.is_read_closed() || event.is_error();
             stream.is_writable |= event.is_writable();
             if let Some(attempt) = stream.attempt {
                 let outcome = match stream.socket.take_error() {
@@ -154,7 +151,6 @@ impl Tcp {
             attempt,
             is_readable: attempt.is_none(),
             is_writable: attempt.is_none(),
-            is_ending: false,
         });
         match self.streams.get_mut(slot) {
             Some(place) => *place = stream,
@@ -212,8 +208,6 @@ impl Tcp {
             };
             match stream.socket.read(&mut self.buffer) {
                 Ok(length @ 1..) => {
-                    stream.is_readable =
-                        length == READ_SIZE || stream.is_ending || !SHORT_READ_DRAINS;
                     self.bytes_received += length as u64;
                     return Some((stream.id, 0, length));
                 }
@@ -255,7 +249,7 @@ impl Tcp {
                 Err(error) if error.kind() == ErrorKind::Interrupted => {}
                 // The connection is closed when a read has found its end, so that the peer's last bytes are not lost.
                 Ok(0) | Err(_) => {
-                    (stream.is_ending, stream.is_readable) = (true, true);
+                    stream.is_readable = true;
                     break;
                 }
             }
