@@ -43,7 +43,16 @@ const CALLS: [(&str, &str, &str); 16] = [
 ];
 
 /// The operations that wait for a disk, and whose failure stops a member. It repeats an interrupted read itself.
-const REPEATED: [&str; 6] = ["open", "create", "sync folder", "write", "truncate", "sync"];
+const REPEATED: [&str; 8] = [
+    "free",
+    "allocate",
+    "open",
+    "create",
+    "sync folder",
+    "write",
+    "truncate",
+    "sync",
+];
 
 fn perform(operation: &str) -> io::Result<()> {
     let dir = StateDir::create(&env::current_dir()?).map_err(io::Error::other)?;

@@ -6,7 +6,7 @@ use std::os::unix::fs::{DirBuilderExt, FileExt, MetadataExt, OpenOptionsExt};
 use std::path::Path;
 
 use rustix::fs::{Gid, Mode, OFlags, Uid};
-use rustix::io::Errno;
+use rustix::io::{Errno, retry_on_intr};
 
 pub(crate) use std::fs::rename;
 
@@ -80,7 +80,7 @@ pub(crate) fn write_at(file: &File, offset: u64, bytes: &[u8]) -> io::Result<()>
 }
 
 pub(crate) fn free_space(path: &Path) -> io::Result<u64> {
-    let disk = match rustix::fs::statvfs(path) {
+    let disk = match retry_on_intr(|| rustix::fs::statvfs(path)) {
         Err(Errno::NOSYS | Errno::OPNOTSUPP) => return Ok(u64::MAX),
         disk => disk?,
     };
@@ -102,14 +102,14 @@ pub(crate) fn allocate(file: &File, length: u64) -> io::Result<()> {
 
     const TMPFS_MAGIC: FsWord = 0x0102_1994;
     // There it would take as much memory and time as a write.
-    if fstatfs(file)?.f_type == TMPFS_MAGIC {
+    if retry_on_intr(|| fstatfs(file))?.f_type == TMPFS_MAGIC {
         return Err(ErrorKind::Unsupported.into());
     }
     let end = file.metadata()?.len();
     if length <= end {
         return Ok(());
     }
-    match fallocate(file, FallocateFlags::empty(), end, length - end) {
+    match retry_on_intr(|| fallocate(file, FallocateFlags::empty(), end, length - end)) {
         Err(Errno::NOSYS | Errno::OPNOTSUPP) => Err(ErrorKind::Unsupported.into()),
         allocated => Ok(allocated?),
     }
