@@ -7,6 +7,7 @@ mod examples;
 mod exec;
 mod guide;
 mod key;
+mod linux_only;
 #[cfg(feature = "cli")]
 mod messages;
 mod node;
