@@ -56,7 +56,9 @@ pub enum Refusal {
     #[error("this node was removed from the cluster: stop it")]
     Removed,
     /// The command needs a version that some members do not support yet.
-    #[error("it needs version {needs}, and not all members know more than {version}")]
+    #[error(
+        "it needs version {needs}, but the binary or the `max_version` of a member allows only version {version}"
+    )]
     TooNew {
         /// The version that the command needs.
         needs: u32,
