@@ -171,7 +171,8 @@ pub enum NodeError {
     #[error("the state cannot be written: {0}")]
     Persist(StoreError),
     /// The log could not be read or written. The node can restart from what is on disk.
-    #[error("the log cannot be read or written: {0}")]
+    #[error("the log cannot be read or written: {0}; {remedy}",
+        remedy = file_system_remedy(.0).unwrap_or("check the data directory and its disk"))]
     Log(io::Error),
     /// A snapshot or the state machine's own storage failed, or the state machine panicked outside of `apply`.
     #[error("the state machine or its storage has failed: {0}")]

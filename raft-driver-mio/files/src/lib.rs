@@ -111,10 +111,7 @@ impl StateDir {
     fn lock(directory: &Path) -> Result<Arc<StateDir>, StoreError> {
         let path = directory.join("lock");
         let (existed, owner) = (is_file(&path)?, Owner::of(&directory.join("state")));
-        let file = options()
-            .create(true)
-            .truncate(false)
-            .open(&path)
+        let file = system::open(options().create(true).truncate(false), &path)
             .map_err(failed("open", &path))?;
         if !existed {
             owner.give(&path);
