@@ -114,6 +114,10 @@ impl Parser {
         self.line.capacity() + self.arguments.bytes.capacity() + 4 * self.arguments.ends.capacity()
     }
 
+    pub(crate) fn is_within_request(&self) -> bool {
+        !self.line.is_empty() || !matches!(self.expected, Expected::Request)
+    }
+
     /// Recycles the buffers of the last request, so that the next one does not allocate.
     pub(crate) fn reuse(&mut self, mut arguments: Arguments) {
         if arguments.bytes.capacity() + 4 * arguments.ends.capacity() <= MAX_REUSED_BYTES {

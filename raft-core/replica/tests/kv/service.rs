@@ -376,6 +376,25 @@ fn a_shutdown_replies_to_every_command_that_ran_before_it_closes_the_connection(
 }
 
 #[test]
+fn a_shutdown_waits_for_the_rest_of_a_pipeline_that_has_written() {
+    let second = "*2\r\n$4\r\nINCR\r\n$1\r\nb\r";
+    for (arrived, late) in (1..=second.len()).map(|at| second.split_at(at)) {
+        let mut server = Server::new(true);
+        server.send(&["PING"]);
+        let input = format!("INCR a\n{arrived}");
+        server.sockets[&0].0.borrow_mut().0.extend(input.bytes());
+        server.service.ready(0, true, false);
+        server.pass(Duration::ZERO);
+        assert_eq!(server.output(0), "+PONG\r\n:1\r\n");
+        server.service.shut_down(server.now);
+        server.pass(SECOND / 2);
+        server.send_as(0, late);
+        assert!(server.output(0).starts_with("-TRYAGAIN"), "{arrived:?}");
+        assert!(server.service.has_shut_down());
+    }
+}
+
+#[test]
 fn a_shutdown_takes_at_most_a_second() {
     let mut server = Server::new(false);
     server.send(&["INCR a"]);

@@ -354,7 +354,12 @@ impl Connection {
 
     /// Whether anything that has been received still needs a reply.
     pub(crate) fn has_requests(&self) -> bool {
-        self.steps.first().is_some() || self.requests.input.len > 0
+        self.steps.first().is_some() || self.requests.input.len > 0 || self.is_within_request()
+    }
+
+    /// Whether only a part of the next request has arrived.
+    pub(crate) fn is_within_request(&self) -> bool {
+        self.requests.parser.is_within_request()
     }
 
     fn close(&mut self) {

@@ -19,7 +19,7 @@ use super::steps::{Step, Steps, Work};
 #[derive(Debug, Default)]
 pub(super) struct Requests {
     pub(super) input: Input,
-    parser: Parser,
+    pub(super) parser: Parser,
     /// A `HELLO` or `RESET`. It can change the protocol version, so it waits until all earlier commands have been replied to.
     held: Option<Arguments>,
 }

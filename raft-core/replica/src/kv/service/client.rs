@@ -310,9 +310,13 @@ impl<S: Read + Write> Client<S> {
     }
 
     /// Whether the client is owed nothing: it waits for no proposal or read, its socket has taken all replies, and it needs no time to
-    /// read them.
+    /// read them. If the rest of its pipeline is still arriving, it is owed errors, or it would resend the writes that have run.
     pub(super) fn is_idle(&self) -> bool {
-        !self.is_waiting && self.connection.output().is_empty() && self.dismissal.is_none()
+        let is_sending = self.is_within_pipeline && self.connection.is_within_request();
+        !is_sending
+            && !self.is_waiting
+            && self.connection.output().is_empty()
+            && self.dismissal.is_none()
     }
 
     /// Cancels the wait. Returns whether the client was waiting for a proposal or a read.
