@@ -349,26 +349,29 @@ fn a_request_survives_its_leader_and_fails_without_one() {
 }
 
 #[test]
-fn a_result_that_arrives_after_a_transfer_counts_unless_there_is_a_later_one() {
+fn the_late_result_of_a_former_leader_counts_unless_there_is_a_later_one() {
     for is_superseded in [false, true] {
-        let mut sums = Sums::new();
-        let [leader, successor, late] = sums.roles();
+        let (mut sums, [follower, leader, _]) = Sums::with_differing_leader();
+        // A follower resets its stream to a lost leader if it has forwarded anything to it.
+        sums.cluster.admin(follower, Admin::Transfer(Some(leader)));
+        sums.cluster.run_for(2 * T).unwrap();
         sums.cluster.set_stalled(leader, Lane::Image, true);
         let token = sums.cluster.admin(leader, Admin::Compare);
         sums.cluster.run_for(T).unwrap();
-        sums.cluster.set_cut(leader, late, true);
+        sums.cluster.set_link_delay(leader, 16 * T);
         sums.cluster.set_stalled(leader, Lane::Image, false);
         let mut expected = sums.reply(token).unwrap();
-        sums.cluster.admin(leader, Admin::Transfer(Some(successor)));
-        sums.cluster.run_for(T / 2).unwrap();
-        assert_eq!(sums.cluster.view(late).unwrap().leader, Some(successor));
+        // A leader that notices its successor resets its streams.
+        sums.cluster.set_paused(leader, true);
+        sums.cluster.run_for(4 * T).unwrap();
+        assert_ne!(sums.cluster.view(follower).unwrap().leader, Some(leader));
+        assert_eq!(sums.log(follower).comparison, None);
         if is_superseded {
-            let token = sums.cluster.admin(late, Admin::Compare);
+            let token = sums.cluster.admin(follower, Admin::Compare);
             expected = sums.reply(token).unwrap();
         }
-        sums.cluster.set_cut(leader, late, false);
-        sums.cluster.run_for(4 * T).unwrap();
-        assert_eq!(sums.log(late).comparison, Some(expected));
+        sums.cluster.run_for(16 * T).unwrap();
+        assert_eq!(sums.log(follower).comparison, Some(expected));
     }
 }
 
