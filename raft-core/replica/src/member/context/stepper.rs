@@ -1,6 +1,6 @@
 //! Keeps the components from giving the core an input, so that [`turn`](crate::member::turn) shows everything that changes Raft's state.
 //!
-//! The member owns a [`Stepper`], and lends its components only the [`Context`] inside. They return what the core should hear.
+//! The member owns a [`Stepper`], and passes only the [`Context`] inside to its components. They return their inputs for the core.
 
 use std::ops::{Deref, DerefMut};
 use std::time::Duration;
