@@ -58,7 +58,7 @@ fn every_threat_has_a_row_of_tests() {
 
 #[test]
 fn the_named_tests_and_faults_exist() {
-    let faults = read(&Path::new(env!("CARGO_MANIFEST_DIR")).join("hosts/faults.py"));
+    let faults = read(&Path::new(env!("CARGO_MANIFEST_DIR")).join("testbed/hosts/faults.py"));
     let rows = [rows(TESTS, "| threat |"), rows(TESTS, "| event ")].concat();
     assert!(rows.len() >= 25, "{} rows", rows.len());
     for (subject, tests) in rows {

@@ -54,7 +54,7 @@ LAYERS = {
     "replicated": (DRIVER + ["--test", "all"], ["node::"]),
     "descriptors": (["-p", "raft-files"], []),
     "files": (["-p", "raft-files", "--test", "all"], ["kernel::"]),
-    "threads": (["--manifest-path", "raft-driver-mio/threads/Cargo.toml"], []),
+    "threads": (["--manifest-path", "raft-driver-mio/testbed/threads/Cargo.toml"], []),
     "system-calls": (DRIVER + ["--test", "all"], ["syncs::"]),
     "reload": (DRIVER + ["--test", "all"], ["reload::"]),
     "reload-model": (DRIVER + ["--bin", "raft"], ["reload::secret::"]),

@@ -21,7 +21,7 @@ pub(super) enum Access {
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(crate) struct Scope(usize);
 
-// The path lets the tests in threads/ replace this macro.
+// The path lets the tests in testbed/threads/ replace this macro.
 std::thread_local! {
     static ENTERED: RefCell<Vec<(Scope, Access)>> = const { RefCell::new(Vec::new()) };
 }

@@ -14,7 +14,7 @@ from contextlib import AbstractContextManager, closing, suppress
 from pathlib import Path
 from typing import Any
 
-sys.path.append(str(Path(__file__).resolve().parents[2] / ".ci"))
+sys.path.append(str(Path(__file__).resolve().parents[3] / ".ci"))
 
 from network import HOSTS, SCRATCH, address, on
 from processes import ROOT, Cluster, build, etcd_arguments

@@ -20,7 +20,7 @@ from collections.abc import Callable
 from pathlib import Path
 
 HERE = Path(__file__).resolve().parent
-DOCUMENTS = "".join((HERE.parent / "docs" / name).read_text() for name in ("reference/services.md", "manual/exec.md"))
+DOCUMENTS = "".join((HERE.parents[1] / "docs" / name).read_text() for name in ("reference/services.md", "manual/exec.md"))
 BLOCKS: list[str] = re.findall(r"```sh\n(.*?)```", DOCUMENTS, re.DOTALL)
 HOSTS = (1, 2, 3)
 CLIENT = 4
@@ -225,7 +225,7 @@ def connect_hosts() -> None:
         run(*inside(host), "sh", "-ec", f"ip address add 10.0.0.{host}/24 dev eth0; ip link set eth0 up; ip link set lo up")
 
 
-def main(raft: str = f"{HERE.parents[1]}/target/debug/raft", *names: str) -> int:
+def main(raft: str = f"{HERE.parents[2]}/target/debug/raft", *names: str) -> int:
     if not SERVICES.keys() >= set(names):
         sys.exit(f"the services are: {' '.join(SERVICES)}")
     if "SERVICES_INSIDE" not in os.environ:

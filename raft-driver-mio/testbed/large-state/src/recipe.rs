@@ -11,7 +11,9 @@ include!("profiles.rs");
 
 #[test]
 fn the_document_shows_the_tested_code() {
-    assert!(include_str!("../../docs/reference/recipes.md").contains(include_str!("profiles.rs")));
+    assert!(
+        include_str!("../../../docs/reference/recipes.md").contains(include_str!("profiles.rs"))
+    );
 }
 
 #[test]

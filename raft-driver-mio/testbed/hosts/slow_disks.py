@@ -28,7 +28,7 @@ from pathlib import Path
 from typing import Any, NamedTuple, Self
 
 sys.dont_write_bytecode = True
-sys.path.append(str(Path(__file__).resolve().parents[2] / ".ci"))
+sys.path.append(str(Path(__file__).resolve().parents[3] / ".ci"))
 
 from processes import ROOT, Cluster, etcd_arguments
 

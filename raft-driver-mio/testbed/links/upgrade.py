@@ -17,7 +17,7 @@ from pathlib import Path
 from threading import Event
 
 sys.dont_write_bytecode = True
-sys.path.append(str(Path(__file__).resolve().parents[2] / ".ci"))
+sys.path.append(str(Path(__file__).resolve().parents[3] / ".ci"))
 
 from network import HOSTS, LINK_SYNTAX, Link, Network, enter
 from processes import ENVIRONMENT, released
