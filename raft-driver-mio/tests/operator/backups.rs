@@ -46,9 +46,7 @@ fn the_backup_of_a_lost_cluster_is_kept_once_and_can_be_restored() {
 #[test]
 fn a_file_that_names_no_cluster_is_kept() {
     let (hosts, _node, at) = one();
-    let released = "tests/released/894b54cf/log/backup.jsonl";
-    let released = format!("{}/{released}", env!("CARGO_MANIFEST_DIR"));
-    let released = fs::read(released).expect("a file");
+    let released = crate::released::V0_1_4.read("log/backup.jsonl");
     for (name, content) in [("released", &released[..]), ("other", b"no backup")] {
         let file = hosts.path(name);
         fs::write(&file, content).expect("a file");

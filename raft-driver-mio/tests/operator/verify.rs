@@ -94,12 +94,8 @@ fn a_backup_fails_on_a_terminal_a_closed_pipe_and_a_full_disk() {
 #[test]
 fn the_directories_and_backups_of_all_releases_are_intact() {
     let folder = tempfile::tempdir().expect("a directory");
-    let copy = folder.path().join("released");
-    crate::released::copy(
-        &Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/released"),
-        &copy,
-    );
-    let files = tree(&copy);
+    crate::released::unpack_all(folder.path());
+    let files = tree(folder.path());
     let states = files.iter().filter(|path| path.ends_with("state"));
     let backups = files.iter().filter(|path| path.ends_with("backup.jsonl"));
     // The backup of an application is an image, like the initial state.

@@ -1,6 +1,5 @@
 //! The current code writes the same bytes as 0.1.0, so a member of that release can read them in a mixed cluster.
 
-use std::fs;
 use std::time::Duration;
 
 use raft_driver_mio::raft_core::{
@@ -14,7 +13,7 @@ use serde::{Deserialize, Serialize};
 use super::V0_1_0;
 
 fn read(name: &str) -> Vec<u8> {
-    fs::read(V0_1_0.file(name)).expect("a file")
+    V0_1_0.read(name)
 }
 
 fn text(bytes: &[u8]) -> String {

@@ -20,19 +20,19 @@ use tempfile::TempDir;
 
 use super::packets::{open_inline, recording, replay, run};
 use super::tables::{Rows, Tables};
-use super::{V0_1_2, V0_1_3, V0_1_4, copy};
+use super::{V0_1_2, V0_1_3, V0_1_4};
 use crate::common::cluster::{Cluster, when_free};
 use crate::common::directory;
 
-fn stored(name: &str) -> PathBuf {
-    V0_1_2.file(&format!("database/{name}"))
+fn stored(name: &str) -> String {
+    format!("database/{name}")
 }
 
 /// A copy of a stored member, which lasts as long as the returned temporary directory.
 fn copy_of(name: &str) -> (TempDir, PathBuf) {
     let temporary = directory();
     let folder = temporary.path().join(name);
-    copy(&stored(name), &folder);
+    V0_1_2.unpack(&stored(name), &folder);
     (temporary, folder)
 }
 
@@ -72,7 +72,7 @@ fn golden_progress_records() {
 fn opens_whole(lost: &[u64]) {
     let cluster = Cluster::bind(3, "127.0.0.1").expect("the loopback");
     let members = cluster.members.iter().map(|member| {
-        copy(&stored(&member.id.to_string()), &member.state_dir);
+        V0_1_2.unpack(&stored(&member.id.to_string()), &member.state_dir);
         if lost.contains(&member.id.0) {
             fs::remove_file(member.state_dir.join("tables.json")).expect("a file");
         }
@@ -95,10 +95,11 @@ fn opens_whole(lost: &[u64]) {
 #[test]
 fn databases_and_their_checkpoints_open_whole() {
     for name in ["1/raft/snapshots/17-1", "3/raft/snapshots/14-1"] {
-        let checkpoint = fs::read(stored(name)).expect("a file");
+        let checkpoint = V0_1_2.read(&stored(name));
         assert!(checkpoint.starts_with(b"raftchk1"));
     }
-    assert_eq!(Tables::open(&stored("1")).rows.commands, 4);
+    let (_temporary, folder) = copy_of("1");
+    assert_eq!(Tables::open(&folder).rows.commands, 4);
     opens_whole(&[]);
 }
 
@@ -122,7 +123,7 @@ fn an_export_is_imported() {
 #[test]
 fn the_database_of_another_member_is_refused() {
     let (_temporary, folder) = copy_of("1");
-    copy(&stored("2/tables.json"), &folder.join("tables.json"));
+    V0_1_2.unpack_file(&stored("2/tables.json"), &folder.join("tables.json"));
     let opened = open_inline(1, Start::Restart, &folder, database(&folder));
     let error = opened.err().expect("a refusal").to_string();
     assert!(
@@ -189,7 +190,7 @@ fn a_member_exchanges_the_released_packets_of_levels_4_and_5() {
 fn a_database_that_names_its_cluster_opens_whole() {
     let temporary = directory();
     let folder = temporary.path().join("2");
-    copy(&V0_1_4.file("database/2"), &folder);
+    V0_1_4.unpack("database/2", &folder);
     let progress = &Tables::open(&folder).records[&0];
     assert!(progress.windows(7).any(|it| it == b"cluster"));
     let mut member = open_inline(2, Start::Restart, &folder, database(&folder)).expect("a member");

@@ -7,9 +7,9 @@ use std::path::Path;
 
 use raft_driver_mio::raft_core::{NodeId, Term};
 
-use super::{Release, V0_1_0, V0_1_1, V0_1_2, V0_1_3, V0_1_4, copy};
-use crate::common::PATIENCE;
+use super::{ALL, Release, V0_1_0, V0_1_1, V0_1_2, V0_1_3, V0_1_4};
 use crate::common::hosts::{Hosts, Node, leader, raft, said};
+use crate::common::{PATIENCE, directory};
 
 /// Starts a member. `--peer` replaces every address in the log by an address of this test.
 fn start(hosts: &Hosts, id: u64) -> Node {
@@ -56,10 +56,10 @@ fn run(hosts: &Hosts, id: u64, subcommand: &str, file: &Path) {
     assert_eq!(status, Some(0), "{error}");
 }
 
-fn assert_same_backup(hosts: &Hosts, id: u64, released: &Path) {
+fn assert_same_backup(hosts: &Hosts, id: u64, old: &str) {
     let file = hosts.dir.path().join("backup");
     run(hosts, id, "backup", &file);
-    let [new, old] = [&file, released].map(|path| fs::read_to_string(path).expect("a backup"));
+    let new = fs::read_to_string(&file).expect("a backup");
     // The last line has the checksum and the term.
     let entries = |text: &str| -> Vec<serde_json::Value> {
         let lines = text.lines().rev().skip(1);
@@ -67,7 +67,7 @@ fn assert_same_backup(hosts: &Hosts, id: u64, released: &Path) {
             .map(|it| serde_json::from_str(it).expect("JSON"))
             .collect()
     };
-    let [mut new, mut old] = [&new, &old].map(|it| entries(it));
+    let [mut new, mut old] = [new.as_str(), old].map(entries);
     // A date follows from the remaining lifetime, which has not run down while the cluster was stored.
     for (new, old) in new.iter_mut().zip(&mut old) {
         // Only a later release names the cluster.
@@ -79,9 +79,9 @@ fn assert_same_backup(hosts: &Hosts, id: u64, released: &Path) {
 }
 
 /// Compares all keys with their values, expiries and indexes, the change history, and the results of `RAFT ONCE`.
-pub(super) fn assert_whole(hosts: &Hosts, id: u64, stored: &Path) {
+pub(super) fn assert_whole(hosts: &Hosts, id: u64, release: Release, name: &str) {
     let mut client = Client::of(hosts, id);
-    let responses = fs::read_to_string(stored.join("answers.tsv")).expect("a file");
+    let responses = release.text(&format!("{name}/answers.tsv"));
     for line in responses.lines() {
         let (command, response) = line.split_once('\t').expect("two columns");
         assert_eq!(client.ask(command), response, "member {id}: {command}");
@@ -90,20 +90,20 @@ pub(super) fn assert_whole(hosts: &Hosts, id: u64, stored: &Path) {
     let left = client.ask("TTL a:expires");
     let left: u64 = left[1..left.len() - 4].parse().expect("a number");
     assert!((3_999_990_000..=4_000_000_000).contains(&left), "{left}");
-    assert_same_backup(hosts, id, &stored.join("backup.jsonl"));
+    assert_same_backup(hosts, id, &release.text(&format!("{name}/backup.jsonl")));
 }
 
 /// `ever` is the highest id that was a member.
 fn opens_whole(release: Release, name: &str, ever: u64, voters: &[u64]) {
-    let (hosts, stored) = (Hosts::new(ever), release.file(name));
+    let hosts = Hosts::new(ever);
     for id in voters {
-        copy(&stored.join(id.to_string()), &hosts.state_dir(*id));
+        release.unpack(&format!("{name}/{id}"), &hosts.state_dir(*id));
     }
     // The second start reads old and new entries in one log.
     for is_second in [false, true] {
         let nodes: Vec<Node> = voters.iter().map(|id| start(&hosts, *id)).collect();
         for node in &nodes {
-            assert_whole(&hosts, node.id, &stored);
+            assert_whole(&hosts, node.id, release, name);
             let status = node.status().expect("a status");
             assert!(status.term > Term(1), "the stored term is kept");
             if release != V0_1_0 {
@@ -166,12 +166,14 @@ fn a_cluster_with_a_healed_member_opens_whole() {
 
 #[test]
 fn a_backup_is_restored_and_written_again_with_the_same_lines() {
-    for release in [V0_1_0, V0_1_1, V0_1_2, V0_1_3, V0_1_4] {
-        let (hosts, backup) = (Hosts::new(1), release.file("snapshot/backup.jsonl"));
+    for release in ALL {
+        let hosts = Hosts::new(1);
+        let backup = hosts.dir.path().join("released.jsonl");
+        release.unpack_file("snapshot/backup.jsonl", &backup);
         let node = start(&hosts, 1);
         run(&hosts, 1, "restore", &backup);
         assert!(node.status().expect("a status").term > Term(1_000_000));
-        assert_same_backup(&hosts, 1, &backup);
+        assert_same_backup(&hosts, 1, &release.text("snapshot/backup.jsonl"));
     }
 }
 
@@ -189,10 +191,13 @@ fn stored_directories_and_backups_pass_verification() {
     for release in [V0_1_2, V0_1_3, V0_1_4] {
         for name in ["log/1", "snapshot/1", "members/4", "healed/2", "marks/5"] {
             let hosts = Hosts::new(1);
-            copy(&release.file(name), &hosts.state_dir(1));
+            release.unpack(name, &hosts.state_dir(1));
             verify(&hosts.state_dir(1));
         }
-        verify(&release.file("snapshot/backup.jsonl"));
+        let folder = directory();
+        let backup = folder.path().join("backup.jsonl");
+        release.unpack_file("snapshot/backup.jsonl", &backup);
+        verify(&backup);
     }
 }
 
@@ -201,8 +206,8 @@ fn stored_directories_and_backups_pass_verification() {
 fn an_old_copy_is_recognized_by_the_stored_counters() {
     for release in [V0_1_2, V0_1_3, V0_1_4] {
         let hosts = Hosts::new(5);
-        copy(&release.file("marks/1"), &hosts.state_dir(1));
-        copy(&release.file("marks/old-copy-of-3"), &hosts.state_dir(3));
+        release.unpack("marks/1", &hosts.state_dir(1));
+        release.unpack("marks/old-copy-of-3", &hosts.state_dir(3));
         let _peer = start(&hosts, 1);
         let old_copy = hosts.start(3, &["--election-timeout=300ms"]);
         old_copy.wait_for_log("a peer has seen it in a later state");
@@ -214,10 +219,7 @@ fn an_old_copy_is_recognized_by_the_stored_counters() {
 fn a_stored_difference_is_reported() {
     for (release, id) in [(V0_1_3, 1), (V0_1_3, 3), (V0_1_4, 1), (V0_1_4, 3)] {
         let hosts = Hosts::new(3);
-        copy(
-            &release.file(&format!("differences/{id}")),
-            &hosts.state_dir(id),
-        );
+        release.unpack(&format!("differences/{id}"), &hosts.state_dir(id));
         let status = start(&hosts, id).status().expect("a status");
         assert_eq!(status.log.expect("a log").differing, [NodeId(3)]);
     }
@@ -229,7 +231,7 @@ fn verify_and_recover_say_that_a_state_differs() {
     for id in [1, 3] {
         let hosts = Hosts::new(3);
         let directory = hosts.state_dir(id);
-        copy(&V0_1_4.file(&format!("differences/{id}")), &directory);
+        V0_1_4.unpack(&format!("differences/{id}"), &directory);
         let (status, text, _) = said(raft(["verify"]).arg(&directory));
         assert_eq!(status, Some(0), "{text}");
         let result = text.lines().last().expect("a result");

@@ -2,10 +2,8 @@
 //!
 //! A release that lost these marks would make the read replica a voter, or keep the extra node for ever.
 
-use std::fs;
-
 use super::directories::assert_whole;
-use super::{Release, V0_1_2, V0_1_3, copy};
+use super::{Release, V0_1_2, V0_1_3};
 use crate::common::hosts::{Hosts, Node, leader};
 use crate::common::wait_until;
 
@@ -13,7 +11,7 @@ const RELEASES: [Release; 2] = [V0_1_2, V0_1_3];
 
 fn start(release: Release, hosts: &Hosts, id: u64) -> Node {
     if !hosts.state_dir(id).exists() {
-        copy(&release.file(&format!("marks/{id}")), &hosts.state_dir(id));
+        release.unpack(&format!("marks/{id}"), &hosts.state_dir(id));
     }
     let kv = format!("--kv={}", hosts.address(id));
     let node = hosts.start(id, &[&kv, "--auto", "--auto-scale=1h"]);
@@ -40,9 +38,8 @@ const ROLES: [(u64, bool, bool, bool); 5] = [
 
 /// Whether a stored folder has the members' addresses, which the marks follow. `.ci/freeze` uses the port 7400.
 fn has_addresses(release: Release, folder: &str) -> bool {
-    let files = release.file(folder).read_dir().into_iter().flatten();
-    let mut contents = files.map(|it| fs::read(it.expect("an entry").path()).expect("a file"));
-    contents.any(|bytes| bytes.windows(5).any(|it| it == b":7400"))
+    let mut files = release.files(folder).into_iter();
+    files.any(|(_, bytes)| bytes.windows(5).any(|it| it == b":7400"))
 }
 
 /// The node runs alone, so that no peer can supply the marks.
@@ -80,7 +77,7 @@ fn opens_whole(release: Release) {
             wait_until("it is ready", || {
                 node.status().is_some_and(|it| it.is_ready())
             });
-            assert_whole(&hosts, node.id, &release.file("marks"));
+            assert_whole(&hosts, node.id, release, "marks");
             assert_eq!(roles(node), ROLES, "member {}", node.id);
             // With --auto, a node that rejected its directory would also end up with the right data.
             assert!(!hosts.state_dir(node.id).join("aside").exists());

@@ -1,5 +1,6 @@
 //! Data and code written for earlier releases keep working.
 
+mod archive;
 mod bytes;
 mod database;
 mod directories;
@@ -13,43 +14,62 @@ mod steps;
 mod storage;
 mod tables;
 
-use std::ffi::OsStr;
 use std::fs::{self, DirBuilder};
 use std::os::unix::fs::DirBuilderExt;
 use std::path::{Path, PathBuf};
 
-/// A release, by the name of the folder with its files.
+/// A release, with the files that it wrote in `VERSION.tar`.
 #[derive(Clone, Copy, PartialEq)]
-struct Release(&'static str);
+pub(crate) struct Release(&'static str);
 
-const V0_1_0: Release = Release("c35adea");
-const V0_1_1: Release = Release("53c85e9");
-const V0_1_2: Release = Release("4854c0a");
-const V0_1_3: Release = Release("aba3093a");
-const V0_1_4: Release = Release("894b54cf");
+const V0_1_0: Release = Release("0.1.0");
+const V0_1_1: Release = Release("0.1.1");
+const V0_1_2: Release = Release("0.1.2");
+const V0_1_3: Release = Release("0.1.3");
+pub(crate) const V0_1_4: Release = Release("0.1.4");
+const ALL: [Release; 5] = [V0_1_0, V0_1_1, V0_1_2, V0_1_3, V0_1_4];
 
 impl Release {
-    /// A file that this release wrote. Never regenerate it: a test that fails on it has found an incompatibility.
-    fn file(self, name: &str) -> PathBuf {
+    /// Never regenerate an archive: a test that fails on it has found an incompatibility.
+    fn archive(self) -> Vec<u8> {
         let released = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/released");
-        released.join(self.0).join(name)
+        fs::read(released.join(format!("{}.tar", self.0))).expect("an archive")
+    }
+
+    fn files(self, folder: &str) -> Vec<(PathBuf, Vec<u8>)> {
+        archive::files(&self.archive(), folder)
+    }
+
+    pub(crate) fn read(self, name: &str) -> Vec<u8> {
+        archive::read(&self.archive(), name)
+    }
+
+    fn text(self, name: &str) -> String {
+        String::from_utf8(self.read(name)).expect("a text")
+    }
+
+    fn unpack_file(self, name: &str, to: &Path) {
+        fs::write(to, self.read(name)).expect("a copy");
+    }
+
+    /// Creates the directory `to`, with the contents of a stored folder.
+    fn unpack(self, folder: &str, to: &Path) {
+        let files = self.files(folder);
+        assert!(!files.is_empty(), "{} has no folder {folder}", self.0);
+        let mut builder = DirBuilder::new();
+        builder.mode(0o700).create(to).expect("a new directory");
+        for (path, content) in files {
+            let path = to.join(path);
+            let parent = path.parent().expect("a parent");
+            builder.recursive(true).create(parent).expect("a directory");
+            fs::write(path, content).expect("a copy");
+        }
     }
 }
 
-/// Copies a stored file or directory. A file `NAME+N` becomes `NAME`, and gets back the N zeros that `.ci/freeze` cut from its end.
-pub(crate) fn copy(from: &Path, to: &Path) {
-    if from.is_file() {
-        let name = to.file_name().and_then(OsStr::to_str).expect("a name");
-        let (name, zeros) = name.split_once('+').unwrap_or((name, "0"));
-        let mut content = fs::read(from).expect("a file");
-        content.extend(vec![0; zeros.parse().expect("a number")]);
-        fs::write(to.with_file_name(name), content).expect("a copy");
-        return;
-    }
-    let made = DirBuilder::new().mode(0o700).create(to);
-    made.expect("a directory");
-    for entry in from.read_dir().expect("a directory") {
-        let name = entry.expect("an entry").file_name();
-        copy(&from.join(&name), &to.join(&name));
+/// Unpacks each release into a folder of its own in `directory`.
+pub(crate) fn unpack_all(directory: &Path) {
+    for release in ALL {
+        release.unpack("", &directory.join(release.0));
     }
 }

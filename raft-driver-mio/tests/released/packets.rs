@@ -4,7 +4,6 @@
 //! the datagrams are included.
 
 use std::convert::Infallible;
-use std::fs;
 use std::path::Path;
 use std::time::Duration;
 
@@ -71,7 +70,7 @@ pub(super) fn run<S: Storage>(member: &mut Inline<S>) -> Vec<(NodeId, Vec<u8>)> 
 }
 
 pub(super) fn recording(release: Release) -> Vec<(NodeId, NodeId, Vec<u8>)> {
-    let text = fs::read_to_string(release.file("packets.txt")).expect("a file");
+    let text = release.text("packets.txt");
     let packet = |line: &str| {
         let words: Vec<&str> = line.split(' ').collect();
         let id = |word: &str| NodeId(word.parse().expect("a node id"));

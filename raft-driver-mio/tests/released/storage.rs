@@ -4,7 +4,6 @@
 //! and was waiting for the leader's. `packets.txt` continues from these directories: member 2 restarts under leader 1, and receives a
 //! sixth command.
 
-use std::fs;
 use std::path::Path;
 
 use raft_driver_mio::raft_core::{LogIndex, Term};
@@ -12,14 +11,14 @@ use raft_driver_mio::raft_replica::member::Start;
 use raft_driver_mio::raft_replica::{CommandError, Refusal, Replica};
 use raft_driver_mio::replicate;
 
+use super::V0_1_1;
 use super::packets::{open_inline, replay};
 use super::pages::Pages;
-use super::{V0_1_1, copy};
 use crate::common::cluster::{Cluster, when_free};
 use crate::common::{directory, wait_until};
 
 fn copy_member(id: u64, to: &Path) {
-    copy(&V0_1_1.file(&format!("storage/{id}")), to);
+    V0_1_1.unpack(&format!("storage/{id}"), to);
 }
 
 fn assert_has_the_frozen_commands(pages: &Pages) {
@@ -31,8 +30,8 @@ fn assert_has_the_frozen_commands(pages: &Pages) {
 
 #[test]
 fn golden_progress() {
-    let (folder, stored) = (directory(), V0_1_1.file("storage/1/pages.json"));
-    copy(&stored, &folder.path().join("pages.json"));
+    let folder = directory();
+    V0_1_1.unpack_file("storage/1/pages.json", &folder.path().join("pages.json"));
     let pages = Pages::open(folder.path());
     let released = pages.progress.clone().expect("saved progress");
     let mut replica = Replica::open(pages).expect("readable progress");
@@ -44,7 +43,7 @@ fn golden_progress() {
 
 #[test]
 fn saved_states_and_a_placeholder_snapshot_open_whole() {
-    let placeholder = fs::read(V0_1_1.file("storage/3/raft/snapshots/9-1")).expect("a file");
+    let placeholder = V0_1_1.read("storage/3/raft/snapshots/9-1");
     assert!(placeholder.starts_with(b"raftgap1"));
     let cluster = Cluster::bind(3, "127.0.0.1").expect("the loopback");
     let members = cluster.members.iter().map(|member| {

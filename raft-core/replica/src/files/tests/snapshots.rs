@@ -1,5 +1,8 @@
 //! The files of snapshots.
 
+#[path = "../../../../../raft-driver-mio/tests/released/archive.rs"]
+mod archive;
+
 use std::io::{self, Read};
 
 use raft_core::NodeId;
@@ -178,11 +181,10 @@ fn a_snapshot_travels_in_pieces() {
 /// The tests of released directories hold the image in this file.
 #[test]
 fn golden_header() {
-    let released = include_bytes!(
-        "../../../../../raft-driver-mio/tests/released/c35adea/members/4/snapshots/53-1"
-    );
+    let stored = include_bytes!("../../../../../raft-driver-mio/tests/released/0.1.0.tar");
+    let released = archive::read(stored, "members/4/snapshots/53-1");
     let (memory, snapshots) = folder();
-    memory.put("snapshots/53-1", released);
+    memory.put("snapshots/53-1", &released);
     let read = snapshots.check(at(1, 53)).unwrap();
     assert!(read.members.voters().eq([1, 2, 3].map(NodeId)));
     let mut image = snapshots.image(read.position).unwrap();
