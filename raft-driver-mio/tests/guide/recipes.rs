@@ -28,7 +28,7 @@ fn stop(node: &raft_driver_mio::Handle) {
     node.join().expect("an orderly stop");
 }
 
-/// Runs a test on three nodes, which grow from one as the embedding guide describes.
+/// Runs a test on three nodes, which grow from one.
 fn on_three_nodes<S>(test: impl FnOnce(&[Replicated<S>; 3]))
 where
     S: raft_driver_mio::raft_replica::Storage + Default + Send + Sync + 'static,

@@ -28,7 +28,7 @@ impl Client {
         Client(BufReader::new(socket))
     }
 
-    /// The raw response, escaped as in `responses.tsv`.
+    /// The raw response, escaped as in `answers.tsv`.
     fn ask(&mut self, command: &str) -> String {
         let line = format!("{command}\r\n");
         self.0.get_mut().write_all(line.as_bytes()).expect("sent");
