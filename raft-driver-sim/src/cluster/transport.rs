@@ -25,7 +25,7 @@ pub(super) enum Restart {
     AcceptsAndCloses,
     /// A soft reload: the established connections keep leading to this machine, wherever new ones go.
     #[cfg_attr(
-        not(test),
+        not(all(test, feature = "wire")),
         allow(dead_code, reason = "the swarm moves hosts without it")
     )]
     KeepsConnections,
