@@ -3,11 +3,9 @@
 //! A release that lost these marks would make the read replica a voter, or keep the extra node for ever.
 
 use super::directories::assert_whole;
-use super::{Release, V0_1_2, V0_1_3};
+use super::{Release, V0_1_2, V0_1_3, V0_1_4};
 use crate::common::hosts::{Hosts, Node, leader};
 use crate::common::wait_until;
-
-const RELEASES: [Release; 2] = [V0_1_2, V0_1_3];
 
 fn start(release: Release, hosts: &Hosts, id: u64) -> Node {
     if !hosts.state_dir(id).exists() {
@@ -54,7 +52,7 @@ fn marks_are_read_from_a_log_entry() {
 
 #[test]
 fn marks_are_read_from_a_snapshot() {
-    for release in RELEASES {
+    for release in [V0_1_2, V0_1_3] {
         assert!(
             has_addresses(release, "marks/5/snapshots") && !has_addresses(release, "marks/5/log")
         );
@@ -64,7 +62,7 @@ fn marks_are_read_from_a_snapshot() {
 
 #[test]
 fn a_cluster_with_a_read_replica_and_an_extra_node_opens_whole() {
-    RELEASES.into_iter().for_each(opens_whole);
+    [V0_1_2, V0_1_3, V0_1_4].into_iter().for_each(opens_whole);
 }
 
 fn opens_whole(release: Release) {
