@@ -175,6 +175,8 @@ impl Clients {
         cluster: &mut Cluster<'_, AnyLedger>,
         node: NodeId,
     ) -> Result<(), Broken> {
+        let checked = self.lead.observe(cluster, node);
+        checked.map_err(|text| (Promise::KeepsTime, text))?;
         for outcome in cluster.outcomes() {
             if let Outcome::Answered { answer: result, .. } = outcome {
                 let command = &self.commands[result.id as usize];

@@ -2,9 +2,17 @@
 //!
 //! An entry gets its time after its command was submitted, and before it is applied. So from the submission of one command to the
 //! application of any later entry, cluster time must not advance by more than the fastest clock does.
+//!
+//! Members apply entries in batches, which would hide a jump within one. So each entry is checked in the same way, from the last
+//! moment at which its leader did not have it.
 
 use core::time::Duration;
+use std::collections::BTreeMap;
 
+use raft_core::{LogIndex, NodeId, Role, Term};
+
+use crate::cluster::Cluster;
+use crate::cluster::any_ledger::AnyLedger;
 use crate::time::Time;
 
 /// The rate of the fastest clock that is drawn.
@@ -18,6 +26,10 @@ pub(super) struct Lead {
     least: Option<f64>,
     /// Whether a script has made a clock faster still.
     is_off: bool,
+    /// When the log of a candidate or a leader was last seen to end at an index.
+    log_ends: BTreeMap<(Term, NodeId, LogIndex), Time>,
+    /// The last entry that was checked, and the cluster's time as of it.
+    checked: (LogIndex, Duration),
 }
 
 impl Lead {
@@ -27,7 +39,47 @@ impl Lead {
 
     /// A recovery may take the time back.
     pub(super) fn forget(&mut self) {
-        self.least = None;
+        *self = Lead {
+            is_off: self.is_off,
+            ..Lead::default()
+        };
+    }
+
+    /// Checks the entries that a member has applied in its turn.
+    pub(super) fn observe(
+        &mut self,
+        cluster: &Cluster<'_, AnyLedger>,
+        node: NodeId,
+    ) -> Result<(), String> {
+        let Some(process) = cluster.member(node) else {
+            return Ok(());
+        };
+        let (member, machine, now) = (process.member(), process.machine(), cluster.now());
+        let state = member.state();
+        if matches!(state.role(), Role::Candidate(_) | Role::Leader(_)) {
+            self.log_ends
+                .insert((state.current_term(), node, state.last_log().index), now);
+        }
+        // The commit index would not do, because an only voter raises it before the entry is synced.
+        for index in (self.checked.0.0 + 1..=machine.applied().0).map(LogIndex) {
+            let Some(stamped) = member.stamped_time(index) else {
+                break;
+            };
+            self.checked = (index, self.checked.1.max(stamped));
+            let term = state.log().and_then(|log| log.term_at(index));
+            let absent_at = term.and_then(|term| {
+                let leader = *cluster.leaders().get(&term)?;
+                let earlier = (term, leader, LogIndex(0))..(term, leader, index);
+                self.log_ends.range(earlier).next_back()
+            });
+            if let Some((_, &absent_at)) = absent_at.filter(|_| !stamped.is_zero()) {
+                self.applied(absent_at, now, self.checked.1)?;
+            }
+        }
+        self.checked = self
+            .checked
+            .max((machine.applied(), machine.replica().time()));
+        Ok(())
     }
 
     /// A command has been applied for the first time, by a member whose cluster time is now `time`.

@@ -1,5 +1,7 @@
 //! The accessors of [`Components`], and the check of its invariants.
 
+use std::time::Duration;
+
 use raft_core::{LogIndex, NodeId};
 
 use super::Components;
@@ -10,6 +12,7 @@ use crate::member::leadership::slow::Fitness;
 use crate::member::replication::activation;
 use crate::member::report::stats::LogStatus;
 use crate::member::state_writer::StateWriter;
+use crate::stamp::Stamp;
 
 impl Fitness for Components {
     fn is_caught_up(&self, cx: &Context, id: NodeId) -> Option<bool> {
@@ -60,6 +63,12 @@ impl Components {
     pub(crate) fn committed_record(&self, after: LogIndex) -> Option<(LogIndex, Vec<u8>)> {
         let is_new = self.book.is_committed(LogIndex(after.0 + 1));
         (is_new && self.snapshots.has_state()).then(|| self.book.committed_record())
+    }
+
+    pub(crate) fn stamped_time(&self, index: LogIndex) -> Option<Duration> {
+        let entry = self.log.entries().entry(index)?;
+        let stamp = Stamp::read(&mut entry.command.as_deref().unwrap_or_default());
+        Some(stamp.map_or(Duration::ZERO, |it| it.time))
     }
 
     pub(crate) fn own_log(&self, cx: &Context) -> OwnLog {
