@@ -11,6 +11,7 @@
 //! assert!(result.is_ok() && totals.commands > 0);
 //! ```
 
+mod aim;
 mod clients;
 mod comparisons;
 mod coverage;
@@ -59,7 +60,7 @@ use super::failure::Failure;
 use crate::timeline::{Recorder, Recording};
 use crate::world::Observer;
 use dice::Dice;
-use draw::Draw;
+use draw::{Draw, Style};
 use plan::Plan;
 use run::Run;
 use script::Script;
@@ -73,11 +74,11 @@ pub struct Swarm {
     script: Script,
     /// Draws the steps, unless they come from a file.
     dice: Option<Dice>,
-    is_brief: bool,
+    style: Style,
 }
 
 impl Swarm {
-    /// The run of a seed. With the feature `wire`, three of five seeds use the real transport.
+    /// The run of a seed. One in three aims its faults. With the feature `wire`, three of five seeds use the real transport.
     pub fn new(seed: u64) -> Self {
         let mut swarm = Swarm::with_dice(seed, None);
         if cfg!(feature = "wire") && seed % 5 < 3 {
@@ -100,14 +101,14 @@ impl Swarm {
         Ok(Swarm {
             script: Script::parse(text)?,
             dice: None,
-            is_brief: false,
+            style: Style::Random,
         })
     }
 
     /// A run with fewer and shorter phases, for tests that are not optimized.
     #[must_use]
     pub fn brief(mut self) -> Self {
-        self.is_brief = true;
+        self.style = Style::Brief;
         self
     }
 
@@ -141,7 +142,11 @@ impl Swarm {
         Swarm {
             script: Script { seed, plan, steps },
             dice: Some(dice),
-            is_brief: false,
+            style: if seed % 3 == 1 {
+                Style::Aimed
+            } else {
+                Style::Random
+            },
         }
     }
 
@@ -180,7 +185,7 @@ impl Swarm {
     fn play<'a>(&self, observer: Option<&'a mut dyn Observer>) -> (Run<'a>, Result<(), Failure>) {
         match self.dice.clone() {
             Some(dice) => Run::new(&self.script, observer)
-                .play(|run| Draw::new(run, dice, self.is_brief).all_phases()),
+                .play(|run| Draw::new(run, dice, self.style).all_phases()),
             None => self.script.replay(observer),
         }
     }

@@ -30,6 +30,7 @@ impl Run<'_> {
         }
         match step {
             Step::Wait(time) => self.pass(time)?,
+            Step::WaitFor(window, turns, time) => self.wait_for(window, turns, time)?,
             Step::Load(load) => self.set_load(load),
             Step::Fault(Target::Node(node), fault) => self.inject(node, fault)?,
             Step::Fault(Target::Leader, fault) => {
@@ -105,7 +106,7 @@ impl Run<'_> {
         let operator = &self.operator;
         let is_live = !self.is_majority_at_risk;
         match step {
-            Step::Wait(time) => !time.is_zero(),
+            Step::Wait(time) | Step::WaitFor(.., time) => !time.is_zero(),
             Step::Load(_) | Step::Network(_) | Step::Split(_) | Step::PowerOnStrays => true,
             Step::Host(node, fault) => self.may_change_host(node, fault),
             Step::Mistake(node, mistake) => self.may_make_mistake(node, mistake),
@@ -298,6 +299,7 @@ fn is_disruptive(step: Step) -> bool {
     !matches!(
         step,
         Step::Wait(_)
+            | Step::WaitFor(..)
             | Step::CopyDirectory(_)
             | Step::RecoverCopy(..)
             | Step::Attach(..)

@@ -7,6 +7,7 @@ use std::panic::{AssertUnwindSafe, catch_unwind};
 use raft_core::NodeId;
 use raft_replica::member::{Admin, CompareSchedule};
 
+use super::aim::Aim;
 use super::clients::Clients;
 use super::databases::Databases;
 use super::dice::Dice;
@@ -82,8 +83,9 @@ pub(super) struct Run<'a> {
     pub(super) oversized_write: u64,
     /// The leader that must keep its lease for now.
     pub(super) lease_holder: Option<NodeId>,
-    /// The names of the member's rare branches, and a bit for each one that any member has taken.
-    markers: (&'static [&'static str], u128),
+    /// The names of the member's rare branches.
+    markers: &'static [&'static str],
+    pub(super) aim: Aim,
     pub(super) load: Load,
     /// Separate, so that removing a step does not change the load.
     load_dice: Dice,
@@ -148,7 +150,8 @@ impl<'a> Run<'a> {
             large_results: 0,
             oversized_write: 0,
             lease_holder: None,
-            markers: (&[], 0),
+            markers: &[],
+            aim: Aim::default(),
             load: Load::None,
             load_dice: Dice::new(!seed, None),
             next_command: Time::default(),
@@ -255,18 +258,29 @@ impl<'a> Run<'a> {
 
     /// Lets the cluster and the clients run.
     pub(super) fn pass(&mut self, time: Duration) -> Result<(), Failure> {
+        self.pass_at_most(time, &mut |_, _| false)
+    }
+
+    /// The same, but it ends early if a condition holds after the turn of a member.
+    pub(super) fn pass_at_most(
+        &mut self,
+        time: Duration,
+        ends: &mut dyn FnMut(&mut Self, NodeId) -> bool,
+    ) -> Result<(), Failure> {
         let end = self.cluster.now() + time;
+        let mut ends_early = false;
         loop {
             let until = if self.load == Load::None {
                 end
             } else {
                 end.min(self.next_command)
             };
-            while let Some(node) = self.cluster.step(until)? {
+            while !ends_early && let Some(node) = self.cluster.step(until)? {
                 if let Some((names, bits)) =
                     self.cluster.member(node).map(|it| it.member().markers())
                 {
-                    self.markers = (names, self.markers.1 | bits);
+                    self.markers = names;
+                    self.aim.observe(node, bits);
                 }
                 if self.cluster.host(node).placement != Placement::Configured {
                     self.stop_healed_directory(node);
@@ -280,6 +294,7 @@ impl<'a> Run<'a> {
                 self.check_scaling(node)?;
                 let observed = self.clients.observe(&mut self.cluster, node);
                 observed.map_err(|(invariant, text)| self.cluster.broken(invariant, text))?;
+                ends_early = ends(self, node);
             }
             if self.clients.count.abs_diff(self.bounds_checked) >= 8 {
                 self.bounds_checked = self.clients.count;
@@ -287,7 +302,7 @@ impl<'a> Run<'a> {
                 self.check_missing_voters()?;
             }
             self.check_reports()?;
-            if until == end {
+            if ends_early || until == end {
                 self.sample_coverage();
                 self.watch_slow_disks();
                 return Ok(());
@@ -363,7 +378,6 @@ impl<'a> Run<'a> {
     }
 
     pub(super) fn totals(&self) -> Totals {
-        let (names, bits) = self.markers;
         Totals {
             simulated: self.cluster.now().since(Time::default()),
             commands: self.clients.count + self.clients.forgotten,
@@ -381,8 +395,8 @@ impl<'a> Run<'a> {
             exemptions: self.cluster.exemptions.by_name(),
             checked: self.checked.clone(),
             markers: (0..)
-                .zip(names)
-                .map(|(bit, name)| (*name, u64::from(bits >> bit & 1 == 1)))
+                .zip(self.markers)
+                .map(|(bit, name)| (*name, u64::from(self.aim.has_reached(bit))))
                 .collect(),
         }
     }

@@ -8,6 +8,7 @@ use core::time::Duration;
 use raft_core::NodeId;
 use raft_replica::member::{Lane, Work};
 
+use super::aim::Window;
 use crate::cluster::Crash;
 use crate::cluster::database::ExportError;
 use crate::cluster::versions::Binary;
@@ -15,6 +16,8 @@ use crate::cluster::versions::Binary;
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Step {
     Wait(Duration),
+    /// Waits at most this long until a member enters the window, and then for this many more turns.
+    WaitFor(Window, u32, Duration),
     Load(Load),
     Fault(Target, Fault),
     Network(Network),

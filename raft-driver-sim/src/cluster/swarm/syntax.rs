@@ -5,6 +5,7 @@ use core::time::Duration;
 use raft_core::NodeId;
 use raft_replica::member::{Lane, Work};
 
+use super::aim::Window;
 use super::step::{
     Check, DatabaseFault, Fault, File, HostFault, Lasting, Load, Loss, Mistake, Network,
     OtherHosts, Recovering, Restoring, Slowness, Step, Stopping, Syncs, Target, Transfer, Trial,
@@ -66,6 +67,7 @@ macro_rules! syntax {
 syntax! {
     Step {
         (Step::Wait(time)) = ["wait" time],
+        (Step::WaitFor(window, turns, time)) = ["wait-for" window "plus-turns" turns "at-most" time],
         (Step::Load(load)) = ["load" load],
         (Step::Fault(target, fault)) = [target fault],
         (Step::Network(Network::BadNetwork(lost, copies, late))) = ["network" "percent" "lost" lost "duplicated" copies "late" late],
@@ -108,6 +110,16 @@ syntax! {
         (Step::Expect(check)) = ["expect" check],
         (Step::Recover(calls, others)) = ["recover" "crash-after-calls" calls others],
         (Step::Salvage(node, restoring)) = ["salvage" node restoring],
+    }
+    Window {
+        (Window::RareMarker) = ["rare-marker"],
+        (Window::VoteCast) = ["vote"],
+        (Window::BeforeFirstCommit) = ["new-leader"],
+        (Window::BeforeFirstEntry) = ["new-follower"],
+        (Window::Uncommitted) = ["uncommitted-entry"],
+        (Window::Unapplied) = ["unapplied-entry"],
+        (Window::ChangingMembers) = ["uncommitted-membership"],
+        (Window::Transferring) = ["transfer"],
     }
     Binary {
         (Binary::Old) = ["old-binary"],

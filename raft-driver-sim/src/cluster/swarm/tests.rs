@@ -88,3 +88,46 @@ fn a_stall_is_only_counted_if_it_reports_a_full_disk_and_ends_with_more_space() 
         assert_eq!(text.ends_with("the disks were enlarged"), is_full, "{text}");
     }
 }
+
+#[test]
+fn a_wait_ends_inside_its_window() {
+    let steps =
+        r#"["expect responses", "leader kill", "wait-for new-leader plus-turns 0 at-most 60s"]"#;
+    let script = Script::parse(&format!("seed = 1\nsteps = {steps}")).unwrap();
+    let (run, result) = script.replay(None);
+    result.unwrap();
+    let target = run.aim.target.unwrap();
+    let state = run.cluster.member(target).unwrap().member().state();
+    assert_eq!(state.leader(), Some(target));
+    assert!(state.log().unwrap().term_at(state.commit()) < Some(state.current_term()));
+}
+
+#[test]
+fn aimed_faults_hit_every_window_and_replay_exactly() {
+    let mut script =
+        Script::parse("seed = 1\nsteps = []\ncluster = { spares = 4, healing = 'from-bootstrap' }")
+            .unwrap();
+    let windows = [
+        "RareMarker",
+        "VoteCast",
+        "BeforeFirstCommit",
+        "BeforeFirstEntry",
+        "Uncommitted",
+        "Unapplied",
+        "ChangingMembers",
+        "Transferring",
+    ];
+    let mut missed = Vec::from(windows);
+    for seed in 1..=100 {
+        let (run, result) = Run::new(&script, None)
+            .play(|run| Draw::new(run, Dice::new(seed, None), Style::Aimed).episodes(3));
+        result.unwrap();
+        missed.retain(|it| !run.faults.contains_key(*it));
+        if missed.is_empty() {
+            script.steps.clone_from(&run.steps);
+            let (again, _) = Script::parse(&script.print()).unwrap().replay(None);
+            return assert_eq!((again.totals(), again.notes), (run.totals(), run.notes));
+        }
+    }
+    panic!("no fault has hit {missed:?}");
+}

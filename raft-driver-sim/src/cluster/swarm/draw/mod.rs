@@ -3,56 +3,77 @@
 //! Each step runs before the next is drawn, so a choice can depend on the current members. Running a step never uses these dice, which
 //! is why the recorded steps replay exactly.
 
+mod aimed;
 mod directories;
+mod faults;
 mod recovery;
 mod verdicts;
 
-use raft_core::NodeId;
-use raft_replica::member::{Lane, Work};
+use core::time::Duration;
 
+use raft_core::NodeId;
+use raft_replica::member::Lane;
+
+use super::aim::Window;
 use super::dice::Dice;
-use super::plan::ENTRY_OVERHEAD;
 use super::run::{CRASHES, Phase, Run};
 use super::step::{
-    Check, DatabaseFault, Fault, File, HostFault, Load, Loss, Mistake, Network, OtherHosts,
-    Restoring, Step, Stopping, Syncs, Target, Transfer,
+    Check, DatabaseFault, Fault, File, HostFault, Load, Loss, Mistake, OtherHosts, Restoring, Step,
+    Stopping, Target,
 };
 use crate::cluster::Failure;
 use crate::cluster::database::ExportError;
-use crate::cluster::host::LANES;
 use crate::cluster::versions::Binary;
+use faults::{FAULT_KINDS, slow_syncs};
 
 /// The number of fault phases before the last one, in a full run and in a brief one.
 const ROUNDS: usize = 6;
 const BRIEF_ROUNDS: usize = 2;
-/// The number of kinds that [`Draw::fault`] knows.
-const FAULT_KINDS: u64 = 33;
+/// The number of [episodes](aimed) after each recovery phase.
+const EPISODES: usize = 8;
 /// More file calls than `recover` makes.
 const RECOVER_CALLS: u64 = 40;
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Style {
+    /// Faults come at random times.
+    Random,
+    /// The same, without the long periods of steady load and of idleness.
+    Brief,
+    /// Further faults are [aimed].
+    Aimed,
+}
 
 pub(super) struct Draw<'r, 'a> {
     run: &'r mut Run<'a>,
     dice: Dice,
     /// A bit for each kind of fault that this run uses. Leaving out about half of them lets the others go deeper.
     kinds: u64,
-    /// Whether the long periods of steady load and of idleness are left out.
-    is_brief: bool,
+    style: Style,
 }
 
 impl<'r, 'a> Draw<'r, 'a> {
-    pub(super) fn new(run: &'r mut Run<'a>, mut dice: Dice, is_brief: bool) -> Self {
+    pub(super) fn new(run: &'r mut Run<'a>, mut dice: Dice, style: Style) -> Self {
         let kinds = (0..FAULT_KINDS).map(|bit| dice.below(2) << bit).sum();
         Draw {
             run,
             dice,
             kinds,
-            is_brief,
+            style,
         }
+    }
+
+    fn is_brief(&self) -> bool {
+        self.style == Style::Brief
     }
 
     pub(super) fn all_phases(&mut self) -> Result<(), Failure> {
         let (heals, has_spares) = (self.run.plan.heals(), self.run.plan.spares > 0);
-        for _ in 0..if self.is_brief { BRIEF_ROUNDS } else { ROUNDS } {
+        for _ in 0..if self.is_brief() {
+            BRIEF_ROUNDS
+        } else {
+            ROUNDS
+        } {
             self.fault_phase()?;
             if self.dice.one_in(2) {
                 self.try_verdict()?;
@@ -63,6 +84,9 @@ impl<'r, 'a> Draw<'r, 'a> {
                 self.copy_directories()?;
             }
             self.recovery_phase()?;
+            if self.style == Style::Aimed {
+                self.episodes(EPISODES)?;
+            }
             if self.dice.is_used_up() {
                 return Ok(());
             }
@@ -187,7 +211,7 @@ impl<'r, 'a> Draw<'r, 'a> {
         self.begin_fault_phase()?;
         let load = self.dice.pick(&[Load::Busy, Load::Busy, Load::Light(1)]);
         self.run.perform(Step::Load(load))?;
-        if load == Load::Busy && !self.is_brief && self.dice.one_in(16) {
+        if load == Load::Busy && !self.is_brief() && self.dice.one_in(16) {
             self.overtake_snapshot()?;
         }
         let pause = self.run.plan.timeout() * self.dice.pick(&[1, 4, 8]) / 4;
@@ -247,9 +271,17 @@ impl<'r, 'a> Draw<'r, 'a> {
                 self.run.perform(Step::AddAgain(node, other))?;
             }
             self.run.perform(Step::RequestChange(other))?;
-            self.run.perform(Step::Wait(self.dice.up_to(pause)))?;
+            self.pause(pause)?;
         }
         Ok(())
+    }
+
+    fn pause(&mut self, longest: Duration) -> Result<(), Failure> {
+        let time = self.dice.up_to(longest);
+        match self.style {
+            Style::Aimed => self.aim_at(Window::RareMarker, time),
+            Style::Random | Style::Brief => self.run.perform(Step::Wait(time)),
+        }
     }
 
     /// Often all other nodes get the new binary too, so that the limit of this one decides.
@@ -316,70 +348,6 @@ impl<'r, 'a> Draw<'r, 'a> {
             self.run.perform(Step::Wait(time))?;
         }
         self.run.perform(Step::Repair(node))
-    }
-
-    fn fault(&mut self, kind: u64, node: NodeId, other: NodeId) -> Step {
-        let (dice, plan) = (&mut self.dice, &self.run.plan);
-        let (crash, lane, calls) = (dice.pick(&CRASHES), dice.pick(&LANES), dice.below(8));
-        let work = dice.pick(&[Work::Ended, Work::MayRun]);
-        let fault = match kind {
-            0 => Fault::Crash(crash),
-            1 => Fault::CrashInJob(crash, lane, calls),
-            2 => Fault::CrashInStart(dice.pick(&CRASHES), crash, dice.below(12)),
-            3 => Fault::CrashAfterSend(crash, calls),
-            4 => {
-                Fault::KillThenPowerCut(lane, dice.pick(&[1, 4, calls]), dice.up_to(plan.timeout()))
-            }
-            5 => Fault::PowerCutOfAll,
-            6 => Fault::Restart(crash),
-            7 => Fault::Pause,
-            8 => Fault::Drift(dice.pick(&[99, 100, 101])),
-            9 => Fault::Partition(other),
-            10 => Fault::OneWayCut(other),
-            11 => Fault::Disconnect(other),
-            12 => Fault::DiskStall,
-            13 => Fault::SlowLane(lane),
-            14 => Fault::DiskFull(dice.below(2 * plan.limits().log)),
-            15 => Fault::DiskError(dice.below(30)),
-            16 => Fault::SnapshotDamage,
-            17 => Fault::FileDamage(dice.pick(&[
-                File::Log,
-                File::Log,
-                File::State,
-                File::Bootstrap,
-                File::DiskRecord,
-            ])),
-            18 => Fault::HandOver(
-                dice.pick(&[Transfer::Requested, Transfer::Voluntary(work)]),
-                dice.pick(&[None, Some(other)]),
-            ),
-            19 => Fault::ShutDown(Some(work).filter(|_| !dice.one_in(4))),
-            20 => Fault::NoCampaigns,
-            21 => Fault::LargeWrite,
-            22 => Fault::DeleteAll,
-            23 => Fault::ClientsLeave,
-            24 => Fault::SlowSyncs(slow_syncs(dice)),
-            25 => Fault::SlowSyncsOfAll(slow_syncs(dice)),
-            26 => Fault::Starve(plan.timeout() * dice.pick(&[1, 4, 12]) / 4),
-            27 => Fault::QuotaUsedUp(dice.below(2) * dice.below(2 * plan.limits().log)),
-            28 => Fault::InodesUsedUp(dice.pick(&[0, 0, 1, 2])),
-            29 => Fault::Compact,
-            30 => Fault::PacketLimit(ENTRY_OVERHEAD + dice.below(2 * plan.value())),
-            31 => long_round_trips(dice),
-            _ => {
-                let [lost, copies, late] = [(); 3].map(|()| dice.below(25) as u32);
-                return Step::Network(Network::BadNetwork(lost, copies, late));
-            }
-        };
-        let hits_leader = self.run.cluster.leader().is_some() && dice.one_in(3);
-        Step::Fault(
-            if hits_leader {
-                Target::Leader
-            } else {
-                Target::Node(node)
-            },
-            fault,
-        )
     }
 
     fn database_fault(&mut self, node: NodeId, other: NodeId) -> Result<(), Failure> {
@@ -500,15 +468,4 @@ impl<'r, 'a> Draw<'r, 'a> {
         };
         self.run.perform(step)
     }
-}
-
-fn long_round_trips(dice: &mut Dice) -> Fault {
-    let percent = dice.pick(&[30, 50, 70, 120, 250]);
-    let of_one = Fault::LongRoundTrips(percent);
-    dice.pick(&[of_one, of_one, Fault::LongRoundTripsOfAll(percent)])
-}
-
-fn slow_syncs(dice: &mut Dice) -> Syncs {
-    let percent = dice.pick(&[20, 60, 120, 200, 400, 400]);
-    dice.pick(&[Syncs::About(percent), Syncs::UpTo(percent)])
 }

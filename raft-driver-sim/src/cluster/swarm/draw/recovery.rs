@@ -153,14 +153,14 @@ impl Draw<'_, '_> {
             load => load,
         };
         let percent = self.dice.pick(&[6, 12, 50, 115, 115]);
-        let periods = if self.is_brief {
+        let periods = if self.is_brief() {
             1
         } else if self.run.minority.slow.is_empty() {
             self.dice.pick(&[1, 2, 4, 16])
         } else {
             self.dice.pick(&[8, 40])
         };
-        let idle = if !self.is_brief && self.dice.one_in(3) {
+        let idle = if !self.is_brief() && self.dice.one_in(3) {
             self.dice.up_to(600 * self.run.plan.timeout())
         } else {
             Duration::ZERO

@@ -29,7 +29,7 @@ impl Draw<'_, '_> {
             self.run.perform(Step::Verdict(trial))?;
         }
         // A larger cluster offers more combinations.
-        for _ in 0..if self.is_brief { 1 } else { voters.len() / 2 } {
+        for _ in 0..if self.is_brief() { 1 } else { voters.len() / 2 } {
             self.run.perform(Step::EndFaults)?;
             self.run.perform(Step::Wait(self.run.plan.timeout() * 8))?;
             let faults = match voters.len() >= 5 && self.dice.one_in(2) {
