@@ -172,6 +172,25 @@ fn a_shortage_refuses_only_growth_and_ends_unless_it_is_renewed() {
     assert!(accepts(server, 1));
 }
 
+#[test]
+fn a_shortage_lasts_from_the_latest_report_and_names_its_node() {
+    let server = &mut connected();
+    // Reports come from the same node or from another one, while a shortage lasts or after its end.
+    for (node, seconds) in [(1, 3), (1, 3), (2, 1), (1, 5), (1, 5), (2, 5)] {
+        report_shortage(server, node);
+        for age in 1..=seconds {
+            server.host.member.pass(SECOND);
+            server.pass(SECOND);
+            let reply = run(server, "APPEND a 1");
+            let expected = match age < 4 {
+                true => format!("-OOM command not allowed when node {node} is"),
+                false => ":".to_owned(),
+            };
+            assert!(reply.starts_with(&expected), "{node}, {age} s: {reply}");
+        }
+    }
+}
+
 /// Older releases ignore a report, and no snapshot has one.
 #[test]
 fn an_entry_is_applied_by_its_own_limit_during_a_shortage() {
