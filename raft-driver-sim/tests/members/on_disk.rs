@@ -4,6 +4,7 @@ mod exports;
 mod lost;
 mod origins;
 mod read_replicas;
+mod replays;
 mod space;
 mod switch;
 
