@@ -276,3 +276,6 @@ impl Tcp {
         (self.failed).extend(self.streams.drain(..).flatten().map(|it| it.id));
     }
 }
+
+#[cfg(test)]
+mod tests;
