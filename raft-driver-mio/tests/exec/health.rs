@@ -63,6 +63,29 @@ fn an_unhealthy_child_is_stopped_in_order_and_moves() {
 }
 
 #[test]
+fn only_the_checks_of_the_latest_run_decide_whether_its_start_has_failed() {
+    let hosts = Hosts::steady(5);
+    let _voters = [2, 3].map(|id| {
+        let voter = hosts.start_program(id, &[], &SLEEP);
+        voter.wait_for_log("event=ready");
+        assert_eq!(hosts.ask(id, &["pause"]).0, Some(0));
+        voter
+    });
+    // Two runs pass one check each, and the third passes none.
+    let check = "--health-cmd=echo >> $TEST_LEDGER; wc -l < $TEST_LEDGER | grep -qx '[13]'";
+    let options = [check, PATIENT, "--health-interval=1s", "--health-retries=1"];
+    let member = hosts.start_program(1, &options, &SLEEP);
+    let delays = [(); 3].map(|()| {
+        let line = member.line(&["event=program_waits"]);
+        let seconds = line.split(' ').find_map(|it| it.strip_prefix("seconds="));
+        seconds.expect("a delay").parse::<f64>().expect("a number")
+    });
+    assert_eq!(delays[..2], [1.0, 2.0]);
+    // A run lasts at least one interval, and three other voters each get one and a half times as long.
+    assert!(delays[2] >= 4.5, "{delays:?}");
+}
+
+#[test]
 fn checks_that_hang_or_leave_processes_behind_are_killed_and_cost_no_lease() {
     let hosts = Hosts::steady(1);
     // The first check hangs for longer than the lease, and the second one passes.
