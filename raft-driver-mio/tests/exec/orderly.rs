@@ -134,6 +134,33 @@ fn a_stop_signals_all_descendants_and_waits_for_them() {
 }
 
 #[test]
+fn the_stop_signal_reaches_every_place_in_the_process_tree() {
+    let hosts = Hosts::steady(1);
+    // Down to the third level, each process starts one in its group (g), one in a new session (s), and an orphan in a new session (o).
+    let script = r#"
+        trap 'echo $1 >> $TEST_LEDGER; exit' TERM
+        if [ ${#1} -lt 3 ]; then
+            sh -c "$0" "$0" $1g &
+            setsid sh -c "$0" "$0" $1s &
+            (setsid sh -c "$0" "$0" $1o &)
+        fi
+        echo $$ >> $TEST_LEDGER.pids
+        while :; do sleep 0.1; done"#;
+    let program = ["sh", "-c", script, script, "c"];
+    let mut member = hosts.start_program(1, &["--stop-timeout=1h"], &program);
+    hosts.pids("ledger.pids", 13);
+    member.signal(Signal::TERM);
+    assert_eq!(member.wait(), Some(0));
+    let written = hosts.written();
+    let mut asked: Vec<_> = written.lines().collect();
+    asked.sort_unstable();
+    assert_eq!(
+        asked.join(" "),
+        "c cg cgg cgo cgs co cog coo cos cs csg cso css"
+    );
+}
+
+#[test]
 fn the_timeout_and_the_lease_bound_the_wait_for_descendants() {
     let are_dead = |hosts: &Hosts| !hosts.pids("ledger.pids", 3).into_iter().any(runs);
     let hosts = Hosts::steady(1);
