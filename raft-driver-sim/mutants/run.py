@@ -60,7 +60,9 @@ LAYERS = {
     "reload-model": (DRIVER + ["--bin", "raft"], ["reload::secret::"]),
     "hooks": (DRIVER + ["--bin", "raft"], ["hooks::"]),
     "http": (DRIVER + ["--test", "all"], ["operator::http::"]),
-    "exec": (DRIVER + ["--test", "all"], ["exec::faults::"]),
+    "exec": (DRIVER + ["--test", "all"], ["exec::faults::", "exec::health::", "exec::orderly::"]),
+    "backups": (DRIVER + ["--test", "all"], ["operator::backups::"]),
+    "sockets": (DRIVER + ["--lib"], ["node::"]),
     "figure2": (FUZZ, ["figure2"]),
     "fuzz": (FUZZ, ["--skip", "figure2"]),
 }
