@@ -232,6 +232,8 @@ impl Change {
             } else if since.elapsed() >= REPORT_DELAY && reported.insert(latest.clone()) {
                 crate::output::print_error(command, format_args!("waiting: {latest}"));
             }
+            // The deadline is checked after the pause, so that a command that was suspended in it takes no late step.
+            std::thread::sleep(POLL_INTERVAL);
             if deadline.is_some_and(|at| at <= Instant::now()) {
                 // The member knows what it waits for, but often not why.
                 let survey = Survey::take(&state_dir, None).ok();
@@ -240,7 +242,6 @@ impl Change {
                 let error = format!("timeout: {latest}{}", state.unwrap_or_default());
                 return Err(Failure::new(error, TIMED_OUT));
             }
-            std::thread::sleep(POLL_INTERVAL);
         }
         Ok(())
     }
