@@ -249,7 +249,8 @@ fn replay_command(file: &Path) -> String {
 /// Replays a shrunk failure from its file, and returns whether the run passes.
 pub(crate) fn replay(file: &Path, trace: bool, page: Option<&Path>) -> Result<bool, String> {
     let swarm = Swarm::from_script(&read_text(file)?).map_err(|error| {
-        let remedy = "use a file written by this version of `raft-sim swarm --members`";
+        let remedy =
+            "correct it, or use a file of this version; `--seed N --html FILE` prints valid steps";
         in_file(file, &format!("{error}: {remedy}"))
     })?;
     if let Some(page) = page {

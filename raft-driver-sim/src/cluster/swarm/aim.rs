@@ -82,7 +82,8 @@ impl Run<'_> {
             }
             run.aim.target.is_some() && further_turns.next().is_none()
         })?;
-        if self.aim.target.is_some() {
+        if let Some(node) = self.aim.target {
+            self.note(format!("node {node} has entered the window {window:?}"));
             *self.faults.entry(format!("{window:?}")).or_default() += 1;
         }
         Ok(())
