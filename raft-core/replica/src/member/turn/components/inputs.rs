@@ -65,7 +65,10 @@ impl Components {
 
     /// Responds to a member whose database is missing.
     pub(crate) fn offer_export(&mut self, cx: &mut Context, to: NodeId, at_least: LogPosition) {
-        if !self.has_state(cx) {
+        // A removed node gets no more entries, so it cannot use an export, and would ask for ever. Without a leader, this member may have
+        // missed that it was added again.
+        let is_removed = self.book.is_former_member(cx, to) && cx.known_leader().is_some();
+        if is_removed || !self.has_state(cx) {
             return;
         }
         if self.applier.given().index >= at_least.index {
