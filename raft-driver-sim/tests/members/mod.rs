@@ -113,6 +113,7 @@ scripts! {
     a_read_replica_stays_one_whatever_its_settings: "rollout" reaches PowerCutOfAll,
     overload_starves_the_clients_of_no_member: "overload" reaches RetryBackoff,
     a_failed_export_is_repeated_as_soon_as_it_fits: "export-after-deletion" reaches ExportFailed,
+    a_later_lack_of_inodes_excuses_a_verdict: "inodes-after-a-verdict" reaches LateFault,
     a_removed_node_without_a_database_makes_no_member_keep_an_export: "export-for-a-removed-node" reaches CompactedOnDemand,
     the_warning_about_exports_ends_when_a_quota_is_gone: "warning-after-a-quota" reaches QuotaFound,
     a_follower_on_a_thin_link_needs_few_snapshots: "thin-link" reaches EntriesKeptForFollower,

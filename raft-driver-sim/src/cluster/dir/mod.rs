@@ -257,6 +257,11 @@ impl SimDir {
         volume.is_capacity_hidden.then(|| volume.free())
     }
 
+    /// Whether another process has [taken the inodes](Self::use_up_inodes).
+    pub(super) fn lacks_inodes(&self) -> bool {
+        self.volume().inodes < u64::MAX
+    }
+
     /// The bytes that can be written, whatever the disk reports.
     pub(super) fn available(&self) -> u64 {
         self.volume().free()

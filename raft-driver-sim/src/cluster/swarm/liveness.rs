@@ -170,7 +170,8 @@ impl Run<'_> {
             .into_iter()
             .map(|id| self.state_size(id));
         let copy = states.fold(size("snapshots/"), u64::max);
-        disk.available().saturating_add(freed) < copy + 2 * self.plan.limits().segment()
+        disk.lacks_inodes()
+            || disk.available().saturating_add(freed) < copy + 2 * self.plan.limits().segment()
     }
 
     pub(super) fn reports_full_disk(&self, node: NodeId) -> bool {
