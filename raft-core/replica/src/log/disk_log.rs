@@ -256,11 +256,21 @@ impl<F: Files> DiskLog<F> {
     ///
     /// Any error from the files.
     pub fn install(&mut self, position: LogPosition, members: &Membership) -> io::Result<()> {
+        self.record_installation(position, members)?;
+        self.remove_segments(position.index, usize::MAX).map(drop)
+    }
+
+    /// Like [`install`](Self::install), but leaves the old files to [`remove_segments`](Self::remove_segments).
+    pub(crate) fn record_installation(
+        &mut self,
+        position: LogPosition,
+        members: &Membership,
+    ) -> io::Result<()> {
         self.write_frame(&mut Frame::installed(position, Some(members)))?;
         self.segments.installed();
         self.last = position.index;
         self.extents = Extents::default();
-        self.remove_segments(position.index)
+        Ok(())
     }
 
     /// Compacts the log: deletes the entries up to and including `through`, which a durable snapshot must cover. `members` is the
@@ -270,8 +280,18 @@ impl<F: Files> DiskLog<F> {
     ///
     /// Any error from the files.
     pub fn delete(&mut self, through: LogPosition, members: &Membership) -> io::Result<()> {
-        self.write_frame(&mut Frame::deleted(through, members))?;
-        self.remove_segments(through.index)
+        self.record_deletion(through, members)?;
+        self.remove_segments(through.index, usize::MAX).map(drop)
+    }
+
+    /// Like [`delete`](Self::delete), but leaves the old files to [`remove_segments`](Self::remove_segments).
+    pub(crate) fn record_deletion(
+        &mut self,
+        through: LogPosition,
+        members: &Membership,
+    ) -> io::Result<()> {
+        self.write_frame(&mut Frame::deleted(through, members))
+            .map(drop)
     }
 
     /// Starts a new segment early, so that compacting up to `last`, the last entry, can remove the current one.
@@ -394,9 +414,18 @@ impl<F: Files> DiskLog<F> {
         Ok(())
     }
 
-    fn remove_segments(&mut self, through: LogIndex) -> io::Result<()> {
+    /// Removes up to `limit` files whose entries end at `through` or before. Returns whether more such files remain.
+    pub(crate) fn remove_segments(
+        &mut self,
+        through: LogIndex,
+        mut limit: usize,
+    ) -> io::Result<bool> {
         // Remove the oldest first, because a crash must not leave a gap between segments, which recovery treats as damage.
         while let Some((number, is_damaged)) = self.segments.unneeded(through) {
+            if limit == 0 {
+                return Ok(true);
+            }
+            limit -= 1;
             match is_damaged {
                 true => self.files.set_aside(number)?,
                 false => self.files.remove(number)?,
@@ -404,6 +433,6 @@ impl<F: Files> DiskLog<F> {
             self.segments.remove_first();
             self.extents.segment_removed(number);
         }
-        Ok(())
+        Ok(false)
     }
 }

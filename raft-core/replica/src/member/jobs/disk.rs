@@ -12,14 +12,17 @@ use crate::activity::text_of;
 use crate::files::quota::QuotaDir;
 use crate::files::segments::{SegmentFiles, explain};
 use crate::files::snapshots::{self, Incoming, Kind, Snapshots};
-use crate::files::{Dir, StateFile, StoreError, aside, differences, is_full};
+use crate::files::{Dir, File, StateFile, StoreError, aside, differences, is_full};
 use crate::log::DiskLog;
 use crate::member::error::Failure;
 use crate::member::jobs::{
     ComparisonResult, Done, Finished, ImageTask, Job, Lane, LogResult, LogTask, ReadResult,
-    Received, Renew, Task, TransferTask,
+    Received, Removal, Renew, Task, TransferTask,
 };
 use crate::member::reserve::Reserve;
+
+/// Removing a segment takes a sync. If one job removed all of them, the member could not tell a long deletion from a hung disk.
+const REMOVALS_PER_JOB: usize = 2;
 
 /// The files of a member. It runs the jobs of all lanes but [`Lane::Apply`].
 #[derive(Debug)]
@@ -38,6 +41,27 @@ pub(crate) fn mark(log: &mut DiskLog<SegmentFiles>, commit: LogPosition) -> io::
     let end = log.end();
     log.files_mut().record_end(end, commit)?;
     log.seal()
+}
+
+/// Returns what is left for the next job.
+fn remove_some(log: &mut DiskLog<SegmentFiles>, removal: Removal) -> io::Result<Option<Removal>> {
+    let has_more = log.remove_segments(removal.through, REMOVALS_PER_JOB)?;
+    Ok(has_more.then_some(removal))
+}
+
+/// The removed files that another lane closes. They stay with the log until the removal ends, because it limits their number.
+fn files_to_close(
+    log: &mut DiskLog<SegmentFiles>,
+    removal: Option<Removal>,
+    continues: bool,
+) -> Vec<Box<dyn File>> {
+    if removal.is_none_or(|it| it.is_urgent) {
+        drop(log.files_mut().take_removed());
+    }
+    match continues {
+        true => Vec::new(),
+        false => log.files_mut().take_removed(),
+    }
 }
 
 fn image_panicked(message: &str) -> io::Error {
@@ -182,10 +206,10 @@ impl Disk {
                 Err(io::ErrorKind::StorageFull.into())
             }
             LogTask::Write(batch) => log.write(batch),
-            LogTask::Install(position, members) => log.install(*position, members),
+            LogTask::Install(position, members) => log.record_installation(*position, members),
             LogTask::Delete {
                 through, members, ..
-            } => log.delete(*through, members),
+            } => log.record_deletion(*through, members),
             // The deletion itself may still fit into the last file.
             LogTask::EndSegment { .. } if self.snapshots.0.free()? <= elections => Ok(()),
             LogTask::EndSegment { last } => log.end_segment(*last),
@@ -203,18 +227,18 @@ impl Disk {
                 commit: Some(commit),
             } => mark(log, *commit).and_then(|()| log.files_mut().trim()),
             LogTask::Close { commit: None } => log.files_mut().trim(),
-            LogTask::Measure => Ok(()),
+            LogTask::Measure | LogTask::Remove(_) => Ok(()),
         };
-        let mut removed = log.files_mut().take_removed();
-        if !matches!(task, LogTask::Delete { is_urgent, .. } if !is_urgent) {
-            removed.clear();
-        }
+        let removal = task.removal();
+        let changed = changed.and_then(|()| removal.map_or(Ok(None), |it| remove_some(log, it)));
+        let remaining = changed.as_ref().ok().copied().flatten();
+        let removed = files_to_close(log, removal, remaining.is_some());
         let has_quota = self.quota.has_limit();
         let (is_done, free) = match changed {
-            Ok(()) if measures || has_quota => (true, Some(log.files_mut().measure()?)),
-            Ok(()) => (true, None),
+            Ok(_) if measures || has_quota => (true, Some(log.files_mut().measure()?)),
+            Ok(_) => (true, None),
             Err(error) if is_full(&error) => {
-                if matches!(task, LogTask::Delete { .. }) {
+                if matches!(task, LogTask::Delete { .. } | LogTask::Remove(_)) {
                     self.quota.release_for_compaction();
                 }
                 (false, Some(0))
@@ -227,6 +251,7 @@ impl Disk {
             bytes: log.bytes() + log.files().zeros(),
             read,
             removed,
+            remaining,
             free,
             has_quota,
         }))

@@ -12,7 +12,7 @@ use crate::files::snapshots::Snapshot;
 use crate::log::Batch;
 use crate::member::context::Context;
 use crate::member::invariants::{Violation, ensure};
-use crate::member::jobs::{ImageTask, LogResult, LogTask, ReadRequest, Task};
+use crate::member::jobs::{ImageTask, LogResult, LogTask, ReadRequest, Removal, Task};
 use crate::member::markers::Marker;
 use crate::member::report::timings::Timings;
 use crate::member::space::Space;
@@ -122,6 +122,10 @@ impl Log {
             self.is_installing
                 == (is_running(Awaited::Install) || waits(|it| matches!(it, LogTask::Install(..)))),
             "the core's actions wait exactly until the log follows an installed snapshot",
+        )?;
+        ensure(
+            !(self.tasks.iter().skip(1)).any(|it| matches!(it, LogTask::Remove(_))),
+            "a removal of files ends before the log changes again",
         )?;
         self.entries.check()
     }
@@ -304,6 +308,9 @@ impl Log {
 
     fn next_task(&mut self, cx: &Context, is_stale: bool) -> Option<LogTask> {
         let may_write = self.retry_at <= cx.now;
+        if may_write && matches!(self.tasks.front(), Some(LogTask::Remove(_))) {
+            return self.tasks.pop_front();
+        }
         if may_write
             && self
                 .end_changed_at
@@ -324,13 +331,23 @@ impl Log {
     }
 
     /// Excuses a write that waits behind slow jobs, but not one that waits for free space.
-    fn report_progress(&self, cx: &mut Context, at: Duration) {
+    fn report_progress(&self, cx: &mut Context) {
         if cx
             .node
             .syncing_since()
             .is_none_or(|since| self.retry_at <= since)
         {
-            cx.latencies.set_progress(at);
+            cx.latencies.set_progress(cx.now);
+        }
+    }
+
+    /// The writes wait until the removal ends. So a leader that is much slower than its followers is not excused, and gets replaced.
+    fn continue_removal(&mut self, cx: &mut Context, removal: Removal, took: Duration) {
+        self.tasks.push_front(LogTask::Remove(removal));
+        if cx.is_job_excusable(took) {
+            self.report_progress(cx);
+        } else {
+            cx.mark(Marker::SlowDeletionNotExcused);
         }
     }
 
@@ -356,16 +373,6 @@ impl Log {
             _ => Awaited::Nothing,
         };
         self.running = Some((awaited, cx.now));
-        if matches!(task, LogTask::Delete { .. } | LogTask::Install(..)) {
-            // Removing a segment takes a sync, and some segments are not full.
-            let segments = 2 * self.bytes / cx.settings.limits.segment().max(1);
-            let sync = cx.excusable(cx.steady_sync());
-            if 2 * sync < cx.steady_sync() && segments > 2 {
-                cx.mark(Marker::SlowDeletionNotExcused);
-            }
-            let time = sync.saturating_mul(segments.try_into().unwrap_or(u32::MAX));
-            self.report_progress(cx, cx.now.saturating_add(time));
-        }
         self.is_probing = probe.is_some();
         if let Some(bytes) = probe {
             self.probe.began(space.usage(), bytes);
@@ -422,8 +429,10 @@ impl Log {
             }
             return false;
         }
-        if cx.since(began) > cx.settings.config.heartbeat_interval() {
-            self.report_progress(cx, cx.now);
+        if let Some(removal) = result.remaining {
+            self.continue_removal(cx, removal, cx.since(began));
+        } else if cx.since(began) > cx.settings.config.heartbeat_interval() {
+            self.report_progress(cx);
         }
         if !matches!(
             result.task,

@@ -5,6 +5,7 @@ mod batching;
 mod changes;
 mod clocks;
 mod corruption;
+mod deletions;
 mod foreign_files;
 mod health;
 mod log;

@@ -38,8 +38,7 @@ const SYNCS_PER_ACKNOWLEDGEMENT: u32 = 4;
 pub(crate) struct Latencies {
     own: Samples,
     followers: BTreeMap<NodeId, Follower>,
-    /// When the log last completed a slow job, or is expected to complete a long one. Such a disk is not hung, however many jobs precede
-    /// a write.
+    /// When the log last completed a slow job, or a part of a deletion. Such a disk is not hung, however many jobs precede a write.
     progress_at: Duration,
     /// When entries were last seen waiting for this member's disk, and how long they had waited. A leader sends nothing meanwhile, so
     /// its followers need [some time](Context::aftermath) afterwards to end their silence.
@@ -200,12 +199,18 @@ impl Context {
 
     /// How much of this member's `sync` excuses a long job. Its slowness is no excuse beside followers that are known to be fast,
     /// unless a slow leader is meant to stay.
-    pub(crate) fn excusable(&self, sync: Duration) -> Duration {
+    fn excusable(&self, sync: Duration) -> Duration {
         let usual = |id| Some(self.latency_of(id)?.max(self.usual_latency_of(id)));
         let usual = self
             .latency_without_leader(usual)
             .filter(|_| !self.settings.keep_slow_leader);
         usual.map_or(sync, |usual| sync.min(usual))
+    }
+
+    /// Whether a job that took this long is [excusable](Self::excusable) as a whole.
+    pub(crate) fn is_job_excusable(&self, took: Duration) -> bool {
+        let sync = took / SYNCS_PER_JOB;
+        self.excusable(sync) == sync
     }
 
     /// For how long commits may pause although this member's disk works.
