@@ -56,7 +56,8 @@ struct Round {
     hashing: Hashing,
     began: Duration,
     responses: BTreeMap<NodeId, Response>,
-    /// When the latest response arrived.
+    /// When the latest response arrived, until most members had sent fingerprints. A later one may only measure a slow link, and each
+    /// would multiply the wait for the next.
     progressed: Duration,
 }
 
@@ -110,6 +111,16 @@ impl Round {
         }
     }
 
+    fn has_most_fingerprints(&self, cx: &Context) -> bool {
+        let fingerprints = self.responses.values().filter(|it| it.is_ok()).count();
+        2 * fingerprints > reachable(cx).count()
+    }
+
+    /// How long a fingerprint takes, as far as the responses show.
+    fn usual_time(&self) -> Duration {
+        self.progressed.saturating_sub(self.began)
+    }
+
     fn has_ended(&self, cx: &Context) -> bool {
         let has_responded = |id: &NodeId| self.responses.contains_key(id);
         if cx.state().membership().iter().all(|id| has_responded(&id)) {
@@ -123,8 +134,7 @@ impl Round {
         if responded == expected {
             return cx.since(self.began) >= times::SILENCE_TIMEOUTS * timeout;
         }
-        let patience =
-            3 * self.progressed.saturating_sub(self.began) + times::COMPARISON_TIMEOUTS * timeout;
+        let patience = 3 * self.usual_time() + times::COMPARISON_TIMEOUTS * timeout;
         let factor = if 2 * responded >= expected {
             1
         } else {
@@ -202,8 +212,10 @@ impl Coordinator {
             && round.number == number
             && !round.responses.contains_key(&from)
         {
+            if !round.has_most_fingerprints(cx) {
+                round.progressed = cx.now;
+            }
             round.responses.insert(from, response);
-            round.progressed = cx.now;
         }
     }
 
@@ -305,7 +317,7 @@ impl Coordinator {
         let Some(round) = self.round().filter(|it| it.has_ended(cx)) else {
             return;
         };
-        let (number, took, result) = (round.number, cx.since(round.began), round.result(cx));
+        let (number, took, result) = (round.number, round.usual_time(), round.result(cx));
         let Some(running) = self.running.take() else {
             return;
         };

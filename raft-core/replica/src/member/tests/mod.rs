@@ -4,6 +4,7 @@ mod batches;
 mod batching;
 mod changes;
 mod clocks;
+mod comparisons;
 mod corruption;
 mod deletions;
 mod foreign_files;
