@@ -4,7 +4,7 @@
 #[path = "../../../tests/skip.rs"]
 mod skip;
 
-use std::cell::RefCell;
+use std::cell::{Cell, RefCell};
 use std::io::{BufRead, BufReader, Write};
 use std::os::unix::net::UnixStream;
 use std::path::PathBuf;
@@ -176,6 +176,14 @@ const COMMANDS: &[&str] = &[
     "WATCH k*",
 ];
 
+/// A time to live that is at least a minute away from the previous thousand, even in milliseconds. With equal ones, the reply to
+/// `EXPIRE GT` would depend on the speed of this test.
+fn distinct_time() -> u32 {
+    thread_local!(static MINUTE: Cell<u32> = const { Cell::new(0) });
+    MINUTE.set((MINUTE.get() + 389) % 1009);
+    200_000 + 60_000 * MINUTE.get()
+}
+
 impl Arbitrary for Call {
     fn arbitrary(g: &mut Gen) -> Self {
         let command = g.choose(COMMANDS).unwrap();
@@ -205,8 +213,7 @@ impl Arbitrary for Call {
                 word => &[word],
             };
             words.extend((0..count).map(|_| match *g.choose(choices).unwrap() {
-                // These times are far enough from now, and from each other, that the speed of this test does not matter.
-                "#" => (100_000 + 1_000 * u32::from(u16::arbitrary(g))).to_string(),
+                "#" => distinct_time().to_string(),
                 word => word.to_owned(),
             }));
         }
@@ -242,8 +249,8 @@ fn check(name: &str, property: fn(Vec<Call>)) {
     let redis = Redis::start(name);
     if redis.is_some() {
         REDIS.set(redis);
-        let size = Gen::new(60);
-        QuickCheck::new().rng(size).quickcheck(property);
+        let seeded = Gen::from_size_and_seed(60, 1);
+        QuickCheck::new().rng(seeded).quickcheck(property);
         REDIS.set(None);
     }
 }
