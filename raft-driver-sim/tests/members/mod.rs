@@ -134,6 +134,7 @@ scripts! {
     a_large_write_is_not_retried_while_it_is_in_transit: "large-write-on-a-slow-link" reaches EntryInTransit,
     a_node_that_is_added_again_is_not_told_of_its_earlier_removal: "removal-note-for-a-new-disk" reaches RemovedMemberRejoins,
     a_slow_leader_is_replaced_during_a_long_deletion: "long-deletion-on-a-slow-leader" reaches SlowDeletionNotExcused,
+    a_deletion_that_begins_a_segment_costs_no_election: "deletion-begins-a-segment" reaches SlowSyncTolerated,
     a_comparison_that_begins_during_a_transfer_does_not_continue_in_a_later_term: "comparison-during-a-transfer" reaches ComparisonRepeated,
     an_oversized_write_ends_after_the_disks_have_shrunk: "oversized-write-on-a-shrunk-disk" reaches RequestFitsNowhere,
     a_follower_notices_that_its_database_has_used_up_a_known_quota: "database-grows-under-a-quota" reaches QuotaFound,

@@ -44,8 +44,16 @@ pub(crate) fn mark(log: &mut DiskLog<SegmentFiles>, commit: LogPosition) -> io::
 }
 
 /// Returns what is left for the next job.
-fn remove_some(log: &mut DiskLog<SegmentFiles>, removal: Removal) -> io::Result<Option<Removal>> {
-    let has_more = log.remove_segments(removal.through, REMOVALS_PER_JOB)?;
+fn remove_some(log: &mut DiskLog<SegmentFiles>, task: &LogTask) -> io::Result<Option<Removal>> {
+    let Some(removal) = task.removal() else {
+        return Ok(None);
+    };
+    let limit = match task {
+        LogTask::Remove(_) => REMOVALS_PER_JOB,
+        // This job has written a frame, so it may already have made as many syncs as the slowest write.
+        _ => 0,
+    };
+    let has_more = log.remove_segments(removal.through, limit)?;
     Ok(has_more.then_some(removal))
 }
 
@@ -229,10 +237,9 @@ impl Disk {
             LogTask::Close { commit: None } => log.files_mut().trim(),
             LogTask::Measure | LogTask::Remove(_) => Ok(()),
         };
-        let removal = task.removal();
-        let changed = changed.and_then(|()| removal.map_or(Ok(None), |it| remove_some(log, it)));
+        let changed = changed.and_then(|()| remove_some(log, &task));
         let remaining = changed.as_ref().ok().copied().flatten();
-        let removed = files_to_close(log, removal, remaining.is_some());
+        let removed = files_to_close(log, task.removal(), remaining.is_some());
         let has_quota = self.quota.has_limit();
         let (is_done, free) = match changed {
             Ok(_) if measures || has_quota => (true, Some(log.files_mut().measure()?)),
