@@ -4,7 +4,7 @@
 //! old version. So the two differ only in that, and in their results, which neither can decode if the other has stored them.
 
 use core::cell::Cell;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use raft_core::NodeId;
 use raft_replica::member::{Member, Settings};
@@ -49,15 +49,22 @@ pub(super) struct Versions {
     started: BTreeMap<NodeId, Binary>,
     /// The node ids whose status has shown a committed limit, each with the id of its cluster.
     limits: BTreeMap<NodeId, Option<u64>>,
-    /// The cluster that has activated the new version. A member that lags may still show a limit.
-    activated: Option<Option<u64>>,
+    /// The clusters that have activated the new version. A member that lags may still show a limit.
+    activated: BTreeSet<Option<u64>>,
 }
 
 impl Versions {
     /// A recovery releases all limits, and may lose the activation.
     pub(super) fn forget_history(&mut self) {
         self.limits.clear();
-        self.activated = None;
+        self.activated.clear();
+    }
+
+    /// Records that a member runs the new version, and returns a node whose limit should have prevented that.
+    fn activate(&mut self, cluster: Option<u64>) -> Option<NodeId> {
+        let is_first = self.activated.insert(cluster);
+        let (holder, _) = self.limits.iter().find(|(_, it)| **it == cluster)?;
+        is_first.then_some(*holder)
     }
 }
 
@@ -117,21 +124,30 @@ impl Hosts<'_> {
         }
         let limits = &mut self.versions.limits;
         limits.retain(|id, _| !member.is_former_member(*id));
-        let holder = limits
-            .iter()
-            .find(|(_, it)| **it == cluster)
-            .map(|it| *it.0);
-        match holder.filter(|_| {
-            version > OLD_VERSION && self.versions.activated.is_none_or(|it| it != cluster)
-        }) {
-            Some(holder) => {
-                let text = format!(
-                    "node {machine} has activated version {version} past the committed limit of node {holder}"
-                );
-                self.fail(Promise::HoldsVersion, text);
-            }
-            None if version > OLD_VERSION => self.versions.activated = Some(cluster),
-            None => {}
+        if version > OLD_VERSION
+            && let Some(holder) = self.versions.activate(cluster)
+        {
+            let text = format!(
+                "node {machine} has activated version {version} past the committed limit of node {holder}"
+            );
+            self.fail(Promise::HoldsVersion, text);
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_a_limit_from_before_the_activation_in_its_cluster_counts() {
+        let (mut versions, node) = (Versions::default(), NodeId(5));
+        assert_eq!(versions.activate(Some(1)), None);
+        versions.limits.insert(node, Some(1));
+        // A member that has set its files aside has no cluster id, but still has its state.
+        assert_eq!(versions.activate(None), None);
+        assert_eq!(versions.activate(Some(1)), None);
+        versions.limits.insert(node, Some(2));
+        assert_eq!(versions.activate(Some(2)), Some(node));
     }
 }
