@@ -36,11 +36,14 @@ impl Run<'_> {
             && (self.plan.has_names || self.cluster.wires.addresses.moves == 0)
     }
 
-    /// Gives the nodes in the bit set `owners` a list of just a majority. With scaling, it names the initial members.
+    /// Gives the nodes in the bit set `owners` a list of just a majority. With scaling, it names the permanent voters: the initial
+    /// members, and a read replica that a recovery has made a voter.
     pub(super) fn shorten_lists(&mut self, owners: u64) -> Result<(), Failure> {
         let voters = &self.operator.voters;
         let listed: BTreeSet<_> = match self.plan.scales {
-            true => self.node_ids().take(self.plan.initial_members).collect(),
+            true => (self.node_ids().take(self.plan.initial_members))
+                .chain(voters.iter().copied().filter(|id| !self.is_extra(*id)))
+                .collect(),
             false => voters.iter().copied().take(voters.len() / 2 + 1).collect(),
         };
         let mut members = self.operator.established();
