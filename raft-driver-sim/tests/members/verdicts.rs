@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use raft_core::NodeId;
-use raft_driver_sim::cluster::{Crash, Setup, Write};
+use raft_driver_sim::cluster::{Crash, Setup, Write, address};
 use raft_replica::member::{Admin, Lane};
 
 use super::helpers::{Nodes, T, VOTERS, bootstrap, leader, log_status, others, run_until, write};
@@ -169,6 +169,35 @@ fn followers_count_only_if_the_path_between_them_allows_an_election() {
         cluster.crash(leader, Crash::Kill);
         let result = cluster.call(other, &Write::pad(0), 300 * T).unwrap();
         assert!(result.is_ok(), "{percent}");
+    }
+}
+
+/// A read replica probes nobody, so its promotion adds a path that nobody has measured.
+#[test]
+fn a_path_between_followers_does_not_count_before_it_is_measured() {
+    for changes_leader in [false, true] {
+        let mut setup = Setup::default();
+        (setup.founders, setup.spares) = (2, 1);
+        let mut cluster = bootstrap(&setup);
+        let ((first, _), new) = (leader(&mut cluster), VOTERS[2]);
+        cluster.start(new);
+        for _ in 0..8 {
+            cluster.admin(first, Admin::AddLearner(new, address(new)));
+            cluster.run_for(T).unwrap();
+        }
+        let leader = NodeId(first.0 ^ u64::from(changes_leader));
+        cluster.set_link_delay(new, T * 5 / 4);
+        cluster.set_link_delay(leader, Duration::ZERO);
+        transfer(&mut cluster, first, leader);
+        for _ in 0..320 {
+            cluster.admin(leader, Admin::Promote(new));
+            cluster.run_for(T / 20).unwrap();
+            assert_eq!(log_status(&cluster, leader).spare_voters, Some(0));
+        }
+        cluster.heal(new);
+        run_until(&mut cluster, |it| {
+            verdict(it, leader) == "healthy, tolerates 1 failure"
+        });
     }
 }
 

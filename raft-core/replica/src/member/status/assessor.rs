@@ -42,11 +42,14 @@ pub(super) fn responds(cx: &Context, id: NodeId) -> bool {
     cx.answered(id) > Some(Round(0)) && cx.responds_within(id, times::QUORUM_TIMEOUTS)
 }
 
-/// The voters from which this member gets no handshakes, or only late responses, with a bit for each slot. A hung member sends no
+/// The voters from which this member gets no handshakes, or no timely responses, with a bit for each slot. A hung member sends no
 /// handshakes, although its transport runs.
 fn unheard_voters(cx: &Context) -> u64 {
     let is_heard = |id: NodeId| {
-        cx.recent_handshake(id).is_some() && !cx.is_excluded(id) && !cx.late_followers.contains(&id)
+        cx.recent_handshake(id).is_some()
+            && !cx.is_excluded(id)
+            && !cx.late_followers.contains(&id)
+            && !cx.unmeasured_voters.contains(&id)
     };
     let voters = cx.state().membership().voters();
     // Without a cluster id, a member may run 0.1.0, which sends no handshakes.
@@ -103,6 +106,10 @@ impl Assessor {
         ensure(
             !cx.late_followers.contains(&cx.id),
             "only a peer is reported as responding late",
+        )?;
+        ensure(
+            !cx.unmeasured_voters.contains(&cx.id),
+            "only the path to a peer is reported as not measured",
         )?;
         ensure(
             (self.latest).is_none_or(|it| it.round.0 <= cx.state().current_term()),

@@ -184,6 +184,9 @@ impl Member {
         if let Some(log) = &mut self.log {
             log.components.message_accepted(cx, from, &message);
         }
+        if matches!(message, Message::Heartbeat(_)) && cx.state().leader() == Some(from) {
+            self.leadership.distances.probe_new_voters(cx, from);
+        }
     }
 
     fn route_job_result(&mut self, finished: Finished) -> Result<(), Failure> {

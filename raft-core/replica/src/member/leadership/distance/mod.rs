@@ -39,6 +39,8 @@ pub(crate) struct Distances {
 struct Peer {
     round_trips: Window,
     latest_round_trip: Duration,
+    /// Whether it has responded to this process, or has been its leader and so has measured the path itself.
+    is_measured: bool,
     /// When its latest probe arrived, and the report in it.
     latest: Option<(Duration, Option<Report>)>,
 }
@@ -72,6 +74,7 @@ impl Distances {
         let peer = self.peers.entry(id).or_default();
         peer.round_trips.add(now, self.period, round_trip);
         peer.latest_round_trip = round_trip;
+        peer.is_measured = true;
     }
 
     pub(super) fn retain_members(&mut self, cx: &Context) {
@@ -154,16 +157,7 @@ impl Distances {
             return Vec::new();
         };
         let timeout = cx.election_timeout();
-        let is_late = |id: &NodeId| {
-            let peer = self
-                .peers
-                .get(id)
-                .filter(|_| *id != leader && reads_probes(cx, *id));
-            peer.is_some_and(|it| {
-                it.latest_round_trip >= timeout * times::ELECTION_ROUND_TRIP_PERCENT / 100
-            })
-        };
-        let late: Vec<_> = cx.state().membership().voters().filter(is_late).collect();
+        let late = self.late_followers(cx, leader);
         // A pause of either process also makes a response late, which the next one should correct soon.
         let pause = if late.is_empty() {
             times::HANDSHAKE_TIMEOUTS
@@ -176,6 +170,46 @@ impl Distances {
             self.send_probes(cx, Some(leader));
         }
         late
+    }
+
+    fn late_followers(&self, cx: &Context, leader: NodeId) -> Vec<NodeId> {
+        let limit = cx.election_timeout() * times::ELECTION_ROUND_TRIP_PERCENT / 100;
+        let is_late = |id: &NodeId| {
+            let peer = self.peers.get(id);
+            peer.is_some_and(|it| it.latest_round_trip >= limit)
+                && *id != leader
+                && reads_probes(cx, *id)
+        };
+        cx.state().membership().voters().filter(is_late).collect()
+    }
+
+    /// Call this before a follower responds to a heartbeat. After a start or a promotion, a path may be too slow without anybody knowing,
+    /// so it does not count until it is measured. Probing it at each heartbeat keeps that time short.
+    pub(crate) fn probe_new_voters(&mut self, cx: &mut Context, leader: NodeId) {
+        let votes = cx.votes(cx.id) == Some(true);
+        // Nobody watches the path between a learner and a former leader, so its measurement does not last.
+        for peer in self.peers.values_mut() {
+            peer.is_measured &= votes;
+        }
+        self.peers.entry(leader).or_default().is_measured = true;
+        let is_new = |id: &NodeId| {
+            *id != cx.id
+                && self.peers.get(id).is_none_or(|it| !it.is_measured)
+                && cx.recent_handshake(*id).is_some()
+                && reads_probes(cx, *id)
+        };
+        let new: Vec<_> = cx.state().membership().voters().filter(is_new).collect();
+        if votes {
+            let probe = Probe {
+                kind: Kind::Request,
+                sent_at: cx.now,
+                report: None,
+            };
+            new.iter().for_each(|id| send(cx, *id, probe));
+        }
+        // Both lists change at once, or a voter whose first response was late would briefly be in neither.
+        cx.unmeasured_voters = new;
+        cx.late_followers = self.late_followers(cx, leader);
     }
 
     fn probe_unless_done_within(&mut self, cx: &mut Context, pause: Duration) {
@@ -219,6 +253,7 @@ impl Distances {
         // A probe of only the followers must not change the distance, because the leader may be the closest voter.
         if probe.kind == Kind::Response && Some(probe.sent_at) > self.probed_at {
             peer.latest_round_trip = cx.since(probe.sent_at);
+            peer.is_measured = true;
             return;
         }
         peer.latest = Some((cx.now, probe.report));
