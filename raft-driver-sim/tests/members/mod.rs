@@ -121,6 +121,7 @@ scripts! {
     a_snapshot_that_was_sent_for_a_lost_database_makes_way_for_entries: "sent-snapshot-in-the-way" reaches DatabaseRestored,
     a_hung_export_does_not_prolong_the_pause_before_the_next_one: "export-after-a-hang" reaches LongAttemptDiscounted,
     an_export_that_fails_after_a_hang_is_repeated_soon: "retry-after-a-hang" reaches LongAttemptDiscounted,
+    a_verdict_is_tested_only_after_a_hung_vote_could_show: "verdict-beside-hung-vote" reaches LaneStall,
     the_end_of_a_detour_behind_nat_does_not_interrupt_the_lease: "detour-behind-nat" reaches DetourUsed,
     a_wrong_estimate_of_an_export_does_not_keep_entries: "overestimated-export" reaches DownloadOutdated,
     followers_get_time_for_the_entries_that_a_slow_disk_has_held_back: "held-entries-on-slow-disks" reaches SlowSyncTolerated,

@@ -6,7 +6,7 @@ use core::time::Duration;
 use std::collections::{BTreeMap, BTreeSet};
 
 use raft_core::{LogIndex, NodeId};
-use raft_replica::member::Stats;
+use raft_replica::member::{Lane, Stats};
 
 use super::plan::Disks;
 use super::run::{Phase, Run};
@@ -73,6 +73,7 @@ impl Run<'_> {
             }
         };
         let former_load = self.load;
+        self.expose_hung_votes();
         self.touch_disks()?;
         self.set_load(load);
         if let Trial::BesideFullDisk(node) = trial {
@@ -139,6 +140,16 @@ impl Run<'_> {
             }
         }
         self.pass(self.plan.timeout())
+    }
+
+    /// No command writes the state file, so no verdict can know that only its lane hangs. Such a fault spreads to the file `disk`, which
+    /// is replaced in the same way and in the same directory.
+    fn expose_hung_votes(&mut self) {
+        for machine in self.cluster.node_ids() {
+            if self.cluster.host(machine).stalled[Lane::State as usize] {
+                self.cluster.set_stalled(machine, Lane::Transfer, true);
+            }
+        }
     }
 
     /// Commits a new entry, if the cluster can.
