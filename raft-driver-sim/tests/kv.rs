@@ -16,6 +16,14 @@ fn replies_are_linearizable_and_keys_expire_in_time() {
     }
 }
 
+/// In these runs, a member stops within the first second, and its service cannot close all connections at once.
+#[test]
+fn time_passes_while_a_stopped_member_waits_for_its_clients() {
+    for seed in [209_131_950_319_670, 209_131_950_320_513] {
+        assert_eq!(StoreSwarm::new(seed).run(None).1, Ok(()));
+    }
+}
+
 /// The store with the rules of version 1, as 0.1.0 has released them.
 #[derive(Clone, Default, Serialize, Deserialize)]
 #[serde(transparent)]

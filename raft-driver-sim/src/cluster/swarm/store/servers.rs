@@ -58,6 +58,8 @@ struct Server {
     due: Time,
     /// Its last turn woke the member, so the member's next step must not wake it in return. That would loop forever.
     has_woken: bool,
+    /// It has been told that its member has stopped. It may then wait for its clients, so time must be able to pass.
+    is_closing: bool,
 }
 
 /// The running services. A node has one from its first client connection until its process exits.
@@ -78,6 +80,7 @@ impl Servers {
             start: cluster.counts(node).starts,
             due: cluster.now(),
             has_woken: false,
+            is_closing: false,
         });
         self.connections += 1;
         let socket = Socket {
@@ -116,11 +119,12 @@ impl Servers {
         for (&node, server) in &mut self.running {
             let member_has_run = stepped == Some(node) && !core::mem::take(&mut server.has_woken);
             let (now, local) = (cluster.now(), cluster.local_time(node));
-            let is_stopping = cluster.host(node).is_stopping && !server.service.has_shut_down();
-            if is_stopping {
+            let has_just_stopped = cluster.host(node).is_stopping && !server.is_closing;
+            if has_just_stopped {
+                server.is_closing = true;
                 server.service.shut_down(local);
             }
-            if (member_has_run || is_stopping || server.due <= now)
+            if (member_has_run || has_just_stopped || server.due <= now)
                 && let Some(member) = cluster.member_mut(node)
             {
                 // The wall clocks of the machines differ by minutes.
