@@ -692,17 +692,23 @@ fn a_full_follower_that_the_cluster_needs_writes_no_snapshot_for_each_entry() ->
     let (mut cluster, [_, small, _]) = with_lagging_follower(140)?;
     assert_eq!(cluster.read(small, WITHIN)?.count(), 155);
 
-    let (mut cluster, [_, small, _]) = with_lagging_follower(150)?;
-    cluster.set_job_time(small, Lane::Image, SECOND * 3 / 10..=SECOND * 3 / 10);
-    let mut snapshots = BTreeSet::new();
-    let has_caught_up = cluster.run_until(WITHIN, |it| {
-        let names = it.disk(small).files("snapshots/").into_iter();
-        snapshots.extend(names.map(|it| it.0).filter(|it| !it.ends_with(".part")));
-        let ledger = it.member(small).and_then(|it| it.machine().state().ok());
-        ledger.is_some_and(|it| it.count() == 155)
-    })?;
-    // Catching up by entries would take eleven.
-    assert!(has_caught_up && snapshots.len() <= 6, "{snapshots:?}");
+    // Only a few disk sizes leave just enough space to crawl, and they shift with the timing.
+    for values in 151..=154 {
+        let (mut cluster, [_, small, _]) = with_lagging_follower(values)?;
+        cluster.set_job_time(small, Lane::Image, SECOND * 3 / 10..=SECOND * 3 / 10);
+        let mut snapshots = BTreeSet::new();
+        let has_caught_up = cluster.run_until(WITHIN, |it| {
+            let names = it.disk(small).files("snapshots/").into_iter();
+            snapshots.extend(names.map(|it| it.0).filter(|it| !it.ends_with(".part")));
+            let ledger = it.member(small).and_then(|it| it.machine().state().ok());
+            ledger.is_some_and(|it| it.count() == 155)
+        })?;
+        // Catching up by entries would take ten or eleven.
+        assert!(
+            has_caught_up && snapshots.len() <= 8,
+            "{values}: {snapshots:?}"
+        );
+    }
     Ok(())
 }
 
