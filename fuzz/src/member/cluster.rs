@@ -10,7 +10,7 @@ use raft_replica::member::{
     Channel, Failure, Inline, Input, Lane, LinkEvent, LinkOrder, OpenError, Output, Start,
 };
 
-use super::history::History;
+use super::history::{History, disk_id};
 use super::network::{Network, Payload, Transit};
 use super::node::{Condition, INITIAL_MEMBERS, NODES, Node, Process, address};
 
@@ -163,7 +163,7 @@ impl Cluster {
             match process.member.next(|| now) {
                 Output::Send { to, packet } => {
                     if let Some(message) = packet.message() {
-                        self.history.sent(process.member.member(), to, &message);
+                        self.history.sent(process.disk, to, &message);
                     }
                     self.send(from, to, Payload::Packet(packet));
                 }
@@ -175,8 +175,17 @@ impl Cluster {
                 }
                 // A transport may keep the packets, and a step can still drop them.
                 Output::Link(LinkOrder::Reset(_)) | Output::Notice(_) => {}
-                Output::Run(job) => process.jobs.push_back(job),
-                Output::Publish(view) => self.history.published(process.member.member(), &view),
+                Output::Run(job) => {
+                    // A member stores each new disk id. The outputs before that job still belong to the previous disk.
+                    if job.lane() == Lane::State {
+                        process.disk = disk_id(process.member.member());
+                    }
+                    process.jobs.push_back(job);
+                }
+                Output::Publish(view) => {
+                    let member = process.member.member();
+                    self.history.published(member, process.disk, &view);
+                }
                 Output::Stop(result) => {
                     process.is_stopping = true;
                     let may_fail = process.has_io_fault

@@ -64,8 +64,8 @@ impl History {
         assert!(holds || self.has_liar, "{violation}");
     }
 
-    pub(super) fn published(&mut self, member: &Member, view: &View) {
-        self.voted(member, view.term, view.voted_for);
+    pub(super) fn published(&mut self, member: &Member, disk: u64, view: &View) {
+        self.voted(disk, view.term, view.voted_for);
         let (Some(tenure), state) = (view.tenure, member.state()) else {
             return;
         };
@@ -86,19 +86,19 @@ impl History {
         }
     }
 
-    fn voted(&mut self, member: &Member, term: Term, candidate: Option<NodeId>) {
-        let vote = self.votes.entry(disk_id(member)).or_default();
+    fn voted(&mut self, disk: u64, term: Term, candidate: Option<NodeId>) {
+        let vote = self.votes.entry(disk).or_default();
         *vote = (term, candidate).max(*vote);
     }
 
-    pub(super) fn sent(&mut self, member: &Member, to: NodeId, message: &Message) {
+    pub(super) fn sent(&mut self, disk: u64, to: NodeId, message: &Message) {
         match message {
             Message::RequestVoteResponse(it) if it.vote_granted => {
-                self.voted(member, it.term, Some(to));
+                self.voted(disk, it.term, Some(to));
             }
             Message::AppendEntriesResponse(it) => {
                 if let AppendResult::Matched { through } = it.result {
-                    let known = self.matched.entry(disk_id(member)).or_default();
+                    let known = self.matched.entry(disk).or_default();
                     *known = (it.term, through).max(*known);
                 }
             }
@@ -190,6 +190,6 @@ impl History {
     }
 }
 
-fn disk_id(member: &Member) -> u64 {
+pub(super) fn disk_id(member: &Member) -> u64 {
     member.disk().expect("a member with a log has a disk id")
 }

@@ -10,7 +10,7 @@ use raft_driver_sim::cluster::SimDir;
 use raft_replica::Ticket;
 use raft_replica::member::{Inline, Job, Lane, OpenError, Parts, Settings, Start, Token, open};
 
-use super::history::{History, Journal, Write};
+use super::history::{History, Journal, Write, disk_id};
 
 /// Nodes 0 to 2 are the initial members, and node 3 can be added.
 pub(super) const NODES: usize = 4;
@@ -46,6 +46,8 @@ pub(super) struct Node {
 
 pub(super) struct Process {
     pub(super) member: Inline<Journal>,
+    /// The disk id that the member's outputs belong to.
+    pub(super) disk: u64,
     pub(super) peers: Vec<NodeId>,
     pub(super) jobs: VecDeque<Job>,
     /// The jobs of this lane finish only when a step names them.
@@ -96,6 +98,7 @@ impl Process {
     pub(super) fn new(mut member: Inline<Journal>) -> Process {
         LANES.into_iter().for_each(|lane| member.defer(lane));
         Process {
+            disk: disk_id(member.member()),
             member,
             peers: Vec::new(),
             jobs: VecDeque::new(),
