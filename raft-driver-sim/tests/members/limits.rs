@@ -693,7 +693,7 @@ fn a_full_follower_that_the_cluster_needs_writes_no_snapshot_for_each_entry() ->
     assert_eq!(cluster.read(small, WITHIN)?.count(), 155);
 
     // Only a few disk sizes leave just enough space to crawl, and they shift with the timing.
-    for values in 151..=154 {
+    for (values, most) in [(150, 6), (151, 8), (152, 6), (153, 6), (154, 8)] {
         let (mut cluster, [_, small, _]) = with_lagging_follower(values)?;
         cluster.set_job_time(small, Lane::Image, SECOND * 3 / 10..=SECOND * 3 / 10);
         let mut snapshots = BTreeSet::new();
@@ -703,9 +703,9 @@ fn a_full_follower_that_the_cluster_needs_writes_no_snapshot_for_each_entry() ->
             let ledger = it.member(small).and_then(|it| it.machine().state().ok());
             ledger.is_some_and(|it| it.count() == 155)
         })?;
-        // Catching up by entries would take ten or eleven.
+        // Catching up by entries would take up to eleven.
         assert!(
-            has_caught_up && snapshots.len() <= 8,
+            has_caught_up && snapshots.len() <= most,
             "{values}: {snapshots:?}"
         );
     }
