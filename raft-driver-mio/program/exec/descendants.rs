@@ -91,7 +91,7 @@ impl Descendants {
     }
 
     /// The children of this process that are not spared, including zombies.
-    fn children(&mut self) -> io::Result<Vec<Pid>> {
+    pub(super) fn children(&mut self) -> io::Result<Vec<Pid>> {
         let spared = &self.spared;
         let not_spared = |mut children: Vec<Pid>| {
             children.retain(|child| !spared.contains(child));
@@ -117,11 +117,13 @@ fn read_children(list: &mut File) -> io::Result<Vec<Pid>> {
 }
 
 /// A process's place among the others.
-struct Process {
-    pid: Pid,
+pub(super) struct Process {
+    pub(super) pid: Pid,
     parent: Pid,
     /// `None` if the group's leader is in another PID namespace.
-    group: Option<Pid>,
+    pub(super) group: Option<Pid>,
+    /// Whether a signal such as SIGSTOP has suspended it.
+    pub(super) is_suspended: bool,
 }
 
 fn all_processes() -> io::Result<Vec<Process>> {
@@ -140,8 +142,8 @@ fn children_among_all() -> io::Result<Vec<Pid>> {
     Ok(all.filter(|it| it.parent == me).map(|it| it.pid).collect())
 }
 
-/// The descendants of this process that a signal to `group` does not reach.
-pub(super) fn outside_of(group: Option<Pid>) -> io::Result<Vec<Pid>> {
+/// All descendants of this process.
+pub(super) fn all() -> io::Result<Vec<Process>> {
     let mut children = HashMap::<Pid, Vec<Process>>::new();
     for process in all_processes()? {
         children.entry(process.parent).or_default().push(process);
@@ -150,7 +152,7 @@ pub(super) fn outside_of(group: Option<Pid>) -> io::Result<Vec<Pid>> {
     while let Some(parent) = parents.pop() {
         for child in children.remove(&parent).unwrap_or_default() {
             parents.push(child.pid);
-            found.extend((child.group != group).then_some(child.pid));
+            found.push(child);
         }
     }
     Ok(found)
@@ -171,7 +173,13 @@ fn process(pid: Pid) -> io::Result<Option<Process>> {
     let (_, after_name) = stat.rsplit_once(')').unwrap_or_default();
     let mut fields = after_name.split_whitespace().skip(1).map(parse);
     let (parent, group) = (fields.next().flatten(), fields.next().flatten());
-    Ok(parent.map(|parent| Process { pid, parent, group }))
+    let is_suspended = after_name.trim_start().starts_with('T');
+    Ok(parent.map(|parent| Process {
+        pid,
+        parent,
+        group,
+        is_suspended,
+    }))
 }
 
 fn parse(text: &str) -> Option<Pid> {

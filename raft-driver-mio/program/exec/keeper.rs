@@ -11,26 +11,26 @@ use std::os::unix::process::CommandExt;
 use std::process::{Command, ExitCode, Stdio};
 use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
-use std::thread;
 use std::time::Duration;
 
 use raft_driver_mio::Instant;
 use rustix::event::{PollFd, PollFlags, poll};
 use rustix::io::Errno;
 use rustix::process::{
-    Pid, Signal, WaitOptions, WaitStatus, getpid, kill_process, kill_process_group,
-    test_kill_process_group, wait,
+    Pid, Signal, WaitOptions, WaitStatus, getpid, test_kill_process_group, wait,
 };
 use rustix::time::{
     Itimerspec, TimerfdClockId, TimerfdFlags, TimerfdTimerFlags, Timespec, timerfd_create,
     timerfd_settime,
 };
-use signal_hook::consts::{SIGCHLD, SIGCONT, SIGHUP, SIGINT, SIGQUIT, SIGTERM, SIGUSR1, SIGUSR2};
+use signal_hook::consts::{SIGCHLD, SIGHUP, SIGINT, SIGQUIT, SIGTERM, SIGUSR1, SIGUSR2};
 
-use super::descendants::{self, Descendants};
+use super::descendants::Descendants;
 use super::exit::FAILED;
 use super::link::{CURRENT_EXE, SPAWN};
+use super::options::Recipients;
 use super::protocol::{End, Notice, Order, line, next_line};
+use super::stop::{self, Stopping};
 use crate::system_call::failed;
 
 // What the keeper's system calls are for.
@@ -77,8 +77,8 @@ struct ChildProcess {
     pid: Pid,
     /// The process group that the child leads. `None` once it is empty, because another process may then get its id.
     group: Option<Pid>,
-    /// Dropped with this run, which tells a late thread not to signal the processes of the next one.
-    is_current: Arc<()>,
+    recipients: Recipients,
+    stopping: Option<Stopping>,
     lease_end: Instant,
     /// Whether the lease has expired. After that, a late order cannot extend it.
     lease_over: bool,
@@ -199,16 +199,21 @@ impl Keeper {
                     term,
                     until,
                     environment,
+                    recipients,
                 },
                 None,
-            ) => self.start(term, at(until), environment),
+            ) => self.start(term, at(until), environment, recipients),
             (Order::Extend { term, until }, Some(program)) if term == program.term => {
                 program.lease_end = program.lease_end.max(at(until));
             }
             (Order::GiveUp, Some(program)) => {
                 program.end_lease(program.lease_end.min(now), self.grace);
             }
-            (Order::Signal { signal }, Some(program)) => send(signal, program.group, &[]),
+            (Order::Signal { signal }, Some(program)) => {
+                if let Some(signal) = Signal::from_named_raw(signal) {
+                    stop::send(signal, program.group, &[]);
+                }
+            }
             (Order::Stop { signal, timeout }, Some(program)) => {
                 program.kill_by(now + Duration::from_nanos(timeout));
                 if timeout > 0 {
@@ -221,7 +226,13 @@ impl Keeper {
         }
     }
 
-    fn start(&mut self, term: u64, lease_end: Instant, environment: Vec<(String, String)>) {
+    fn start(
+        &mut self,
+        term: u64,
+        lease_end: Instant,
+        environment: Vec<(String, String)>,
+        recipients: Recipients,
+    ) {
         if lease_end <= Instant::now() {
             return self.notify(&Notice::Ended(End::LeaseOver));
         }
@@ -240,7 +251,8 @@ impl Keeper {
                     term,
                     pid,
                     group: Some(pid),
-                    is_current: Arc::default(),
+                    recipients,
+                    stopping: None,
                     lease_end,
                     lease_over: false,
                     kill_at: None,
@@ -266,7 +278,10 @@ impl Keeper {
                 (Ok(Some((child, status))), Some(program)) if program.pid == child => {
                     program.status.get_or_insert(status);
                 }
-                (Ok(Some(_)), _) => {}
+                (Ok(Some((orphan, _))), Some(program)) => {
+                    program.stopping.iter_mut().for_each(|it| it.reaped(orphan));
+                }
+                (Ok(Some(_)), None) => {}
                 // This process adopts all orphans, so it has a child for as long as it has a descendant.
                 (result, _) => return !matches!(result, Err(Errno::CHILD)),
             }
@@ -295,6 +310,8 @@ impl Keeper {
                 self.notify(&Notice::StopCutShort);
             }
             self.kill();
+        } else if let Some(stopping) = &mut program.stopping {
+            stopping.signal_orphans(&mut self.descendants, program.group);
         }
     }
 
@@ -325,7 +342,8 @@ impl ChildProcess {
     /// The next deadline.
     fn due(&self) -> Instant {
         let lease_end = (!self.lease_over).then_some(self.lease_end);
-        let deadlines = [lease_end, self.kill_at].into_iter().flatten();
+        let search = self.stopping.as_ref().and_then(|it| it.next_search);
+        let deadlines = [lease_end, self.kill_at, search].into_iter().flatten();
         deadlines.min().unwrap_or(self.lease_end)
     }
 
@@ -345,38 +363,10 @@ impl ChildProcess {
         self.kill_at = Some(self.kill_at.map_or(at, |earlier| earlier.min(at)));
     }
 
-    /// Sends a signal to every descendant, once.
-    fn ask_to_exit(&self, signal: i32) {
-        let (group, run) = (self.group, Arc::downgrade(&self.is_current));
-        let ask = move |others: &[Pid]| {
-            send(signal, group, others);
-            // A stopped process handles the signal only once it continues.
-            send(SIGCONT, group, others);
-        };
-        // Reading /proc can take long, and must not delay the kill at the end of the lease. It comes before the first signal, so that the
-        // processes which a signal handler starts are left alone.
-        let search = thread::Builder::new().spawn(move || {
-            let others = descendants::outside_of(group).unwrap_or_default();
-            if run.upgrade().is_some() {
-                ask(&others);
-            }
-        });
-        if search.is_err() {
-            ask(&[]);
-        }
-    }
-}
-
-/// Sends a signal to a process group and to other processes, unless they have exited.
-fn send(signal: i32, group: Option<Pid>, others: &[Pid]) {
-    let Some(signal) = Signal::from_named_raw(signal) else {
-        return;
-    };
-    if let Some(group) = group {
-        let _ = kill_process_group(group, signal);
-    }
-    for other in others {
-        let _ = kill_process(*other, signal);
+    fn ask_to_exit(&mut self, signal: i32) {
+        let child = self.status.is_none().then_some(self.pid);
+        let begin = |signal| Stopping::begin(signal, self.recipients, child, self.group);
+        self.stopping = Signal::from_named_raw(signal).map(begin);
     }
 }
 

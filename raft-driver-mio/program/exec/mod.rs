@@ -19,6 +19,7 @@ mod protocol;
 mod run;
 mod shim;
 mod signals;
+mod stop;
 mod supervisor;
 mod throttling;
 
@@ -77,9 +78,9 @@ How CMD stops:
                The delay doubles with each further exit, up to 60 s. If no other
                member can take over, CMD restarts here after the delay.
   Lease lost:  CMD and its descendants get SIGKILL; with --grace, SIGTERM first.
-  Transfer:    CMD and its descendants get --stop-signal while this member is
-               still the leader, and SIGKILL after --stop-timeout. Leadership
-               moves when all of them have exited.
+  Transfer:    CMD gets --stop-signal (see --stop-signal-to) while this member
+               is still the leader. Leadership moves when CMD and all its
+               descendants have exited. They get SIGKILL after --stop-timeout.
                Triggered by SIGTERM or SIGINT to this process, raft transfer,
                raft step-down and --take-back.
   Unhealthy:   After --health-retries consecutive failures of --health-cmd, CMD

@@ -12,9 +12,18 @@ pub(crate) struct ChildOptions {
     /// Time between --stop-signal and SIGKILL during a leadership transfer or shutdown, or after failed health checks
     #[arg(long, value_name = "DURATION", value_parser = duration::parse, env = "RAFT_STOP_TIMEOUT", default_value = "10s")]
     pub(crate) stop_timeout: Duration,
-    /// Signal that asks CMD and its descendants to exit
+    /// Signal that asks CMD to exit
     #[arg(long, value_name = "SIGNAL", value_parser = signals::parse, env = "RAFT_STOP_SIGNAL", default_value = "TERM")]
     pub(crate) stop_signal: i32,
+    /// Which processes get --stop-signal, and the SIGTERM of --grace
+    #[arg(
+        long,
+        value_name = "PROCESSES",
+        ignore_case = true,
+        env = "RAFT_STOP_SIGNAL_TO",
+        default_value = "group"
+    )]
+    pub(crate) stop_signal_to: Recipients,
     /// Signals to forward to CMD, separated by commas: HUP, QUIT, USR1, USR2, or `none`
     #[arg(long, value_name = "SIGNALS", value_parser = signals::parse_list, env = "RAFT_FORWARD", default_value = "QUIT,USR1,USR2")]
     pub(crate) forward: List,
@@ -30,6 +39,18 @@ pub(crate) struct ChildOptions {
     pub(crate) restart: bool,
     #[command(flatten)]
     pub(crate) health: HealthOptions,
+}
+
+#[derive(
+    Clone, Copy, Debug, PartialEq, Eq, clap::ValueEnum, serde::Serialize, serde::Deserialize,
+)]
+pub(crate) enum Recipients {
+    /// Only CMD. A start script must use `exec`, or forward the signal
+    Main,
+    /// CMD's process group, and each other descendant once its parent has exited
+    Group,
+    /// CMD and all its descendants at once
+    All,
 }
 
 #[derive(Clone, Debug, clap::Args)]

@@ -2,6 +2,8 @@
 
 use serde::{Deserialize, Serialize};
 
+use super::options::Recipients;
+
 /// From the supervisor. Points in time are readings of CLOCK_BOOTTIME, in nanoseconds.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
@@ -11,6 +13,8 @@ pub(crate) enum Order {
         term: u64,
         until: u64,
         environment: Vec<(String, String)>,
+        /// The processes that get the signal when the child is asked to exit.
+        recipients: Recipients,
     },
     /// The lease of this term now expires at `until`.
     Extend { term: u64, until: u64 },

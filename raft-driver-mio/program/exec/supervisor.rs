@@ -141,8 +141,7 @@ impl Supervisor {
                 Event::Keeper(number, notice) if self.keepers.is_current(number) => match notice {
                     Some(Notice::Started { pid }) => self.started(pid),
                     Some(Notice::StopCutShort) => {
-                        let remedy =
-                            "make every process exit on --stop-signal, or increase --stop-timeout";
+                        let remedy = "make every process exit on --stop-signal (see also --stop-signal-to), or increase --stop-timeout";
                         warn!(event = "stop_cut_short", node = self.node.0, remedy);
                     }
                     Some(Notice::Ended(end)) => self.ended(end),
@@ -216,6 +215,7 @@ impl Supervisor {
             term: term.0,
             until: nanoseconds(until.since_start()),
             environment: notification.variables(),
+            recipients: self.options.stop_signal_to,
         };
         if self.keepers.send(&order) {
             self.run = Some(Run::new(term));

@@ -1,8 +1,8 @@
 //! Leadership transfers and signals under `raft exec`.
 
-use raft_driver_mio::control::Request;
+use raft_driver_mio::control::{Request, client};
 use raft_driver_mio::raft_core::NodeId;
-use rustix::process::Signal;
+use rustix::process::{Signal, kill_process};
 
 use super::members::runs;
 use crate::common::hosts::{Hosts, Node, leader};
@@ -48,8 +48,7 @@ fn a_transfer_stops_the_instance_first() {
     let to = Some(NodeId(target.id));
     let mut response = serde_json::Value::Null;
     wait_until("somebody could take over", || {
-        let asked =
-            raft_driver_mio::control::client::ask(&leader.state_dir, &Request::Transfer { to });
+        let asked = client::ask(&leader.state_dir, &Request::Transfer { to });
         asked.map(|given| response = given).is_ok()
     });
     assert_eq!(response["to"], target.id);
@@ -123,7 +122,7 @@ fn stopping_script(hosts: &Hosts, stop_timeout: &str) -> Node {
 }
 
 #[test]
-fn a_stop_signals_all_descendants_and_waits_for_them() {
+fn a_stop_signals_the_orphans_of_a_script_and_waits_for_them() {
     let hosts = Hosts::steady(1);
     let mut member = stopping_script(&hosts, "--stop-timeout=1h");
     wait_until("both are asked", || hosts.written() == "asked\nasked\n");
@@ -135,6 +134,12 @@ fn a_stop_signals_all_descendants_and_waits_for_them() {
 
 #[test]
 fn the_stop_signal_reaches_every_place_in_the_process_tree() {
+    ["--stop-signal-to=group", "--stop-signal-to=all"]
+        .into_iter()
+        .for_each(reaches_every_place);
+}
+
+fn reaches_every_place(option: &str) {
     let hosts = Hosts::steady(1);
     // Down to the third level, each process starts one in its group (g), one in a new session (s), and an orphan in a new session (o).
     let script = r#"
@@ -147,7 +152,7 @@ fn the_stop_signal_reaches_every_place_in_the_process_tree() {
         echo $$ >> $TEST_LEDGER.pids
         while :; do sleep 0.1; done"#;
     let program = ["sh", "-c", script, script, "c"];
-    let mut member = hosts.start_program(1, &["--stop-timeout=1h"], &program);
+    let mut member = hosts.start_program(1, &["--stop-timeout=1h", option], &program);
     hosts.pids("ledger.pids", 13);
     member.signal(Signal::TERM);
     assert_eq!(member.wait(), Some(0));
@@ -172,4 +177,60 @@ fn the_timeout_and_the_lease_bound_the_wait_for_descendants() {
     let member = stopping_script(&hosts, "--stop-timeout=1h");
     member.signal(Signal::STOP);
     wait_until("the lease ends", || are_dead(&hosts));
+}
+
+/// Each process records every SIGTERM, and exits on SIGUSR1. The main one starts a process in its group, a worker in a new session, and an
+/// orphan in a new session.
+const FAMILY: &str = r#"
+    trap 'echo $1 >> $TEST_LEDGER' TERM
+    trap 'is_done=yes' USR1
+    echo $$ > $TEST_LEDGER.$1
+    if [ $1 = main ]; then
+        sh -c "$0" "$0" grouped &
+        setsid sh -c "$0" "$0" worker &
+        (setsid sh -c "$0" "$0" orphan &)
+    fi
+    until [ $is_done ]; do sleep 0.02; done"#;
+
+#[test]
+fn each_choice_of_recipients_signals_its_processes_once_in_every_run() {
+    for (option, expected) in [
+        (None, "grouped main orphan"),
+        (Some("--stop-signal-to=main"), "main"),
+        (Some("--stop-signal-to=all"), "grouped main orphan worker"),
+    ] {
+        let hosts = Hosts::steady(2);
+        let options = Vec::from_iter(option.into_iter().chain(["--stop-timeout=1h"]));
+        let program = ["sh", "-c", FAMILY, FAMILY, "main"];
+        let members = [1, 2].map(|id| hosts.start_program(id, &options, &program));
+        // The third run has the keeper of the first.
+        for _ in 0..3 {
+            let pids = ["worker", "orphan", "grouped", "main"].map(|name| {
+                let file = format!("ledger.{name}");
+                let pid = hosts.pids(&file, 1)[0];
+                std::fs::remove_file(hosts.path(file)).expect("a file");
+                pid
+            });
+            // The worker can exit below only if the stop lets it continue.
+            kill_process(pids[0], Signal::STOP).expect("a process");
+            wait_until("the worker is suspended", || {
+                std::fs::read_to_string(format!("/proc/{}/stat", pids[0]))
+                    .is_ok_and(|it| it.contains(") T "))
+            });
+            wait_until("a transfer begins", || {
+                let state_dir = hosts.state_dir(leader(&members));
+                client::ask(&state_dir, &Request::Transfer { to: None }).is_ok()
+            });
+            wait_until("the signals", || hosts.written().len() > expected.len());
+            for pid in pids {
+                kill_process(pid, Signal::USR1).expect("a process");
+                wait_until("it exits", || !runs(pid));
+            }
+            let written = hosts.written();
+            let mut asked: Vec<_> = written.lines().collect();
+            asked.sort_unstable();
+            assert_eq!(asked.join(" "), expected);
+            std::fs::remove_file(hosts.path("ledger")).expect("a file");
+        }
+    }
 }

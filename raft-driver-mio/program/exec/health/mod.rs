@@ -16,7 +16,7 @@ use tracing::{error, info, warn};
 
 use super::events::{Event, nanoseconds};
 use super::link::Keeper;
-use super::options::HealthOptions;
+use super::options::{HealthOptions, Recipients};
 use super::protocol::{End, Notice, Order};
 use schedule::{Due, Failure, Schedule};
 
@@ -127,6 +127,7 @@ impl Health {
             term: 0,
             until: nanoseconds(until),
             environment: self.environment.clone(),
+            recipients: Recipients::Group,
         };
         let not_run = |error: io::Error| Failure::NotRun(error.to_string());
         self.keeper().map_err(not_run)?.link().send(&order);
