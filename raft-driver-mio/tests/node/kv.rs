@@ -248,9 +248,8 @@ fn watches_and_subscriptions_end_on_a_removed_member() {
     while subscriber.response() != ":1" {}
     let removal = members[0].0.remove_member(members[2].0.id());
     assert_eq!(removal.wait(PATIENCE), Ok(()));
-    for response in [reader.response(), subscriber.response()] {
-        assert!(response.starts_with("-TRYAGAIN this member"), "{response}");
-    }
+    let response = reader.response();
+    assert!(response.starts_with("-TRYAGAIN this member"), "{response}");
     assert_eq!(subscriber.response(), "");
 }
 

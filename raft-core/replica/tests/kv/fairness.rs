@@ -47,7 +47,8 @@ fn a_costly_pattern_is_refused() {
         );
     }
     subscriber.changed();
-    assert!(member.run(&mut subscriber, "").contains("`work`"));
+    assert_eq!(member.run(&mut subscriber, ""), "");
+    assert!(!subscriber.wants_input());
 }
 
 #[test]

@@ -276,7 +276,8 @@ fn without_a_leader_every_wait_ends_within_30_seconds() {
     server.pass(24 * SECOND);
     assert_eq!([0, 1, 2, 3].map(|id| server.output(id)), [""; 4]);
     server.pass(6 * SECOND);
-    assert!((0..3).all(|id| server.output(id).starts_with("-TRYAGAIN")));
+    assert_eq!(server.output(0), "");
+    assert!((1..3).all(|id| server.output(id).starts_with("-TRYAGAIN")));
     assert!(server.output(3).contains("may have run"));
     assert_eq!([0, 1, 2, 3].map(|id| server.is_open(id)), [false; 4]);
 }

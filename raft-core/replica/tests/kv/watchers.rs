@@ -81,11 +81,8 @@ fn clients_learn_of_changes_that_were_discarded_before_they_were_examined() {
     server.host.member.set_many(11_000);
     server.host.member.restart();
     server.pass(CHECK_INTERVAL);
-    assert!(
-        [0, 1]
-            .iter()
-            .all(|id| server.output(*id).starts_with("-ERR"))
-    );
+    assert!(server.output(0).starts_with("-ERR"));
+    assert_eq!((&*server.output(1), server.is_open(1)), ("", false));
 }
 
 #[test]

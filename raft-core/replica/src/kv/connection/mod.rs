@@ -20,6 +20,8 @@ use std::sync::Arc;
 use std::task::Poll;
 use std::time::Duration;
 
+use tracing::warn;
+
 use crate::{CommandError, Refusal};
 
 use super::budget::STEPS_PER_SLICE;
@@ -292,7 +294,12 @@ impl Connection {
             .send(store, &mut self.steps.output, client.version)
         {
             Ok(is_done) => self.has_changes = !is_done,
-            Err(error) => return self.end(error),
+            Err(error) => {
+                if let Reply::Error(text) = &error {
+                    warn!(event = "kv_disconnected", reason = &**text);
+                }
+                return self.end(error);
+            }
         }
         if self.steps.has_paused() || self.waits_until().is_some() {
             self.read_first(store, now, &mut 0);
@@ -309,8 +316,8 @@ impl Connection {
             )
     }
 
-    /// Reports that this member no longer receives changes. A blocked `XREAD` fails with an error. A subscriber also gets an error, and its
-    /// connection is closed.
+    /// Reports that this member no longer receives changes. A blocked `XREAD` fails with an error. A subscriber's connection is
+    /// closed.
     ///
     /// Returns whether the client is affected. If so, drop its pending read or proposal.
     pub fn cut_off(&mut self, reason: Refusal) -> bool {
@@ -330,12 +337,12 @@ impl Connection {
         true
     }
 
-    /// Closes the connection of a subscriber. Many libraries ignore an error reply, but all of them notice a closed connection.
+    /// Closes the connection of a subscriber. Only its pending commands get the error, because some libraries crash on a reply that
+    /// belongs to no command.
     fn end(&mut self, error: Reply) {
         while self.steps.first().is_some() {
             self.fail_first(error.clone());
         }
-        self.steps.write(&error);
         self.close();
     }
 
