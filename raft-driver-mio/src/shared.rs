@@ -136,7 +136,7 @@ impl Shared {
     }
 
     pub(crate) fn active(&self) -> Option<(Term, Duration)> {
-        let is_stopping = self.is_stopping.load(Ordering::SeqCst);
+        let is_stopping = self.is_stopping();
         self.with_view(View::active_at).filter(|_| !is_stopping)
     }
 
@@ -148,6 +148,10 @@ impl Shared {
     #[cfg(feature = "replication")]
     pub(crate) fn cluster_id(&self) -> Option<u64> {
         Some(self.cluster_id.load(Ordering::SeqCst)).filter(|it| *it != 0)
+    }
+
+    pub(crate) fn is_stopping(&self) -> bool {
+        self.is_stopping.load(Ordering::SeqCst)
     }
 
     pub(crate) fn set_stopping(&self) {

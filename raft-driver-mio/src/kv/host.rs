@@ -15,6 +15,8 @@ type Applied = Pin<Box<dyn Future<Output = Result<LogIndex, Refusal>> + Send>>;
 pub(super) struct Member {
     pub(super) store: Replicated<Store>,
     waker: Waker,
+    /// Whether the server still accepts connections.
+    pub(super) is_listening: bool,
 
     /// Resolves when an entry after this index is applied.
     change: Option<(LogIndex, Applied)>,
@@ -29,6 +31,7 @@ impl Member {
 
             store,
             waker,
+            is_listening: true,
             change: None,
         }
     }
@@ -78,6 +81,10 @@ impl Host for Member {
     fn has_leader(&self) -> bool {
         let node = self.store.node().shared();
         node.with_view(|view, _| view.leader.is_some())
+    }
+
+    fn attracts_retries(&self) -> bool {
+        self.is_listening && self.store.node().shared().is_stopping()
     }
 
     fn begin_read(&mut self, _: Duration) -> Applied {

@@ -11,7 +11,7 @@ use std::time::{Duration, Instant, SystemTime};
 use mio::net::TcpListener;
 use mio::{Events, Interest, Poll, Registry, Token, Waker};
 use raft_core::NodeId;
-use raft_replica::kv::{Leader, Service, Settings, Store};
+use raft_replica::kv::{Host, Leader, Service, Settings, Store};
 use raft_replica::member::Cause;
 use rustix::net::sockopt;
 use tracing::{info, warn};
@@ -33,7 +33,7 @@ const SERVE: &str = "serve the store's clients";
 /// How often to refresh the member list and the statistics, and to retry connections that could not be accepted for lack of file descriptors.
 const REFRESH_INTERVAL: Duration = Duration::from_secs(1);
 
-/// How soon to look again if the node has a new leader, but has not published its status yet.
+/// How soon to look again if the node has a new leader, but has not published its status yet, or if it waits for its successor.
 const STATUS_DELAY: Duration = Duration::from_millis(10);
 
 /// The idle time after which TCP keepalive probes start.
@@ -44,7 +44,8 @@ const MAX_BACKLOG: usize = 65_535;
 
 pub(super) struct Sockets {
     poll: Poll,
-    listener: TcpListener,
+    /// `None` once the clients must go to other members.
+    listener: Option<TcpListener>,
     address: SocketAddr,
     sentinel: Option<TcpListener>,
     /// The leader that the service was last told of.
@@ -137,7 +138,7 @@ impl Sockets {
         Ok(Sockets {
             poll,
             address: listener.local_addr()?,
-            listener,
+            listener: Some(listener),
             sentinel: None,
             leader: None,
             last_token: WAKER,
@@ -183,15 +184,19 @@ impl Sockets {
             may_accept |= self.report_ready(&events);
             has_stopped |=
                 self.member.has_stopped() || self.signal.is_stopping.load(Ordering::SeqCst);
+            // A leader listens until it has a successor, because the other members name it to their Sentinel clients until then.
+            let has_other_leader = self.leader.is_some_and(|it| it != self.member.store.id());
+            if has_stopped || has_other_leader && self.member.attracts_retries() {
+                self.stop_listening();
+            }
             if has_stopped {
                 self.service.shut_down(started.elapsed());
-                may_accept = false;
             }
             let unix = SystemTime::UNIX_EPOCH.elapsed().unwrap_or_default();
             wait = self
                 .service
                 .turn(&mut self.member, &|| started.elapsed(), unix);
-            if self.has_new_leader() {
+            if self.has_new_leader() || self.member.attracts_retries() {
                 wait = wait.min(STATUS_DELAY);
             }
             if self.has_tls && self.tls.pacing().has_deferred() {
@@ -199,9 +204,18 @@ impl Sockets {
             }
             // Accept after the turn, which frees the slots of closed connections. A new socket is writable, so the next poll returns at
             // once.
-            if may_accept {
+            if may_accept && self.member.is_listening {
                 self.accept_all();
             }
+        }
+    }
+
+    /// This must precede the closing of connections, or a client's retry could reach this member again.
+    fn stop_listening(&mut self) {
+        if std::mem::take(&mut self.member.is_listening) {
+            (self.listener, self.sentinel) = (None, None);
+            *self.signal.sentinel() = None;
+            self.refresh_members();
         }
     }
 
@@ -244,12 +258,14 @@ impl Sockets {
         self.service.set_differs(status.differs());
         let cause = status.log.as_ref().and_then(|log| log.cannot_commit);
         self.leader = status.leader;
-        self.service.set_leader(match status.leader {
+        let members = self.signal.access().members(status, self.address);
+        self.service.set_leader(match self.leader {
+            // A member that does not know the leader's address would name its own.
+            _ if !self.member.is_listening && members.leader == 0 => Leader::Lost,
             _ if matches!(cause, Some(Cause::NoLeader | Cause::MajorityLost)) => Leader::Lost,
             Some(id) => Leader::Known(id),
             None => Leader::Pending,
         });
-        let members = self.signal.access().members(status, self.address);
         self.service.set_members(members);
     }
 
@@ -267,9 +283,10 @@ impl Sockets {
 
     fn accept(&mut self, token: Token) -> io::Result<()> {
         let listener = match token {
-            SENTINEL => self.sentinel.as_ref().ok_or(ErrorKind::WouldBlock)?,
+            SENTINEL => &self.sentinel,
             _ => &self.listener,
         };
+        let listener = listener.as_ref().ok_or(ErrorKind::WouldBlock)?;
         let (mut socket, _) = match listener.accept() {
             // The client has left already, which must not delay those behind it.
             Err(error) if error.kind() == ErrorKind::ConnectionAborted => return Ok(()),

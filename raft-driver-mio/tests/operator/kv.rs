@@ -384,3 +384,23 @@ fn the_limits_of_the_store_are_options() {
     }
     Lines::of(connect().0).find(&["-ERR 1 client"]);
 }
+
+/// A client that retries only once must not reach the stopping member again.
+#[test]
+fn a_stopping_member_closes_its_port_before_its_connections() {
+    let hosts = Hosts::steady(3);
+    let mut nodes = Vec::from_iter((1..=3).map(|id| hosts.start(id, &[&at(&hosts, id)])));
+    leader(&nodes);
+    let (old, _) = take_leader(&mut nodes);
+    old.wait_for_log("kv_ready");
+    let mut client = Client::connect(hosts.address(old.id));
+    assert_eq!(client.ask("INCR a"), ":1");
+    old.signal(rustix::process::Signal::TERM);
+    while client.0.get_mut().write_all(b"INCR a\r\n").is_ok()
+        && client
+            .0
+            .read_line(&mut String::new())
+            .is_ok_and(|it| it > 0)
+    {}
+    assert!(std::net::TcpStream::connect(hosts.address(old.id)).is_err());
+}

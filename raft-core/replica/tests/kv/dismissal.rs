@@ -55,3 +55,20 @@ fn the_rest_of_a_long_pipeline_is_read_but_does_not_run() {
     server.send(&["EXISTS a"]);
     assert_eq!(server.output(1), ":0\r\n");
 }
+
+#[test]
+fn a_stopping_member_closes_no_connection_while_the_retry_would_come_back() {
+    let mut server = Server::new(true);
+    server.send(&["SUBSCRIBE news"]);
+    server.output(0);
+    server.host.refusal = Some(Refusal::Stopped);
+    server.host.attracts_retries = true;
+    server.send(&["INCR a", "GET a"]);
+    server.pass(3 * SECOND);
+    assert!((0..3).all(|id| server.is_open(id)));
+    server.host.attracts_retries = false;
+    server.pass(SECOND / 1000);
+    for id in 0..3 {
+        assert_eq!((&*server.output(id), server.is_open(id)), ("", false));
+    }
+}

@@ -51,6 +51,7 @@ pub(super) struct Follower {
     pub(super) is_leaderless: bool,
     /// The reason for which it refuses all commands and reads.
     pub(super) refusal: Option<Refusal>,
+    pub(super) attracts_retries: bool,
     stops_after_write: bool,
     is_full: bool,
     has_lease: bool,
@@ -95,6 +96,10 @@ impl Host for Follower {
 
     fn has_leader(&self) -> bool {
         !self.is_leaderless
+    }
+
+    fn attracts_retries(&self) -> bool {
+        self.attracts_retries
     }
 
     fn begin_read(&mut self, _: Duration) -> usize {
@@ -147,6 +152,7 @@ impl Server {
                 has_leader,
                 is_leaderless: false,
                 refusal: None,
+                attracts_retries: false,
                 stops_after_write: false,
                 is_full: false,
                 has_lease: false,

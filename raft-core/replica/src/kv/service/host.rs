@@ -47,6 +47,13 @@ pub trait Host {
         true
     }
 
+    /// Whether this member is stopping, but a client that reconnects would come back to it. Until that changes, the service keeps the
+    /// connections open on which it has refused a command, because some libraries retry only once.
+    #[doc(hidden)]
+    fn attracts_retries(&self) -> bool {
+        false
+    }
+
     /// Starts a linearizable read.
     fn begin_read(&mut self, now: Duration) -> Self::Read;
 

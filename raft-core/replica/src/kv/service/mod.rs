@@ -10,7 +10,7 @@ mod sweep;
 mod trie;
 mod watchers;
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::fmt;
 use std::io::{Read, Write};
 use std::net::IpAddr;
@@ -60,6 +60,8 @@ pub struct Service<H: Host, S> {
     has_caught_up: bool,
     /// The commands that arrived before that. Each waits for a read.
     held: BTreeMap<usize, Command>,
+    /// The dismissed clients whose connections stay open while this member [attracts retries](Host::attracts_retries).
+    deferred: BTreeSet<usize>,
     watchers: Watchers<H>,
     started: Duration,
     next_sweep: Duration,
@@ -91,6 +93,7 @@ impl<H: Host, S: Read + Write> Service<H, S> {
             reads: Reads::new(),
             has_caught_up: false,
             held: BTreeMap::new(),
+            deferred: BTreeSet::new(),
             watchers: Watchers::new(),
             started: now,
             next_sweep: now,
@@ -197,6 +200,9 @@ impl<H: Host, S: Read + Write> Service<H, S> {
         self.has_caught_up = self.has_caught_up || host.is_latest(began);
         self.shared.set_load(self.load);
         let mut ready = std::mem::take(&mut self.ready);
+        if !self.deferred.is_empty() && !host.attracts_retries() {
+            ready.extend(std::mem::take(&mut self.deferred));
+        }
         let mut has_submitted = false;
         for id in ready.drain(..) {
             self.serve(host, id, turn);
@@ -318,6 +324,9 @@ impl<H: Host, S: Read + Write> Service<H, S> {
             }
             Ok(Served::Proposes(command)) => self.writes.add(id, command),
             Ok(Served::Stuck) => self.evict(host, id, "a pipeline is above the limit `clients`"),
+            Ok(Served::Closed) if client.dismissal.is_some() && host.attracts_retries() => {
+                self.deferred.insert(id);
+            }
             Ok(Served::Closed) | Err(_) => self.close(host, id),
         }
         if self.load.memory > self.settings.limits.clients {
