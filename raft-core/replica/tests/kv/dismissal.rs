@@ -1,6 +1,7 @@
 //! A member that cannot serve a client closes its connection, because only that makes a library go elsewhere.
 
 use raft_replica::Refusal;
+use raft_replica::kv::{Service, Settings};
 
 use super::service::{SECOND, Server};
 
@@ -71,4 +72,25 @@ fn a_stopping_member_closes_no_connection_while_the_retry_would_come_back() {
     for id in 0..3 {
         assert_eq!((&*server.output(id), server.is_open(id)), ("", false));
     }
+}
+
+#[test]
+fn only_clients_with_the_password_can_use_up_the_connections() {
+    let mut server = Server::new(true);
+    server.service = Service::new(Settings::default(), 3, SECOND);
+    server.service.set_password(Some("secret"));
+    server.send(&["AUTH secret", "", "AUTH wrong"]);
+    server.send(&["AUTH secret"]);
+    assert_eq!([0, 1, 2].map(|id| server.is_open(id)), [true, false, true]);
+    server.send(&["AUTH secret"]);
+    assert_eq!(
+        [1, 3, 4].map(|id| server.output(id)),
+        ["", "+OK\r\n", "+OK\r\n"]
+    );
+    server.send(&["AUTH secret"]);
+    assert!(server.output(5).starts_with("-ERR 3 clients"));
+    assert_eq!(
+        Vec::from_iter((0..6).filter(|id| server.is_open(*id))),
+        [0, 3, 4]
+    );
 }

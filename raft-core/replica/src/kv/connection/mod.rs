@@ -110,6 +110,10 @@ impl Connection {
         self.client.port = port;
     }
 
+    pub(crate) fn is_authenticated(&self) -> bool {
+        self.client.is_authenticated
+    }
+
     /// The memory that this connection currently uses, in bytes.
     pub fn memory(&self) -> usize {
         self.requests.memory() + self.client.memory() + self.steps.memory()

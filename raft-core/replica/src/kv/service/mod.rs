@@ -113,9 +113,12 @@ impl<H: Host, S: Read + Write> Service<H, S> {
 
     /// Adds a client, or rejects it if the connection limit is reached. `id` must not have been used before. If this member listens on all
     /// addresses, `reached` is the local address that the client connected to.
+    ///
+    /// At the limit, a client that has not authenticated is disconnected instead, the lowest id first. Otherwise anyone could lock out the
+    /// clients that have the password.
     pub fn accept(&mut self, id: usize, mut socket: S, reached: Option<IpAddr>) {
         let most = self.load.max_connections;
-        if self.clients.len() >= most {
+        if self.clients.len() >= most && !self.evict_unauthenticated() {
             self.load.rejected += 1;
             warn!(event = "kv_refused", reason = "too many clients", most);
             let error = format!(
@@ -344,8 +347,25 @@ impl<H: Host, S: Read + Write> Service<H, S> {
         self.close(host, id);
     }
 
+    /// Returns whether there was such a client. It cannot be waiting for a proposal or a read.
+    fn evict_unauthenticated(&mut self) -> bool {
+        let mut clients = self.clients.iter();
+        let Some((&id, _)) = clients.find(|(_, it)| !it.connection.is_authenticated()) else {
+            return false;
+        };
+        let reason = "it has not authenticated, and the limit `connections` is reached";
+        warn!(event = "kv_disconnected", reason);
+        self.load.rejected += 1;
+        self.remove(id);
+        true
+    }
+
     fn close(&mut self, host: &mut H, id: usize) {
         self.end_wait(host, id);
+        self.remove(id);
+    }
+
+    fn remove(&mut self, id: usize) {
         self.watchers.forget(id);
         if let Some(client) = self.clients.remove(&id) {
             self.load.memory -= client.memory;
