@@ -1,6 +1,7 @@
 //! Client authentication, TLS, and the addresses that the store advertises.
 
 use std::collections::BTreeMap;
+use std::fmt;
 use std::io::{self, ErrorKind};
 use std::net::SocketAddr;
 use std::ops::RangeInclusive;
@@ -14,7 +15,7 @@ use crate::address::PeerAddress;
 use crate::status::{PeerStatus, Status};
 
 /// The store's password, certificate and advertised addresses. They [can be replaced](super::Server::replace_access) while the server runs.
-#[derive(Clone, Debug, Default)]
+#[derive(Clone, Default)]
 #[non_exhaustive]
 pub struct Access {
     /// The password of the user `default`. It is required unless the server listens on loopback.
@@ -24,6 +25,16 @@ pub struct Access {
     ///
     /// If this is empty, members that use the same UDP port as this one are assumed to use the same store port too.
     pub addresses: BTreeMap<NodeId, PeerAddress>,
+}
+
+impl fmt::Debug for Access {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Access")
+            .field("password", &self.password.as_ref().map(|_| ..))
+            .field("tls", &self.tls.is_some())
+            .field("addresses", &self.addresses)
+            .finish()
+    }
 }
 
 impl Access {

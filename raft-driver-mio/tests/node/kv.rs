@@ -299,3 +299,18 @@ fn a_store_without_a_password_is_served_only_on_loopback() {
             .is_err_and(is_refused)
     );
 }
+
+#[test]
+fn debug_output_does_not_depend_on_the_password() {
+    use raft_driver_mio::kv::{Access, Settings};
+    use raft_driver_mio::raft_replica::kv::Connection;
+    let [first, second] = ["secret", "hidden"].map(|password| {
+        let (mut access, mut settings) = (Access::default(), Settings::default());
+        access.password = Some(password.to_owned());
+        settings.password.clone_from(&access.password);
+        let mut connection = Connection::new(1, settings.clone().into());
+        connection.receive(format!("AUTH {password}").as_bytes());
+        format!("{access:?} {settings:?} {connection:?}")
+    });
+    assert_eq!(first, second);
+}

@@ -1,5 +1,6 @@
 //! Per-client state, such as authentication and the open transaction, and the commands that change it.
 
+use std::fmt;
 use std::sync::Arc;
 
 use crate::kv::bytes::Bytes;
@@ -23,12 +24,21 @@ const TOO_OLD: Reply =
     Reply::error("ERR RAFT RAISE needs store_version 2: start or upgrade all members");
 
 /// The settings for all connections of a member.
-#[derive(Clone, Debug, Default)]
+#[derive(Clone, Default)]
 pub struct Settings {
     /// The limits for each client.
     pub limits: Limits,
     /// The password of the user `default`. Without a password, every client may run every command.
     pub password: Option<String>,
+}
+
+impl fmt::Debug for Settings {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Settings")
+            .field("limits", &self.limits)
+            .field("password", &self.password.as_ref().map(|_| ..))
+            .finish()
+    }
 }
 
 #[derive(Debug)]

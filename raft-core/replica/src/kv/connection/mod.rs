@@ -16,6 +16,7 @@ mod subscriptions;
 mod transaction;
 mod watch;
 
+use std::fmt;
 use std::sync::Arc;
 use std::task::Poll;
 use std::time::Duration;
@@ -57,7 +58,6 @@ pub enum Next {
 ///
 /// A driver passes in the bytes that it [receives](Connection::receive), performs the action that [`next`](Connection::next) returns, and
 /// sends the [output](Connection::output). No method blocks, so one thread can serve many connections.
-#[derive(Debug)]
 pub struct Connection {
     requests: Requests,
     client: Client,
@@ -389,6 +389,16 @@ impl Connection {
             .counters
             .subscribed
             .change(old.is_subscribed, new.is_subscribed);
+    }
+}
+
+// The buffers are left out, because they may hold the password of an `AUTH`.
+impl fmt::Debug for Connection {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Connection")
+            .field("task", &self.task)
+            .field("memory", &self.memory())
+            .finish_non_exhaustive()
     }
 }
 
