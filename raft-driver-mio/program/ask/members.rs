@@ -1,6 +1,7 @@
 //! `raft members`, `raft add`, `raft promote`, `raft remove` and `raft replace`.
 
 use std::collections::BTreeSet;
+use std::net::ToSocketAddrs;
 use std::path::Path;
 use std::process::ExitCode;
 use std::time::{Duration, Instant};
@@ -176,6 +177,9 @@ fn show(args: &MembersArgs) -> Result<u8, Failure> {
 
 pub(crate) fn add(args: AddArgs) -> ExitCode {
     let (id, address) = (args.node.0, args.node.1.to_string());
+    if let Err(failure) = args.change.check_address(&address, &[id]) {
+        return super::exit("add", Err(failure));
+    }
     let plan = match args.learner {
         true => ChangePlan::add_read_replica(id, address),
         false => ChangePlan::add_voter(id, address),
@@ -196,7 +200,11 @@ pub(crate) fn remove(args: RemoveArgs) -> ExitCode {
 }
 
 pub(crate) fn replace(args: ReplaceArgs) -> ExitCode {
-    let plan = ChangePlan::replace(NodeId(args.old), args.new.0, args.new.1.to_string());
+    let (old, new, address) = (NodeId(args.old), args.new.0, args.new.1.to_string());
+    if let Err(failure) = args.change.check_address(&address, &[old, new]) {
+        return super::exit("replace", Err(failure));
+    }
+    let plan = ChangePlan::replace(old, new, address);
     let result = format!("node {} is not a member\n", args.old);
     args.change.run("replace", plan, &result)
 }
@@ -208,6 +216,33 @@ impl From<ChangeError> for Failure {
 }
 
 impl Change {
+    /// Refuses an address at which a member responds that is not `involved` in the change, because the new node could never listen there.
+    /// The address of a member that is down may go to its successor.
+    fn check_address(&self, address: &str, involved: &[NodeId]) -> Result<(), Failure> {
+        let state_dir = self.target.state_dir()?;
+        let status = client::status(&state_dir)?;
+        let resolved = Vec::from_iter(address.to_socket_addrs().into_iter().flatten());
+        let socket_of = |id| match id == status.node_id {
+            true => Some(status.listen),
+            false => status.peers.iter().find(|it| it.id == id)?.address,
+        };
+        for member in status.log.iter().flat_map(|log| &log.members) {
+            let id = member.id;
+            let is_there = member.address.as_deref() == Some(address)
+                || socket_of(id).is_some_and(|it| resolved.contains(&it));
+            if is_there
+                && !involved.contains(&id)
+                && Survey::take(&state_dir, None)?.response(id).is_some()
+            {
+                let error = format!(
+                    "node {id} is running at {address}: give the new node an address of its own, or stop node {id} and use raft replace"
+                );
+                return Err(Failure::new(error, NO));
+            }
+        }
+        Ok(())
+    }
+
     /// Carries out a plan, and then prints `result`.
     fn run(&self, command: &str, plan: ChangePlan, result: &str) -> ExitCode {
         let printed = self.finish(command, plan).map(|()| {

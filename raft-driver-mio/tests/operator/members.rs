@@ -316,3 +316,31 @@ fn a_read_replica_serves_the_store_heals_as_one_and_is_promoted() {
     assert_eq!(succeeds(3, &["promote", "4"]), "node 4 is a voter\n");
     wait_for_voters(&hosts, 4, &[1, 2, 3, 4]);
 }
+
+#[test]
+fn the_address_of_a_running_member_is_refused_and_that_of_a_dead_one_is_not() {
+    let hosts = Hosts::steady(3);
+    let mut nodes = hosts.start_all();
+    leader(&nodes);
+    for id in [1, 3] {
+        let node = format!("4={}", hosts.address(id));
+        let named = node.replace("127.0.0.1", "localhost");
+        for command in [
+            &["add", &node][..],
+            &["add", "--learner", &named],
+            &["replace", "2", &node],
+        ] {
+            let (code, _, error) = hosts.ask(1, command);
+            assert!(
+                code == Some(1) && error.contains(&format!("node {id} is running at")),
+                "{error}"
+            );
+        }
+    }
+    nodes[2].kill();
+    let node = format!("4={}", hosts.address(3));
+    assert_eq!(
+        hosts.ask(1, &["add", &node, "--timeout=100ms"]).0,
+        Some(124)
+    );
+}
