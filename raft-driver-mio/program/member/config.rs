@@ -99,6 +99,18 @@ impl File {
         })?;
         let path = path.display();
         let mut file: File = toml::from_str(&text).map_err(|error| format!("{path}: {error}"))?;
+        if let Some(name) = file.node.iter().find_map(|it| it.unknown.keys().next()) {
+            // In TOML, a line that is appended to the file belongs to its last table.
+            let remedy = match is_option(&crate::definition::command(), &name.replace('_', "-")) {
+                true => {
+                    "this option is inside a [[node]] entry, but applies to all nodes: move it above the first [[node]] line"
+                }
+                false => {
+                    "unknown field of a [[node]] entry: use id, address, host, listen, http, kv, kv-address or witness"
+                }
+            };
+            return Err(format!("{path}: {name}: {remedy}"));
+        }
         for (name, value) in std::mem::take(&mut file.options) {
             if file.options.insert(name.replace('_', "-"), value).is_some() {
                 return Err(format!(
@@ -188,12 +200,7 @@ impl File {
     /// Converts the file's keys to arguments, skipping those that `command` does not have or that are already `given`.
     fn arguments(&self, command: &Command, given: &ArgMatches) -> Result<Vec<OsString>, String> {
         let cli = crate::definition::command();
-        let known = |name: &String| {
-            let mut options = cli.get_subcommands().flat_map(Command::get_arguments);
-            name != "config"
-                && options.any(|arg| arg.get_long() == Some(name) && arg.get_env().is_some())
-        };
-        if let Some(name) = self.options.keys().find(|name| !known(name)) {
+        if let Some(name) = self.options.keys().find(|name| !is_option(&cli, name)) {
             return Err(format!(
                 "{name}: no such option: see raft help node and raft help exec"
             ));
@@ -227,6 +234,12 @@ impl File {
         }
         Ok(arguments)
     }
+}
+
+/// Whether the file may set an option of this name.
+fn is_option(cli: &Command, name: &str) -> bool {
+    let mut options = cli.get_subcommands().flat_map(Command::get_arguments);
+    name != "config" && options.any(|arg| arg.get_long() == Some(name) && arg.get_env().is_some())
 }
 
 fn text(value: &Value) -> String {

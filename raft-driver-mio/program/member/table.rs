@@ -7,7 +7,6 @@ use crate::input::address;
 
 /// One node's entry in the table.
 #[derive(Deserialize)]
-#[serde(deny_unknown_fields)]
 pub(super) struct Entry {
     pub(super) id: u64,
     pub(super) address: String,
@@ -19,6 +18,9 @@ pub(super) struct Entry {
     pub(super) kv_address: Option<String>,
     #[serde(default)]
     pub(super) witness: bool,
+    /// The keys that do not belong here.
+    #[serde(flatten)]
+    pub(super) unknown: toml::Table,
 }
 
 impl Entry {

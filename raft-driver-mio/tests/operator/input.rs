@@ -186,3 +186,22 @@ fn a_shell_reads_the_path_in_a_printed_command_as_one_word() {
     shell(words.split_once("run: ").expect("a command").1);
     assert!(raft_driver_mio::Keyring::read(&key).is_ok());
 }
+
+#[test]
+fn an_option_below_the_last_node_is_told_where_it_belongs() {
+    let hosts = Hosts::new(1);
+    let file = hosts.path("cluster.toml");
+    for (key, remedy) in [
+        ("stop-signal-to", "move it above the first [[node]]"),
+        ("health_cmd", "move it above the first [[node]]"),
+        ("hostname", "use id, address, host"),
+    ] {
+        let text = format!("[[node]]\nid = 1\naddress = '127.0.0.1:1'\n{key} = 'main'\n");
+        std::fs::write(&file, text).expect("a file");
+        let (code, _, error) = said(&mut raft(["check-config", "--config", &file]));
+        assert!(
+            code == Some(78) && error.contains(key) && error.contains(remedy),
+            "{error}"
+        );
+    }
+}
