@@ -61,7 +61,7 @@ pub(crate) struct BackupArgs {
 #[derive(Debug, clap::Args)]
 #[command(after_help = "\
 Keys keep their original expiry time. If that has passed by the member's clock,
-the key is removed, and a warning counts such keys.
+the key is left out, and a warning counts such keys.
 
 The command first raises the term and the fencing tokens above those of the lost
 cluster, based on this host's clock. This forces an election, which restarts the

@@ -71,7 +71,7 @@ impl Target {
 pub(super) struct Client {
     pub(super) socket: BufReader<Socket>,
     pub(super) address: String,
-    pub(super) unsent: Vec<u8>,
+    unsent: Vec<u8>,
 }
 
 /// The values in a response, with nested arrays flattened.

@@ -3,7 +3,7 @@
 //! A backup holds absolute expiry times, which the member converts with its own clock. If that is ahead, keys expire early or at once. This
 //! host's clock may be the wrong one, or the same one, so a restore corrects nothing. It reports, and can be run again.
 
-use std::time::{Duration, UNIX_EPOCH};
+use std::time::{Duration, Instant, UNIX_EPOCH};
 
 use super::client::Client;
 use crate::ask::Failure;
@@ -15,6 +15,7 @@ const MAX_SKEW: Duration = Duration::from_secs(1);
 pub(super) struct Expiries {
     /// The member's clock at the start of the restore.
     member: Duration,
+    began: Instant,
     /// How much that differs from this host's clock, at least.
     skew: Duration,
     expiring: u64,
@@ -35,6 +36,7 @@ impl Expiries {
     fn new(before: Duration, member: Duration, after: Duration) -> Expiries {
         Expiries {
             member,
+            began: Instant::now(),
             skew: member
                 .saturating_sub(after)
                 .max(before.saturating_sub(member)),
@@ -43,9 +45,14 @@ impl Expiries {
         }
     }
 
+    /// Whether this time has passed by the member's clock.
+    pub(super) fn has_passed(&self, millis: u64) -> bool {
+        Duration::from_millis(millis) <= self.member.saturating_add(self.began.elapsed())
+    }
+
     pub(super) fn count(&mut self, expires_millis: u64) {
         self.expiring += 1;
-        self.expired += u64::from(Duration::from_millis(expires_millis) <= self.member);
+        self.expired += u64::from(self.has_passed(expires_millis));
     }
 
     pub(super) fn warning(&self) -> Option<String> {
@@ -65,7 +72,7 @@ impl Expiries {
         let deleted = match expired {
             0 => String::new(),
             _ => format!(
-                "{expired} of {expiring} keys with an expiry had expired, and were deleted: "
+                "{expired} of {expiring} keys with an expiry had expired, and were left out: "
             ),
         };
         Some(format!(

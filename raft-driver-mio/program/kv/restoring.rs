@@ -2,6 +2,8 @@
 //!
 //! Such a key may be a lock that a client holds. Overwriting it, or deleting it because the backup's expiry has passed, would let a second
 //! client take the lock. A client may take it at any moment, so the test for an expiry and the write must be one atomic step.
+//!
+//! A key that has expired in the backup is not written, because that would delete a permanent key of the same name.
 
 use super::client::Client;
 use super::expiries::Expiries;
@@ -10,6 +12,8 @@ use crate::ask::Failure;
 
 /// How many bytes are pipelined before the responses are read. A member packs about this much into one log entry.
 pub(super) const BATCH_BYTES: usize = 64 << 10;
+/// The approximate size of a `SET` without its key and value.
+const SET_BYTES: usize = 32;
 /// How many of the keys that were left alone the warning names.
 const MAX_NAMED: usize = 20;
 
@@ -24,8 +28,9 @@ pub(super) struct Restoring<'a> {
     client: &'a mut Client,
     expiring: Expiring,
     expiries: Expiries,
-    /// The entries whose responses have not been read.
+    /// The entries that have not been sent, and their size.
     batch: Vec<Entry>,
+    batch_bytes: usize,
     written: u64,
     skipped: u64,
     /// The first of the skipped keys.
@@ -39,6 +44,7 @@ impl Restoring<'_> {
             client,
             expiring,
             batch: Vec::new(),
+            batch_bytes: 0,
             written: 0,
             skipped: 0,
             named: Vec::new(),
@@ -46,15 +52,15 @@ impl Restoring<'_> {
     }
 
     pub(super) fn add(&mut self, entry: Entry) -> Result<(), Failure> {
-        self.set(&entry);
+        self.batch_bytes += SET_BYTES + entry.key.as_ref().len() + entry.value.as_ref().len();
         self.batch.push(entry);
-        match self.client.unsent.len() >= BATCH_BYTES {
+        match self.batch_bytes >= BATCH_BYTES {
             true => self.flush(),
             false => Ok(()),
         }
     }
 
-    /// Completes the restore, prints its warnings, and returns the number of keys that were written.
+    /// Completes the restore, prints its warnings, and returns the number of keys that were written or had expired.
     pub(super) fn finish(mut self) -> Result<u64, Failure> {
         self.flush()?;
         for warning in [self.expiries.warning(), self.warning()]
@@ -67,13 +73,18 @@ impl Restoring<'_> {
     }
 
     fn flush(&mut self) -> Result<(), Failure> {
+        let batch = std::mem::take(&mut self.batch);
+        self.batch_bytes = 0;
+        let batch = self.without_expired(batch)?;
+        batch.iter().for_each(|entry| self.set(entry));
         let mut existing = Vec::new();
-        for entry in std::mem::take(&mut self.batch) {
+        for entry in batch {
             match self.client.succeeded()? {
                 true => self.count(&entry),
                 false => existing.push(entry),
             }
         }
+        let existing = self.without_expired(existing)?;
         // SET has no condition on the expiry, but PEXPIRE has. A lifetime of 0 deletes the key, and only then does SET NX succeed.
         // Unlike WATCH, this needs no retries for a key that clients keep changing.
         for entry in &existing {
@@ -91,6 +102,24 @@ impl Restoring<'_> {
             }
         }
         Ok(())
+    }
+
+    /// Deals with the entries that have expired by now, and returns the others.
+    fn without_expired(&mut self, entries: Vec<Entry>) -> Result<Vec<Entry>, Failure> {
+        let has_expired = |it: &Entry| it.expires.is_some_and(|at| self.expiries.has_passed(at));
+        let (expired, others): (Vec<_>, _) = entries.into_iter().partition(has_expired);
+        if self.expiring == Expiring::Overwrite {
+            // This deletes a key only if it has an expiry.
+            for entry in &expired {
+                self.client
+                    .send(&[b"PEXPIRE", entry.key.as_ref(), b"0", b"XX"]);
+            }
+            expired
+                .iter()
+                .try_for_each(|_| self.client.response().map(drop))?;
+        }
+        expired.iter().for_each(|entry| self.count(entry));
+        Ok(others)
     }
 
     fn set(&mut self, entry: &Entry) {

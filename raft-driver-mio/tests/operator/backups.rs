@@ -119,6 +119,7 @@ fn a_restore_leaves_existing_keys_with_an_expiry_alone_unless_it_is_told_otherwi
     let assert_restored = |kind: &str| {
         for (name, expires) in in_backup {
             let expected = match expires {
+                Some(1000) if kind == "plain" => done("new\n"),
                 Some(1000) => (1, String::new()),
                 _ => done("old\n"),
             };
@@ -130,14 +131,14 @@ fn a_restore_leaves_existing_keys_with_an_expiry_alone_unless_it_is_told_otherwi
     };
 
     let (status, text) = run(&["restore", "--same-cluster", &file, &at]);
-    assert!(status == 0 && text.starts_with("6 keys\n"), "{text}");
-    assert!(text.contains("has skipped 3:"), "{text}");
-    assert!(text.contains("2 of 4 keys with an expiry"), "{text}");
+    assert!(status == 0 && text.starts_with("7 keys\n"), "{text}");
+    assert!(text.contains("has skipped 2:"), "{text}");
+    assert!(text.contains("3 of 5 keys with an expiry"), "{text}");
     ["plain", "absent"].into_iter().for_each(assert_restored);
     assert_eq!(ask("TTL plain-never".to_owned()), ":-1\r\n");
     assert_ne!(ask("TTL plain-future".to_owned()), ":-1\r\n");
     for (key, token) in locks.iter().zip(tokens) {
-        assert!(text.contains(key), "{text}");
+        assert_eq!(text.contains(key), key != "lock-past", "{text}");
         assert_eq!(ask(format!("RAFT INDEX {key}")), token);
         assert_eq!(ask(format!("SET {key} second NX")), "$-1\r\n");
     }
@@ -150,7 +151,7 @@ fn a_restore_leaves_existing_keys_with_an_expiry_alone_unless_it_is_told_otherwi
         &at,
     ]);
     assert!(status == 0 && text.starts_with("9 keys\n"), "{text}");
-    assert_restored("lock");
+    ["lock", "plain"].into_iter().for_each(assert_restored);
 }
 
 /// The keys fill several batches.
