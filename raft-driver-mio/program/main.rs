@@ -11,6 +11,7 @@ mod exec;
 mod executable;
 mod fence;
 mod help;
+mod hold;
 mod hooks;
 mod input;
 mod keygen;

@@ -221,6 +221,7 @@ impl Shared {
                 status.leadership,
                 status.handing_over,
                 status.is_ready(),
+                status.log.as_ref().and_then(|log| log.rehearsal_hold),
             )
         };
         let mut watched = lock(&self.watched);

@@ -276,7 +276,7 @@ pub struct ProgramStatus {
 pub enum ProgramEnd {
     /// It exited by itself, or was stopped because it was [unhealthy](crate::HealthState::Unhealthy).
     Exited,
-    /// It was asked to stop, because its node transferred leadership or shut down.
+    /// It was asked to stop, because its node transferred leadership or shut down, or must run no program.
     Stopped,
     /// It was killed, because the lease expired.
     LeaseLost,

@@ -14,6 +14,7 @@ use raft_driver_mio::{
 
 use super::survey::Survey;
 use super::{Failure, NO, NO_LEADER, Target, overview};
+use crate::hold::Hold;
 
 /// The reasons for which healthy clusters drop datagrams too, for example during a restart or a membership change. Only JSON shows them.
 const NORMAL_DROPS: [&str; 17] = [
@@ -134,6 +135,9 @@ fn describe(status: &Status) -> String {
     text += &format!(", up {:.0} s\n", status.uptime_seconds);
     if let Some(program) = &status.program {
         text += &format!("  program: {}\n", describe_program(program));
+    }
+    if let Some(hold) = Hold::of_program(status) {
+        text += &format!("  {}\n", hold.explain());
     }
     if let Some(health) = &status.program_health {
         text += &format!("  health check: {}\n", describe_health(health));

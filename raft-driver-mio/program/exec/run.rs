@@ -26,6 +26,8 @@ pub(super) struct Run {
 pub(super) enum Stop {
     /// For a shutdown or a leadership transfer.
     Requested,
+    /// For a [hold](crate::hold). This node stays the leader.
+    Held,
     Unhealthy,
 }
 
@@ -47,7 +49,7 @@ impl Run {
         match end {
             End::Status(status) => {
                 info!(event = "program_ended", node, term, status);
-                match self.stop == Some(Stop::Requested) || self.lost {
+                match matches!(self.stop, Some(Stop::Requested | Stop::Held)) || self.lost {
                     true => (ProgramEnd::Stopped, Some(status)),
                     false => (ProgramEnd::Exited, Some(status)),
                 }

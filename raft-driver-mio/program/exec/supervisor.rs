@@ -25,6 +25,7 @@ use super::protocol::{End, Notice, Order};
 use super::run::{Run, Stop};
 use super::throttling::Monitor;
 use crate::backoff::Backoff;
+use crate::hold::{self, Hold};
 use crate::member::background::Task;
 use crate::member::{self, Member, Refusal, systemd};
 use crate::notification::{Event as LeaderEvent, Notifier};
@@ -59,6 +60,7 @@ struct Supervisor {
     notifier: Notifier,
     keepers: Keepers,
     run: Option<Run>,
+    hold: Option<Hold>,
     /// `None` without a health check.
     health: Option<Health>,
     /// The child's status, as published through the node.
@@ -104,6 +106,7 @@ pub(crate) fn run(member: Member, signals: Signals, plan: Plan) -> Result<u8, Re
         notifier: plan.notifier,
         keepers,
         run: None,
+        hold: None,
         health,
         program: ProgramStatus::default(),
         backoff: Backoff::default(),
@@ -159,18 +162,22 @@ impl Supervisor {
 
     /// Performs the actions that are due. Returns the exit status once the member has stopped.
     fn advance(&mut self) -> Option<Result<u8, Refusal>> {
+        let status = self.handle.latest();
+        hold::update(&mut self.hold, Hold::of_program(&status), &status);
         if self.run.is_some() {
             self.health.iter_mut().for_each(Health::advance);
             self.stop_if_needed();
             return None;
         }
-        let status = self.handle.latest();
         if status.stopped {
             return Some(self.finish());
         }
         if self.awaits_transfer {
             // The next step depends on the node's response.
             return None;
+        }
+        if self.hold.is_none() && self.program.last_end.is_some() {
+            self.exit_if_once();
         }
         if let Some(exit) = &mut self.exit {
             if !exit.shutting_down {
@@ -196,6 +203,7 @@ impl Supervisor {
         } else if let Some(leadership) = status.leadership
             && leadership.confirmed
             && !self.backoff.waiting()
+            && self.hold.is_none()
         {
             self.start_program(leadership.term);
         }
@@ -225,7 +233,7 @@ impl Supervisor {
         }
     }
 
-    /// Stops the child if the lease is lost, if it is unhealthy, or if a shutdown or leadership transfer was requested.
+    /// Stops the child if the lease is lost, if it is unhealthy or held, or if a shutdown or leadership transfer was requested.
     fn stop_if_needed(&mut self) {
         let Some(run) = &mut self.run else {
             return;
@@ -234,7 +242,8 @@ impl Supervisor {
         let asked = self.exit.is_some() || self.handle.latest().handing_over;
         let stop = match self.health.as_ref().is_some_and(Health::has_failed) {
             true => Some(Stop::Unhealthy),
-            false => asked.then_some(Stop::Requested),
+            false if asked => Some(Stop::Requested),
+            false => self.hold.map(|_| Stop::Held),
         };
         let leased = |(term, _)| term == run.term;
         if !run.lost && !self.handle.lease().is_some_and(leased) {
@@ -286,7 +295,7 @@ impl Supervisor {
         let has_failed = match run.stop {
             None => !lost,
             Some(Stop::Unhealthy) => self.exit.is_none(),
-            Some(Stop::Requested) => false,
+            Some(Stop::Requested | Stop::Held) => false,
         };
         let restart = has_failed && !self.options.once;
         self.program = ProgramStatus {
@@ -314,13 +323,13 @@ impl Supervisor {
             self.request_transfer();
         } else if lost {
             self.throttling.iter().for_each(Monitor::lease_lost);
-            self.leadership_lost();
+            self.exit_if_once();
         } else if has_failed {
             let least = run.stop.map_or(0, |_| UNHEALTHY);
             self.exit_with(status.unwrap_or(FAILED).max(least), None);
-        } else if self.exit.is_none() {
+        } else if self.exit.is_none() && run.stop != Some(Stop::Held) {
             self.request_transfer();
-            self.leadership_lost();
+            self.exit_if_once();
         }
     }
 
@@ -338,7 +347,8 @@ impl Supervisor {
         self.transfer.request();
     }
 
-    fn leadership_lost(&mut self) {
+    /// After a hold, this waits for its end, because the node may be serving the restore.
+    fn exit_if_once(&mut self) {
         if self.options.once {
             self.exit_with(LEADERSHIP_LOST, None);
         }

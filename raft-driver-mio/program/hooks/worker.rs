@@ -15,6 +15,7 @@ use tracing::{error, info, warn};
 use super::programs::{Hook, HookOptions};
 use super::run::{Outcome, run};
 use crate::backoff::Backoff;
+use crate::hold::{self, Hold};
 use crate::notification::{Event, Notifier};
 
 /// The number of hooks that failed or timed out, for the metrics.
@@ -66,6 +67,9 @@ struct Worker {
     programs: HookOptions,
     wake: Receiver<Wake>,
     state: State,
+    hold: Option<Hold>,
+    /// Whether this process has started `--on-leader` since the last successful `--on-follower`. That work is stopped even during a hold.
+    has_started_work: bool,
     /// Whether the node may campaign.
     fit: bool,
     stopping: bool,
@@ -100,6 +104,8 @@ pub(crate) fn start(handle: &Handle, notifier: Notifier, programs: HookOptions) 
         } else {
             State::Clean
         },
+        hold: None,
+        has_started_work: false,
         fit: !unclean,
         stopping: false,
         shutting_down: false,
@@ -118,6 +124,14 @@ impl Worker {
         loop {
             self.take_wakes(Duration::ZERO);
             let status = self.handle.latest();
+            hold::update(&mut self.hold, Hold::of_hooks(&status), &status);
+            if self.hold.is_some() && !self.has_started_work {
+                if status.stopped {
+                    return true;
+                }
+                self.while_held(&status);
+                continue;
+            }
             let active_term = self.active_term(&status);
             if let State::Leading(term) = self.state
                 && active_term != Some(term)
@@ -156,9 +170,26 @@ impl Worker {
     fn active_term(&self, status: &Status) -> Option<Term> {
         let leadership = status.leadership?;
         let free = !status.handing_over && !self.stopping && !self.leader_backoff.waiting();
-        let (term, _) = self.handle.active()?;
+        let (term, _) = self
+            .handle
+            .active()
+            .filter(|_| Hold::of_hooks(status).is_none())?;
         // `status` is passed to the hooks, so it must show the confirmed leadership too.
         (free && leadership.confirmed && term == leadership.term).then_some(term)
+    }
+
+    /// Lets the node lead, stop and transfer its leadership without any hook, and waits for a change.
+    fn while_held(&mut self, status: &Status) {
+        self.handle.set_idle(true);
+        self.set_fit(true);
+        if self.stopping {
+            if !std::mem::replace(&mut self.shutting_down, true) {
+                self.handle.shutdown(Work::MayRun);
+            }
+        } else if status.handing_over {
+            let _ = self.handle.hand_over(None, Work::MayRun);
+        }
+        self.take_wakes(IDLE_TIMEOUT);
     }
 
     fn when_clean(&mut self, status: &Status, active_term: Option<Term>) {
@@ -199,6 +230,7 @@ impl Worker {
     fn lead(&mut self, term: Term, status: &Status) {
         // Even a hook that fails may have started work.
         self.state = State::Unclean;
+        self.has_started_work = true;
         self.handle.set_idle(false);
         match self.run(Hook::Leader, Event::Leader(term), status, Some(term)) {
             Outcome::Succeeded => {
@@ -226,6 +258,7 @@ impl Worker {
         match self.run(Hook::Follower, event, status, None) {
             Outcome::Succeeded => {
                 self.state = State::Clean;
+                self.has_started_work = false;
                 self.follower_backoff = Backoff::default();
             }
             Outcome::Outdated | Outcome::Failed(_) => {
@@ -247,7 +280,7 @@ impl Worker {
     fn report_change(&mut self) -> bool {
         let status = self.handle.latest();
         let clean_first = self.state == State::Unclean && !self.follower_backoff.waiting();
-        if self.shutting_down || clean_first {
+        if self.shutting_down || clean_first || Hold::of_hooks(&status).is_some() {
             return false;
         }
         let event = self.event(&status);

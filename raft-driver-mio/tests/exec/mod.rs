@@ -9,6 +9,7 @@ mod hung;
 mod ledger;
 mod members;
 mod orderly;
+mod rehearsal;
 mod sandbox;
 
 /// The entry point of the child processes that other tests start. Run as an ordinary test, it does nothing.

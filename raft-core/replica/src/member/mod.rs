@@ -79,6 +79,8 @@ pub use leadership::takeover::{kill_budget, takeover_wait};
 pub use replication::pending_reads::PendingReads;
 #[doc(hidden)]
 pub use report::names::snake_case;
+#[doc(hidden)]
+pub use report::stats::RehearsalHold;
 pub use report::stats::{Elections, LogStatus, MemberStatus, Stats};
 pub use report::timings::{TIMING_BOUNDS, Timings};
 pub use report::view::{Tenure, View};

@@ -24,7 +24,8 @@ pub(crate) const RECENT_HANDSHAKE_TIMEOUTS: u32 = 12;
 /// For how long a member remembers what is not in its log: a node of another cluster, or an address. Such a node is heard only when it
 /// calls.
 pub(crate) const STRANGER_TIMEOUTS: u32 = 20;
-/// How long empty nodes listen for one with data before they bootstrap. A transport calls a peer after at most six election timeouts.
+/// How long empty nodes listen for one with data before they bootstrap, and a rehearsal for its former cluster. A transport calls a peer
+/// after at most six election timeouts.
 pub(crate) const LISTEN_TIMEOUTS: u32 = 8;
 /// How long a restarted voter waits for handshakes before it votes. The core refuses votes during the first one anyway.
 pub(crate) const RESTART_WAIT_TIMEOUTS: u32 = 2;

@@ -8,6 +8,7 @@ use raft_driver_mio::LogStatus;
 use raft_driver_mio::raft_replica::member::verdict;
 
 use super::survey::Survey;
+use crate::hold::Hold;
 
 const HEADINGS: [&str; 7] = [
     "ID",
@@ -48,8 +49,9 @@ pub(super) fn of(survey: &Survey) -> String {
     let versions = versions.map_or(String::new(), |it| it + "\n");
     let is_rehearsal = survey.status.log.as_ref().is_some_and(|it| it.rehearsal);
     let rehearsal = if is_rehearsal { REHEARSAL } else { "" };
+    let hold = Hold::of_program(&survey.status).map_or(String::new(), |it| it.explain() + "\n");
     format!(
-        "{table}\n{rehearsal}{versions}{refusals}{}\n",
+        "{table}\n{rehearsal}{hold}{versions}{refusals}{}\n",
         findings.verdict().text
     )
 }

@@ -1,6 +1,6 @@
 //! Real recoveries, which must stop the former cluster whatever the survivor's directory has been through, and interrupted ones.
 
-use raft_replica::member::{Survivor, rehearse_recovery};
+use raft_replica::member::{RehearsalHold, Survivor, rehearse_recovery};
 
 use super::*;
 
@@ -171,4 +171,36 @@ fn an_empty_node_names_the_former_member_that_keeps_it_out() {
     assert!(reason.contains("is real, stop node 2"), "{reason}");
     hosts.crash(C, Crash::Kill);
     until(&mut hosts, 30, |it| is_ready(it, B));
+}
+
+#[test]
+fn a_rehearsal_listens_before_it_may_run_a_program_and_never_forgets_its_former_cluster() {
+    use RehearsalHold::{Listening, OtherCluster};
+    let mut hosts = before_two_histories();
+    let hold = |it: &Hosts, node| member(it, node).stats().log.unwrap().rehearsal_hold;
+    hosts.crash(C, Crash::Kill);
+    let (disk, random) = (Arc::new(hosts.disk(C).clone()), random_at(&hosts));
+    assert!(rehearse_recovery(disk, random, Duration::ZERO, |_| true).unwrap());
+    // By now, the former cluster calls a silent member only rarely.
+    pass(&mut hosts, 60);
+    hosts.start(C);
+    until(&mut hosts, 12, |it| hold(it, C) != Some(Listening));
+    assert_eq!(
+        [A, B, C].map(|it| hold(&hosts, it)),
+        [None, None, Some(OtherCluster)]
+    );
+    hosts.partition(&[C]);
+    pass(&mut hosts, 60);
+    assert_eq!(
+        (other_cluster(&hosts, C), hold(&hosts, C)),
+        (None, Some(OtherCluster))
+    );
+
+    hosts.crash(C, Crash::Kill);
+    hosts.start(C);
+    pass(&mut hosts, 7);
+    assert_eq!(hold(&hosts, C), Some(Listening));
+    until(&mut hosts, 4, |it| hold(it, C).is_none());
+    hosts.partition(&[]);
+    until(&mut hosts, 12, |it| hold(it, C) == Some(OtherCluster));
 }

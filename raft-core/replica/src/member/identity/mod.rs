@@ -58,6 +58,7 @@ mod history;
 pub(super) mod lost_writes;
 mod moves;
 pub(super) mod overwrite;
+mod rehearsal;
 mod reset;
 mod restart;
 pub(super) mod rollback;
@@ -96,6 +97,7 @@ use clocks::Clocks;
 use lost_writes::Conflicts;
 use moves::Moves;
 use overwrite::StateOrigin;
+use rehearsal::Isolation;
 use reset::DiskReset;
 use restart::RestartWait;
 use rollback::Rollback;
@@ -122,6 +124,7 @@ pub(crate) struct Admission {
     own: OwnLog,
     conflicts: Conflicts,
     warnings: Warnings,
+    isolation: Isolation,
     due: Duration,
 }
 
@@ -204,6 +207,7 @@ impl Admission {
             own: OwnLog::default(),
             conflicts: Conflicts::default(),
             warnings: Warnings::default(),
+            isolation: Isolation::default(),
             due: Duration::ZERO,
         }
     }
@@ -215,6 +219,7 @@ impl Admission {
     pub(crate) fn check(&self, cx: &Context) -> Result<(), Violation> {
         self.rollback.check()?;
         self.check_trust(cx)?;
+        self.check_isolation(cx)?;
         let is_admitted = self.disk_identity.is_admitted();
         self.moves.check(cx, is_admitted)?;
         ensure(
@@ -370,6 +375,7 @@ impl Admission {
             && self.trusts(cx, book, from, theirs);
         let unix_millis = handshake.process.as_ref().and_then(|it| it.unix_millis);
         self.announcer.received(cx, from, handshake);
+        self.listen_for_clusters(cx);
         self.clocks.compare(cx, from, unix_millis);
         if must_stop {
             let error = StoreError::ForeignState(self.path.clone(), self.origin.refusal());
@@ -406,6 +412,7 @@ impl Admission {
     /// A node of a former or a recovered cluster runs at another address than the one that this member has for its id.
     pub(crate) fn stranger_heard(&mut self, cx: &Context, id: NodeId) {
         self.warnings.stranger_heard(cx, id);
+        self.listen_for_clusters(cx);
     }
 
     /// Takes the next step. Do not call it while the state file is being written: a handshake must report only durable state.
@@ -416,6 +423,7 @@ impl Admission {
         book: &mut AddressBook,
     ) -> Result<Option<NewCore>, Failure> {
         self.restart.start(cx);
+        self.listen_for_clusters(cx);
         match std::mem::replace(&mut self.pending, Pending::Nothing) {
             Pending::Stop(error) => return Err(Failure::Lost(error)),
             Pending::Reset(reset) => return Ok(self.continue_reset(cx, state_writer, reset)),

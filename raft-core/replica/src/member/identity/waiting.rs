@@ -1,4 +1,4 @@
-//! Explains to the operator why a member does not vote yet, and warns of unsafe setups. No decision depends on this.
+//! Explains to the operator why a member does not vote yet, and warns of unsafe setups.
 
 use std::collections::BTreeMap;
 use std::fmt;

@@ -91,6 +91,9 @@ pub struct LogStatus {
     pub other_cluster: Option<NodeId>,
     /// Whether this node belongs to a cluster that was made from a copy by [a rehearsal](crate::member::rehearse_recovery).
     pub rehearsal: bool,
+    /// For the `raft` binary: why this member of a rehearsal must run no program or hook.
+    #[doc(hidden)]
+    pub rehearsal_hold: Option<RehearsalHold>,
     /// Why commands that are given to this node are not committed.
     pub cannot_commit: Option<Cause>,
     /// Why this node could not export its [`Database`](crate::Database) for another member, as a sentence with the remedy.
@@ -118,6 +121,16 @@ pub struct LogStatus {
     /// or later. Not a stable interface.
     #[doc(hidden)]
     pub spare_voters: Option<usize>,
+}
+
+/// Why a member of a rehearsal must not pass its term to other systems.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum RehearsalHold {
+    /// It has just started, and the cluster that it was copied from may still call.
+    Listening,
+    /// It has heard another cluster since it started.
+    OtherCluster,
 }
 
 impl LogStatus {

@@ -1,0 +1,46 @@
+//! The reasons for which a node runs no program although it may be the leader, and their remedies.
+
+use raft_driver_mio::Status;
+use raft_replica::member::RehearsalHold;
+use tracing::warn;
+
+#[derive(Clone, Copy, PartialEq)]
+pub(crate) enum Hold {
+    Rehearsal(RehearsalHold),
+}
+
+impl Hold {
+    /// What keeps the child of `raft exec` from running.
+    pub(crate) fn of_program(status: &Status) -> Option<Hold> {
+        Hold::of_hooks(status)
+    }
+
+    pub(crate) fn of_hooks(status: &Status) -> Option<Hold> {
+        status.log.as_ref()?.rehearsal_hold.map(Hold::Rehearsal)
+    }
+
+    pub(crate) fn explain(self) -> String {
+        match self {
+            Hold::Rehearsal(RehearsalHold::Listening) => {
+                "no program or hook runs yet, because this rehearsal first listens for the cluster that it was copied from".to_owned()
+            }
+            Hold::Rehearsal(RehearsalHold::OtherCluster) => {
+                "no program or hook runs, because this rehearsal has heard another cluster: give this host its own data directory \
+                 back, or restart the rehearsal with another key".to_owned()
+            }
+        }
+    }
+}
+
+/// Replaces `known`, and logs a hold that has begun.
+pub(crate) fn update(known: &mut Option<Hold>, hold: Option<Hold>, status: &Status) {
+    if std::mem::replace(known, hold) != hold
+        && let Some(hold) = hold
+    {
+        warn!(
+            event = "program_held",
+            node = status.node_id.0,
+            reason = hold.explain()
+        );
+    }
+}
