@@ -1,18 +1,20 @@
 //! The reasons for which a node runs no program although it may be the leader, and their remedies.
 
 use raft_driver_mio::Status;
+use raft_replica::kv::restore::MARK;
 use raft_replica::member::RehearsalHold;
 use tracing::warn;
 
 #[derive(Clone, Copy, PartialEq)]
 pub(crate) enum Hold {
     Rehearsal(RehearsalHold),
+    Restore,
 }
 
 impl Hold {
     /// What keeps the child of `raft exec` from running.
     pub(crate) fn of_program(status: &Status) -> Option<Hold> {
-        Hold::of_hooks(status)
+        Hold::of_hooks(status).or(status.restoring.then_some(Hold::Restore))
     }
 
     pub(crate) fn of_hooks(status: &Status) -> Option<Hold> {
@@ -21,6 +23,10 @@ impl Hold {
 
     pub(crate) fn explain(self) -> String {
         match self {
+            Hold::Restore => format!(
+                "no program runs during a restore: if raft restore was interrupted, repeat it, or accept the keys as they are with \
+                 raft kv del {MARK}"
+            ),
             Hold::Rehearsal(RehearsalHold::Listening) => {
                 "no program or hook runs yet, because this rehearsal first listens for the cluster that it was copied from".to_owned()
             }

@@ -105,6 +105,7 @@ fn start_and_wait() -> Result<(), Refusal> {
         handle,
         reload,
         kv: _kv,
+        restores: _restores,
         log,
     } = member::start(&args.options, settings, raw_options, if_missing)?;
     let hooks = programs.map(|programs| hooks::start(&handle, notifier, programs));

@@ -106,6 +106,12 @@ impl Handle {
         self.inner.shared.set_program_health(health);
     }
 
+    /// For the `raft` binary: sets [`Status::restoring`].
+    #[doc(hidden)]
+    pub fn set_restoring(&self, restoring: bool) {
+        self.inner.shared.set_restoring(restoring);
+    }
+
     /// Reports that the application is stopping its work as leader (`true`), or starting it (`false`). Never blocks.
     ///
     /// Set it before you stop the work, so that a job that checks [`serving`](Handle::serving) cannot start and overlap with the

@@ -186,6 +186,10 @@ impl Shared {
         lock(&self.watched).program_health = Some(health);
     }
 
+    pub(crate) fn set_restoring(&self, restoring: bool) {
+        lock(&self.watched).status.restoring = restoring;
+    }
+
     pub(crate) fn program(&self) -> Option<ProgramStatus> {
         let (at, program) = lock(&self.watched).program.clone()?;
         Some(ProgramStatus {
@@ -230,6 +234,7 @@ impl Shared {
         let before = watched_fields(&watched.status);
         watched.status = Status {
             seq: watched.status.seq,
+            restoring: watched.status.restoring,
             ..latest
         };
         watched.written = StdInstant::now();

@@ -129,6 +129,10 @@ pub struct Status {
     /// The results of that process's health check. `None` if it has none.
     #[serde(default)]
     pub program_health: Option<ProgramHealth>,
+    /// For the `raft` binary: whether a restore is running or was interrupted.
+    #[doc(hidden)]
+    #[serde(default)]
+    pub restoring: bool,
     /// The status of the log. `None` for a node that only takes part in elections.
     #[serde(default)]
     pub log: Option<LogStatus>,
@@ -181,6 +185,7 @@ impl Default for Status {
             elections: Elections::default(),
             program: None,
             program_health: None,
+            restoring: false,
             log: None,
         }
     }

@@ -7,7 +7,7 @@ pub(crate) mod members;
 mod overview;
 pub(crate) mod pause;
 pub(crate) mod status;
-mod survey;
+pub(crate) mod survey;
 pub(crate) mod transfer;
 pub(crate) mod watch;
 

@@ -20,8 +20,8 @@ const PEERS_TIMEOUT: Duration = Duration::from_secs(1);
 const POLL_INTERVAL: Duration = Duration::from_millis(5);
 
 /// The status of a node, with only those reports of its peers that arrived during the survey.
-pub(super) struct Survey {
-    pub(super) status: Status,
+pub(crate) struct Survey {
+    pub(crate) status: Status,
     /// The commit index in the leader's first report.
     pub(super) goal: Option<LogIndex>,
 }
@@ -39,7 +39,7 @@ fn report(status: &Status) -> Report {
 
 impl Survey {
     /// Returns once all peers have reported and caught up, or after the timeout.
-    pub(super) fn take(state_dir: &Path, timeout: Option<Duration>) -> Result<Survey, Failure> {
+    pub(crate) fn take(state_dir: &Path, timeout: Option<Duration>) -> Result<Survey, Failure> {
         let own_timeout = timeout.unwrap_or(client::TIMEOUT);
         let began = Instant::now();
         let (mut requested, mut goal): (Option<Instant>, _) = (None, None);
@@ -85,7 +85,7 @@ impl Survey {
     }
 
     /// The response of whichever node is at the member's address.
-    pub(super) fn response(&self, id: NodeId) -> Option<&Status> {
+    pub(crate) fn response(&self, id: NodeId) -> Option<&Status> {
         match self.status.peers.iter().find(|peer| peer.id == id) {
             Some(peer) => peer.reported.as_ref(),
             None => (id == self.status.node_id).then_some(&self.status),

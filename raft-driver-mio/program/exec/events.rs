@@ -11,6 +11,7 @@ use signal_hook::iterator::Signals;
 
 use super::link::Link;
 use super::protocol::{Notice, Order};
+use crate::member::Restores;
 use crate::member::background::Task;
 
 /// Timeout when nothing is due.
@@ -31,7 +32,11 @@ pub(super) enum Event {
 /// The connection to the current keeper, shared with the thread that extends the lease.
 pub(super) type SharedLink = Arc<Mutex<Option<Link>>>;
 
-pub(super) fn report_changes(handle: &Handle, events: &Sender<Event>) {
+pub(super) fn report_changes(handle: &Handle, restores: &Restores, events: &Sender<Event>) {
+    let sender = events.clone();
+    restores
+        .on_change
+        .get_or_init(|| Box::new(move || _ = sender.send(Event::Changed)));
     let (mut states, events) = (handle.subscribe(), events.clone());
     thread::spawn(move || {
         while states.wait_changed(Duration::MAX).is_some() && events.send(Event::Changed).is_ok() {}

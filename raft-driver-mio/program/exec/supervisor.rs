@@ -1,6 +1,7 @@
 //! The supervisor runs the child while this member is the active leader, and at no other time.
 
 use std::ffi::OsString;
+use std::sync::Arc;
 use std::sync::mpsc::{Receiver, RecvTimeoutError, channel};
 use std::time::{Duration, Instant as StdInstant};
 
@@ -27,7 +28,7 @@ use super::throttling::Monitor;
 use crate::backoff::Backoff;
 use crate::hold::{self, Hold};
 use crate::member::background::Task;
-use crate::member::{self, Member, Refusal, systemd};
+use crate::member::{self, Member, Refusal, Restores, systemd};
 use crate::notification::{Event as LeaderEvent, Notifier};
 
 /// How long the keeper may take to report the child's exit, in addition to the child's own stop timeout.
@@ -61,6 +62,7 @@ struct Supervisor {
     keepers: Keepers,
     run: Option<Run>,
     hold: Option<Hold>,
+    restores: Arc<Restores>,
     /// `None` without a health check.
     health: Option<Health>,
     /// The child's status, as published through the node.
@@ -82,6 +84,7 @@ pub(crate) fn run(member: Member, signals: Signals, plan: Plan) -> Result<u8, Re
         handle,
         reload,
         kv: _kv,
+        restores,
         log: _log,
     } = member;
     let (sender, events) = channel();
@@ -92,7 +95,7 @@ pub(crate) fn run(member: Member, signals: Signals, plan: Plan) -> Result<u8, Re
     let transfer = start_transfer_task(&handle, &sender).map_err(no_thread)?;
     let throttling = Quota::find().map(|quota| Monitor::start(quota, &handle));
     let throttling = throttling.transpose().map_err(no_thread)?;
-    report_changes(&handle, &sender);
+    report_changes(&handle, &restores, &sender);
     report_signals(signals, &sender);
     let health = Health::new(&plan.options.health, &handle, &sender);
     let keepers = Keepers::new(plan.command, plan.options.grace, plan.descendants, sender);
@@ -107,6 +110,7 @@ pub(crate) fn run(member: Member, signals: Signals, plan: Plan) -> Result<u8, Re
         keepers,
         run: None,
         hold: None,
+        restores,
         health,
         program: ProgramStatus::default(),
         backoff: Backoff::default(),
@@ -218,6 +222,13 @@ impl Supervisor {
             return;
         };
         let (event, status) = (LeaderEvent::Leader(term), self.handle.latest());
+        let cannot_commit = status
+            .log
+            .as_ref()
+            .is_some_and(|it| it.cannot_commit.is_some());
+        if !self.restores.gate().start(term, cannot_commit) {
+            return;
+        }
         let notification = self.notifier.notification(&self.handle, event, &status);
         let order = Order::Start {
             term: term.0,
@@ -230,6 +241,8 @@ impl Supervisor {
             if let Some(health) = &mut self.health {
                 health.begin(notification.variables());
             }
+        } else {
+            self.restores.gate().exited();
         }
     }
 
@@ -290,6 +303,7 @@ impl Supervisor {
             return;
         };
         self.health.iter_mut().for_each(Health::end);
+        self.restores.gate().exited();
         let (reason, status) = run.conclude(self.node, end);
         let lost = run.lost || reason == ProgramEnd::LeaseLost;
         let has_failed = match run.stop {

@@ -8,6 +8,7 @@ use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 
 use raft_replica::files::file_system_remedy;
+use raft_replica::kv::restore::MARK;
 use tempfile::{NamedTempFile, TempPath};
 
 use super::client::{Client, Target};
@@ -15,6 +16,7 @@ use super::fencing;
 use super::format::{Entry, Reader, Summary, cluster_of};
 use super::previous::{Backup, keep_if_foreign};
 use super::restoring::{BATCH_BYTES, Expiring, Restoring};
+use super::stopping::Mark;
 use crate::ask::{self, Failure, NO};
 use crate::fence::is_at;
 use crate::input::path;
@@ -63,9 +65,12 @@ pub(crate) struct BackupArgs {
 Keys keep their original expiry time. If that has passed by the member's clock,
 the key is left out, and a warning counts such keys.
 
-The command first raises the term and the fencing tokens above those of the lost
-cluster, based on this host's clock. This forces an election, which restarts the
-child process of raft exec.
+The command first stops the child process of raft exec, which starts again after
+the last key. If the command is interrupted once it has begun to write, the child
+stays stopped until you repeat it, or run raft kv del __raft_restore__.
+
+It also raises the term and the fencing tokens above those of the lost cluster,
+based on this host's clock. This forces an election.
 
 Exit status:
   0   success
@@ -78,8 +83,8 @@ Example:
 pub(crate) struct RestoreArgs {
     #[command(flatten)]
     target: Target,
-    /// Keep the term and the leader. Use this only if the backup is from this same cluster, and the cluster has not been bootstrapped again
-    /// since
+    /// Keep the term and the leader, and let the child process of raft exec keep running. Use this only if the backup is from this same
+    /// cluster, and the cluster has not been bootstrapped again since
     #[arg(long)]
     same_cluster: bool,
     /// Also overwrite keys that exist with an expiry. This can end a lock while its holder still relies on it
@@ -94,9 +99,9 @@ pub(crate) fn backup(args: BackupArgs) -> ExitCode {
     let saved = match args.file == Path::new("-") {
         true => stream(&args.target).map(|()| 0),
         false => args.target.connect().and_then(|mut client| {
-            let keys = save(&mut client, &args.file)?;
-            warn_if_differing(&mut client);
-            Ok(print_count(keys))
+            let dumped = save(&mut client, &args.file)?;
+            dumped.warn(&mut client);
+            Ok(print_count(dumped.keys))
         }),
     };
     ask::exit("backup", saved)
@@ -147,9 +152,9 @@ fn stream(target: &Target) -> Result<(), Failure> {
     };
     let mut client = target.connect()?;
     let cluster_id = cluster_id(&mut client)?;
-    dump(&mut client, cluster_id, output, failed)?;
+    let dumped = dump(&mut client, cluster_id, output, failed)?;
     if !are_outputs_merged() {
-        warn_if_differing(&mut client);
+        dumped.warn(&mut client);
     }
     Ok(())
 }
@@ -159,16 +164,37 @@ fn cluster_id(client: &mut Client) -> Result<Option<u64>, Failure> {
     Ok(fencing::field(client, "raft_cluster_id:")?.filter(|it| *it != 0))
 }
 
-/// Writes all lines, and returns the number of keys. The checksum comes last, so an output that an error has cut off is no valid backup.
+struct Dumped {
+    keys: u64,
+    /// Whether the store had the mark of a restore.
+    is_partial: bool,
+}
+
+impl Dumped {
+    fn warn(&self, client: &mut Client) {
+        if self.is_partial {
+            let warning = "warning: a restore is running or was interrupted, so this backup may have only some of the keys: keep the \
+                earlier backups, and finish the restore";
+            crate::output::print_error("backup", warning);
+        }
+        warn_if_differing(client);
+    }
+}
+
+/// Writes all lines. The checksum comes last, so an output that an error has cut off is no valid backup.
 fn dump(
     client: &mut Client,
     cluster_id: Option<u64>,
     output: impl Write,
     failed: impl Fn(io::Error) -> Failure,
-) -> Result<u64, Failure> {
+) -> Result<Dumped, Failure> {
     let mut output = BufWriter::with_capacity(BATCH_BYTES, output);
-    let mut summary = Summary::default();
+    let (mut summary, mut is_partial) = (Summary::default(), false);
     client.scan("", |key, value, expires| {
+        if key == MARK.as_bytes() {
+            is_partial = true;
+            return Ok(());
+        }
         let entry = Entry {
             key: key.into(),
             value: value.into(),
@@ -179,11 +205,11 @@ fn dump(
             .map_err(&failed)
     })?;
     let keys = summary.finish(fencing::term(client)?, &mut output);
-    keys.and_then(|keys| output.flush().map(|()| keys))
-        .map_err(failed)
+    let dumped = keys.and_then(|keys| output.flush().map(|()| Dumped { keys, is_partial }));
+    dumped.map_err(failed)
 }
 
-fn save(client: &mut Client, path: &Path) -> Result<u64, Failure> {
+fn save(client: &mut Client, path: &Path) -> Result<Dumped, Failure> {
     let failed = |error: io::Error| {
         let remedy = file_system_remedy(&error).unwrap_or("specify a file in a writable directory");
         Failure::new(format!("{}: {error}: {remedy}", path.display()), NO)
@@ -198,14 +224,14 @@ fn save(client: &mut Client, path: &Path) -> Result<u64, Failure> {
     };
     let mut file = partial(path).map_err(failed)?;
     let cluster_id = cluster_id(client)?;
-    let keys = dump(client, cluster_id, &mut file, failed)?;
+    let dumped = dump(client, cluster_id, &mut file, failed)?;
     let finish = || {
         file.as_file().sync_all()?;
         let length = file.as_file().metadata()?.len();
         keep_previous(directory, path, Backup { cluster_id, length })?;
         file.persist(path)?;
         File::open(directory)?.sync_all()?;
-        Ok(keys)
+        Ok(dumped)
     };
     finish().map_err(failed)
 }
@@ -258,22 +284,23 @@ fn load(args: &RestoreArgs) -> Result<u64, Failure> {
     };
     let (file, term) = checked(&args.file).map_err(unusable)?;
     let mut client = args.target.connect()?;
-    if !args.same_cluster && !fencing::raise(&mut client, term)? {
-        // Only warn: the keys matter more, and a restore must work during an upgrade.
-        crate::output::print_error(
-            "restore",
-            "terms and fencing tokens were not raised, because a member runs an older release or has never started: start or \
-             upgrade all members, and restore again before clients take locks",
-        );
-    }
+    let mark = (!args.same_cluster).then(|| Mark::set(&mut client, term));
+    let mark = mark.transpose().map_err(|Failure { error, status }| {
+        let remedy = "this command has restored no key, so remove the cause and run it again";
+        Failure::new(format!("{error}: {remedy}"), status)
+    })?;
     let expiring = match args.overwrite_expiring {
         true => Expiring::Overwrite,
         false => Expiring::Keep,
     };
-    let written = write(&mut client, &file, expiring);
+    let written = write(&mut client, &file, expiring, mark);
     written.map_err(|Failure { error, status }| {
         let remedy = "the restore may be partial, so remove the cause and run the command again";
-        Failure::new(format!("{error}: {remedy}"), status)
+        let program = match args.same_cluster {
+            true => "",
+            false => "; raft status says if the program stays stopped until then",
+        };
+        Failure::new(format!("{error}: {remedy}{program}"), status)
     })
 }
 
@@ -322,11 +349,16 @@ fn checked_copy(pipe: &mut dyn BufRead) -> io::Result<(File, Option<u64>)> {
 }
 
 /// Sets the keys from a verified file, and returns their number.
-fn write(client: &mut Client, mut file: &File, expiring: Expiring) -> Result<u64, Failure> {
+fn write(
+    client: &mut Client,
+    mut file: &File,
+    expiring: Expiring,
+    mark: Option<Mark>,
+) -> Result<u64, Failure> {
     let failed = |error: io::Error| Failure::new(error.to_string(), NO);
     file.rewind().map_err(failed)?;
     let mut reader = Reader::new(BufReader::new(file));
-    let mut restoring = Restoring::new(client, expiring)?;
+    let mut restoring = Restoring::new(client, expiring, mark)?;
     while let Some(entry) = reader.entry().map_err(failed)? {
         restoring.add(entry)?;
     }

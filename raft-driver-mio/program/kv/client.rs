@@ -94,6 +94,13 @@ impl Client {
         Ok(self.receive()?.1)
     }
 
+    /// Like [`response`](Client::response), for a single value. Returns `None` for nil.
+    pub(super) fn text(&mut self) -> Result<Option<String>, Failure> {
+        let (values, has_status) = self.receive()?;
+        Ok((has_status || !values.is_empty())
+            .then(|| String::from_utf8_lossy(&values.concat()).into_owned()))
+    }
+
     fn receive(&mut self) -> Result<(Values, bool), Failure> {
         let sent = self.socket.get_mut().write_all(&self.unsent);
         self.unsent.clear();

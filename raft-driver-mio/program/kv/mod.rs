@@ -11,6 +11,7 @@ mod format;
 mod previous;
 mod restoring;
 mod socket;
+mod stopping;
 mod watch;
 
 use std::process::ExitCode;

@@ -5,10 +5,14 @@
 //!
 //! A key that has expired in the backup is not written, because that would delete a permanent key of the same name.
 
+use raft_replica::kv::restore::MARK;
+
 use super::client::Client;
 use super::expiries::Expiries;
 use super::format::Entry;
+use super::stopping::Mark;
 use crate::ask::Failure;
+use crate::hold::Hold;
 
 /// How many bytes are pipelined before the responses are read. A member packs about this much into one log entry.
 pub(super) const BATCH_BYTES: usize = 64 << 10;
@@ -27,6 +31,8 @@ pub(super) enum Expiring {
 pub(super) struct Restoring<'a> {
     client: &'a mut Client,
     expiring: Expiring,
+    /// `None` with `--same-cluster`.
+    mark: Option<Mark>,
     expiries: Expiries,
     /// The entries that have not been sent, and their size.
     batch: Vec<Entry>,
@@ -38,11 +44,16 @@ pub(super) struct Restoring<'a> {
 }
 
 impl Restoring<'_> {
-    pub(super) fn new(client: &mut Client, expiring: Expiring) -> Result<Restoring<'_>, Failure> {
+    pub(super) fn new(
+        client: &mut Client,
+        expiring: Expiring,
+        mark: Option<Mark>,
+    ) -> Result<Restoring<'_>, Failure> {
         Ok(Restoring {
             expiries: Expiries::ask(client)?,
             client,
             expiring,
+            mark,
             batch: Vec::new(),
             batch_bytes: 0,
             written: 0,
@@ -52,6 +63,10 @@ impl Restoring<'_> {
     }
 
     pub(super) fn add(&mut self, entry: Entry) -> Result<(), Failure> {
+        // An earlier release includes it in a backup.
+        if entry.key.as_ref() == MARK.as_bytes() {
+            return Ok(());
+        }
         self.batch_bytes += SET_BYTES + entry.key.as_ref().len() + entry.value.as_ref().len();
         self.batch.push(entry);
         match self.batch_bytes >= BATCH_BYTES {
@@ -63,7 +78,17 @@ impl Restoring<'_> {
     /// Completes the restore, prints its warnings, and returns the number of keys that were written or had expired.
     pub(super) fn finish(mut self) -> Result<u64, Failure> {
         self.flush()?;
-        for warning in [self.expiries.warning(), self.warning()]
+        let is_held = match self.mark.take() {
+            Some(mark) => mark.release(self.client).map(|()| false)?,
+            None => !self.client.ask(&["GET", MARK])?.is_empty(),
+        };
+        let held = is_held.then(|| {
+            format!(
+                "warning: --same-cluster does not finish an earlier restore, and {}",
+                Hold::Restore.explain()
+            )
+        });
+        for warning in [self.expiries.warning(), self.warning(), held]
             .into_iter()
             .flatten()
         {
@@ -73,6 +98,9 @@ impl Restoring<'_> {
     }
 
     fn flush(&mut self) -> Result<(), Failure> {
+        if let Some(mark) = &self.mark {
+            mark.check(self.client)?;
+        }
         let batch = std::mem::take(&mut self.batch);
         self.batch_bytes = 0;
         let batch = self.without_expired(batch)?;

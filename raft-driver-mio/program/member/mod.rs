@@ -14,6 +14,7 @@ mod memory;
 pub(crate) mod options;
 pub(crate) mod peers;
 mod reload;
+mod restores;
 pub(crate) mod store;
 pub(crate) mod systemd;
 mod table;
@@ -39,6 +40,7 @@ pub(crate) use late_address::IfMissing;
 use log::Log;
 use options::Options;
 use reload::{Reloader, Values};
+pub(crate) use restores::Restores;
 
 /// EX_CONFIG from sysexits.h: restarting does not help, and the operator must fix the error.
 pub(crate) const EX_CONFIG: u8 = 78;
@@ -50,6 +52,7 @@ pub(crate) struct Member {
     pub(crate) reload: Task,
     /// Serves the key/value store until it is dropped.
     pub(crate) kv: Option<Arc<kv::Server>>,
+    pub(crate) restores: Arc<Restores>,
     /// Writes the last lines when it is dropped.
     pub(crate) log: Log,
 }
@@ -121,19 +124,15 @@ pub(crate) fn start(
     );
     let (peers, keys) = (settings.peers.clone(), settings.keys.clone());
     let replacement_steps = replacement_steps(&settings);
+    let state_dir = settings.state_dir.clone();
     let started = replicate(settings, Store::default());
-    let store = started.map_err(|error| match &error {
-        StartError::Store(lost) if lost.is_lost() => refuse(
-            format!("{}: {replacement_steps}", explain(&error)),
-            EX_CONFIG,
-        ),
-        _ => refuse(explain(&error), status_of(&error)),
-    })?;
+    let store = started.map_err(|error| not_started(&error, &replacement_steps))?;
     if !sizes.is_tight() {
         crate::allocator::keep_freed_memory().map_err(thread)?;
     }
     let handle = store.node().clone();
     capacity::announce(store.clone(), &sizes).map_err(thread)?;
+    let restores = Restores::start(store.clone(), state_dir).map_err(thread)?;
     let (limits, most) = (sizes.store, sizes.connections);
     let serve = |listener| {
         let server = kv::serve_with(listener, store, limits, most, access.clone())?;
@@ -156,8 +155,20 @@ pub(crate) fn start(
         handle,
         reload,
         kv,
+        restores,
         log,
     })
+}
+
+fn not_started(error: &StartError, replacement_steps: &str) -> Refusal {
+    let status = status_of(error);
+    let error = match error {
+        StartError::Store(lost) if lost.is_lost() => {
+            format!("{}: {replacement_steps}", explain(error))
+        }
+        _ => explain(error),
+    };
+    Refusal { error, status }
 }
 
 pub(crate) fn no_thread(error: io::Error) -> String {

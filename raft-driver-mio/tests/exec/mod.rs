@@ -10,6 +10,7 @@ mod ledger;
 mod members;
 mod orderly;
 mod rehearsal;
+mod restore;
 mod sandbox;
 
 /// The entry point of the child processes that other tests start. Run as an ordinary test, it does nothing.

@@ -17,6 +17,8 @@ mod plan;
 mod pressure;
 mod reply;
 mod request;
+#[doc(hidden)]
+pub mod restore;
 mod scripts;
 mod service;
 mod shared;

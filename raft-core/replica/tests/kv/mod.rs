@@ -14,6 +14,7 @@ mod pipelines;
 mod protocol;
 mod redis;
 mod replay;
+mod restore;
 mod scan;
 mod scripts;
 mod sentinel;

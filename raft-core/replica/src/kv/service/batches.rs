@@ -10,6 +10,7 @@ use super::host::{Host, ProposalResult};
 use crate::Refusal;
 use crate::kv::command::Command;
 use crate::kv::pressure::{NO_GROWTH, Shortage};
+use crate::kv::restore;
 use crate::kv::shared::Shared;
 
 /// How long a command or read waits for a leader. An election takes about a second.
@@ -109,10 +110,12 @@ impl<H: Host> Writes<H> {
     /// Proposes the first `count` queued commands together.
     fn propose_first(&mut self, count: usize, host: &mut H, now: Duration) {
         // Deletes are batched separately, because a cluster with full disks accepts an entry only if it contains nothing else.
-        let [mut deletions, mut others] = <[(Vec<_>, Command); 2]>::default();
+        let [mut deletions, mut marks, mut others] = <[(Vec<_>, Command); 3]>::default();
         for (client, command) in self.queued.drain(..count) {
             let (clients, shared) = if command.shrinks() {
                 &mut deletions
+            } else if restore::sets_mark(&command) {
+                &mut marks
             } else {
                 &mut others
             };
@@ -121,11 +124,21 @@ impl<H: Host> Writes<H> {
             shared.append(command);
         }
         // The entry carries the limit, so all members apply it alike, whichever announcements they know.
-        let known = host.peek(|store| (self.shared.capacity(store), store.shortage(self.time)));
-        let (capacity, shortage) = known.unwrap_or((u64::MAX, None));
-        for (clients, mut shared) in [deletions, others] {
+        let known = host.peek(|store| {
+            (
+                self.shared.capacity(store),
+                store.shortage(self.time),
+                restore::allowance(store),
+            )
+        });
+        let (capacity, shortage, allowance) = known.unwrap_or((u64::MAX, None, 0));
+        for (_, shared) in [&mut deletions, &mut others] {
+            let limit = shared.memory.min(capacity).saturating_add(allowance);
+            shared.memory = limit.min(shortage.map_or(limit, |_| NO_GROWTH));
+        }
+        marks.1.memory = u64::MAX;
+        for (clients, shared) in [deletions, marks, others] {
             if !clients.is_empty() {
-                shared.memory = shared.memory.min(shortage.map_or(capacity, |_| NO_GROWTH));
                 self.in_flight.push(Batch {
                     proposal: host.propose(shared, now),
                     clients,

@@ -11,7 +11,7 @@ use crate::kv::map::{LOOKUP_BATCH, Map};
 pub(super) const MAX_REMOVALS_PER_ENTRY: usize = 1_000;
 
 /// The memory overhead of a key, in addition to its name and value.
-pub(super) const KEY_OVERHEAD: u64 = 170;
+pub(crate) const KEY_OVERHEAD: u64 = 170;
 
 /// The expiry time of a key that does not expire.
 pub(super) const NEVER: u64 = u64::MAX;

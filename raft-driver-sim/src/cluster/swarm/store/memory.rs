@@ -51,14 +51,19 @@ impl Capacities {
         nodes.try_for_each(|node| cluster.read(node, ANNOUNCE_TIME).map(drop))
     }
 
-    pub(super) fn check(&self, cluster: &Cluster<'_, Store>) -> Result<(), Failure> {
+    /// `allowance` is by how much the store may exceed its limit.
+    pub(super) fn check(
+        &self,
+        cluster: &Cluster<'_, Store>,
+        allowance: u64,
+    ) -> Result<(), Failure> {
         for (&node, &capacity) in &self.0 {
             let store = cluster
                 .member(node)
                 .and_then(|it| it.machine().state().ok());
             let size = store.and_then(Store::size_hint).unwrap_or(0);
             // The replies of `RAFT ONCE` may use a quarter in addition.
-            if size > capacity + capacity / 4 {
+            if size > (capacity + allowance) * 5 / 4 {
                 let text = format!("node {node} holds {size} bytes, with a capacity of {capacity}");
                 return Err(cluster.broken(Promise::BoundedMemory, text));
             }

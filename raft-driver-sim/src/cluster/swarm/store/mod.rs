@@ -3,6 +3,7 @@
 mod client;
 mod history;
 mod memory;
+mod restores;
 mod servers;
 
 use core::time::Duration;
@@ -11,6 +12,7 @@ use std::panic::{AssertUnwindSafe, catch_unwind};
 
 use raft_core::NodeId;
 use raft_replica::kv::Store;
+use raft_replica::kv::restore::MAX_MARK_BYTES;
 use raft_replica::member::{Admin, Work};
 
 use super::dice::Dice;
@@ -25,6 +27,7 @@ use crate::world::Observer;
 use client::Client;
 use history::{Access, Age, History, Request};
 use memory::Capacities;
+use restores::Restores;
 use servers::Servers;
 
 /// The duration of the fault phase. After it, all clients must have their replies within `RECOVERY_PHASE`.
@@ -67,7 +70,7 @@ enum Fault {
 /// A run of a random cluster that replicates the [store](raft_replica::kv), with Redis clients on some of its members.
 ///
 /// Their replies must be [linearizable](Promise::Linearizable), and keys must [expire](Promise::Expires) in time. Members with a
-/// memory limit must [stay within it](Promise::BoundedMemory).
+/// memory limit must [stay within it](Promise::BoundedMemory). No program of `raft exec` may run during a restore.
 #[derive(Clone, Copy, Debug)]
 pub struct StoreSwarm {
     seed: u64,
@@ -117,6 +120,7 @@ struct Run<'a> {
     clients: Vec<Client>,
     history: History,
     capacities: Capacities,
+    restores: Option<Restores>,
     dice: Dice,
     /// If false, clients only acquire a lock and poll it, so no writes advance the cluster time.
     is_busy: bool,
@@ -174,6 +178,7 @@ impl<'a> Run<'a> {
                 ),
             )],
             capacities,
+            restores: Restores::draw(seed),
             totals: Totals::default(),
         }
     }
@@ -224,9 +229,31 @@ impl<'a> Run<'a> {
         self.await_replies()?;
         let checked = self.history.check_counters();
         checked.map_err(|text| self.cluster.broken(Promise::Linearizable, text))?;
+        self.finish_restores()?;
         // Flush only after the checks, because their model does not include it.
         self.send(0, Request::Other("FLUSHALL".to_owned()));
         self.await_replies()
+    }
+
+    /// One more restore finishes, and the program then runs.
+    fn finish_restores(&mut self) -> Result<(), Failure> {
+        let before = self.restores.as_ref().map(|it| it.finished);
+        let end = self.age.now + FAULT_PHASE;
+        while let Some(restores) = &mut self.restores {
+            if Some(restores.finished) > before && restores.program().is_some() {
+                self.totals
+                    .faults
+                    .insert("Restore".to_owned(), restores.finished);
+                restores.end();
+                break;
+            } else if self.age.now >= end {
+                let text = "no restore finishes, or no program starts after it".to_owned();
+                return Err(self.cluster.broken(Promise::Answers, text));
+            }
+            self.pass(RECOVERY_PHASE / 100)?;
+            self.heal();
+        }
+        Ok(())
     }
 
     fn await_replies(&mut self) -> Result<(), Failure> {
@@ -376,6 +403,9 @@ impl<'a> Run<'a> {
         while self.age.now < end {
             let has_leader = self.has_leader();
             self.servers.step(&mut self.cluster, end)?;
+            if let Some(restores) = &mut self.restores {
+                restores.step(&mut self.cluster, &mut self.servers)?;
+            }
             if has_leader {
                 self.age.led += self.cluster.now().since(self.age.now);
             }
@@ -395,7 +425,9 @@ impl<'a> Run<'a> {
                 }
             }
         }
-        self.capacities.check(&self.cluster)
+        // A member that has not applied the end of a restore lets a key take the place of its mark, and the next restore adds a mark.
+        let allowance = self.restores.as_ref().map_or(0, |_| 2 * MAX_MARK_BYTES);
+        self.capacities.check(&self.cluster, allowance)
     }
 
     /// Whether a leader runs, has committed an entry, and reaches a majority.

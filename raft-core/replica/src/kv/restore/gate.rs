@@ -1,0 +1,95 @@
+//! A member's side of a restore.
+
+use raft_core::{NodeId, Term};
+
+use super::key;
+use crate::fencing::LEAP;
+use crate::kv::bytes::Bytes;
+use crate::kv::command::{Command, Expiry, Set, When, Write};
+use crate::kv::store::Store;
+
+/// Decides whether a member may start its program, and what it responds to a restore.
+#[derive(Debug, Default)]
+pub struct ProgramGate {
+    mark: Option<Bytes>,
+    /// The term of this member's leadership in which `mark` was last known to reflect the entries of all earlier leaders.
+    current_in: Option<Term>,
+    /// Whether any process of the program may be alive on this member.
+    runs: bool,
+}
+
+impl ProgramGate {
+    /// Reads the mark. `current_in` is the term of this member's leadership, once a linearizable read has completed in it. Returns whether
+    /// the program may now have to start or stop.
+    pub fn observe(&mut self, store: &Store, current_in: Option<Term>) -> bool {
+        let before = (self.is_closed(), self.current_in);
+        self.mark = store.value(&key()).cloned();
+        self.current_in = current_in;
+        before != (self.is_closed(), self.current_in)
+    }
+
+    /// Whether the program must not run.
+    pub fn is_closed(&self) -> bool {
+        self.mark.is_some()
+    }
+
+    /// Returns whether the active leader of `term` may start the program. If so, the program counts as running until it has
+    /// [exited](Self::exited).
+    ///
+    /// A leader that `cannot_commit` never completes a read, but its program may not need the store. It may start if the term shows that
+    /// there was no restore, which raises the term before it writes a key.
+    pub fn start(&mut self, term: Term, cannot_commit: bool) -> bool {
+        let is_known = self.current_in == Some(term) || cannot_commit && term.0 < LEAP;
+        self.runs = is_known && !self.is_closed();
+        self.runs
+    }
+
+    /// The program and all its descendants are dead.
+    pub fn exited(&mut self) {
+        self.runs = false;
+    }
+
+    /// What a leader must respond, if a restore waits for that. Find out whether it [is active](crate::member::View::active_at) after the
+    /// latest call of [`observe`](Self::observe).
+    pub fn response(&self, is_active: bool) -> Option<Response> {
+        let id = self.mark.as_ref()?.strip_prefix(b"requested ")?;
+        Some(Response {
+            id: str::from_utf8(id).ok()?.to_owned(),
+            has_stopped: is_active && !self.runs,
+        })
+    }
+}
+
+/// A leader's response to one request.
+#[derive(Debug)]
+pub struct Response {
+    id: String,
+    has_stopped: bool,
+}
+
+impl Response {
+    /// The command to propose. `doubtful` finds the voters that may run a release which ignores the mark.
+    pub fn command(self, doubtful: impl FnOnce() -> Vec<NodeId>) -> Command {
+        let id = self.id;
+        let value = match self.has_stopped {
+            true => {
+                let nodes = Vec::from_iter(doubtful().iter().map(NodeId::to_string));
+                format!("stopped {id} {}", nodes.join(", "))
+            }
+            false => format!("stopping {id}"),
+        };
+        let set = Set {
+            key: key(),
+            value: value.as_str().into(),
+            expiry: Expiry::Keep,
+            when: When::Equal(format!("requested {id}").as_str().into()),
+            get: false,
+        };
+        Command {
+            memory: u64::MAX,
+            value: u64::MAX,
+            writes: vec![Write::Set(set)],
+            size: value.len(),
+        }
+    }
+}

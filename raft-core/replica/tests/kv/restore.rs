@@ -1,0 +1,75 @@
+//! The rules of a restore that the store's swarm does not reach, because all its members respond promptly and know the mark.
+
+use raft_core::{NodeId, Term};
+use raft_replica::kv::Command;
+use raft_replica::kv::restore::{MARK, Outcome, ProgramGate, Request};
+
+use super::member::Member;
+
+fn run(member: &mut Member<'_>, line: &str) -> String {
+    let mut client = member.connect();
+    member.run(&mut client, line)
+}
+
+/// Sends at most `count` commands.
+fn advance(member: &mut Member<'_>, request: &mut Request, count: usize) -> Option<Outcome> {
+    (0..count).find_map(|_| {
+        let reply = run(member, &format!("'{}'", request.command().1.join("' '")));
+        request.replied(reply.lines().last().filter(|it| *it != "$-1"))
+    })
+}
+
+fn response(member: &Member<'_>, is_active: bool, doubtful: &[NodeId]) -> Command {
+    let mut gate = ProgramGate::default();
+    gate.observe(member.replica.state(), None);
+    gate.response(is_active)
+        .unwrap()
+        .command(|| doubtful.to_vec())
+}
+
+#[test]
+fn only_an_active_leader_confirms_and_only_the_request_that_it_has_seen() {
+    let (mut member, mut request) = (Member::new(), Request::permanent(1));
+    assert_eq!(advance(&mut member, &mut request, 10), None);
+    let late = response(&member, true, &[]);
+    // The program may start in this gap.
+    run(&mut member, &format!("DEL {MARK}"));
+    assert_eq!(advance(&mut member, &mut request, 10), None);
+    member.propose(late);
+    member.propose(response(&member, false, &[]));
+    assert_eq!(advance(&mut member, &mut request, 10), None);
+    member.propose(response(&member, true, &[NodeId(2), NodeId(3)]));
+    assert_eq!(
+        advance(&mut member, &mut request, 10),
+        Some(Outcome::StoppedExcept("2, 3".to_owned()))
+    );
+}
+
+#[test]
+fn the_mark_expires_until_keys_may_have_been_written_and_never_afterwards() {
+    let (mut member, mut first) = (Member::new(), Request::permanent(1));
+    let is_permanent = |it: &mut Member<'_>| run(it, &format!("TTL {MARK}")) == ":-1\r\n";
+    assert_eq!(advance(&mut member, &mut first, 10), None);
+    assert!(!is_permanent(&mut member));
+    assert_eq!(
+        advance(&mut member, &mut first, 1000),
+        Some(Outcome::Ignored)
+    );
+    let [mut second, mut third] = [2, 3].map(Request::temporary);
+    assert_eq!(advance(&mut member, &mut second, 10), None);
+    assert_eq!(advance(&mut member, &mut third, 10), None);
+    assert_eq!(
+        advance(&mut member, &mut second, 10),
+        Some(Outcome::Displaced)
+    );
+    member.propose(response(&member, true, &[]));
+    assert!(is_permanent(&mut member));
+}
+
+#[test]
+fn a_leader_that_cannot_commit_starts_its_program_only_if_there_was_never_a_restore() {
+    let (mut gate, raised) = (ProgramGate::default(), Term(1_700_000_000_000));
+    gate.observe(Member::new().replica.state(), Some(Term(1)));
+    assert!(!gate.start(Term(2), false) && !gate.start(raised, true));
+    assert!(gate.start(Term(2), true));
+}

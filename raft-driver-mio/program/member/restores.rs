@@ -1,0 +1,102 @@
+//! Watches the store for the [mark of a restore](raft_replica::kv::restore), and responds to it while this member leads.
+//!
+//! Every member does this, because one without a program or without `--kv` may lead too. It has a thread of its own, so that the supervisor
+//! never waits for the state machine.
+
+use std::path::{Path, PathBuf};
+use std::pin::Pin;
+use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
+use std::task::{Context, Poll, Waker};
+use std::time::Duration;
+use std::{io, thread};
+
+use raft_core::{LogIndex, NodeId, Term};
+use raft_driver_mio::Replicated;
+use raft_driver_mio::kv::Store;
+use raft_replica::Refusal;
+use raft_replica::kv::restore::ProgramGate;
+
+use crate::ask::survey::Survey;
+
+/// The mark is polled, because waking up for each entry would slow a busy store down.
+const POLL_INTERVAL: Duration = Duration::from_millis(200);
+/// The interval while the program's start waits for a read.
+const READ_INTERVAL: Duration = Duration::from_millis(10);
+/// How long a response may take to commit before it is repeated.
+const RESPONSE_TIMEOUT: Duration = Duration::from_secs(1);
+
+/// The versions that the releases report which ignore the mark.
+const EARLIER_VERSIONS: [&str; 6] = ["0.1.0", "0.1.1", "0.1.2", "0.1.3", "0.1.4", "0.1.5"];
+
+#[derive(Default)]
+pub(crate) struct Restores {
+    gate: Mutex<ProgramGate>,
+    /// Is called when the program may have to start or stop.
+    pub(crate) on_change: OnceLock<Box<dyn Fn() + Send + Sync>>,
+}
+
+type Read = Pin<Box<dyn Future<Output = Result<LogIndex, Refusal>>>>;
+
+impl Restores {
+    pub(super) fn start(store: Replicated<Store>, state_dir: PathBuf) -> io::Result<Arc<Restores>> {
+        let restores = Arc::<Restores>::default();
+        let shared = Arc::clone(&restores);
+        let thread = thread::Builder::new().name("raft-restores".to_owned());
+        thread.spawn(move || shared.watch(&store, &state_dir))?;
+        Ok(restores)
+    }
+
+    pub(crate) fn gate(&self) -> MutexGuard<'_, ProgramGate> {
+        self.gate.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    fn watch(&self, store: &Replicated<Store>, state_dir: &Path) {
+        let mut changes = store.subscribe();
+        let (mut read, mut current_in): (Option<(Term, Read)>, _) = (None, None);
+        while !store.latest().stopped {
+            let (term, applied) = (store.leadership().map(|it| it.term), store.applied());
+            read.take_if(|(begun, _)| Some(*begun) != term);
+            if let Some(term) = term.filter(|it| current_in != Some(*it)) {
+                let (_, pending) = read.get_or_insert_with(|| (term, Box::pin(store.catch_up())));
+                if let Poll::Ready(result) = pending
+                    .as_mut()
+                    .poll(&mut Context::from_waker(Waker::noop()))
+                {
+                    (read, current_in) = (None, result.ok().map(|_| term));
+                }
+            }
+            if store.try_peek(|it| self.gate().observe(it, current_in)) == Ok(true) {
+                let is_closed = self.gate().is_closed();
+                store.set_restoring(is_closed);
+                self.on_change.get().inspect(|notify| notify());
+            }
+            let is_active = store.active().is_some();
+            let response = term.and_then(|_| self.gate().response(is_active));
+            if let Some(response) = response {
+                let command = response.command(|| doubtful_voters(state_dir));
+                let _ = store.proposal(command).wait(RESPONSE_TIMEOUT);
+            }
+            match read {
+                Some(_) => _ = store.wait(applied, READ_INTERVAL),
+                None => _ = changes.wait_changed(POLL_INTERVAL),
+            }
+        }
+    }
+}
+
+/// The voters that could lead, and may ignore the mark. One that does not report its version counts if this cluster has a program.
+fn doubtful_voters(state_dir: &Path) -> Vec<NodeId> {
+    let Ok(survey) = Survey::take(state_dir, None) else {
+        return Vec::new();
+    };
+    let is_doubtful = |id: &NodeId| match survey.response(*id) {
+        Some(it) => !it.witness && EARLIER_VERSIONS.contains(&it.version.as_str()),
+        None => survey.status.program.is_some(),
+    };
+    let members = survey.status.log.iter().flat_map(|log| &log.members);
+    members
+        .filter(|it| !it.learner)
+        .map(|it| it.id)
+        .filter(is_doubtful)
+        .collect()
+}

@@ -1,0 +1,129 @@
+//! No program runs while a backup is restored.
+
+use crate::common::hosts::{Hosts, Node, leader, raft, said, take_leader};
+use crate::common::redis::Client;
+use crate::common::wait_until;
+
+/// Records the cursor that it finds at its start, and overwrites it when it is asked to stop.
+const PROGRAM: &str = r#"
+    trap '"$0" kv set cursor stale; echo saved >> $TEST_LEDGER; exit' TERM
+    echo "found $("$0" kv get cursor)" >> $TEST_LEDGER
+    while :; do sleep 0.05; done"#;
+
+fn start(hosts: &Hosts, id: u64, option: &str) -> Node {
+    let options = [
+        &format!("--kv={}", hosts.address(id)),
+        "--stop-timeout=1h",
+        option,
+    ];
+    hosts.start_program(
+        id,
+        &options,
+        &["sh", "-c", PROGRAM, env!("CARGO_BIN_EXE_raft")],
+    )
+}
+
+fn run(hosts: &Hosts, id: u64, arguments: &[&str]) -> (Option<i32>, String, String) {
+    said(raft(arguments).args(["--kv", &hosts.address(id)]))
+}
+
+/// Writes a backup with the cursor, and then a value of `size` bytes.
+fn backup(hosts: &Hosts, size: usize) -> String {
+    let line =
+        |key, value: &str| serde_json::json!({ "key": key, "value": value }).to_string() + "\n";
+    let lines = line("cursor", "50000") + &line("other", &"v".repeat(size));
+    let last = serde_json::json!({ "keys": 2, "crc32": crc32fast::hash(lines.as_bytes()) });
+    std::fs::write(hosts.path("backup"), format!("{lines}{last}\n")).expect("a file");
+    hosts.path("backup")
+}
+
+fn wait_for_line(hosts: &Hosts, line: &str) {
+    wait_until(line, || hosts.written().lines().last() == Some(line));
+}
+
+#[test]
+fn an_interrupted_restore_holds_the_program_across_leaders_until_it_is_repeated_or_released() {
+    const LIMIT: &str = "--kv-max-value=1024";
+    let hosts = Hosts::steady(3);
+    let mut nodes = Vec::from_iter((1..=3).map(|id| start(&hosts, id, LIMIT)));
+    wait_for_line(&hosts, "found ");
+    let file = hosts.path("backup");
+    for remedy in [&["restore", &file][..], &["kv", "del", "__raft_restore__"]] {
+        leader(&nodes);
+        let (code, _, error) = run(&hosts, 1, &["restore", &backup(&hosts, 2000)]);
+        assert!(code == Some(3) && error.contains("partial"), "{error}");
+        let written = hosts.written();
+        assert!(written.ends_with("saved\n"), "{written}");
+
+        nodes.clear();
+        nodes.extend((1..=3).map(|id| start(&hosts, id, LIMIT)));
+        nodes
+            .iter()
+            .for_each(|it| it.wait_for_log("event=program_held"));
+        let (_, status, _) = hosts.ask(2, &["status"]);
+        assert!(
+            status.contains("repeat it") && status.contains("raft kv del __raft_restore__"),
+            "{status}"
+        );
+        let (_, copy, warning) = run(&hosts, 1, &["backup", "-"]);
+        assert!(
+            !copy.contains("__raft") && warning.contains("only some of the keys"),
+            "{warning}"
+        );
+        let (_, _, warning) = run(
+            &hosts,
+            1,
+            &["restore", "--same-cluster", &backup(&hosts, 1)],
+        );
+        assert!(warning.contains("does not finish"), "{warning}");
+        assert_eq!(hosts.written(), written);
+
+        assert_eq!(run(&hosts, 1, remedy).0, Some(0));
+        wait_for_line(&hosts, "found 50000");
+    }
+
+    drop(take_leader(&mut nodes));
+    let (code, _, warning) = run(&hosts, nodes[0].id, &["restore", &file]);
+    assert!(
+        code == Some(0) && warning.contains("do not respond"),
+        "{warning}"
+    );
+}
+
+#[test]
+fn with_once_the_node_exits_after_the_restore() {
+    let hosts = Hosts::steady(1);
+    let mut node = start(&hosts, 1, "--once");
+    wait_for_line(&hosts, "found ");
+    assert_eq!(run(&hosts, 1, &["restore", &backup(&hosts, 1)]).0, Some(0));
+    assert_eq!(
+        (node.wait(), &*hosts.written()),
+        (Some(75), "found \nsaved\n")
+    );
+}
+
+#[test]
+fn the_backup_of_a_full_store_fits_beside_the_mark() {
+    let hosts = Hosts::steady(1);
+    let node = hosts.start(
+        1,
+        &[
+            &format!("--kv={}", hosts.address(1)),
+            "--kv-max-memory=2000",
+            "--kv-max-value=1024",
+        ],
+    );
+    node.wait_for_log("kv_ready");
+    let (mut client, file) = (Client::connect(hosts.address(1)), hosts.path("backup"));
+    let keys = (0..)
+        .take_while(|key| client.ask(&format!("SET {key} v")) == "+OK")
+        .count();
+    assert_eq!(run(&hosts, 1, &["backup", &file]).0, Some(0));
+    for _ in 0..2 {
+        let (code, _, error) = run(&hosts, 1, &["restore", &file]);
+        assert_eq!(code, Some(0), "{error}");
+        assert_eq!(client.ask("DBSIZE"), format!(":{keys}"));
+        assert!(client.ask("SET more v").starts_with("-OOM"));
+        assert_eq!(client.ask("FLUSHALL"), "+OK");
+    }
+}
