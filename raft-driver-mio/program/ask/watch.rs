@@ -9,9 +9,15 @@ use raft_driver_mio::duration;
 
 use super::changes::Changes;
 use super::{Failure, TIMED_OUT, Target, UNREACHABLE, describe};
+use crate::hold::Hold;
 
 /// The interval between attempts to reach a node that does not respond.
 const RECONNECT_DELAY: Duration = Duration::from_millis(50);
+
+const NO_RESPONSE: &str = "the node has not responded";
+
+/// When `raft wait` first says what it waits for, and the least time between two such reports.
+const REPORT_INTERVAL: Duration = Duration::from_secs(5);
 
 /// Print a node's status now and after each change
 #[derive(Debug, clap::Args)]
@@ -39,7 +45,8 @@ pub(crate) struct WatchArgs {
 #[command(
     group = clap::ArgGroup::new("condition").required(true),
     after_help = "\
-The node does not have to be running yet.
+The node does not have to be running yet. After five seconds, standard error says
+what the command is waiting for.
 
 Exit status:
   0    the condition is met
@@ -106,15 +113,21 @@ fn wait_for(args: &WaitArgs) -> Result<u8, Failure> {
             at.saturating_duration_since(Instant::now())
         })
     };
-    let mut latest = None;
+    let (mut latest, mut reported) = (None, None);
+    let mut next_report = Instant::now() + REPORT_INTERVAL;
     loop {
         let mut states = Changes::of(&state_dir, left().min(client::TIMEOUT));
-        // Follow the node until it stops or the timeout expires.
+        let until = deadline.map_or(next_report, |at| at.min(next_report));
+        // Follow the node until it stops, a report is due, or the timeout expires.
         loop {
-            match states.as_mut().map(|states| states.next(deadline)) {
+            match states.as_mut().map(|states| states.next(Some(until))) {
                 Ok(Ok(Some(change))) if holds(&change) => return Ok(0),
                 Ok(Ok(Some(change))) => {
-                    latest = Some(describe(&change));
+                    latest = Some(
+                        describe(&change)
+                            + &obstacle(&change, args)
+                                .map_or(String::new(), |it| format!("; {it}")),
+                    );
                     // A watch does not report log progress, so poll by reconnecting.
                     if args.ready {
                         break;
@@ -134,9 +147,49 @@ fn wait_for(args: &WaitArgs) -> Result<u8, Failure> {
             }
         }
         if left().is_zero() {
-            let latest = latest.as_deref().unwrap_or("the node has not responded");
+            let latest = latest.as_deref().unwrap_or(NO_RESPONSE);
             return Err(Failure::new(format!("timeout: {latest}"), TIMED_OUT));
+        }
+        if next_report <= Instant::now() {
+            next_report = Instant::now() + REPORT_INTERVAL;
+            let state = latest.as_deref().unwrap_or(NO_RESPONSE);
+            if reported.replace(state.to_owned()).as_deref() != Some(state) {
+                crate::output::print_error(
+                    "wait",
+                    format_args!("waiting for {}: {state}", args.goal()),
+                );
+            }
         }
         std::thread::sleep(left().min(RECONNECT_DELAY));
     }
+}
+
+impl WaitArgs {
+    fn goal(&self) -> &'static str {
+        match (self.ready, self.any) {
+            (true, _) => "the node to be ready",
+            (false, true) => "a leader",
+            (false, false) => "the node to be the active leader",
+        }
+    }
+}
+
+/// What the node itself is waiting for, if it knows that.
+fn obstacle(status: &Status, args: &WaitArgs) -> Option<String> {
+    let log = status.log.as_ref()?;
+    let cause = log
+        .cannot_commit
+        .map(|it| format!("{it}: {}", it.remedy_for(status.tcp)));
+    let removed = log
+        .removed
+        .then(|| "it was removed from the cluster".to_owned());
+    let own = log.members.iter().find(|it| it.id == status.node_id);
+    let lag = own
+        .and_then(|it| it.lacks)
+        .filter(|lag| *lag > 0 && args.ready);
+    let lag = lag.map(|lag| format!("it lags by {lag} entries"));
+    let hold = Hold::of_program(status)
+        .filter(|_| args.leader)
+        .map(Hold::explain);
+    log.waits_for.clone().or(removed).or(cause).or(lag).or(hold)
 }

@@ -344,3 +344,21 @@ fn the_address_of_a_running_member_is_refused_and_that_of_a_dead_one_is_not() {
         Some(124)
     );
 }
+
+#[test]
+fn a_long_wait_says_what_it_waits_for() {
+    let hosts = Hosts::new(2);
+    let start = |id| {
+        let mut command = crate::common::hosts::raft(hosts.options(id));
+        command.arg("--auto");
+        Node::spawn(command, id, hosts.state_dir(id))
+    };
+    let _first = start(1);
+    let waits = ["--ready", "--any"]
+        .map(|goal| Node::spawn(hosts.command(1, &["wait", goal]), 1, hosts.state_dir(1)));
+    for wait in &waits {
+        wait.line(&["waiting for", "node 2 has not responded", "--auto"]);
+    }
+    let _second = start(2);
+    assert_eq!(waits.map(|mut it| it.wait()), [Some(0); 2]);
+}
