@@ -39,8 +39,7 @@ pub(super) fn write<S: Storage>(
     cluster_id: Option<u64>,
 ) -> io::Result<Option<PathBuf>> {
     require_regular_file(path)?;
-    // Follow a symbolic link instead of replacing it: it may point to the disk that is meant for backups.
-    let path = path.canonicalize().or_else(|_| std::path::absolute(path))?;
+    let path = follow_links(path)?;
     let folder = path.parent().unwrap_or(&path);
     let mut file = tempfile::NamedTempFile::new_in(folder)?;
     image(&mut file)?;
@@ -54,6 +53,20 @@ pub(super) fn write<S: Storage>(
     raft_files::rename(&temporary, &path).inspect_err(|_| drop(fs::remove_file(&temporary)))?;
     raft_files::sync_folder(folder)?;
     Ok(kept)
+}
+
+/// The file that `path` names, which need not exist yet. A rename would replace a symbolic link itself, although it may point to the disk
+/// that is meant for backups.
+fn follow_links(path: &Path) -> io::Result<PathBuf> {
+    let mut path = std::path::absolute(path)?;
+    while path.is_symlink() {
+        // This fails for a cycle, and for a link that the system forbids this user to follow.
+        path.try_exists()?;
+        let target = path.read_link()?;
+        path.pop();
+        path.push(target);
+    }
+    Ok(path)
 }
 
 /// Opens a backup, and verifies all of it.
@@ -80,7 +93,7 @@ pub(super) fn open(path: &Path, check: Check) -> io::Result<BufReader<File>> {
 
 /// After a disaster, a mistyped path could be the last copy of the data.
 pub(super) fn require_new(path: &Path) -> io::Result<()> {
-    match path.symlink_metadata() {
+    match path.metadata() {
         Ok(_) => Err(io::Error::new(
             ErrorKind::AlreadyExists,
             "it already exists: choose a new path",

@@ -187,3 +187,34 @@ fn the_backup_of_a_lost_cluster_is_kept_once_and_can_be_restored() {
         Ok(2)
     );
 }
+
+#[test]
+#[cfg(unix)]
+fn a_backup_to_a_symbolic_link_writes_its_target_and_keeps_the_link() {
+    let (old, folder) = (hosts(1), tempfile::tempdir().expect("a folder"));
+    let path = |name| folder.path().join(name);
+    fs::create_dir(path("disk")).expect("a folder");
+    let links = [
+        ("link", "disk/link"),
+        ("disk/link", "backup"),
+        ("unmounted", "missing/backup"),
+        ("cycle", "cycle"),
+    ];
+    for (link, target) in links {
+        std::os::unix::fs::symlink(target, path(link)).expect("a link");
+    }
+    let member = start(&old.members[0], true);
+    // The target exists only in the second round.
+    for count in 1..=2 {
+        assert_eq!(member.propose("home".to_owned()), Ok(count));
+        member.backup(path("link")).expect("a backup");
+        let new = hosts(1);
+        let settings = new.members[0].settings(true);
+        let restored = restore(settings, Visits::default(), path("disk/backup")).expect("a member");
+        assert_eq!(restored.read(|it| it.0["home"]), Ok(count));
+    }
+    for link in ["unmounted", "cycle"] {
+        member.backup(path(link)).expect_err(link);
+    }
+    assert!(links.iter().all(|(link, _)| path(link).is_symlink()));
+}
