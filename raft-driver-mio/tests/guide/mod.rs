@@ -14,6 +14,8 @@ mod check_upgrade;
 #[cfg(any())]
 mod cluster;
 #[cfg(any())]
+mod dated_backup;
+#[cfg(any())]
 mod feed;
 #[cfg(any())]
 mod grow;
@@ -43,6 +45,7 @@ mod version_1;
 mod version_2;
 
 include!("cluster.rs");
+include!("dated_backup.rs");
 include!("grow.rs");
 include!("logging.rs");
 include!("outbox.rs");
@@ -68,6 +71,8 @@ fn the_guide_shows_the_tested_code() {
         include_str!("outbox.rs"),
     ];
     assert_shows(GUIDE, &code);
+    let failures = include_str!("../../docs/manual/failures.md");
+    assert_shows(failures, &[include_str!("dated_backup.rs")]);
 }
 
 #[test]
@@ -180,4 +185,27 @@ fn three_nodes_grow_to_five_which_survive_the_loss_of_two() {
     assert_eq!(new[0].propose(order()), Ok(2));
     assert_eq!(new[1].read(|shop| shop.orders), Ok(2));
     assert_eq!(new[1].status().expect("it runs").voters, 5);
+}
+
+#[test]
+fn a_backup_after_a_mistaken_deletion_leaves_the_earlier_one() {
+    let dir = directory();
+    let settings = |name| {
+        let socket = UdpSocket::bind("127.0.0.1:0").expect("a port");
+        let mut settings = Settings::new(name, NodeId(1), socket, dir.path().join(name));
+        settings.alone = true;
+        settings.with_start(Start::Auto)
+    };
+    let (mut state, key) = (Shop::default(), "receipt".to_owned());
+    state.outbox.insert(key.clone(), "a@example.com".to_owned());
+    let shop = replicate(settings("old"), state).expect("a node");
+    let good = back_up(&shop, dir.path()).expect("a backup");
+
+    let second = || std::time::UNIX_EPOCH.elapsed().expect("a clock").as_secs();
+    let taken = second();
+    wait_until("the date has changed", || second() > taken);
+    shop.propose(Command::Sent { key }).expect("a result");
+    back_up(&shop, dir.path()).expect("a backup");
+    let restored = raft_driver_mio::restore(settings("new"), Shop::default(), good);
+    assert_eq!(restored.expect("a node").read(|it| it.outbox.len()), Ok(1));
 }
