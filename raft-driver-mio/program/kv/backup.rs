@@ -14,7 +14,7 @@ use tempfile::{NamedTempFile, TempPath};
 use super::client::{Client, Target};
 use super::fencing;
 use super::format::{Entry, Reader, Summary, cluster_of};
-use super::previous::{Backup, keep_if_foreign};
+use super::previous::{Backup, follow_links, keep_if_foreign};
 use super::restoring::{BATCH_BYTES, Expiring, Restoring};
 use super::stopping::Mark;
 use crate::ask::{self, Failure, NO};
@@ -49,7 +49,7 @@ Examples:
 pub(crate) struct BackupArgs {
     #[command(flatten)]
     target: Target,
-    /// File to write, or `-` for standard output
+    /// File to write, or `-` for standard output. If it is a symbolic link, its target is written
     #[arg(value_parser = path::parser())]
     file: PathBuf,
 }
@@ -218,10 +218,8 @@ fn save(client: &mut Client, path: &Path) -> Result<Dumped, Failure> {
     if path.metadata().is_ok_and(|found| !found.is_file()) {
         return Err(failed(io::Error::other("not a regular file")));
     }
-    let directory = match path.parent() {
-        Some(parent) if parent != Path::new("") => parent,
-        _ => Path::new("."),
-    };
+    let path = &follow_links(path).map_err(failed)?;
+    let directory = path.parent().unwrap_or(path);
     let mut file = partial(path).map_err(failed)?;
     let cluster_id = cluster_id(client)?;
     let dumped = dump(client, cluster_id, &mut file, failed)?;

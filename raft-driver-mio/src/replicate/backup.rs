@@ -7,7 +7,7 @@ use std::path::{Path, PathBuf};
 
 use raft_replica::{Refusal, Replica, Storage, WriteImage, check_image};
 
-use super::previous::{Backup, keep_if_foreign};
+use super::previous::{Backup, follow_links, keep_if_foreign};
 
 /// Checks that the state machine can restore an image.
 type Check = fn(&mut dyn io::Read) -> io::Result<()>;
@@ -53,20 +53,6 @@ pub(super) fn write<S: Storage>(
     raft_files::rename(&temporary, &path).inspect_err(|_| drop(fs::remove_file(&temporary)))?;
     raft_files::sync_folder(folder)?;
     Ok(kept)
-}
-
-/// The file that `path` names, which need not exist yet. A rename would replace a symbolic link itself, although it may point to the disk
-/// that is meant for backups.
-fn follow_links(path: &Path) -> io::Result<PathBuf> {
-    let mut path = std::path::absolute(path)?;
-    while path.is_symlink() {
-        // This fails for a cycle, and for a link that the system forbids this user to follow.
-        path.try_exists()?;
-        let target = path.read_link()?;
-        path.pop();
-        path.push(target);
-    }
-    Ok(path)
 }
 
 /// Opens a backup, and verifies all of it.

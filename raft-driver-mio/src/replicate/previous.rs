@@ -1,4 +1,4 @@
-//! Keeps a backup that a new one must not replace.
+//! Finds the file that a new backup replaces, and keeps it if it must not be lost.
 //!
 //! After a total loss, empty nodes bootstrap a new cluster by themselves, and the next scheduled backup would overwrite the only copy of the
 //! data. Refusing would stop all backups after a real restore, which also makes a new cluster. So the previous file gets another name.
@@ -55,4 +55,18 @@ pub(super) fn keep_if_foreign(
         raft_files::sync_folder(folder)?;
         return Ok(Some(kept));
     }
+}
+
+/// The file that `path` names, which need not exist yet. A rename would replace a symbolic link itself, although it may point to the disk
+/// that is meant for backups.
+pub(super) fn follow_links(path: &Path) -> io::Result<PathBuf> {
+    let mut path = std::path::absolute(path)?;
+    while path.is_symlink() {
+        // This fails for a cycle, and for a link that the system forbids this user to follow.
+        path.try_exists()?;
+        let target = path.read_link()?;
+        path.pop();
+        path.push(target);
+    }
+    Ok(path)
 }

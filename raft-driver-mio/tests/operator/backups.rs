@@ -172,3 +172,23 @@ fn a_restore_counts_all_keys_that_it_leaves_alone_and_names_the_first() {
     assert_eq!(run(&["kv", "get", &keys[298].0, &at]), done("old\n"));
     assert_eq!(run(&["kv", "get", &keys[299].0, &at]), done("new\n"));
 }
+
+#[test]
+fn a_backup_to_a_symbolic_link_writes_its_target() {
+    let (hosts, _node, at) = one();
+    let (link, disk) = (hosts.path("link"), hosts.path("disk"));
+    std::os::unix::fs::symlink("disk/backup", &link).expect("a link");
+    assert_eq!(run(&["backup", &link, &at]).0, 1);
+    fs::create_dir(&disk).expect("a folder");
+    // The target exists only in the second round.
+    for value in ["first", "second"] {
+        assert_eq!(run(&["kv", "set", "a", value, &at]), done(""));
+        assert_eq!(run(&["backup", &link, &at]), done("1 keys\n"));
+        assert!(
+            fs::read_to_string(hosts.path("disk/backup"))
+                .expect("a file")
+                .contains(value)
+        );
+    }
+    assert_eq!(names(disk.as_ref()), ["backup"]);
+}
