@@ -44,8 +44,8 @@ Exit status:
   78  --kv is missing, or the configuration file is invalid
 
 Examples:
-  raft backup /var/backups/billing.jsonl --kv 127.0.0.1:6379
-  raft backup - --kv 127.0.0.1:6379 | gzip > billing.jsonl.gz")]
+  raft backup /var/backups/billing-$(date +%F-%H%M).jsonl --kv 127.0.0.1:6379
+  raft backup - --kv 127.0.0.1:6379 | gzip > billing-$(date +%F-%H%M).jsonl.gz")]
 pub(crate) struct BackupArgs {
     #[command(flatten)]
     target: Target,
