@@ -169,7 +169,7 @@ class Cluster:
                 member.terminate()
                 assert member.wait(PATIENCE) == 0
             case "freeze the server":
-                for pid in family(script)[1:]:
+                for pid in family(script):
                     with contextlib.suppress(ProcessLookupError):
                         os.kill(pid, signal.SIGSTOP)
             case "kill the script":
@@ -225,24 +225,29 @@ def connect_hosts() -> None:
         run(*inside(host), "sh", "-ec", f"ip address add 10.0.0.{host}/24 dev eth0; ip link set eth0 up; ip link set lo up")
 
 
-def main(raft: str = f"{HERE.parents[2]}/target/debug/raft", *names: str) -> int:
-    if not SERVICES.keys() >= set(names):
-        sys.exit(f"the services are: {' '.join(SERVICES)}")
+def isolate(raft: str, folders: list[str], programs: list[str], variables: dict[str, str]) -> None:
+    """Starts this script again in new namespaces, with `folders` and a copy of `raft` in its PATH."""
     if "SERVICES_INSIDE" not in os.environ:
-        path = ":".join(["/run/bin", *glob.glob("/usr/lib/postgresql/*/bin"), os.environ["PATH"]])
+        path = ":".join(["/run/bin", *folders, os.environ["PATH"]])
         unshare = ["unshare", "--mount", "--net", "--ipc", "--pid", "--fork", "--kill-child", "--mount-proc"]
-        missing = [it for it in ("unshare", "ip", "arping", "curl", "nginx", "postgres") if not shutil.which(it, path=path)]
+        missing = [it for it in ("unshare", "ip", *programs) if not shutil.which(it, path=path)]
         if missing or not succeeds(*unshare, *NOBODY, "true"):
             print(f"missing: {', '.join(missing) or 'root'}")
-            return 77
+            sys.exit(77)
         # The shell is process 1, and reaps orphans.
         command = [*unshare, "sh", "-c", '"$@"; exit', "sh", sys.executable, *sys.argv]
-        os.execvpe("unshare", command, {"PATH": path, "SERVICES_INSIDE": "1"})
+        os.execvpe("unshare", command, {"PATH": path, "SERVICES_INSIDE": "1", **variables})
     for place in ("/run", "/dev/shm"):
         run("mount", "-t", "tmpfs", "none", place)
     # The servers' user may be unable to reach the original.
     os.mkdir("/run/bin")
     shutil.copy(raft, "/run/bin/raft")
+
+
+def main(raft: str = f"{HERE.parents[2]}/target/debug/raft", *names: str) -> int:
+    if not SERVICES.keys() >= set(names):
+        sys.exit(f"the services are: {' '.join(SERVICES)}")
+    isolate(raft, glob.glob("/usr/lib/postgresql/*/bin"), ["arping", "curl", "nginx", "postgres"], {})
     connect_hosts()
     for name in names or SERVICES:
         exercise(name)
