@@ -7,7 +7,7 @@ use std::path::Path;
 
 use raft_driver_mio::raft_core::{NodeId, Term};
 
-use super::{ALL, Release, V0_1_0, V0_1_1, V0_1_2, V0_1_3, V0_1_4};
+use super::{ALL, Release, V0_1_0, V0_1_1, V0_1_2, V0_1_3, V0_1_4, V0_1_5};
 use crate::common::hosts::{Hosts, Node, leader, raft, said};
 use crate::common::{PATIENCE, directory};
 
@@ -70,8 +70,10 @@ fn assert_same_backup(hosts: &Hosts, id: u64, old: &str) {
     let [mut new, mut old] = [new.as_str(), old].map(entries);
     // A date follows from the remaining lifetime, which has not run down while the cluster was stored.
     for (new, old) in new.iter_mut().zip(&mut old) {
-        // Only a later release names the cluster.
-        new.as_object_mut().expect("an object").remove("cluster");
+        // Releases before 0.1.5 name no cluster, and a restore changes it.
+        for entry in [&mut *new, &mut *old] {
+            entry.as_object_mut().expect("an object").remove("cluster");
+        }
         let [new, old] = [new, old].map(|it| it["expires"].take().as_u64());
         assert!(new.is_some() == old.is_some() && new >= old, "{new:?}");
     }
@@ -134,6 +136,7 @@ fn a_log_opens_whole() {
     opens_whole(V0_1_2, "log", 1, &[1]);
     opens_whole(V0_1_3, "log", 1, &[1]);
     opens_whole(V0_1_4, "log", 1, &[1]);
+    opens_whole(V0_1_5, "log", 1, &[1]);
 }
 
 #[test]
@@ -143,6 +146,7 @@ fn a_snapshot_and_the_log_after_it_open_whole() {
     opens_whole(V0_1_2, "snapshot", 2, &[1]);
     opens_whole(V0_1_3, "snapshot", 2, &[1]);
     opens_whole(V0_1_4, "snapshot", 2, &[1]);
+    opens_whole(V0_1_5, "snapshot", 2, &[1]);
 }
 
 /// Member 4 received a snapshot when it replaced 1. In 0.1.0, member 2 took a snapshot and 3 has only its log.
@@ -153,6 +157,7 @@ fn a_cluster_with_changed_members_opens_whole() {
     opens_whole(V0_1_2, "members", 4, &[2, 3, 4]);
     opens_whole(V0_1_3, "members", 4, &[2, 3, 4]);
     opens_whole(V0_1_4, "members", 4, &[2, 3, 4]);
+    opens_whole(V0_1_5, "members", 4, &[2, 3, 4]);
 }
 
 /// Member 2 was wiped and has rejoined, so it is in its second incarnation.
@@ -162,6 +167,7 @@ fn a_cluster_with_a_healed_member_opens_whole() {
     opens_whole(V0_1_2, "healed", 3, &[1, 2, 3]);
     opens_whole(V0_1_3, "healed", 3, &[1, 2, 3]);
     opens_whole(V0_1_4, "healed", 3, &[1, 2, 3]);
+    opens_whole(V0_1_5, "healed", 3, &[1, 2, 3]);
 }
 
 #[test]
@@ -188,7 +194,7 @@ fn stored_directories_and_backups_pass_verification() {
             "{text}"
         );
     };
-    for release in [V0_1_2, V0_1_3, V0_1_4] {
+    for release in [V0_1_2, V0_1_3, V0_1_4, V0_1_5] {
         for name in ["log/1", "snapshot/1", "members/4", "healed/2", "marks/5"] {
             let hosts = Hosts::new(1);
             release.unpack(name, &hosts.state_dir(1));
@@ -204,7 +210,7 @@ fn stored_directories_and_backups_pass_verification() {
 /// Member 3 ran on after the copy was taken. There is no leader, so the counters in the files `disk` are the only evidence.
 #[test]
 fn an_old_copy_is_recognized_by_the_stored_counters() {
-    for release in [V0_1_2, V0_1_3, V0_1_4] {
+    for release in [V0_1_2, V0_1_3, V0_1_4, V0_1_5] {
         let hosts = Hosts::new(5);
         release.unpack("marks/1", &hosts.state_dir(1));
         release.unpack("marks/old-copy-of-3", &hosts.state_dir(3));
@@ -217,7 +223,13 @@ fn an_old_copy_is_recognized_by_the_stored_counters() {
 /// One value in the snapshot of member 3 was altered. Each member runs alone, so that no new comparison can find that.
 #[test]
 fn a_stored_difference_is_reported() {
-    for (release, id) in [(V0_1_3, 1), (V0_1_3, 3), (V0_1_4, 1), (V0_1_4, 3)] {
+    for (release, id) in [
+        (V0_1_3, 1),
+        (V0_1_3, 3),
+        (V0_1_4, 1),
+        (V0_1_4, 3),
+        (V0_1_5, 3),
+    ] {
         let hosts = Hosts::new(3);
         release.unpack(&format!("differences/{id}"), &hosts.state_dir(id));
         let status = start(&hosts, id).status().expect("a status");
@@ -240,4 +252,15 @@ fn verify_and_recover_say_that_a_state_differs() {
         assert_eq!(status, Some(0), "{text}");
         assert_eq!(text.contains("this node differs"), id == 3, "{text}");
     }
+}
+
+#[test]
+fn the_marks_of_a_rehearsal_and_of_a_pause_are_read() {
+    let hosts = Hosts::new(1);
+    V0_1_5.unpack("paused-rehearsal/1", &hosts.state_dir(1));
+    let node = start(&hosts, 1);
+    let status = node.status().expect("a status");
+    assert!(status.paused && status.log.expect("a log").rehearsal);
+    assert_eq!(hosts.ask(1, &["resume"]).0, Some(0));
+    assert_whole(&hosts, 1, V0_1_5, "paused-rehearsal");
 }

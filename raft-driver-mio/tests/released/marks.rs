@@ -3,7 +3,7 @@
 //! A release that lost these marks would make the read replica a voter, or keep the extra node for ever.
 
 use super::directories::assert_whole;
-use super::{Release, V0_1_2, V0_1_3, V0_1_4};
+use super::{Release, V0_1_2, V0_1_3, V0_1_4, V0_1_5};
 use crate::common::hosts::{Hosts, Node, leader};
 use crate::common::wait_until;
 
@@ -62,7 +62,9 @@ fn marks_are_read_from_a_snapshot() {
 
 #[test]
 fn a_cluster_with_a_read_replica_and_an_extra_node_opens_whole() {
-    [V0_1_2, V0_1_3, V0_1_4].into_iter().for_each(opens_whole);
+    [V0_1_2, V0_1_3, V0_1_4, V0_1_5]
+        .into_iter()
+        .for_each(opens_whole);
 }
 
 fn opens_whole(release: Release) {
