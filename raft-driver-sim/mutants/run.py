@@ -47,6 +47,7 @@ LAYERS = {
     "member": (REPLICA + ["--test", "unit"], ["member::", "files::", "sequence::"]),
     "store": (REPLICA + ["--test", "all"], ["kv::"]),
     "store-units": (REPLICA + ["--test", "unit"], ["kv::"]),
+    "simulated-store": (SIM + ["--test", "all"], ["kv::"]),
     "net": (["-p", "raft-net"], []),
     "simulated-member": (SIM + ["--test", "all"], ["members::"]),
     "simulated-links": (SIM + ["--test", "unit"], ["wire::"]),
