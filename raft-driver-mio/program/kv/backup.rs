@@ -15,11 +15,13 @@ use super::client::{Client, Target};
 use super::fencing;
 use super::format::{Entry, Reader, Summary, cluster_of};
 use super::previous::{Backup, follow_links, keep_if_foreign};
-use super::restoring::{BATCH_BYTES, Expiring, Restoring};
+use super::restoring::{Expiring, Restoring};
 use super::stopping::Mark;
 use crate::ask::{self, Failure, NO};
 use crate::fence::is_at;
 use crate::input::path;
+
+const OUTPUT_BUFFER_BYTES: usize = 64 << 10;
 
 /// Back up the key/value store
 ///
@@ -188,7 +190,7 @@ fn dump(
     output: impl Write,
     failed: impl Fn(io::Error) -> Failure,
 ) -> Result<Dumped, Failure> {
-    let mut output = BufWriter::with_capacity(BATCH_BYTES, output);
+    let mut output = BufWriter::with_capacity(OUTPUT_BUFFER_BYTES, output);
     let (mut summary, mut is_partial) = (Summary::default(), false);
     client.scan("", |key, value, expires| {
         if key == MARK.as_bytes() {

@@ -89,19 +89,24 @@ impl Client {
         Ok(self.receive()?.0)
     }
 
-    /// Like [`response`](Client::response), for a conditional `SET` or a transaction with one. Returns whether the key was set.
+    /// Like [`response`](Client::response), for a conditional `SET`. Returns whether the key was set.
     pub(super) fn succeeded(&mut self) -> Result<bool, Failure> {
+        Ok(self.successes()? == [true])
+    }
+
+    /// The same for each `SET` of a transaction. The list is empty if that was aborted.
+    pub(super) fn successes(&mut self) -> Result<Vec<bool>, Failure> {
         Ok(self.receive()?.1)
     }
 
     /// Like [`response`](Client::response), for a single value. Returns `None` for nil.
     pub(super) fn text(&mut self) -> Result<Option<String>, Failure> {
-        let (values, has_status) = self.receive()?;
-        Ok((has_status || !values.is_empty())
+        let (values, successes) = self.receive()?;
+        Ok((successes == [true] || !values.is_empty())
             .then(|| String::from_utf8_lossy(&values.concat()).into_owned()))
     }
 
-    fn receive(&mut self) -> Result<(Values, bool), Failure> {
+    fn receive(&mut self) -> Result<(Values, Vec<bool>), Failure> {
         let sent = self.socket.get_mut().write_all(&self.unsent);
         self.unsent.clear();
         let response = sent.and_then(|()| read(&mut self.socket));
@@ -141,9 +146,9 @@ impl Client {
     }
 }
 
-/// Reads one RESP2 response. Returns its values, and whether it contains a status such as `OK`.
-fn read(input: &mut impl BufRead) -> io::Result<(Values, bool)> {
-    let (mut values, mut has_status, mut missing) = (Vec::new(), false, 1);
+/// Reads one RESP2 response. Returns its values, and a list with true for each status such as `OK`, and false for each nil.
+fn read(input: &mut impl BufRead) -> io::Result<(Values, Vec<bool>)> {
+    let (mut values, mut successes, mut missing) = (Vec::new(), Vec::new(), 1);
     while missing > 0 {
         missing -= 1;
         let mut line = String::new();
@@ -163,8 +168,9 @@ fn read(input: &mut impl BufRead) -> io::Result<(Values, bool)> {
                 return Err(io::Error::other(error));
             }
             (Some(b'-'), _) => return Err(io::Error::other(text)),
-            (Some(b'+'), _) => has_status = true,
-            (Some(b'$' | b'*'), _) if text == "-1" => {}
+            (Some(b'+'), _) => successes.push(true),
+            (Some(b'$'), _) if text == "-1" => successes.push(false),
+            (Some(b'*'), _) if text == "-1" => {}
             (Some(b':'), _) => values.push(text.into()),
             (Some(b'*'), Ok(count)) => missing += u64::from(count),
             (Some(b'$'), Ok(length)) => {
@@ -176,5 +182,5 @@ fn read(input: &mut impl BufRead) -> io::Result<(Values, bool)> {
             _ => return Err(ErrorKind::InvalidData.into()),
         }
     }
-    Ok((values, has_status))
+    Ok((values, successes))
 }

@@ -9,15 +9,16 @@ use raft_replica::kv::restore::MARK;
 
 use super::client::Client;
 use super::expiries::Expiries;
+use super::fencing;
 use super::format::Entry;
-use super::stopping::Mark;
+use super::stopping::{self, Mark};
 use crate::ask::Failure;
 use crate::hold::Hold;
 
-/// How many bytes are pipelined before the responses are read. A member packs about this much into one log entry.
-pub(super) const BATCH_BYTES: usize = 64 << 10;
-/// The approximate size of a `SET` without its key and value.
-const SET_BYTES: usize = 32;
+/// The largest batch of several keys. A member packs about this much into one log entry.
+const MAX_BATCH_BYTES: usize = 256 << 10;
+/// An upper bound for the memory that a member needs for the commands of one key, apart from its name and value.
+const ENTRY_OVERHEAD: usize = 512;
 /// How many of the keys that were left alone the warning names.
 const MAX_NAMED: usize = 20;
 
@@ -37,6 +38,7 @@ pub(super) struct Restoring<'a> {
     /// The entries that have not been sent, and their size.
     batch: Vec<Entry>,
     batch_bytes: usize,
+    max_batch_bytes: usize,
     written: u64,
     skipped: u64,
     /// The first of the skipped keys.
@@ -50,6 +52,7 @@ impl Restoring<'_> {
         mark: Option<Mark>,
     ) -> Result<Restoring<'_>, Failure> {
         Ok(Restoring {
+            max_batch_bytes: MAX_BATCH_BYTES.min(transaction_limit(client)?),
             expiries: Expiries::ask(client)?,
             client,
             expiring,
@@ -67,12 +70,13 @@ impl Restoring<'_> {
         if entry.key.as_ref() == MARK.as_bytes() {
             return Ok(());
         }
-        self.batch_bytes += SET_BYTES + entry.key.as_ref().len() + entry.value.as_ref().len();
-        self.batch.push(entry);
-        match self.batch_bytes >= BATCH_BYTES {
-            true => self.flush(),
-            false => Ok(()),
+        let size = ENTRY_OVERHEAD + 2 * entry.key.as_ref().len() + entry.value.as_ref().len();
+        if self.batch_bytes + size > self.max_batch_bytes {
+            self.flush()?;
         }
+        self.batch_bytes += size;
+        self.batch.push(entry);
+        Ok(())
     }
 
     /// Completes the restore, prints its warnings, and returns the number of keys that were written or had expired.
@@ -97,57 +101,41 @@ impl Restoring<'_> {
         Ok(self.written)
     }
 
+    /// Writes the batch as one transaction, which depends on the mark. A restore that was suspended could otherwise write beside the program.
     fn flush(&mut self) -> Result<(), Failure> {
-        if let Some(mark) = &self.mark {
-            mark.check(self.client)?;
-        }
-        let batch = std::mem::take(&mut self.batch);
+        let batch = std::mem::take(&mut self.batch).into_iter();
         self.batch_bytes = 0;
-        let batch = self.without_expired(batch)?;
-        batch.iter().for_each(|entry| self.set(entry));
-        let mut existing = Vec::new();
-        for entry in batch {
-            match self.client.succeeded()? {
-                true => self.count(&entry),
-                false => existing.push(entry),
-            }
+        if let Some(mark) = &self.mark {
+            mark.watch(self.client)?;
         }
-        let existing = self.without_expired(existing)?;
-        // SET has no condition on the expiry, but PEXPIRE has. A lifetime of 0 deletes the key, and only then does SET NX succeed.
-        // Unlike WATCH, this needs no retries for a key that clients keep changing.
-        for entry in &existing {
-            self.client.send(&["MULTI"]);
+        let has_expired = |it: &Entry| it.expires.is_some_and(|at| self.expiries.has_passed(at));
+        let (expired, live): (Vec<_>, _) = batch.partition(has_expired);
+        // SET has no condition on the expiry, but PEXPIRE has, and a lifetime of 0 deletes the key. Only then does SET NX succeed. Unlike
+        // WATCH, this needs no retries for a key that clients keep changing.
+        let (deleted, condition) = match self.expiring {
+            Expiring::Keep => (&live, b"NX"),
+            Expiring::Overwrite => (&expired, b"XX"),
+        };
+        self.client.send(&["MULTI"]);
+        for entry in deleted {
             self.client
-                .send(&[b"PEXPIRE", entry.key.as_ref(), b"0", b"NX"]);
-            self.set(entry);
-            self.client.send(&["EXEC"]);
+                .send(&[b"PEXPIRE", entry.key.as_ref(), b"0", condition]);
         }
-        for entry in &existing {
-            (0..3).try_for_each(|_| self.client.response().map(drop))?;
-            match self.client.succeeded()? {
+        live.iter().for_each(|entry| self.set(entry));
+        self.client.send(&["EXEC"]);
+        (0..=deleted.len() + live.len()).try_for_each(|_| self.client.response().map(drop))?;
+        let successes = self.client.successes()?;
+        if successes.len() != live.len() {
+            return Err(stopping::displaced());
+        }
+        for (entry, is_set) in live.iter().zip(successes) {
+            match is_set {
                 true => self.count(entry),
                 false => self.skip(entry),
             }
         }
-        Ok(())
-    }
-
-    /// Deals with the entries that have expired by now, and returns the others.
-    fn without_expired(&mut self, entries: Vec<Entry>) -> Result<Vec<Entry>, Failure> {
-        let has_expired = |it: &Entry| it.expires.is_some_and(|at| self.expiries.has_passed(at));
-        let (expired, others): (Vec<_>, _) = entries.into_iter().partition(has_expired);
-        if self.expiring == Expiring::Overwrite {
-            // This deletes a key only if it has an expiry.
-            for entry in &expired {
-                self.client
-                    .send(&[b"PEXPIRE", entry.key.as_ref(), b"0", b"XX"]);
-            }
-            expired
-                .iter()
-                .try_for_each(|_| self.client.response().map(drop))?;
-        }
         expired.iter().for_each(|entry| self.count(entry));
-        Ok(others)
+        Ok(())
     }
 
     fn set(&mut self, entry: &Entry) {
@@ -187,4 +175,14 @@ impl Restoring<'_> {
             )
         })
     }
+}
+
+fn transaction_limit(client: &mut Client) -> Result<usize, Failure> {
+    if let Some(limit) = fencing::field(client, "raft_max_request:")? {
+        return Ok(limit as usize);
+    }
+    // Before 0.1.6, a member reports only the limit of a value, which is no larger.
+    let limit = client.ask(&["CONFIG", "GET", "proto-max-bulk-len"])?.pop();
+    let limit = limit.and_then(|it| str::from_utf8(&it).ok()?.parse().ok());
+    Ok(limit.unwrap_or(usize::MAX))
 }

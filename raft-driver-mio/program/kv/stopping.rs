@@ -48,8 +48,9 @@ impl Mark {
         Ok(Mark(request))
     }
 
-    /// Fails if the program may have started again.
-    pub(super) fn check(&self, client: &mut Client) -> Result<(), Failure> {
+    /// Fails if the program may have started again. Otherwise the next transaction runs only if that stays so.
+    pub(super) fn watch(&self, client: &mut Client) -> Result<(), Failure> {
+        client.ask(&["WATCH", MARK])?;
         let is_intact = client.ask(&["GET", MARK])?.concat() == self.0.mark().as_bytes();
         is_intact.then_some(()).ok_or_else(displaced)
     }
@@ -80,7 +81,7 @@ fn finish(client: &mut Client, request: &mut Request) -> Result<Outcome, Failure
     }
 }
 
-fn displaced() -> Failure {
+pub(super) fn displaced() -> Failure {
     let error = format!("another restore has begun, or a client has deleted the key {MARK}");
     Failure::new(error, UNREACHABLE)
 }

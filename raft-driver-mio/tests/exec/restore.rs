@@ -10,8 +10,11 @@ const PROGRAM: &str = r#"
     echo "found $("$0" kv get cursor)" >> $TEST_LEDGER
     while :; do sleep 0.05; done"#;
 
+/// The limits put each key into a batch of its own, and let a large value interrupt a restore.
 fn start(hosts: &Hosts, id: u64, option: &str) -> Node {
     let options = [
+        "--kv-max-request=1024",
+        "--kv-max-value=1024",
         &format!("--kv={}", hosts.address(id)),
         "--stop-timeout=1h",
         option,
@@ -43,9 +46,8 @@ fn wait_for_line(hosts: &Hosts, line: &str) {
 
 #[test]
 fn an_interrupted_restore_holds_the_program_across_leaders_until_it_is_repeated_or_released() {
-    const LIMIT: &str = "--kv-max-value=1024";
     let hosts = Hosts::steady(3);
-    let mut nodes = Vec::from_iter((1..=3).map(|id| start(&hosts, id, LIMIT)));
+    let mut nodes = Vec::from_iter((1..=3).map(|id| start(&hosts, id, "--restart")));
     wait_for_line(&hosts, "found ");
     let file = hosts.path("backup");
     for remedy in [&["restore", &file][..], &["kv", "del", "__raft_restore__"]] {
@@ -56,7 +58,7 @@ fn an_interrupted_restore_holds_the_program_across_leaders_until_it_is_repeated_
         assert!(written.ends_with("saved\n"), "{written}");
 
         nodes.clear();
-        nodes.extend((1..=3).map(|id| start(&hosts, id, LIMIT)));
+        nodes.extend((1..=3).map(|id| start(&hosts, id, "--restart")));
         nodes
             .iter()
             .for_each(|it| it.wait_for_log("event=program_held"));

@@ -1,8 +1,8 @@
 //! Backups and restores destroy nothing unasked.
 
 use std::fs;
-use std::io::{BufReader, Write};
-use std::net::TcpListener;
+use std::io::{BufRead, BufReader, Write};
+use std::net::{TcpListener, TcpStream};
 
 use super::kv::{done, one, request, run};
 use crate::common::redis::Client;
@@ -191,4 +191,33 @@ fn a_backup_to_a_symbolic_link_writes_its_target() {
         );
     }
     assert_eq!(names(disk.as_ref()), ["backup"]);
+}
+
+/// A proxy holds the writes back until the operator has released the program.
+#[test]
+fn a_restore_that_has_lost_its_mark_writes_nothing() {
+    let (hosts, _node, at) = one();
+    let file = hosts.path("backup");
+    write_backup(&file, &[("cursor".to_owned(), None)]);
+    let proxy = TcpListener::bind("127.0.0.1:0").expect("a port");
+    let through = format!("--kv={}", proxy.local_addr().expect("an address"));
+    let restore = std::thread::spawn(move || run(&["restore", &file, &through]));
+    let (mut client, _) = proxy.accept().expect("a client");
+    let mut store = TcpStream::connect(hosts.address(1)).expect("a store");
+    let requests = BufReader::new(client.try_clone().expect("a socket"));
+    let mut replies = store.try_clone().expect("a socket");
+    std::thread::spawn(move || std::io::copy(&mut replies, &mut client));
+    for line in requests.lines().map_while(Result::ok) {
+        if line == "cursor" {
+            assert_eq!(run(&["kv", "del", "__raft_restore__", &at]), done(""));
+            assert_eq!(run(&["kv", "set", "cursor", "new", &at]), done(""));
+        }
+        store.write_all((line + "\r\n").as_bytes()).expect("sent");
+    }
+    let (status, text) = restore.join().expect("no panic");
+    assert!(
+        status == 3 && text.contains("has deleted the key"),
+        "{text}"
+    );
+    assert_eq!(run(&["kv", "get", "cursor", &at]), done("new\n"));
 }

@@ -176,6 +176,7 @@ impl Shared {
             ("Server", "fencing_term", store.fencing_term()),
             ("Server", "state_differs", load.differs.into()),
             ("Server", "raft_cluster_id", load.cluster_id),
+            ("Server", "raft_max_request", limits.request as u64),
             ("Clients", "connected_clients", counters.connected.get()),
             ("Clients", "blocked_clients", counters.blocked.get()),
             ("Clients", "pubsub_clients", counters.subscribed.get()),
