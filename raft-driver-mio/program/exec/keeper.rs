@@ -364,6 +364,14 @@ impl ChildProcess {
     }
 
     fn ask_to_exit(&mut self, signal: i32) {
+        // The lease may end during an orderly stop, and many programs take a repeated signal as the order to exit at once.
+        if self
+            .stopping
+            .as_ref()
+            .is_some_and(|it| it.signal.as_raw() == signal)
+        {
+            return;
+        }
         let child = self.status.is_none().then_some(self.pid);
         let begin = |signal| Stopping::begin(signal, self.recipients, child, self.group);
         self.stopping = Signal::from_named_raw(signal).map(begin);

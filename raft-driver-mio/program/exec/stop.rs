@@ -19,7 +19,7 @@ const ORPHAN_INTERVAL: Duration = Duration::from_millis(20);
 
 /// A stop of the child that is in progress. It signals no process twice.
 pub(super) struct Stopping {
-    signal: Signal,
+    pub(super) signal: Signal,
     /// When to look for orphans. `None` if they are not signalled separately.
     pub(super) next_search: Option<Instant>,
     /// The orphans that have been signalled. Each keeps its pid until the keeper reaps it.

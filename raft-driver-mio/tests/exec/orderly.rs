@@ -234,3 +234,16 @@ fn each_choice_of_recipients_signals_its_processes_once_in_every_run() {
         }
     }
 }
+
+#[test]
+fn the_end_of_the_lease_does_not_repeat_the_stop_signal() {
+    let hosts = Hosts::steady(1);
+    let options = ["--stop-timeout=1h", "--grace=500ms", "--kill-delay=2s"];
+    let member = hosts.start_program(1, &options, &["sh", "-c", FAMILY, FAMILY, "only"]);
+    let program = hosts.pids("ledger.only", 1)[0];
+    member.signal(Signal::TERM);
+    wait_until("the signal", || !hosts.written().is_empty());
+    member.signal(Signal::STOP);
+    wait_until("the lease ends", || !runs(program));
+    assert_eq!(hosts.written(), "only\n");
+}
