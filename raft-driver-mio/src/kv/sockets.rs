@@ -33,7 +33,8 @@ const SERVE: &str = "serve the store's clients";
 /// How often to refresh the member list and the statistics, and to retry connections that could not be accepted for lack of file descriptors.
 const REFRESH_INTERVAL: Duration = Duration::from_secs(1);
 
-/// How soon to look again if the node has a new leader, but has not published its status yet, or if it waits for its successor.
+/// How soon to look again if the node has a new leader, but has not published its status yet, if it waits for its successor, or if
+/// connections wait for a place.
 const STATUS_DELAY: Duration = Duration::from_millis(10);
 
 /// The idle time after which TCP keepalive probes start.
@@ -154,6 +155,7 @@ impl Sockets {
     pub(super) fn run(mut self, apply: &mut dyn FnMut() -> bool) {
         let (mut events, started) = (Events::with_capacity(1024), Instant::now());
         let (mut wait, mut next_refresh, mut has_stopped) = (Duration::ZERO, started, false);
+        let mut is_deferring = false;
         info!(event = "kv_ready", node = self.member.store.id().0, listen = %self.address);
         while !self.service.has_shut_down() {
             match self.poll.poll(&mut events, Some(wait)) {
@@ -181,7 +183,7 @@ impl Sockets {
             }
             let cluster_id = self.member.store.node().shared().cluster_id();
             self.service.set_cluster_id(cluster_id);
-            may_accept |= self.report_ready(&events);
+            may_accept |= self.report_ready(&events) || is_deferring;
             has_stopped |=
                 self.member.has_stopped() || self.signal.is_stopping.load(Ordering::SeqCst);
             // A leader listens until it has a successor, because the other members name it to their Sentinel clients until then.
@@ -205,7 +207,10 @@ impl Sockets {
             // Accept after the turn, which frees the slots of closed connections. A new socket is writable, so the next poll returns at
             // once.
             if may_accept && self.member.is_listening {
-                self.accept_all();
+                is_deferring = !self.accept_all(started.elapsed());
+            }
+            if is_deferring {
+                wait = wait.min(STATUS_DELAY);
             }
         }
     }
@@ -269,16 +274,22 @@ impl Sockets {
         self.service.set_members(members);
     }
 
-    fn accept_all(&mut self) {
+    /// Returns false if connections have to wait. The two ports take turns, so that a flood on one leaves places for the other.
+    fn accept_all(&mut self, now: Duration) -> bool {
         if let Some(new) = self.signal.sentinel().take() {
             self.sentinel = Some(new);
         }
-        for token in [LISTENER, SENTINEL] {
-            let error = std::iter::repeat_with(|| self.accept(token)).find_map(Result::err);
-            if let Some(error) = error.filter(|it| it.kind() != ErrorKind::WouldBlock) {
-                warn!(event = "kv_refused", %error);
+        let mut listeners = vec![LISTENER, SENTINEL];
+        while !listeners.is_empty() && !self.service.awaits_login(now) {
+            let turn = self.last_token.0 % listeners.len();
+            if let Err(error) = self.accept(listeners[turn]) {
+                listeners.remove(turn);
+                if error.kind() != ErrorKind::WouldBlock {
+                    warn!(event = "kv_refused", %error);
+                }
             }
         }
+        listeners.is_empty()
     }
 
     fn accept(&mut self, token: Token) -> io::Result<()> {

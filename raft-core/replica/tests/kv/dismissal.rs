@@ -80,6 +80,9 @@ fn only_clients_with_the_password_can_use_up_the_connections() {
     server.service = Service::new(Settings::default(), 3, SECOND);
     server.service.set_password(Some("secret"));
     server.send(&["AUTH secret", "", "AUTH wrong"]);
+    assert!(server.service.awaits_login(server.now));
+    server.pass(SECOND);
+    assert!(!server.service.awaits_login(server.now));
     server.send(&["AUTH secret"]);
     assert_eq!([0, 1, 2].map(|id| server.is_open(id)), [true, false, true]);
     server.send(&["AUTH secret"]);
@@ -88,6 +91,7 @@ fn only_clients_with_the_password_can_use_up_the_connections() {
         ["", "+OK\r\n", "+OK\r\n"]
     );
     server.send(&["AUTH secret"]);
+    assert!(!server.service.awaits_login(server.now));
     assert!(server.output(5).starts_with("-ERR 3 clients"));
     assert_eq!(
         Vec::from_iter((0..6).filter(|id| server.is_open(*id))),

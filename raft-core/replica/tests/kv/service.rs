@@ -134,7 +134,7 @@ pub(super) struct Server {
     pub(super) service: Service<Follower, Socket>,
     pub(super) host: Follower,
     sockets: BTreeMap<usize, Socket>,
-    now: Duration,
+    pub(super) now: Duration,
 }
 
 impl Server {

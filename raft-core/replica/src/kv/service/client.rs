@@ -23,6 +23,7 @@ pub(super) struct Serving<'a> {
 
 pub(super) struct Client<S> {
     socket: S,
+    pub(super) first_served: Option<Duration>,
     /// Whether the socket may have unread bytes.
     has_input: bool,
     /// Whether that is only assumed, because the service is shutting down.
@@ -80,6 +81,7 @@ impl<S: Read + Write> Client<S> {
     pub(super) fn new(connection: Connection, socket: S, reached: Option<IpAddr>) -> Self {
         Client {
             socket,
+            first_served: None,
             has_input: true,
             is_input_assumed: false,
             is_within_pipeline: false,

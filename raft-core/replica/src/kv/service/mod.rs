@@ -1,5 +1,6 @@
 //! Serves all clients of one member: schedules them fairly, batches their commands, and enforces memory limits and timeouts.
 
+mod admission;
 mod batches;
 mod client;
 mod cluster;
@@ -13,14 +14,13 @@ mod watchers;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::fmt;
 use std::io::{Read, Write};
-use std::net::IpAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
 use tracing::warn;
 
 use super::command::Command;
-use super::connection::{Connection, Port, Settings};
+use super::connection::Settings;
 use super::now::{Members, Now};
 use super::shared::{Load, Shared};
 use super::store::Store;
@@ -108,46 +108,6 @@ impl<H: Host, S: Read + Write> Service<H, S> {
     pub fn set_password(&mut self, password: Option<&str>) {
         if self.settings.password.as_deref() != password {
             Arc::make_mut(&mut self.settings).password = password.map(str::to_owned);
-        }
-    }
-
-    /// Adds a client, or rejects it if the connection limit is reached. `id` must not have been used before. If this member listens on all
-    /// addresses, `reached` is the local address that the client connected to.
-    ///
-    /// At the limit, a client that has not authenticated is disconnected instead, the lowest id first. Otherwise anyone could lock out the
-    /// clients that have the password.
-    pub fn accept(&mut self, id: usize, mut socket: S, reached: Option<IpAddr>) {
-        let most = self.load.max_connections;
-        if self.clients.len() >= most && !self.evict_unauthenticated() {
-            self.load.rejected += 1;
-            warn!(event = "kv_refused", reason = "too many clients", most);
-            let error = format!(
-                "-ERR {most} clients are connected to this member, the limit `connections`\r\n"
-            );
-            // If even this write fails, closing the connection is enough of a signal.
-            let _ = socket.write_all(error.as_bytes());
-            return;
-        }
-        let (settings, shared) = (Arc::clone(&self.settings), Arc::clone(&self.shared));
-        let connection = Connection::sharing(id as u64, settings, shared);
-        self.clients
-            .insert(id, Client::new(connection, socket, reached));
-        self.ready.push(id);
-    }
-
-    /// Like [`accept`](Service::accept), for a client on a port that identifies itself as a sentinel, and serves no keys. `port_offset` is
-    /// that port's number minus the store's. `SENTINEL SENTINELS` assumes the same offset on the other members.
-    pub fn accept_sentinel(
-        &mut self,
-        id: usize,
-        socket: S,
-        reached: Option<IpAddr>,
-        port_offset: i32,
-    ) {
-        self.accept(id, socket, reached);
-        if let Some(client) = self.clients.get_mut(&id) {
-            let offset = port_offset;
-            client.connection.set_port(Port::Sentinel { offset });
         }
     }
 
@@ -300,6 +260,7 @@ impl<H: Host, S: Read + Write> Service<H, S> {
         };
         self.shared
             .set_uptime((turn.clock)().saturating_sub(self.started));
+        client.first_served.get_or_insert_with(turn.clock);
         self.load.memory -= client.memory;
         self.watchers.fast_forward(&mut client.connection);
         let served = client.serve(host, turn, &mut self.buffer, self.load.memory);
@@ -345,19 +306,6 @@ impl<H: Host, S: Read + Write> Service<H, S> {
         warn!(event = "kv_disconnected", reason, bytes);
         self.load.evicted += 1;
         self.close(host, id);
-    }
-
-    /// Returns whether there was such a client. It cannot be waiting for a proposal or a read.
-    fn evict_unauthenticated(&mut self) -> bool {
-        let mut clients = self.clients.iter();
-        let Some((&id, _)) = clients.find(|(_, it)| !it.connection.is_authenticated()) else {
-            return false;
-        };
-        let reason = "it has not authenticated, and the limit `connections` is reached";
-        warn!(event = "kv_disconnected", reason);
-        self.load.rejected += 1;
-        self.remove(id);
-        true
     }
 
     fn close(&mut self, host: &mut H, id: usize) {
