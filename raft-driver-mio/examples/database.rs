@@ -16,10 +16,10 @@ use std::io::{self, Read};
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 
-use raft_driver_mio::raft_replica::{
-    CommandError, Database, Fingerprinter, OnDisk, Refusal, WriteImage,
+use raft_driver_mio::{
+    At, CommandError, Database, Fingerprinter, NodeId, OnDisk, Refusal, Settings, Start,
+    WriteImage, replicate,
 };
-use raft_driver_mio::{At, NodeId, Settings, Start, replicate};
 use redb::{Durability, ReadableDatabase, ReadableTable, TableDefinition, WriteTransaction};
 use serde::Deserializer;
 use serde::de::{self, SeqAccess, Visitor};

@@ -31,7 +31,7 @@ fn stop(node: &raft_driver_mio::Handle) {
 /// Runs a test on three nodes, which grow from one.
 fn on_three_nodes<S>(test: impl FnOnce(&[Replicated<S>; 3]))
 where
-    S: raft_driver_mio::raft_replica::Storage + Default + Send + Sync + 'static,
+    S: raft_driver_mio::Storage + Default + Send + Sync + 'static,
     S::Command: Send,
     S::Answer: Send + Sync,
 {

@@ -2,8 +2,7 @@ use std::error::Error;
 use std::fmt::Debug;
 use std::path::Path;
 
-use raft_driver_mio::raft_replica::Storage;
-use raft_driver_mio::{History, LogIndex, ReplayError};
+use raft_driver_mio::{History, LogIndex, ReplayError, Storage};
 
 fn list<S: Storage<Command: Debug>>(copy: &Path) -> Result<(), ReplayError> {
     let history = History::open(copy)?;

@@ -15,10 +15,9 @@ mod list;
 use std::net::UdpSocket;
 use std::path::Path;
 
-use raft_driver_mio::raft_replica::Storage;
 use raft_driver_mio::{
     At, History, LogIndex, NodeId, ReplayError, ReplayWarning, Replicated, Settings, Start,
-    StateMachine, Work, replicate,
+    StateMachine, Storage, Work, replicate,
 };
 use serde::{Deserialize, Serialize};
 
