@@ -423,7 +423,9 @@ impl<S: StateMachine> Caller<S> {
     /// The error from [`Session::abandon`], if the result has not arrived.
     pub fn abandon(&mut self, ticket: Ticket) -> Result<S::Answer, CommandError> {
         let result = self.answer(ticket);
-        let result = result.unwrap_or_else(|| Err(self.session.abandon(ticket)));
+        // A removed member has a result for every ticket, but still holds the command, and would send it after rejoining.
+        let error = self.session.abandon(ticket);
+        let result = result.unwrap_or(Err(error));
         // If that request was lost, the leader drops all that follow it. Clients that keep giving up would also keep restarting the retry
         // timer, so it cannot be relied on.
         if self.window.has_gap(&self.session) {

@@ -215,9 +215,8 @@ impl<S: Storage> Inline<S> {
     /// Whether the command may have run, unless its result has arrived.
     pub fn abandon(&mut self, ticket: Ticket) -> Result<S::Answer, CommandError> {
         self.waiting.remove(ticket.0);
-        self.results
-            .remove(ticket.0)
-            .unwrap_or_else(|| self.caller.abandon(ticket))
+        let abandoned = self.caller.abandon(ticket);
+        self.results.remove(ticket.0).unwrap_or(abandoned)
     }
 
     /// Begins a linearizable [read](Inline::read). A read that is given up costs nothing.

@@ -375,3 +375,16 @@ fn the_leader_skips_its_check_only_for_commands_that_round_trip_exactly() {
     assert!(matches!(input(vec![1, 2]), Input::Checked(_)));
     assert!(matches!(input(vec![2, 1]), Input::Request(_)));
 }
+
+#[test]
+fn a_command_that_is_abandoned_on_a_removed_member_is_not_sent_to_its_next_leader() {
+    let mut member = opened();
+    let [abandoned, _] = [0, 1].map(|it| member.caller.submit(note(it, 1), START).unwrap());
+    let _lost = member.requests(START);
+    member.caller.stop(Refusal::Removed);
+    member.caller.abandon(abandoned).unwrap_err();
+    News::Rejoining.pass_to(&mut member.caller, START);
+    member.caller.repeat();
+    member.settle(START);
+    assert_eq!(member.replica.state().0, [1]);
+}
