@@ -133,20 +133,25 @@ impl<S: StateMachine> Calls<S> {
 
     /// Stops waiting for a result.
     pub(super) fn end(&self, call: &mut Call<S>, conclude: Conclude<S>) -> CommandResult<S> {
+        // Dropping the supplier calls a waker, which must not run under the lock.
+        let mut supplier = None;
         self.change(|state, _| {
-            state.waiting.remove(&call.ticket);
+            supplier = state.waiting.remove(&call.ticket);
             // Results are delivered under the lock, so a result is always either in the promise or still in the caller.
             let arrived = call.result.take();
+            // After a removal, the promise has this error while the caller still holds the command.
+            let arrived = arrived.filter(|it| !matches!(it, Err(CommandError::Unknown(Some(_)))));
             arrived.unwrap_or_else(|| conclude(&mut state.caller, call.ticket))
         })
     }
 
     /// Withdraws a command if it has not been sent yet, and returns whether it did.
     pub(super) fn withdraw(&self, call: &Call<S>) -> bool {
+        let mut supplier = None;
         self.change(|state, _| {
             let is_withdrawn = state.caller.withdraw(call.ticket);
             if is_withdrawn {
-                state.waiting.remove(&call.ticket);
+                supplier = state.waiting.remove(&call.ticket);
             }
             is_withdrawn
         })

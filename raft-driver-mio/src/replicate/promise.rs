@@ -30,6 +30,15 @@ pub(crate) fn promise<T>() -> (Supplier<T>, Promise<T>) {
     (Supplier(Some(Arc::clone(&slot))), Promise(slot))
 }
 
+/// Adds a waiter. Abandoned waiters are removed before the list grows, so that timeouts do not leak memory.
+pub(super) fn push<K, T>(waiting: &mut Vec<(K, Supplier<T>)>, key: K, supplier: Supplier<T>) {
+    if waiting.len() == waiting.capacity() {
+        waiting.retain(|(_, supplier)| supplier.is_awaited());
+        waiting.reserve(waiting.len());
+    }
+    waiting.push((key, supplier));
+}
+
 impl<T> Supplier<T> {
     pub(crate) fn supply(mut self, value: T) {
         self.close(Some(value)).into_iter().for_each(Waker::wake);

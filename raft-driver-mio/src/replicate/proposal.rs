@@ -10,6 +10,7 @@ use raft_replica::{Caller, CommandError, Prepared, Refusal, StateMachine};
 
 use super::calls::{Call, Calls, CommandResult, Conclude};
 use super::promise::wait;
+use super::timeouts::Timeouts;
 use crate::command::Turn;
 
 /// The pending result of a command. Await it on any runtime, or block on it with [`wait`](Proposal::wait).
@@ -17,7 +18,9 @@ use crate::command::Turn;
 /// **The future has no timeout:** without a majority, it waits until the member stops. To bound it, pass `&mut proposal` to your runtime's
 /// timeout, and then call [`give_up`](Proposal::give_up) to learn whether the command may have been applied.
 ///
-/// Dropping the future does not cancel a command that was already proposed, unless it is still waiting for space in the queue.
+/// **Dropping the future does not cancel a command** that was already proposed, unless it is still waiting for space in the queue. A member
+/// that is cut off sends the command when it returns, up to an hour later, and so can overwrite newer values. To prevent that, call
+/// [`abandon`](Proposal::abandon), or use [`propose_async`](crate::Replicated::propose_async).
 #[must_use = "only the result shows whether the command was applied"]
 pub struct Proposal<S: StateMachine> {
     calls: Arc<Calls<S>>,
@@ -101,7 +104,7 @@ impl<S: StateMachine> Proposal<S> {
     /// # Errors
     ///
     /// Without a result, the error says whether the command may have been applied.
-    pub fn give_up(self) -> Result<S::Answer, CommandError> {
+    pub fn give_up(mut self) -> Result<S::Answer, CommandError> {
         self.end(Caller::give_up)
     }
 
@@ -113,11 +116,30 @@ impl<S: StateMachine> Proposal<S> {
     /// # Errors
     ///
     /// Without a result, the error says whether the command may have been applied.
-    pub fn abandon(self) -> Result<S::Answer, CommandError> {
+    pub fn abandon(mut self) -> Result<S::Answer, CommandError> {
         self.end(Caller::abandon)
     }
 
-    fn end(mut self, conclude: Conclude<S>) -> CommandResult<S> {
+    /// Waits for the result. However that ends, the member no longer retries the command.
+    pub(super) async fn finish_or_abandon(self, timeouts: Arc<Timeouts>) -> CommandResult<S> {
+        let mut guard = AbandonOnDrop(self);
+        match timeouts.limit(&mut guard.0).await {
+            None | Some(Err(CommandError::Unknown(Some(_)))) => {
+                match guard.0.end(Caller::abandon) {
+                    // An abandoned command cannot be resumed.
+                    Err(CommandError::Unknown(_)) => Err(CommandError::Unknown(None)),
+                    result => result,
+                }
+            }
+            Some(result) => {
+                // Nothing is left to abandon, so the guard need not take the caller's lock.
+                guard.0.take_stage();
+                result
+            }
+        }
+    }
+
+    fn end(&mut self, conclude: Conclude<S>) -> CommandResult<S> {
         let refusal = match self.take_stage() {
             Stage::New(_) => Refusal::Busy,
             Stage::Proposed(call) if !call.had_capacity && self.calls.withdraw(&call) => {
@@ -127,6 +149,14 @@ impl<S: StateMachine> Proposal<S> {
             Stage::Refused(refusal) => refusal,
         };
         Err(CommandError::Refused(refusal))
+    }
+}
+
+struct AbandonOnDrop<S: StateMachine>(Proposal<S>);
+
+impl<S: StateMachine> Drop for AbandonOnDrop<S> {
+    fn drop(&mut self) {
+        let _ = self.0.end(Caller::abandon);
     }
 }
 

@@ -8,7 +8,7 @@ use raft_core::{LogIndex, Term};
 use raft_replica::Refusal;
 use raft_replica::member::{Input, PendingReads, Token};
 
-use super::promise::{Promise, Supplier, promise};
+use super::promise::{Promise, Supplier, promise, push};
 use crate::shared::Shared;
 
 /// The state machine's progress, and the threads and tasks that are waiting for it.
@@ -31,15 +31,6 @@ struct Progress {
     /// When that was learned. `None` without a leader, because cluster time does not advance then.
     at: Option<Instant>,
     end: Option<Refusal>,
-}
-
-/// Adds a waiter. Abandoned waiters are removed before the list grows, so that timeouts do not leak memory.
-fn push<K>(waiting: &mut Waiting<K>, key: K, supplier: Supplier<LogIndex>) {
-    if waiting.len() == waiting.capacity() {
-        waiting.retain(|(_, supplier)| supplier.is_awaited());
-        waiting.reserve(waiting.len());
-    }
-    waiting.push((key, supplier));
 }
 
 /// Wakes `ready`, and the readers that may proceed. The lock is released first, because a waker may poll its task at once.

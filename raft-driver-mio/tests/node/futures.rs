@@ -70,6 +70,64 @@ fn a_command_runs_though_its_future_is_dropped_half_way() {
     assert_eq!(members[1].read(|visits| visits.0.len()), Ok(1));
 }
 
+/// Cuts a member off, lets `call` propose there, and checks that nothing of that runs once the member has returned.
+fn assert_is_abandoned(was_leader: bool, call: impl FnOnce(&Replicated<Visits>)) {
+    let (_cluster, mut members) = three();
+    for (count, member) in (1..).zip(&members) {
+        assert_eq!(block_on(member.propose_async("new".to_owned())), Ok(count));
+    }
+    members.sort_by_cached_key(|it| it.lease().is_some() != was_leader);
+    let (cut, other) = (&members[0], &members[1]);
+    cut.isolate(true).expect("a running node");
+    wait_until("it has no leader", || cut.latest().leader.is_none());
+    call(cut);
+    assert_eq!(other.propose("new".to_owned()), Ok(4));
+    cut.isolate(false).expect("a running node");
+    // An earlier command of this member would run before this one.
+    assert_eq!(block_on(cut.propose_async("new".to_owned())), Ok(5));
+    assert_eq!(block_on(other.read_async(|visits| visits.0.len())), Ok(1));
+}
+
+#[test]
+fn a_dropped_async_command_does_not_run_when_its_member_returns() {
+    for was_leader in [false, true] {
+        assert_is_abandoned(was_leader, |cut| {
+            let tasks = [(); 10].map(|()| Task::pending(cut.propose_async("old".to_owned())));
+            drop(tasks);
+        });
+    }
+}
+
+#[test]
+#[ignore = "slow: .ci/run runs it"]
+fn async_calls_time_out_and_the_command_does_not_run_later_in_ci() {
+    assert_is_abandoned(true, |cut| {
+        let write = Task::pending(cut.propose_async("old".to_owned()));
+        let read = Task::pending(cut.read_async(|_| ()));
+        assert_eq!(write.result(), Err(CommandError::Unknown(None)));
+        assert_eq!(read.result(), Err(Refusal::NoLeader));
+    });
+}
+
+#[test]
+fn async_commands_keep_their_order_and_a_stop_leaves_no_ticket() {
+    let (_cluster, members) = three();
+    let member = &members[0];
+    let propose = || Task::pending(member.propose_async("home".to_owned()));
+    assert_eq!(member.propose("home".to_owned()), Ok(1));
+    member.isolate(true).expect("a running node");
+    let [first, dropped, last] = [(); 3].map(|()| propose());
+    drop(dropped);
+    member.isolate(false).expect("a running node");
+    assert_eq!(first.result(), Ok(2));
+    assert!(matches!(last.result(), Ok(3 | 4)));
+
+    member.isolate(true).expect("a running node");
+    let sent = propose();
+    member.abort();
+    assert_eq!(sent.result(), Err(CommandError::Unknown(None)));
+}
+
 #[test]
 fn a_leader_crash_only_delays_pending_futures() {
     let (_cluster, members) = three();
@@ -221,6 +279,7 @@ fn a_dropped_future_leaves_no_waker_and_a_stop_ends_the_others() {
     Task::pending(member.leading()).cancel();
     Task::pending(member.reading(|_| ())).cancel();
     Task::pending(member.changed(member.applied())).cancel();
+    Task::pending(member.read_async(|_| ())).cancel();
     Task::pending(states.changed()).cancel();
 
     let leading = Task::pending(member.leading());

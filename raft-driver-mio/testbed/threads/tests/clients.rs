@@ -19,7 +19,9 @@ pub(crate) enum Operation {
     /// As the store proposes: the client's thread may run the node's turn.
     SentByFirstPoll,
     GiveUpAndResume,
+    ProposeAsync,
     Read,
+    ReadAsync,
     Reading,
     CatchUp,
     /// A request to the node's thread.
@@ -29,14 +31,22 @@ pub(crate) enum Operation {
 use Operation::*;
 
 impl Operation {
-    pub(crate) const WRITES: &[Operation] = &[Propose, Proposal, SentByFirstPoll, GiveUpAndResume];
-    pub(crate) const READS: &[Operation] = &[Read, Reading, CatchUp];
+    pub(crate) const WRITES: &[Operation] = &[
+        Propose,
+        Proposal,
+        SentByFirstPoll,
+        GiveUpAndResume,
+        ProposeAsync,
+    ];
+    pub(crate) const READS: &[Operation] = &[Read, ReadAsync, Reading, CatchUp];
     pub(crate) const ALL: &[Operation] = &[
         Propose,
         Proposal,
         SentByFirstPoll,
         GiveUpAndResume,
+        ProposeAsync,
         Read,
+        ReadAsync,
         Reading,
         CatchUp,
         Status,
@@ -107,6 +117,8 @@ impl History {
                 };
                 Outcome::Wrote(command, result)
             }
+            ProposeAsync => Outcome::Wrote(command, block_on(node.propose_async(command))),
+            ReadAsync => Outcome::Saw(block_on(node.read_async(last))),
             Read => Outcome::Saw(node.read(last)),
             Reading => Outcome::Saw(block_on(node.reading(last))),
             CatchUp => {
