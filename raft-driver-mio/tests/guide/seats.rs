@@ -15,9 +15,15 @@ struct Hall {
 
 #[derive(Clone, Serialize, Deserialize)]
 enum Command {
-    Hold { seat: u64 },
+    Hold { seat: u64, token: u64 },
     Confirm { token: u64 },
     Expire,
+}
+
+/// The proposer calls this, outside of `apply`.
+fn hold(seat: u64) -> Command {
+    let token = getrandom::u64().expect("the system has a random generator");
+    Command::Hold { seat, token }
 }
 
 impl StateMachine for Hall {
@@ -28,10 +34,11 @@ impl StateMachine for Hall {
     fn apply(&mut self, command: Command, at: &At) -> Option<u64> {
         self.holds.retain(|_, (_, end)| *end > at.time);
         let is_held = |seat| self.holds.values().any(|it| it.0 == seat);
+        let is_free = |seat| !is_held(seat) && !self.booked.contains(&seat);
         match command {
-            Command::Hold { seat } if !is_held(seat) && !self.booked.contains(&seat) => {
-                self.holds.insert(at.seed, (seat, at.time + HOLD_TIME));
-                Some(at.seed)
+            Command::Hold { seat, token } if is_free(seat) && !self.holds.contains_key(&token) => {
+                self.holds.insert(token, (seat, at.time + HOLD_TIME));
+                Some(token)
             }
             Command::Confirm { token } => {
                 self.booked.push(self.holds.remove(&token)?.0);

@@ -5,7 +5,7 @@ fn a_hold_expires_after_ten_minutes() -> Result<(), Box<dyn std::error::Error>> 
     let (seed, margin) = (1, Duration::from_secs(5));
     let mut cluster = Cluster::new(&Setup::default(), seed, |_| Hall::default(), None)?;
     let node = cluster.elect(margin)?;
-    cluster.call(node, &Command::Hold { seat: 7 }, margin)??;
+    cluster.call(node, &Command::Hold { seat: 7, token: 1 }, margin)??;
 
     cluster.run_for(HOLD_TIME - margin)?;
     assert_eq!(cluster.read(node, margin)?.holds.len(), 1);
