@@ -28,7 +28,7 @@ struct Counts {
 }
 
 /// The variants of `C`, or of one of its fields. Serde lists them when it rejects an unknown one.
-fn variants_of<C: DeserializeOwned>(field: Option<&String>) -> Vec<String> {
+fn variants_of<C: DeserializeOwned>(field: Option<&str>) -> Vec<String> {
     let unknown = match field {
         Some(field) => rmp_serde::to_vec(&BTreeMap::from([(field, "?")])),
         None => rmp_serde::to_vec("?"),
@@ -40,9 +40,24 @@ fn variants_of<C: DeserializeOwned>(field: Option<&String>) -> Vec<String> {
     names.map(str::to_owned).collect()
 }
 
-fn variant_in<'a>(shape: &'a Shape, field: Option<&String>) -> Option<&'a str> {
+/// The fields of a command that may have its variant. `None` stands for the command itself.
+fn places_of_variant<C: DeserializeOwned>(shape: &Shape) -> Vec<Option<&str>> {
+    // With a flattened field, serde writes a struct or a tagged variant as a map. A real map, unlike those, reads the value of any key.
+    let has_fields = || variants_of::<C>(None).is_empty() && variants_of::<C>(Some("?")).is_empty();
+    match shape {
+        Shape::Struct(fields) => fields.keys().map(|it| Some(it.as_str())).collect(),
+        Shape::Map(pairs) if has_fields() => pairs.keys().map(|it| variant_in(it, None)).collect(),
+        _ => vec![None],
+    }
+}
+
+fn variant_in<'a>(shape: &'a Shape, field: Option<&str>) -> Option<&'a str> {
     match shape {
         Shape::Scalar(name) => Some(name.trim_matches('"')),
+        Shape::Map(pairs) if field.is_some() => {
+            let (_, value) = pairs.iter().find(|it| variant_in(it.0, None) == field)?;
+            variant_in(value, None)
+        }
         Shape::Map(pairs) => match pairs.first_key_value()? {
             (name, content) if variant_in(name, None) == Some("Some") => variant_in(content, None),
             (name, _) => variant_in(name, None),
@@ -74,16 +89,13 @@ impl Coverage {
             return;
         };
         if self.variants.is_empty() {
-            let fields = match &shape {
-                Shape::Struct(fields) => fields.keys().map(Some).collect(),
-                _ => vec![None],
-            };
+            let fields = places_of_variant::<C>(&shape);
             let enums = fields.into_iter().map(|it| (it, variants_of::<C>(it)));
             let (field, names) = enums.max_by_key(|it| it.1.len()).unwrap_or_default();
-            self.field = field.cloned();
+            self.field = field.map(str::to_owned);
             self.variants = (names.into_iter().map(|it| (it, Counts::default()))).collect();
         }
-        let name = variant_in(&shape, self.field.as_ref());
+        let name = variant_in(&shape, self.field.as_deref());
         let name = name.filter(|it| self.variants.contains_key(*it));
         let name = name.unwrap_or(ANY_COMMAND).to_owned();
         let counts = self.variants.entry(name).or_default();
@@ -117,5 +129,56 @@ impl fmt::Display for Coverage {
 impl fmt::Debug for Coverage {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         fmt::Display::fmt(self, f)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use serde::Deserialize;
+
+    use super::*;
+
+    #[derive(Clone, Copy, Serialize, Deserialize)]
+    enum Color {
+        Red,
+        Green,
+        Blue,
+    }
+
+    #[derive(Clone, Copy, Serialize, Deserialize)]
+    struct Paint {
+        color: Color,
+    }
+
+    #[derive(Clone, Copy, Serialize, Deserialize)]
+    #[serde(tag = "kind")]
+    enum Tagged {
+        Fill {
+            #[serde(flatten)]
+            paint: Paint,
+        },
+        Erase,
+    }
+
+    fn variants<C: Serialize + DeserializeOwned>(commands: &[C]) -> String {
+        let mut coverage = Coverage::default();
+        commands.iter().for_each(|it| coverage.count(it, true));
+        let rows = coverage.variants.iter();
+        Vec::from_iter(rows.map(|(name, it)| format!("{name} {}", it.runs))).join(", ")
+    }
+
+    #[test]
+    fn a_tagged_variant_with_a_flattened_field_counts_whichever_comes_first() {
+        let paint = Paint { color: Color::Red };
+        let (fill, erase) = (Tagged::Fill { paint }, Tagged::Erase);
+        assert_eq!(variants(&[fill, erase]), "Erase 1, Fill 1");
+        assert_eq!(variants(&[erase, fill]), "Erase 1, Fill 1");
+    }
+
+    #[test]
+    fn neither_a_key_nor_the_name_of_a_variant_is_taken_for_a_field() {
+        let map = BTreeMap::from([("door".to_owned(), Color::Red)]);
+        assert_eq!(variants(&[map]), "command 1");
+        assert_eq!(variants(&[Ok(Color::Red), Err(())]), "Err 1, Ok 1");
     }
 }
