@@ -24,6 +24,10 @@ enum Bug {
     CachesSeats,
     ExpiresInHashOrder,
     PanicsAtRepeatedAlarm,
+    NeverExpiresOddSeats,
+    StoresTimeAndNeverExpires,
+    /// This is correct, although the alarm stays due for a while.
+    ExpiresLateAndSingly,
     // Only version 2 has these.
     OtherFee,
     OtherLimit,
@@ -51,6 +55,23 @@ enum Command {
     Hold { seat: u64 },
     Confirm(u64),
     Expire,
+}
+
+impl<const VERSION: u32> Hall<VERSION> {
+    fn skip_expiries(&mut self, bug: Bug, due: &mut Vec<u64>, at: &At) {
+        match bug {
+            Bug::NeverExpiresOddSeats => due.retain(|it| self.holds[it].0.is_multiple_of(2)),
+            Bug::StoresTimeAndNeverExpires => {
+                self.last_expired = at.time.as_nanos() as u64;
+                due.clear();
+            }
+            Bug::ExpiresLateAndSingly => {
+                due.retain(|it| self.holds[it].1.as_secs() < at.time.as_secs());
+                due.truncate(at.seed as usize % 2);
+            }
+            _ => {}
+        }
+    }
 }
 
 impl<const VERSION: u32> StateMachine for Hall<VERSION> {
@@ -110,6 +131,7 @@ impl<const VERSION: u32> StateMachine for Hall<VERSION> {
                 if bug == Bug::ExpiresInHashOrder {
                     due = Vec::from_iter(HashSet::<u64>::from_iter(due));
                 }
+                self.skip_expiries(bug, &mut due, at);
                 for token in due {
                     self.last_expired = self.holds.remove(&token)?.0;
                     self.taken
@@ -169,6 +191,8 @@ fn a_bug_is_reported_with_a_short_list_of_commands() {
         (Bug::LateConfirmKeepsSeat, "\"seats\"", 2),
         (Bug::ExceedsLimit, "\"limit\"", MOST_HOLDS + 1),
         (Bug::PanicsAtRepeatedAlarm, "nothing is due", 1),
+        (Bug::NeverExpiresOddSeats, "never cleared", 1),
+        (Bug::StoresTimeAndNeverExpires, "never cleared", 1),
     ] {
         let text = hall::<2>(bug).run().unwrap_err().to_string();
         assert!(text.contains(name) && text.contains("(seed "), "{text}");
@@ -176,6 +200,14 @@ fn a_bug_is_reported_with_a_short_list_of_commands() {
         let listed = text.matches(" at index ").count();
         assert!((commands..=commands + 1).contains(&listed), "{text}");
     }
+}
+
+#[test]
+fn an_alarm_may_need_several_commands() {
+    hall::<2>(Bug::ExpiresLateAndSingly)
+        .seeds(0..2)
+        .run()
+        .unwrap();
 }
 
 #[test]

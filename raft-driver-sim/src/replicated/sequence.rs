@@ -4,13 +4,14 @@
 
 use std::collections::BTreeMap;
 use std::io;
+use std::time::Duration;
 
 use raft_core::LogIndex;
 use raft_replica::{At, Prepared, Shape, Storage};
 
 use super::clusters::Judge;
 use super::difference::{Difference, show};
-use super::workload::{Clock, next_command};
+use super::workload::{Clock, NEVER, next_command};
 use super::{Check, Coverage, NOT_DETERMINISTIC, attempt, refused, written};
 use crate::random::{Chance, Random, Stream};
 
@@ -22,12 +23,20 @@ const SHRINK_BUDGET: usize = 10_000;
 /// A list of this length is not worth that search.
 const SHORT: usize = 5;
 const MAX_LISTED: usize = 30;
+/// How many alarms fire at most after the last command. A periodic one never ends.
+const MAX_FINAL_ALARMS: u64 = 60;
+/// How late they fire, so that it does not matter how `apply` rounds or compares a deadline.
+const ALARM_DELAY: Duration = Duration::from_secs(3_600);
+/// An alarm is stuck after this many commands in a row without an effect. One is not enough, because the effect may depend on the seed.
+const STUCK_AFTER: usize = 30;
 
 #[derive(Clone)]
 pub(super) enum Step<C> {
     Apply(C, At),
     /// The second copy of the state loads a snapshot of the first.
     LoadSnapshot,
+    /// No client sends a command after this entry, and only the alarms fire. No step follows.
+    FireAlarms(At),
 }
 
 #[derive(PartialEq, Eq)]
@@ -37,6 +46,7 @@ enum Kind {
     /// A call of the state machine has panicked, or returned an error.
     Stop,
     Divergence,
+    StuckAlarm,
 }
 
 pub(super) struct Finding {
@@ -49,6 +59,10 @@ fn stop(action: &str) -> impl Fn(String) -> Finding {
         kind: Kind::Stop,
         text: format!("the state machine fails to {action} ({error})"),
     }
+}
+
+fn describe(command: &impl serde::Serialize) -> String {
+    Shape::of(command).map_or_else(|it| it.to_string(), |it| show(&it))
 }
 
 /// Steps, the last of which has failed.
@@ -131,6 +145,7 @@ impl<'a, S: Storage, P: Default> Pair<'a, S, P> {
             Step::LoadSnapshot => attempt(|| written(self.states[0].image()))
                 .and_then(|image| load(&mut self.states[1], &image))
                 .map_err(stop("load its own snapshot"))?,
+            Step::FireAlarms(at) => return self.fire_alarms(*at),
         }
         if self.is_active {
             (self.states.iter()).try_for_each(|it| self.check.invariants_hold(it))?;
@@ -144,6 +159,38 @@ impl<'a, S: Storage, P: Default> Pair<'a, S, P> {
             coverage.count(command, fingerprint != self.fingerprint);
         }
         self.fingerprint = fingerprint;
+        Ok(())
+    }
+
+    /// Fails if an alarm stays due although its command changes nothing. The index and the time stand still while the same alarm is
+    /// repeated, so that storing them does not count as a change.
+    fn fire_alarms(&mut self, mut at: At) -> Result<(), Finding> {
+        let mut random = Random::new(at.seed, Stream::Script);
+        let (state, mut previous, mut repeats) = (&mut self.states[0], None, 0);
+        for _ in 0..MAX_FINAL_ALARMS {
+            let alarm = attempt(|| Ok(state.alarm_in_member())).map_err(stop("set its alarm"))?;
+            let alarm = alarm.filter(|(due, it)| *due < NEVER && S::needs(it) <= at.version);
+            let hash = (self.check.fingerprint(state)).map_err(stop("hash its state"))?;
+            let (Some((due, command)), Some(hash)) = (alarm, hash) else {
+                break;
+            };
+            let is_unchanged = previous.replace((due, hash)) == Some((due, hash));
+            repeats = if is_unchanged { repeats + 1 } else { 0 };
+            if repeats == STUCK_AFTER {
+                let command = describe(&command);
+                return Err(Finding {
+                    kind: Kind::StuckAlarm,
+                    text: format!(
+                        "the alarm for time {due:?} is never cleared, because its command {command} changes nothing, so a leader would propose it for ever: let `alarm` return only deadlines that this command removes or postpones"
+                    ),
+                });
+            }
+            if at.time < due + ALARM_DELAY {
+                (at.index, at.time) = (LogIndex(at.index.0 + 1), due + ALARM_DELAY);
+            }
+            at.seed = random.below(u64::MAX);
+            apply(state, &command, &at).map_err(stop("apply the command of its alarm"))?;
+        }
         Ok(())
     }
 
@@ -227,7 +274,8 @@ impl<S: Storage, P: Default> Check<'_, S, P> {
                 result.map_err(|it| (std::mem::take(&mut steps), it))?;
             }
         }
-        Ok(())
+        steps.push(Step::FireAlarms(at));
+        pair.fire_alarms(at).map_err(|it| (steps, it))
     }
 
     /// Removes ever smaller runs of steps, as long as the rest fails in the same way.
@@ -276,15 +324,20 @@ impl<S: Storage, P: Default> Check<'_, S, P> {
             text += &format!("\n  ({omitted} earlier ones are not shown)");
         }
         for step in &steps[omitted..] {
-            let Step::Apply(command, at) = step else {
-                text += "\n  (a member loads a snapshot)";
-                continue;
-            };
-            let command = Shape::of(command).map_or_else(|it| it.to_string(), |it| show(&it));
-            text += &format!(
-                "\n  {command} at index {}, time {:?}, version {}, seed {}",
-                at.index, at.time, at.version, at.seed
-            );
+            match step {
+                Step::Apply(command, at) => {
+                    text += &format!(
+                        "\n  {} at index {}, time {:?}, version {}, seed {}",
+                        describe(command),
+                        at.index,
+                        at.time,
+                        at.version,
+                        at.seed
+                    );
+                }
+                Step::LoadSnapshot => text += "\n  (a member loads a snapshot)",
+                Step::FireAlarms(_) => text += "\n  (time passes, and the alarms fire)",
+            }
         }
         text
     }

@@ -18,7 +18,7 @@ const WAITS_FOR_ALARM: Chance = Chance::percent(15);
 const ALARM_IS_FIRST: Chance = Chance::percent(50);
 const IS_DELAYED: Chance = Chance::percent(25);
 /// An alarm that lies centuries ahead stands for "never".
-const NEVER: Duration = Duration::from_secs(u32::MAX as u64);
+pub(super) const NEVER: Duration = Duration::from_secs(u32::MAX as u64);
 
 #[derive(Default)]
 pub(super) struct Clock {
