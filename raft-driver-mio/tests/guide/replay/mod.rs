@@ -1,5 +1,6 @@
 //! Runs the code of the guide to replay.
 
+mod migration;
 mod procedure;
 
 // These are never compiled as modules. Declaring them makes `cargo fmt` check the guide's code.
@@ -11,6 +12,8 @@ mod compare;
 mod find;
 #[cfg(any())]
 mod list;
+#[cfg(any())]
+mod try_activation;
 
 use std::net::UdpSocket;
 use std::path::Path;
@@ -33,6 +36,8 @@ const TRIMMING: u8 = 1;
 const LIMITED: u8 = 2;
 /// Panics at a text that the original accepts.
 const FRAGILE: u8 = 3;
+/// Version 2, which capitalizes the existing texts, and panics at an empty one.
+const MIGRATING: u8 = 4;
 
 #[derive(Clone, Default, Serialize, Deserialize)]
 struct Notes<const BINARY: u8 = ORIGINAL>(Vec<String>);
@@ -40,8 +45,16 @@ struct Notes<const BINARY: u8 = ORIGINAL>(Vec<String>);
 impl<const BINARY: u8> StateMachine for Notes<BINARY> {
     type Command = Vec<String>;
     type Answer = usize;
+    const VERSION: u32 = if BINARY == MIGRATING { 2 } else { 1 };
 
-    fn apply(&mut self, texts: Vec<String>, _: &At) -> usize {
+    fn apply(&mut self, texts: Vec<String>, at: &At) -> usize {
+        if at.version >= 2 {
+            for text in &mut self.0 {
+                text.get_mut(..1)
+                    .expect("a first letter")
+                    .make_ascii_uppercase();
+            }
+        }
         for text in texts {
             match BINARY {
                 TRIMMING => self.0.push(text.trim().to_owned()),
@@ -86,6 +99,8 @@ fn the_document_shows_the_tested_code() {
         include_str!("back_up.rs"),
     ];
     super::assert_shows(include_str!("../../../docs/manual/failures.md"), &code);
+    let upgrades = include_str!("../../../docs/manual/upgrades.md");
+    super::assert_shows(upgrades, &[include_str!("try_activation.rs")]);
     let reference = include_str!("../../../docs/reference/replay.md");
     super::assert_shows(reference, &[include_str!("compare.rs")]);
 }
