@@ -15,6 +15,9 @@ use super::backup::{self, BackupError};
 ///
 /// It never writes to the directory. No node can start there until the history and its replays have been dropped.
 ///
+/// A replay runs on the calling thread. Give that a [stack](std::thread::Builder::stack_size) of 64 MiB, as a member has, or a recursive
+/// `apply` may overflow it at an entry that the members have applied.
+///
 /// # If a command stops every member
 ///
 /// If you can fix `apply` quickly, do that, and restart the members. Otherwise:

@@ -13,6 +13,8 @@ mod find;
 #[cfg(any())]
 mod list;
 #[cfg(any())]
+mod stack;
+#[cfg(any())]
 mod try_activation;
 
 use std::net::UdpSocket;
@@ -28,6 +30,7 @@ use crate::common::directory;
 use procedure::{Texts, assert_nothing_is_lost, fail_on};
 
 include!("compare.rs");
+include!("stack.rs");
 
 const ORIGINAL: u8 = 0;
 /// Trims a text, which hardly any needs.
@@ -60,6 +63,7 @@ impl<const BINARY: u8> StateMachine for Notes<BINARY> {
                 TRIMMING => self.0.push(text.trim().to_owned()),
                 LIMITED if self.0.len() >= 10_000 => {}
                 FRAGILE if text.is_empty() => panic!("an empty text"),
+                _ if text == "deep" => use_stack_below((&raw const text).addr()),
                 _ => self.0.push(text.clone()),
             }
             fail_on(&text);
@@ -73,6 +77,15 @@ impl<const BINARY: u8> StateMachine for Notes<BINARY> {
         }
         None
     }
+}
+
+/// Recurses until it has used most of a member's stack.
+fn use_stack_below(top: usize) {
+    let frame = [0_u8; 4_096];
+    if top.abs_diff(frame.as_ptr().addr()) < 60 << 20 {
+        use_stack_below(top);
+    }
+    std::hint::black_box(&frame);
 }
 
 impl Texts for Notes {
@@ -96,6 +109,7 @@ fn the_document_shows_the_tested_code() {
     let code = [
         include_str!("list.rs"),
         include_str!("find.rs"),
+        include_str!("stack.rs"),
         include_str!("back_up.rs"),
     ];
     super::assert_shows(include_str!("../../../docs/manual/failures.md"), &code);
@@ -206,4 +220,17 @@ fn a_running_node_a_wrong_path_and_an_existing_file_are_refused() {
         .unwrap();
     let refused = replay.backup(dir.path().join("state")).unwrap_err();
     assert!(refused.to_string().contains("already exists"));
+}
+
+#[test]
+fn a_replay_can_recurse_as_deeply_as_a_member() {
+    let dir = directory();
+    let [_, last] = finish(&start(dir.path()), dir.path(), ["deep", "a"]);
+    with_stack_of_a_member(|| {
+        let history = History::open(dir.path()).unwrap();
+        let mut replay = history.replay_from_start(<Notes>::default()).unwrap();
+        while replay.next_index() != Some(last) {
+            replay.step().unwrap();
+        }
+    });
 }
