@@ -6,6 +6,7 @@ mod foreign_keys;
 mod kills;
 mod ordinary;
 mod replay;
+mod service;
 mod shortages;
 mod sql;
 mod upgrade;

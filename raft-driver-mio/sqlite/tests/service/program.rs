@@ -1,0 +1,131 @@
+use std::collections::BTreeMap;
+use std::error::Error;
+use std::net::SocketAddr;
+use std::path::PathBuf;
+use std::time::{Duration, SystemTime};
+
+use axum::extract::{Path, State};
+use axum::http::StatusCode;
+use axum::{Router, routing::get};
+use raft_driver_mio::{
+    At, CommandError, Keyring, NodeId, Replicated, Settings, Start, StateMachine, Work, replicate,
+};
+use tokio::signal::unix::{SignalKind, signal};
+
+const BACKUP_INTERVAL: Duration = Duration::from_secs(3_600);
+const BACKUP_RETRY: Duration = Duration::from_secs(60);
+/// How long a stop waits for the requests in progress.
+const DRAIN_TIMEOUT: Duration = Duration::from_secs(10);
+
+#[derive(Clone, Default, serde::Serialize, serde::Deserialize)]
+struct Visits(BTreeMap<String, u64>);
+
+impl StateMachine for Visits {
+    type Command = String;
+    type Answer = u64;
+
+    fn apply(&mut self, page: String, _: &At) -> u64 {
+        let count = self.0.entry(page).or_default();
+        *count += 1;
+        *count
+    }
+}
+
+type Node = Replicated<Visits>;
+type Response = Result<String, (StatusCode, String)>;
+
+fn failure(node: &Node, error: CommandError) -> (StatusCode, String) {
+    eprintln!("a request has failed: {error}: {}", node.diagnosis());
+    let status = match error {
+        CommandError::Refused(_) => StatusCode::SERVICE_UNAVAILABLE,
+        CommandError::Unknown(_) => StatusCode::INTERNAL_SERVER_ERROR,
+    };
+    (status, error.to_string())
+}
+
+async fn visit(State(node): State<Node>, Path(page): Path<String>) -> Response {
+    let count = node.propose_async(page).await;
+    Ok(count.map_err(|it| failure(&node, it))?.to_string())
+}
+
+async fn count(State(node): State<Node>, Path(page): Path<String>) -> Response {
+    let count = node.read_async(|it| it.0.get(&page).copied()).await;
+    let count = count.map_err(|it| failure(&node, CommandError::Refused(it)))?;
+    Ok(count.unwrap_or(0).to_string())
+}
+
+async fn readiness(State(node): State<Node>) -> StatusCode {
+    match node.latest().is_ready() {
+        true => StatusCode::OK,
+        false => StatusCode::SERVICE_UNAVAILABLE,
+    }
+}
+
+async fn metrics(State(node): State<Node>) -> String {
+    node.metrics()
+}
+
+async fn back_up_regularly(node: Node, folder: PathBuf) {
+    loop {
+        let now = humantime::format_rfc3339_seconds(SystemTime::now());
+        let name = format!("visits-{now}-{}.backup", node.id()).replace(':', "");
+        let (node, path) = (node.clone(), folder.join(name));
+        let pause = match tokio::task::spawn_blocking(move || node.backup(path)).await {
+            Ok(Ok(_)) => BACKUP_INTERVAL,
+            error => {
+                eprintln!("a backup has failed: {error:?}");
+                BACKUP_RETRY
+            }
+        };
+        tokio::time::sleep(pause).await;
+    }
+}
+
+fn variable(name: &str) -> Result<String, String> {
+    std::env::var(name).map_err(|error| format!("{name}: {error}"))
+}
+
+fn settings() -> Result<Settings, Box<dyn Error>> {
+    let id = NodeId(variable("NODE_ID")?.parse()?);
+    let listen: SocketAddr = variable("LISTEN")?.parse()?;
+    let mut settings = Settings::new("visits", id, listen, variable("DATA_DIR")?);
+    for peer in variable("PEERS")?.split(',') {
+        let (id, address) = peer.split_once('=').ok_or("PEERS: expected ID=ADDRESS")?;
+        settings.peers.push((NodeId(id.parse()?), address.parse()?));
+    }
+    settings.keys = Some(Keyring::read(variable("KEY_FILE")?.as_ref())?);
+    settings.control_socket = true;
+    Ok(settings.with_start(Start::Auto))
+}
+
+#[tokio::main]
+async fn main() -> Result<(), Box<dyn Error>> {
+    tracing_subscriber::fmt().init();
+    let mut terminate = signal(SignalKind::terminate())?;
+    let mut interrupt = signal(SignalKind::interrupt())?;
+    let backups = PathBuf::from(variable("BACKUP_DIR")?);
+    let listener = tokio::net::TcpListener::bind(variable("HTTP")?).await?;
+    let node = replicate(settings()?, Visits::default())?;
+
+    let routes = Router::new()
+        .route("/visits/{page}", get(count).post(visit))
+        .route("/readyz", get(readiness))
+        .route("/metrics", get(metrics))
+        .with_state(node.clone());
+    let (close, closed) = tokio::sync::oneshot::channel::<()>();
+    let server = axum::serve(listener, routes).with_graceful_shutdown(async { _ = closed.await });
+    let server = tokio::spawn(server.into_future());
+    tokio::select! {
+        _ = terminate.recv() => {}
+        _ = interrupt.recv() => {}
+        // A member can stop by itself, for example after a disk error.
+        _ = node.stopped() => {}
+        () = back_up_regularly(node.clone(), backups) => {}
+    }
+
+    // The requests in progress still need the member, so it stops last.
+    drop(close);
+    _ = tokio::time::timeout(DRAIN_TIMEOUT, server).await;
+    node.shutdown(Work::Ended);
+    Ok(node.stopped().await?)
+}
