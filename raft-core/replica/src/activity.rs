@@ -77,7 +77,9 @@ impl Drop for Running<'_> {
 
 impl Activity {
     pub(crate) fn during<T>(&self, method: Method, entry: LogIndex, call: impl FnOnce() -> T) -> T {
-        self.calls.fetch_add(1, Relaxed);
+        // An atomic increment would cost more than a small command. If two readers race here, the number still changes.
+        self.calls
+            .store(self.calls.load(Relaxed).wrapping_add(1), Relaxed);
         self.entry.store(entry.0, Relaxed);
         self.running.store(method as u8, Relaxed);
         let _running = Running(self, method);

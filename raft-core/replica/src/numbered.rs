@@ -15,6 +15,8 @@ pub(crate) struct Numbered<T> {
     /// Sorted by number. A removal leaves an empty slot, but the first slot is never empty.
     slots: VecDeque<(u64, Option<T>)>,
     len: usize,
+    /// No slot has a higher number.
+    highest: u64,
 }
 
 impl<T> Numbered<T> {
@@ -22,6 +24,7 @@ impl<T> Numbered<T> {
         Numbered {
             slots: VecDeque::new(),
             len: 0,
+            highest: 0,
         }
     }
 
@@ -38,43 +41,73 @@ impl<T> Numbered<T> {
     }
 
     /// The index of the number's slot, or the index at which to insert it, as in `binary_search`.
-    #[inline]
+    // Each command takes about twenty lookups, and a call costs more than the usual cases do.
+    #[inline(always)]
     fn find(&self, number: u64) -> Result<usize, usize> {
-        let guess = self
-            .first()
-            .and_then(|first| number.checked_sub(first))
-            .ok_or(0_usize)? as usize;
-        match (self.slots.get(guess), self.slots.back()) {
-            (Some(slot), _) if slot.0 == number => Ok(guess),
-            (_, Some(last)) if last.0 < number => Err(self.slots.len()),
-            _ => self.slots.binary_search_by_key(&number, |slot| slot.0),
+        if number > self.highest {
+            return Err(self.slots.len());
+        }
+        let offset = self.first().and_then(|first| number.checked_sub(first));
+        let guess = offset.ok_or(0_usize)? as usize;
+        match self.slots.get(guess) {
+            Some(slot) if slot.0 == number => Ok(guess),
+            _ => self.search(number),
         }
     }
 
+    #[cold]
+    fn search(&self, number: u64) -> Result<usize, usize> {
+        self.slots.binary_search_by_key(&number, |slot| slot.0)
+    }
+
+    #[inline]
     pub(crate) fn get(&self, number: u64) -> Option<&T> {
         self.slots[self.find(number).ok()?].1.as_ref()
     }
 
+    #[inline]
     pub(crate) fn get_mut(&mut self, number: u64) -> Option<&mut T> {
         let index = self.find(number).ok()?;
         self.slots[index].1.as_mut()
     }
 
+    #[inline]
     pub(crate) fn insert(&mut self, number: u64, value: T) {
+        if number <= self.highest {
+            return self.insert_out_of_order(number, value);
+        }
+        self.slots.push_back((number, Some(value)));
+        self.highest = number;
+        self.len += 1;
+    }
+
+    #[cold]
+    fn insert_out_of_order(&mut self, number: u64, value: T) {
         match self.find(number) {
             Ok(index) => self.len -= usize::from(self.slots[index].1.replace(value).is_some()),
-            Err(index) if index == self.slots.len() => self.slots.push_back((number, Some(value))),
             Err(index) => self.slots.insert(index, (number, Some(value))),
         }
         self.len += 1;
     }
 
+    #[inline(always)]
     pub(crate) fn remove(&mut self, number: u64) -> Option<T> {
-        let index = self.find(number).ok()?;
-        let value = self.slots[index].1.take()?;
+        let value = match self.first()? {
+            first if number < first => return None,
+            first if number == first => self.slots.pop_front()?.1?,
+            _ => self.take_later(number)?,
+        };
         self.len -= 1;
-        self.tidy();
+        if self.len == 0 || self.len < self.slots.len() {
+            self.tidy();
+        }
         Some(value)
+    }
+
+    #[cold]
+    fn take_later(&mut self, number: u64) -> Option<T> {
+        let index = self.find(number).ok()?;
+        self.slots[index].1.take()
     }
 
     pub(crate) fn remove_below(&mut self, number: u64) {
@@ -87,6 +120,7 @@ impl<T> Numbered<T> {
         self.tidy();
     }
 
+    #[cold]
     fn tidy(&mut self) {
         while self.slots.front().is_some_and(|slot| slot.1.is_none()) {
             self.slots.pop_front();
