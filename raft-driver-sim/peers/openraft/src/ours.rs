@@ -8,7 +8,7 @@ use raft_replica::member::{Inline, Input, LinkEvent, LinkOrder, Output, Settings
 use raft_replica::{At, StateMachine};
 
 use crate::memory::Memory;
-use crate::{COMMAND, Result, TURN};
+use crate::{COMMAND, Result, Sample, TURN, cpu_time};
 
 const IDS: [NodeId; 3] = [NodeId(1), NodeId(2), NodeId(3)];
 
@@ -81,12 +81,13 @@ impl Cluster {
     }
 }
 
-pub(crate) fn rate(in_flight: u64) -> Result<f64> {
+pub(crate) fn run(in_flight: u64) -> Result<Sample> {
     let mut cluster = Cluster::found()?;
     cluster.settle()?;
     let leader = cluster.members[0].member().view().leader;
     let leader = leader.ok_or("no leader")?.0 as usize - 1;
     let (began, mut proposed, mut answered) = (Instant::now(), 0, 0);
+    let cpu = cpu_time();
     while answered < proposed || began.elapsed() < TURN {
         let now = cluster.began.elapsed() + cluster.skipped;
         while proposed < answered + in_flight && began.elapsed() < TURN {
@@ -101,10 +102,10 @@ pub(crate) fn rate(in_flight: u64) -> Result<f64> {
             answered += 1;
         }
     }
-    let rate = answered as f64 / began.elapsed().as_secs_f64();
+    let sample = Sample::since(began, cpu, answered);
     cluster.settle()?;
     for member in &cluster.members {
         assert_eq!(member.machine().state()?.0, COMMAND * u128::from(answered));
     }
-    Ok(rate)
+    Ok(sample)
 }

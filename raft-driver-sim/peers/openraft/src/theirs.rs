@@ -10,7 +10,7 @@ use futures_util::{Stream, StreamExt};
 use openraft::errors::{RPCError, ReplicationClosed, StreamingError, Unreachable};
 use openraft::network::{RPCOption, RaftNetworkFactory, RaftNetworkV2};
 use openraft::raft::{
-    AppendEntriesRequest, AppendEntriesResponse, SnapshotResponse, VoteRequest, VoteResponse,
+    AppendEntriesRequest, AppendResult, SnapshotResponse, VoteRequest, VoteResponse, WriteOption,
 };
 use openraft::storage::{
     EntryResponder, IOFlushed, LogState, RaftLogReader, RaftLogStorage, RaftSnapshotBuilder,
@@ -21,7 +21,7 @@ use openraft::type_config::alias::{
 };
 use openraft::{Config, EntryPayload, Raft, SnapshotPolicy, StoredMembership};
 
-use crate::{COMMAND, TURN};
+use crate::{COMMAND, Sample, TURN, cpu_time};
 
 openraft::declare_raft_types!(Types: D = u128, R = (), Node = ());
 
@@ -204,7 +204,7 @@ impl RaftNetworkV2<Types> for Link {
         &mut self,
         request: AppendEntriesRequest<Types>,
         _: RPCOption,
-    ) -> Result<AppendEntriesResponse<Types>, RPCError<Types>> {
+    ) -> Result<AppendResult<Types>, RPCError<Types>> {
         let answer = self.0.append_entries(request).await;
         answer.map_err(|error| RPCError::Unreachable(Unreachable::new(&error)))
     }
@@ -230,12 +230,38 @@ impl RaftNetworkV2<Types> for Link {
     }
 }
 
-pub(crate) async fn rate(in_flight: u64) -> crate::Result<f64> {
-    // Our timeouts and our window, and so long a log that no follower needs a snapshot.
+/// The choices that affect openraft's throughput.
+#[derive(Clone, Copy)]
+pub(crate) struct Tuning {
+    pub(crate) commands_per_call: u64,
+    pub(crate) entries_per_message: u64,
+}
+
+impl Tuning {
+    pub(crate) fn candidates(in_flight: u64) -> Vec<Tuning> {
+        // Its own benchmark sends 1,024 entries in a message, and our side up to 4,096.
+        let limits = [1_024, 4_096].into_iter();
+        let limits = limits.filter(|it| *it <= in_flight.max(1_024));
+        let tunings = limits.flat_map(|entries_per_message| {
+            [1, 16, 64, 256, 1_024, 4_096].map(|commands_per_call| Tuning {
+                commands_per_call,
+                entries_per_message,
+            })
+        });
+        tunings
+            .filter(|it| it.commands_per_call <= in_flight)
+            .collect()
+    }
+}
+
+pub(crate) async fn run(in_flight: u64, tuning: Tuning) -> crate::Result<Sample> {
+    // Our timeouts, and so long a log that no follower needs a snapshot.
     let config = Arc::new(Config {
         election_timeout_min: 500,
         election_timeout_max: 1_000,
-        max_payload_entries: 4_096,
+        max_payload_entries: tuning.entries_per_message,
+        // As in its own benchmark.
+        purge_batch_size: 1_024,
         snapshot_policy: SnapshotPolicy::LogsSinceLast(50_000),
         max_in_snapshot_log_to_keep: 20_000,
         ..Config::default()
@@ -262,28 +288,40 @@ pub(crate) async fn rate(in_flight: u64) -> crate::Result<f64> {
         .await?;
 
     let (began, mut answered) = (Instant::now(), 0);
-    let clients = (0..in_flight).map(|_| tokio::spawn(client(nodes[0].clone(), began)));
+    let (cpu, batch) = (cpu_time(), tuning.commands_per_call);
+    let clients =
+        (0..in_flight / batch).map(|_| tokio::spawn(client(nodes[0].clone(), batch, began)));
     for client in clients.collect::<Vec<_>>() {
         answered += client.await?;
     }
-    let rate = answered as f64 / began.elapsed().as_secs_f64();
+    let sample = Sample::since(began, cpu, answered);
     for node in nodes {
         node.wait(patience)
             .applied_index_at_least(Some(1 + answered), "all entries")
             .await?;
     }
-    Ok(rate)
+    Ok(sample)
 }
 
 /// Returns the number of its responses.
-async fn client(leader: Raft<Types, Sum>, began: Instant) -> u64 {
+async fn client(leader: Raft<Types, Sum>, batch: u64, began: Instant) -> u64 {
     let mut answered = 0;
     while began.elapsed() < TURN {
-        leader
-            .client_write(COMMAND)
-            .await
-            .expect("the leader stays");
-        answered += 1;
+        if batch == 1 {
+            let response = leader.client_write(COMMAND).await;
+            response.expect("the leader stays");
+            answered += 1;
+            continue;
+        }
+        let commands = (0..batch).map(|_| COMMAND);
+        let responses = leader
+            .client_write_many(commands, WriteOption::default())
+            .await;
+        let mut responses = responses.expect("it runs");
+        while let Some(response) = responses.next().await {
+            response.expect("it runs").expect("the leader stays");
+            answered += 1;
+        }
     }
     answered
 }
