@@ -5,7 +5,7 @@ use std::fs::{self, File};
 use std::io::{self, BufReader, ErrorKind, Seek};
 use std::path::{Path, PathBuf};
 
-use raft_replica::{Refusal, Replica, Storage, WriteImage, check_image};
+use raft_replica::{Medium, Refusal, Replica, Storage, StoreImage, WriteContent, check_image};
 
 use super::previous::{Backup, follow_links, keep_if_foreign};
 
@@ -31,21 +31,35 @@ impl fmt::Debug for BackupError {
     }
 }
 
+/// The temporary file of a backup.
+struct Draft<'a>(&'a File);
+
+impl Medium for Draft<'_> {
+    fn replace(&mut self, image: WriteContent<'_>) -> io::Result<()> {
+        self.0.set_len(0)?;
+        self.0.rewind()?;
+        image(&mut self.0)
+    }
+
+    fn content(&mut self) -> io::Result<Box<dyn io::Read + '_>> {
+        self.0.rewind()?;
+        Ok(Box::new(self.0))
+    }
+}
+
 /// Writes to a temporary file, and renames it only after it has been synced and verified. Returns the new name of the previous file, if
 /// that was kept.
 pub(super) fn write<S: Storage>(
     path: &Path,
-    image: WriteImage,
+    image: StoreImage,
     cluster_id: Option<u64>,
 ) -> io::Result<Option<PathBuf>> {
     require_regular_file(path)?;
     let path = follow_links(path)?;
     let folder = path.parent().unwrap_or(&path);
-    let mut file = tempfile::NamedTempFile::new_in(folder)?;
-    image(&mut file)?;
+    let file = tempfile::NamedTempFile::new_in(folder)?;
+    image(&mut Draft(file.as_file()))?;
     file.as_file().sync_all()?;
-    file.rewind()?;
-    Replica::<S>::check_image(&mut file as &mut dyn io::Read)?;
     let length = file.as_file().metadata()?.len();
     let new = Backup { cluster_id, length };
     let kept = keep_if_foreign((folder, &path), new, Replica::<S>::cluster_of)?;

@@ -6,7 +6,7 @@ use std::path::Path;
 use raft_core::{LogIndex, LogPosition};
 use raft_files::ReadOnlyDir;
 use raft_replica::member::{self, HistoryEntry, ReplayError, ReplayWarning};
-use raft_replica::{StateMachine, Storage};
+use raft_replica::{Replica, StateMachine, Storage};
 use tracing::warn;
 
 use super::backup::{self, BackupError};
@@ -114,7 +114,7 @@ impl<S: Storage> Replay<S> {
         let write = || {
             backup::require_new(path)?;
             let (image, warnings) = self.0.backup()?;
-            backup::write::<S>(path, image, None).map(|_| warnings)
+            backup::write::<S>(path, Replica::<S>::checked(image), None).map(|_| warnings)
         };
         let warnings = write().map_err(|error| BackupError::Write(path.to_owned(), error))?;
         for reason in &warnings {

@@ -74,7 +74,7 @@ pub fn salvage<S: Storage>(state: S, path: impl AsRef<Path>) -> Result<LogIndex,
         // The image may need the database to stay open.
         let mut replica = Replica::open(state)?;
         let (image, index) = replica.salvage()?;
-        backup::write::<S>(path, image, None)?;
+        backup::write::<S>(path, Replica::<S>::checked(image), None)?;
         Ok(index)
     };
     write().map_err(|error| BackupError::Write(path.to_owned(), error))

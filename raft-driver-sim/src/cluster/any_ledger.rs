@@ -5,7 +5,7 @@ use std::io::{self, Read};
 
 use raft_core::{ConfigError, NodeId};
 use raft_replica::{
-    At, Fingerprinter, OnDisk, Replica, StateMachine, Storage, Transactions, WriteImage,
+    At, Fingerprinter, OnDisk, Replica, StateMachine, Storage, StoreImage, Transactions, WriteImage,
 };
 
 use super::database::SimDatabase;
@@ -114,6 +114,13 @@ impl Storage for AnyLedger {
         match self {
             AnyLedger::InMemory(ledger, _) => ledger.image(),
             AnyLedger::Database(database) => database.image(),
+        }
+    }
+
+    fn verified_image(&self) -> Option<StoreImage> {
+        match self {
+            AnyLedger::InMemory(ledger, _) => ledger.verified_image(),
+            AnyLedger::Database(_) => None,
         }
     }
 

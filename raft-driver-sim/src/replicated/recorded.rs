@@ -10,7 +10,9 @@ use std::io::{self, Read};
 use std::rc::Rc;
 
 use raft_core::{LogIndex, Term};
-use raft_replica::{At, Fingerprinter, StateMachine, Storage, Transactions, WriteImage};
+use raft_replica::{
+    At, Fingerprinter, StateMachine, Storage, StoreImage, Transactions, WriteImage,
+};
 
 use super::sequence::Step;
 
@@ -108,6 +110,10 @@ impl<S: Storage> StateMachine for Recorded<'_, S> {
 impl<S: Storage> Storage for Recorded<'_, S> {
     fn image(&self) -> io::Result<WriteImage> {
         self.state.image()
+    }
+
+    fn verified_image(&self) -> Option<StoreImage> {
+        self.state.verified_image()
     }
 
     fn restore(&mut self, image: &mut dyn Read) -> io::Result<()> {

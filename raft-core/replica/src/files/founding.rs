@@ -1,25 +1,20 @@
 //! The file `founding`, which holds the initial state of the cluster. Until the first snapshot, each start applies the log to that state.
 
-use std::io::{self, BufReader, BufWriter, ErrorKind, Read};
+use std::io::{self, BufReader, ErrorKind, Read};
 
-use super::dir::{Dir, Reader, Writer};
+use super::dir::{Dir, Reader};
+use super::draft;
 use super::error::StoreError;
-use super::snapshots::CheckImage;
 use crate::image::check_image;
-use crate::storage::WriteImage;
+use crate::medium::StoreImage;
 
 pub(crate) const NAME: &str = "founding";
 const TEMPORARY: &str = "founding.tmp";
 
 /// The file appears when its content is durable and reads back. Sync the directory before there is a log.
-pub(crate) fn write(dir: &dyn Dir, image: WriteImage, check: CheckImage) -> io::Result<()> {
+pub(crate) fn write(dir: &dyn Dir, image: StoreImage) -> io::Result<()> {
     let write = || {
-        let mut writer = BufWriter::new(Writer::new(dir.create(TEMPORARY)?, 0));
-        image(&mut writer)?;
-        let writer = writer
-            .into_inner()
-            .map_err(io::IntoInnerError::into_error)?;
-        check(&mut open(dir, TEMPORARY)?)?;
+        let writer = draft::store(dir, TEMPORARY, &[], image, &|file| file)?;
         writer.file.sync()?;
         dir.rename(TEMPORARY, NAME)
     };

@@ -25,6 +25,7 @@ pub(crate) mod differences;
 mod dir;
 pub(crate) mod disk_identity;
 pub(crate) mod disk_record;
+mod draft;
 mod error;
 pub(crate) mod founding;
 mod identity;

@@ -1,6 +1,6 @@
 //! Snapshots on disk. Each is one file, which gets its final name only when it is complete and was checked.
 
-use std::io::{self, BufReader, BufWriter, ErrorKind, Read, Write};
+use std::io::{self, BufReader, ErrorKind, Read, Write};
 use std::sync::Arc;
 
 use raft_core::{LogIndex, LogPosition, Membership, NodeId, Term};
@@ -8,9 +8,10 @@ use serde::{Deserialize, Serialize};
 
 use super::aside::set_aside_damaged;
 use super::dir::{Dir, Reader, Writer, read_part};
+use super::draft;
 use super::error::StoreError;
 use crate::image::{check_image, checked_length};
-use crate::storage::WriteImage;
+use crate::medium::StoreImage;
 
 pub(crate) const FOLDER: &str = "snapshots";
 const MAGIC: &[u8; 8] = b"raftsnp1";
@@ -21,9 +22,6 @@ const MAX_HEADER: u32 = 1 << 20;
 /// The suffixes of a snapshot that is being written, and of one that is being received.
 pub(super) const WRITING_SUFFIX: &str = ".tmp";
 pub(super) const RECEIVING_SUFFIX: &str = ".part";
-
-/// Checks that the state machine can restore an image.
-pub(crate) type CheckImage = fn(&mut dyn Read) -> io::Result<()>;
 
 /// The folder of a member's snapshots.
 #[derive(Clone, Debug)]
@@ -139,25 +137,17 @@ impl Snapshots {
     pub(crate) fn write(
         &self,
         mut snapshot: Snapshot,
-        image: WriteImage,
-        check: CheckImage,
+        image: StoreImage,
         floor: u64,
     ) -> io::Result<Snapshot> {
         let temporary = name(snapshot.position, WRITING_SUFFIX);
         let write = || {
-            let mut file = BufWriter::with_capacity(
-                1 << 16,
-                Writer::new(self.0.create(&temporary)?, 0).leaving(&self.0, floor),
-            );
             let (magic, header) = snapshot.encode().map_err(io::Error::other)?;
-            file.write_all(magic)?;
-            file.write_all(&(header.len() as u32).to_le_bytes())?;
-            file.write_all(&crc32fast::hash(&header).to_le_bytes())?;
-            file.write_all(&header)?;
-            image(&mut file).map_err(|error| file.get_mut().error.take().unwrap_or(error))?;
-            let file = file.into_inner().map_err(io::IntoInnerError::into_error)?;
-            // Check before the file gets its name, because the next start would depend on it.
-            check(&mut self.open(&temporary).map_err(io::Error::other)?.1)?;
+            let [length, checksum] =
+                [header.len() as u32, crc32fast::hash(&header)].map(u32::to_le_bytes);
+            let header = [&magic[..], &length, &checksum, &header].concat();
+            let limit = |file: Writer| file.leaving(&self.0, floor);
+            let file = draft::store(&*self.0, &temporary, &header, image, &limit)?;
             self.complete(&file, &temporary, snapshot.position)?;
             snapshot.length = file.length;
             Ok(snapshot)

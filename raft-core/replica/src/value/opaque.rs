@@ -5,8 +5,8 @@ use std::fmt;
 use serde::de::{DeserializeOwned, Error, MapAccess, SeqAccess, Visitor};
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
+use super::state::Form;
 use super::tree::Tree;
-use crate::encoding::encode;
 
 #[derive(Clone, Debug)]
 pub(crate) struct Opaque(Tree);
@@ -14,10 +14,9 @@ pub(crate) struct Opaque(Tree);
 impl Opaque {
     /// The value as a `T`. `is_tree` says whether it was stored as a [`Tree`], in which some types have another representation.
     pub(crate) fn decode<T: DeserializeOwned>(&self, is_tree: bool) -> Option<T> {
-        match is_tree {
-            true => T::deserialize(self.0.clone()).ok(),
-            false => super::read(&mut &*encode(self)).ok(),
-        }
+        let (form, mut bytes) = (if is_tree { Form::Tree } else { Form::Plain }, Vec::new());
+        form.write(&mut bytes, self).ok()?;
+        super::read(&mut &*bytes).ok()
     }
 }
 

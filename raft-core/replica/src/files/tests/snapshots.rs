@@ -10,7 +10,8 @@ use raft_core::NodeId;
 use super::{Memory, Text, at, members, with_folder};
 use crate::files::StoreError;
 use crate::files::snapshots::{FOLDER, Snapshot, Snapshots};
-use crate::{Replica, WriteImage};
+use crate::medium::checked;
+use crate::{Replica, StoreImage};
 
 fn folder() -> (Memory, Snapshots) {
     let memory = with_folder(FOLDER);
@@ -28,18 +29,16 @@ fn header(index: u64) -> Snapshot {
     }
 }
 
-fn image(text: &str) -> WriteImage {
+fn image(text: &str) -> StoreImage {
     Replica::open(Text(text.to_owned()))
         .unwrap()
-        .image()
+        .snapshot()
         .unwrap()
 }
 
 /// Writes a snapshot of a text at this entry, and returns its file.
 fn write(snapshots: &Snapshots, index: u64, text: &str) -> Vec<u8> {
-    snapshots
-        .write(header(index), image(text), |_| Ok(()), 0)
-        .unwrap();
+    snapshots.write(header(index), image(text), 0).unwrap();
     snapshots.read(at(2, index), 0, u64::MAX).unwrap()
 }
 
@@ -70,19 +69,33 @@ fn the_newest_whole_snapshot_counts() {
     assert_eq!(snapshots.reaching(at(0, 0)).unwrap(), [at(2, 10), at(2, 8)]);
 }
 
+#[test]
+fn a_second_attempt_leaves_nothing_of_the_first() {
+    let (memory, snapshots) = folder();
+    let twice: StoreImage = Box::new(|medium| {
+        image("a longer text")(medium)?;
+        image("text")(medium)
+    });
+    let length = snapshots.write(header(9), twice, 0).unwrap().length;
+    let expected = write(&folder().1, 9, "text");
+    assert_eq!(memory.durable()["snapshots/9-2"], expected);
+    assert_eq!(length, expected.len() as u64);
+}
+
 /// Half a snapshot would fill the disk further, and an unreadable one would block the next start.
 #[test]
 fn a_snapshot_that_does_not_fit_or_does_not_read_back_leaves_nothing() {
     let (memory, snapshots) = folder();
     let unreadable = snapshots.write(
         header(9),
-        image("text"),
-        |_| Err(io::ErrorKind::InvalidData.into()),
+        checked(crate::image::empty_image(), |_| {
+            Err(io::ErrorKind::InvalidData.into())
+        }),
         0,
     );
     assert_eq!(unreadable.unwrap_err().kind(), io::ErrorKind::InvalidData);
     memory.content().free_space = Some(1_000);
-    let too_large = snapshots.write(header(10), image("text"), |_| Ok(()), 990);
+    let too_large = snapshots.write(header(10), image("text"), 990);
     assert_eq!(too_large.unwrap_err().kind(), io::ErrorKind::StorageFull);
     assert!(memory.dir().list(FOLDER).unwrap().is_empty());
 }
@@ -191,8 +204,10 @@ fn golden_header() {
     snapshots
         .write(
             read,
-            Box::new(move |to| io::copy(&mut image, to).map(drop)),
-            |_| Ok(()),
+            checked(
+                Box::new(move |to| io::copy(&mut image, to).map(drop)),
+                |_| Ok(()),
+            ),
             0,
         )
         .unwrap();
@@ -203,7 +218,7 @@ fn golden_header() {
 #[test]
 fn the_initial_state_is_durable_before_it_has_its_name() {
     let memory = Memory::default();
-    crate::files::founding::write(&*memory.dir(), image("text"), |_| Ok(())).unwrap();
+    crate::files::founding::write(&*memory.dir(), image("text")).unwrap();
     memory.dir().sync("").unwrap();
     assert_eq!(memory.durable()["founding"], memory.files()["founding"]);
 }
@@ -212,7 +227,7 @@ fn the_initial_state_is_durable_before_it_has_its_name() {
 fn a_full_disk_is_named_although_the_encoder_has_met_it() {
     let (memory, snapshots) = folder();
     memory.content().free_space = Some(1_000);
-    let written = snapshots.write(header(9), image(&"text".repeat(50_000)), |_| Ok(()), 0);
+    let written = snapshots.write(header(9), image(&"text".repeat(50_000)), 0);
     assert_eq!(written.unwrap_err().kind(), io::ErrorKind::StorageFull);
 }
 
@@ -224,9 +239,7 @@ fn golden_placeholder() {
         awaits: Some(at(3, 20)),
         ..header(9)
     };
-    snapshots
-        .write(placeholder, image(""), |_| Ok(()), 0)
-        .unwrap();
+    snapshots.write(placeholder, image(""), 0).unwrap();
     let file = snapshots.read(at(2, 9), 0, u64::MAX).unwrap();
     let (header, image) = whole[16..].split_at(whole[8].into());
     assert_eq!(file[..8], *b"raftgap1");
@@ -241,9 +254,7 @@ fn golden_checkpoint() {
     let whole = write(&snapshots, 9, "");
     let kind = crate::files::snapshots::Kind::Checkpoint;
     let checkpoint = Snapshot { kind, ..header(9) };
-    snapshots
-        .write(checkpoint, image(""), |_| Ok(()), 0)
-        .unwrap();
+    snapshots.write(checkpoint, image(""), 0).unwrap();
     let file = snapshots.read(at(2, 9), 0, u64::MAX).unwrap();
     assert_eq!(file, [b"raftchk1", &whole[8..]].concat());
     assert_eq!(snapshots.header(at(2, 9)).unwrap().kind, kind);

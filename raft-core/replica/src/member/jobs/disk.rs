@@ -266,7 +266,7 @@ impl Disk {
 
     fn change_snapshots(&mut self, task: ImageTask) -> Finished {
         match task {
-            ImageTask::Write(snapshot, image, check) => {
+            ImageTask::Write(snapshot, image) => {
                 if snapshot.is_placeholder() {
                     self.quota.release_for_compaction();
                 } else if snapshot.kind == Kind::Checkpoint {
@@ -285,7 +285,7 @@ impl Disk {
                     Kind::Image | Kind::Checkpoint => Finished::SnapshotWritten,
                 };
                 let written = catch_unwind(AssertUnwindSafe(|| {
-                    self.snapshots.write(snapshot, image, check, floor)
+                    self.snapshots.write(snapshot, image, floor)
                 }));
                 return finished(
                     written.unwrap_or_else(|panic| Err(image_panicked(&text_of(&*panic)))),

@@ -14,16 +14,16 @@ use crate::files::disk_identity::DiskIdentity;
 use crate::files::disk_record::{self, DiskRecord};
 use crate::files::quota::QuotaDir;
 use crate::files::segments::{self, SegmentFiles};
-use crate::files::snapshots::{CheckImage, Snapshots};
+use crate::files::snapshots::Snapshots;
 use crate::files::{Dir, Identity, StateFile, StoreError, founding, is_full, log_end};
 use crate::log::Outline;
+use crate::medium::StoreImage;
 use crate::member::conflict::Conflict;
 use crate::member::error::OpenError;
 use crate::member::jobs::disk::Disk;
 use crate::member::jobs::log_files::UnopenedLog;
 use crate::member::jobs::read_log::ReadLog;
 use crate::member::settings::{Settings, Start};
-use crate::storage::WriteImage;
 
 /// Files that were read but not changed. So if the member or its driver refuses the start, the release that wrote them can still use them.
 #[must_use = "accept the files before the member runs"]
@@ -35,7 +35,7 @@ pub struct Opening {
     pub(crate) mode: StartMode,
     pub(super) log: Option<UnopenedLog>,
     /// The initial state, if it has yet to be stored.
-    pub(crate) initial_state: Option<(WriteImage, CheckImage)>,
+    pub(crate) initial_state: Option<StoreImage>,
     /// The disk record, if it has yet to be stored.
     pub(crate) new_record: Option<DiskRecord>,
 }
@@ -278,7 +278,7 @@ impl Opening {
         let Some(Err(error)) = self
             .initial_state
             .take()
-            .map(|(image, check)| founding::write(&*self.dir, image, check))
+            .map(|image| founding::write(&*self.dir, image))
         else {
             return Ok(());
         };

@@ -299,7 +299,9 @@ fn a_snapshot_that_contradicts_a_committed_entry_is_also_ignored_after_a_restart
     snapshot.position = position;
     let scratch = Snapshots(Memory::default().dir());
     let copy = Box::new(move |to: &mut dyn std::io::Write| to.write_all(&image));
-    scratch.write(snapshot, copy, |_| Ok(()), 0).unwrap();
+    scratch
+        .write(snapshot, crate::medium::checked(copy, |_| Ok(())), 0)
+        .unwrap();
     let file = scratch.read(position, 0, u64::MAX).unwrap();
 
     let forger = Forger::of(&mut hosts, 1);

@@ -208,10 +208,8 @@ fn an_unreadable_snapshot_blocks_no_start_while_the_log_has_its_entries() {
         awaits: None,
         kind: Default::default(),
     };
-    let empty =
-        Box::new(|to: &mut dyn std::io::Write| crate::image::ChunkWriter::new(to)?.finish());
     crate::files::snapshots::Snapshots(memory.dir())
-        .write(snapshot, empty, |_| Ok(()), 0)
+        .write(snapshot, crate::medium::empty(), 0)
         .unwrap();
     hosts.start(memory, settings(1, &[1], Start::Restart));
     hosts.write(1, "second");

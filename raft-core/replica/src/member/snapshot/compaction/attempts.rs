@@ -7,8 +7,8 @@ use tracing::{info, warn};
 
 use super::triggers::Reason;
 use super::{Attempt, Compaction, State};
-use crate::files::snapshots::{CheckImage, Kind, Snapshot};
-use crate::image::empty_image;
+use crate::files::snapshots::{Kind, Snapshot};
+use crate::medium::{self, CheckImage, StoreImage};
 use crate::member::address_book::AddressBook;
 use crate::member::context::Context;
 use crate::member::jobs::{ImageTask, Task};
@@ -53,18 +53,18 @@ impl Compaction {
             is_retry: self.has_failed(),
         });
         if reason == Reason::Discarding {
-            self.image_taken(cx, empty_image(), |_| Ok(()));
+            self.image_taken(cx, medium::empty());
         } else {
             cx.run(Task::Apply(task));
         }
     }
 
-    pub(crate) fn image_taken(&mut self, cx: &mut Context, image: WriteImage, check: CheckImage) {
+    pub(crate) fn image_taken(&mut self, cx: &mut Context, image: StoreImage) {
         if let State::Writing(attempt) = &mut self.state {
             attempt.frees_space = self.state_size.shrunk_at.is_some();
             attempt.state_size = self.state_size.now;
             let snapshot = attempt.snapshot.clone();
-            cx.change_files(ImageTask::Write(snapshot, image, check));
+            cx.change_files(ImageTask::Write(snapshot, image));
         }
     }
 
@@ -72,7 +72,7 @@ impl Compaction {
     pub(crate) fn export_pinned(&mut self, cx: &mut Context, image: WriteImage, check: CheckImage) {
         if let Some(exports) = &mut self.exports {
             exports.pinned(image, check);
-            self.image_taken(cx, empty_image(), |_| Ok(()));
+            self.image_taken(cx, medium::empty());
         }
     }
 

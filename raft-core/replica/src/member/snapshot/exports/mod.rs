@@ -21,7 +21,8 @@ use tracing::{info, warn};
 
 use super::cost::Cost;
 use crate::files::is_full;
-use crate::files::snapshots::{CheckImage, Kind, Snapshot};
+use crate::files::snapshots::{Kind, Snapshot};
+use crate::medium::CheckImage;
 use crate::member::context::Context;
 use crate::member::invariants::{Violation, ensure};
 use crate::member::markers::Marker;

@@ -8,7 +8,8 @@ use std::time::Duration;
 use raft_core::LogPosition;
 use tracing::warn;
 
-use crate::files::snapshots::{CheckImage, Snapshot};
+use crate::files::snapshots::Snapshot;
+use crate::medium::{CheckImage, checked};
 use crate::member::context::Context;
 use crate::member::jobs::{ImageTask, Task};
 use crate::member::markers::Marker;
@@ -97,7 +98,10 @@ impl Writing {
         if let Stage::Pinned(image, check) = std::mem::replace(&mut self.stage, Stage::running(0)) {
             let (export, bytes) = (self.export.clone(), Arc::clone(&self.bytes));
             let counted: WriteImage = Box::new(move |to| image(&mut Counted(to, &bytes)));
-            cx.run(Task::Image(ImageTask::Write(export, counted, check)));
+            cx.run(Task::Image(ImageTask::Write(
+                export,
+                checked(counted, check),
+            )));
         }
     }
 
