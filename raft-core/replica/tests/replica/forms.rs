@@ -96,3 +96,9 @@ fn neither_form_takes_more_memory_than_the_copies_of_the_state() {
         assert!(loaded.bytes_max as usize <= SIZE + BUFFERS, "{loaded:?}");
     }
 }
+
+#[test]
+fn saving_a_state_in_memory_serializes_nothing() {
+    let mut replica = Replica::open(Files::default()).unwrap();
+    assert_eq!(measure(|| assert!(!replica.save().unwrap())).count_total, 0);
+}
