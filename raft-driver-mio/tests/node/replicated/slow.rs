@@ -1,5 +1,6 @@
 //! A state machine that is busy for as long as the test wants.
 
+use std::collections::BTreeSet;
 use std::io::{self, Read};
 use std::sync::Mutex;
 use std::sync::mpsc::{Receiver, Sender, channel};
@@ -22,6 +23,8 @@ enum Gate {
 struct Gated {
     gate: Gate,
     count: u64,
+    /// The counts at which a batch has ended.
+    batches: Mutex<BTreeSet<u64>>,
     begun: Sender<()>,
     permits: Mutex<Receiver<()>>,
 }
@@ -43,6 +46,11 @@ impl StateMachine for Gated {
         self.pass(Gate::Apply);
         self.count += 1;
         self.count
+    }
+
+    fn size_hint(&self) -> Option<u64> {
+        self.batches.lock().expect("no panic").insert(self.count);
+        None
     }
 }
 
@@ -68,6 +76,7 @@ impl Storage for Gated {
 /// Starts a single member. Dropping the sender lets its state machine continue for good.
 fn start(
     cluster: &Cluster,
+    index: usize,
     first_start: bool,
     gate: Gate,
 ) -> (Replicated<Gated>, Sender<()>, Receiver<()>) {
@@ -75,18 +84,20 @@ fn start(
         let ((begun, has_begun), (permit, permits)) = (channel(), channel());
         let state = Gated {
             count: 0,
+            batches: Mutex::default(),
             gate,
             begun,
             permits: permits.into(),
         };
-        replicate(cluster.members[0].settings(first_start), state).map(|it| (it, permit, has_begun))
+        replicate(cluster.members[index].settings(first_start), state)
+            .map(|it| (it, permit, has_begun))
     })
 }
 
 /// A member whose state machine has applied one command, and is inside `save`.
 fn blocked() -> (Cluster, Replicated<Gated>, Sender<()>) {
     let cluster = Cluster::bind(1, "127.0.0.1").expect("the loopback");
-    let (member, permit, has_begun) = start(&cluster, true, Gate::Save);
+    let (member, permit, has_begun) = start(&cluster, 0, true, Gate::Save);
     assert_eq!(member.propose(()), Ok(1));
     has_begun.recv_timeout(PATIENCE).expect("it begins");
     (cluster, member, permit)
@@ -99,7 +110,7 @@ fn abort_does_not_wait_for_the_log_to_be_replayed() {
     member.abort();
     member.join().expect("an orderly end");
 
-    let (member, permit, has_begun) = start(&cluster, false, Gate::Apply);
+    let (member, permit, has_begun) = start(&cluster, 0, false, Gate::Apply);
     has_begun.recv_timeout(PATIENCE).expect("it begins");
     member.abort();
     wait_until("the node stops", || member.status().is_err());
@@ -134,4 +145,21 @@ fn every_future_is_pending_while_the_state_machine_is_busy() {
     assert_eq!(proposal.result(), Ok(2));
     assert!(matches!(read.result(), Ok(1 | 2)) && matches!(peek.result(), Ok(1 | 2)));
     changed.result().expect("an entry");
+}
+
+/// Waiting tasks read after each batch, so slow readers would otherwise limit the rate of commits that a member can follow.
+#[test]
+fn commits_that_have_queued_up_are_applied_together() {
+    const COMMITS: usize = 20;
+    let cluster = Cluster::bind(2, "127.0.0.1").expect("the loopback");
+    let (busy, permit, _) = start(&cluster, 0, true, Gate::Apply);
+    let (other, ..) = start(&cluster, 1, true, Gate::Apply);
+    for _ in 0..COMMITS {
+        other.propose(()).expect("a result");
+        let commit = || Some(busy.status().ok()?.log?.commit);
+        wait_until("the commit arrives", || commit() >= Some(other.applied()));
+    }
+    drop(permit);
+    let batches = busy.read(|it| it.batches.lock().expect("no panic").len());
+    assert!(batches.expect("a leader") < COMMITS);
 }
