@@ -12,6 +12,7 @@ use std::ops::Range;
 use rmp::Marker;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
+use twox_hash::XxHash64;
 
 use super::walk::Field;
 use super::{Written, fingerprint_in};
@@ -120,13 +121,18 @@ fn replaced(bytes: &[u8], range: Range<usize>, by: &[u8]) -> Vec<u8> {
 struct Expected<'a>(&'a [u8]);
 
 impl Write for Expected<'_> {
+    #[inline(always)]
     fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
         self.write_all(bytes).map(|()| bytes.len())
     }
 
-    #[inline]
+    // The encoder writes a `Vec<u8>` byte by byte. Only inlining turns the call of `memcmp` into one instruction.
+    #[inline(always)]
     fn write_all(&mut self, bytes: &[u8]) -> io::Result<()> {
-        self.0 = self.0.strip_prefix(bytes).ok_or(ErrorKind::InvalidData)?;
+        match self.0.split_at_checked(bytes.len()) {
+            Some((next, rest)) if next == bytes => self.0 = rest,
+            _ => return Err(ErrorKind::InvalidData.into()),
+        }
         Ok(())
     }
 
@@ -155,7 +161,15 @@ pub(crate) fn ignored_part<T: Serialize + DeserializeOwned>(
     if is_written_as(read, bytes) {
         return None;
     }
-    let again = encode(read);
+    // Both forms have the same names, but the compact one has fewer tokens.
+    let mut again = Vec::with_capacity(bytes.len());
+    if encode_compact_to(&mut again, read).is_err() {
+        again = encode(read);
+    }
+    // This is the usual case with a `HashMap`, which rarely has the same order twice.
+    if summary(bytes, depth, significant) == summary(&again, depth, significant) {
+        return None;
+    }
     // For each string, count its occurrences in the original and in the new encoding.
     let mut counts = BTreeMap::<_, [usize; 2]>::new();
     for (side, bytes) in [bytes, &again].into_iter().enumerate() {
@@ -186,6 +200,15 @@ pub(crate) fn ignored_part<T: Serialize + DeserializeOwned>(
         }
     }
     None
+}
+
+/// The number of [names], and a hash of them that ignores their order. A name that has disappeared changes the first, and one that another
+/// has replaced changes the second.
+fn summary(bytes: &[u8], depth: usize, significant: &[String]) -> (usize, u64) {
+    names(bytes, depth, significant).fold((0, 0), |(count, sum), name| {
+        let hash = XxHash64::oneshot(name.is_key.into(), name.text.unwrap_or_default());
+        (count + 1, sum.wrapping_add(hash))
+    })
 }
 
 /// The strings that may be the name of a significant field or variant.

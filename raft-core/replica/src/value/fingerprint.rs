@@ -32,7 +32,7 @@ fn of_bytes(bytes: &[u8]) -> u64 {
 }
 
 impl Fold for Fingerprint {
-    #[inline]
+    #[inline(always)]
     fn leaf(leaf: Leaf<'_>) -> Self {
         let of_number = |number: u128| match number {
             0 => 0,

@@ -248,6 +248,17 @@ fn no_member_applies_a_command_that_it_understands_in_part() {
 }
 
 #[test]
+fn an_unknown_field_is_found_although_a_default_with_the_same_bytes_replaces_it() {
+    values! { struct Anagram { worker: u8, more: u8, evomer: bool } }
+    let request = request_of(vec![Anagram {
+        worker: 1,
+        more: 2,
+        evomer: true,
+    }]);
+    assert_eq!(unknown_part::<TakeMany>(&request).unwrap(), "evomer");
+}
+
+#[test]
 fn unused_added_and_renamed_fields_stop_no_member() {
     values! { struct Unused { worker: u8, #[serde(default)] more: u8, note: Option<String> } }
     let unused = Unused {
