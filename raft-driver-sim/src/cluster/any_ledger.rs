@@ -5,7 +5,8 @@ use std::io::{self, Read};
 
 use raft_core::{ConfigError, NodeId};
 use raft_replica::{
-    At, Fingerprinter, OnDisk, Replica, StateMachine, Storage, StoreImage, Transactions, WriteImage,
+    At, Fingerprinter, Hashing, OnDisk, Replica, StateMachine, Storage, StoreImage, Transactions,
+    WriteImage,
 };
 
 use super::database::SimDatabase;
@@ -143,7 +144,11 @@ impl Storage for AnyLedger {
     }
 
     fn pin_fingerprint(&self) -> io::Result<Option<Fingerprinter>> {
-        super::divergence::pin_fingerprint(self.ledger())
+        self.pin_fingerprint_with(Hashing::Bitwise)
+    }
+
+    fn pin_fingerprint_with(&self, hashing: Hashing) -> io::Result<Option<Fingerprinter>> {
+        super::divergence::pin_fingerprint(self.ledger(), hashing)
     }
 
     fn holds_data(&self) -> io::Result<Option<bool>> {

@@ -7,7 +7,7 @@ use std::io;
 
 use raft_core::NodeId;
 use raft_replica::member::Lane;
-use raft_replica::{Refusal, Replica, Storage};
+use raft_replica::{Hashing, Refusal, Replica, Storage};
 
 use super::recorded::{Recorded, Tape};
 use super::sequence::Step;
@@ -54,7 +54,7 @@ pub(super) enum Comparison {
 impl Comparison {
     pub(super) fn fingerprint(self, state: &impl Storage) -> io::Result<Option<u64>> {
         match self {
-            Comparison::AsMembers => match state.pin_portable_fingerprint()? {
+            Comparison::AsMembers => match state.pin_fingerprint_with(Hashing::Ordered)? {
                 Some(hash) => hash().map(Some),
                 None => Ok(Some(hash(&written(state.image())?))),
             },

@@ -11,7 +11,7 @@ use std::rc::Rc;
 
 use raft_core::{LogIndex, Term};
 use raft_replica::{
-    At, Fingerprinter, StateMachine, Storage, StoreImage, Transactions, WriteImage,
+    At, Fingerprinter, Hashing, StateMachine, Storage, StoreImage, Transactions, WriteImage,
 };
 
 use super::sequence::Step;
@@ -132,8 +132,8 @@ impl<S: Storage> Storage for Recorded<'_, S> {
         self.state.pin_fingerprint()
     }
 
-    fn pin_portable_fingerprint(&self) -> io::Result<Option<Fingerprinter>> {
-        self.state.pin_portable_fingerprint()
+    fn pin_fingerprint_with(&self, hashing: Hashing) -> io::Result<Option<Fingerprinter>> {
+        self.state.pin_fingerprint_with(hashing)
     }
 
     fn save(&mut self, progress: &[u8]) -> io::Result<bool> {

@@ -11,7 +11,7 @@ use raft_replica::member::{
     Admin, CompareError, CompareSchedule, Compared, Comparison, Lane, LogStatus, Reply, Token,
     TransferError,
 };
-use raft_replica::{At, Fingerprinter, StateMachine, Storage, WriteImage};
+use raft_replica::{At, Fingerprinter, Hashing, StateMachine, Storage, WriteImage};
 
 use super::helpers::{T, TIMEOUT, VOTERS, each_follower, lead, others, successor_of};
 
@@ -61,9 +61,9 @@ impl Storage for Sum {
         Ok(())
     }
 
-    fn pin_fingerprint(&self) -> io::Result<Option<Fingerprinter>> {
+    fn pin_fingerprint_with(&self, hashing: Hashing) -> io::Result<Option<Fingerprinter>> {
         PINS.set(PINS.get() + 1);
-        let sum = self.0;
+        let sum = self.0 | (hashing as u64) << u32::BITS;
         Ok(match self.1.get() {
             Build::WithoutPin => None,
             Build::Panicking => Some(Box::new(|| panic!("planted"))),
@@ -549,4 +549,31 @@ fn a_slow_state_is_compared_for_a_client_or_an_explicit_schedule() {
     sums.cluster.settings_mut(follower).compare = CompareSchedule::Every(HOUR);
     sums.restart(follower, Build::Right);
     assert_eq!(sums.pins_within(2 * TIMEOUT), 3);
+}
+
+#[test]
+fn every_leader_of_a_rolling_upgrade_chooses_a_hashing_that_all_members_know() {
+    let mut sums = Sums::new();
+    for old in [3, 2, 1, 0, 1] {
+        for node in VOTERS {
+            sums.cluster.settings_mut(node).has_previous_level = node.0 < old;
+            sums.restart(node, Build::Right);
+        }
+        let hashing = if old > 0 {
+            Hashing::Portable
+        } else {
+            Hashing::Ordered
+        };
+        for leader in VOTERS {
+            // The change of leader interrupts this comparison.
+            sums.roles();
+            sums.cluster.admin(leader, Admin::Compare);
+            lead(&mut sums.cluster, leader);
+            sums.cluster.run_for(4 * T).unwrap();
+            assert_eq!(sums.compare(leader), [Compared::Equal; 3]);
+            let hash = sums.log(leader).comparison.unwrap().members[0].fingerprint;
+            assert_eq!(hash.unwrap() >> u32::BITS, hashing as u64);
+            assert!(sums.reports().iter().all(Vec::is_empty));
+        }
+    }
 }

@@ -59,6 +59,9 @@ pub struct Settings {
     pub max_version: Option<u32>,
     /// The sizes of the log and of all queues.
     pub limits: Limits,
+    /// For the simulator: whether the member keeps to the protocol of the previous release. Not a stable interface.
+    #[doc(hidden)]
+    pub has_previous_level: bool,
 }
 
 /// When a member has the states of all members compared. A comparison that any member asks for includes all of them.
@@ -127,6 +130,7 @@ impl Settings {
             compare: CompareSchedule::Default,
             max_version: None,
             limits: Limits::default(),
+            has_previous_level: false,
         }
     }
 }

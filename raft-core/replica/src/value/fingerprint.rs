@@ -1,9 +1,24 @@
-//! Hashes for comparing values that do not implement `PartialEq`. Initial members that run different releases compare these hashes, so the
-//! functions must never change.
+//! Hashes for comparing values that do not implement `PartialEq`. Members that run different releases compare these hashes, so a
+//! [`Hashing`] must never change.
 
 use std::io::{self, Write};
 
+use twox_hash::XxHash64;
+
 use super::walk::{Fold, Group, Leaf};
+
+/// How a state in memory is hashed. Each way builds on the previous one, and only hashes of the same way can be compared. Not a stable
+/// interface.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Hashing {
+    /// As in 0.1.3, and for every initial state. A NaN counts by its bits.
+    #[default]
+    Bitwise,
+    /// All NaNs are equal, because processors produce different ones.
+    Portable,
+    /// The order of other crates' lists counts. XXH64 replaces CRC-32, which is blind to data that ends with its own checksum.
+    Ordered,
+}
 
 /// A hash that ignores the order of maps and sets. It is 0 for zero, false, `None` and anything empty. Such struct fields are left out, so
 /// that adding a field to the state does not change its fingerprint.
@@ -20,12 +35,13 @@ fn mix(hash: u64, word: u64) -> u64 {
 }
 
 #[inline]
-fn of_bytes(bytes: &[u8]) -> u64 {
+fn of_bytes(bytes: &[u8], hashing: Hashing) -> u64 {
     let content = match bytes.len() {
         0 => return 0,
         1..=8 => bytes
             .iter()
             .fold(0, |word, byte| word << 8 | u64::from(*byte)),
+        _ if hashing >= Hashing::Ordered => XxHash64::oneshot(0, bytes),
         _ => crc32fast::hash(bytes).into(),
     };
     mix((bytes.len() as u64) << 8, content)
@@ -33,7 +49,7 @@ fn of_bytes(bytes: &[u8]) -> u64 {
 
 impl Fold for Fingerprint {
     #[inline(always)]
-    fn leaf(leaf: Leaf<'_>) -> Self {
+    fn leaf(leaf: Leaf<'_>, hashing: Hashing) -> Self {
         let of_number = |number: u128| match number {
             0 => 0,
             _ => mix((number >> 64) as u64, number as u64),
@@ -44,8 +60,8 @@ impl Fold for Fingerprint {
             Leaf::Signed(number) => of_number(number as u128),
             Leaf::Unsigned(number) => of_number(number),
             Leaf::Float(number) => number.to_bits(),
-            Leaf::Text(text) => of_bytes(text.as_bytes()),
-            Leaf::Bytes(bytes) => of_bytes(bytes),
+            Leaf::Text(text) => of_bytes(text.as_bytes(), hashing),
+            Leaf::Bytes(bytes) => of_bytes(bytes, hashing),
         })
     }
 

@@ -5,6 +5,7 @@ use std::{fmt, io};
 
 use serde::Serialize;
 
+use super::Hashing;
 use super::walk::{Fold, Group, Leaf};
 
 /// A value as serde sees it. As for running members, the order of maps and sets does not count, and all NaNs are equal.
@@ -25,12 +26,12 @@ impl Shape {
     ///
     /// The value cannot be serialized.
     pub fn of(value: &impl Serialize) -> io::Result<Shape> {
-        Ok(super::portable_walk().fold(value)?)
+        Ok(super::comparing_walk(Hashing::Ordered).fold(value)?)
     }
 }
 
 impl Fold for Shape {
-    fn leaf(leaf: Leaf<'_>) -> Self {
+    fn leaf(leaf: Leaf<'_>, _: Hashing) -> Self {
         Shape::Scalar(match leaf {
             Leaf::Unit => "()".to_owned(),
             Leaf::None => "None".to_owned(),
@@ -44,7 +45,7 @@ impl Fold for Shape {
     }
 
     fn some(self) -> Self {
-        Shape::Map([(Shape::leaf(Leaf::Text("Some")), self)].into())
+        Shape::Map([(Shape::leaf(Leaf::Text("Some"), Hashing::Ordered), self)].into())
     }
 
     fn begin(group: Group) -> Self {

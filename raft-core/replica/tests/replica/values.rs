@@ -5,7 +5,7 @@ use std::fmt::Debug;
 use std::marker::PhantomData;
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 
-use raft_replica::Prepared;
+use raft_replica::{Hashing, Prepared};
 use serde::de::DeserializeOwned;
 
 use super::*;
@@ -379,4 +379,40 @@ fn equal_initial_states_have_one_fingerprint_in_every_release() {
         Some("a longer text".to_owned()),
     );
     assert_eq!(of(all), 15_749_803_218_358_441_059);
+}
+
+fn hashes<T: Value>(value: T) -> [u64; 3] {
+    let state = Stack(vec![value]);
+    let all = [Hashing::Bitwise, Hashing::Portable, Hashing::Ordered];
+    all.map(|it| state.pin_fingerprint_with(it).unwrap().unwrap()().unwrap())
+}
+
+#[test]
+fn golden_fingerprints_of_comparisons() {
+    let value = (
+        vec![1, 2],
+        f64::from_bits(u64::MAX),
+        "a longer text".to_owned(),
+    );
+    assert_eq!(
+        hashes(value),
+        [
+            2_508_722_757_577_923_536,
+            1_801_368_305_277_708_678,
+            4_398_137_638_550_092_906
+        ]
+    );
+}
+
+#[test]
+fn texts_with_the_same_crc_differ() {
+    let with_crc = |number: u32| {
+        let text = format!("file {number:04}").into_bytes();
+        String::from_utf8([&text[..], &crc32fast::hash(&text).to_le_bytes()].concat()).ok()
+    };
+    let found: Vec<_> = (0..).filter_map(with_crc).map(hashes).take(2).collect();
+    assert_eq!(
+        [0, 1, 2].map(|it| found[0][it] == found[1][it]),
+        [true, true, false]
+    );
 }

@@ -112,6 +112,9 @@ impl<'a> Run<'a> {
         for node in cluster.node_ids() {
             cluster.set_drops_hellos(node, plan.healing == Healing::AfterUpgrade);
             plan.limit(cluster.disk(node), node);
+            // Half of the runs mix two protocol levels.
+            cluster.settings_mut(node).has_previous_level =
+                seed % 2 == 1 && (seed / 2 + node.0).is_multiple_of(3);
             if node.0 == 1 {
                 // The other nodes keep the default, as during a rollout.
                 let interval = plan.timeout() * COMPARE_TIMEOUTS;

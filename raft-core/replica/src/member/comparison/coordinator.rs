@@ -79,8 +79,21 @@ fn supports(cx: &Context, id: NodeId) -> bool {
     id == cx.id || cx.peer_has(id, Level::PROCESS) == Some(true)
 }
 
-fn hashes_bitwise(cx: &Context, id: NodeId) -> bool {
-    cx.peer_has(id, Level::CLOCK) == Some(false)
+/// The best way of hashing that a member knows. `None` until its handshake has arrived.
+fn best_hashing(cx: &Context, id: NodeId) -> Option<Hashing> {
+    Some(Hashing::at(match id == cx.id {
+        true => Level::own(&cx.settings),
+        false => cx.handshakes.get(&id)?.0.level(),
+    }))
+}
+
+/// All members of a round must hash in the same way, or equal states would differ.
+fn common_hashing(cx: &Context) -> Hashing {
+    let members = cx.state().membership().iter().chain([cx.id]);
+    members
+        .filter_map(|id| best_hashing(cx, id))
+        .min()
+        .unwrap_or_default()
 }
 
 /// The members from which the leader can expect a response.
@@ -102,11 +115,9 @@ impl Round {
     fn ask(&self, cx: &Context, members: impl Iterator<Item = NodeId>, outbox: &mut Outbox) {
         let (round, index) = (self.number, self.index);
         for id in members.filter(|id| !self.responses.contains_key(id)) {
-            match self.hashing {
-                Hashing::Bitwise => outbox.push((id, Message::Pin { round, index })),
-                // It has been rolled back meanwhile, and misses this round.
-                Hashing::Portable if hashes_bitwise(cx, id) => {}
-                Hashing::Portable => outbox.push((id, Message::PinPortable { round, index })),
+            // A member that has returned with an earlier release misses this round.
+            if best_hashing(cx, id) >= Some(self.hashing) {
+                outbox.push((id, self.hashing.pin(round, index)));
             }
         }
     }
@@ -173,6 +184,11 @@ impl Coordinator {
         ensure(
             cx.leads() || self.running.is_none() && self.wanted.is_empty(),
             "only the leader runs a comparison",
+        )?;
+        ensure(
+            self.round()
+                .is_none_or(|it| Some(it.hashing) <= best_hashing(cx, cx.id)),
+            "a round hashes in a way that its leader knows",
         )?;
         ensure(
             self.running
@@ -260,15 +276,7 @@ impl Coordinator {
             let round = Round {
                 number: *last_round,
                 index: cx.state().last_log().index,
-                hashing: match cx
-                    .state()
-                    .membership()
-                    .iter()
-                    .any(|id| hashes_bitwise(cx, id))
-                {
-                    true => Hashing::Bitwise,
-                    false => Hashing::Portable,
-                },
+                hashing: common_hashing(cx),
                 began: cx.now,
                 responses: BTreeMap::new(),
                 progressed: cx.now,

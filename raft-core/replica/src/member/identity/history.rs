@@ -88,7 +88,7 @@ impl Admission {
             }
         };
         let process = |cx: &Context| Process {
-            level: Level::CODES,
+            level: Level::own(&cx.settings),
             is_stopping: self.rollback.is_stopping(),
             predecessor: self.rollback.predecessor,
             successors: self.moves.successors(cx.now),

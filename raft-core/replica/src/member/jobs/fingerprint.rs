@@ -59,9 +59,8 @@ impl<S: Storage> Machine<S> {
         }
         let pinned = attempt(node, || {
             replica.check_saved()?;
-            replica.call(Method::PinFingerprint, |state| match hashing {
-                Hashing::Bitwise => state.pin_fingerprint(),
-                Hashing::Portable => state.pin_portable_fingerprint(),
+            replica.call(Method::PinFingerprint, |state| {
+                state.pin_fingerprint_with(hashing)
             })
         })?;
         let (hash, version) = (pinned.ok_or(Compared::Unsupported)?, S::VERSION);

@@ -217,7 +217,7 @@ fn a_peer_with_the_handshake_of_an_older_release_gets_no_trailer_and_is_followed
 /// 0.1.3 drops a vote with a trailer, and hashes a NaN by its bits.
 #[test]
 fn a_peer_of_level_3_is_spared_the_messages_of_level_4() {
-    use crate::member::wire::comparison::Message::{Pin, PinPortable};
+    use crate::member::wire::comparison::Message::{Pin, PinOrdered};
     use crate::member::wire::frames::{Frame, Note};
     use crate::member::wire::handshake::{Handshake, Level};
     use crate::member::wire::header::Header;
@@ -228,14 +228,14 @@ fn a_peer_of_level_3_is_spared_the_messages_of_level_4() {
         hosts.host(1).outputs.clear();
         hosts.ask(1, Admin::Compare);
         hosts.pass(T);
-        [false, true].map(|portable| {
+        [false, true].map(|ordered| {
             hosts.sent(1, |packet| {
                 let bytes = bytes::Bytes::from(packet.to_bytes());
                 let frame = (packet.channel() == crate::member::Channel::Ordered)
                     .then(|| bytes.slice(1 + Header::LENGTH..));
                 match frame.and_then(|it| Frame::from_parts(&[it])) {
-                    Some(Frame::Note(Note::Comparison(Pin { .. }))) => !portable,
-                    Some(Frame::Note(Note::Comparison(PinPortable { .. }))) => portable,
+                    Some(Frame::Note(Note::Comparison(Pin { .. }))) => !ordered,
+                    Some(Frame::Note(Note::Comparison(PinOrdered { .. }))) => ordered,
                     _ => false,
                 }
             }) > 0
