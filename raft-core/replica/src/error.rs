@@ -67,7 +67,7 @@ pub enum Refusal {
     },
     /// The command would change or fail when the members deserialize it. See [Types](crate#types).
     #[error(
-        "serde does not read it back unchanged: replace nested options with an enum, and do not use `tag`, `untagged` or `flatten` around an IP address or a 128-bit integer"
+        "serde does not read it back unchanged: replace nested options with an enum, and do not use `tag`, `untagged` or `flatten` around an IP address or a 128-bit integer; the log event `command_not_readable` names the field"
     )]
     NotReadable,
     /// The command is nested too deeply.

@@ -78,14 +78,15 @@ impl Fold for Fingerprint {
     fn push(&mut self, group: Group, key: Option<Self>, value: Self) {
         let key = key.map_or(2, |key| key.0);
         self.0 = match group {
-            Group::Struct if value.is_empty() => self.0,
+            Group::Struct if value.0 == 0 => self.0,
             Group::List => mix(self.0, value.0),
             Group::Set | Group::Map | Group::Struct => self.0.wrapping_add(mix(key, value.0)),
         };
     }
 
-    fn is_empty(&self) -> bool {
-        self.0 == 0
+    #[inline]
+    fn fingerprint(&self) -> Option<u64> {
+        Some(self.0)
     }
 }
 

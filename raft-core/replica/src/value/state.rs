@@ -10,7 +10,7 @@ use serde::de::{DeserializeOwned, IgnoredAny};
 
 use super::fingerprint::Fingerprint;
 use super::walk::Walk;
-use super::{MAX_STATE_DEPTH, invalid, not_read_back, tree};
+use super::{MAX_STATE_DEPTH, blame, invalid, not_read_back, tree};
 use crate::encoding::{decode, encode_to};
 use crate::medium::Medium;
 
@@ -100,7 +100,7 @@ pub(crate) fn store<T: Serialize + DeserializeOwned>(
 fn fingerprint_if_in_doubt(value: &impl Serialize) -> io::Result<Option<Fingerprint>> {
     let mut walk = Walk::new(MAX_STATE_DEPTH);
     let fingerprint = walk.fold(value)?;
-    Ok(walk.needs_round_trip.then_some(fingerprint))
+    Ok(walk.needs_round_trip().then_some(fingerprint))
 }
 
 /// Leaves the first form that decodes to the value's fingerprint in the medium.
@@ -119,8 +119,7 @@ fn store_losslessly<T: Serialize + DeserializeOwned>(
     }
     match round_trip(Form::Tree)? {
         Ok(read) if is_equal(&read) => Ok(()),
-        Ok(_) => Err(not_read_back(invalid("the decoded value differs"))),
-        Err(error) => Err(not_read_back(error)),
+        read => Err(not_read_back(invalid(blame::explain(value, read)))),
     }
 }
 

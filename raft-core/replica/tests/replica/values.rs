@@ -124,6 +124,7 @@ fn states_and_results_read_back_equal() {
 fn a_state_that_serde_cannot_read_gives_no_image() {
     let error = through_image(flat(u128::MAX)).unwrap_err().to_string();
     assert!(error.contains("cannot read back"), "{error}");
+    assert!(error.contains("look at `value`"), "{error}");
 }
 
 #[test]

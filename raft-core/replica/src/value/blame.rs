@@ -1,0 +1,63 @@
+//! Names the fields that keep a value from reading back, which serde's errors do not.
+
+use serde::Serialize;
+
+use super::MAX_STATE_DEPTH;
+use super::fingerprint::Fingerprint;
+use super::walk::Walk;
+
+/// Bounds the work for a type that presents its data as names.
+const MAX_FIELDS: usize = 1_000;
+
+/// All occurrences of the fields with one name.
+pub(super) struct Seen {
+    name: String,
+    /// The sum of their fingerprints.
+    sum: u64,
+    /// Whether one of them contains a value that the plain form may not represent.
+    is_in_doubt: bool,
+}
+
+#[cold]
+pub(super) fn record(fields: &mut Vec<Seen>, name: &str, fingerprint: u64, is_in_doubt: bool) {
+    if let Some(seen) = fields.iter_mut().find(|it| it.name == name) {
+        seen.sum = seen.sum.wrapping_add(fingerprint);
+        seen.is_in_doubt |= is_in_doubt;
+    } else if fields.len() < MAX_FIELDS {
+        fields.push(Seen {
+            name: name.to_owned(),
+            sum: fingerprint,
+            is_in_doubt,
+        });
+    }
+}
+
+fn fields_of(value: &impl Serialize) -> Vec<Seen> {
+    let mut walk = Walk::new(MAX_STATE_DEPTH);
+    walk.fields = Some(Vec::new());
+    // The fields before an error are still of use.
+    let _ = walk.fold::<Fingerprint>(value);
+    walk.fields.unwrap_or_default()
+}
+
+/// Explains a failed round trip, given the decoded value or the decoder's error.
+pub(super) fn explain<T: Serialize>(value: &T, read: Result<T, impl ToString>) -> String {
+    let read = read.map(|it| fields_of(&it)).map_err(|it| it.to_string());
+    describe(fields_of(value), read)
+}
+
+/// Lists the fields that have changed, or those in doubt if nothing was decoded. A field comes before those that contain it.
+fn describe(mut fields: Vec<Seen>, read: Result<Vec<Seen>, String>) -> String {
+    fields.retain(|own| match &read {
+        Ok(read) => !read
+            .iter()
+            .any(|it| it.name == own.name && it.sum == own.sum),
+        Err(_) => own.is_in_doubt,
+    });
+    let cause = read.err().unwrap_or("the decoded value differs".to_owned());
+    let names: Vec<_> = fields.into_iter().map(|it| it.name).collect();
+    match names.is_empty() {
+        true => cause,
+        false => format!("{cause}; look at `{}`", names.join("`, `")),
+    }
+}
