@@ -28,11 +28,12 @@ pub(crate) fn encode(value: &impl Serialize) -> Vec<u8> {
     bytes
 }
 
-/// The length of a value's encoding, as far as it can be encoded.
+/// The length of a value's encoding, as far as it can be encoded. A `Vec<u8>` counts as a binary string, which takes no work for each byte.
 pub(crate) fn encoded_length(value: &impl Serialize) -> usize {
     struct Counter(usize);
 
     impl Write for Counter {
+        #[inline]
         fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
             self.0 += bytes.len();
             Ok(bytes.len())
@@ -44,7 +45,10 @@ pub(crate) fn encoded_length(value: &impl Serialize) -> usize {
     }
 
     let mut counter = Counter(0);
-    let _ = encode_to(&mut counter, value);
+    if encode_compact_to(&mut counter, value).is_err() {
+        counter = Counter(0);
+        let _ = encode_to(&mut counter, value);
+    }
     counter.0
 }
 
