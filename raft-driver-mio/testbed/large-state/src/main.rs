@@ -6,6 +6,8 @@ mod cluster;
 mod member;
 #[cfg(test)]
 mod recipe;
+#[cfg(test)]
+mod types;
 
 use std::collections::BTreeMap;
 use std::process::ExitCode;
