@@ -7,6 +7,7 @@ pub mod backup;
 pub mod cluster;
 pub mod figure2;
 pub mod frame;
+pub mod image;
 pub mod kv;
 pub mod log;
 pub mod member;
@@ -36,7 +37,7 @@ pub struct Target {
 }
 
 /// All targets.
-pub const TARGETS: [Target; 12] = [
+pub const TARGETS: [Target; 13] = [
     scene::<node::Run>("node"),
     scene::<cluster::Run>("cluster"),
     scene::<figure2::Run>("figure2"),
@@ -48,6 +49,7 @@ pub const TARGETS: [Target; 12] = [
     other("commands", kv::commands::check),
     other("scripts", kv::scripts::check),
     other("backup", backup::check),
+    other("image", image::check),
     other("member", member::check),
 ];
 
