@@ -6,7 +6,11 @@
 //! ```
 //!
 //! For comparison, it first measures a bare 4 KiB append and sync. Finally, it restarts a member that lags by 1 GB. `ROW_MS` sets the
-//! duration of each row, and `PARTS` selects from `callers,futures,reads,catch-up`.
+//! duration of each row, and `PARTS` selects from `callers,futures,reads,catch-up,types`.
+
+#[cfg(target_os = "linux")]
+#[path = "replicate/types.rs"]
+mod types;
 
 use std::collections::VecDeque;
 use std::fs::File;
@@ -20,7 +24,7 @@ use std::task::{Context, Poll, Wake};
 use std::time::{Duration, Instant};
 
 use raft_driver_mio::raft_core::NodeId;
-use raft_driver_mio::raft_replica::{At, StateMachine};
+use raft_driver_mio::raft_replica::{At, StateMachine, Storage};
 use raft_driver_mio::{Replicated, Settings, Start, replicate};
 use serde::{Deserialize, Serialize};
 
@@ -51,11 +55,15 @@ impl StateMachine for Register {
 fn main() {
     let directory = tempfile::tempdir_in(".").expect("a directory");
     sync_alone(&directory.path().join("file"));
+    #[cfg(target_os = "linux")]
+    if is_chosen("types") {
+        types::measure(&directory.path().join("types"));
+    }
     let sockets = [(); 3].map(|()| UdpSocket::bind("127.0.0.1:0").expect("a port"));
     let addresses = sockets
         .each_ref()
         .map(|socket| socket.local_addr().expect("an address"));
-    let members: Vec<_> = sockets
+    let members: Vec<Replicated<Register>> = sockets
         .into_iter()
         .enumerate()
         .map(|(index, socket)| member(directory.path(), index, socket, &addresses, true))
@@ -114,7 +122,7 @@ fn catch_up(
     let index = usize::try_from(follower.id().0 - 1).expect("small");
     let socket = UdpSocket::bind(addresses[index]).expect("its port");
     let began = Instant::now();
-    let follower = member(directory, index, socket, addresses, false);
+    let follower = member::<Register>(directory, index, socket, addresses, false);
     while follower.read(|_| ()).is_err() {}
     let seconds = began.elapsed().as_secs_f64();
     let kept = leader.latest().term == term;
@@ -136,13 +144,16 @@ fn sync_alone(path: &Path) {
     println!("sync alone: median {:?}, p99 {:?}", times[500], times[990]);
 }
 
-fn member(
+fn member<S>(
     directory: &Path,
     index: usize,
     socket: UdpSocket,
     addresses: &[SocketAddr],
     first_start: bool,
-) -> Replicated<Register> {
+) -> Replicated<S>
+where
+    S: Storage<Command: Send, Answer: Send + Sync> + Default + Send + Sync + 'static,
+{
     let id = |index| NodeId(index as u64 + 1);
     let state = directory.join(index.to_string());
     let mut settings = Settings::new("bench", id(index), socket, state);
@@ -156,7 +167,7 @@ fn member(
     }
     // Large enough that no snapshot truncates the log.
     settings.max_log = 4 << 30;
-    replicate(settings, Register::default()).expect("a member")
+    replicate(settings, S::default()).expect("a member")
 }
 
 fn measure(member: &Replicated<Register>, callers: usize, bytes: usize) {
