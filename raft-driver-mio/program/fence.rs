@@ -129,7 +129,7 @@ fn acquire(args: &Args) -> Result<File, Failure> {
         let highest = highest.unwrap_or_default();
         return Err(Failure::new(
             format!(
-                "{}: term {term} is lower than {highest}: there is a later leader",
+                "{}: term {term} is lower than {highest}: there is a later leader. If raft status shows none, see \"Repair a fence\" in the reference",
                 args.state.display()
             ),
             STALE,

@@ -31,8 +31,8 @@ impl Hold {
                 "no program or hook runs yet, because this rehearsal first listens for the cluster that it was copied from".to_owned()
             }
             Hold::Rehearsal(RehearsalHold::OtherCluster) => {
-                "no program or hook runs, because this rehearsal has heard another cluster: give this host its own data directory \
-                 back, or restart the rehearsal with another key".to_owned()
+                "no program or hook runs, because this rehearsal has heard another cluster: on a production host, put its own data \
+                 directory back; anywhere else, restart the rehearsal with another key".to_owned()
             }
         }
     }

@@ -142,7 +142,7 @@ fn raise(state_dir: &Path) -> Result<u8, StartError> {
         );
     }
     crate::output::print(format!(
-        "done: the term is now {term}. Do the same on all other nodes before you start any of them\n"
+        "done: the term is now {term}. If all nodes were restored from copies, do the same on the others before you start any of them\n"
     ));
     Ok(0)
 }

@@ -177,7 +177,7 @@ fn show(args: &MembersArgs) -> Result<u8, Failure> {
 
 pub(crate) fn add(args: AddArgs) -> ExitCode {
     let (id, address) = (args.node.0, args.node.1.to_string());
-    if let Err(failure) = args.change.check_address(&address, &[id]) {
+    if let Err(failure) = args.change.check_address("add", &address, &[id]) {
         return super::exit("add", Err(failure));
     }
     let plan = match args.learner {
@@ -201,7 +201,7 @@ pub(crate) fn remove(args: RemoveArgs) -> ExitCode {
 
 pub(crate) fn replace(args: ReplaceArgs) -> ExitCode {
     let (old, new, address) = (NodeId(args.old), args.new.0, args.new.1.to_string());
-    if let Err(failure) = args.change.check_address(&address, &[old, new]) {
+    if let Err(failure) = args.change.check_address("replace", &address, &[old, new]) {
         return super::exit("replace", Err(failure));
     }
     let plan = ChangePlan::replace(old, new, address);
@@ -218,7 +218,12 @@ impl From<ChangeError> for Failure {
 impl Change {
     /// Refuses an address at which a member responds that is not `involved` in the change, because the new node could never listen there.
     /// The address of a member that is down may go to its successor.
-    fn check_address(&self, address: &str, involved: &[NodeId]) -> Result<(), Failure> {
+    fn check_address(
+        &self,
+        command: &str,
+        address: &str,
+        involved: &[NodeId],
+    ) -> Result<(), Failure> {
         let state_dir = self.target.state_dir()?;
         let status = client::status(&state_dir)?;
         let resolved = Vec::from_iter(address.to_socket_addrs().into_iter().flatten());
@@ -230,15 +235,20 @@ impl Change {
             let id = member.id;
             let is_there = member.address.as_deref() == Some(address)
                 || socket_of(id).is_some_and(|it| resolved.contains(&it));
-            if is_there
-                && !involved.contains(&id)
-                && Survey::take(&state_dir, None)?.response(id).is_some()
-            {
+            if !is_there || involved.contains(&id) {
+                continue;
+            }
+            if Survey::take(&state_dir, None)?.response(id).is_some() {
                 let error = format!(
                     "node {id} is running at {address}: give the new node an address of its own, or stop node {id} and use raft replace"
                 );
                 return Err(Failure::new(error, NO));
             }
+            let warning = format!(
+                "warning: {address} is the address of node {id}, which does not respond: unless the new node replaces it, \
+                 undo this with raft remove"
+            );
+            crate::output::print_error(command, warning);
         }
         Ok(())
     }

@@ -187,9 +187,21 @@ fn obstacle(status: &Status, args: &WaitArgs) -> Option<String> {
     let lag = own
         .and_then(|it| it.lacks)
         .filter(|lag| *lag > 0 && args.ready);
+    let silent = (2 * status.voters_reachable <= status.voters && status.voters > 0).then(|| {
+        format!(
+            "it reaches only {} of {} voters (see raft members)",
+            status.voters_reachable, status.voters
+        )
+    });
     let lag = lag.map(|lag| format!("it lags by {lag} entries"));
     let hold = Hold::of_program(status)
         .filter(|_| args.leader)
         .map(Hold::explain);
-    log.waits_for.clone().or(removed).or(cause).or(lag).or(hold)
+    log.waits_for
+        .clone()
+        .or(removed)
+        .or(cause)
+        .or(silent)
+        .or(lag)
+        .or(hold)
 }

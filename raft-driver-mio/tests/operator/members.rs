@@ -339,9 +339,10 @@ fn the_address_of_a_running_member_is_refused_and_that_of_a_dead_one_is_not() {
     }
     nodes[2].kill();
     let node = format!("4={}", hosts.address(3));
-    assert_eq!(
-        hosts.ask(1, &["add", &node, "--timeout=100ms"]).0,
-        Some(124)
+    let (code, _, error) = hosts.ask(1, &["add", &node, "--timeout=100ms"]);
+    assert!(
+        code == Some(124) && error.contains("is the address of node 3"),
+        "{error}"
     );
 }
 
