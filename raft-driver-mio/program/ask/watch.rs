@@ -45,8 +45,8 @@ pub(crate) struct WatchArgs {
 #[command(
     group = clap::ArgGroup::new("condition").required(true),
     after_help = "\
-The node does not have to be running yet. After five seconds, standard error says
-what the command is waiting for.
+The node does not have to be running yet. After five seconds, standard error
+says what the command is waiting for.
 
 Exit status:
   0    the condition is met

@@ -68,8 +68,8 @@ Keys keep their original expiry time. If that has passed by the member's clock,
 the key is left out, and a warning counts such keys.
 
 The command first stops the child process of raft exec, which starts again after
-the last key. If the command is interrupted once it has begun to write, the child
-stays stopped until you repeat it, or run raft kv del __raft_restore__.
+the last key. If the command is interrupted once it has begun to write, the
+child stays stopped until you repeat it, or run raft kv del __raft_restore__.
 
 It also raises the term and the fencing tokens above those of the lost cluster,
 based on this host's clock. This forces an election.
