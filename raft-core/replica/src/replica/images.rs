@@ -34,7 +34,7 @@ impl<S: Storage> Replica<S> {
     ///
     /// # Errors
     ///
-    /// Any error from the state machine's storage, or the [`ApplyError`] that stopped the replica.
+    /// Any error from the state machine's storage, or the [`ApplyError`](crate::ApplyError) that stopped the replica.
     pub fn image(&self) -> io::Result<WriteImage> {
         self.image_with(&self.progress)
     }
