@@ -117,7 +117,7 @@ fn run_statements(session: &Session, command: &Command) -> Result<Output> {
     let changes = db.total_changes() - before;
     // Version 1 cannot create a deferred key, but a cluster may begin with a database that has one.
     if session.state().may_defer {
-        crate::foreign_keys::check_deferred(db)?;
+        raft_rusqlite::internal::foreign_keys::check_deferred(db)?;
     }
     Ok(Output(changes, rows, Vec::new()))
 }

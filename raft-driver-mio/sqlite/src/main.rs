@@ -60,7 +60,9 @@ async fn serve(id: u16) -> Result<(), Box<dyn Error + Send + Sync>> {
         .with_start(Start::Auto);
     let peer = |id: u16| (NodeId(id.into()), address(id).into());
     settings.peers = (1..=3).map(peer).collect();
-    let db = replicate(settings, OnDisk::new(Sqlite::open(&dir.join("db"))?))?;
+    let sqlite = Sqlite::open(&dir.join("db"))?;
+    raft_rusqlite::internal::keep_temporary_files_in(&dir.join("db"))?;
+    let db = replicate(settings, OnDisk::new(sqlite))?;
     let routes = Router::new()
         .route("/execute", post(execute))
         .route("/query", post(query))

@@ -3,6 +3,7 @@
 use std::{path::Path, sync::Arc, sync::Mutex, sync::MutexGuard, time::UNIX_EPOCH};
 
 use raft_driver_mio::raft_replica::At;
+use raft_rusqlite::internal::{foreign_keys as keys, functions};
 use rusqlite::config::DbConfig::{SQLITE_DBCONFIG_DQS_DDL, SQLITE_DBCONFIG_ENABLE_FKEY};
 use rusqlite::hooks::{AuthContext, Authorization::Allow, Authorization::Deny};
 use rusqlite::{Connection, Result, Row, Statement, StatementStatus, params_from_iter};
@@ -10,7 +11,7 @@ use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
 use crate::values::{to_json, to_sql};
-use crate::{errors::refuse, foreign_keys as keys, functions, rules};
+use crate::{errors::refuse, rules};
 
 const LAST_ROWID: &str = "the largest rowid is reserved, because later ones would be random";
 /// Before a statement, returns a condition for the rows of the schema that must be checked after it.
@@ -18,6 +19,8 @@ const LAST_ROWID: &str = "the largest rowid is reserved, because later ones woul
 const CHANGED_ROWS: &str = "SELECT iif(?1 ISNULL,
     (SELECT 'rowid > ' || max(rowid) FROM sqlite_schema),
     (SELECT 'rowid = ' || rowid FROM sqlite_schema WHERE name = ?1 AND type = 'table'))";
+/// A table that refers to another one spells out its name, except that it may double a quote.
+const MAY_REFER: &str = r#"instr(lower(sql), lower(?1)) OR ?1 GLOB '*["''`]*'"#;
 /// The step limit does not cover compiling, which can take quadratic time.
 const MAX_SQL: usize = 64 << 10;
 const MAX_RESULT: usize = 1 << 20;
@@ -53,7 +56,7 @@ pub struct Output(
     #[serde(default, skip_serializing_if = "Vec::is_empty")] pub Vec<String>,
 );
 
-pub(crate) struct Session {
+pub struct Session {
     pub(crate) db: Connection,
     state: Arc<Mutex<State>>,
 }
@@ -76,6 +79,27 @@ pub(crate) struct State {
     pub(crate) may_defer: bool,
 }
 
+impl functions::Environment for State {
+    const REPLACED: &str = "true";
+    /// SQLite's own limit on the size of a value.
+    const MAX_BLOB: usize = 1_000_000_000;
+
+    fn now(&self) -> Option<u64> {
+        self.now
+    }
+
+    fn random(&mut self) -> Option<impl FnMut() -> u64> {
+        self.seed.as_mut().map(|seed| || random(seed))
+    }
+}
+
+/// Each number seeds the next. Unlike those of a library, they cannot change with an upgrade.
+fn random(seed: &mut u64) -> u64 {
+    let mix = |it: u64| (it ^ (it >> 31) ^ 1).wrapping_mul(0x9E37_79B9_7F4A_7C15);
+    *seed = mix(mix(mix(*seed))).rotate_left(32);
+    *seed
+}
+
 impl Session {
     pub(crate) fn open(path: &Path, writes: bool) -> Result<Session> {
         let (db, state) = (Connection::open(path)?, Arc::<Mutex<State>>::default());
@@ -94,8 +118,7 @@ impl Session {
             functions::replace(&db, &state)?;
             db.execute_batch(keys::SETUP)?;
         }
-        // This query also opens the WAL, which is impossible once an import has deleted it.
-        state.lock().unwrap().may_defer = db.prepare(keys::MAY_DEFER)?.exists([])? && writes;
+        state.lock().unwrap().may_defer = writes && db.prepare(keys::MAY_DEFER)?.exists([])?;
         Ok(Session { db, state })
     }
 
@@ -161,7 +184,7 @@ impl Session {
         }
         // With foreign keys, `DROP TABLE` would first delete the rows that refer to the table.
         if dropped.is_some() {
-            let is_parent = narrow(keys::IS_PARENT, is_narrow.then_some(keys::MAY_REFER));
+            let is_parent = narrow(keys::IS_PARENT, is_narrow.then_some(MAY_REFER));
             if db.prepare(&is_parent)?.exists([dropped])? {
                 db.set_db_config(SQLITE_DBCONFIG_ENABLE_FKEY, false)?;
             }
@@ -212,10 +235,6 @@ fn collect(
         to.2 = it.column_names().into_iter().map(String::from).collect();
     }
     Ok(())
-}
-
-pub(crate) fn select<T>(db: &Connection, sql: &str, map: fn(&Row) -> Result<T>) -> Result<Vec<T>> {
-    db.prepare(sql)?.query_map([], map)?.collect()
 }
 
 /// Checks the size first, because a blob takes 32 times as much memory as JSON values.

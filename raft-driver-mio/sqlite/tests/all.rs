@@ -2,6 +2,7 @@
 
 mod cluster;
 mod django;
+mod existing;
 mod foreign_keys;
 mod kills;
 mod ordinary;

@@ -189,6 +189,12 @@ fn a_client_cannot_touch_the_progress() {
             "SELECT key FROM (SELECT 1 AS key) NATURAL JOIN [raft_progress]",
             "ALTER TABLE raft_progress RENAME TO other",
             "CREATE TRIGGER spy AFTER INSERT ON 'raft_progress' BEGIN DELETE FROM t; END",
+        ],
+    );
+    // Without the compile options, this table does not even exist.
+    assert_refused_everywhere(
+        "sqlite_dbpage",
+        &[
             "SELECT data FROM sqlite_dbpage",
             "UPDATE sqlite_dbpage SET data = zeroblob(4096)",
         ],

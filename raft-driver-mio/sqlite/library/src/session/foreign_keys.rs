@@ -1,20 +1,19 @@
-//! Checks foreign keys at the end of each request. SQLite would check deferred ones only when the
+//! Checks foreign keys at the end of each command. SQLite would check deferred ones only when the
 //! whole batch commits, where an error stops every member.
 
-use rusqlite::{Connection, Result, StatementStatus::FullscanStep};
+use rusqlite::{Connection, OptionalExtension, Result, StatementStatus::FullscanStep, ffi};
 
-use crate::{errors::refuse, rules::check};
+use crate::error::sql_error;
 
 /// A table for [`check_deferred`]. Its name hides it from clients.
-pub(crate) const SETUP: &str = "CREATE TEMP TABLE raft_progress_probe(
+pub const SETUP: &str = "CREATE TEMP TABLE raft_progress_probe(
         k INTEGER PRIMARY KEY, parent REFERENCES raft_progress_probe DEFERRABLE INITIALLY DEFERRED);
     INSERT INTO raft_progress_probe(k) VALUES(1), (2), (3)";
-pub(crate) const MAY_DEFER: &str = "SELECT 1 FROM sqlite_schema WHERE sql LIKE '%deferred%'";
-pub(crate) const IS_PARENT: &str =
-    "SELECT 1 FROM sqlite_schema t, pragma_foreign_key_list(t.name) k
+/// Has a row if the schema may have a deferred key.
+pub const MAY_DEFER: &str = "SELECT 1 FROM sqlite_schema WHERE sql LIKE '%deferred%'";
+/// Has a row if a key refers to the given table.
+pub const IS_PARENT: &str = "SELECT 1 FROM sqlite_schema t, pragma_foreign_key_list(t.name) k
     WHERE t.type = 'table' AND k.[table] = ?1 COLLATE NOCASE";
-/// A table that refers to another one spells out its name, except that it may double a quote.
-pub(crate) const MAY_REFER: &str = r#"instr(lower(sql), lower(?1)) OR ?1 GLOB '*["''`]*'"#;
 const ORPHANS: &str = "SELECT 'FOREIGN KEY constraint failed: rows of ' || t.name || ' refer to '
     || k.parent || ': rebuild that table in the same request, or delete those rows first'
     FROM sqlite_schema t, pragma_foreign_key_check(t.name) k WHERE t.type = 'table'";
@@ -23,16 +22,26 @@ const DEFERRED: &str = "FOREIGN KEY constraint failed: satisfy a deferred key in
 /// SQLite counts the violations of deferred keys, but only unsafe code can read the counter. When a
 /// key changes, SQLite scans for children of the old value, and unless the counter is zero, also
 /// for those of the new one. So this counts the scans, which takes constant time.
-pub(crate) fn check_deferred(db: &Connection) -> Result<()> {
+pub fn check_deferred(db: &Connection) -> Result<()> {
     let mut probe = db.prepare_cached("UPDATE raft_progress_probe SET k = 1 WHERE k = 1")?;
     probe.execute([])?;
     // One scan of three rows takes two steps.
     let is_zero = probe.reset_status(FullscanStep) == 2;
-    if is_zero { Ok(()) } else { refuse(DEFERRED) }
+    if is_zero { Ok(()) } else { violation(DEFERRED) }
 }
 
 /// Reads every row that has a foreign key, which is needed after a statement has run without them.
-pub(crate) fn check_all(db: &Connection) -> Result<()> {
-    // The pragma resets the counter of violations, which has missed that statement.
-    check(db, ORPHANS).and_then(|()| db.execute_batch("PRAGMA defer_foreign_keys = OFF"))
+pub fn check_all(db: &Connection) -> Result<()> {
+    match db
+        .query_row(ORPHANS, [], |row| row.get::<_, String>(0))
+        .optional()?
+    {
+        Some(reason) => violation(&reason),
+        // This resets the counter of violations, which has missed that statement.
+        None => db.execute_batch("PRAGMA defer_foreign_keys = OFF"),
+    }
+}
+
+fn violation(reason: &str) -> Result<()> {
+    Err(sql_error(ffi::SQLITE_CONSTRAINT_FOREIGNKEY, reason))
 }

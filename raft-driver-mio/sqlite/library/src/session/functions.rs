@@ -5,23 +5,34 @@ use std::{collections::BTreeMap, sync::Arc, sync::Mutex};
 
 use rusqlite::functions::{Context, FunctionFlags};
 use rusqlite::types::{ToSqlOutput::Borrowed, Value, Value::Blob, ValueRef};
-use rusqlite::{Connection, Result, params_from_iter};
+use rusqlite::{Connection, Error, Result, params_from_iter};
 
-use crate::{errors::refuse, sql::State, sql::select};
+use crate::store::select;
 
 /// The date functions count as deterministic, but some arguments read the clock or the time zone.
-const IMPURE: &str = "SELECT name, narg FROM pragma_function_list
-    WHERE type = 's' AND NOT flags & 0x800 -- SQLITE_DETERMINISTIC
-    OR name IN ('date', 'time', 'datetime', 'julianday', 'unixepoch', 'strftime', 'timediff')";
+const DATES: &str = "'date', 'time', 'datetime', 'julianday', 'unixepoch', 'strftime', 'timediff'";
 const REFUSED: &str = "is not deterministic: pass its value as a parameter";
 const TIME_ZONE: &str = "a write cannot use the host's time zone: use an offset, as in '+2 hours'";
-/// SQLite's own limit on the size of a value.
-const MAX_BLOB: usize = 1_000_000_000;
 /// How many results of date functions are kept, and the size of the largest call among them.
 const MAX_CALLS: usize = 256;
 const MAX_CALL: usize = 1024;
 
-pub(crate) fn replace(db: &Connection, state: &Arc<Mutex<State>>) -> Result<()> {
+/// What the current command uses in place of the host's clock and random numbers. With `None`, their functions are refused.
+pub trait Environment: Send + 'static {
+    /// Which of the functions that are not deterministic to replace, as a condition on `pragma_function_list`.
+    const REPLACED: &str;
+    /// The largest result of `randomblob()`.
+    const MAX_BLOB: usize;
+    /// The milliseconds since 1970.
+    fn now(&self) -> Option<u64>;
+    /// The generator.
+    fn random(&mut self) -> Option<impl FnMut() -> u64>;
+    /// Learns why a call was refused.
+    fn refused(&mut self, _reason: String) {}
+}
+
+/// Replaces the functions on one connection.
+pub fn replace<E: Environment>(db: &Connection, environment: &Arc<Mutex<E>>) -> Result<()> {
     let dates = Arc::new(Mutex::new(Dates {
         originals: Connection::open_in_memory()?,
         millis: None,
@@ -29,24 +40,20 @@ pub(crate) fn replace(db: &Connection, state: &Arc<Mutex<State>>) -> Result<()> 
         results: BTreeMap::new(),
         key: Vec::new(),
     }));
-    for (name, arity) in select::<(String, i32)>(db, IMPURE, |row| row.try_into())? {
-        let (key, state, dates) = (name.clone(), state.clone(), dates.clone());
+    let impure = format!(
+        "SELECT name, narg FROM pragma_function_list WHERE type = 's' AND NOT flags & {} AND ({}) OR name IN ({DATES})",
+        FunctionFlags::SQLITE_DETERMINISTIC.bits(),
+        E::REPLACED,
+    );
+    for (name, arity) in select::<(String, i32)>(db, &impure, |row| row.try_into())? {
+        let (key, environment, dates) = (name.clone(), environment.clone(), dates.clone());
         let function = move |call: &Context| {
-            let State { seed, now, .. } = &mut *state.lock().unwrap();
-            let date = |name, now| dates.lock().unwrap().call(name, call, now);
-            match (name.as_str(), seed, *now) {
-                // As in SQLite, `abs(random())` cannot overflow.
-                ("random", Some(seed), _) => Ok((random(seed) as i64).max(-i64::MAX).into()),
-                ("randomblob", Some(seed), _) => match call.get::<f64>(0)?.max(1.0) as usize {
-                    size @ ..=MAX_BLOB => Ok(Blob((0..size).map(|_| random(seed) as u8).collect())),
-                    _ => refuse("string or blob too big"),
-                },
-                ("current_timestamp", _, Some(now)) => date("datetime", now),
-                ("current_date" | "current_time", _, Some(now)) => date(&name[8..], now),
-                ("date" | "time" | "datetime" | "julianday", _, Some(now)) => date(&name, now),
-                ("unixepoch" | "strftime" | "timediff", _, Some(now)) => date(&name, now),
-                _ => refuse(&format!("{name}() {REFUSED}")),
+            let environment = &mut *environment.lock().unwrap();
+            let result = evaluate(environment, &mut dates.lock().unwrap(), &name, call);
+            if let Err(Error::UserFunctionError(reason)) = &result {
+                environment.refused(reason.to_string());
             }
+            result
         };
         // Without the flag `DETERMINISTIC`, SQLite keeps them out of indexes, which 'now' corrupts.
         db.create_scalar_function(&*key, arity, FunctionFlags::SQLITE_UTF8, function)?;
@@ -54,11 +61,31 @@ pub(crate) fn replace(db: &Connection, state: &Arc<Mutex<State>>) -> Result<()> 
     Ok(())
 }
 
-/// Each number seeds the next. Unlike those of a library, they cannot change with an upgrade.
-fn random(seed: &mut u64) -> u64 {
-    let mix = |it: u64| (it ^ (it >> 31) ^ 1).wrapping_mul(0x9E37_79B9_7F4A_7C15);
-    *seed = mix(mix(mix(*seed))).rotate_left(32);
-    *seed
+fn evaluate<E: Environment>(
+    environment: &mut E,
+    dates: &mut Dates,
+    name: &str,
+    call: &Context,
+) -> Result<Value> {
+    let now = environment.now();
+    let mut date = |name, now| dates.call(name, call, now);
+    match (name, environment.random(), now) {
+        // As in SQLite, `abs(random())` cannot overflow.
+        ("random", Some(mut random), _) => Ok((random() as i64).max(-i64::MAX).into()),
+        ("randomblob", Some(mut random), _) => match call.get::<f64>(0)?.max(1.0) as usize {
+            size if size <= E::MAX_BLOB => Ok(Blob((0..size).map(|_| random() as u8).collect())),
+            _ => refuse("string or blob too big"),
+        },
+        ("current_timestamp", _, Some(now)) => date("datetime", now),
+        ("current_date" | "current_time", _, Some(now)) => date(&name[8..], now),
+        ("date" | "time" | "datetime" | "julianday", _, Some(now)) => date(name, now),
+        ("unixepoch" | "strftime" | "timediff", _, Some(now)) => date(name, now),
+        _ => refuse(&format!("{name}() {REFUSED}")),
+    }
+}
+
+fn refuse<T>(reason: &str) -> Result<T> {
+    Err(Error::UserFunctionError(reason.into()))
 }
 
 /// SQLite evaluates a function that is not `DETERMINISTIC` for each row, so this keeps the results.

@@ -1,0 +1,159 @@
+//! Makes a copy of an existing file the initial state.
+//!
+//! That file was not written under our rules, so it may contain something that would later stop the members or make them differ. Its
+//! schema is therefore accepted only if a migration could have created it.
+
+use std::io::{self, ErrorKind::NotFound};
+use std::path::{Path, PathBuf};
+use std::{fs, fs::File, time::Duration};
+
+use rusqlite::{Connection, OptionalExtension};
+
+use crate::session::{self, Guarded, schema};
+use crate::store::{self, Pass, Session, Written, files, has_progress, select};
+use crate::{At, Command, Error, Procedure, backup::LEAVE_CLUSTER, error::refuse};
+
+/// SQLite creates its own tables and those of a virtual table by itself. Tables come first, because the rest depends on them.
+const OBJECTS: &str = r"SELECT type, name, sql FROM sqlite_schema WHERE sql NOTNULL AND name NOT LIKE 'sqlite\_%' ESCAPE '\'
+    AND NOT (type = 'table' AND name IN (SELECT name FROM pragma_table_list WHERE type = 'shadow'))
+    ORDER BY type != 'table', type = 'trigger', rowid";
+/// A file is incomplete without these, if its writer has crashed.
+const SUFFIXES: [&str; 3] = ["", "-wal", "-journal"];
+
+/// Until the member has applied an entry, each start copies the file again, because its application may have run in between.
+pub(crate) fn adopt<P: Procedure>(file: &Path, dir: &Path) -> Result<(), Error> {
+    let current = files::current(dir)?;
+    if current.exists() {
+        Guarded::<P>::admit(&current)?;
+        if has_progress(&Connection::open(&current)?)? {
+            tracing::info!(event = "sqlite_file_ignored", path = %file.display(), reason = "this member already has a database");
+            return Ok(());
+        }
+    }
+    files::remove_others(&current)?;
+    let checked = current.with_file_name("1.import");
+    let result = prepare::<P>(file, &current.with_file_name("0.import"), &checked);
+    let result = result.and_then(|()| Ok(files::install(&checked, &current)?));
+    files::remove_others(&current)?;
+    result
+}
+
+fn prepare<P: Procedure>(file: &Path, copy: &Path, checked: &Path) -> Result<(), Error> {
+    copy_unchanged(file, copy)?;
+    let db = Connection::open(copy)?;
+    P::connect(&db)?;
+    check::<P>(&db)?;
+    for sql in [
+        LEAVE_CLUSTER,
+        store::PROGRESS_TABLE,
+        session::TABLES,
+        "PRAGMA auto_vacuum = FULL",
+    ] {
+        db.execute_batch(sql)?;
+    }
+    session::check_versions::<P>(&db)?;
+    // This turns `auto_vacuum` on. Without `INTO`, it would renumber the rowids of some tables.
+    db.execute("VACUUM INTO ?", [files::as_text(checked)?])?;
+    Ok(())
+}
+
+/// SQLite never opens the original, because even a read-only connection can create files beside it.
+fn copy_unchanged(file: &Path, copy: &Path) -> Result<(), Error> {
+    let file = fs::canonicalize(file).map_err(|error| match error.kind() {
+        NotFound => io::Error::new(
+            NotFound,
+            "there is no such file: copy it here, or start without one to join a running cluster",
+        ),
+        _ => error,
+    })?;
+    let parts = SUFFIXES.map(|it| files::with_suffix(&file, it));
+    let stamp = |part: &PathBuf| {
+        part.metadata()
+            .ok()
+            .map(|it| (it.len(), it.modified().ok()))
+    };
+    let before = parts.each_ref().map(stamp);
+    for (part, suffix) in parts.iter().zip(SUFFIXES).filter(|it| it.0.exists()) {
+        io::copy(
+            &mut File::open(part)?,
+            &mut File::create(files::with_suffix(copy, suffix))?,
+        )?;
+    }
+    match before == parts.each_ref().map(stamp) {
+        true => Ok(()),
+        false => {
+            refuse("the file has changed while it was copied: stop the program that writes to it")
+        }
+    }
+}
+
+fn check<P: Procedure>(db: &Connection) -> Result<(), Error> {
+    let mut empty = Guarded::<P>::open(":memory:".as_ref(), true)?;
+    empty.db().execute_batch(store::PROGRESS_TABLE)?;
+    empty.set_up()?;
+    let ours: Vec<String> = select(empty.db(), "SELECT sql FROM sqlite_schema", |row| {
+        row.get(0)
+    })?;
+    let mut number = 0;
+    empty.db().execute_batch("BEGIN")?;
+    check_schema(db, |sql| {
+        if ours.iter().any(|it| it == sql) {
+            return Ok(());
+        }
+        number += 1;
+        match empty.write(
+            &Command::migration(number, sql),
+            &At::new(0, Duration::ZERO),
+            Pass::Replay,
+        )? {
+            Written::Failed(failure) => Err(failure.into()),
+            _ => Ok(()),
+        }
+    })?;
+    // A violated CHECK constraint can only fail a statement.
+    db.execute_batch("PRAGMA ignore_check_constraints = ON")?;
+    let damage: String = db.query_row("PRAGMA integrity_check(1)", [], |row| row.get(0))?;
+    if damage != "ok" {
+        return refuse(format!(
+            "it is damaged ({damage}): run REINDEX, or `.recover` in the SQLite shell"
+        ));
+    }
+    check_rowids(db)
+}
+
+/// Passes the definition of each table, index, view and trigger to `create`, and names the first for which that fails.
+pub fn check_schema(
+    db: &Connection,
+    mut create: impl FnMut(&str) -> Result<(), Error>,
+) -> Result<(), Error> {
+    for (kind, name, sql) in select::<(String, String, String)>(db, OBJECTS, |row| row.try_into())?
+    {
+        if let Err(error) = create(&sql) {
+            return refuse(format!(
+                "the {kind} {name} cannot be replicated, so change or drop it: {}",
+                error.message()
+            ));
+        }
+    }
+    Ok(())
+}
+
+/// Refuses a table that has the largest rowid, because SQLite would choose later ones at random.
+pub fn check_rowids(db: &Connection) -> Result<(), Error> {
+    for table in schema::stored_tables(db)? {
+        let Some(rowid) = table.rowid else { continue };
+        let sql = format!("SELECT 1 FROM {} WHERE {rowid} = ?", table.name);
+        if db
+            .query_row(&sql, [i64::MAX], |_| Ok(()))
+            .optional()?
+            .is_some()
+        {
+            return refuse(format!(
+                "the table {} has the rowid {}, after which SQLite chooses at random: change it",
+                table.name,
+                i64::MAX
+            ));
+        }
+    }
+    Ok(())
+}

@@ -1,0 +1,95 @@
+//! The commands in the log. Later releases must read them, so their encoding must not change.
+
+use std::{io, time::UNIX_EPOCH};
+
+use serde::{Deserialize, Serialize};
+
+use crate::params::Values;
+use crate::{Error, Params};
+
+/// The revision of this crate's rules: what it refuses, and how it computes dates and random numbers. Each command names the revision by
+/// which it runs, and each member announces the highest that it knows. So a later release can add one without the application's `VERSION`.
+pub(crate) const REVISION: u32 = 1;
+
+/// A statement with its parameters, for [`Db::transaction`](crate::Db::transaction).
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub struct Statement(pub(crate) String, pub(crate) Values);
+
+impl Statement {
+    /// Copies the SQL and the parameters. This fails only if a parameter cannot be converted.
+    pub fn new(sql: &str, params: impl Params) -> Result<Statement, Error> {
+        Ok(Statement(sql.into(), params.values()?))
+    }
+}
+
+/// A write, for tests with [`Sqlite`](crate::Sqlite). Its date and its random numbers come from the simulator, so a seed reproduces them.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub struct Command<P = ()> {
+    pub(crate) revision: u32,
+    pub(crate) inputs: Option<Inputs>,
+    pub(crate) work: Work<P>,
+}
+
+/// The proposer's clock in milliseconds since 1970, and its seed for `random()`. `At::time` is no date, and `At::seed` can be guessed,
+/// whereas schemas often make tokens with `randomblob()`.
+#[derive(Clone, Copy, Debug, Serialize, Deserialize)]
+pub(crate) struct Inputs(
+    pub(crate) u64,
+    #[serde(with = "serde_bytes")] pub(crate) [u8; 16],
+);
+
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub(crate) enum Work<P> {
+    Sql(Vec<Statement>),
+    Call(P),
+    /// It carries its text, so a member with an older binary can apply it.
+    Migrate(u32, String),
+    /// A member has started with this engine, and knows the rules up to this revision.
+    Announce {
+        node: u64,
+        engine: String,
+        revision: u32,
+    },
+}
+
+impl<P> Command<P> {
+    /// What [`Db::call`](crate::Db::call) proposes.
+    pub fn call(procedure: P) -> Self {
+        Command::new(Work::Call(procedure))
+    }
+
+    /// What [`Db::transaction`](crate::Db::transaction) proposes.
+    pub fn transaction(statements: impl IntoIterator<Item = Statement>) -> Self {
+        Command::new(Work::Sql(Vec::from_iter(statements)))
+    }
+
+    /// What [`Db::migrate`](crate::Db::migrate) proposes for the script with this number, which starts at 1.
+    pub fn migration(number: u32, script: &str) -> Self {
+        Command::new(Work::Migrate(number, script.into()))
+    }
+
+    pub(crate) fn new(work: Work<P>) -> Self {
+        Command {
+            revision: REVISION,
+            inputs: None,
+            work,
+        }
+    }
+
+    pub(crate) fn with_real_inputs(mut self) -> io::Result<Self> {
+        let mut seed = [0; 16];
+        getrandom::fill(&mut seed)?;
+        let now = UNIX_EPOCH.elapsed().unwrap_or_default();
+        self.inputs = Some(Inputs(now.as_millis() as u64, seed));
+        Ok(self)
+    }
+
+    /// Whether this holds for the text of any of its statements or its script.
+    pub(crate) fn any_sql(&self, test: impl Fn(&str) -> bool) -> bool {
+        match &self.work {
+            Work::Sql(all) => all.iter().any(|it| test(&it.0)),
+            Work::Migrate(_, script) => test(script),
+            Work::Call(_) | Work::Announce { .. } => false,
+        }
+    }
+}

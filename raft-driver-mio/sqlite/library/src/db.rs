@@ -1,0 +1,308 @@
+//! The handle that an application uses.
+
+use std::{collections::BTreeMap, fmt, path::Path, path::PathBuf, sync::Arc, time::Duration};
+
+use async_lock::Semaphore;
+use futures_lite::future::block_on;
+use raft_driver_mio::{CompareSchedule, OnDisk, Refusal, Replicated, replicate};
+
+use crate::engine::{self, Engine};
+use crate::outcome::Output;
+use crate::session::{Guarded, migration};
+use crate::store::{MAX_IDLE_READERS, Readers, Session, files};
+use crate::{
+    Command, Connection, Error, NodeId, Outcome, Params, Procedure, Row, Settings, Sqlite,
+    Statement, adoption, backup,
+};
+
+/// A comparison reads all the data, but nothing else finds a member that differs.
+const COMPARE_INTERVAL: Duration = Duration::from_secs(24 * 3600);
+
+/// One member of a replicated SQLite. Clone it to use it from several threads or tasks.
+///
+/// A write returns once a majority has it on disk, and runs exactly once on each member. Writes and queries wait up to 30 seconds for a
+/// majority. The methods that end in `_async` work in any runtime, and never block it. Dropping the future of a write abandons that write,
+/// although one that was already sent may still run.
+///
+/// The member stops when all clones have been dropped. For an orderly stop, call `shutdown` and `join` on [`member`](Db::member).
+pub struct Db<P: Procedure = ()>(pub(crate) Arc<Shared<P>>);
+
+pub(crate) struct Shared<P: Procedure> {
+    member: Replicated<OnDisk<Sqlite<P>>>,
+    readers: Readers<Guarded<P>>,
+    /// Limits the asynchronous queries that run at once, since each takes a thread and a connection.
+    permits: Arc<Semaphore>,
+    pub(crate) engine: Engine,
+}
+
+impl Db {
+    /// Starts a member, without waiting for the others. It keeps its log in `raft`, and its database in `db`, both inside
+    /// [`Settings::state_dir`].
+    pub fn open(settings: Settings) -> Result<Db, Error> {
+        Db::with_procedures(settings, None)
+    }
+
+    /// Like [`open`](Db::open), but a new cluster begins with a copy of an existing SQLite file or of a [backup](Db::backup). Give the same
+    /// file to every initial member. It stays untouched, and a member that has applied an entry ignores it.
+    ///
+    /// The copy is checked first. [`Error::Refused`] names whatever could later stop the members or make them differ.
+    pub fn open_from(settings: Settings, file: impl AsRef<Path>) -> Result<Db, Error> {
+        Db::with_procedures(settings, Some(file.as_ref()))
+    }
+}
+
+impl<P: Procedure> Db<P> {
+    /// [`open`](Db::open) for an application with procedures, functions or collations. With a file, it is [`open_from`](Db::open_from).
+    pub fn with_procedures(mut settings: Settings, file: Option<&Path>) -> Result<Self, Error> {
+        let dir = settings.state_dir.join("db");
+        let in_dir = |error| Error::Io(error).within(dir.display());
+        settings.state_dir.push("raft");
+        let lock = files::lock(&dir).map_err(in_dir)?;
+        files::keep_temporary_files_in(&dir).map_err(in_dir)?;
+        // A member that has lost only its database imports another, so it does not need the file.
+        if let Some(file) = file.filter(|it| it.exists() || !settings.state_dir.exists()) {
+            adoption::adopt::<P>(file, &dir).map_err(|it| it.within(file.display()))?;
+        }
+        let database = Sqlite::open_locked(&dir, Some(lock)).map_err(in_dir)?;
+        if settings.compare == CompareSchedule::Default {
+            settings.compare = CompareSchedule::Every(COMPARE_INTERVAL);
+        }
+        let db = Db(Arc::new(Shared {
+            engine: Engine::of::<P>()?,
+            permits: Arc::new(Semaphore::new(MAX_IDLE_READERS)),
+            readers: database.readers(),
+            member: replicate(settings, OnDisk::new(database))
+                .map_err(|it| Error::Start(it.into()))?,
+        }));
+        engine::announce(&db)?;
+        Ok(db)
+    }
+
+    /// Runs each script once in the life of the cluster, in order, and each as one transaction. Only a migration can change the schema.
+    ///
+    /// Call this at every start of every member, and only ever append to the list. An edited script is refused. A shorter list is fine, so
+    /// an older binary still starts, provided that its SQL suits the new schema.
+    ///
+    /// It returns at once if this member has applied all the scripts. Otherwise it waits for the cluster **without a timeout**, because a
+    /// bootstrap, an import or a script can take any time.
+    pub fn migrate(&self, scripts: &[&str]) -> Result<(), Error> {
+        block_on(self.migrate_async(scripts))
+    }
+
+    /// The asynchronous version of [`migrate`](Db::migrate). If it is dropped, the current script may still run.
+    pub async fn migrate_async(&self, scripts: &[&str]) -> Result<(), Error> {
+        let applied = self.on_thread(|it| it.read(migration::applied)).await?;
+        for (number, script) in (1..).zip(scripts) {
+            if applied
+                .get(&number)
+                .is_some_and(|it| migration::is_same(it, script))
+            {
+                continue;
+            }
+            // A migration is idempotent, so it can be repeated whether it has run or not.
+            while let Err(error) = self.propose_migration(number, script).await {
+                if !matches!(error, Error::MayHaveRun | Error::NotRun(Refusal::NoLeader)) {
+                    return Err(error);
+                }
+            }
+        }
+        Ok(())
+    }
+
+    async fn propose_migration(&self, number: u32, script: &str) -> Result<(), Error> {
+        let command = self.complete(Command::migration(number, script)).await?;
+        self.member().proposal(command).in_any_order().await??;
+        Ok(())
+    }
+
+    /// Runs one statement. To get the id of a new row, use `RETURNING` and [`Outcome::row`].
+    pub fn execute(&self, sql: &str, params: impl Params) -> Result<Outcome, Error> {
+        block_on(self.execute_async(sql, params))
+    }
+
+    /// The asynchronous version of [`execute`](Db::execute).
+    pub fn execute_async(&self, sql: &str, params: impl Params) -> Pending<'_, Outcome> {
+        let statement = Statement::new(sql, params);
+        Box::pin(async {
+            self.transaction_async([statement?])
+                .await?
+                .pop()
+                .ok_or(Error::MayHaveRun)
+        })
+    }
+
+    /// Runs statements as one transaction, and returns an outcome for each. If one fails, none has any effect.
+    pub fn transaction(
+        &self,
+        statements: impl IntoIterator<Item = Statement>,
+    ) -> Result<Vec<Outcome>, Error> {
+        block_on(self.transaction_async(statements))
+    }
+
+    /// The asynchronous version of [`transaction`](Db::transaction).
+    pub async fn transaction_async(
+        &self,
+        statements: impl IntoIterator<Item = Statement>,
+    ) -> Result<Vec<Outcome>, Error> {
+        match self.propose(Command::transaction(statements)).await? {
+            Output::Sql(outcomes) => Ok(outcomes),
+            _ => unreachable!("each kind of command has its kind of result"),
+        }
+    }
+
+    /// Runs a procedure as one transaction.
+    pub fn call(&self, procedure: P) -> Result<P::Output, Error> {
+        block_on(self.call_async(procedure))
+    }
+
+    /// The asynchronous version of [`call`](Db::call).
+    pub async fn call_async(&self, procedure: P) -> Result<P::Output, Error> {
+        match self.propose(Command::call(procedure)).await? {
+            Output::Call(output) => Ok(output),
+            _ => unreachable!("each kind of command has its kind of result"),
+        }
+    }
+
+    async fn propose(&self, command: Command<P>) -> Result<Output<P::Output>, Error> {
+        let command = self.complete(command).await?;
+        Ok(self.member().propose_async(command).await??)
+    }
+
+    async fn complete(&self, command: Command<P>) -> Result<Command<P>, Error> {
+        if command.any_sql(|sql| self.0.engine.is_extended_for(sql)) {
+            self.0
+                .engine
+                .check_others(&command, &self.engines_async().await?)?;
+        }
+        Ok(command.with_real_inputs()?)
+    }
+
+    /// Runs a linearizable query, and converts its rows. `|row| row.try_into()` converts them to tuples.
+    pub fn query<T>(
+        &self,
+        sql: &str,
+        params: impl Params,
+        map: impl FnMut(&Row) -> rusqlite::Result<T>,
+    ) -> Result<Vec<T>, Error> {
+        let statement = Statement::new(sql, params)?;
+        self.read(|db| rows(db, &statement, map))
+    }
+
+    /// The asynchronous version of [`query`](Db::query).
+    pub fn query_async<T: Send + 'static>(
+        &self,
+        sql: &str,
+        params: impl Params,
+        map: impl FnMut(&Row) -> rusqlite::Result<T> + Send + 'static,
+    ) -> Pending<'_, Vec<T>> {
+        let statement = Statement::new(sql, params);
+        Box::pin(async {
+            let statement = statement?;
+            self.read_async(move |db| rows(db, &statement, map)).await
+        })
+    }
+
+    /// Passes a read-only connection to `look`. It sees one state, which has every write that completed on any member before this call.
+    ///
+    /// Writes continue meanwhile, but SQLite's write-ahead log grows until `look` returns.
+    pub fn read<T>(
+        &self,
+        look: impl FnOnce(&Connection) -> rusqlite::Result<T>,
+    ) -> Result<T, Error> {
+        self.member().read(|_| ())?;
+        self.0.readers.take()?.read(look)
+    }
+
+    /// The asynchronous version of [`read`](Db::read). `look` runs on another thread. Up to 16 run at once, and further ones wait.
+    pub async fn read_async<T: Send + 'static>(
+        &self,
+        look: impl FnOnce(&Connection) -> rusqlite::Result<T> + Send + 'static,
+    ) -> Result<T, Error> {
+        self.member().read_async(|_| ()).await?;
+        self.on_thread(|it| it.read(look)).await
+    }
+
+    async fn on_thread<T: Send + 'static>(
+        &self,
+        work: impl FnOnce(&Guarded<P>) -> Result<T, Error> + Send + 'static,
+    ) -> Result<T, Error> {
+        let permit = self.0.permits.acquire_arc().await;
+        let readers = self.0.readers.clone();
+        let task = blocking::unblock(move || {
+            let _permit = permit;
+            work(&*readers.take()?)
+        });
+        task.await
+    }
+
+    /// Writes an ordinary SQLite file with every write that completed before this call, while writes continue. A new cluster can
+    /// [start from it](Db::open_from).
+    ///
+    /// The file appears only when it is complete and durable, and only its owner can read it. An existing file is never replaced.
+    pub fn backup(&self, file: impl Into<PathBuf>) -> Result<(), Error> {
+        block_on(self.backup_async(file))
+    }
+
+    /// The asynchronous version of [`backup`](Db::backup).
+    pub async fn backup_async(&self, file: impl Into<PathBuf>) -> Result<(), Error> {
+        let (file, member) = (file.into(), self.member());
+        member.read_async(|_| ()).await?;
+        if member
+            .latest()
+            .log
+            .is_some_and(|it| it.differing.contains(&member.id()))
+        {
+            let remedy = "take the backup from another member, unless this one has the state that you want to keep";
+            tracing::warn!(event = "backup_differs", node = member.id().0, path = %file.display(), remedy);
+        }
+        self.on_thread(move |it| {
+            backup::write(it.db(), &file).map_err(|it| it.within(file.display()))
+        })
+        .await
+    }
+
+    /// Describes the engine that each member has announced at its latest start: the version of SQLite, its compile options, and the
+    /// names of [your functions and collations](Procedure::connect). Members with different engines can compute different rows.
+    pub fn engines(&self) -> Result<BTreeMap<NodeId, String>, Error> {
+        block_on(self.engines_async())
+    }
+
+    /// The asynchronous version of [`engines`](Db::engines).
+    pub async fn engines_async(&self) -> Result<BTreeMap<NodeId, String>, Error> {
+        let mut engines = self.read_async(engine::announced).await?;
+        if let Some(log) = self.member().latest().log {
+            engines.retain(|id, _| log.members.iter().any(|it| it.id == *id));
+        }
+        Ok(engines)
+    }
+
+    /// The member, for the membership, the status, metrics, comparisons and an orderly stop.
+    pub fn member(&self) -> &Replicated<OnDisk<Sqlite<P>>> {
+        &self.0.member
+    }
+}
+
+/// Unlike `impl Future`, this does not borrow the parameters, which are often temporary values.
+type Pending<'a, T> = std::pin::Pin<Box<dyn Future<Output = Result<T, Error>> + Send + 'a>>;
+
+fn rows<T>(
+    db: &Connection,
+    Statement(sql, values): &Statement,
+    map: impl FnMut(&Row) -> rusqlite::Result<T>,
+) -> rusqlite::Result<Vec<T>> {
+    let mut statement = db.prepare_cached(sql)?;
+    values.bind(&mut statement)?;
+    statement.raw_query().mapped(map).collect()
+}
+
+impl<P: Procedure> Clone for Db<P> {
+    fn clone(&self) -> Self {
+        Db(Arc::clone(&self.0))
+    }
+}
+
+impl<P: Procedure> fmt::Debug for Db<P> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_tuple("Db").field(self.member()).finish()
+    }
+}

@@ -1,0 +1,174 @@
+//! Notices members whose SQLite differs.
+//!
+//! The same SQL can give other rows in another version of SQLite, or with other compile options. So each member announces its engine
+//! through the log when it starts. A difference is logged, and has the data compared.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::{Arc, Weak};
+use std::{fmt, io, thread, time::Duration};
+
+use futures_lite::future::block_on;
+use raft_driver_mio::{CommandError, CompareError, Refusal};
+use rusqlite::{Connection, Result};
+use twox_hash::XxHash64;
+
+use crate::command::{REVISION, Work};
+use crate::{
+    Command, Db, Error, NodeId, Procedure, db::Shared, error::refuse, outcome::Output,
+    session::text, store::select,
+};
+
+/// Compile options with these prefixes differ between platforms or features of rusqlite, and change no result.
+const HARMLESS_OPTIONS: &str = "ATOMIC_INTRINSICS COMPILER DEFAULT_MEMSTATUS ENABLE_MEMORY_MANAGEMENT ENABLE_UNLOCK_NOTIFY MAX_MMAP_SIZE \
+    MUTEX_ SYSTEM_MALLOC TEMP_STORE";
+const EXTENSIONS: &str = "SELECT lower(name), narg FROM pragma_function_list WHERE NOT builtin
+    UNION SELECT lower(name), NULL FROM pragma_collation_list";
+const RETRY_DELAY: Duration = Duration::from_secs(1);
+
+pub(crate) struct Engine {
+    /// Its parts are separated by commas. Members of different releases read each other's.
+    pub(crate) description: String,
+    extensions: BTreeSet<Extension>,
+}
+
+/// What an application has registered.
+#[derive(Clone, PartialEq, Eq, PartialOrd, Ord)]
+enum Extension {
+    Function { name: String, arity: i32 },
+    Collation(String),
+}
+
+impl Engine {
+    pub(crate) fn of<P: Procedure>() -> Result<Engine> {
+        let db = Connection::open_in_memory()?;
+        let built_in = extensions(&db)?;
+        P::connect(&db)?;
+        let extensions = &extensions(&db)? - &built_in;
+        let version: String = db.query_row("SELECT sqlite_version()", [], |row| row.get(0))?;
+        let mut options: Vec<String> = select(&db, "PRAGMA compile_options", |row| row.get(0))?;
+        options.retain(|option| !HARMLESS_OPTIONS.split(' ').any(|it| option.starts_with(it)));
+        let options = XxHash64::oneshot(0, options.join(" ").as_bytes()) as u32;
+        let mut description = format!("SQLite {version}, options {options:08x}");
+        description.extend(extensions.iter().map(|it| format!(", {it}")));
+        Ok(Engine {
+            description,
+            extensions,
+        })
+    }
+
+    pub(crate) fn is_extended_for(&self, sql: &str) -> bool {
+        self.extensions.iter().any(|it| it.is_used_by(sql))
+    }
+
+    /// During a rollout, a command with a new function would succeed on the new members, and fail on the others.
+    pub(crate) fn check_others<P>(
+        &self,
+        command: &Command<P>,
+        engines: &BTreeMap<NodeId, String>,
+    ) -> Result<(), Error> {
+        for used in self
+            .extensions
+            .iter()
+            .filter(|it| command.any_sql(|sql| it.is_used_by(sql)))
+        {
+            let lacks = |engine: &str| !engine.split(", ").any(|it| it == used.to_string());
+            if let Some((NodeId(node), _)) = engines.iter().find(|it| lacks(it.1)) {
+                return refuse(format!(
+                    "node {node} lacks the {used}: deploy it to all members before any write uses it"
+                ));
+            }
+        }
+        Ok(())
+    }
+}
+
+impl Extension {
+    fn is_used_by(&self, sql: &str) -> bool {
+        match self {
+            Extension::Function { name, .. } => text::calls(sql, name),
+            Extension::Collation(name) => {
+                text::find(sql, &["collate"]).is_some() && sql.to_ascii_lowercase().contains(name)
+            }
+        }
+    }
+}
+
+impl fmt::Display for Extension {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Extension::Function { name, arity } => write!(f, "function {name}/{arity}"),
+            Extension::Collation(name) => write!(f, "collation {name}"),
+        }
+    }
+}
+
+fn extensions(db: &Connection) -> Result<BTreeSet<Extension>> {
+    let all = select(db, EXTENSIONS, |row| match row.try_into()? {
+        (name, Some(arity)) => Ok(Extension::Function { name, arity }),
+        (name, None) => Ok(Extension::Collation(name)),
+    });
+    all.map(BTreeSet::from_iter)
+}
+
+pub(crate) fn announced(db: &Connection) -> Result<BTreeMap<NodeId, String>> {
+    let all = select(db, "SELECT node, engine FROM raft_engines", |row| {
+        Ok((NodeId(row.get::<_, i64>(0)? as u64), row.get(1)?))
+    });
+    all.map(BTreeMap::from_iter)
+}
+
+/// Applies an announcement, and returns whether it differs from an earlier one.
+pub(crate) fn record(db: &Connection, node: u64, engine: &str, revision: u32) -> Result<bool> {
+    let differs = announced(db)?.values().any(|it| it != engine);
+    db.execute(
+        "REPLACE INTO raft_engines VALUES(?, ?, ?)",
+        (node as i64, engine, revision),
+    )?;
+    Ok(differs)
+}
+
+pub(crate) fn warn_if_different(own: &str, peer: u64, engine: &str) {
+    if own != engine {
+        let remedy =
+            "give all members the same build, and pause writes until then if their SQLite differs";
+        tracing::warn!(event = "sqlite_engines_differ", own, peer, engine, remedy);
+    }
+}
+
+/// Announces this member's engine in the background, because the cluster may not be up yet.
+pub(crate) fn announce<P: Procedure>(db: &Db<P>) -> io::Result<()> {
+    let shared = Arc::downgrade(&db.0);
+    let thread = thread::Builder::new().name("raft-engine".into());
+    thread
+        .spawn(move || announce_and_compare(&shared))
+        .map(drop)
+}
+
+/// While this waits for the cluster it holds no `Db`, so dropping the last one still stops the member.
+fn announce_and_compare<P: Procedure>(shared: &Weak<Shared<P>>) -> Option<()> {
+    let db = || shared.upgrade().map(Db);
+    let own = db()?.0.engine.description.clone();
+    let command = Command::new(Work::Announce {
+        node: db()?.member().id().0,
+        engine: own.clone(),
+        revision: REVISION,
+    });
+    loop {
+        let proposal = db()?.member().proposal(command.clone());
+        match block_on(proposal.in_any_order()) {
+            Ok(Ok(Output::Announced(true))) => break,
+            Ok(_) | Err(CommandError::Refused(Refusal::Stopped | Refusal::Removed)) => return None,
+            Err(_) => thread::sleep(RETRY_DELAY),
+        }
+    }
+    for (peer, engine) in db()?.engines().unwrap_or_default() {
+        warn_if_different(&own, peer.0, &engine);
+    }
+    while matches!(
+        db()?.member().compare(),
+        Err(CompareError::NoLeader | CompareError::Busy)
+    ) {
+        thread::sleep(RETRY_DELAY);
+    }
+    Some(())
+}

@@ -1,0 +1,60 @@
+//! SQLite, replicated with Raft. Every member has the whole database, and accepts both writes and linearizable queries.
+//!
+//! ```no_run
+//! use raft_rusqlite::{Db, Error, Settings};
+//!
+//! fn run(settings: Settings) -> Result<Vec<String>, Error> {
+//!     let db = Db::open(settings)?;
+//!     db.migrate(&["CREATE TABLE notes(id INTEGER PRIMARY KEY, body TEXT)"])?;
+//!     db.execute("INSERT INTO notes(body) VALUES(?)", ["hello"])?;
+//!     db.query("SELECT body FROM notes", (), |row| row.get(0))
+//! }
+//! ```
+//!
+//! | to | use |
+//! |---|---|
+//! | start from an existing file or a backup | [`Db::open_from`] |
+//! | change the schema | [`Db::migrate`] |
+//! | run one statement, or several as a transaction | [`Db::execute`], [`Db::transaction`] |
+//! | run a transaction with logic between its statements | a [`Procedure`], and [`Db::call`] |
+//! | query | [`Db::query`], or [`Db::read`] for a [`Connection`] |
+//! | change the membership, or get the status and metrics | [`Db::member`] |
+//! | test your procedures in simulated clusters | [`Sqlite`] and [`Command`] |
+//!
+//! Every member runs every write, so SQL whose result would depend on the host is [refused](Error::Refused). The README links to the
+//! manual, and to the rules and limits.
+
+mod adoption;
+mod backup;
+mod command;
+mod db;
+mod engine;
+mod error;
+mod outcome;
+mod params;
+mod procedure;
+mod session;
+mod sqlite;
+mod store;
+
+pub use raft_driver_mio::{self, At, NodeId, Settings, Start};
+pub use rusqlite::{self, Connection, OptionalExtension, Row, named_params, params};
+
+pub use command::{Command, Statement};
+pub use db::Db;
+pub use error::Error;
+pub use outcome::Outcome;
+pub use params::Params;
+pub use procedure::Procedure;
+pub use sqlite::Sqlite;
+
+/// For the HTTP example, which has commands and rules of its own, and for tests. Not a stable interface.
+#[doc(hidden)]
+pub mod internal {
+    pub use crate::adoption::{check_rowids, check_schema};
+    pub use crate::outcome::Output;
+    pub use crate::session::{foreign_keys, functions, text::only_deletes};
+    pub use crate::store::errors::{failure, has_no_cause, reset_cause};
+    pub use crate::store::files::keep_temporary_files_in;
+    pub use crate::store::{Pass, Pooled, Session, Store, Written, has_progress, select};
+}

@@ -1,0 +1,182 @@
+//! Copies parameters, so that they can be sent to other members. rusqlite's own trait can only bind them to a statement.
+
+use rusqlite::types::{ToSql, ToSqlOutput, ValueRef};
+use rusqlite::{Error, Result};
+use serde::{Deserialize, Serialize};
+
+/// A value of SQLite. The log stores it, with a short name because there are many.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub enum Value {
+    #[serde(rename = "n")]
+    Null,
+    #[serde(rename = "i")]
+    Integer(i64),
+    #[serde(rename = "r")]
+    Real(f64),
+    #[serde(rename = "t")]
+    Text(String),
+    /// Text that is not UTF-8.
+    #[serde(rename = "x", with = "serde_bytes")]
+    RawText(Vec<u8>),
+    #[serde(rename = "b", with = "serde_bytes")]
+    Blob(Vec<u8>),
+}
+
+impl From<ValueRef<'_>> for Value {
+    fn from(value: ValueRef<'_>) -> Value {
+        match value {
+            ValueRef::Null => Value::Null,
+            ValueRef::Integer(it) => Value::Integer(it),
+            // As in SQLite.
+            ValueRef::Real(it) if it.is_nan() => Value::Null,
+            ValueRef::Real(it) => Value::Real(it),
+            ValueRef::Text(it) => match str::from_utf8(it) {
+                Ok(text) => Value::Text(text.into()),
+                Err(_) => Value::RawText(it.into()),
+            },
+            ValueRef::Blob(it) => Value::Blob(it.into()),
+        }
+    }
+}
+
+impl ToSql for Value {
+    fn to_sql(&self) -> Result<ToSqlOutput<'_>> {
+        Ok(ToSqlOutput::Borrowed(match self {
+            Value::Null => ValueRef::Null,
+            Value::Integer(it) => ValueRef::Integer(*it),
+            Value::Real(it) => ValueRef::Real(*it),
+            Value::Text(it) => ValueRef::Text(it.as_bytes()),
+            Value::RawText(it) => ValueRef::Text(it),
+            Value::Blob(it) => ValueRef::Blob(it),
+        }))
+    }
+}
+
+fn copy(value: &(impl ToSql + ?Sized)) -> Result<Value> {
+    match &value.to_sql()? {
+        ToSqlOutput::Borrowed(it) => Ok((*it).into()),
+        ToSqlOutput::Owned(it) => Ok(ValueRef::from(it).into()),
+        _ => Err(Error::ToSqlConversionFailure(
+            "a pointer or a ZeroBlob cannot be sent to other members: use json_each(?) or zeroblob(?)".into(),
+        )),
+    }
+}
+
+/// The parameters of one statement.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub enum Values {
+    List(Vec<Value>),
+    Named(Vec<(String, Value)>),
+}
+
+impl Values {
+    pub(crate) fn bind(&self, statement: &mut rusqlite::Statement) -> Result<()> {
+        let expected = statement.parameter_count();
+        match self {
+            Values::List(all) if all.len() != expected => {
+                Err(Error::InvalidParameterCount(all.len(), expected))
+            }
+            Values::List(all) => (1..).zip(all).try_for_each(|(index, value)| {
+                statement.raw_bind_parameter::<usize, _>(index, value)
+            }),
+            Values::Named(all) => all
+                .iter()
+                .try_for_each(|(name, value)| statement.raw_bind_parameter(&**name, value)),
+        }
+    }
+}
+
+/// The parameters of a statement, in the forms that rusqlite accepts. Each value implements [`ToSql`].
+///
+/// | parameters | form |
+/// |---|---|
+/// | none | `()` or `[]` |
+/// | up to 16 | a tuple such as `("tea", 2)`, or an array |
+/// | any number | `params!["tea", 2]`, or a `Vec` in place of `params_from_iter` |
+/// | by name | `named_params! {":item": "tea"}` |
+///
+/// The results of the two macros are not `Send`. In a task that must be, use a tuple, or create the future in a statement of its own
+/// before you await it.
+pub trait Params {
+    #[doc(hidden)]
+    fn values(self) -> Result<Values>;
+}
+
+fn list(values: &[impl ToSql]) -> Result<Values> {
+    values
+        .iter()
+        .map(copy)
+        .collect::<Result<_>>()
+        .map(Values::List)
+}
+
+/// There is only one implementation for an empty array, so that `[]` needs no type.
+impl Params for [&(dyn ToSql + Send + Sync); 0] {
+    fn values(self) -> Result<Values> {
+        list(&self)
+    }
+}
+
+impl Params for () {
+    fn values(self) -> Result<Values> {
+        [].values()
+    }
+}
+
+impl Params for &[&dyn ToSql] {
+    fn values(self) -> Result<Values> {
+        list(self)
+    }
+}
+
+impl<T: ToSql> Params for Vec<T> {
+    fn values(self) -> Result<Values> {
+        list(&self)
+    }
+}
+
+impl<T: ToSql> Params for &[(&str, T)] {
+    fn values(self) -> Result<Values> {
+        let pairs = self
+            .iter()
+            .map(|(name, value)| Ok((name.to_string(), copy(value)?)));
+        pairs.collect::<Result<_>>().map(Values::Named)
+    }
+}
+
+impl<T: ToSql, const N: usize> Params for &[(&str, T); N] {
+    fn values(self) -> Result<Values> {
+        self[..].values()
+    }
+}
+
+impl<T: ToSql + ?Sized, const N: usize> Params for &[&T; N] {
+    fn values(self) -> Result<Values> {
+        list(self)
+    }
+}
+
+macro_rules! tuples_and_arrays {
+    () => {};
+    ($length:literal $first:ident $($shorter:literal $rest:ident)*) => {
+        #[doc(hidden)]
+        impl<T: ToSql> Params for [T; $length] {
+            fn values(self) -> Result<Values> {
+                list(&self)
+            }
+        }
+
+        #[doc(hidden)]
+        impl<$first: ToSql, $($rest: ToSql),*> Params for ($first, $($rest),*) {
+            #[allow(non_snake_case, reason = "the values are named after their types")]
+            fn values(self) -> Result<Values> {
+                let ($first, $($rest),*) = &self;
+                Ok(Values::List(vec![copy($first)?, $(copy($rest)?),*]))
+            }
+        }
+
+        tuples_and_arrays!($($shorter $rest)*);
+    };
+}
+
+tuples_and_arrays!(16 A 15 B 14 C 13 D 12 E 11 F 10 G 9 H 8 I 7 J 6 K 5 L 4 M 3 N 2 O 1 P);

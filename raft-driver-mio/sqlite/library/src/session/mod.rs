@@ -1,0 +1,380 @@
+//! Runs statements, migrations and procedures so that all members agree.
+//!
+//! Members end their batches, roll back, restart and import at different points. The invariant is that a command's result depends only on
+//! the stored data and on the command, and never on what earlier commands have left on the connection.
+
+pub mod foreign_keys;
+pub mod functions;
+mod host;
+pub(crate) mod migration;
+mod rules;
+pub(crate) mod schema;
+mod state;
+mod statements;
+pub(crate) mod text;
+
+use std::sync::{Arc, Mutex, MutexGuard};
+use std::{io, marker::PhantomData, mem, path::Path};
+
+use rusqlite::config::DbConfig::*;
+use rusqlite::{Connection, OpenFlags, Result, ffi, limits::Limit};
+
+use crate::command::{Inputs, REVISION, Work};
+use crate::engine::{self, Engine};
+use crate::error::{Failure, refuse};
+use crate::store::errors::{failure, reset_cause};
+use crate::store::{Pass, Pooled, Session, Written, has_progress};
+use crate::{At, Command, Error, Procedure, outcome::Output};
+use schema::Schema;
+use state::{Mode, Run, State};
+
+/// Members compare these definitions, so they must not change. `raft_versions` has the highest revision of our rules, and the highest
+/// version of the application, that have written to the database.
+pub(crate) const TABLES: &str = "BEGIN;
+    CREATE TABLE IF NOT EXISTS raft_migrations(number INTEGER PRIMARY KEY, script TEXT);
+    CREATE TABLE IF NOT EXISTS raft_engines(node INTEGER PRIMARY KEY, engine TEXT, revision INTEGER);
+    CREATE TABLE IF NOT EXISTS raft_versions(revision INTEGER, application INTEGER);
+    INSERT INTO raft_versions SELECT 1, 1 WHERE NOT EXISTS (SELECT 1 FROM raft_versions);
+    COMMIT";
+/// Loads the schema again, which also reconnects the virtual tables.
+const RELOAD: &str = "PRAGMA writable_schema = RESET; SELECT 1 FROM sqlite_schema LIMIT 0";
+/// Sets `last_insert_rowid()` and `changes()` to zero.
+const RESET_COUNTERS: [&str; 2] = [
+    "REPLACE INTO raft_reset VALUES(0)",
+    "DELETE FROM raft_reset WHERE 0",
+];
+/// A savepoint makes virtual tables write what they have buffered. Otherwise FTS5's index would depend on where batches end.
+const FLUSH: [&str; 2] = ["SAVEPOINT raft_reset", "RELEASE raft_reset"];
+const CACHED_STATEMENTS: usize = 256;
+/// Where the clock of a test begins: 2030-01-01, in milliseconds.
+const TEST_EPOCH: u64 = 1_893_456_000_000;
+const ENDED: &str = "an error has ended the procedure's transaction: use ABORT instead of ROLLBACK in conflict clauses and in RAISE";
+
+/// A connection on which the rules hold.
+pub struct Guarded<P> {
+    db: Connection,
+    state: Arc<Mutex<State>>,
+    procedures: PhantomData<fn() -> P>,
+}
+
+impl<P: Procedure> Guarded<P> {
+    fn state(&self) -> MutexGuard<'_, State> {
+        self.state.lock().unwrap()
+    }
+
+    pub(crate) fn read<T>(&self, look: impl FnOnce(&Connection) -> Result<T>) -> Result<T, Error> {
+        self.state().run = Run {
+            mode: Mode::Read,
+            max_steps: Some(P::MAX_STEPS),
+            ..Run::default()
+        };
+        let result = look(&self.db);
+        let run = mem::take(&mut self.state().run);
+        result.map_err(|error| Self::refusal(&run).unwrap_or_else(|| rules::explain(error.into())))
+    }
+
+    fn refusal(run: &Run) -> Option<Error> {
+        let too_long = || {
+            format!(
+                "the SQL takes more than {} steps: add an index, or work in parts",
+                P::MAX_STEPS
+            )
+        };
+        run.refusal
+            .clone()
+            .or_else(|| run.is_out_of_steps().then(too_long))
+            .map(Error::Refused)
+    }
+
+    /// Makes the connection like that of a member which has just started. A schema that was changed in memory can differ from a loaded
+    /// one, for example in its statistics and in the order of its indexes.
+    fn reload(&self) -> Result<()> {
+        self.db.flush_prepared_statement_cache();
+        self.db.execute_batch(RELOAD)?;
+        let schema = Schema::load(&self.db)?;
+        self.state().schema = schema;
+        Ok(())
+    }
+
+    fn run_cached(&self, statements: [&str; 2]) -> Result<()> {
+        statements
+            .iter()
+            .try_for_each(|sql| self.db.prepare_cached(sql)?.raw_execute().map(drop))
+    }
+
+    /// Removes the traces of earlier commands, and turns the rules on.
+    ///
+    /// The number of steps depends a little on what is cached, and so differs between members. A first pass therefore gets only half of
+    /// the limit. A command that needs more runs again on a reloaded connection, where all members count the same.
+    fn begin(&self, command: &Command<P>, at: &At, pass: Pass) -> Result<()> {
+        let is_migration = matches!(command.work, Work::Migrate(..));
+        let is_new_version = at.version > self.state().schema.version;
+        self.state().has_changed_caches |= is_migration || is_new_version;
+        if is_new_version {
+            self.db
+                .execute("UPDATE raft_versions SET application = ?", [at.version])?;
+        }
+        if is_migration || is_new_version || pass == Pass::Second {
+            self.reload()?;
+        }
+        let reads_counters = self.state().schema.reads_counters
+            || matches!(command.work, Work::Call(_))
+            || command.any_sql(|sql| text::find(sql, text::COUNTERS).is_some());
+        if reads_counters {
+            self.run_cached(RESET_COUNTERS)?;
+        }
+        let simulated = || {
+            Inputs(
+                TEST_EPOCH + at.time.as_millis() as u64,
+                u128::from(at.seed).to_le_bytes(),
+            )
+        };
+        self.state().run = Run {
+            mode: if is_migration {
+                Mode::Migrate
+            } else {
+                Mode::Write
+            },
+            inputs: Some(command.inputs.unwrap_or_else(simulated)),
+            max_steps: match pass {
+                Pass::First if !is_migration => Some(P::MAX_STEPS / 2),
+                Pass::First | Pass::Second => Some(P::MAX_STEPS),
+                Pass::Replay => None,
+            },
+            changes_caches: is_migration,
+            ..Run::default()
+        };
+        reset_cause();
+        Ok(())
+    }
+
+    fn work(&self, work: &Work<P>, at: &At) -> Result<Output<P::Output>, Error> {
+        let db = &self.db;
+        match work {
+            Work::Sql(all) => statements::run(db, all).map(Output::Sql),
+            Work::Migrate(number, script) => {
+                migration::run(db, &self.state, *number, script).map(|()| Output::Migrated)
+            }
+            Work::Call(procedure) => {
+                // A cluster that starts from a backup begins at version 1, but its data does not.
+                let at = At {
+                    version: self.state().schema.version,
+                    ..*at
+                };
+                host::supervise(db, || procedure.run(db, &at)).map(Output::Call)
+            }
+            Work::Announce {
+                node,
+                engine,
+                revision,
+            } => {
+                engine::warn_if_different(&Engine::of::<P>()?.description, *node, engine);
+                // A log that cannot be written is no failure of the database.
+                reset_cause();
+                Ok(Output::Announced(engine::record(
+                    db, *node, engine, *revision,
+                )?))
+            }
+        }
+    }
+
+    /// Does now what SQLite would leave to the commit of the batch, where an error would stop every member.
+    fn complete(&self, run: &Run) -> Result<()> {
+        if run.changes_caches || !self.state().schema.virtual_tables.is_empty() {
+            self.run_cached(FLUSH)?;
+        }
+        if run.changes_caches {
+            self.db.set_db_config(SQLITE_DBCONFIG_ENABLE_FKEY, true)?;
+            self.reload()?;
+        }
+        if run.changes_caches || self.state().schema.may_defer_keys {
+            foreign_keys::check_deferred(&self.db)?;
+        }
+        Ok(())
+    }
+
+    fn clean_up(&self, run: &Run, error: &Error) -> Result<()> {
+        // A virtual table may remember an error.
+        let is_usual = error
+            .code()
+            .is_none_or(|it| it & 0xff == ffi::SQLITE_CONSTRAINT);
+        self.state().has_changed_caches |= !is_usual || run.is_out_of_steps();
+        // Some flags, such as `defer_foreign_keys`, last until the end of the transaction.
+        if (run.mode == Mode::Migrate || run.has_ended_transaction) && !self.db.is_autocommit() {
+            self.db.execute_batch("ROLLBACK")?;
+        }
+        Ok(())
+    }
+}
+
+impl<P: Procedure> Session for Guarded<P> {
+    type Command = Command<P>;
+    type Output = Output<P::Output>;
+    type Error = Failure;
+    type Reader = Pooled<Self>;
+
+    const VERSION: u32 = P::VERSION;
+
+    fn admit(path: &Path) -> io::Result<()> {
+        let is_ours = "SELECT total(name != 'raft_progress') = 0 OR total(name IN ('raft_progress', 'raft_versions')) = 2 FROM sqlite_schema";
+        let is_ours =
+            Connection::open(path).and_then(|db| db.query_row(is_ours, [], |row| row.get(0)));
+        let name = path.file_name().unwrap_or_default().display();
+        match is_ours.map_err(failure) {
+            Ok(true) => Ok(()),
+            Ok(false) => Err(io::Error::other(format!(
+                "{name} is not the database of a member: move it away, and pass it to `open_from`"
+            ))),
+            Err(error) => Err(io::Error::new(
+                error.kind(),
+                format!("{name}: {error}: if it is damaged, move this directory away"),
+            )),
+        }
+    }
+
+    fn open(path: &Path, writes: bool) -> Result<Self> {
+        let read_only = OpenFlags::SQLITE_OPEN_READ_ONLY | OpenFlags::SQLITE_OPEN_NO_MUTEX;
+        let db = Connection::open_with_flags(
+            path,
+            if writes {
+                OpenFlags::default()
+            } else {
+                read_only
+            },
+        )?;
+        let state = Arc::new(Mutex::new(State {
+            writes,
+            ..State::default()
+        }));
+        db.set_prepared_statement_cache_capacity(CACHED_STATEMENTS);
+        if writes {
+            functions::replace(&db, &state)?;
+        }
+        P::connect(&db)?;
+        if writes {
+            db.execute_batch(foreign_keys::SETUP)?;
+            db.execute_batch("CREATE TEMP TABLE raft_reset(k INTEGER PRIMARY KEY)")?;
+            db.set_limit(Limit::SQLITE_LIMIT_LENGTH, state::MAX_VALUE as i32)?;
+            db.set_db_config(SQLITE_DBCONFIG_ENABLE_FKEY, true)?;
+            // Only a virtual table itself can write to the tables that store it.
+            db.set_db_config(SQLITE_DBCONFIG_DEFENSIVE, true)?;
+            // The plan of a cached statement does not depend on the parameters of its earlier runs.
+            db.set_db_config(SQLITE_DBCONFIG_ENABLE_QPSG, true)?;
+            // A "string" in an index would change its meaning if a column of that name were added.
+            db.set_db_config(SQLITE_DBCONFIG_DQS_DDL, false)?;
+        }
+        state::watch(&db, &state)?;
+        Ok(Guarded {
+            db,
+            state,
+            procedures: PhantomData,
+        })
+    }
+
+    fn set_up(&mut self) -> io::Result<()> {
+        self.db.execute_batch(TABLES).map_err(failure)?;
+        check_versions::<P>(&self.db).map_err(io::Error::other)?;
+        self.reload().map_err(failure)
+    }
+
+    fn db(&self) -> &Connection {
+        &self.db
+    }
+
+    fn write(&mut self, command: &Command<P>, at: &At, pass: Pass) -> io::Result<Written<Self>> {
+        check_revision(command.revision).map_err(io::Error::other)?;
+        self.begin(command, at, pass).map_err(failure)?;
+        let mut result = self.work(&command.work, at);
+        let run = mem::take(&mut self.state().run);
+        self.state().has_changed_caches |= run.changes_caches;
+        // The rest of such a procedure has seen the state before the batch, which differs between members.
+        let has_lost_batch =
+            run.has_ended_transaction && (result.is_ok() || matches!(command.work, Work::Call(_)));
+        let refusal = if has_lost_batch && !run.is_out_of_steps() {
+            Some(Error::Refused(ENDED.into()))
+        } else {
+            Self::refusal(&run)
+        };
+        if refusal.is_none() {
+            result = result.and_then(|output| Ok(self.complete(&run).map(|()| output)?));
+        }
+        let error = match (host::separate(result, run.mode == Mode::Migrate)?, refusal) {
+            (Ok(output), None) => return Ok(Written::Done(output)),
+            (_, Some(error)) | (Err(error), None) => error,
+        };
+        self.clean_up(&run, &error).map_err(failure)?;
+        let error = rules::explain(error);
+        Ok(match (&command.work, pass) {
+            (Work::Migrate(number, _), Pass::First) => {
+                Written::Failed(error.within(format_args!("migration {number}")).into())
+            }
+            (_, Pass::First) if run.is_out_of_steps() => Written::Undecided,
+            _ => Written::Failed(error.into()),
+        })
+    }
+
+    fn committed(&mut self) {
+        self.state().has_changed_caches = false;
+    }
+
+    fn rolled_back(&mut self, is_after_host_error: bool) -> Result<()> {
+        self.db.set_db_config(SQLITE_DBCONFIG_ENABLE_FKEY, true)?;
+        if is_after_host_error || self.state().has_changed_caches {
+            self.reload()
+        } else {
+            Ok(())
+        }
+    }
+
+    fn fingerprint(db: &Connection) -> Result<u64> {
+        schema::fingerprint(db)
+    }
+
+    /// Until it has applied an entry, the database is empty or a copy. So a member that has lost its disk can start from the file again,
+    /// and import the cluster's data.
+    fn holds_data(db: &Connection) -> Result<bool> {
+        has_progress(db)
+    }
+
+    fn needs(command: &Command<P>) -> u32 {
+        match &command.work {
+            Work::Call(procedure) => procedure.needs(),
+            _ => 1,
+        }
+    }
+
+    fn shrinks(command: &Command<P>) -> bool {
+        match &command.work {
+            Work::Sql(all) => all.iter().all(|it| text::only_deletes(&it.0)),
+            Work::Migrate(_, script) => script.split(';').all(text::only_deletes),
+            Work::Call(procedure) => procedure.shrinks(),
+            // It replaces one row.
+            Work::Announce { .. } => true,
+        }
+    }
+}
+
+fn check_revision(revision: u32) -> Result<(), Error> {
+    match revision {
+        0..=REVISION => Ok(()),
+        _ => refuse(format!(
+            "the data follows revision {revision} of the rules for SQL, and this binary knows only {REVISION}: upgrade it"
+        )),
+    }
+}
+
+/// Refuses a database that a newer binary has written by rules which this one does not know.
+pub(crate) fn check_versions<P: Procedure>(db: &Connection) -> Result<(), Error> {
+    let (revision, version): (u32, u32) = db.query_row(
+        "SELECT revision, application FROM raft_versions",
+        [],
+        |row| row.try_into(),
+    )?;
+    if version > P::VERSION {
+        return refuse(format!(
+            "the data has version {version} of the procedures, and this binary knows only {}: upgrade it",
+            P::VERSION
+        ));
+    }
+    check_revision(revision)
+}

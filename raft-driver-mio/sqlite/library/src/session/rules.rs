@@ -1,0 +1,209 @@
+//! Refuses SQL that could end the batch's transaction, reach other files, or give the members different results. To change a rule for
+//! writes is to change their results, so it needs a new [revision](crate::command::REVISION).
+//!
+//! The authorizer also sees the statements of FTS5 and R-tree, but only when a connection first uses such a table. A rule that refused one
+//! of those would make a restarted member skip a write.
+
+use rusqlite::hooks::{
+    AuthAction::*, AuthContext, Authorization, Authorization::*, TransactionOperation,
+};
+
+use super::state::{Mode, State};
+use super::text::RESERVED;
+use crate::Error;
+
+const TRANSACTION: &str = "BEGIN, COMMIT, ROLLBACK and savepoints are not allowed, because each call is one transaction: \
+    use `transaction` or a procedure for several statements";
+const SCHEMA: &str = "only a migration can run CREATE, ALTER, DROP, ANALYZE or REINDEX, or change statistics: use `migrate`";
+const TEMP: &str =
+    "a TEMP object would exist on only one connection: use an ordinary table, or WITH";
+const ATTACH: &str = "ATTACH would reach a file of one host: copy its tables into this database";
+const ADD_CHECK: &str =
+    "ALTER TABLE cannot add a CHECK or NOT NULL constraint to existing columns: rebuild the table";
+
+const MODULES: &str = "fts5 fts5vocab rtree rtree_i32";
+/// Pragmas that describe the schema or the rows.
+const DESCRIBING: &str =
+    "table_info table_xinfo index_list index_info index_xinfo foreign_key_list foreign_key_check";
+/// A query may also pass an argument to these.
+const INSPECTING: &str = "table_list integrity_check quick_check";
+/// Pragmas whose values the file stores.
+const STORED: &str = "user_version application_id";
+/// Scripts often set these. They change no rows, and the member has its own values.
+const TUNING: &str = "analysis_limit auto_vacuum busy_timeout cache_size encoding journal_mode journal_size_limit locking_mode mmap_size \
+    optimize page_size synchronous temp_store wal_autocheckpoint wal_checkpoint";
+
+/// SQLite's messages for what these rules forbid, and what to do instead.
+const REMEDIES: [(&str, &str); 5] = [
+    (
+        "non-deterministic functions prohibited",
+        "date functions count as such here, so use substr() or an ordinary column",
+    ),
+    (
+        "cannot VACUUM",
+        "leave it out, because deleted rows free their space by themselves, or use `backup`",
+    ),
+    (
+        "Multiple statements provided",
+        "use `transaction`, or `migrate` for a script",
+    ),
+    (
+        "attempt to write a readonly database",
+        "use `execute` for a write",
+    ),
+    (
+        "no such collation sequence",
+        "register it in `Procedure::connect`",
+    ),
+];
+
+/// Adds the remedy to an error that our rules have caused. This changes only the wording, so SQLite may change its own.
+pub(super) fn explain(error: Error) -> Error {
+    let message = error.message();
+    let is_from_trigger = error.code() == Some(rusqlite::ffi::SQLITE_CONSTRAINT_TRIGGER);
+    match REMEDIES.iter().find(|it| message.contains(it.0)) {
+        Some((_, remedy)) if matches!(error, Error::Sql(_)) && !is_from_trigger => {
+            Error::Refused(format!("{message}: {remedy}"))
+        }
+        _ => error,
+    }
+}
+
+fn lists(list: &str, name: &str) -> bool {
+    list.split(' ').any(|it| it.eq_ignore_ascii_case(name))
+}
+
+/// SQLite calls this for each action of a statement, while it compiles it.
+pub(super) fn authorize(state: &mut State, it: AuthContext) -> Authorization {
+    let verdict = match (state.run.mode, it.action) {
+        // FTS5 asks whether another connection has written, which none does. The value would differ between members.
+        (
+            _,
+            Pragma {
+                pragma_name: "data_version",
+                ..
+            },
+        ) if state.writes => Ok(Ignore),
+        (Mode::Own, _) => Ok(Allow),
+        (_, Insert { .. }) if it.database_name == Some("temp") => Err(TEMP.into()),
+        // rusqlite reports an ATTACH of a computed name as unknown.
+        (_, Attach { .. } | Detach { .. } | Unknown { .. }) => Err(ATTACH.into()),
+        (Mode::Migrate, Transaction { operation })
+            if operation != TransactionOperation::Rollback =>
+        {
+            Ok(Ignore)
+        }
+        (_, Transaction { .. } | Savepoint { .. }) => Err(TRANSACTION.into()),
+        (
+            _,
+            Pragma {
+                pragma_name,
+                pragma_value,
+            },
+        ) => pragma(state, &pragma_name.to_ascii_lowercase(), pragma_value),
+        (Mode::Read, _) => Ok(Allow),
+        (Mode::Write, _) => in_write(state, it),
+        (Mode::Migrate, _) => in_migration(state, it),
+    };
+    verdict.unwrap_or_else(|reason| {
+        state.run.refusal.get_or_insert(reason);
+        Deny
+    })
+}
+
+fn in_write(state: &mut State, it: AuthContext) -> Result<Authorization, String> {
+    match it.action {
+        Insert {
+            table_name: "sqlite_master",
+        }
+        | Delete {
+            table_name: "sqlite_master",
+        } => Err(SCHEMA.into()),
+        // A connection reads them only with the schema, so a restarted member would choose other plans.
+        Insert { table_name } | Update { table_name, .. } | Delete { table_name }
+            if table_name.starts_with("sqlite_stat") =>
+        {
+            Err(SCHEMA.into())
+        }
+        Insert { table_name } => {
+            let configured = table_name.strip_suffix("_config");
+            state.run.changes_caches |= state
+                .schema
+                .virtual_tables
+                .iter()
+                .any(|it| Some(&**it) == configured);
+            Ok(Allow)
+        }
+        Update { .. } | Delete { .. } | Read { .. } | Select | Recursive | Function { .. } => {
+            Ok(Allow)
+        }
+        _ => Err(SCHEMA.into()),
+    }
+}
+
+fn in_migration(state: &mut State, it: AuthContext) -> Result<Authorization, String> {
+    let statement = &mut state.run.statement;
+    match it.action {
+        Analyze { table_name } if RESERVED.contains(&table_name) => return Ok(Ignore),
+        // SQLite would test the new constraint with the original `random()` and clock.
+        Function {
+            function_name: "sqlite_add_constraint",
+        } => return Err(ADD_CHECK.into()),
+        CreateVtable { module_name, .. } if !lists(MODULES, module_name) => {
+            return Err(format!(
+                "a virtual table of the module {module_name} could differ between members: use fts5 or rtree"
+            ));
+        }
+        CreateView { view_name } => state.schema.views.push(view_name.into()),
+        DropTable { table_name } => statement.dropped = Some(table_name.into()),
+        AlterTable { table_name, .. } => statement.altered = Some(table_name.into()),
+        Insert {
+            table_name: "sqlite_master",
+        } => statement.creates = true,
+        _ => {}
+    }
+    Ok(Allow)
+}
+
+fn pragma(state: &mut State, name: &str, value: Option<&str>) -> Result<Authorization, String> {
+    let is_view = |name: &str| {
+        state
+            .schema
+            .views
+            .iter()
+            .any(|it| it.eq_ignore_ascii_case(name))
+    };
+    let run = &mut state.run;
+    match (run.mode, name, value) {
+        (Mode::Read, _, None) => Ok(Allow),
+        (Mode::Read, ..) if lists(DESCRIBING, name) || lists(INSPECTING, name) => Ok(Allow),
+        // The names of a view's columns can be random.
+        (.., Some(table)) if lists(DESCRIBING, name) && is_view(table) => Err(format!(
+            "a write cannot run PRAGMA {name} on a view: use `read`"
+        )),
+        _ if lists(DESCRIBING, name) => Ok(Allow),
+        // R-tree reads the page size.
+        (.., None) if lists(STORED, name) || name == "page_size" => Ok(Allow),
+        (Mode::Migrate, ..) if lists(STORED, name) => Ok(Allow),
+        (Mode::Migrate, ..) if lists(TUNING, name) => Ok(Ignore),
+        // ALTER TABLE ADD COLUMN runs this.
+        (Mode::Migrate, "quick_check", Some(_)) if value == run.statement.altered.as_deref() => {
+            Ok(Allow)
+        }
+        (Mode::Migrate, "defer_foreign_keys", _) => {
+            run.has_skipped_keys = true;
+            Ok(Allow)
+        }
+        // SQLite ignores this inside a transaction. A script that turns the keys off must not cascade, so the session does it.
+        (Mode::Migrate, "foreign_keys", _) => {
+            run.keys_are_off = value.map_or(run.keys_are_off, |it| !lists("1 on true yes", it));
+            Ok(Ignore)
+        }
+        _ if lists(STORED, name) => Err(format!(
+            "only a migration can set PRAGMA {name}: use `migrate`"
+        )),
+        _ => Err(format!(
+            "PRAGMA {name} concerns one connection or one file: leave it out, or use `read` to query it"
+        )),
+    }
+}

@@ -1,0 +1,124 @@
+//! What a session needs to know about the schema, and the fingerprint of the data.
+
+use std::hash::Hasher;
+
+use rusqlite::{Connection, Result, types::ValueRef};
+use twox_hash::XxHash64;
+
+use super::{foreign_keys, text};
+use crate::store::select;
+
+pub(super) const ROWID_NAMES: [&str; 3] = ["rowid", "oid", "_rowid_"];
+
+/// These facts spare most commands the work for features that their database does not use.
+#[derive(Default)]
+pub(super) struct Schema {
+    pub(super) virtual_tables: Vec<String>,
+    pub(super) views: Vec<String>,
+    pub(super) may_defer_keys: bool,
+    pub(super) reads_counters: bool,
+    /// The highest version of the application that has written to the database.
+    pub(super) version: u32,
+}
+
+impl Schema {
+    pub(super) fn load(db: &Connection) -> Result<Schema> {
+        let texts = |sql| select::<String>(db, sql, |row| row.get(0));
+        let definitions = texts("SELECT sql FROM sqlite_schema WHERE sql NOTNULL")?;
+        Ok(Schema {
+            virtual_tables: texts(
+                "SELECT name FROM sqlite_schema WHERE type = 'table' AND rootpage = 0",
+            )?,
+            views: texts("SELECT name FROM sqlite_schema WHERE type = 'view'")?,
+            may_defer_keys: db.prepare(foreign_keys::MAY_DEFER)?.exists([])?,
+            reads_counters: definitions
+                .iter()
+                .any(|it| text::find(it, text::COUNTERS).is_some()),
+            version: db.query_row("SELECT application FROM raft_versions", [], |row| {
+                row.get(0)
+            })?,
+        })
+    }
+}
+
+/// A table with rows of its own. The names are quoted.
+pub(crate) struct Table {
+    pub(crate) name: String,
+    /// A name of the rowid that no column hides.
+    pub(crate) rowid: Option<&'static str>,
+    stored_columns: Vec<String>,
+}
+
+pub(crate) fn stored_tables(db: &Connection) -> Result<Vec<Table>> {
+    // Only a table without rowid is also an index.
+    let tables =
+        "SELECT name, NOT EXISTS (SELECT 1 FROM pragma_index_info(t.name)) FROM sqlite_schema t
+        WHERE type = 'table' AND rootpage > 0 AND name != 'raft_progress' ORDER BY name";
+    let mut columns = db.prepare("SELECT name, hidden != 2 FROM pragma_table_xinfo(?)")?;
+    let quote = |name: &str| format!(r#""{}""#, name.replace('"', r#""""#));
+    let describe = |(name, has_rowid): (String, bool)| {
+        let columns: Vec<(String, bool)> = columns
+            .query_map([&name], |row| row.try_into())?
+            .collect::<Result<_>>()?;
+        let is_free = |name: &&str| !columns.iter().any(|it| it.0.eq_ignore_ascii_case(name));
+        Ok(Table {
+            name: quote(&name),
+            rowid: ROWID_NAMES.into_iter().find(is_free).filter(|_| has_rowid),
+            stored_columns: columns
+                .iter()
+                .filter(|it| it.1)
+                .map(|it| quote(&it.0))
+                .collect(),
+        })
+    };
+    select(db, tables, |row| row.try_into())?
+        .into_iter()
+        .map(describe)
+        .collect()
+}
+
+/// Hashes whatever can affect a later result, which includes rowids, statistics and the order of the schema. Members of different releases
+/// compare this hash, so it must not change: XXH64 over each value's type, its length and its bytes, with numbers in little-endian order.
+pub(super) fn fingerprint(db: &Connection) -> Result<u64> {
+    let mut queries = vec![
+        "SELECT * FROM pragma_user_version, pragma_application_id, pragma_encoding, pragma_page_size".to_owned(),
+        "SELECT name, sql FROM sqlite_schema ORDER BY rowid".to_owned(),
+    ];
+    for Table {
+        name,
+        rowid,
+        stored_columns,
+    } in stored_tables(db)?
+    {
+        // Two queries, because a table may already have the largest number of columns.
+        queries.extend(rowid.map(|it| format!("SELECT {it} FROM {name} NOT INDEXED")));
+        queries.push(format!(
+            "SELECT {} FROM {name} NOT INDEXED",
+            stored_columns.join(",")
+        ));
+    }
+    let mut hasher = XxHash64::with_seed(0);
+    let mut add = |kind: u8, bytes: &[u8]| {
+        let [a, b, c, d] = (bytes.len() as u32).to_le_bytes();
+        hasher.write(&[kind, a, b, c, d]);
+        hasher.write(bytes);
+    };
+    for sql in queries {
+        let mut statement = db.prepare(&sql)?;
+        let columns = statement.column_count();
+        let mut rows = statement.raw_query();
+        while let Some(row) = rows.next()? {
+            for column in 0..columns {
+                match row.get_ref(column)? {
+                    ValueRef::Null => add(b'n', &[]),
+                    ValueRef::Integer(it) => add(b'i', &it.to_le_bytes()),
+                    ValueRef::Real(it) => add(b'r', &it.to_le_bytes()),
+                    ValueRef::Text(it) => add(b't', it),
+                    ValueRef::Blob(it) => add(b'b', it),
+                }
+            }
+        }
+        add(b';', &[]);
+    }
+    Ok(hasher.finish())
+}

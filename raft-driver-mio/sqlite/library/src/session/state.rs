@@ -1,0 +1,124 @@
+//! What a session shares with the callbacks of its connection.
+
+use std::sync::{Arc, Mutex};
+
+use chacha20::ChaCha20Rng;
+use rand_core::{Rng, SeedableRng};
+use rusqlite::{Connection, Result, hooks::AuthContext};
+
+use super::{functions::Environment, rules, schema::Schema};
+use crate::command::Inputs;
+
+/// How many steps of a statement pass between two calls of the progress handler.
+const STEP_INTERVAL: u64 = 1000;
+/// The size of a string, a blob or a row that a write can read or create.
+pub(super) const MAX_VALUE: usize = 64 << 20;
+const LAST_ROWID: &str = "the rowid 9223372036854775807 is reserved, because later ones would be random: use a smaller one";
+
+#[derive(Default)]
+pub(super) struct State {
+    pub(super) writes: bool,
+    pub(super) schema: Schema,
+    /// Whether the open transaction has changed something that the connection caches, so that a rollback must reload it.
+    pub(super) has_changed_caches: bool,
+    pub(super) run: Run,
+}
+
+/// Whose SQL is running.
+#[derive(Clone, Copy, Default, PartialEq)]
+pub(super) enum Mode {
+    /// This crate's, to which no rule applies.
+    #[default]
+    Own,
+    Read,
+    Write,
+    Migrate,
+}
+
+/// The current command or query, and what the callbacks have found out about it.
+#[derive(Default)]
+pub(super) struct Run {
+    pub(super) mode: Mode,
+    pub(super) inputs: Option<Inputs>,
+    pub(super) generator: Option<Box<ChaCha20Rng>>,
+    pub(super) steps: u64,
+    pub(super) max_steps: Option<u64>,
+    /// It fails the command even if a procedure ignores the error.
+    pub(super) refusal: Option<String>,
+    pub(super) has_ended_transaction: bool,
+    /// Whether it changes the schema, or the options of a virtual table.
+    pub(super) changes_caches: bool,
+    pub(super) keys_are_off: bool,
+    pub(super) has_skipped_keys: bool,
+    pub(super) statement: Compiled,
+}
+
+/// What the current statement of a migration does.
+#[derive(Clone, Default)]
+pub(super) struct Compiled {
+    pub(super) creates: bool,
+    pub(super) altered: Option<String>,
+    pub(super) dropped: Option<String>,
+}
+
+impl Run {
+    pub(super) fn is_out_of_steps(&self) -> bool {
+        self.max_steps.is_some_and(|it| self.steps > it)
+    }
+
+    /// The key is the seed followed by zeros.
+    fn generator(&mut self) -> Option<&mut ChaCha20Rng> {
+        let Inputs(_, seed) = self.inputs?;
+        let key = || std::array::from_fn(|index| seed.get(index).copied().unwrap_or(0));
+        Some(
+            self.generator
+                .get_or_insert_with(|| Box::new(ChaCha20Rng::from_seed(key()))),
+        )
+    }
+}
+
+impl Environment for State {
+    const REPLACED: &str =
+        "builtin AND name NOT IN ('last_insert_rowid', 'changes') OR name = 'fts3_tokenizer'";
+    const MAX_BLOB: usize = MAX_VALUE;
+
+    fn now(&self) -> Option<u64> {
+        self.run.inputs.map(|it| it.0)
+    }
+
+    fn random(&mut self) -> Option<impl FnMut() -> u64> {
+        self.run.generator().map(|it| || it.next_u64())
+    }
+
+    fn refused(&mut self, reason: String) {
+        self.run.refusal.get_or_insert(reason);
+    }
+}
+
+/// Registers the callbacks.
+pub(super) fn watch(db: &Connection, shared: &Arc<Mutex<State>>) -> Result<()> {
+    let state = Arc::clone(shared);
+    db.authorizer(Some(move |it: AuthContext| {
+        rules::authorize(&mut state.lock().unwrap(), it)
+    }))?;
+    let state = Arc::clone(shared);
+    let count = move || {
+        let run = &mut state.lock().unwrap().run;
+        run.steps += STEP_INTERVAL;
+        run.is_out_of_steps()
+    };
+    db.progress_handler(STEP_INTERVAL as i32, Some(count))?;
+    let state = Arc::clone(shared);
+    db.update_hook(Some(move |_, _: &str, _: &str, rowid| {
+        if rowid == i64::MAX {
+            state.lock().unwrap().refused(LAST_ROWID.into());
+        }
+    }))?;
+    let state = Arc::clone(shared);
+    db.rollback_hook(Some(move || {
+        state.lock().unwrap().run.has_ended_transaction = true
+    }))?;
+    // After an error has ended the transaction, the next statement of a procedure would commit by itself.
+    let state = Arc::clone(shared);
+    db.commit_hook(Some(move || state.lock().unwrap().run.mode != Mode::Own))
+}

@@ -1,0 +1,87 @@
+//! Searches the text of SQL. It cannot name a table or a function without spelling it out, so no parser is needed. A word in a string or a
+//! comment is found too.
+
+use crate::{Error, error::refuse};
+
+/// Our own tables, and those that describe the file. The authorizer cannot guard them, because it misses a table that only a
+/// `NATURAL JOIN` reads, and never sees a cached statement.
+pub(crate) const RESERVED: &[&str] = &[
+    "raft_progress",
+    "raft_progress_probe",
+    "raft_reset",
+    "raft_engines",
+    "raft_migrations",
+    "raft_versions",
+    "dbstat",
+    "sqlite_dbpage",
+];
+/// These functions return what earlier statements have left on the connection.
+pub(super) const COUNTERS: &[&str] = &["last_insert_rowid", "changes"];
+
+/// The first of these names that the SQL contains as a whole word.
+pub(crate) fn find<'a>(sql: &str, names: &[&'a str]) -> Option<&'a str> {
+    let mut words = sql
+        .as_bytes()
+        .split(|it| !it.is_ascii_alphanumeric() && *it != b'_');
+    words.find_map(|word| {
+        names
+            .iter()
+            .copied()
+            .find(|it| it.as_bytes().eq_ignore_ascii_case(word))
+    })
+}
+
+/// Whether the SQL may call the function with this name in lower case. A column of that name does not count.
+pub(crate) fn calls(sql: &str, name: &str) -> bool {
+    let is_operator = ["like", "glob", "regexp", "match"].contains(&name);
+    let is_call = |rest: &str| {
+        let rest = rest.trim_start_matches(['"', '`', ']']).trim_start();
+        is_operator || ["(", "--", "/*"].iter().any(|it| rest.starts_with(it))
+    };
+    let sql = sql.to_ascii_lowercase();
+    let starts_word =
+        |start: usize| !sql[..start].ends_with(|it: char| it.is_ascii_alphanumeric() || it == '_');
+    sql.match_indices(name)
+        .any(|(start, _)| starts_word(start) && is_call(&sql[start + name.len()..]))
+}
+
+pub(super) fn reserved(name: &str) -> String {
+    format!(
+        "the name {name} is reserved in a write: use another name, or pass the text as a parameter"
+    )
+}
+
+/// The step limit does not cover all of compiling, which can take quadratic time, so the length has a limit too.
+pub(super) fn check(sql: &str, limit: usize) -> Result<(), Error> {
+    if sql.len() > limit {
+        return refuse(format!(
+            "the SQL is longer than {} KiB: split it, or pass its values as parameters",
+            limit >> 10
+        ));
+    }
+    if sql.contains('\0') {
+        return refuse(
+            "the SQL contains a zero byte: save it as UTF-8, and pass such values as parameters",
+        );
+    }
+    find(sql, RESERVED).map_or(Ok(()), |name| refuse(reserved(name)))
+}
+
+/// Whether a statement is empty, or begins with `DELETE` or `DROP`.
+pub fn only_deletes(sql: &str) -> bool {
+    let mut rest = sql.trim_start();
+    while let Some((start, end)) = [("--", "\n"), ("/*", "*/")]
+        .into_iter()
+        .find(|it| rest.starts_with(it.0))
+    {
+        rest = rest[start.len()..]
+            .split_once(end)
+            .map_or("", |it| it.1)
+            .trim_start();
+    }
+    let begins_with = |word: &str| {
+        rest.get(..word.len())
+            .is_some_and(|it| it.eq_ignore_ascii_case(word))
+    };
+    rest.is_empty() || begins_with("delete") || begins_with("drop")
+}

@@ -1,0 +1,63 @@
+//! Tells the shortages of a host, after which its member retries, from its failures, which stop the member. SQLite has no code for a quota
+//! or a lack of file descriptors, so this asks `errno`.
+
+use std::io::{self, ErrorKind, ErrorKind::StorageFull};
+
+use rusqlite::{Error, ffi};
+
+/// "No such file" on all systems. SQLite sets it when it names a temporary file, so it has to count as no cause anyway.
+const NO_CAUSE: errno::Errno = errno::Errno(2);
+
+/// Forgets the errors of this thread's earlier system calls.
+pub fn reset_cause() {
+    errno::set_errno(NO_CAUSE);
+}
+
+/// Whether no system call has failed since [`reset_cause`].
+pub fn has_no_cause() -> bool {
+    errno::errno() == NO_CAUSE
+}
+
+/// The latest error of a system call, if it could have failed a statement on this host alone.
+pub(crate) fn host_cause() -> Option<io::Error> {
+    let error = classify(io::Error::last_os_error());
+    #[cfg(unix)]
+    if rustix::io::Errno::from_io_error(&error) == Some(rustix::io::Errno::IO) {
+        return Some(error);
+    }
+    (error.kind() == StorageFull).then_some(error)
+}
+
+/// Converts an error of this host.
+pub fn failure(error: Error) -> io::Error {
+    let kind = match error.sqlite_extended_error_code() {
+        Some(ffi::SQLITE_FULL | ffi::SQLITE_IOERR_SHMSIZE) => StorageFull,
+        Some(ffi::SQLITE_IOERR_WRITE | ffi::SQLITE_CANTOPEN) => {
+            classify(io::Error::last_os_error()).kind()
+        }
+        _ => ErrorKind::Other,
+    };
+    io::Error::new(kind, error)
+}
+
+/// Reports every shortage as a full disk, which is the error that a member survives.
+pub(crate) fn classify(error: io::Error) -> io::Error {
+    let is_shortage = matches!(
+        error.kind(),
+        ErrorKind::QuotaExceeded | ErrorKind::OutOfMemory
+    );
+    #[cfg(unix)]
+    let is_shortage = {
+        use rustix::io::Errno;
+        is_shortage
+            || matches!(
+                Errno::from_io_error(&error),
+                Some(Errno::MFILE | Errno::NFILE)
+            )
+    };
+    if is_shortage {
+        io::Error::new(StorageFull, error)
+    } else {
+        error
+    }
+}

@@ -1,0 +1,86 @@
+//! Writes the pages of a pinned state, which is faster than its rows, and preserves rowids. Unlike SQLite's backup API, this needs no
+//! further copy on disk.
+//!
+//! No checkpoint passes a read transaction. So the file has every page of that state, except those in the frames of the write-ahead log
+//! that were not moved yet. If there are such frames, the transaction also keeps that log from starting over.
+
+use std::io::{self, Read, Seek, SeekFrom, Write};
+use std::{collections::BTreeMap, fs::File, ops::Range};
+
+use raft_driver_mio::WriteImage;
+use rusqlite::{Connection, Row};
+
+use super::{Pooled, Session, errors::failure, pool::OpenFile};
+
+/// Sizes in [the file format](https://sqlite.org/fileformat2.html#the_write_ahead_log).
+const WAL_HEADER: u64 = 32;
+const FRAME_HEADER: u64 = 24;
+/// The page at this offset has no data, and Windows cannot read it because SQLite locks it.
+const LOCK_PAGE: u64 = 1 << 30;
+/// A multiple of every page size, and a divisor of [`LOCK_PAGE`].
+const CHUNK: u64 = 256 << 10;
+
+/// No commit may have followed the pin.
+pub(super) fn export<S: Session>(pin: Pooled<S>) -> io::Result<WriteImage> {
+    let pair = |row: &Row| Ok((row.get::<_, u32>(1)?.into(), row.get::<_, u32>(2)?.into()));
+    let ask = |db: &Connection, sql| db.query_row(sql, [], pair).map_err(failure);
+    let (frames, moved) = ask(&pin.file.spare(), "PRAGMA wal_checkpoint(NOOP)")?;
+    let (page_size, pages) = ask(
+        pin.db(),
+        "SELECT 0, * FROM pragma_page_size, pragma_page_count",
+    )?;
+    Ok(Box::new(move |to| {
+        let pin = pin;
+        write(&pin.file, page_size, pages * page_size, moved..frames, to)
+    }))
+}
+
+fn write<S>(
+    from: &OpenFile<S>,
+    page_size: u64,
+    size: u64,
+    frames: Range<u64>,
+    to: &mut dyn Write,
+) -> io::Result<()> {
+    let read = |mut file: &File, offset, buffer: &mut [u8]| {
+        let _cursor = from.cursor.lock();
+        file.seek(SeekFrom::Start(offset))?;
+        file.read_exact(buffer)
+    };
+    // From the offset of a page in the file to that of its newest frame.
+    let mut newer = BTreeMap::new();
+    for offset in frames.map(|it| WAL_HEADER + it * (FRAME_HEADER + page_size)) {
+        let mut number = [0; 4];
+        read(&from.wal, offset, &mut number)?;
+        let index = u32::from_be_bytes(number)
+            .checked_sub(1)
+            .ok_or(io::ErrorKind::InvalidData)?;
+        newer.insert(u64::from(index) * page_size, offset + FRAME_HEADER);
+    }
+    // The newest pages lie beyond the end of the file.
+    let stored = from.database.metadata()?.len().min(size);
+    for start in (0..size).step_by(CHUNK as usize) {
+        let end = size.min(start + CHUNK);
+        let mut chunk = vec![0; (end - start) as usize];
+        let within = |from: u64, to: u64| (from - start) as usize..(to - start) as usize;
+        let first = if start == LOCK_PAGE {
+            start + page_size
+        } else {
+            start
+        };
+        read(
+            &from.database,
+            first,
+            &mut chunk[within(first, stored.clamp(first, end))],
+        )?;
+        for (page, frame) in newer.range(start..end) {
+            read(
+                &from.wal,
+                *frame,
+                &mut chunk[within(*page, page + page_size)],
+            )?;
+        }
+        to.write_all(&chunk)?;
+    }
+    Ok(())
+}

@@ -1,0 +1,123 @@
+//! Upgrades to another engine. Only one SQLite can be linked, so the new one is the same with two functions replaced.
+
+use std::collections::BTreeSet;
+
+use raft_driver_mio::{CompareSchedule, Settings};
+use raft_rusqlite::{At, Connection, Db, Error, NodeId, Procedure};
+use rusqlite::functions::FunctionFlags;
+
+use crate::cluster::{Cluster, NODES, stop, until};
+use crate::member::{assert_refused, rows};
+
+const SCHEMA: &str = "CREATE TABLE t(price, label AS (quote(price)) STORED, slug); CREATE INDEX i ON t(quote(price))";
+const INSERT: &str = "INSERT INTO t(price, slug) VALUES(1.19, '')";
+
+#[derive(Clone, serde::Serialize, serde::Deserialize)]
+struct New;
+
+impl Procedure for New {
+    type Output = ();
+
+    fn run(&self, _: &Connection, _: &At) -> Result<(), Error> {
+        Ok(())
+    }
+
+    fn connect(db: &Connection) -> rusqlite::Result<()> {
+        let flags = FunctionFlags::SQLITE_DETERMINISTIC;
+        db.create_scalar_function("sqlite_version", 0, flags, |_| Ok("3.99.0"))?;
+        db.create_scalar_function("quote", 1, flags, |it| {
+            Ok(format!("{:.17}", it.get::<f64>(0)?))
+        })?;
+        db.create_scalar_function("slug", 1, flags, |it| it.get::<String>(0))?;
+        db.create_collation("backwards", |a, b| b.cmp(a))
+    }
+}
+
+/// Only a change of the engine starts a comparison.
+fn settings(cluster: &Cluster, id: u64) -> Settings {
+    let mut settings = cluster.settings(id);
+    settings.compare = CompareSchedule::Never;
+    settings
+}
+
+fn start_old(cluster: &Cluster) -> [Db; 3] {
+    let all = NODES.map(|id| Db::open(settings(cluster, id)).unwrap());
+    all[0].migrate(&[SCHEMA]).unwrap();
+    all[0].execute(INSERT, ()).unwrap();
+    until(|| all[0].engines().unwrap().len() == 3);
+    all
+}
+
+fn start_new(cluster: &Cluster, id: u64) -> Db<New> {
+    let db = Db::with_procedures(settings(cluster, id), None).unwrap();
+    until(|| db.engines().unwrap()[&NodeId(id)].starts_with("SQLite 3.99.0"));
+    db
+}
+
+#[test]
+fn the_engine_is_the_one_that_the_manifest_pins() {
+    assert_eq!(rusqlite::version(), "3.53.2");
+    assert!(include_str!("../Cargo.toml").contains(r#"libsqlite3-sys = "="#));
+}
+
+#[test]
+fn a_write_during_an_upgrade_is_found_without_being_asked() {
+    let cluster = Cluster::new();
+    let [first, _second, third] = start_old(&cluster);
+    stop(third);
+    first.execute(INSERT, ()).unwrap();
+    let third = start_new(&cluster, 3);
+    until(|| first.member().latest().log.unwrap().differing == [NodeId(3)]);
+    assert_eq!(
+        BTreeSet::from_iter(first.engines().unwrap().into_values()).len(),
+        2
+    );
+
+    assert_refused(
+        third.execute("UPDATE t SET slug = SLUG ('a')", ()),
+        "node 1 lacks the function slug/1",
+    );
+    assert_refused(
+        third.migrate(&[SCHEMA, "CREATE TABLE u(a COLLATE backwards)"]),
+        "lacks the collation backwards",
+    );
+    third.execute(INSERT, ()).unwrap();
+}
+
+/// The steps of "Upgrade SQLite" in the reference.
+#[test]
+fn the_procedure_for_an_upgrade_keeps_the_members_equal() {
+    let cluster = Cluster::new();
+    let old = start_old(&cluster);
+    old[0].backup(cluster.path("backup")).unwrap();
+    for db in &old {
+        db.read(|_| Ok(())).unwrap();
+        db.member().compact().unwrap();
+    }
+    let new = old.map(|db| {
+        let id = db.member().id();
+        stop(db);
+        start_new(&cluster, id.0)
+    });
+    assert_eq!(
+        BTreeSet::from_iter(new[0].engines().unwrap().into_values()).len(),
+        1
+    );
+    let check = || {
+        new[0]
+            .read(|it| rows(it, "PRAGMA integrity_check"))
+            .unwrap()
+    };
+    assert_ne!(check(), "ok");
+    new[0].migrate(&[SCHEMA, "REINDEX"]).unwrap();
+    assert_eq!(check(), "ok");
+
+    new[1]
+        .execute("UPDATE t SET price = price * 2, slug = slug('a')", ())
+        .unwrap();
+    until(|| {
+        let comparison = new[2].member().compare().unwrap();
+        assert_eq!(comparison.differing(), []);
+        comparison.members.iter().all(|it| it.fingerprint.is_some())
+    });
+}

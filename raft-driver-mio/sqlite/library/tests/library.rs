@@ -1,0 +1,11 @@
+//! All tests form one binary, which saves build time.
+
+mod calls;
+mod cluster;
+mod engines;
+mod files;
+mod manual;
+mod member;
+mod processes;
+mod random_sql;
+mod rules;

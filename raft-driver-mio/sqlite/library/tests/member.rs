@@ -1,0 +1,170 @@
+//! The application of the tests, and one of its databases without a cluster.
+
+use std::{collections::BTreeMap, time::Duration};
+
+use raft_driver_mio::Database;
+use raft_rusqlite::internal::Output;
+use raft_rusqlite::{At, Command, Connection, Error, Procedure, Row, Sqlite, Statement};
+use rusqlite::{functions::FunctionFlags, types::ValueRef};
+use serde::{Deserialize, Serialize};
+use tempfile::TempDir;
+
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub enum App {
+    /// Returns the rows of each statement, and the counters of the connection.
+    Run(Vec<String>),
+    /// Ignores all errors.
+    Careless(Vec<String>),
+    Version,
+}
+
+impl Procedure for App {
+    type Output = String;
+
+    const VERSION: u32 = 2;
+    const MAX_STEPS: u64 = 400_000;
+
+    fn run(&self, db: &Connection, at: &At) -> Result<String, Error> {
+        Ok(match self {
+            App::Run(all) => {
+                let rows = all
+                    .iter()
+                    .map(|it| rows(db, it))
+                    .collect::<Result<Vec<_>, _>>()?;
+                format!("{rows:?} {}", db.last_insert_rowid())
+            }
+            App::Careless(all) => format!(
+                "{:?}",
+                Vec::from_iter(all.iter().map(|it| rows(db, it).is_ok()))
+            ),
+            App::Version => at.version.to_string(),
+        })
+    }
+
+    fn connect(db: &Connection) -> rusqlite::Result<()> {
+        db.create_collation("backwards", |a, b| b.cmp(a))?;
+        db.create_scalar_function("twice", 1, FunctionFlags::SQLITE_DETERMINISTIC, |it| {
+            it.get::<i64>(0).map(|it| it.wrapping_mul(2))
+        })
+    }
+}
+
+pub fn show(row: &Row) -> rusqlite::Result<String> {
+    let value = |column| match row.get_ref_unwrap(column) {
+        ValueRef::Null => "NULL".into(),
+        ValueRef::Integer(it) => it.to_string(),
+        ValueRef::Real(it) => format!("{it:?}"),
+        ValueRef::Text(it) => it.escape_ascii().to_string(),
+        ValueRef::Blob(it) => format!("{it:x?}"),
+    };
+    Ok(Vec::from_iter((0..row.as_ref().column_count()).map(value)).join("|"))
+}
+
+pub fn rows(db: &Connection, sql: &str) -> rusqlite::Result<String> {
+    let rows: rusqlite::Result<Vec<_>> = db.prepare_cached(sql)?.query_map([], show)?.collect();
+    Ok(rows?.join(" "))
+}
+
+pub fn statements(all: &[impl AsRef<str>]) -> Command<App> {
+    Command::transaction(
+        all.iter()
+            .map(|it| Statement::new(it.as_ref(), ()).unwrap()),
+    )
+}
+
+pub fn owned(all: &[&str]) -> Vec<String> {
+    all.iter().map(|it| it.to_string()).collect()
+}
+
+/// A table `s` with the numbers from 1 in its column `i`.
+pub fn series(length: u64) -> String {
+    format!("WITH RECURSIVE s(i) AS (SELECT 1 UNION ALL SELECT i + 1 FROM s WHERE i < {length})")
+}
+
+pub fn at(index: u64) -> At {
+    At::new(index, Duration::from_secs(index))
+}
+
+pub struct Member {
+    pub db: Sqlite<App>,
+    pub dir: TempDir,
+    index: u64,
+}
+
+impl Member {
+    pub fn new(schema: &str) -> Member {
+        let dir = TempDir::new().unwrap();
+        Member {
+            db: Sqlite::for_test(&dir, &[schema]).unwrap(),
+            dir,
+            index: 1,
+        }
+    }
+
+    #[track_caller]
+    pub fn apply_at(&mut self, command: Command<App>, at: &At) -> Result<String, Error> {
+        let result = self.db.apply(command.clone(), at);
+        Ok(
+            match result.unwrap_or_else(|error| panic!("{command:?} stops the member: {error}"))? {
+                Output::Sql(all) => Vec::from_iter(
+                    all.iter()
+                        .map(|it| format!("{}:{}", it.changes(), it.rows(show).unwrap().join(" "))),
+                )
+                .join(";"),
+                Output::Call(output) => output,
+                Output::Migrated | Output::Announced(_) => String::new(),
+            },
+        )
+    }
+
+    pub fn apply(&mut self, command: Command<App>) -> Result<String, Error> {
+        self.index += 1;
+        self.apply_at(command, &at(self.index))
+    }
+
+    pub fn execute(&mut self, sql: &str) -> Result<String, Error> {
+        self.apply(statements(&[sql]))
+    }
+
+    pub fn migrate(&mut self, script: &str) -> Result<String, Error> {
+        self.apply(Command::migration(self.index as u32 + 1, script))
+    }
+
+    pub fn commit(&mut self) {
+        self.db
+            .commit(&BTreeMap::from([(1, Some(vec![1]))]))
+            .unwrap();
+    }
+
+    pub fn query(&mut self, sql: &str) -> Result<String, Error> {
+        self.commit();
+        self.db.read(|db| rows(db, sql))
+    }
+
+    pub fn fingerprint(&mut self) -> u64 {
+        self.commit();
+        self.db.fingerprint().unwrap().unwrap()
+    }
+
+    pub fn restart(self) -> Member {
+        drop(self.db);
+        Member {
+            db: Sqlite::open(self.dir.path()).unwrap(),
+            ..self
+        }
+    }
+
+    pub fn import_own_export(&mut self) {
+        let mut export = Vec::new();
+        self.db.export().unwrap()(&mut export).unwrap();
+        self.db.import(&mut &export[..], &BTreeMap::new()).unwrap();
+    }
+}
+
+#[track_caller]
+pub fn assert_refused<T: std::fmt::Debug>(result: Result<T, Error>, reason: &str) {
+    assert!(
+        matches!(&result, Err(Error::Refused(it)) if it.contains(reason)),
+        "{result:?} is no refusal with {reason:?}"
+    );
+}
