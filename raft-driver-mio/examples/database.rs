@@ -11,15 +11,11 @@
 use std::collections::BTreeMap;
 use std::error::Error;
 use std::fmt;
-use std::hash::{DefaultHasher, Hash, Hasher};
+use std::hash::Hasher;
 use std::io::{self, Read};
-use std::net::SocketAddr;
-use std::path::{Path, PathBuf};
+use std::path::Path;
 
-use raft_driver_mio::{
-    At, CommandError, Database, Fingerprinter, NodeId, OnDisk, Refusal, Settings, Start,
-    WriteImage, replicate,
-};
+use raft_driver_mio::{At, Database, Fingerprinter, WriteImage};
 use redb::{Durability, ReadableDatabase, ReadableTable, TableDefinition, WriteTransaction};
 use serde::Deserializer;
 use serde::de::{self, SeqAccess, Visitor};
@@ -159,10 +155,13 @@ impl Database for Visits {
     fn pin_fingerprint(&self) -> io::Result<Option<Fingerprinter>> {
         let visits = attempt(|| Ok(self.database.begin_read()?.open_table(VISITS)?))?;
         Ok(Some(Box::new(move || {
-            let mut hasher = DefaultHasher::new();
+            let mut hasher = siphasher::sip::SipHasher13::new();
             for row in visits.iter().map_err(io::Error::other)? {
                 let (page, count) = row.map_err(io::Error::other)?;
-                (page.value(), count.value()).hash(&mut hasher);
+                hasher.write(page.value().as_bytes());
+                // This byte ends the name, because it never occurs in UTF-8.
+                hasher.write(&[0xff]);
+                hasher.write(&count.value().to_le_bytes());
             }
             Ok(hasher.finish())
         })))
@@ -197,6 +196,9 @@ fn main() -> Result<(), Box<dyn Error>> {
 
 /// Runs member `id` on the port `base_port + id`. Its files are in the directory `database-ID`.
 pub(crate) fn run(id: u64, base_port: u16) -> Result<(), Box<dyn Error>> {
+    use raft_driver_mio::{CommandError, NodeId, OnDisk, Refusal, Settings, Start, replicate};
+    use std::{net::SocketAddr, path::PathBuf};
+
     let address = |id: u64| SocketAddr::from(([127, 0, 0, 1], base_port + id as u16));
     let dir = PathBuf::from(format!("database-{id}"));
     // The members bootstrap when all three are new, and one that has lost its files heals.
