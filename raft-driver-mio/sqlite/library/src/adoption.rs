@@ -5,13 +5,13 @@
 
 use std::io::{self, ErrorKind::NotFound};
 use std::path::{Path, PathBuf};
-use std::{fs, fs::File, time::Duration};
+use std::{fs, fs::File};
 
-use rusqlite::{Connection, OptionalExtension};
+use rusqlite::{Connection, OptionalExtension, Row, ffi};
 
-use crate::session::{self, Guarded, schema};
-use crate::store::{self, Pass, Session, Written, files, has_progress, select};
-use crate::{At, Command, Error, Procedure, backup::LEAVE_CLUSTER, error::refuse};
+use crate::session::{self, Guarded, migration, schema};
+use crate::store::{self, Session, files, has_progress, select};
+use crate::{Error, Procedure, backup::LEAVE_CLUSTER, error::refuse};
 
 /// SQLite creates its own tables and those of a virtual table by itself. Tables come first, because the rest depends on them.
 const OBJECTS: &str = r"SELECT type, name, sql FROM sqlite_schema WHERE sql NOTNULL AND name NOT LIKE 'sqlite\_%' ESCAPE '\'
@@ -88,37 +88,52 @@ fn copy_unchanged(file: &Path, copy: &Path) -> Result<(), Error> {
 }
 
 fn check<P: Procedure>(db: &Connection) -> Result<(), Error> {
-    let mut empty = Guarded::<P>::open(":memory:".as_ref(), true)?;
+    let mut empty = Guarded::<P>::empty()?;
     empty.db().execute_batch(store::PROGRESS_TABLE)?;
     empty.set_up()?;
     let ours: Vec<String> = select(empty.db(), "SELECT sql FROM sqlite_schema", |row| {
         row.get(0)
     })?;
-    let mut number = 0;
     empty.db().execute_batch("BEGIN")?;
+    migration::check_virtual_tables(db)?;
     check_schema(db, |sql| {
         if ours.iter().any(|it| it == sql) {
-            return Ok(());
-        }
-        number += 1;
-        match empty.write(
-            &Command::migration(number, sql),
-            &At::new(0, Duration::ZERO),
-            Pass::Replay,
-        )? {
-            Written::Failed(failure) => Err(failure.into()),
-            _ => Ok(()),
+            Ok(())
+        } else {
+            empty.try_script(sql)
         }
     })?;
     // A violated CHECK constraint can only fail a statement.
     db.execute_batch("PRAGMA ignore_check_constraints = ON")?;
-    let damage: String = db.query_row("PRAGMA integrity_check(1)", [], |row| row.get(0))?;
-    if damage != "ok" {
-        return refuse(format!(
-            "it is damaged ({damage}): run REINDEX, or `.recover` in the SQLite shell"
-        ));
+    for table in schema::stored_tables(db)? {
+        check_table(db, &table.name)
+            .map_err(|it| it.within(format_args!("the table {}", table.name)))?;
     }
     check_rowids(db)
+}
+
+/// Another version of SQLite may have computed an index differently, so one that does not match is rebuilt in the copy.
+fn check_table(db: &Connection, table: &str) -> Result<(), Error> {
+    let damage = || match db
+        .query_row(&format!("PRAGMA integrity_check({table})"), [], |row| {
+            row.get::<_, String>(0)
+        })
+        .map_err(Error::from)
+    {
+        // A generated column cannot be computed for some row, which can only fail a statement.
+        Err(error) if error.code() == Some(ffi::SQLITE_ERROR) => Ok(None),
+        result => result.map(|it| (it != "ok").then_some(it)),
+    };
+    let Some(reason) = damage()? else {
+        return Ok(());
+    };
+    tracing::warn!(event = "sqlite_reindex", table, reason);
+    match db.execute_batch(&format!("REINDEX main.{table}")) {
+        Ok(()) if damage()?.is_none() => Ok(()),
+        _ => refuse(format!(
+            "it is damaged ({reason}): use a backup, or `.recover` in the SQLite shell"
+        )),
+    }
 }
 
 /// Passes the definition of each table, index, view and trigger to `create`, and names the first for which that fails.
@@ -126,9 +141,17 @@ pub fn check_schema(
     db: &Connection,
     mut create: impl FnMut(&str) -> Result<(), Error>,
 ) -> Result<(), Error> {
-    for (kind, name, sql) in select::<(String, String, String)>(db, OBJECTS, |row| row.try_into())?
-    {
-        if let Err(error) = create(&sql) {
+    let read = |row: &Row| {
+        Ok((
+            row.get(0)?,
+            String::from_utf8_lossy(row.get_ref(1)?.as_bytes()?).into(),
+            row.get(2).ok(),
+        ))
+    };
+    for (kind, name, sql) in select::<(String, String, Option<String>)>(db, OBJECTS, read)? {
+        if let Err(error) =
+            sql.map_or_else(|| refuse("its definition is not UTF-8"), |it| create(&it))
+        {
             return refuse(format!(
                 "the {kind} {name} cannot be replicated, so change or drop it: {}",
                 error.message()

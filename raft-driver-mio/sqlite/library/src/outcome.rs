@@ -5,7 +5,7 @@ use std::cell::RefCell;
 use rusqlite::{Connection, Result, Row, params_from_iter};
 use serde::{Deserialize, Serialize};
 
-use crate::params::Value;
+use crate::{params::Value, session::schema::quote};
 
 /// The result of each kind of command.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
@@ -60,7 +60,7 @@ impl Outcome {
     }
 
     fn select(&self) -> String {
-        let column = |name: &String| format!(r#"? AS "{}""#, name.replace('"', r#""""#));
+        let column = |name: &String| format!("? AS {}", quote(name));
         format!(
             "SELECT {}",
             Vec::from_iter(self.columns.iter().map(column)).join(",")

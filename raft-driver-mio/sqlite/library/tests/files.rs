@@ -29,7 +29,10 @@ fn write(file: &Path, script: &str) {
 
 #[test]
 fn an_existing_file_and_then_a_backup_start_a_cluster() {
-    const MIGRATIONS: &[&str] = &["INSERT INTO notes VALUES('fox 3')"];
+    const MIGRATIONS: &[&str] = &["INSERT INTO notes VALUES('fox 3')",
+    // Neither table passes SQLite's integrity check.
+    "CREATE TABLE a AS SELECT '' AS doc; ALTER TABLE a ADD x TEXT AS (doc ->> 'x');
+        CREATE TABLE b(doc); CREATE INDEX i ON b(json_array(doc)); INSERT INTO b VALUES(json('[1]'))"];
     let cluster = Cluster::new();
     let (file, backup) = (cluster.path("app.db"), cluster.path("backup.db"));
     write(
@@ -72,7 +75,7 @@ fn an_existing_file_and_then_a_backup_start_a_cluster() {
     assert_eq!(
         rows(
             &plain,
-            "SELECT * FROM pragma_journal_mode, pragma_integrity_check"
+            "SELECT * FROM pragma_journal_mode, pragma_integrity_check('notes')"
         )
         .unwrap(),
         "delete|ok"
@@ -106,8 +109,8 @@ fn a_start_that_has_failed_leaves_no_outdated_copy() {
 #[test]
 fn an_unsafe_file_is_refused_by_name() {
     let damage =
-        "CREATE INDEX culprit ON t(v); INSERT INTO t VALUES(1); PRAGMA writable_schema = ON;
-        UPDATE sqlite_schema SET sql = 'CREATE INDEX culprit ON t(-v)' WHERE name = 'culprit'";
+        "CREATE INDEX culprit ON t(v); INSERT INTO t VALUES(1), (1); PRAGMA writable_schema = ON;
+        UPDATE sqlite_schema SET sql = 'CREATE UNIQUE INDEX culprit ON t(v)' WHERE name = 'culprit'";
     for (script, reason) in [
         ("CREATE INDEX by_day ON t(date(v))", "the index by_day"),
         (
@@ -130,6 +133,10 @@ fn an_unsafe_file_is_refused_by_name() {
         (
             "INSERT INTO t(rowid) VALUES(9223372036854775807)",
             r#"the table "t""#,
+        ),
+        (
+            "CREATE TABLE x_content(a); CREATE VIRTUAL TABLE x USING fts5(a, content = x_content)",
+            "x_content",
         ),
         (damage, "culprit"),
     ] {

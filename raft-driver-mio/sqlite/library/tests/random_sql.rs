@@ -62,6 +62,8 @@ const STATEMENTS: &[&str] = &[
     "INSERT INTO texts(texts, rank) VALUES('secure-delete', $a % 2), ('automerge', $a)",
     "INSERT INTO texts(texts) SELECT 'optimize' WHERE $a = 0",
     "SELECT rank, highlight(texts, 0, '[', ']') FROM texts('w$a*') ORDER BY rank LIMIT 3",
+    "REPLACE INTO bare(rowid, a) VALUES($k, iif($a % 2, 'w$a', ''))",
+    "INSERT INTO texts(texts) SELECT 'rebuild' WHERE $a < 3",
     "SELECT * FROM words LIMIT 3",
     "INSERT INTO places SELECT NULL, $b + id % 50, $b + 50 + $a, what FROM audit LIMIT 12",
     "DELETE FROM places WHERE x0 BETWEEN $b AND $b + 9",
@@ -81,6 +83,7 @@ const REFUSED: &[&str] = &[
 const MIGRATIONS: &[&str] = &[
     "ANALYZE",
     "REINDEX",
+    "CREATE VIRTUAL TABLE bare USING fts5(a, content = '', contentless_delete = 1)",
     "CREATE TABLE extra$a(a UNIQUE, b DEFAULT (random()))",
     "CREATE VIRTUAL TABLE extra$a USING fts5(a, b)",
     "DROP TABLE IF EXISTS extra$a",
@@ -216,6 +219,8 @@ fn open_plain(file: &Path, at: &At, now: String) -> rusqlite::Result<Connection>
         Ok(Vec::from_iter((0..it.get::<i64>(0)?).map(|_| byte() as u8)))
     })?;
     db.create_scalar_function("current_timestamp", 0, flags, move |_| Ok(now.clone()))?;
+    // FTS5 reads its options. The table is missing only before the first migration.
+    let _ = rows(&db, "SELECT 1 FROM texts('none')");
     db.execute_batch("PRAGMA synchronous = OFF; BEGIN")
         .map(|()| db)
 }

@@ -36,6 +36,8 @@ const REFUSED_IN_WRITES: &[(&str, &str)] = &[
     ("UPDATE raft_versions SET revision = 9", "reserved"),
     ("SELECT count(*) FROM dbstat", "reserved"),
     ("SELECT * FROM pragma_database_list", "PRAGMA database_list"),
+    ("PRAGMA temp.user_version = 5", "TEMP"),
+    ("SELECT fts5_locale('en', 'x')", "fts5_locale"),
     ("PRAGMA page_count", "PRAGMA page_count"),
     ("PRAGMA quick_check", "PRAGMA quick_check"),
     ("SELECT name FROM pragma_table_info('same')", "on a view"),
@@ -139,6 +141,7 @@ fn statements_have_limits() {
         ),
     ];
     assert_all_refused(&cases, |sql| statements(&[sql]));
+    assert_all_refused(&[("; /**/ EXPLAIN SELECT 1", "EXPLAIN")], careless);
     let mut member = Member::new(SCHEMA);
     assert_eq!(
         member
@@ -181,17 +184,72 @@ fn a_migration_cannot_leave_an_unsafe_schema() {
             "ALTER TABLE log RENAME TO Pragma_foreign_key_check",
             "pragma_",
         ),
+        ("CREATE INDEX u ON f_docsize(sz)", "the index u"),
+        (
+            "CREATE TABLE x_content(a); CREATE VIRTUAL TABLE x USING fts5(a, content = x_content)",
+            "the table x_content",
+        ),
         ("INSERT INTO log VALUES(?)", "parameters"),
         (&long, "256 KiB"),
     ];
     assert_all_refused(&cases, |sql| Command::migration(2, sql));
-    let error = Member::new(SCHEMA)
-        .migrate(r#"CREATE INDEX i ON t(v) WHERE v != "active""#)
-        .unwrap_err();
-    assert!(
-        error.to_string().starts_with("migration 2: no such column"),
-        "{error}"
+    for script in [
+        r#"CREATE INDEX i ON t(v) WHERE v != "x""#,
+        r#"ALTER TABLE t ADD g AS ("x")"#,
+        "ALTER TABLE t ADD g AS (unknown(v))",
+    ] {
+        let error = Member::new(SCHEMA).migrate(script).unwrap_err();
+        assert!(
+            error.to_string().starts_with("migration 2: no such"),
+            "{error}"
+        );
+    }
+}
+
+#[test]
+fn an_index_that_sqlite_gets_wrong_stops_no_member() {
+    let mut member =
+        Member::new("CREATE TABLE t(a, b); CREATE INDEX i ON t(b) WHERE json_quote(a) != a");
+    let (insert, delete) = (
+        "INSERT INTO t VALUES(json('[1]'), 1)",
+        "DELETE FROM t WHERE b",
     );
+    member.execute(insert).unwrap();
+    assert_eq!(member.execute(delete).unwrap(), "1:");
+    // Undoing this repeats both.
+    let error = member.apply(statements(&[insert, delete])).unwrap_err();
+    assert_eq!(error.code(), Some(ffi::SQLITE_CORRUPT_INDEX));
+    assert_eq!(member.query("SELECT count(*) FROM t").unwrap(), "0");
+}
+
+#[test]
+fn a_search_index_is_the_same_after_a_restart() {
+    let schema = "CREATE VIRTUAL TABLE f USING fts5(a, content = '', contentless_delete = 1)";
+    let writes = [
+        "INSERT INTO f(f, rank) VALUES('rank', 'bm25(10)')",
+        "INSERT INTO f(rowid, a) VALUES(1, '')",
+        "INSERT INTO f(rowid, a) VALUES(2, 'x')",
+        "INSERT INTO f(f) VALUES('delete-all')",
+    ];
+    for length in 3..=4 {
+        let (mut batched, mut restarted) = (Member::new(""), Member::new(""));
+        batched.migrate(schema).unwrap();
+        restarted.migrate(schema).unwrap();
+        let mut running = Member::new("");
+        running.migrate(schema).unwrap();
+        for sql in &writes[..length] {
+            running.commit();
+            restarted.commit();
+            restarted = restarted.restart();
+            for member in [&mut batched, &mut running, &mut restarted] {
+                member.execute(sql).unwrap();
+            }
+        }
+        assert_eq!(
+            [batched.fingerprint(), running.fingerprint()],
+            [restarted.fingerprint(); 2]
+        );
+    }
 }
 
 #[test]

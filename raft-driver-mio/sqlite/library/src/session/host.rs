@@ -14,7 +14,7 @@ use crate::store::errors::{failure, has_no_cause, host_cause};
 thread_local! {
     // What the statements of the current procedure have met. rusqlite's trace function cannot be a closure.
     static CAUSE: Cell<Option<io::Error>> = const { Cell::new(None) };
-    static RESERVED_NAME: Cell<Option<&'static str>> = const { Cell::new(None) };
+    static REFUSAL: Cell<Option<Error>> = const { Cell::new(None) };
 }
 
 /// Runs a procedure, and looks at the end of each of its statements, because it may ignore their errors.
@@ -26,19 +26,17 @@ pub(super) fn supervise<T>(
         let cause = host_cause();
         CAUSE.set(CAUSE.take().or(cause));
         if let TraceEvent::Profile(statement, _) = event {
-            RESERVED_NAME.set(
-                RESERVED_NAME
-                    .get()
-                    .or_else(|| text::find(&statement.sql(), text::RESERVED)),
+            REFUSAL.set(
+                REFUSAL
+                    .take()
+                    .or_else(|| text::check(&statement.sql(), usize::MAX).err()),
             );
         }
     }
     db.trace_v2(TraceEventCodes::SQLITE_TRACE_PROFILE, Some(after_statement));
     let result = procedure();
     db.trace_v2(TraceEventCodes::empty(), None);
-    RESERVED_NAME
-        .take()
-        .map_or(result, |name| refuse(text::reserved(name)))
+    REFUSAL.take().map_or(result, Err)
 }
 
 /// Call this right after the command, before another system call can fail.
@@ -63,9 +61,9 @@ pub(super) fn separate<T>(
         }
         // SQLite refuses to allocate 2 GB at once, without asking the system.
         ffi::SQLITE_NOMEM => has_no_cause && !has_heap_limit(),
-        // The first is a search index that does not match its table. The schema was loaded just before the migration.
+        // SQL can leave an index that does not match its table. The schema was loaded just before the migration.
         ffi::SQLITE_CORRUPT => {
-            code == ffi::SQLITE_CORRUPT_VTAB
+            matches!(code, ffi::SQLITE_CORRUPT_VTAB | ffi::SQLITE_CORRUPT_INDEX)
                 || (is_migration && error.message().starts_with("malformed database schema"))
         }
         ffi::SQLITE_FULL

@@ -1,14 +1,14 @@
 //! Runs a script once, and checks the schema that it leaves.
 
-use std::{collections::BTreeMap, sync::Mutex};
+use std::{collections::BTreeMap, mem};
 
 use rusqlite::config::DbConfig::SQLITE_DBCONFIG_ENABLE_FKEY as FOREIGN_KEYS;
 use rusqlite::fallible_iterator::FallibleIterator;
 use rusqlite::{Batch, Connection, OptionalExtension, Statement};
 
-use super::state::{Compiled, State};
-use super::{foreign_keys, statements::SAME_NAME, text};
-use crate::{Error, error::refuse, store::select};
+use super::state::{Compiled, Mode};
+use super::{Guarded, foreign_keys, rules, statements::SAME_NAME, text};
+use crate::{Error, Procedure, error::refuse, store::Session, store::select};
 
 const MAX_SCRIPT: usize = 256 << 10;
 /// These names mean something else without such a column. Adding or removing one would change the condition of an index, and a later write
@@ -19,6 +19,13 @@ const AMBIGUOUS_COLUMNS: &str =
 /// Such a table would hide a function that our checks call.
 const PRAGMA_TABLE: &str = r"SELECT 1 FROM sqlite_schema WHERE name LIKE 'pragma\_%' ESCAPE '\'";
 const NUMBERED_COLUMN: &str = r#"SELECT 1 FROM sqlite_schema WHERE type = 'table' AND instr(sql, ':3"') AND instr(sql, ':4"')"#;
+/// SQLite takes `NAME_content` for a part of the virtual table, and makes it read-only. An index on a real part can damage that table.
+const INSIDE_VIRTUAL_TABLE: &str = "SELECT t.type, t.name, v.name FROM sqlite_schema v CROSS JOIN sqlite_schema t
+    WHERE v.type = 'table' AND v.rootpage = 0 AND t.sql NOTNULL AND lower(substr(t.tbl_name, 1, length(v.name))) = lower(v.name)
+    AND iif(t.type = 'table', t.name LIKE '%_content' AND t.sql NOT GLOB '*(id INTEGER PRIMARY KEY, c[0-9]*', true)
+    AND (SELECT type FROM pragma_table_list(t.tbl_name)) = 'shadow'";
+/// Makes the other connections load the schema again, and with it the statistics.
+const TOUCH_SCHEMA: &str = "CREATE VIEW main.raft_reset AS SELECT 1; DROP VIEW main.raft_reset";
 
 pub(crate) fn applied(db: &Connection) -> rusqlite::Result<BTreeMap<u32, String>> {
     select::<(u32, String)>(db, "SELECT number, script FROM raft_migrations", |row| {
@@ -39,90 +46,122 @@ pub(crate) fn is_same(applied: &str, script: &str) -> bool {
     lines(applied).eq(lines(script))
 }
 
-pub(super) fn run(
-    db: &Connection,
-    state: &Mutex<State>,
-    number: u32,
-    script: &str,
-) -> Result<(), Error> {
-    let applied = db.query_row(
-        "SELECT script FROM raft_migrations WHERE number = ?",
-        [number],
-        |row| row.get::<_, String>(0),
-    );
-    match applied.optional()? {
-        Some(applied) if is_same(&applied, script) => return Ok(()),
-        Some(_) => {
-            return refuse(
-                "it was edited after it had run: restore its text from the table raft_migrations, and append a new one",
-            );
-        }
-        None => text::check(script, MAX_SCRIPT)?,
+pub(crate) fn check_virtual_tables(db: &Connection) -> Result<(), Error> {
+    match select::<(String, String, String)>(db, INSIDE_VIRTUAL_TABLE, |row| row.try_into())?
+        .first()
+    {
+        Some((kind, name, table)) => refuse(format!(
+            "the {kind} {name} collides with the tables that store {table}: rename your table, and index only your own tables"
+        )),
+        None => Ok(()),
     }
-    let mut statements = Batch::new(db, script);
-    while let Some(statement) = statements.next()? {
-        run_statement(db, state, statement)?;
-        state.lock().unwrap().run.statement = Compiled::default();
-    }
-    if state.lock().unwrap().run.has_skipped_keys {
-        foreign_keys::check_all(db)?;
-    }
-    db.execute("INSERT INTO raft_migrations VALUES(?, ?)", (number, script))?;
-    Ok(())
 }
 
-fn run_statement(
-    db: &Connection,
-    state: &Mutex<State>,
-    mut statement: Statement,
-) -> Result<(), Error> {
-    let Compiled {
-        creates,
-        altered,
-        dropped,
-    } = state.lock().unwrap().run.statement.clone();
-    if statement.parameter_count() > 0 {
-        return refuse("a script has no parameters: write the value into it");
+impl<P: Procedure> Guarded<P> {
+    pub(crate) fn empty() -> rusqlite::Result<Self> {
+        Self::open(":memory:".as_ref(), true)
     }
-    // With foreign keys, `DROP TABLE` would first delete the rows that refer to the table.
-    let drops_parent =
-        dropped.is_some() && db.prepare(foreign_keys::IS_PARENT)?.exists([dropped])?;
-    let skips_keys = drops_parent || state.lock().unwrap().run.keys_are_off;
-    state.lock().unwrap().run.has_skipped_keys |= skips_keys;
-    let row_of = |table| {
-        db.query_row(
-            "SELECT rowid FROM sqlite_schema WHERE type = 'table' AND name = ?",
-            [table],
-            |row| row.get(0),
-        )
-    };
-    let altered: Option<i64> = altered.map(row_of).transpose()?;
-    let ambiguous = || {
-        altered
-            .map(|it| {
-                db.query_row(AMBIGUOUS_COLUMNS, [it], |row| {
-                    row.get::<_, Option<String>>(0)
-                })
-            })
-            .transpose()
-    };
-    let before = ambiguous()?;
 
-    db.set_db_config(FOREIGN_KEYS, !skips_keys)?;
-    statement.raw_query().map(|_| Ok(())).count()?;
-    let keys_are_off = state.lock().unwrap().run.keys_are_off;
-    db.set_db_config(FOREIGN_KEYS, !keys_are_off)?;
-
-    if (creates || altered.is_some()) && db.prepare(PRAGMA_TABLE)?.exists([])? {
-        return refuse("a name begins with pragma_, which is reserved: use another name");
-    }
-    if creates && db.prepare(NUMBERED_COLUMN)?.exists([])? {
-        return refuse(SAME_NAME);
-    }
-    if ambiguous()? != before {
-        return refuse(
-            "ALTER TABLE cannot add, rename or drop a column named rowid, oid, _rowid_, true or false: rebuild the table",
+    pub(super) fn migrate(&self, number: u32, script: &str) -> Result<(), Error> {
+        let db = &self.db;
+        let applied = db.query_row(
+            "SELECT script FROM raft_migrations WHERE number = ?",
+            [number],
+            |row| row.get::<_, String>(0),
         );
+        match applied.optional()? {
+            Some(applied) if is_same(&applied, script) => return Ok(()),
+            Some(_) => {
+                return refuse(
+                    "it was edited after it had run: restore its text from the table raft_migrations, and append a new one",
+                );
+            }
+            None => self.run_script(script)?,
+        }
+        if self.state().run.has_skipped_keys {
+            foreign_keys::check_all(db)?;
+        }
+        db.execute("INSERT INTO raft_migrations VALUES(?, ?)", (number, script))?;
+        Ok(db.execute_batch(TOUCH_SCHEMA)?)
     }
-    Ok(())
+
+    /// Runs a script by the rules for migrations, in the open transaction of a database that is not replicated.
+    pub(crate) fn try_script(&self, script: &str) -> Result<(), Error> {
+        self.state().run.mode = Mode::Migrate;
+        let result = self.run_script(script).map_err(rules::explain);
+        let run = mem::take(&mut self.state().run);
+        Self::refusal(&run).map_or(result, Err)
+    }
+
+    fn run_script(&self, script: &str) -> Result<(), Error> {
+        text::check(script, MAX_SCRIPT)?;
+        let mut statements = Batch::new(&self.db, script);
+        while let Some(statement) = statements.next()? {
+            self.run_statement(statement)?;
+            self.state().run.statement = Compiled::default();
+        }
+        Ok(())
+    }
+
+    fn run_statement(&self, mut statement: Statement) -> Result<(), Error> {
+        let db = &self.db;
+        let Compiled {
+            creates,
+            altered,
+            dropped,
+        } = self.state().run.statement.clone();
+        if statement.parameter_count() > 0 {
+            return refuse("a script has no parameters: write the value into it");
+        }
+        // With foreign keys, `DROP TABLE` would first delete the rows that refer to the table.
+        let drops_parent =
+            dropped.is_some() && db.prepare(foreign_keys::IS_PARENT)?.exists([dropped])?;
+        let skips_keys = drops_parent || self.state().run.keys_are_off;
+        self.state().run.has_skipped_keys |= skips_keys;
+        let row_of = |table| {
+            db.query_row(
+                "SELECT rowid FROM sqlite_schema WHERE type = 'table' AND name = ?",
+                [table],
+                |row| row.get(0),
+            )
+        };
+        let altered: Option<i64> = altered.map(row_of).transpose()?;
+        let ambiguous = || {
+            altered
+                .map(|it| {
+                    db.query_row(AMBIGUOUS_COLUMNS, [it], |row| {
+                        row.get::<_, Option<String>>(0)
+                    })
+                })
+                .transpose()
+        };
+        let before = ambiguous()?;
+
+        db.set_db_config(FOREIGN_KEYS, !skips_keys)?;
+        statement.raw_query().map(|_| Ok(())).count()?;
+        let keys_are_off = self.state().run.keys_are_off;
+        db.set_db_config(FOREIGN_KEYS, !keys_are_off)?;
+
+        if (creates || altered.is_some()) && db.prepare(PRAGMA_TABLE)?.exists([])? {
+            return refuse("a name begins with pragma_, which is reserved: use another name");
+        }
+        if creates && db.prepare(NUMBERED_COLUMN)?.exists([])? {
+            return refuse(SAME_NAME);
+        }
+        if ambiguous()? != before {
+            return refuse(
+                "ALTER TABLE cannot add, rename or drop a column named rowid, oid, _rowid_, true or false: rebuild the table",
+            );
+        }
+        // SQLite checks an added column less strictly than a new table.
+        if let Some(row) = altered {
+            let sql: String = db.query_row(
+                "SELECT sql FROM sqlite_schema WHERE rowid = ?",
+                [row],
+                |row| row.get(0),
+            )?;
+            Self::empty()?.db.prepare(&sql)?;
+        }
+        Ok(())
+    }
 }

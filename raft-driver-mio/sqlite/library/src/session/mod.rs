@@ -45,6 +45,8 @@ const RESET_COUNTERS: [&str; 2] = [
 ];
 /// A savepoint makes virtual tables write what they have buffered. Otherwise FTS5's index would depend on where batches end.
 const FLUSH: [&str; 2] = ["SAVEPOINT raft_reset", "RELEASE raft_reset"];
+/// With `contentless_delete`, FTS5 also counts rows without words, and only a rollback resets that count.
+const FLUSH_AND_RESET: [&str; 3] = [FLUSH[0], "ROLLBACK TO raft_reset", FLUSH[1]];
 const CACHED_STATEMENTS: usize = 256;
 /// Where the clock of a test begins: 2030-01-01, in milliseconds.
 const TEST_EPOCH: u64 = 1_893_456_000_000;
@@ -92,11 +94,12 @@ impl<P: Procedure> Guarded<P> {
         self.db.flush_prepared_statement_cache();
         self.db.execute_batch(RELOAD)?;
         let schema = Schema::load(&self.db)?;
+        schema.load_search_options(&self.db)?;
         self.state().schema = schema;
         Ok(())
     }
 
-    fn run_cached(&self, statements: [&str; 2]) -> Result<()> {
+    fn run_cached(&self, statements: &[&str]) -> Result<()> {
         statements
             .iter()
             .try_for_each(|sql| self.db.prepare_cached(sql)?.raw_execute().map(drop))
@@ -114,14 +117,23 @@ impl<P: Procedure> Guarded<P> {
             self.db
                 .execute("UPDATE raft_versions SET application = ?", [at.version])?;
         }
-        if is_migration || is_new_version || pass == Pass::Second {
+        if pass == Pass::Reindex {
+            tracing::warn!(
+                event = "sqlite_reindex",
+                index = at.index.0,
+                remedy = "check the disk, unless all members log this"
+            );
+            self.state().has_changed_caches = true;
+            self.db.execute_batch("REINDEX")?;
+        }
+        if is_migration || is_new_version || matches!(pass, Pass::Recount | Pass::Reindex) {
             self.reload()?;
         }
         let reads_counters = self.state().schema.reads_counters
             || matches!(command.work, Work::Call(_))
             || command.any_sql(|sql| text::find(sql, text::COUNTERS).is_some());
         if reads_counters {
-            self.run_cached(RESET_COUNTERS)?;
+            self.run_cached(&RESET_COUNTERS)?;
         }
         let simulated = || {
             Inputs(
@@ -138,7 +150,7 @@ impl<P: Procedure> Guarded<P> {
             inputs: Some(command.inputs.unwrap_or_else(simulated)),
             max_steps: match pass {
                 Pass::First if !is_migration => Some(P::MAX_STEPS / 2),
-                Pass::First | Pass::Second => Some(P::MAX_STEPS),
+                Pass::First | Pass::Recount | Pass::Reindex => Some(P::MAX_STEPS),
                 Pass::Replay => None,
             },
             changes_caches: is_migration,
@@ -153,7 +165,7 @@ impl<P: Procedure> Guarded<P> {
         match work {
             Work::Sql(all) => statements::run(db, all).map(Output::Sql),
             Work::Migrate(number, script) => {
-                migration::run(db, &self.state, *number, script).map(|()| Output::Migrated)
+                self.migrate(*number, script).map(|()| Output::Migrated)
             }
             Work::Call(procedure) => {
                 // A cluster that starts from a backup begins at version 1, but its data does not.
@@ -179,13 +191,18 @@ impl<P: Procedure> Guarded<P> {
     }
 
     /// Does now what SQLite would leave to the commit of the batch, where an error would stop every member.
-    fn complete(&self, run: &Run) -> Result<()> {
+    fn complete(&self, run: &Run) -> Result<(), Error> {
+        let resets = self.state().schema.counts_empty_rows;
         if run.changes_caches || !self.state().schema.virtual_tables.is_empty() {
-            self.run_cached(FLUSH)?;
+            self.run_cached(if resets { &FLUSH_AND_RESET } else { &FLUSH })?;
         }
-        if run.changes_caches {
+        // That rollback discards the loaded schema, if the transaction has changed it.
+        if run.changes_caches || (resets && self.state().has_changed_caches) {
             self.db.set_db_config(SQLITE_DBCONFIG_ENABLE_FKEY, true)?;
             self.reload()?;
+        }
+        if run.mode == Mode::Migrate {
+            migration::check_virtual_tables(&self.db)?;
         }
         if run.changes_caches || self.state().schema.may_defer_keys {
             foreign_keys::check_deferred(&self.db)?;
@@ -296,7 +313,7 @@ impl<P: Procedure> Session for Guarded<P> {
             Self::refusal(&run)
         };
         if refusal.is_none() {
-            result = result.and_then(|output| Ok(self.complete(&run).map(|()| output)?));
+            result = result.and_then(|output| self.complete(&run).map(|()| output));
         }
         let error = match (host::separate(result, run.mode == Mode::Migrate)?, refusal) {
             (Ok(output), None) => return Ok(Written::Done(output)),
@@ -304,11 +321,15 @@ impl<P: Procedure> Session for Guarded<P> {
         };
         self.clean_up(&run, &error).map_err(failure)?;
         let error = rules::explain(error);
-        Ok(match (&command.work, pass) {
-            (Work::Migrate(number, _), Pass::First) => {
+        Ok(match &command.work {
+            // Some expressions make SQLite miss an entry on every member, but so does damage on one. Rebuilding is right for both.
+            _ if error.code() == Some(ffi::SQLITE_CORRUPT_INDEX) && pass != Pass::Reindex => {
+                Written::Undecided(Pass::Reindex)
+            }
+            Work::Migrate(number, _) => {
                 Written::Failed(error.within(format_args!("migration {number}")).into())
             }
-            (_, Pass::First) if run.is_out_of_steps() => Written::Undecided,
+            _ if run.is_out_of_steps() && pass == Pass::First => Written::Undecided(Pass::Recount),
             _ => Written::Failed(error.into()),
         })
     }

@@ -13,7 +13,7 @@ use super::text::RESERVED;
 use crate::Error;
 
 const TRANSACTION: &str = "BEGIN, COMMIT, ROLLBACK and savepoints are not allowed, because each call is one transaction: \
-    use `transaction` or a procedure for several statements";
+    leave them out, and put statements that belong together into one `transaction`, procedure or migration";
 const SCHEMA: &str = "only a migration can run CREATE, ALTER, DROP, ANALYZE or REINDEX, or change statistics: use `migrate`";
 const TEMP: &str =
     "a TEMP object would exist on only one connection: use an ordinary table, or WITH";
@@ -49,7 +49,7 @@ const REMEDIES: [(&str, &str); 5] = [
     ),
     (
         "attempt to write a readonly database",
-        "use `execute` for a write",
+        "use `execute` or `migrate` for a write",
     ),
     (
         "no such collation sequence",
@@ -85,7 +85,7 @@ pub(super) fn authorize(state: &mut State, it: AuthContext) -> Authorization {
             },
         ) if state.writes => Ok(Ignore),
         (Mode::Own, _) => Ok(Allow),
-        (_, Insert { .. }) if it.database_name == Some("temp") => Err(TEMP.into()),
+        (_, Insert { .. } | Pragma { .. }) if it.database_name == Some("temp") => Err(TEMP.into()),
         // rusqlite reports an ATTACH of a computed name as unknown.
         (_, Attach { .. } | Detach { .. } | Unknown { .. }) => Err(ATTACH.into()),
         (Mode::Migrate, Transaction { operation })
@@ -199,6 +199,7 @@ fn pragma(state: &mut State, name: &str, value: Option<&str>) -> Result<Authoriz
             run.keys_are_off = value.map_or(run.keys_are_off, |it| !lists("1 on true yes", it));
             Ok(Ignore)
         }
+        (_, "defer_foreign_keys", _) => Err("only a migration can run PRAGMA defer_foreign_keys: declare the key DEFERRABLE INITIALLY DEFERRED".into()),
         _ if lists(STORED, name) => Err(format!(
             "only a migration can set PRAGMA {name}: use `migrate`"
         )),

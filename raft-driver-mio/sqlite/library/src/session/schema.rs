@@ -2,13 +2,13 @@
 
 use std::hash::Hasher;
 
-use rusqlite::{Connection, Result, types::ValueRef};
+use rusqlite::{Connection, Result, ffi, types::ValueRef};
 use twox_hash::XxHash64;
 
 use super::{foreign_keys, text};
 use crate::store::select;
 
-pub(super) const ROWID_NAMES: [&str; 3] = ["rowid", "oid", "_rowid_"];
+const ROWID_NAMES: [&str; 3] = ["rowid", "oid", "_rowid_"];
 
 /// These facts spare most commands the work for features that their database does not use.
 #[derive(Default)]
@@ -16,6 +16,7 @@ pub(super) struct Schema {
     pub(super) virtual_tables: Vec<String>,
     pub(super) views: Vec<String>,
     pub(super) may_defer_keys: bool,
+    pub(super) counts_empty_rows: bool,
     pub(super) reads_counters: bool,
     /// The highest version of the application that has written to the database.
     pub(super) version: u32,
@@ -31,6 +32,10 @@ impl Schema {
             )?,
             views: texts("SELECT name FROM sqlite_schema WHERE type = 'view'")?,
             may_defer_keys: db.prepare(foreign_keys::MAY_DEFER)?.exists([])?,
+            // FTS5 accepts abbreviations of `contentless_delete`.
+            counts_empty_rows: definitions.iter().any(|it| {
+                it.starts_with("CREATE VIRTUAL") && it.to_ascii_lowercase().contains("contentl")
+            }),
             reads_counters: definitions
                 .iter()
                 .any(|it| text::find(it, text::COUNTERS).is_some()),
@@ -39,6 +44,29 @@ impl Schema {
             })?,
         })
     }
+
+    /// FTS5 reads its options at the first search, and before that, 'rebuild' stores a wrong count of their changes.
+    pub(super) fn load_search_options(&self, db: &Connection) -> Result<()> {
+        for table in &self.virtual_tables {
+            let result = db.execute_batch(&format!(r#"SELECT 1 FROM {}('""')"#, quote(table)));
+            // Other modules, and a search index that cannot be used, fail on every member.
+            let code = result
+                .as_ref()
+                .err()
+                .and_then(|it| it.sqlite_extended_error_code());
+            if !matches!(
+                code,
+                None | Some(ffi::SQLITE_ERROR | ffi::SQLITE_CORRUPT_VTAB)
+            ) {
+                return result;
+            }
+        }
+        Ok(())
+    }
+}
+
+pub(crate) fn quote(name: &str) -> String {
+    format!(r#""{}""#, name.replace('"', r#""""#))
 }
 
 /// A table with rows of its own. The names are quoted.
@@ -55,7 +83,6 @@ pub(crate) fn stored_tables(db: &Connection) -> Result<Vec<Table>> {
         "SELECT name, NOT EXISTS (SELECT 1 FROM pragma_index_info(t.name)) FROM sqlite_schema t
         WHERE type = 'table' AND rootpage > 0 AND name != 'raft_progress' ORDER BY name";
     let mut columns = db.prepare("SELECT name, hidden != 2 FROM pragma_table_xinfo(?)")?;
-    let quote = |name: &str| format!(r#""{}""#, name.replace('"', r#""""#));
     let describe = |(name, has_rowid): (String, bool)| {
         let columns: Vec<(String, bool)> = columns
             .query_map([&name], |row| row.try_into())?

@@ -78,8 +78,7 @@ impl Run {
 }
 
 impl Environment for State {
-    const REPLACED: &str =
-        "builtin AND name NOT IN ('last_insert_rowid', 'changes') OR name = 'fts3_tokenizer'";
+    const REPLACED: &str = "builtin AND name NOT IN ('last_insert_rowid', 'changes') OR name IN ('fts3_tokenizer', 'fts5_locale')";
     const MAX_BLOB: usize = MAX_VALUE;
 
     fn now(&self) -> Option<u64> {

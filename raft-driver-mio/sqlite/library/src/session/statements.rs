@@ -37,9 +37,6 @@ fn run_one(
 ) -> Result<Outcome, Error> {
     text::check(sql, MAX_SQL)?;
     let mut statement = db.prepare_cached(sql)?;
-    if statement.is_explain() != 0 {
-        return refuse("the rows of EXPLAIN differ between members: use `query`");
-    }
     let mut outcome = Outcome::default();
     let is_read_only = statement.readonly();
     // Only a comment, for example.

@@ -45,12 +45,6 @@ pub(crate) fn calls(sql: &str, name: &str) -> bool {
         .any(|(start, _)| starts_word(start) && is_call(&sql[start + name.len()..]))
 }
 
-pub(super) fn reserved(name: &str) -> String {
-    format!(
-        "the name {name} is reserved in a write: use another name, or pass the text as a parameter"
-    )
-}
-
 /// The step limit does not cover all of compiling, which can take quadratic time, so the length has a limit too.
 pub(super) fn check(sql: &str, limit: usize) -> Result<(), Error> {
     if sql.len() > limit {
@@ -64,24 +58,37 @@ pub(super) fn check(sql: &str, limit: usize) -> Result<(), Error> {
             "the SQL contains a zero byte: save it as UTF-8, and pass such values as parameters",
         );
     }
-    find(sql, RESERVED).map_or(Ok(()), |name| refuse(reserved(name)))
+    if begins_with(sql, "explain") {
+        return refuse("the rows of EXPLAIN differ between members: use `query`");
+    }
+    match find(sql, RESERVED) {
+        Some(name) => refuse(format!(
+            "the name {name} is reserved in a write: use another name, or pass the text as a parameter"
+        )),
+        None => Ok(()),
+    }
 }
 
 /// Whether a statement is empty, or begins with `DELETE` or `DROP`.
 pub fn only_deletes(sql: &str) -> bool {
-    let mut rest = sql.trim_start();
+    skip_comments(sql).is_empty() || begins_with(sql, "delete") || begins_with(sql, "drop")
+}
+
+fn begins_with(sql: &str, word: &str) -> bool {
+    skip_comments(sql)
+        .get(..word.len())
+        .is_some_and(|it| it.eq_ignore_ascii_case(word))
+}
+
+fn skip_comments(sql: &str) -> &str {
+    let is_blank = |it: char| it.is_whitespace() || it == ';' || it == '\u{feff}';
+    let mut rest = sql.trim_start_matches(is_blank);
     while let Some((start, end)) = [("--", "\n"), ("/*", "*/")]
         .into_iter()
         .find(|it| rest.starts_with(it.0))
     {
-        rest = rest[start.len()..]
-            .split_once(end)
-            .map_or("", |it| it.1)
-            .trim_start();
+        let after = rest[start.len()..].split_once(end).map_or("", |it| it.1);
+        rest = after.trim_start_matches(is_blank);
     }
-    let begins_with = |word: &str| {
-        rest.get(..word.len())
-            .is_some_and(|it| it.eq_ignore_ascii_case(word))
-    };
-    rest.is_empty() || begins_with("delete") || begins_with("drop")
+    rest
 }

@@ -68,9 +68,11 @@ pub trait Session: Sized + Send + 'static {
 pub enum Pass {
     /// It is new.
     First,
-    /// The first pass was [undecided](Written::Undecided).
-    Second,
-    /// It has succeeded, but was rolled back together with a later command.
+    /// It has come close to the step limit.
+    Recount,
+    /// It has found an index that does not match its table.
+    Reindex,
+    /// It has succeeded in its first pass, but was rolled back together with a later command.
     Replay,
 }
 
@@ -80,8 +82,8 @@ pub enum Written<S: Session> {
     Done(S::Output),
     /// It fails on every member, and must be undone.
     Failed(S::Error),
-    /// It must be undone, and run again.
-    Undecided,
+    /// It must be undone, and run again in a later pass.
+    Undecided(Pass),
 }
 
 /// The database of one member.
@@ -91,7 +93,7 @@ pub struct Store<S: Session> {
     readers: Readers<S>,
     checkpointer: Option<thread::JoinHandle<()>>,
     /// The commands of the open transaction, and how many of them precede its savepoint.
-    batch: Vec<(S::Command, At)>,
+    batch: Vec<(S::Command, At, Pass)>,
     saved: usize,
     page_size: u64,
     pages: u64,
@@ -162,8 +164,13 @@ impl<S: Session> Store<S> {
             _ => script(writer.db(), "ROLLBACK TO saved; RELEASE saved")?,
         }
         writer.rolled_back(false).map_err(failure)?;
-        for (command, at) in &self.batch[self.saved..] {
-            if !matches!(writer.write(command, at, Pass::Replay)?, Written::Done(_)) {
+        for (command, at, pass) in &self.batch[self.saved..] {
+            let pass = if *pass == Pass::First {
+                Pass::Replay
+            } else {
+                *pass
+            };
+            if !matches!(writer.write(command, at, pass)?, Written::Done(_)) {
                 let entry = at.index.0;
                 return Err(io::Error::other(format!(
                     "a command of entry {entry} has failed when it was repeated: make its procedure and functions deterministic"
@@ -212,17 +219,20 @@ impl<S: Session> Database for Store<S> {
     const VERSION: u32 = S::VERSION;
 
     fn apply(&mut self, command: S::Command, at: &At) -> io::Result<Self::Answer> {
-        for pass in [Pass::First, Pass::Second] {
+        let mut pass = Pass::First;
+        loop {
             match self.begin()?.write(&command, at, pass)? {
                 Written::Done(output) => {
-                    self.batch.push((command, *at));
+                    self.batch.push((command, *at, pass));
                     return Ok(Ok(output));
                 }
                 Written::Failed(error) => return self.undo().map(|()| Err(error)),
-                Written::Undecided => self.undo()?,
+                Written::Undecided(next) => {
+                    self.undo()?;
+                    pass = next;
+                }
             }
         }
-        unreachable!("the second pass decides")
     }
 
     fn commit(&mut self, progress: &BTreeMap<u64, Option<Vec<u8>>>) -> io::Result<()> {
