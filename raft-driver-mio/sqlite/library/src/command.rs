@@ -1,7 +1,9 @@
 //! The commands in the log. Later releases must read them, so their encoding must not change.
 
-use std::{io, time::UNIX_EPOCH};
+use std::{cell::Cell, io, time::UNIX_EPOCH};
 
+use chacha20::ChaCha20Rng;
+use rand_core::{Rng, SeedableRng};
 use serde::{Deserialize, Serialize};
 
 use crate::params::Values;
@@ -77,10 +79,8 @@ impl<P> Command<P> {
     }
 
     pub(crate) fn with_real_inputs(mut self) -> io::Result<Self> {
-        let mut seed = [0; 16];
-        getrandom::fill(&mut seed)?;
         let now = UNIX_EPOCH.elapsed().unwrap_or_default();
-        self.inputs = Some(Inputs(now.as_millis() as u64, seed));
+        self.inputs = Some(Inputs(now.as_millis() as u64, secret_seed()?));
         Ok(self)
     }
 
@@ -92,4 +92,20 @@ impl<P> Command<P> {
             Work::Call(_) | Work::Announce { .. } => false,
         }
     }
+}
+
+/// Each thread has a generator, which saves a system call for each write.
+fn secret_seed() -> io::Result<[u8; 16]> {
+    thread_local! {
+        static GENERATOR: Cell<Option<ChaCha20Rng>> = const { Cell::new(None) };
+    }
+    let from_system = || {
+        let mut key = [0; 32];
+        getrandom::fill(&mut key).map(|()| ChaCha20Rng::from_seed(key))
+    };
+    let mut generator = GENERATOR.take().map_or_else(from_system, Ok)?;
+    let mut seed = [0; 16];
+    generator.fill_bytes(&mut seed);
+    GENERATOR.set(Some(generator));
+    Ok(seed)
 }

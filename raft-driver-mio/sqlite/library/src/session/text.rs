@@ -20,10 +20,11 @@ pub(super) const COUNTERS: &[&str] = &["last_insert_rowid", "changes"];
 
 /// The first of these names that the SQL contains as a whole word.
 pub(crate) fn find<'a>(sql: &str, names: &[&'a str]) -> Option<&'a str> {
-    let mut words = sql
+    let shortest = names.iter().map(|it| it.len()).min()?;
+    let words = sql
         .as_bytes()
         .split(|it| !it.is_ascii_alphanumeric() && *it != b'_');
-    words.find_map(|word| {
+    words.filter(|it| it.len() >= shortest).find_map(|word| {
         names
             .iter()
             .copied()
