@@ -22,10 +22,11 @@ pub enum Error {
     /// For your own use: a [`Procedure`](crate::Procedure) has declined.
     #[error("{0}")]
     Rejected(String),
-    /// The call has not run and never will, for example because no majority is available. It is safe to repeat.
+    /// The call has not run and never will, for example because the member is stopping. It is safe to repeat.
     #[error("the call has not run: {0}")]
     NotRun(#[from] Refusal),
-    /// The write was sent, but its result has not arrived. It may have run, or may still run, so repeat it only if it is idempotent.
+    /// No result has arrived, for example because there is no majority. The write may have run, or may still run, so repeat it only if it
+    /// is idempotent.
     #[error("the write may have run or not: see `member().diagnosis()` for the cause")]
     MayHaveRun,
     /// The member could not start.

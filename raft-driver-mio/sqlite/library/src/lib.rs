@@ -37,7 +37,7 @@ mod session;
 mod sqlite;
 mod store;
 
-pub use raft_driver_mio::{self, At, NodeId, Settings, Start};
+pub use raft_driver_mio::{self, At, NodeId, Settings, Start, Work};
 pub use rusqlite::{self, Connection, OptionalExtension, Row, named_params, params};
 
 pub use command::{Command, Statement};
