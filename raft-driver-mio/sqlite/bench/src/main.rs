@@ -3,11 +3,13 @@
 //! - `raft-sqlite-bench inserts [ROUNDS]` compares the rates of all systems.
 //! - `raft-sqlite-bench query` measures writes beside a long query.
 //! - `raft-sqlite-bench costs MB...` measures disk usage, restarts and healing at each size.
+//! - `raft-sqlite-bench memory MB` measures the peak memory at one size.
 
 #[allow(dead_code, reason = "the tests use the rest")]
 #[path = "../../tests/cluster.rs"]
 mod cluster;
 mod costs;
+mod memory;
 mod rates;
 mod systems;
 
@@ -19,9 +21,12 @@ fn main() {
         ["inserts", rounds @ ..] => rates::compare(rounds.first().map_or(3, number)),
         ["query"] => rates::beside_a_query(),
         ["costs", sizes @ ..] => costs::measure(sizes.iter().map(number)),
+        ["memory", size] => memory::measure(number(size)),
         ["system", name, dir] => rates::measure(name, dir.as_ref()),
         _ => {
-            eprintln!("usage: raft-sqlite-bench inserts [ROUNDS] | query | costs MB...");
+            eprintln!(
+                "usage: raft-sqlite-bench inserts [ROUNDS] | query | costs MB... | memory MB"
+            );
             std::process::exit(2);
         }
     }

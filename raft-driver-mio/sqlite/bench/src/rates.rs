@@ -6,10 +6,9 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicI64, Ordering::Relaxed};
 use std::time::{Duration, Instant};
 
-use raft_sqlite::Command;
 use tempfile::TempDir;
 use tokio::runtime::Runtime;
-use tokio::task::{JoinSet, spawn_blocking};
+use tokio::task::JoinSet;
 use tokio::time::sleep;
 
 use crate::median;
@@ -81,15 +80,13 @@ pub fn compare(rounds: usize) {
 pub fn beside_a_query() {
     let dir = TempDir::new().unwrap();
     Runtime::new().unwrap().block_on(async {
-        let db = systems::example(dir.path()).await;
-        let (system, load) = (System::Example(db.clone()), LOADS[1]);
+        let db = systems::leader(dir.path());
+        let (system, load) = (System::Ours(db.clone()), LOADS[1]);
         let query = async |statements: usize| {
             let sql = "SELECT sum(length(a.body)) FROM t a, t b WHERE a.id < 1000 AND b.id < 1000";
-            let command = Command::new(vec![(sql.into(), vec![]); statements]);
-            let reader = db.reading(|db| db.reader()).await.unwrap().unwrap();
             let began = Instant::now();
-            let answer = spawn_blocking(move || reader.query(&command));
-            answer.await.unwrap().unwrap().unwrap();
+            let all = move |db: &rusqlite::Connection| (0..statements).try_for_each(|_| db.query_row(sql, [], |_| Ok(())));
+            db.read_async(all).await.unwrap();
             began.elapsed()
         };
         let before = rate(&system, load, sleep(QUERY_DURATION / 2)).await;

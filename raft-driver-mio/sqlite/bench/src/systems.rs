@@ -7,17 +7,14 @@ use std::sync::mpsc;
 use std::time::Duration;
 
 use hiqlite::{LogSync, NodeConfig};
-use raft_driver_mio::{
-    Replicated, Settings, Start, raft_core::NodeId, raft_replica::OnDisk, replicate,
-};
-use raft_sqlite::{Command, Sqlite};
+use raft_rusqlite::{Db, NodeId, Settings, Start};
 use tokio::sync::oneshot;
 
-const CREATE: &str = "CREATE TABLE t(id INTEGER PRIMARY KEY, body TEXT)";
-const INSERT: &str = "INSERT INTO t VALUES($1, $2)";
+pub const CREATE: &str = "CREATE TABLE t(id INTEGER PRIMARY KEY, body TEXT)";
+pub const INSERT: &str = "INSERT INTO t VALUES($1, $2)";
 
 pub const NAMES: [&str; 4] = [
-    "example",
+    "raft-rusqlite",
     "hiqlite-immediate",
     "hiqlite-default",
     "unreplicated",
@@ -25,7 +22,7 @@ pub const NAMES: [&str; 4] = [
 
 #[derive(Clone)]
 pub enum System {
-    Example(Replicated<OnDisk<Sqlite>>),
+    Ours(Db),
     Hiqlite(hiqlite::Client),
     Unreplicated(mpsc::Sender<(i64, String, oneshot::Sender<usize>)>),
 }
@@ -34,7 +31,7 @@ impl System {
     /// The nodes run until the process exits.
     pub async fn start(name: &str, dir: &Path) -> System {
         match name {
-            "example" => System::Example(example(dir).await),
+            "raft-rusqlite" => System::Ours(leader(dir)),
             "hiqlite-immediate" => hiqlite(dir, || LogSync::Immediate).await,
             "hiqlite-default" => hiqlite(dir, || NodeConfig::default().wal_sync).await,
             _ => unreplicated(dir),
@@ -43,11 +40,11 @@ impl System {
 
     pub async fn insert(&self, id: i64, body: String) {
         let changes = match self {
-            System::Example(db) => {
-                let command = Command::new(vec![(INSERT.into(), vec![id.into(), body.into()])]);
-                let answer = db.proposal(command).in_any_order().await;
-                answer.unwrap().unwrap().0 as usize
-            }
+            System::Ours(db) => db
+                .execute_async(INSERT, (id, body))
+                .await
+                .unwrap()
+                .changes(),
             System::Hiqlite(db) => db
                 .execute(INSERT, vec![id.into(), body.into()])
                 .await
@@ -62,26 +59,26 @@ impl System {
     }
 }
 
-pub async fn example(dir: &Path) -> Replicated<OnDisk<Sqlite>> {
+pub fn settings(dir: &Path) -> impl Fn(usize) -> Settings {
     let sockets = [1, 2, 3].map(|id| (NodeId(id), UdpSocket::bind("127.0.0.1:0").unwrap()));
     let nodes: [(_, SocketAddr); 3] = sockets
         .each_ref()
         .map(|(id, it)| (*id, it.local_addr().unwrap()));
     drop(sockets);
-    let all = Vec::leak(Vec::from(nodes.map(|(id, address)| {
-        let dir = dir.join(id.0.to_string());
-        let mut settings =
-            Settings::new("sqlite", id, address, dir.join("raft")).with_start(Start::Auto);
+    move |number| {
+        let (id, address) = nodes[number - 1];
+        let mut settings = Settings::new("sqlite", id, address, dir.join(id.0.to_string()));
         settings.peers = nodes.map(|(id, address)| (id, address.into())).into();
-        replicate(
-            settings,
-            OnDisk::new(Sqlite::open(&dir.join("db")).unwrap()),
-        )
-        .unwrap()
-    })));
-    let create = Command::new(vec![(CREATE.into(), vec![])]);
-    all[0].proposal(create).await.unwrap().unwrap();
-    all[all[0].status().unwrap().leader.unwrap().0 as usize - 1].clone()
+        settings.with_start(Start::Auto)
+    }
+}
+
+pub fn leader(dir: &Path) -> Db {
+    let all = Vec::leak(Vec::from(
+        [1, 2, 3].map(settings(dir)).map(|it| Db::open(it).unwrap()),
+    ));
+    all[0].migrate(&[CREATE]).unwrap();
+    all[all[0].member().status().unwrap().leader.unwrap().0 as usize - 1].clone()
 }
 
 async fn hiqlite(dir: &Path, sync: fn() -> LogSync) -> System {

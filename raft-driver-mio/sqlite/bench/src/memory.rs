@@ -1,0 +1,57 @@
+//! The peak memory of three members in this process, while their database grows and is copied.
+
+use std::fs;
+
+use raft_rusqlite::{Db, Statement};
+use tempfile::TempDir;
+
+use crate::cluster::until;
+use crate::systems::{self, CREATE, INSERT};
+
+const ROW: usize = 20_000;
+const ROWS_PER_MB: usize = 1_000_000 / ROW;
+
+fn report(after: &str) {
+    let status = fs::read_to_string("/proc/self/status").unwrap();
+    let peak = status.lines().find_map(|it| it.strip_prefix("VmHWM:"));
+    println!("{} after {after}", peak.unwrap().trim());
+}
+
+pub fn measure(megabytes: usize) {
+    let dir = TempDir::new().unwrap();
+    let settings = systems::settings(dir.path());
+    let [db, _second, third] = [1, 2, 3].map(|id| Db::open(settings(id)).unwrap());
+    db.migrate(&[CREATE]).unwrap();
+    for first in (0..megabytes).map(|it| it * ROWS_PER_MB) {
+        let row = |id: usize| Statement::new(INSERT, (id as i64, "x".repeat(ROW))).unwrap();
+        db.transaction((first..first + ROWS_PER_MB).map(row))
+            .unwrap();
+    }
+    report("loading");
+    until(|| db.backup(dir.path().join("backup")).ok());
+    report("a backup");
+
+    third.member().abort();
+    third.member().join().unwrap();
+    drop(third);
+    fs::remove_dir_all(settings(3).state_dir).unwrap();
+    let third = Db::open(settings(3)).unwrap();
+    until(|| third.read(|_| Ok(())).ok());
+    report("healing a wiped member");
+    until(|| {
+        let comparison = db.member().compare().ok()?;
+        assert_eq!(comparison.differing(), []);
+        comparison
+            .members
+            .iter()
+            .all(|it| it.fingerprint.is_some())
+            .then_some(())
+    });
+    report("a comparison");
+    db.migrate(&[
+        CREATE,
+        "UPDATE t SET body = upper(body); CREATE INDEX i ON t(substr(body, 1, 200))",
+    ])
+    .unwrap();
+    report("a migration that rewrites every row");
+}
