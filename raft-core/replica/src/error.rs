@@ -31,7 +31,7 @@ pub enum Refusal {
     )]
     NoLeader,
     /// The command failed to serialize.
-    #[error("it failed to serialize")]
+    #[error("it failed to serialize: the log event `command_not_readable` names the field")]
     NotWritable,
     /// Too many commands are already pending.
     #[error("too many commands wait: try again later")]

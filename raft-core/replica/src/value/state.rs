@@ -99,7 +99,9 @@ pub(crate) fn store<T: Serialize + DeserializeOwned>(
 /// `None` if the plain form can represent every part of the value.
 fn fingerprint_if_in_doubt(value: &impl Serialize) -> io::Result<Option<Fingerprint>> {
     let mut walk = Walk::new(MAX_STATE_DEPTH);
-    let fingerprint = walk.fold(value)?;
+    let fingerprint = walk
+        .fold(value)
+        .map_err(|error| invalid(blame::explain_unwritable(value, &error)))?;
     Ok(walk.needs_round_trip().then_some(fingerprint))
 }
 

@@ -5,7 +5,7 @@
 
 use std::collections::HashMap;
 use std::net::IpAddr;
-use std::time::Duration;
+use std::time::{Duration, SystemTime};
 
 use allocation_counter::measure;
 use raft_driver_mio::raft_core::{LogIndex, LogPosition, Term};
@@ -33,16 +33,19 @@ types! {
         Address(IpAddr),
         Nested(Option<Option<u8>>),
         Wide(u128),
+        Time(SystemTime),
         Vector(imbl::Vector<u8>),
         Boxed(Box<imbl::Vector<u8>>),
         OrdMap(imbl::OrdMap<u8, u8>),
         ImblSet(imbl::HashSet<u8>),
         SmallVec(smallvec::SmallVec<[u8; 2]>),
         IndexMap(indexmap::IndexMap<String, u8>),
+        IndexSet(indexmap::IndexSet<u8>),
         HashMap(HashMap<String, u8>),
     }
 
     struct Inner { payload: Value }
+    enum External { Only { payload: Value } }
     #[serde(tag = "type")]
     enum Internal { Only { payload: Value } }
     #[serde(tag = "type", content = "content")]
@@ -57,6 +60,8 @@ types! {
         Internal(Internal),
         Untagged(Untagged),
         Flattened { #[serde(flatten)] inner: Inner },
+        FlattenedTag { #[serde(flatten)] inner: Internal },
+        FlattenedVariant { #[serde(flatten)] inner: External },
     }
 
     /// A command swaps its value with the one that is held.
@@ -73,7 +78,7 @@ impl StateMachine for Holder {
     }
 }
 
-const PLACES: [fn(Value) -> Placed; 6] = [
+const PLACES: [fn(Value) -> Placed; 7] = [
     |payload| Placed::Field(Inner { payload }),
     |payload| Placed::External { payload },
     |payload| Placed::Adjacent(Adjacent::Only { payload }),
@@ -81,6 +86,9 @@ const PLACES: [fn(Value) -> Placed; 6] = [
     |payload| Placed::Untagged(Untagged::Only { payload }),
     |payload| Placed::Flattened {
         inner: Inner { payload },
+    },
+    |payload| Placed::FlattenedTag {
+        inner: Internal::Only { payload },
     },
 ];
 
@@ -99,7 +107,10 @@ impl Refused {
             Refused::Never => false,
             Refused::IfBuffered => matches!(
                 value,
-                Placed::Internal(_) | Placed::Untagged(_) | Placed::Flattened { .. }
+                Placed::Internal(_)
+                    | Placed::Untagged(_)
+                    | Placed::Flattened { .. }
+                    | Placed::FlattenedTag { .. }
             ),
             Refused::Always => true,
         }
@@ -194,24 +205,42 @@ fn restart(replica: &Replica<Holder>) -> Option<Replica<Holder>> {
     Some(restored)
 }
 
+fn assert_command_is_refused(value: Placed, refusal: Refusal) {
+    let log = tempfile::NamedTempFile::new().unwrap();
+    let _logging = tracing_subscriber::fmt()
+        .with_writer(log.reopen().unwrap())
+        .set_default();
+    let (_, mut session) = open(Holder::default());
+    let ticket = session.submit(Some(value));
+    assert_eq!(
+        session.answer(ticket),
+        Some(Err(CommandError::Refused(refusal)))
+    );
+    let (log, event) = (
+        std::fs::read_to_string(&log).unwrap(),
+        "command_not_readable",
+    );
+    assert!(refusal.to_string().contains(event));
+    assert!(log.contains(event) && log.contains("`payload`"), "{log}");
+}
+
+#[test]
+fn a_value_that_cannot_be_serialized_is_refused_with_its_field() {
+    for place in PLACES {
+        let value = place(Value::Time(SystemTime::UNIX_EPOCH - Duration::from_secs(1)));
+        assert!(restart(&open(holding(&value)).0).is_none());
+        assert_command_is_refused(value, Refusal::NotWritable);
+    }
+}
+
 #[test]
 fn a_command_survives_or_is_refused_with_its_field() {
     for (value, [is_refused, _]) in cases() {
-        let log = tempfile::NamedTempFile::new().unwrap();
-        let _logging = tracing_subscriber::fmt()
-            .with_writer(log.reopen().unwrap())
-            .set_default();
-        let (mut replica, mut session) = open(Holder::default());
-        let ticket = session.submit(Some(value.clone()));
         if is_refused {
-            assert_eq!(
-                session.answer(ticket),
-                Some(Err(CommandError::Refused(Refusal::NotReadable))),
-                "{value:?}"
-            );
-            let log = std::fs::read_to_string(&log).unwrap();
-            assert!(log.contains("`payload`"), "{value:?}: {log}");
+            assert_command_is_refused(value, Refusal::NotReadable);
         } else {
+            let (mut replica, mut session) = open(Holder::default());
+            session.submit(Some(value.clone()));
             session.request().map(|it| apply(&mut replica, &it));
             assert_eq!(replica.state().held, Some(value));
         }
@@ -246,6 +275,55 @@ fn a_result_survives_or_is_refused_with_its_field() {
             (!is_refused).then_some(Ok(Some(value)))
         );
     }
+}
+
+fn in_flattened_variant(payload: Value) -> Placed {
+    Placed::FlattenedVariant {
+        inner: External::Only { payload },
+    }
+}
+
+/// The exception to the rule for memory, as `limits.md` states it.
+#[test]
+fn serde_buffers_a_large_value_once_for_each_attribute_around_it() {
+    const BYTES_PER_PART: u64 = 64;
+    // A buffer has just doubled at this length.
+    const ITEMS: usize = (1 << 15) + 1;
+    let objects = vec![json!({ "name": "text" }); ITEMS];
+    // Each value, with the parts and the bytes of text in one of its items.
+    let values = [
+        (Value::Vec(vec![200; ITEMS]), 1, 0),
+        (Value::Json(Some(objects.into())), 3, 8),
+    ];
+    let places = PLACES.into_iter().zip([0, 0, 0, 1, 1, 1, 2]);
+    for (place, attributes) in places.chain([(in_flattened_variant as fn(_) -> _, 1)]) {
+        for (value, parts, text) in &values {
+            let (replica, _) = open(holding(&place(value.clone())));
+            let size = measure(|| drop(replica.state().clone())).bytes_max;
+            let buffered = attributes * ITEMS as u64 * (parts * BYTES_PER_PART + text);
+            let mut file = Vec::with_capacity(100 * ITEMS);
+            let stored = measure(|| replica.backup(None).unwrap()(&mut file).unwrap());
+            println!(
+                "{attributes} attributes, {size} bytes: {}",
+                stored.bytes_max
+            );
+            assert!(stored.bytes_max <= 2 * size + buffered + BUFFERS);
+        }
+    }
+}
+
+/// Serde copies the fields of such a variant before it serializes them, and each list or set becomes a `Vec`.
+#[test]
+fn the_order_of_any_sequence_counts_in_a_flattened_variant() {
+    let hash = |place: fn(_) -> _, items: [u8; 2]| {
+        fingerprint(
+            &holding(&place(Value::IndexSet(items.into()))),
+            Hashing::Ordered,
+        )
+    };
+    let sees_order = |place| hash(place, [1, 2]) != hash(place, [2, 1]);
+    assert!(!PLACES.into_iter().any(sees_order));
+    assert!(sees_order(in_flattened_variant));
 }
 
 fn fingerprint(state: &impl Storage, hashing: Hashing) -> u64 {
