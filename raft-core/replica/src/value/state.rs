@@ -73,9 +73,10 @@ pub(crate) fn write<T: Serialize + DeserializeOwned>(
     to: &mut dyn Write,
     value: &T,
 ) -> io::Result<()> {
-    let Some(fingerprint) = fingerprint_if_in_doubt(value)? else {
+    let (fingerprint, is_in_doubt) = inspect(value)?;
+    if !is_in_doubt {
         return Form::Plain.write(to, value);
-    };
+    }
     let mut bytes = Vec::new();
     store_losslessly(&mut bytes, value, fingerprint)?;
     to.write_all(&bytes)
@@ -86,23 +87,32 @@ pub(crate) fn store<T: Serialize + DeserializeOwned>(
     medium: &mut dyn Medium,
     value: T,
 ) -> io::Result<()> {
-    if let Some(fingerprint) = fingerprint_if_in_doubt(&value)? {
+    let (fingerprint, is_in_doubt) = inspect(&value)?;
+    if is_in_doubt {
         return store_losslessly(medium, &value, fingerprint);
     }
     // This frees the value before its copy is decoded.
     medium.replace(Box::new(move |to| Form::Plain.write(to, &value)))?;
-    read::<T>(&mut medium.content()?)
-        .map(drop)
-        .map_err(not_read_back)
+    let read: T = read(&mut medium.content()?).map_err(not_read_back)?;
+    // The type may mean to do this, as with a cache that it does not deserialize. An error would let that program's log fill the disk.
+    if !has_fingerprint(&read, fingerprint) {
+        let remedy = "unless that is intended, fix the type before any member restarts: raft_driver_sim::check names the field";
+        tracing::warn!(event = "state_reads_back_changed", remedy);
+    }
+    Ok(())
 }
 
-/// `None` if the plain form can represent every part of the value.
-fn fingerprint_if_in_doubt(value: &impl Serialize) -> io::Result<Option<Fingerprint>> {
+fn has_fingerprint(value: &impl Serialize, fingerprint: Fingerprint) -> bool {
+    Walk::new(MAX_STATE_DEPTH).fold(value).ok() == Some(fingerprint)
+}
+
+/// The value's fingerprint, and whether the plain form might lose a part of it.
+fn inspect(value: &impl Serialize) -> io::Result<(Fingerprint, bool)> {
     let mut walk = Walk::new(MAX_STATE_DEPTH);
     let fingerprint = walk
         .fold(value)
         .map_err(|error| invalid(blame::explain_unwritable(value, &error)))?;
-    Ok(walk.needs_round_trip().then_some(fingerprint))
+    Ok((fingerprint, walk.needs_round_trip()))
 }
 
 /// Leaves the first form that decodes to the value's fingerprint in the medium.
@@ -115,7 +125,7 @@ fn store_losslessly<T: Serialize + DeserializeOwned>(
         medium.replace(Box::new(|to| form.write(to, value)))?;
         io::Result::Ok(read::<T>(&mut medium.content()?))
     };
-    let is_equal = |read: &T| Walk::new(MAX_STATE_DEPTH).fold(read).ok() == Some(fingerprint);
+    let is_equal = |read: &T| has_fingerprint(read, fingerprint);
     if round_trip(Form::Plain)?.is_ok_and(|read| is_equal(&read)) {
         return Ok(());
     }

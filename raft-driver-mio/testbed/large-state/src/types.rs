@@ -33,6 +33,7 @@ types! {
         Address(IpAddr),
         Nested(Option<Option<u8>>),
         Wide(u128),
+        Number(Number),
         Time(SystemTime),
         Vector(imbl::Vector<u8>),
         Boxed(Box<imbl::Vector<u8>>),
@@ -43,6 +44,10 @@ types! {
         IndexSet(indexmap::IndexSet<u8>),
         HashMap(HashMap<String, u8>),
     }
+
+    /// The first variant also accepts the second.
+    #[serde(untagged)]
+    enum Number { Float(f64), Integer(u64) }
 
     struct Inner { payload: Value }
     enum External { Only { payload: Value } }
@@ -205,21 +210,25 @@ fn restart(replica: &Replica<Holder>) -> Option<Replica<Holder>> {
     Some(restored)
 }
 
-fn assert_command_is_refused(value: Placed, refusal: Refusal) {
+fn log_of(work: impl FnOnce()) -> String {
     let log = tempfile::NamedTempFile::new().unwrap();
     let _logging = tracing_subscriber::fmt()
         .with_writer(log.reopen().unwrap())
         .set_default();
+    work();
+    std::fs::read_to_string(&log).unwrap()
+}
+
+fn assert_command_is_refused(value: Placed, refusal: Refusal) {
     let (_, mut session) = open(Holder::default());
-    let ticket = session.submit(Some(value));
-    assert_eq!(
-        session.answer(ticket),
-        Some(Err(CommandError::Refused(refusal)))
-    );
-    let (log, event) = (
-        std::fs::read_to_string(&log).unwrap(),
-        "command_not_readable",
-    );
+    let log = log_of(|| {
+        let ticket = session.submit(Some(value));
+        assert_eq!(
+            session.answer(ticket),
+            Some(Err(CommandError::Refused(refusal)))
+        );
+    });
+    let event = "command_not_readable";
     assert!(refusal.to_string().contains(event));
     assert!(log.contains(event) && log.contains("`payload`"), "{log}");
 }
@@ -257,6 +266,16 @@ fn a_state_survives_or_is_refused_with_its_field() {
             "{value:?}"
         );
     }
+}
+
+#[test]
+fn a_snapshot_warns_of_a_type_that_changes_its_own_value() {
+    let warns = |number| {
+        let (replica, _) = open(holding(&PLACES[0](Value::Number(number))));
+        log_of(|| assert!(restart(&replica).is_some())).contains("state_reads_back_changed")
+    };
+    assert!(warns(Number::Integer(u64::MAX)));
+    assert!(!warns(Number::Float(0.5)));
 }
 
 #[test]
