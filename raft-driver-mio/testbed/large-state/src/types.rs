@@ -305,8 +305,8 @@ fn in_flattened_variant(payload: Value) -> Placed {
 /// The exception to the rule for memory, as `limits.md` states it.
 #[test]
 fn serde_buffers_a_large_value_once_for_each_attribute_around_it() {
-    const BYTES_PER_PART: u64 = 64;
-    // A buffer has just doubled at this length.
+    const BYTES_PER_PART: u64 = 96;
+    // A buffer doubles at this length, and may be copied for that.
     const ITEMS: usize = (1 << 15) + 1;
     let objects = vec![json!({ "name": "text" }); ITEMS];
     // Each value, with the parts and the bytes of text in one of its items.
