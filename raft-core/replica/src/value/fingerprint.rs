@@ -16,7 +16,8 @@ pub enum Hashing {
     Bitwise,
     /// All NaNs are equal, because processors produce different ones.
     Portable,
-    /// The order of other crates' lists counts. XXH64 replaces CRC-32, which is blind to data that ends with its own checksum.
+    /// The order of other crates' lists counts, and so does the kind of an empty JSON value. XXH64 replaces CRC-32, which is blind to data
+    /// that ends with its own checksum.
     Ordered,
 }
 
@@ -82,6 +83,10 @@ impl Fold for Fingerprint {
             Group::List => mix(self.0, value.0),
             Group::Set | Group::Map | Group::Struct => self.0.wrapping_add(mix(key, value.0)),
         };
+    }
+
+    fn of_kind(self, kind: u8) -> Self {
+        Fingerprint(mix(3, kind.into()))
     }
 
     #[inline]

@@ -42,6 +42,19 @@ pub(super) fn is_of_other_crate(name: &str) -> bool {
     }
 }
 
+/// Whether this is a `serde_json::Value`, possibly behind pointers.
+pub(super) fn is_json(name: &str) -> bool {
+    let is_wrapper = |it: &str| {
+        it.rsplit(':')
+            .next()
+            .is_some_and(|it| WRAPPERS.contains(&it))
+    };
+    let outer = name
+        .trim_end_matches('>')
+        .strip_suffix("serde_json::value::Value");
+    outer.is_some_and(|it| it.rsplit('<').skip(1).all(is_wrapper))
+}
+
 #[cfg(test)]
 mod tests {
     #[test]

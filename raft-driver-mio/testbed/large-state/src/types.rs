@@ -3,7 +3,7 @@
 //! As a command, a result and a state, each survives unchanged within the rule for memory, or is refused with the name of its field. They
 //! are variants of one enum, because each type of state takes seconds to compile.
 
-use std::collections::HashMap;
+use std::collections::{BTreeSet, HashMap};
 use std::net::IpAddr;
 use std::time::{Duration, SystemTime};
 
@@ -366,6 +366,29 @@ fn only_a_changed_value_or_order_changes_the_fingerprint() {
             assert_eq!(first, equal);
             assert!(first.0 != changed.0 && first.1 != changed.1, "{}", first.1);
         }
+    }
+}
+
+#[test]
+fn empty_json_values_differ_except_for_earlier_releases() {
+    let values = [
+        json!(null),
+        json!(false),
+        json!(0),
+        json!(0.0),
+        json!(""),
+        json!([]),
+        json!({}),
+    ];
+    for wrap in [|it| it, |it| json!([it]), |it| json!({ "key": it })] {
+        let states = values.clone().map(|it| Holder {
+            held: Some(PLACES[0](Value::Json(Some(wrap(it))))),
+            ballast: Vec::new(),
+        });
+        let distinct =
+            |hashing| BTreeSet::from_iter(states.iter().map(|it| fingerprint(it, hashing))).len();
+        assert_eq!(distinct(Hashing::Ordered), values.len());
+        assert_eq!(distinct(Hashing::Portable), 1);
     }
 }
 
