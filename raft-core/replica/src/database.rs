@@ -81,6 +81,9 @@ pub trait Database {
     ///
     /// Equal contents must have equal hashes, so leave out the progress and the layout of the files. An error of this method or of the
     /// function fails only that comparison.
+    ///
+    /// **Hash explicit bytes with a specified algorithm**, such as XXH64 over `to_le_bytes`. `DefaultHasher` and the trait `Hash` depend on
+    /// the compiler and the word size, so a rollout could report equal databases as different.
     fn pin_fingerprint(&self) -> io::Result<Option<Fingerprinter>> {
         Ok(None)
     }
