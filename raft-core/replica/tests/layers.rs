@@ -28,6 +28,8 @@ const LAYERS: &[&[&str]] = &[
     &["jobs"],
     &["history", "io"],
     // What the components share.
+    &["gate"],
+    &["peers"],
     &["context", "inbox"],
     &["links", "plausibility", "state_writer"],
     // The components.

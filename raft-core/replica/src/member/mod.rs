@@ -25,6 +25,7 @@ mod comparison;
 mod conflict;
 mod context;
 mod error;
+mod gate;
 mod history;
 mod identity;
 mod inbox;
@@ -36,6 +37,7 @@ mod leadership;
 mod links;
 mod markers;
 mod membership;
+mod peers;
 mod plausibility;
 mod random;
 mod replication;
@@ -74,8 +76,8 @@ pub use jobs::machine::{Machine, Outcomes};
 #[doc(hidden)]
 pub use jobs::watchdog::Watchdog;
 pub use jobs::{Done, Job, Lane};
-pub use leadership::contacts::Contact;
 pub use leadership::takeover::{kill_budget, takeover_wait};
+pub use peers::rtt::Contact;
 pub use replication::pending_reads::PendingReads;
 #[doc(hidden)]
 pub use report::names::snake_case;

@@ -13,6 +13,8 @@ use std::time::Duration;
 pub(crate) const SILENCE_TIMEOUTS: u32 = 3;
 /// A leader steps down if a majority takes this long to respond to a heartbeat. So a voter that does cannot stand in for another one.
 pub(crate) const QUORUM_TIMEOUTS: u32 = 2;
+/// For how long a leader keeps working for a follower that does not respond to its heartbeats.
+pub(crate) const IN_TOUCH_TIMEOUTS: u32 = 4;
 /// A candidate starts over after one to two election timeouts, so most of its attempts fail if a round trip takes this many percent of one.
 pub(crate) const ELECTION_ROUND_TRIP_PERCENT: u32 = 150;
 /// A member that has needed this long to replace the file `disk` could not store a vote either. Two very slow syncs take less.

@@ -259,7 +259,7 @@ impl AddressBook {
     pub(crate) fn version_holders(&self, cx: &Context) -> BTreeSet<NodeId> {
         let all = self.incarnations(cx).into_iter().flat_map(|it| &it.all);
         let heals = |id| {
-            let handshake = cx.recent_handshake(id);
+            let handshake = cx.peer(id).recent_handshake();
             self.has_left(cx, id) && handshake.is_some_and(|it| !it.disk_identity.is_admitted())
         };
         all.filter(|(id, it)| {

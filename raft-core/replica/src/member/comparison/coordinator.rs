@@ -99,7 +99,7 @@ fn common_hashing(cx: &Context) -> Hashing {
 /// The members from which the leader can expect a response.
 fn reachable(cx: &Context) -> impl Iterator<Item = NodeId> {
     let members = cx.state().membership().iter();
-    members.filter(|id| *id == cx.id || supports(cx, *id) && cx.is_in_touch(*id))
+    members.filter(|id| *id == cx.id || supports(cx, *id) && cx.peer(*id).is_in_touch())
 }
 
 /// A member without a handshake is only down, unless the cluster has no cluster id. Then it may run 0.1.0, which sends none.

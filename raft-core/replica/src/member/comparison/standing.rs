@@ -37,13 +37,13 @@ impl Standings {
             .filter(|(_, at)| Some(at) > self.confirmed.get(&id));
         let stated = handshake.and_then(|(it, _)| Some(it.process.as_ref()?.findings.standing));
         stated
-            .filter(|it| *it > found && !cx.is_excluded(id))
+            .filter(|it| *it > found && !cx.peer(id).is_excluded())
             .unwrap_or(found)
     }
 
     /// Whether a member leads only if no other voter can. If no voter may still have the majority's state, there is nothing to protect.
     pub(crate) fn should_not_lead(&self, cx: &Context, id: NodeId) -> bool {
-        let is_trusted = |id| self.of(cx, id) != Standing::Minority && !cx.is_excluded(id);
+        let is_trusted = |id| self.of(cx, id) != Standing::Minority && !cx.peer(id).is_excluded();
         self.of(cx, id) == Standing::Minority && cx.state().membership().voters().any(is_trusted)
     }
 }

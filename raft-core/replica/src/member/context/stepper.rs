@@ -11,8 +11,10 @@ use rand_core::Rng;
 
 use super::Context;
 use crate::member::io::Notice;
+use crate::member::peers::{Peers, Record};
 use crate::member::settings::Settings;
 use crate::member::wire::frames::Contents;
+use crate::member::wire::probe::Probe;
 
 pub(crate) type Core = Node<Box<dyn Rng + Send>, Duration, Contents>;
 
@@ -41,7 +43,7 @@ impl SharedCore {
     }
 }
 
-/// A context, and the right to step its core.
+/// A context, and the right to step its core and to write the records of its peers.
 pub(crate) struct Stepper(Context);
 
 impl Deref for Stepper {
@@ -61,6 +63,28 @@ impl DerefMut for Stepper {
 impl Stepper {
     pub(crate) fn new(settings: Settings, core: Core) -> Stepper {
         Stepper(Context::new(settings, SharedCore(core)))
+    }
+
+    pub(crate) fn peers_mut(&mut self) -> &mut Peers {
+        &mut self.0.peers
+    }
+
+    pub(crate) fn record(&mut self, id: NodeId) -> &mut Record {
+        self.0.peers.record(id)
+    }
+
+    pub(crate) fn record_message(&mut self, from: NodeId, message: &Message) {
+        let cx = &mut self.0;
+        cx.peers.note(&cx.settings.config, cx.now, from, message);
+    }
+
+    pub(crate) fn record_probe(&mut self, from: NodeId, probe: Probe, surveyed: Option<Duration>) {
+        let path = &mut self.0.peers.record(from).path;
+        path.probe_received(&self.0.settings.config, self.0.now, probe, surveyed);
+    }
+
+    pub(crate) fn forget_former_members(&mut self) {
+        self.0.peers.retain_members(self.0.node.raft().state());
     }
 
     /// For the calls that a trace does not record.

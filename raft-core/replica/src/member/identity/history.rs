@@ -15,7 +15,7 @@ use crate::member::wire::handshake::{Findings, Handshake, History, Level, Proces
 
 fn voters_in_touch(cx: &Context) -> u8 {
     let voters = cx.state().membership().voters();
-    let in_touch = voters.filter(|id| cx.leads() && (*id == cx.id || cx.is_in_touch(*id)));
+    let in_touch = voters.filter(|id| cx.leads() && (*id == cx.id || cx.peer(*id).is_in_touch()));
     u8::try_from(in_touch.count()).unwrap_or(u8::MAX)
 }
 
@@ -116,6 +116,11 @@ impl Admission {
             self.announcer.broadcast_now();
             self.send_handshakes(cx, book);
         }
+    }
+
+    /// Since when the disk record has waited to be written.
+    pub(crate) fn unrecorded_since(&self) -> Option<Duration> {
+        self.rollback.unrecorded_since
     }
 
     /// Writes the disk record if it has changed, and returns when to call this again.

@@ -15,7 +15,7 @@
 //! - The log holds an *incarnation* for each node id, which rises whenever that id moves to a new disk.
 //!
 //! Members exchange these facts in [handshakes](super::wire::handshake). Every other packet has a [header](super::wire::header) with the
-//! cluster id and the incarnations of both ends, and the [gate](super::context::gate) drops it if it comes from another cluster or a
+//! cluster id and the incarnations of both ends, and the [gate](super::gate) drops it if it comes from another cluster or a
 //! replaced disk, or is addressed to another incarnation.
 //!
 //! A disk is *admitted* once the bootstrap record or a committed incarnation names it. Until then, its member takes no part in Raft, and
@@ -451,7 +451,6 @@ impl Admission {
                 self.send_handshakes(cx, book),
                 self.write_record(cx, state_writer, book),
             ];
-            cx.unrecorded_since = self.rollback.unrecorded_since;
             self.due = due.into_iter().flatten().min().unwrap_or(Duration::MAX);
             let reason = self.reason_to_wait(cx, book);
             self.warnings.serve(cx, reason, book);

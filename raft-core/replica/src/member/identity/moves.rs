@@ -13,7 +13,7 @@ use raft_core::NodeId;
 
 use crate::member::address_book::AddressBook;
 use crate::member::context::Context;
-use crate::member::context::gate::Gate;
+use crate::member::gate::Gate;
 use crate::member::invariants::{Violation, ensure};
 use crate::member::markers::Marker;
 use crate::member::times;

@@ -60,10 +60,10 @@ pub(super) fn rival(cx: &Context, theirs: &DiskIdentity) -> Option<NodeId> {
 /// The listed nodes that have recently said that they belong to a cluster.
 fn listed_members(cx: &Context) -> impl Iterator<Item = (NodeId, &Handshake)> {
     let listed = cx.settings.peers.keys();
-    let heard = listed.filter_map(|id| Some((*id, cx.recent_handshake(*id)?)));
+    let heard = listed.filter_map(|id| Some((*id, cx.peer(*id).recent_handshake()?)));
     heard.filter(|(_, it)| it.disk_identity.is_admitted())
 }
 
 fn recently_heard(cx: &Context, id: NodeId) -> Option<&DiskIdentity> {
-    Some(&cx.recent_handshake(id)?.disk_identity)
+    Some(&cx.peer(id).recent_handshake()?.disk_identity)
 }

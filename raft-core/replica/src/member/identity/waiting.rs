@@ -103,7 +103,7 @@ pub(super) fn reason(
     let recent = cx
         .handshakes
         .iter()
-        .filter(|(id, _)| cx.recent_handshake(**id).is_some());
+        .filter(|(id, _)| cx.peer(**id).recent_handshake().is_some());
     let find = |matches: &dyn Fn(&Handshake) -> bool| {
         recent
             .clone()

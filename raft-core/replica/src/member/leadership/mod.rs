@@ -9,11 +9,9 @@
 //! Otherwise it waits for the time that [`takeover`] computes.
 //!
 //! [`succession`] decides when leadership moves without an operator. [`preferred`] and [`slow`] report reasons for that, and [`distance`]
-//! and [`slow_link`] tell whether a link is the cause. [`contacts`] records how peers respond, and [`candidacy`] gives slow voters time to
-//! respond.
+//! and [`slow_link`] tell whether a link is the cause. [`candidacy`] gives slow voters time to respond.
 
 pub(super) mod candidacy;
-pub(super) mod contacts;
 pub(super) mod distance;
 mod preferred;
 pub(super) mod slow;
@@ -23,20 +21,18 @@ pub(super) mod takeover;
 
 use std::time::Duration;
 
-use raft_core::{
-    Action, Event, Leadership, LostReason, Message, NodeId, Report, Term, TransferRefusal,
-};
+use raft_core::{Action, Event, Leadership, LostReason, NodeId, Report, Term, TransferRefusal};
 use tracing::info;
 
 use super::admin::{Reply, Token, TransferError, Work};
 use super::context::Context;
 use super::invariants::{Violation, ensure};
 use super::markers::Marker;
+use super::peers::liveness::Willingness;
 use super::report::names::LogName;
 use super::report::view::Tenure;
 use super::settings::Settings;
 use candidacy::Candidacy;
-use contacts::Contacts;
 use distance::Distances;
 use preferred::PreferredLeaders;
 use slow::{Fitness, SlowLeader};
@@ -51,7 +47,6 @@ const ALREADY_STARTED: TransferError = TransferError::Refused(TransferRefusal::A
 pub(crate) struct LeadershipState {
     pub(crate) tenure: Option<Tenure>,
     pub(crate) lost: Option<(Term, LostReason)>,
-    pub(crate) contacts: Contacts,
     pub(crate) distances: Distances,
     pub(crate) candidacy: Candidacy,
     preferred: PreferredLeaders,
@@ -95,7 +90,6 @@ impl LeadershipState {
         LeadershipState {
             tenure: None,
             lost: None,
-            contacts: Contacts::default(),
             distances: Distances::new(&settings.config),
             preferred: PreferredLeaders::default(),
             candidacy: Candidacy::default(),
@@ -120,16 +114,12 @@ impl LeadershipState {
                 "a transfer that has ended has its reply",
             )?;
         }
-        self.contacts.check()?;
         self.attempts.check(cx, &self.preferred)
     }
 
-    /// Records a message that the core has accepted.
-    pub(crate) fn note(&mut self, cx: &Context, from: NodeId, message: &Message) {
-        if let Some(round_trip) = self.contacts.note(from, message, cx.now) {
-            self.distances.measured(from, cx.now, round_trip);
-        }
-        self.preferred.note(cx, from, message);
+    /// Called after each message that the core has accepted.
+    pub(crate) fn follow_leader(&mut self, cx: &Context) {
+        self.preferred.follow_leader(cx);
     }
 
     pub(crate) fn carry_out(&mut self, cx: &Context, change: Leadership) {
@@ -145,8 +135,6 @@ impl LeadershipState {
                     term = term.0,
                     predecessor_stopped
                 );
-                self.contacts.forget_responses();
-                self.preferred.forget_responses();
                 self.slow.leadership_gained(cx.now);
                 let may_start = match predecessor_stopped {
                     true => cx.now,
@@ -159,9 +147,7 @@ impl LeadershipState {
                     may_start,
                 });
             }
-            Leadership::RoundStarted { term, round } => {
-                self.contacts.round_began(term, round, cx.now)
-            }
+            Leadership::RoundStarted { .. } => {}
             Leadership::Confirmed { term, .. } => {
                 self.distances.lease_renewed(cx);
                 if let Some(tenure) = self.tenure.as_mut().filter(|tenure| !tenure.confirmed) {
@@ -251,14 +237,14 @@ impl LeadershipState {
             return Err(ALREADY_STARTED);
         }
         if to.is_some() {
-            let contact = self
-                .contacts
-                .get(successor)
-                .filter(|it| cx.since(it.heard) <= cx.election_timeout());
-            if contact
-                .ok_or(TransferError::Silent(successor))?
-                .is_unwilling
+            let peer = cx.peer(successor);
+            if peer
+                .heard_at()
+                .is_none_or(|at| cx.since(at) > cx.election_timeout())
             {
+                return Err(TransferError::Silent(successor));
+            }
+            if peer.record().willingness == Willingness::Unwilling {
                 return Err(TransferError::WouldNotCampaign(successor));
             }
         }
@@ -317,7 +303,6 @@ impl LeadershipState {
 
     /// Returns the reasons to transfer leadership, the most urgent first. Called once per election timeout. `fitness` is `None` without a log.
     pub(crate) fn tick(&mut self, cx: &mut Context, fitness: Option<&impl Fitness>) -> Vec<Reason> {
-        self.contacts.retain_members(cx.state().membership());
         self.measure_links(cx);
         self.attempts.tick(cx, self.is_settled(cx));
         if !self.is_settled(cx) {
@@ -347,7 +332,6 @@ impl LeadershipState {
 
     /// Probes the links while a decision or the status depends on them.
     fn measure_links(&mut self, cx: &mut Context) {
-        self.distances.retain_members(cx);
         let is_needed = match cx.leads() {
             true => slow_link::is_distant(cx, &self.distances) || self.preferred.has_candidate(cx),
             false => cx.known_leader().is_none(),
@@ -366,8 +350,7 @@ impl LeadershipState {
 
     /// Returns a reason to transfer leadership if this leader's syncs have been slow for long enough.
     pub(crate) fn log_synced(&mut self, cx: &Context, took: Duration) -> Option<Reason> {
-        self.is_settled(cx)
-            .then(|| self.slow.synced(cx, &self.contacts, took))?
+        self.is_settled(cx).then(|| self.slow.synced(cx, took))?
     }
 
     pub(crate) fn is_shutting_down(&self) -> bool {

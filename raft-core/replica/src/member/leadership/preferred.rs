@@ -7,7 +7,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use raft_core::{Message, NodeId};
+use raft_core::NodeId;
 use tracing::info;
 
 use crate::backoff::Backoff;
@@ -17,8 +17,6 @@ use crate::member::times;
 
 #[derive(Debug, Default)]
 pub(super) struct PreferredLeaders {
-    /// Since when each preferred voter has responded to this leader without a gap, and when it last did.
-    responses: BTreeMap<NodeId, (Duration, Duration)>,
     /// The latest leader that this member has known, and since when.
     leader: Option<(NodeId, Duration)>,
     /// The preferred voters whose latest leadership was brief.
@@ -44,25 +42,8 @@ fn place(cx: &Context, id: NodeId) -> Option<usize> {
 }
 
 impl PreferredLeaders {
-    /// Records a message that the core has accepted.
-    pub(super) fn note(&mut self, cx: &Context, from: NodeId, message: &Message) {
-        self.follow_leader(cx);
-        if let (Message::HeartbeatResponse(response), Some(_)) = (message, place(cx, from)) {
-            let since = self.responds_since(cx, from).unwrap_or(cx.now);
-            match response.can_campaign {
-                true => self.responses.insert(from, (since, cx.now)),
-                false => self.responses.remove(&from),
-            };
-        }
-    }
-
-    /// Called when a leadership begins, because responses to an earlier one are outdated.
-    pub(super) fn forget_responses(&mut self) {
-        self.responses.clear();
-    }
-
     /// Judges the leadership of a preferred voter once another node has taken over.
-    fn follow_leader(&mut self, cx: &Context) {
+    pub(super) fn follow_leader(&mut self, cx: &Context) {
         let is_new = |id: &NodeId| self.leader.is_none_or(|(known, _)| known != *id);
         let Some(new) = cx.known_leader().filter(is_new) else {
             return;
@@ -95,21 +76,15 @@ impl PreferredLeaders {
         failure.is_some_and(|it| it.at < time && time < it.at + it.wait())
     }
 
-    fn responds_since(&self, cx: &Context, id: NodeId) -> Option<Duration> {
-        let (since, last) = *self.responses.get(&id)?;
-        (cx.since(last) <= cx.election_timeout()).then_some(since)
-    }
-
     /// Whether a preferred voter is responding, and so may soon be the successor.
     pub(super) fn has_candidate(&self, cx: &Context) -> bool {
-        self.responses
-            .keys()
-            .any(|id| self.responds_since(cx, *id).is_some())
+        let mut preferred = cx.settings.take_back.iter().take_while(|it| **it != cx.id);
+        preferred.any(|id| cx.peer(*id).willing_since().is_some())
     }
 
     /// The place of a voter in the operator's order, once it has responded steadily and need not wait.
     pub(super) fn rank(&self, cx: &Context, id: NodeId) -> Option<u64> {
-        let is_steady = cx.since(self.responds_since(cx, id)?)
+        let is_steady = cx.since(cx.peer(id).willing_since()?)
             >= times::PREFERRED_TIMEOUTS * cx.election_timeout();
         Some(place(cx, id).filter(|_| is_steady && !self.is_delayed(id, cx.now))? as u64)
     }

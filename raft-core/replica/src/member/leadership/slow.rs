@@ -12,7 +12,6 @@ use std::time::Duration;
 
 use raft_core::NodeId;
 
-use super::contacts::Contacts;
 use super::distance::Distances;
 use super::slow_link::{self, SLOW_FACTOR};
 use super::succession::Reason;
@@ -26,9 +25,8 @@ const MAX_SLOW_SYNCS: u32 = 8;
 
 /// What a leader knows about the state machines and disks of the members.
 pub(crate) trait Fitness {
-    /// Whether a member's state machine keeps up with the commits. `None` if that is unknown.
-    fn is_caught_up(&self, cx: &Context, id: NodeId) -> Option<bool>;
-    fn has_space(&self, id: NodeId) -> bool;
+    /// Whether the leader's state machine keeps up with the commits.
+    fn is_caught_up(&self, cx: &Context) -> bool;
     /// Whether a member's state [differs](crate::member::comparison::standing) from the majority's.
     fn should_not_lead(&self, cx: &Context, id: NodeId) -> bool;
     /// Whether the leader is writing or sending an export of its database.
@@ -44,8 +42,6 @@ pub(crate) struct SlowLeader {
     streak: Option<Streak>,
     /// Since when the state machine has not kept up.
     behind_since: Option<Duration>,
-    /// The followers whose state machines have been behind lately, and when they last were.
-    lagging: BTreeMap<NodeId, Duration>,
     /// The voters that would lead better because of their links: since when, and their latest distance.
     closer: BTreeMap<NodeId, (Duration, Duration)>,
     /// Since when this leader has shown no sign of slowness.
@@ -67,10 +63,13 @@ fn is_slower(time: Duration, other: Duration) -> bool {
 }
 
 /// Whether the followers' disks are much faster than this sync of the leader, and it also outlasts the network's share of a commit.
-fn is_slow_sync(cx: &Context, contacts: &Contacts, took: Duration) -> bool {
+fn is_slow_sync(cx: &Context, took: Duration) -> bool {
     let commit = cx.latency_without_leader(|id| cx.latency_of(id));
     let sync = cx.latency_without_leader(|id| {
-        Some(cx.latency_of(id)?.saturating_sub(contacts.round_trip(id)))
+        Some(
+            cx.latency_of(id)?
+                .saturating_sub(cx.peer(id).heartbeat_round_trip()),
+        )
     });
     commit
         .zip(sync)
@@ -78,11 +77,17 @@ fn is_slow_sync(cx: &Context, contacts: &Contacts, took: Duration) -> bool {
 }
 
 /// Whether a follower's disk is much slower than the leader's.
-pub(super) fn has_slower_disk(cx: &Context, contacts: &Contacts, id: NodeId) -> bool {
+pub(super) fn has_slower_disk(cx: &Context, id: NodeId) -> bool {
     let sync = cx
         .usual_latency_of(id)
-        .saturating_sub(contacts.round_trip(id));
+        .saturating_sub(cx.peer(id).heartbeat_round_trip());
     is_slower(sync, cx.usual_sync())
+}
+
+/// Whether a follower's state machine has not been behind lately.
+pub(super) fn has_kept_up(cx: &Context, id: NodeId) -> bool {
+    let is_over = |at| cx.since(at) >= times::HEALTHY_TIME;
+    cx.peer(id).report().is_some() && cx.peer(id).record().lagged_at.is_none_or(is_over)
 }
 
 impl SlowLeader {
@@ -94,14 +99,8 @@ impl SlowLeader {
     }
 
     /// The leader has synced entries. Only a slow sync can give a reason, so that an old hiccup never does.
-    pub(super) fn synced(
-        &mut self,
-        cx: &Context,
-        contacts: &Contacts,
-        took: Duration,
-    ) -> Option<Reason> {
-        self.is_latest_sync_slow =
-            took > times::SLOW_SYNC_MARGIN && is_slow_sync(cx, contacts, took);
+    pub(super) fn synced(&mut self, cx: &Context, took: Duration) -> Option<Reason> {
+        self.is_latest_sync_slow = took > times::SLOW_SYNC_MARGIN && is_slow_sync(cx, took);
         if !self.is_latest_sync_slow {
             self.streak = self.streak.filter(|it| it.surplus > 1).map(|it| Streak {
                 surplus: it.surplus - 1,
@@ -125,12 +124,7 @@ impl SlowLeader {
 
     /// Checks the leader's state machine. It delays only the leader's own clients until its backlog nears the limit.
     pub(super) fn tick(&mut self, cx: &Context, fitness: &impl Fitness) -> Option<Reason> {
-        self.lagging
-            .retain(|_, at| cx.since(*at) < times::HEALTHY_TIME);
-        let followers = cx.state().membership().peers_of(cx.id);
-        let lagging = followers.filter(|id| fitness.is_caught_up(cx, *id) == Some(false));
-        self.lagging.extend(lagging.map(|id| (id, cx.now)));
-        if fitness.is_caught_up(cx, cx.id) != Some(false) || fitness.backlog() == 0 {
+        if fitness.is_caught_up(cx) || fitness.backlog() == 0 {
             self.behind_since = None;
             return None;
         }
@@ -168,11 +162,6 @@ impl SlowLeader {
     /// Whether this leader has shown no sign of slowness for a while. An idle one shows nothing about its disk, so its latest sync counts.
     pub(super) fn is_healthy(&self, cx: &Context) -> bool {
         !self.is_latest_sync_slow && cx.since(self.healthy_since) >= times::HEALTHY_TIME
-    }
-
-    /// Whether a follower's state machine is faster than the leader's.
-    pub(super) fn has_kept_up(&self, cx: &Context, fitness: &impl Fitness, id: NodeId) -> bool {
-        fitness.is_caught_up(cx, id) == Some(true) && !self.lagging.contains_key(&id)
     }
 
     /// The distance of a voter that has been closer to a majority for long enough.

@@ -71,7 +71,7 @@ pub(super) fn better_distance(cx: &Context, distances: &Distances, id: NodeId) -
 /// work and be no worse than this leader's. A voter that cannot report its distance is judged by its link to this leader.
 pub(super) fn may_take_back(cx: &Context, distances: &Distances, id: NodeId) -> bool {
     let reported = distances.report_of(cx, id).map(|it| it.distance);
-    let Some(other) = reported.or_else(|| distances.round_trip(cx, id)) else {
+    let Some(other) = reported.or_else(|| cx.peer(id).shortest_round_trip()) else {
         return false;
     };
     match headroom(&cx.settings.config, other) {

@@ -13,7 +13,6 @@ use std::time::Duration;
 use raft_core::{NodeId, SendMode};
 use tracing::{info, warn};
 
-use super::contacts::Contacts;
 use super::preferred::PreferredLeaders;
 use super::slow::{self, Fitness};
 use super::{LeadershipState, slow_link};
@@ -165,16 +164,14 @@ impl Attempts {
 }
 
 /// Whether a voter would campaign if this leader asked it now.
-fn is_willing(cx: &Context, contacts: &Contacts, id: NodeId) -> bool {
-    let contact = contacts.get(id).filter(|it| !it.is_unwilling);
-    let acknowledged = contact.and_then(|it| it.acknowledged);
-    acknowledged.is_some_and(|at| cx.since(at) <= cx.election_timeout()) && !cx.is_excluded(id)
+fn is_willing(cx: &Context, id: NodeId) -> bool {
+    cx.peer(id).willing_since().is_some() && !cx.peer(id).is_excluded()
 }
 
 /// Puts the longest log first, and then the latest sign of life, because in an idle cluster a dead voter may also have the whole log.
-fn by_log(cx: &Context, contacts: &Contacts, id: NodeId) -> Option<Rank> {
-    let matched = cx.progress(id)?.matched;
-    Some((u64::MAX - matched.0, cx.since(contacts.get(id)?.heard)))
+fn by_log(cx: &Context, id: NodeId) -> Option<Rank> {
+    let matched = cx.peer(id).progress()?.matched;
+    Some((u64::MAX - matched.0, cx.since(cx.peer(id).heard_at()?)))
 }
 
 impl LeadershipState {
@@ -231,28 +228,24 @@ impl LeadershipState {
         reason: Reason,
         id: NodeId,
     ) -> Option<Rank> {
-        let is_fit = is_willing(cx, &self.contacts, id)
+        let is_fit = is_willing(cx, id)
             && cx
-                .progress(id)
+                .peer(id)
+                .progress()
                 .is_none_or(|it| it.mode != SendMode::Snapshot)
             && fitness.is_none_or(|it| {
-                it.has_space(id)
-                    && !it.should_not_lead(cx, id)
-                    && it.is_caught_up(cx, id) != Some(false)
+                !cx.peer(id).is_full() && !it.should_not_lead(cx, id) && !cx.peer(id).is_behind()
             });
         let latency = cx.latency_of(id).unwrap_or(Duration::MAX);
         match reason {
             _ if !is_fit => None,
-            Reason::Differs => by_log(cx, &self.contacts, id),
+            Reason::Differs => by_log(cx, id),
             Reason::FullDisk(offered) => (id == offered).then(Rank::default),
             // The exports of the others may be no better, so the leadership moves through all voters in turn.
             Reason::BlockedExport => Some((id.0.wrapping_sub(cx.id.0), Duration::ZERO)),
             Reason::SlowDisk => (latency <= cx.latency_without_leader(|id| cx.latency_of(id))?)
                 .then_some((0, latency)),
-            Reason::StuckStateMachine => self
-                .slow
-                .has_kept_up(cx, fitness?, id)
-                .then_some((0, latency)),
+            Reason::StuckStateMachine => slow::has_kept_up(cx, id).then_some((0, latency)),
             Reason::SlowLink => {
                 let distance = self.slow.lasting_advantage(cx, &self.distances, id)?;
                 Some((slow_link::rank(cx, id), distance))
@@ -260,9 +253,9 @@ impl LeadershipState {
             // It would soon give the leadership away again if its disk or its link is slow. It may also have left because it cannot
             // export, and its return would then end the transfer to another member each time.
             Reason::Preferred => {
-                let would_stay = fitness.is_none_or(|it| {
-                    !it.is_exporting() && !slow::has_slower_disk(cx, &self.contacts, id)
-                }) && slow_link::may_take_back(cx, &self.distances, id);
+                let would_stay = fitness
+                    .is_none_or(|it| !it.is_exporting() && !slow::has_slower_disk(cx, id))
+                    && slow_link::may_take_back(cx, &self.distances, id);
                 Some((
                     self.preferred.rank(cx, id).filter(|_| would_stay)?,
                     Duration::ZERO,
@@ -277,8 +270,8 @@ impl LeadershipState {
         cx: &Context,
         voters: impl Iterator<Item = NodeId>,
     ) -> Option<NodeId> {
-        let willing = voters.filter(|id| is_willing(cx, &self.contacts, *id));
-        let ranked = willing.filter_map(|id| Some((by_log(cx, &self.contacts, id)?, id)));
+        let willing = voters.filter(|id| is_willing(cx, *id));
+        let ranked = willing.filter_map(|id| Some((by_log(cx, id)?, id)));
         ranked.min().map(|(_, id)| id)
     }
 }

@@ -16,7 +16,6 @@ use crate::member::change_error::ChangeError;
 use crate::member::context::Context;
 use crate::member::invariants::{Violation, ensure};
 use crate::member::leadership::Successor;
-use crate::member::leadership::contacts::Contacts;
 use crate::member::links::Links;
 use crate::member::markers::Marker;
 use crate::member::space::Space;
@@ -151,17 +150,11 @@ pub(crate) enum Move {
     Reply(ChangeState),
 }
 
-pub(crate) fn next_move(
-    cx: &Context,
-    contacts: &Contacts,
-    book: &AddressBook,
-    space: &Space,
-    goal: &Goal,
-) -> Move {
+pub(crate) fn next_move(cx: &Context, book: &AddressBook, space: &Space, goal: &Goal) -> Move {
     if cx.node.is_stalled(cx.now) {
         return Move::Reply(waiting("the leader's disk is stalled"));
     }
-    let transition = match goals::next(cx, contacts, book, goal) {
+    let transition = match goals::next(cx, book, goal) {
         Ok(transition) => transition,
         Err(state) => return Move::Reply(state),
     };
@@ -172,7 +165,7 @@ pub(crate) fn next_move(
             cx.mark(Marker::LeaderAskedToRemoveItself);
             Move::Transfer
         }
-        Err(hindrance) => Move::Reply(explain(cx, contacts, goal, hindrance)),
+        Err(hindrance) => Move::Reply(explain(cx, goal, hindrance)),
         Ok(()) => {
             if *goal == Goal::Promote(transition.id) && transition.change.is_some() {
                 cx.mark(Marker::ReadReplicaPromoted);
@@ -202,7 +195,7 @@ pub(crate) fn after_transfer(successor: Successor) -> ChangeState {
     }
 }
 
-fn explain(cx: &Context, contacts: &Contacts, goal: &Goal, hindrance: Hindrance) -> ChangeState {
+fn explain(cx: &Context, goal: &Goal, hindrance: Hindrance) -> ChangeState {
     match (hindrance, goal) {
         (Hindrance::Majority(Obstacle::ShortPeerList(id)), _) => {
             Refused(ChangeError::ShortPeerList(id))
@@ -214,11 +207,13 @@ fn explain(cx: &Context, contacts: &Contacts, goal: &Goal, hindrance: Hindrance)
         (Hindrance::Space, _) => waiting(
             "without this node, no majority has room on its disks: free the full disks, or delete data",
         ),
-        (Hindrance::Core(ChangeRefusal::Behind), Goal::Promote(id)) if !cx.is_in_touch(*id) => {
+        (Hindrance::Core(ChangeRefusal::Behind), Goal::Promote(id))
+            if !cx.peer(*id).is_in_touch() =>
+        {
             Waiting(format!("node {id} does not respond: start it"))
         }
         (Hindrance::Core(reason), Goal::Add(id, address)) => {
-            goals::state_of_learner(contacts, *id, address, reason)
+            goals::state_of_learner(cx, *id, address, reason)
         }
         (Hindrance::Core(reason), _) => state_of(reason),
     }

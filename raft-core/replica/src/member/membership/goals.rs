@@ -17,7 +17,6 @@ use crate::files::disk_identity::DiskId;
 use crate::member::address_book::AddressBook;
 use crate::member::change_error::ChangeError;
 use crate::member::context::Context;
-use crate::member::leadership::contacts::Contacts;
 use crate::member::wire::goal::ChangeState::{self, Done, Refused, Waiting};
 use crate::member::wire::goal::Goal;
 use crate::member::wire::handshake::Level;
@@ -26,7 +25,7 @@ use crate::member::wire::incarnations::{Incarnation, Leaving, Origin, Purpose};
 /// The next transition, or the state of a change that needs none now.
 type Next = Result<Transition, ChangeState>;
 
-pub(super) fn next(cx: &Context, contacts: &Contacts, book: &AddressBook, goal: &Goal) -> Next {
+pub(super) fn next(cx: &Context, book: &AddressBook, goal: &Goal) -> Next {
     let awaits_bootstrap_record = cx.gate.cluster_id().is_some() && book.incarnations(cx).is_none();
     match goal {
         Goal::Known(id) if book.known_ids(cx).contains(id) => Err(Done),
@@ -35,7 +34,7 @@ pub(super) fn next(cx: &Context, contacts: &Contacts, book: &AddressBook, goal: 
             Err(state_of(ChangeRefusal::Pending))
         }
         Goal::Add(id, address) => add_voter(cx, book, *id, address),
-        Goal::AddLearner(id, address) => add_read_replica(cx, contacts, book, *id, address),
+        Goal::AddLearner(id, address) => add_read_replica(cx, book, *id, address),
         Goal::Promote(id) => promote(cx, book, *id),
         Goal::Remove(id) => remove(cx, book, *id),
     }
@@ -55,13 +54,13 @@ pub(super) fn state_of(reason: ChangeRefusal) -> ChangeState {
 
 /// The same for the promotion of a new learner, whose address may be wrong.
 pub(super) fn state_of_learner(
-    contacts: &Contacts,
+    cx: &Context,
     id: NodeId,
     address: &str,
     reason: ChangeRefusal,
 ) -> ChangeState {
     match reason {
-        ChangeRefusal::Behind if contacts.get(id).is_none() => Waiting(format!(
+        ChangeRefusal::Behind if cx.peer(id).heard_at().is_none() => Waiting(format!(
             "node {id} at {address} has not responded: start it with Start::Auto or Start::Join if it is not running"
         )),
         _ => state_of(reason),
@@ -81,16 +80,10 @@ fn add_voter(cx: &Context, book: &AddressBook, id: NodeId, address: &String) -> 
 }
 
 /// It is done when the node has caught up, which shows that its address is right.
-fn add_read_replica(
-    cx: &Context,
-    contacts: &Contacts,
-    book: &AddressBook,
-    id: NodeId,
-    address: &String,
-) -> Next {
+fn add_read_replica(cx: &Context, book: &AddressBook, id: NodeId, address: &String) -> Next {
     check_id(cx, book, id, address)?;
     if !book.is_read_replica(cx, id) {
-        check_new_mark(cx, contacts, book, id)?;
+        check_new_mark(cx, book, id)?;
     }
     if cx.votes(id).is_none() {
         return admit(cx, book, id, address, Purpose::ReadReplica);
@@ -105,7 +98,7 @@ fn add_read_replica(
     // The core checks the majority last, and that does not matter without a promotion.
     match cx.node.raft().check_change(Change::Promote(id), None) {
         Ok(()) | Err(ChangeRefusal::NoMajority) => Err(Done),
-        Err(reason) => Err(state_of_learner(contacts, id, address, reason)),
+        Err(reason) => Err(state_of_learner(cx, id, address, reason)),
     }
 }
 
@@ -205,12 +198,7 @@ fn check_id(
     Ok(())
 }
 
-fn check_new_mark(
-    cx: &Context,
-    contacts: &Contacts,
-    book: &AddressBook,
-    id: NodeId,
-) -> Result<(), ChangeState> {
+fn check_new_mark(cx: &Context, book: &AddressBook, id: NodeId) -> Result<(), ChangeState> {
     let is_healing = book.incarnation(cx, id).is_some_and(|it| match it.leaving {
         Some(leaving) => leaving == Leaving::Vacated && !book.has_left(cx, id),
         None => it.origin == Origin::Healed,
@@ -222,7 +210,7 @@ fn check_new_mark(
     let needs_proof = !book.has_marks(cx);
     let mut waiting = None;
     for peer in cx.state().membership().peers_of(cx.id) {
-        match check_release(cx, peer, contacts.get(peer).is_some()) {
+        match check_release(cx, peer, cx.peer(peer).heard_at().is_some()) {
             Err(step @ Refused(_)) => return Err(step),
             Err(step) if needs_proof && peer != id => waiting = Some(step),
             _ => {}

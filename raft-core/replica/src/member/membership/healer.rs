@@ -23,7 +23,6 @@ use crate::member::address_book::AddressBook;
 use crate::member::comparison::standing::Standings;
 use crate::member::context::Context;
 use crate::member::invariants::{Violation, ensure};
-use crate::member::leadership::contacts::Contacts;
 use crate::member::markers::Marker;
 use crate::member::snapshot::compaction::Compaction;
 use crate::member::space::Space;
@@ -90,7 +89,6 @@ impl Healer {
         cx: &Context,
         book: &AddressBook,
         (compaction, space, standings): (&mut Compaction, &Space, &Standings),
-        contacts: &Contacts,
         disk_identity: &DiskIdentity,
         rejoin_requests: &RejoinRequests,
     ) -> Option<Repair> {
@@ -104,7 +102,7 @@ impl Healer {
                 rejoin_requests
                     .get(&id)
                     .is_some_and(|request| request.heals)
-                    && self.is_silent(cx, contacts, id)
+                    && self.is_silent(cx, id)
             };
             // The cluster id makes headers mandatory, so it must wait until no member runs 0.1.0, which sends no handshakes.
             if cx
@@ -128,7 +126,7 @@ impl Healer {
                 heals: it.heals && !differs,
                 ..*it
             });
-            self.next_step(cx, contacts, book, *id, request)
+            self.next_step(cx, book, *id, request)
         };
         let steps = incarnations.all.keys().filter_map(next_step);
         let steps: Vec<_> = steps
@@ -148,7 +146,7 @@ impl Healer {
         } else {
             rejoin_requests
         };
-        self.scale(cx, book, space, contacts, joining)
+        self.scale(cx, book, space, joining)
     }
 
     fn scale(
@@ -156,20 +154,19 @@ impl Healer {
         cx: &Context,
         book: &AddressBook,
         space: &Space,
-        contacts: &Contacts,
         rejoin_requests: &RejoinRequests,
     ) -> Option<Repair> {
         self.report_refusals(cx, book);
         let peers = || cx.state().membership().peers_of(cx.id);
         let leaving = peers().filter_map(|id| {
             // A new disk is silent while it creates its files. If that takes too long, each further attempt gets twice the time.
-            let backoff = match self.is_unheard(contacts, id) {
+            let backoff = match self.is_unheard(cx, id) {
                 true => self.backoff(id),
                 false => Backoff::default(),
             };
             let limit = scaling::timeout(&cx.settings)?
                 .max(times::EVICTION_TIMEOUTS * cx.election_timeout());
-            let is_gone = self.unexplained_silence(cx, contacts, id) >= backoff.of(limit);
+            let is_gone = self.unexplained_silence(cx, id) >= backoff.of(limit);
             is_gone.then(|| scaling::leave(cx, book, id))?
         });
         let joining = rejoin_requests.iter().filter_map(|(id, request)| {
@@ -184,7 +181,7 @@ impl Healer {
             .chain(joining)
             .chain(reclassified)
             .find(|it| it.check(cx, book, space).is_ok())?;
-        if matches!(step.change, Some(Change::Remove(id)) if self.is_unheard(contacts, id)) {
+        if matches!(step.change, Some(Change::Remove(id)) if self.is_unheard(cx, id)) {
             self.count_eviction(cx, step.id);
         }
         Some(Repair::Scaling(step))
@@ -257,7 +254,6 @@ impl Healer {
     fn next_step(
         &self,
         cx: &Context,
-        contacts: &Contacts,
         book: &AddressBook,
         id: NodeId,
         request: Option<RejoinRequest>,
@@ -286,7 +282,7 @@ impl Healer {
                 incarnation.disk = request?.disk;
                 None
             }
-            (Some(_), _) if is_other_disk && self.is_silent(cx, contacts, id) => {
+            (Some(_), _) if is_other_disk && self.is_silent(cx, id) => {
                 incarnation.leaving = Some(Leaving::Vacated);
                 Some(Change::Remove(id))
             }
@@ -332,10 +328,10 @@ impl Healer {
     }
 
     /// For how long this leader has heard nothing of the disk that holds a node id.
-    fn silence(&self, cx: &Context, contacts: &Contacts, id: NodeId) -> Duration {
-        let signs = contacts
-            .get(id)
-            .map(|it| it.heard)
+    fn silence(&self, cx: &Context, id: NodeId) -> Duration {
+        let signs = cx
+            .peer(id)
+            .heard_at()
             .into_iter()
             .chain(self.assigned.get(&id).copied());
         cx.since(signs.fold(self.leads_since, Duration::max))
@@ -343,20 +339,21 @@ impl Healer {
 
     /// A live node is silent while it creates its files or installs a snapshot, so the time of those syncs does not count. The leader
     /// estimates it from its own disk.
-    fn unexplained_silence(&self, cx: &Context, contacts: &Contacts, id: NodeId) -> Duration {
+    fn unexplained_silence(&self, cx: &Context, id: NodeId) -> Duration {
         let needs_snapshot = cx
-            .progress(id)
+            .peer(id)
+            .progress()
             .is_some_and(|it| it.mode == SendMode::Snapshot);
-        let busy = match needs_snapshot || self.is_unheard(contacts, id) {
+        let busy = match needs_snapshot || self.is_unheard(cx, id) {
             true => cx.rebuild_timeout(),
             false => Duration::ZERO,
         };
-        self.silence(cx, contacts, id).saturating_sub(busy)
+        self.silence(cx, id).saturating_sub(busy)
     }
 
     /// Whether this leader has assigned a node id to a disk that has sent no message since.
-    fn is_unheard(&self, contacts: &Contacts, id: NodeId) -> bool {
-        let is_later = |at: &Duration| contacts.get(id).is_none_or(|it| it.heard <= *at);
+    fn is_unheard(&self, cx: &Context, id: NodeId) -> bool {
+        let is_later = |at: &Duration| cx.peer(id).heard_at() <= Some(*at);
         self.assigned.get(&id).is_some_and(is_later)
     }
 
@@ -373,8 +370,8 @@ impl Healer {
             .unwrap_or_default()
     }
 
-    fn is_silent(&self, cx: &Context, contacts: &Contacts, id: NodeId) -> bool {
-        self.silence(cx, contacts, id)
+    fn is_silent(&self, cx: &Context, id: NodeId) -> bool {
+        self.silence(cx, id)
             >= self
                 .backoff(id)
                 .of(times::EVICTION_TIMEOUTS * cx.election_timeout())

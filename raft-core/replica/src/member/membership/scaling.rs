@@ -129,7 +129,7 @@ pub(crate) fn refused(cx: &Context, book: &AddressBook) -> Vec<(NodeId, Obstacle
     let recent = cx
         .handshakes
         .keys()
-        .filter(|id| cx.recent_handshake(**id).is_some());
+        .filter(|id| cx.peer(**id).recent_handshake().is_some());
     recent
         .filter_map(|id| Some((*id, obstacle(cx, book, *id)?)))
         .collect()
@@ -206,7 +206,7 @@ pub(super) fn leave(cx: &Context, book: &AddressBook, id: NodeId) -> Option<Tran
     let mut incarnation = book.incarnation(cx, id)?;
     incarnation.leaving = Some(Leaving::Vacated);
     // A leader that has been away has not missed any responses to its heartbeats.
-    (!cx.is_in_touch(id) && book.is_extra(cx, id)).then_some(Transition {
+    (!cx.peer(id).is_in_touch() && book.is_extra(cx, id)).then_some(Transition {
         incarnation: Some(incarnation),
         ..Transition::of(cx, book, id, Some(Change::Remove(id)))
     })

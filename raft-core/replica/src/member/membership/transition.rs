@@ -82,7 +82,10 @@ impl Transition {
             .check_change(change, None)
             .map_err(Hindrance::Core)?;
         // If a voter that lags is full, the removal is never committed, and the removed one cannot help even if it returns.
-        if is_voter && change == Change::Remove(id) && !space.peers.is_stored_without(cx, id) {
+        if is_voter
+            && change == Change::Remove(id)
+            && !space.announcements.is_stored_without(cx, id)
+        {
             cx.mark(Marker::RemovalWaitsForFollowers);
             return Err(Hindrance::Core(ChangeRefusal::NoMajority));
         }

@@ -58,7 +58,8 @@ impl Batching {
             && follower.batch_delay.waits_until(cx.now).is_some()
             && cx.state().membership().since() <= follower.sent_commit
             && cx
-                .progress(to)
+                .peer(to)
+                .progress()
                 .is_some_and(|it| it.mode == SendMode::Stream)
         {
             follower.held = Some(message);
@@ -84,7 +85,8 @@ impl Batching {
 
     pub(crate) fn follower_responded(&mut self, cx: &Context, from: NodeId) {
         self.responses += 1;
-        if let (Some(follower), Some(progress)) = (self.followers.get_mut(&from), cx.progress(from))
+        if let (Some(follower), Some(progress)) =
+            (self.followers.get_mut(&from), cx.peer(from).progress())
         {
             follower.rank = follower
                 .rank
@@ -103,7 +105,7 @@ impl Batching {
     pub(crate) fn serve(&mut self, cx: &Context) -> (Vec<NodeId>, Vec<(NodeId, AppendEntries)>) {
         let (commit, mut uninformed, mut due) = (cx.state().commit(), Vec::new(), Vec::new());
         self.followers.retain(|id, follower| {
-            let is_follower = cx.progress(*id).is_some();
+            let is_follower = cx.peer(*id).progress().is_some();
             if is_follower && follower.batch_delay.waits_until(cx.now).is_none() {
                 let held = follower.held.take();
                 due.extend(held.map(|message| (*id, message)));

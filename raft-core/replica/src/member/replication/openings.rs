@@ -18,13 +18,17 @@ pub(super) struct Openings(BTreeMap<NodeId, (Vec<u8>, LogIndex)>);
 impl Openings {
     pub(super) fn is_on_its_way(&self, cx: &Context, from: NodeId, request: &[u8]) -> bool {
         self.0.get(&from).is_some_and(|(proposed, index)| {
-            proposed == request && cx.progress(from).is_some_and(|it| it.matched < *index)
+            proposed == request
+                && cx
+                    .peer(from)
+                    .progress()
+                    .is_some_and(|it| it.matched < *index)
         })
     }
 
     pub(super) fn record(&mut self, cx: &Context, from: NodeId, request: &[u8], index: LogIndex) {
         if opens_session(request) {
-            self.0.retain(|id, _| cx.progress(*id).is_some());
+            self.0.retain(|id, _| cx.peer(*id).progress().is_some());
             self.0.insert(from, (request.to_vec(), index));
         }
     }

@@ -281,7 +281,7 @@ impl Requests {
     /// and may have inherited as many entries as they can store. A large write behind those would block every later deletion.
     fn is_below_limit(&self, cx: &Context, space: &Space) -> bool {
         if cx.is_term_committed() {
-            return self.uncommitted < space.peers.uncommitted_limit(cx);
+            return self.uncommitted < space.announcements.uncommitted_limit(cx);
         }
         let next = self.waiting.front().map_or(0, |(_, it)| it.bytes.len());
         (self.uncommitted + next) as u64 <= cx.settings.limits.reserve().new_leader()

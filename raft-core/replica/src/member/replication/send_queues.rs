@@ -68,7 +68,7 @@ impl SendQueues {
         message: AppendEntries,
     ) {
         let queue = self.0.entry(to).or_default();
-        if let Some(message) = queue.without_probed(message, cx.progress(to).copied()) {
+        if let Some(message) = queue.without_probed(message, cx.peer(to).progress().copied()) {
             queue.push(message);
         }
         queue.serve(cx, links, log, to);
@@ -91,7 +91,8 @@ impl SendQueues {
     }
 
     pub(crate) fn follower_responded(&mut self, cx: &Context, follower: NodeId) {
-        if let Some((queue, progress)) = self.0.get_mut(&follower).zip(cx.progress(follower)) {
+        if let Some((queue, progress)) = self.0.get_mut(&follower).zip(cx.peer(follower).progress())
+        {
             queue.breaks.progressed(progress.matched);
         }
     }
@@ -256,7 +257,7 @@ impl SendQueue {
             && self.breaks.may_send()
             && links.request_credit(cx, to, Channel::Ordered)
         {
-            let message = self.without_gap(message, cx.progress(to).copied());
+            let message = self.without_gap(message, cx.peer(to).progress().copied());
             let next = LogIndex(message.prev_log.index.0 + 1);
             let is_on_disk = next <= log.entries().after()
                 && cx.state().log().is_some_and(|it| next > it.base().index);

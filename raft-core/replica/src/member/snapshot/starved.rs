@@ -27,7 +27,7 @@ impl Starved {
         ensure(
             self.losses
                 .keys()
-                .all(|id| self.cause(*id).is_none() || cx.progress(*id).is_some()),
+                .all(|id| self.cause(*id).is_none() || cx.peer(*id).progress().is_some()),
             "only its leader reports a starved follower",
         )
     }
@@ -46,7 +46,10 @@ impl Starved {
     /// Forgets the followers that have caught up or are gone, and all if this member does not lead.
     pub(super) fn serve(&mut self, cx: &Context) {
         self.losses.retain(|id, _| {
-            let progress = cx.progress(*id).filter(|_| cx.is_in_touch(*id));
+            let progress = cx
+                .peer(*id)
+                .progress()
+                .filter(|_| cx.peer(*id).is_in_touch());
             progress
                 .is_some_and(|it| it.mode != SendMode::Stream || it.matched < cx.state().commit())
         });

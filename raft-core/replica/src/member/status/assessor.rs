@@ -4,7 +4,6 @@
 //! store a vote, or it does not hear another voter. Only the leader sees all of that. The voters without a doubt store entries and hear each other, so any
 //! majority of them elects a leader and commits.
 
-use std::collections::BTreeMap;
 use std::time::Duration;
 
 use raft_core::{Message, NodeId, Round, Term};
@@ -19,8 +18,6 @@ use crate::member::wire::trailer::{Handicaps, Trailer};
 
 #[derive(Default)]
 pub(crate) struct Assessor {
-    /// On a leader: what each follower has last reported.
-    handicaps: BTreeMap<NodeId, Handicaps>,
     /// The latest round of heartbeats that this member has sent or received.
     latest: Option<Dated>,
 }
@@ -37,17 +34,12 @@ fn bit(cx: &Context, id: NodeId) -> u64 {
     (cx.state().membership().slot_of(id)).map_or(0, |slot| 1 << slot)
 }
 
-/// Whether a member responds to this leader's heartbeats. An earlier term does not count, so an election does not hide a hung disk.
-pub(super) fn responds(cx: &Context, id: NodeId) -> bool {
-    cx.answered(id) > Some(Round(0)) && cx.responds_within(id, times::QUORUM_TIMEOUTS)
-}
-
 /// The voters from which this member gets no handshakes, or no timely responses, with a bit for each slot. A hung member sends no
 /// handshakes, although its transport runs.
 fn unheard_voters(cx: &Context) -> u64 {
     let is_heard = |id: NodeId| {
-        cx.recent_handshake(id).is_some()
-            && !cx.is_excluded(id)
+        cx.peer(id).recent_handshake().is_some()
+            && !cx.peer(id).is_excluded()
             && !cx.late_followers.contains(&id)
             && !cx.unmeasured_voters.contains(&id)
     };
@@ -58,17 +50,10 @@ fn unheard_voters(cx: &Context) -> u64 {
     unheard.map(|id| bit(cx, id)).sum()
 }
 
-/// A vote replaces a file, which can fail while appending to the log works. The file `disk` is replaced in the same way after every write
-/// of the log, so it shows that before an election does.
-fn cannot_vote(cx: &Context) -> bool {
-    let limit = times::REPLACE_FILE_TIMEOUTS * cx.election_timeout();
-    cx.unrecorded_since.is_some_and(|at| cx.since(at) > limit)
-}
-
 pub(crate) fn own_handicaps(cx: &Context) -> Handicaps {
     Handicaps {
         unheard: unheard_voters(cx),
-        cannot_vote: cannot_vote(cx),
+        cannot_vote: cx.peer(cx.id).cannot_vote(),
     }
 }
 
@@ -82,7 +67,7 @@ pub(super) fn doubt(
     match trouble {
         Some(Cause::DiskFull) => Some(Doubt::DiskFull),
         Some(_) => Some(Doubt::Other),
-        None if !responds(cx, id) => Some(Doubt::Unresponsive),
+        None if !cx.peer(id).responds() => Some(Doubt::Unresponsive),
         None => (is_caught_up == Some(false)).then_some(Doubt::Behind),
     }
 }
@@ -119,12 +104,9 @@ impl Assessor {
 
     /// Adds the doubts about voters that would be of no help in electing a successor.
     pub(super) fn doubt_electors(&self, cx: &Context, doubts: &mut Doubts) {
-        let reported = |id: &NodeId| self.handicaps.get(id).copied().unwrap_or_default();
+        let reported = |id: &NodeId| cx.peer(*id).record().log.handicaps;
         for (id, doubt) in doubts.iter_mut() {
-            let is_unable = match *id == cx.id {
-                true => cannot_vote(cx),
-                false => reported(id).cannot_vote,
-            };
+            let is_unable = cx.peer(*id).cannot_vote();
             *doubt = doubt.or(is_unable.then_some(Doubt::CannotVote));
             let is_late = cx.late_followers.contains(id);
             *doubt = doubt.or(is_late.then_some(Doubt::MissesVoters));
@@ -161,23 +143,18 @@ impl Assessor {
         message: &Message,
         trailer: Option<Trailer>,
     ) {
-        match (message, trailer) {
-            _ if message.term() != cx.state().current_term() => {}
-            (Message::Heartbeat(it), _) if cx.state().leader() == Some(from) => {
-                let round = (it.term, it.round);
-                if self.latest.is_none_or(|it| it.round <= round) {
-                    self.latest = Some(Dated {
-                        round,
-                        at: cx.now,
-                        assessment: trailer.and_then(Trailer::assessment),
-                    });
-                }
-            }
-            (Message::HeartbeatResponse(_), Some(Trailer::Follower(report))) => {
-                self.handicaps.insert(from, report.handicaps);
-                self.handicaps.retain(|id, _| cx.progress(*id).is_some());
-            }
-            _ => {}
+        if let Message::Heartbeat(it) = message
+            && it.term == cx.state().current_term()
+            && cx.state().leader() == Some(from)
+            && self
+                .latest
+                .is_none_or(|old| old.round <= (it.term, it.round))
+        {
+            self.latest = Some(Dated {
+                round: (it.term, it.round),
+                at: cx.now,
+                assessment: trailer.and_then(Trailer::assessment),
+            });
         }
     }
 

@@ -1,6 +1,5 @@
 //! Diagnoses whether commands can be committed, and why not. The result is only for the status and the log.
 
-use std::collections::BTreeMap;
 use std::time::Duration;
 
 use raft_core::{LogIndex, NodeId};
@@ -15,7 +14,6 @@ use crate::member::invariants::Violation;
 use crate::member::links::Links;
 use crate::member::membership::scaling;
 use crate::member::report::stats::{LogStatus, MemberStatus};
-use crate::member::space::Space;
 use crate::member::times;
 use crate::member::wire::assessment::Assessment;
 use crate::member::wire::cause::Cause;
@@ -28,10 +26,6 @@ pub(crate) struct Health {
     pub(crate) lag: Lag,
     pub(crate) assessor: Assessor,
     reach: Reach,
-    /// The peers whose links keep breaking before a request or an entry has got through.
-    pub(crate) breaking: Vec<NodeId>,
-    /// The peers that the transport cannot serve.
-    blocked: BTreeMap<NodeId, Cause>,
     /// The leader's diagnosis, and when it arrived.
     reported: Option<(Cause, Duration)>,
     /// The commit index at the latest tick, and for how long it has failed to rise. An election does not reset this time, because a leader
@@ -43,7 +37,10 @@ pub(crate) struct Health {
 }
 
 fn peer_cannot_export(cx: &Context, id: NodeId) -> bool {
-    let process = cx.recent_handshake(id).and_then(|it| it.process.as_ref());
+    let process = cx
+        .peer(id)
+        .recent_handshake()
+        .and_then(|it| it.process.as_ref());
     process.is_some_and(|it| it.cannot_export)
 }
 
@@ -65,14 +62,6 @@ impl Health {
         self.reach.check()
     }
 
-    /// The transport cannot serve a peer, or can again.
-    pub(crate) fn set_blocked(&mut self, peer: NodeId, cause: Option<Cause>) {
-        match cause {
-            Some(cause) => self.blocked.insert(peer, cause),
-            None => self.blocked.remove(&peer),
-        };
-    }
-
     /// Bytes have arrived on a peer's stream. If that is the leader's, it would report any problem itself.
     pub(crate) fn stream_received(&mut self, cx: &Context, from: NodeId) {
         if cx.state().leader() == Some(from) {
@@ -87,17 +76,9 @@ impl Health {
     }
 
     /// Called once per election timeout. `reads_streams` is false while this member applies backpressure.
-    pub(crate) fn tick(
-        &mut self,
-        cx: &mut Context,
-        links: &mut Links,
-        space: &Space,
-        reads_streams: bool,
-    ) {
+    pub(crate) fn tick(&mut self, cx: &mut Context, links: &mut Links, reads_streams: bool) {
         let (state, tick, leader) = (cx.state(), cx.election_timeout(), cx.known_leader());
         let peers: Vec<NodeId> = state.membership().peers_of(cx.id).collect();
-        self.blocked
-            .retain(|id, _| peers.contains(id) || leader == Some(*id));
         let waits = state.last_log().index > state.commit() || !cx.is_term_committed();
         if !waits || !reads_streams || self.commit != state.commit() || cx.is_joining() {
             self.stalled = Duration::ZERO;
@@ -109,15 +90,17 @@ impl Health {
             _ => Duration::ZERO,
         };
         self.commit = state.commit();
-        let diagnosis = self.diagnosis(cx, space);
+        let diagnosis = self.diagnosis(cx);
         self.log(cx, diagnosis);
         self.reach.tick(cx);
         for peer in peers {
             // The transport notices an obstacle, and its end, only where it is asked for a connection.
-            let is_needed =
-                cx.is_in_touch(peer) || leader == Some(peer) || self.blocked.contains_key(&peer);
-            let own = self
-                .trouble(cx, space, peer)
+            let is_needed = cx.peer(peer).is_in_touch()
+                || leader == Some(peer)
+                || cx.peer(peer).record().log.blocked.is_some();
+            let own = cx
+                .peer(peer)
+                .trouble()
                 .filter(|it| *it == Cause::EntriesLost);
             if is_needed
                 && links.request_credit(cx, peer, Channel::Ordered)
@@ -149,25 +132,15 @@ impl Health {
         self.logged = diagnosis;
     }
 
-    /// Why a member accepts no entries.
-    fn trouble(&self, cx: &Context, space: &Space, id: NodeId) -> Option<Cause> {
-        if cx.gate.is_fenced(id) || cx.progress(id).is_some_and(|it| it.lost_entries) {
-            Some(Cause::EntriesLost)
-        } else if space.is_full_at(cx, id) {
-            Some(Cause::DiskFull)
-        } else {
-            let breaks = self.breaking.contains(&id).then_some(Cause::StreamBreaks);
-            self.blocked.get(&id).copied().or(breaks)
-        }
-    }
-
     /// For a leader that has applied the entry `applied`: each voter, and why it does not count on it.
-    fn doubts(&self, cx: &Context, space: &Space, applied: LogIndex) -> Doubts {
+    fn doubts(&self, cx: &Context, applied: LogIndex) -> Doubts {
         let doubt = |id| {
-            let is_caught_up = self.lag.is_caught_up(cx, id, applied);
+            let is_caught_up = Some(
+                !cx.peer(id).is_behind() && (id != cx.id || self.lag.is_caught_up(cx, applied)),
+            );
             (
                 id,
-                assessor::doubt(cx, id, self.trouble(cx, space, id), is_caught_up),
+                assessor::doubt(cx, id, cx.peer(id).trouble(), is_caught_up),
             )
         };
         let mut doubts = cx.state().membership().voters().map(doubt).collect();
@@ -176,21 +149,21 @@ impl Health {
     }
 
     /// The assessment for this leader's heartbeats.
-    pub(crate) fn assess(&mut self, cx: &Context, space: &Space, applied: LogIndex) -> Assessment {
+    pub(crate) fn assess(&mut self, cx: &Context, applied: LogIndex) -> Assessment {
         self.assessor.of_round(cx).unwrap_or_else(|| {
-            let doubts = self.doubts(cx, space, applied);
+            let doubts = self.doubts(cx, applied);
             self.assessor.begin_round(cx, &doubts)
         })
     }
 
-    fn diagnosis(&self, cx: &Context, space: &Space) -> Option<Cause> {
-        let (members, trouble) = (cx.state().membership(), |id| self.trouble(cx, space, id));
+    fn diagnosis(&self, cx: &Context) -> Option<Cause> {
+        let (members, trouble) = (cx.state().membership(), |id| cx.peer(id).trouble());
         let suspect = members.voters().find_map(trouble);
         let known = match cx.known_leader() {
             Some(leader) if leader != cx.id => trouble(leader),
             leader => {
                 let helps = |id: &NodeId| {
-                    trouble(*id).is_none() && (leader.is_none() || cx.is_in_touch(*id))
+                    trouble(*id).is_none() && (leader.is_none() || cx.peer(*id).is_in_touch())
                 };
                 let has_no_majority = members.voters().filter(helps).count() < members.majority();
                 suspect.filter(|_| has_no_majority)
@@ -228,14 +201,13 @@ impl Health {
     pub(crate) fn complete(
         &self,
         cx: &Context,
-        space: &Space,
         book: &AddressBook,
         mut status: LogStatus,
     ) -> LogStatus {
-        status.cannot_commit = self.diagnosis(cx, space);
+        status.cannot_commit = self.diagnosis(cx);
         status.unreachable.clone_from(&self.reach.unreachable);
         let members = cx.state().membership().iter();
-        status.excluded = members.filter(|id| cx.is_excluded(*id)).collect();
+        status.excluded = members.filter(|id| cx.peer(*id).is_excluded()).collect();
         status.term_committed = cx.is_term_committed();
         let sentence = |(id, obstacle)| format!("node {id} cannot join: {obstacle}");
         status.refused_joins = scaling::refused(cx, book)
@@ -253,7 +225,7 @@ impl Health {
                 lacks: None,
                 caught_up: None,
                 doubt: None,
-                trouble: self.trouble(cx, space, id),
+                trouble: cx.peer(id).trouble(),
                 cannot_export: match id == cx.id {
                     true => status.cannot_export.is_some(),
                     false => peer_cannot_export(cx, id),
@@ -262,7 +234,7 @@ impl Health {
             self.lag.complete(cx, status.applied, &mut member);
             status.members.push(member);
         }
-        let doubts = cx.leads().then(|| self.doubts(cx, space, status.applied));
+        let doubts = cx.leads().then(|| self.doubts(cx, status.applied));
         self.assessor.complete(cx, doubts, &mut status);
         status
     }

@@ -4,12 +4,11 @@
 //! So a member notes the leader's commit index with the time at which it was current. The *age* of its state is the time since the latest
 //! note that it has applied, and it has caught up while that age is small. After a start, its state has no age until it has applied a note.
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::VecDeque;
 use std::time::Duration;
 
 use raft_core::{LogIndex, Message, NodeId, Role, Round, Term};
 
-use super::assessor::responds;
 use crate::member::context::Context;
 use crate::member::invariants::{Violation, ensure};
 use crate::member::report::stats::{FEW_ENTRIES, MemberStatus};
@@ -42,8 +41,6 @@ pub(crate) struct Lag {
     silent_at: Option<(Term, Round)>,
     /// On a leader: its last index in the previous turn.
     last: LogIndex,
-    /// On a leader: the latest report of each follower, with its term and time of arrival.
-    reports: BTreeMap<NodeId, (Term, Duration, FollowerReport)>,
 }
 
 fn period(cx: &Context) -> Duration {
@@ -155,7 +152,7 @@ impl Lag {
         self.notice_absence(cx);
         let (state, term) = (cx.state(), cx.state().current_term());
         match (message, trailer) {
-            _ if message.term() != term || cx.now < self.stale_until => {}
+            _ if message.term() != term || self.is_input_stale(cx) => {}
             // A delayed heartbeat says nothing about the present.
             (Message::Heartbeat(it), _)
                 if state.leader() != Some(from) || it.round < state.round() => {}
@@ -175,10 +172,6 @@ impl Lag {
                 if let Some(commit) = commit_from_stream(cx) {
                     self.note(cx, commit);
                 }
-            }
-            (Message::HeartbeatResponse(_), Some(Trailer::Follower(report))) => {
-                self.reports.insert(from, (term, cx.now, report));
-                self.reports.retain(|id, _| cx.progress(*id).is_some());
             }
             _ => {}
         }
@@ -203,20 +196,14 @@ impl Lag {
         }
     }
 
-    fn report_of(&self, cx: &Context, follower: NodeId) -> Option<FollowerReport> {
-        let (term, at, report) = self.reports.get(&follower)?;
-        let is_recent = cx.since(*at) <= times::SILENCE_TIMEOUTS * cx.election_timeout();
-        (cx.leads() && *term == cx.state().current_term() && is_recent).then_some(*report)
+    /// Whether the present input may have waited while this member was absent.
+    pub(crate) fn is_input_stale(&self, cx: &Context) -> bool {
+        cx.now < self.stale_until
     }
 
-    /// Whether this leader, which has applied the entry `applied`, or a follower has caught up. `None` if that follower has not
-    /// reported it recently. Releases before 0.1.2 never do.
-    pub(crate) fn is_caught_up(&self, cx: &Context, id: NodeId, applied: LogIndex) -> Option<bool> {
-        let report = match id == cx.id {
-            true => self.own_report(cx, applied),
-            false => self.report_of(cx, id)?,
-        };
-        Some(report.is_caught_up)
+    /// Whether this member, which has applied the entry `applied`, has caught up.
+    pub(crate) fn is_caught_up(&self, cx: &Context, applied: LogIndex) -> bool {
+        self.own_report(cx, applied).is_caught_up
     }
 
     /// Adds what this member knows of a member's lag. `applied` is its own applied index.
@@ -225,15 +212,15 @@ impl Lag {
             (Some(self.own_report(cx, applied)), None)
         } else {
             // A new leader assumes that nothing matches, until the follower has responded.
-            let matched = cx.progress(member.id).map(|it| it.matched);
+            let matched = cx.peer(member.id).progress().map(|it| it.matched);
             let matched = matched.filter(|matched| *matched > LogIndex(0));
             let last = cx.state().last_log().index;
             let unstored = matched.map(|matched| last.0.saturating_sub(matched.0));
-            (self.report_of(cx, member.id), unstored)
+            (cx.peer(member.id).report(), unstored)
         };
         member.lacks = report.and_then(|it| it.lag).max(unstored);
         // An alert about a member that lags must not end because that member has fallen silent.
-        let is_silent = cx.leads() && !responds(cx, member.id);
+        let is_silent = cx.leads() && !cx.peer(member.id).responds();
         member.caught_up = (report.map(|it| it.is_caught_up)).or(is_silent.then_some(false));
     }
 }

@@ -24,10 +24,10 @@ fn unheard(cx: &Context) -> Option<Vec<NodeId>> {
     cx.gate
         .cluster_id()
         .filter(|_| cx.votes(cx.id) == Some(true))?;
-    let leader = cx.recent_handshake(cx.known_leader()?)?;
+    let leader = cx.peer(cx.known_leader()?).recent_handshake()?;
     let in_touch = usize::from(leader.process.as_ref()?.findings.voters_in_touch);
     let voters = || cx.state().membership().voters();
-    let is_unheard = |id: &NodeId| *id != cx.id && cx.recent_handshake(*id).is_none();
+    let is_unheard = |id: &NodeId| *id != cx.id && cx.peer(*id).recent_handshake().is_none();
     let unheard: Vec<_> = voters().filter(is_unheard).collect();
     (voters().count() - unheard.len() < in_touch).then_some(unheard)
 }
@@ -53,7 +53,7 @@ impl Reach {
         if unheard == self.unreachable {
             return;
         }
-        let is_heard = |id: &NodeId| cx.recent_handshake(*id).is_some();
+        let is_heard = |id: &NodeId| cx.peer(*id).recent_handshake().is_some();
         if !unheard.is_empty() {
             let peers: Vec<_> = unheard.iter().map(NodeId::to_string).collect();
             let remedy = "allow UDP in both directions between all voters or set Settings::tcp on all, and check their addresses: they need \

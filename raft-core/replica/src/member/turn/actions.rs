@@ -82,6 +82,14 @@ impl Member {
                 None => cx.send(to, Packet::Message(message)),
             },
             Action::Leadership(change) => {
+                let now = cx.now;
+                match change {
+                    Leadership::Gained { .. } => cx.peers_mut().leadership_gained(),
+                    Leadership::RoundStarted { term, round } => {
+                        cx.peers_mut().rounds.begin(term, round, now)
+                    }
+                    Leadership::Confirmed { .. } | Leadership::Lost { .. } => {}
+                }
                 self.leadership.carry_out(cx, change);
                 self.publish();
             }

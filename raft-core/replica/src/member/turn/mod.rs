@@ -355,6 +355,7 @@ impl Member {
             self.leadership
                 .carry_out(cx, Leadership::Lost { term, reason });
         }
+        cx.peers_mut().start_over();
         log.components
             .start_over(cx, empty, log.admission.random.next());
         if !may_campaign {

@@ -12,9 +12,9 @@ use crate::member::admin::{Admin, CompactError, Reply, Token};
 use crate::member::change_error::ChangeError;
 use crate::member::change_plan::ChangePlan;
 use crate::member::comparison::requester;
-use crate::member::context::gate;
 use crate::member::context::stepper::Stepper;
 use crate::member::error::Failure;
+use crate::member::gate;
 use crate::member::identity::Route;
 use crate::member::io::{Checked, Input, News, Notice};
 use crate::member::jobs::{Done, Finished};
@@ -25,10 +25,12 @@ use crate::member::markers::Marker;
 use crate::member::membership::scaling;
 use crate::member::plausibility::accepts_term;
 use crate::member::snapshot::on_demand;
+use crate::member::times;
 use crate::member::wire::compared::CompareError;
 use crate::member::wire::frames::{Frame, Note};
 use crate::member::wire::goal::{ChangeState, Goal};
 use crate::member::wire::packet::{Channel, LinkEvent, Packet};
+use crate::member::wire::probe::Probe;
 use crate::member::wire::trailer::Trailer;
 use crate::request::Submission;
 
@@ -124,7 +126,7 @@ impl Member {
             }
             Packet::Message(message) => self.receive_message(from, message, trailer),
             // The gate has turned every other valid datagram into a message.
-            Packet::Datagram(probe) => self.leadership.distances.receive(cx, from, &probe),
+            Packet::Datagram(bytes) => self.receive_probe(from, &bytes),
             Packet::Frame(parts) => route_frame(cx, log, &mut self.leadership, from, &parts),
             Packet::BulkBegan(header) => components
                 .snapshots
@@ -137,6 +139,17 @@ impl Member {
             Packet::BulkEnded { complete } => {
                 components.snapshot_ended(cx, from, complete);
             }
+        }
+    }
+
+    fn receive_probe(&mut self, from: NodeId, bytes: &[u8]) {
+        let Some(probe) = Probe::decode(bytes) else {
+            return self.cx.count_drop("malformed");
+        };
+        if self.cx.votes(from).is_some() {
+            let distances = &mut self.leadership.distances;
+            self.cx.record_probe(from, probe, distances.probed_at);
+            distances.respond(&mut self.cx, from, probe);
         }
     }
 
@@ -180,11 +193,14 @@ impl Member {
         if is_dropped {
             return;
         }
-        self.leadership.note(cx, from, &message);
+        cx.record_message(from, &message);
+        self.leadership.follow_leader(cx);
         if let Some(log) = &mut self.log {
             log.components.message_accepted(cx, from, &message);
         }
         if matches!(message, Message::Heartbeat(_)) && cx.state().leader() == Some(from) {
+            let votes = cx.votes(cx.id) == Some(true);
+            cx.peers_mut().follow(from, votes);
             self.leadership.distances.probe_new_voters(cx, from);
         }
     }
@@ -301,7 +317,7 @@ impl Member {
             if let Some(log) = &mut self.log {
                 log.admission.request_handshake(id);
             }
-            let heard = self.cx.handshakes.get(&id).map(|(_, at)| *at);
+            let heard = self.cx.peer(id).handshake_at();
             since.is_some() && heard > since
         };
         if let Some(goal) = plan.goal(own, status.as_ref(), responds)? {
@@ -402,9 +418,9 @@ fn route_note(
         Note::TooLarge { bytes } => cx.notify(Notice::Caller(News::TooLarge(bytes))),
         Note::FollowerIsTight => {
             cx.mark(Marker::FollowerIsTight);
-            space.peers.follower_is_tight(from);
+            cx.record(from).log.tight_ticks = times::TIGHT_TIMEOUTS;
         }
-        Note::FollowerIsFull => space.peers.follower_is_full(cx, from),
+        Note::FollowerIsFull => cx.record(from).log.full_at = Some(cx.now),
         Note::CannotCommit(cause) => components.health.leader_reported(cx, from, cause),
         Note::Comparison(message) => components.comparisons.receive(cx, from, message),
 

@@ -85,6 +85,7 @@ impl Member {
         }
         if phase == Phase::Running {
             self.needs_serving = true;
+            cx.forget_former_members();
             if let Some(log) = &mut self.log {
                 log.components.tick(cx);
             }
@@ -114,10 +115,11 @@ impl Member {
             ..
         } = &mut **log;
         let book = &mut components.book;
-        match admission.serve(cx, &mut self.state_writer, book) {
+        let served = admission.serve(cx, &mut self.state_writer, book);
+        cx.peers_mut().own.unrecorded_since = admission.unrecorded_since();
+        match served {
             Ok(None) if cx.leads() && !self.state_writer.is_writing() => components.heal(
                 cx,
-                &self.leadership,
                 admission.disk_identity(),
                 &admission.rejoin_requests(cx),
             ),

@@ -191,7 +191,7 @@ impl Context {
         let members = self.state().membership();
         let others = members
             .voters()
-            .filter(|id| *id != self.id && self.is_in_touch(*id));
+            .filter(|id| *id != self.id && self.peer(*id).is_in_touch());
         let mut latencies: Vec<_> = others.filter_map(latency).collect();
         latencies.sort_unstable();
         latencies.get(members.majority() - 1).copied()
@@ -227,7 +227,7 @@ impl Context {
     /// election timeout.
     pub(crate) fn forget_silent_followers(&mut self) {
         let mut followers = std::mem::take(&mut self.latencies.followers);
-        followers.retain(|id, _| self.is_in_touch(*id));
+        followers.retain(|id, _| self.peer(*id).is_in_touch());
         self.latencies.followers = followers;
     }
 

@@ -8,41 +8,28 @@
 //! [`slow_link`](super::slow_link) decides what follows from the distances. Safety depends on none of them.
 
 pub(super) mod lease;
-mod window;
 
-use std::collections::BTreeMap;
 use std::time::Duration;
 
 use raft_core::{Config, NodeId};
 
 use crate::member::context::Context;
+use crate::member::peers::rtt;
 use crate::member::times;
 use crate::member::wire::handshake::Level;
 use crate::member::wire::packet::Packet;
 use crate::member::wire::probe::{Kind, Probe, Report};
 use lease::{Headroom, headroom, suitable_timeout};
-use window::Window;
 
 #[derive(Debug)]
 pub(crate) struct Distances {
     pub(super) period: Duration,
-    peers: BTreeMap<NodeId, Peer>,
-    probed_at: Option<Duration>,
+    pub(crate) probed_at: Option<Duration>,
     /// When this follower has last probed only the other followers.
     watched_at: Option<Duration>,
     /// When this leader's lease ends, and when it was last renewed too late.
     lease_end: Option<Duration>,
     gap_at: Option<Duration>,
-}
-
-#[derive(Debug, Default)]
-struct Peer {
-    round_trips: Window,
-    latest_round_trip: Duration,
-    /// Whether it has responded to this process, or has been its leader and so has measured the path itself.
-    is_measured: bool,
-    /// When its latest probe arrived, and the report in it.
-    latest: Option<(Duration, Option<Report>)>,
 }
 
 /// The round trip in which this member reaches a majority, given those to its peers.
@@ -60,25 +47,12 @@ fn to_majority(cx: &Context, to_peer: impl Fn(NodeId) -> Option<Duration>) -> Op
 impl Distances {
     pub(super) fn new(config: &Config) -> Distances {
         Distances {
-            period: times::MIN_SURVEY_PERIOD
-                .max(times::SURVEY_TIMEOUTS * config.election_timeout()),
-            peers: BTreeMap::new(),
+            period: rtt::period(config),
             probed_at: None,
             watched_at: None,
             lease_end: None,
             gap_at: None,
         }
-    }
-
-    pub(super) fn measured(&mut self, id: NodeId, now: Duration, round_trip: Duration) {
-        let peer = self.peers.entry(id).or_default();
-        peer.round_trips.add(now, self.period, round_trip);
-        peer.latest_round_trip = round_trip;
-        peer.is_measured = true;
-    }
-
-    pub(super) fn retain_members(&mut self, cx: &Context) {
-        self.peers.retain(|id, _| cx.votes(*id).is_some());
     }
 
     pub(super) fn leadership_lost(&mut self) {
@@ -92,12 +66,6 @@ impl Distances {
         }
     }
 
-    /// The shortest recent round trip to a peer.
-    pub(super) fn round_trip(&self, cx: &Context, id: NodeId) -> Option<Duration> {
-        let peer = self.peers.get(&id)?;
-        peer.round_trips.shortest(cx.now, self.period)
-    }
-
     fn is_recent(&self, cx: &Context, at: Duration) -> bool {
         cx.since(at) <= times::DISTANCE_PERIODS * self.period
     }
@@ -105,10 +73,10 @@ impl Distances {
     /// The distance of this member or of another voter. `None` if too few voters have responded to it lately.
     pub(super) fn report_of(&self, cx: &Context, id: NodeId) -> Option<Report> {
         if id != cx.id {
-            let (at, report) = self.peers.get(&id)?.latest?;
+            let (at, report) = cx.peer(id).record().path.survey?;
             return report.filter(|_| self.is_recent(cx, at));
         }
-        let distance = to_majority(cx, |id| self.round_trip(cx, id))?;
+        let distance = to_majority(cx, |id| cx.peer(id).shortest_round_trip())?;
         let loses_lease = match headroom(&cx.settings.config, distance) {
             Headroom::None => true,
             Headroom::Tight => self.gap_at.is_some_and(|at| self.is_recent(cx, at)),
@@ -123,8 +91,8 @@ impl Distances {
     /// This member's distance by the latest round trips. Unlike its report, this shows at once that the links have become slower.
     pub(super) fn latest(&self, cx: &Context) -> Option<Duration> {
         to_majority(cx, |id| {
-            self.round_trip(cx, id)?;
-            Some(self.peers.get(&id)?.latest_round_trip)
+            cx.peer(id).shortest_round_trip()?;
+            Some(cx.peer(id).record().path.latest_round_trip)
         })
     }
 
@@ -175,8 +143,7 @@ impl Distances {
     fn late_followers(&self, cx: &Context, leader: NodeId) -> Vec<NodeId> {
         let limit = cx.election_timeout() * times::ELECTION_ROUND_TRIP_PERCENT / 100;
         let is_late = |id: &NodeId| {
-            let peer = self.peers.get(id);
-            peer.is_some_and(|it| it.latest_round_trip >= limit)
+            cx.peer(*id).record().path.latest_round_trip >= limit
                 && *id != leader
                 && reads_probes(cx, *id)
         };
@@ -187,15 +154,10 @@ impl Distances {
     /// so it does not count until it is measured. Probing it at each heartbeat keeps that time short.
     pub(crate) fn probe_new_voters(&mut self, cx: &mut Context, leader: NodeId) {
         let votes = cx.votes(cx.id) == Some(true);
-        // Nobody watches the path between a learner and a former leader, so its measurement does not last.
-        for peer in self.peers.values_mut() {
-            peer.is_measured &= votes;
-        }
-        self.peers.entry(leader).or_default().is_measured = true;
         let is_new = |id: &NodeId| {
             *id != cx.id
-                && self.peers.get(id).is_none_or(|it| !it.is_measured)
-                && cx.recent_handshake(*id).is_some()
+                && !cx.peer(*id).record().path.is_measured
+                && cx.peer(*id).recent_handshake().is_some()
                 && reads_probes(cx, *id)
         };
         let new: Vec<_> = cx.state().membership().voters().filter(is_new).collect();
@@ -237,30 +199,13 @@ impl Distances {
         let peers = cx.state().membership().peers_of(cx.id).filter(is_needed);
         // Datagrams for a host that is switched off wait in the send buffer, where they take the space of heartbeats.
         let peers: Vec<_> = peers
-            .filter(|id| Some(*id) != except && cx.recent_handshake(*id).is_some())
+            .filter(|id| Some(*id) != except && cx.peer(*id).recent_handshake().is_some())
             .collect();
         peers.into_iter().for_each(|id| send(cx, id, probe));
     }
 
-    pub(crate) fn receive(&mut self, cx: &mut Context, from: NodeId, bytes: &[u8]) {
-        let Some(probe) = Probe::decode(bytes) else {
-            return cx.count_drop("malformed");
-        };
-        if cx.votes(from).is_none() {
-            return;
-        }
-        let peer = self.peers.entry(from).or_default();
-        // A probe of only the followers must not change the distance, because the leader may be the closest voter.
-        if probe.kind == Kind::Response && Some(probe.sent_at) > self.probed_at {
-            peer.latest_round_trip = cx.since(probe.sent_at);
-            peer.is_measured = true;
-            return;
-        }
-        peer.latest = Some((cx.now, probe.report));
+    pub(crate) fn respond(&mut self, cx: &mut Context, from: NodeId, probe: Probe) {
         if probe.kind == Kind::Response {
-            if let Some(round_trip) = cx.now.checked_sub(probe.sent_at) {
-                self.measured(from, cx.now, round_trip);
-            }
             return;
         }
         let response = Probe {

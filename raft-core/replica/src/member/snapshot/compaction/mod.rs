@@ -186,7 +186,7 @@ impl Compaction {
         let (usage, size) = (space.usage(), &mut self.state_size);
         let frees_files = usage.snapshot + usage.log > 2 * usage.reserve.whole();
         let has_shrunk = size.peak - size.now > size.peak / 4;
-        let pays = has_shrunk && (frees_files || space.peers.is_any_full());
+        let pays = has_shrunk && (frees_files || cx.peers().is_any_full());
         size.shrunk_at = pays.then(|| size.shrunk_at.unwrap_or(cx.now));
     }
 

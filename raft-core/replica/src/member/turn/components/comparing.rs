@@ -63,7 +63,7 @@ impl Components {
             && !self.is_removed()
             && !self.replay.is_under_way()
             && cx.known_leader().is_some()
-            && self.health.lag.is_caught_up(cx, cx.id, applied.through) != Some(false);
+            && self.health.lag.is_caught_up(cx, applied.through);
         let interval = cx.settings.compare.interval(applied.is_on_disk);
         self.comparisons.may_clone_slowly = applied.may_clone_slowly;
         self.comparisons.tick(

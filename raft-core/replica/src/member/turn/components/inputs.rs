@@ -177,7 +177,7 @@ impl Components {
         }
     }
 
-    pub(crate) fn link_changed(&mut self, cx: &mut Context, peer: NodeId, event: LinkEvent) {
+    pub(crate) fn link_changed(&mut self, cx: &mut Stepper, peer: NodeId, event: LinkEvent) {
         let is_leader = cx.state().leader() == Some(peer);
         match event {
             LinkEvent::Room(channel, credit) => self.links.grant(cx, peer, channel, credit),
@@ -199,7 +199,7 @@ impl Components {
                 send_queues::send_keepalive(cx, peer);
             }
             LinkEvent::Receiving => {}
-            LinkEvent::Blocked(cause) => self.health.set_blocked(peer, cause),
+            LinkEvent::Blocked(cause) => cx.record(peer).log.blocked = cause,
             LinkEvent::Called(address) => self.book.called(peer, address),
             // These are routed like handshakes.
             LinkEvent::Detoured(_) | LinkEvent::OtherCluster => {}

@@ -15,12 +15,8 @@ use crate::member::state_writer::StateWriter;
 use crate::stamp::Stamp;
 
 impl Fitness for Components {
-    fn is_caught_up(&self, cx: &Context, id: NodeId) -> Option<bool> {
-        self.health.lag.is_caught_up(cx, id, self.applied())
-    }
-
-    fn has_space(&self, id: NodeId) -> bool {
-        !self.space.peers.is_full(id)
+    fn is_caught_up(&self, cx: &Context) -> bool {
+        self.health.lag.is_caught_up(cx, self.applied())
     }
 
     fn should_not_lead(&self, cx: &Context, id: NodeId) -> bool {
@@ -136,7 +132,7 @@ impl Components {
             self.alarm.check(cx)?;
         }
         if is_disk_served {
-            self.space.peers.check(cx)?;
+            self.space.announcements.check(cx)?;
         }
         ensure(
             self.log.commit.index <= state.commit(),
@@ -198,7 +194,7 @@ impl Components {
         };
         self.comparisons.complete(cx, &mut status);
         activation::complete(cx, &self.book, &self.applier, &mut status);
-        let mut status = (self.health).complete(cx, &self.space, &self.book, status);
+        let mut status = (self.health).complete(cx, &self.book, status);
         for member in &mut status.members {
             member.trouble = member.trouble.or(self.snapshots.starved.cause(member.id));
         }

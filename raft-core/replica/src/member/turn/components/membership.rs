@@ -26,7 +26,7 @@ impl Components {
         if !cx.leads() {
             return self.changes.ask(cx, &mut self.links, &self.book, goal);
         }
-        match changes::next_move(cx, &leadership.contacts, &self.book, &self.space, goal) {
+        match changes::next_move(cx, &self.book, &self.space, goal) {
             Move::Propose(step) => {
                 changes::after_proposal(&step, self.propose_transition(cx, &step))
             }
@@ -56,7 +56,6 @@ impl Components {
     pub(crate) fn heal(
         &mut self,
         cx: &mut Stepper,
-        leadership: &LeadershipState,
         disk_identity: &DiskIdentity,
         rejoin_requests: &RejoinRequests,
     ) {
@@ -68,7 +67,6 @@ impl Components {
                 &self.space,
                 self.comparisons.standings(),
             ),
-            &leadership.contacts,
             disk_identity,
             rejoin_requests,
         );

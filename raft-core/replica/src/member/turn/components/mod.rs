@@ -2,9 +2,10 @@
 //!
 //! A component imports only those below it. Work that involves several, or a higher one, is connected here: [`inputs`] delivers what
 //! arrives, [`comparing`] pins the state for a comparison, [`trailers`] extends heartbeats and votes, [`membership`] proposes changes of
-//! the members, and [`inspect`] has the accessors and the invariants.
+//! the members, [`health`] updates the records of the peers, and [`inspect`] has the accessors and the invariants.
 
 mod comparing;
+mod health;
 mod inputs;
 mod inspect;
 mod membership;
@@ -315,7 +316,10 @@ impl Components {
         // A request is always judged by the current usage.
         if is_due || self.requests.bytes() > 0 {
             let usage = self.usage(cx);
+            let (now, leads) = (cx.now, cx.leads());
+            cx.peers_mut().expire_full(now, leads);
             self.space.update(cx, &mut self.links, usage);
+            cx.peers_mut().own.is_full = self.space.is_full();
         }
         if !is_due {
             return;
@@ -378,18 +382,15 @@ impl Components {
     }
 
     /// The periodic work, once in each election timeout.
-    pub(crate) fn tick(&mut self, cx: &mut Context) {
+    pub(crate) fn tick(&mut self, cx: &mut Stepper) {
         let is_peer = |id| self.book.of_peer(id).is_some();
         self.links.tick(is_peer);
         self.send_queues.retain(is_peer);
         self.reads.tick();
-        self.health.breaking = self.send_queues.tick();
-        if self.requests.breaks.tick() {
-            self.health.breaking.extend(cx.state().leader());
-        }
+        self.tick_records(cx);
         cx.forget_silent_followers();
         cx.adapt_timeouts();
-        self.space.peers.tick(cx);
+        self.space.announcements.tick(cx);
         self.snapshots.tick(
             cx,
             &mut self.links,
@@ -399,8 +400,7 @@ impl Components {
         self.book.tick(cx, &mut self.links);
         if !self.is_removed() {
             let accepts_streams = self.accepts_streams(cx);
-            self.health
-                .tick(cx, &mut self.links, &self.space, accepts_streams);
+            self.health.tick(cx, &mut self.links, accepts_streams);
         }
         self.tick_comparisons(cx);
         self.requests.activation.warn_if_too_late(cx, &self.applier);

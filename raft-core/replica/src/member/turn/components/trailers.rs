@@ -4,6 +4,7 @@ use raft_core::{Message, NodeId};
 
 use super::Components;
 use crate::member::context::Context;
+use crate::member::context::stepper::Stepper;
 use crate::member::io::Output;
 use crate::member::status::assessor::own_handicaps;
 use crate::member::wire::handshake::Level;
@@ -30,7 +31,7 @@ impl Components {
             ) => {
                 clock.serve(cx, &self.applier);
                 *reading = clock.reading(cx);
-                *assessment = Some(self.health.assess(cx, &self.space, applied));
+                *assessment = Some(self.health.assess(cx, applied));
             }
             (Some(Trailer::Follower(report)), _) => report.handicaps = own_handicaps(cx),
             (_, Message::RequestVoteResponse(_)) => {
@@ -48,13 +49,23 @@ impl Components {
     /// Sees each message of the core, including those that it ignores.
     pub(crate) fn receive_trailer(
         &mut self,
-        cx: &mut Context,
+        cx: &mut Stepper,
         from: NodeId,
         message: &Message,
         trailer: Option<Trailer>,
     ) {
         self.health.lag.received(cx, from, message, trailer);
         self.health.assessor.received(cx, from, message, trailer);
+        if let (Message::HeartbeatResponse(it), Some(Trailer::Follower(report))) =
+            (message, trailer)
+            && it.term == cx.state().current_term()
+            && cx.peer(from).progress().is_some()
+        {
+            cx.record(from).log.handicaps = report.handicaps;
+            if !self.health.lag.is_input_stale(cx) {
+                cx.record(from).log.report = Some((it.term, cx.now, report));
+            }
+        }
         if let Some(reading) = trailer.and_then(Trailer::reading) {
             let is_heartbeat = matches!(message, Message::Heartbeat(_));
             self.requests.clock.receive(cx, reading, is_heartbeat);

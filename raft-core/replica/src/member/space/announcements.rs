@@ -1,8 +1,5 @@
-//! Which other members are full, and the announcements by which they find out.
-//!
-//! A full member repeats its announcement, and an announcement expires. So a lost one does no harm, and none has to be withdrawn.
+//! Tells clients and peers when this member or a majority is short of space. An announcement expires unless it is repeated.
 
-use std::collections::BTreeMap;
 use std::time::Duration;
 
 use raft_core::{LogIndex, NodeId};
@@ -11,16 +8,12 @@ use crate::member::context::Context;
 use crate::member::invariants::{Violation, ensure};
 use crate::member::io::{News, Notice};
 use crate::member::links::Links;
+use crate::member::peers::Peer;
 use crate::member::times;
 use crate::member::wire::frames::Note;
 
 #[derive(Default)]
-pub(crate) struct Peers {
-    /// On the leader: when each follower last said that it is full.
-    full_followers: BTreeMap<NodeId, Duration>,
-    /// On the leader: how many more ticks each follower counts as [tight](super::policy::Usage::is_tight). They count only while it
-    /// keeps up, because the limit matters most when it stalls.
-    tight_followers: BTreeMap<NodeId, u32>,
+pub(crate) struct Announcements {
     /// On the leader: whether it can commit only with the help of a full follower.
     is_majority_full: bool,
     /// On the leader: its commit index at the latest tick.
@@ -31,36 +24,20 @@ pub(crate) struct Peers {
     next_tightness: Duration,
 }
 
-impl Peers {
+impl Announcements {
     pub(crate) fn check(&self, cx: &Context) -> Result<(), Violation> {
         ensure(
-            cx.leads() || self.full_followers.is_empty(),
+            cx.leads() || !cx.peers().is_any_full(),
             "only the leader counts full followers",
         )?;
         ensure(
-            !self.is_majority_full || self.is_any_full(),
+            !self.is_majority_full || cx.peers().is_any_full(),
             "writes are refused only while a disk is full",
         )
     }
 
-    pub(crate) fn is_full(&self, follower: NodeId) -> bool {
-        self.full_followers.contains_key(&follower)
-    }
-
-    pub(crate) fn is_any_full(&self) -> bool {
-        !self.full_followers.is_empty()
-    }
-
     pub(super) fn is_majority_full(&self) -> bool {
         self.is_majority_full
-    }
-
-    pub(crate) fn follower_is_full(&mut self, cx: &Context, follower: NodeId) {
-        self.full_followers.insert(follower, cx.now);
-    }
-
-    pub(crate) fn follower_is_tight(&mut self, follower: NodeId) {
-        self.tight_followers.insert(follower, times::TIGHT_TIMEOUTS);
     }
 
     pub(super) fn announce_tightness(&mut self, cx: &mut Context, links: &mut Links) {
@@ -76,9 +53,9 @@ impl Peers {
     /// accepted more, a deletion behind those entries might never be committed.
     pub(crate) fn uncommitted_limit(&self, cx: &Context) -> usize {
         let limits = &cx.settings.limits;
-        match self.tight_followers.is_empty() {
-            true => limits.uncommitted,
-            false => limits.uncommitted.min(limits.segment() as usize),
+        match cx.peers().is_any_tight() {
+            false => limits.uncommitted,
+            true => limits.uncommitted.min(limits.segment() as usize),
         }
     }
 
@@ -94,12 +71,10 @@ impl Peers {
     /// Makes clients refuse new writes while this member or a majority is full. A command that is refused before it is sent has a clear
     /// outcome, and does not hold up the deletions behind it in its session.
     pub(super) fn update(&mut self, cx: &mut Context, links: &mut Links, is_full: bool) {
-        self.full_followers
-            .retain(|_, at| cx.leads() && cx.since(*at) < times::FULL_NOTE_LIFETIME);
-        let members = cx.state().membership();
-        let can_store = |id: &NodeId| !self.is_full(*id) && cx.is_in_touch(*id);
-        self.is_majority_full = members.voters().any(|id| self.is_full(id))
-            && members.voters().filter(can_store).count() < members.majority();
+        let is_full_follower = |it: &Peer<'_>| it.id != cx.id && it.is_full();
+        let can_store = |it: &Peer<'_>| !is_full_follower(it) && it.is_in_touch();
+        self.is_majority_full = cx.voters().any(|it| is_full_follower(&it))
+            && cx.voters().filter(can_store).count() < cx.state().membership().majority();
         if !is_full && !self.is_majority_full || cx.now < self.next_announcement {
             return;
         }
@@ -116,12 +91,6 @@ impl Peers {
 
     pub(crate) fn tick(&mut self, cx: &Context) {
         self.earlier_commit = cx.state().commit();
-        self.tight_followers.retain(|id, ticks| {
-            let progress = cx.progress(*id).filter(|_| cx.votes(*id) == Some(true));
-            let keeps_up = |it: &_| cx.is_in_touch(*id) && *it >= cx.state().commit();
-            *ticks -= u32::from(progress.map(|it| it.matched).as_ref().is_some_and(keeps_up));
-            progress.is_some() && *ticks > 0
-        });
     }
 
     /// Whether a majority of the voters other than `id` has shown that it can store the committed entries. A follower that lags may
@@ -131,7 +100,8 @@ impl Peers {
         let has_entries = |id: &NodeId| {
             *id == cx.id
                 || cx
-                    .progress(*id)
+                    .peer(*id)
+                    .progress()
                     .is_some_and(|it| it.matched >= self.earlier_commit)
         };
         2 * others().filter(has_entries).count() > others().count()
