@@ -280,3 +280,12 @@ fn a_follower_also_discounts_the_voters_that_no_heartbeat_can_name() {
         "{verdict}"
     );
 }
+
+#[test]
+fn a_new_leader_does_not_count_its_dead_predecessor_as_reachable() {
+    let (mut cluster, former, _) = healthy(3);
+    cluster.crash(former, Crash::Kill);
+    let (leader, _) = leader(&mut cluster);
+    let member = cluster.member(leader).unwrap().member();
+    assert_eq!(member.voters_reachable(|_| true), 2);
+}
