@@ -339,7 +339,7 @@ impl LeadershipState {
         if is_needed {
             self.distances.probe(cx);
         }
-        cx.late_followers = self.distances.watch_followers(cx);
+        self.distances.watch_followers(cx);
         let own = self.distances.report_of(cx, cx.id);
         if own.is_some_and(|it| it.loses_lease) {
             cx.mark(Marker::LinksTooSlowForLease);

@@ -1,9 +1,14 @@
 //! What a member can be relied on for.
+//!
+//! A voter may run and respond to an operator, yet be of no use in a majority: its disk hangs or is full, its state machine is stuck, it cannot
+//! store a vote, or it does not hear another voter. Only the leader sees all of that. The voters without a [doubt](Peer::doubt) store
+//! entries and hear each other, so any majority of them elects a leader and commits.
 
 use super::Peer;
 use crate::member::times;
+use crate::member::wire::assessment::Doubt;
 use crate::member::wire::cause::Cause;
-use crate::member::wire::trailer::FollowerReport;
+use crate::member::wire::trailer::{FollowerReport, Handicaps};
 
 impl Peer<'_> {
     /// Whether its latest handshake has come from a disk that takes no part in this cluster, because it is empty, was refused or
@@ -51,5 +56,48 @@ impl Peer<'_> {
     /// Whether it has reported that its state machine does not keep up with the commits.
     pub(crate) fn is_behind(self) -> bool {
         self.report().is_some_and(|it| !it.is_caught_up)
+    }
+
+    /// What this leader holds against the node itself, whichever nodes the other voters are.
+    pub(crate) fn impairment(self) -> Option<Doubt> {
+        match self.trouble() {
+            Some(Cause::DiskFull) => Some(Doubt::DiskFull),
+            Some(_) => Some(Doubt::Other),
+            None if !self.responds() => Some(Doubt::Unresponsive),
+            None if self.is_behind() => Some(Doubt::Behind),
+            None => self.cannot_vote().then_some(Doubt::CannotVote),
+        }
+    }
+
+    /// Why this leader does not count on it as a voter.
+    pub(crate) fn doubt(self) -> Option<Doubt> {
+        let unheard = self.record().log.handicaps.unheard;
+        let is_missed =
+            |it: Peer<'_>| unheard & it.bit() != 0 && it.impairment().is_none() && !it.is_late();
+        let misses_voters = self.is_late() || unheard != 0 && self.voters().any(is_missed);
+        self.impairment()
+            .or(misses_voters.then_some(Doubt::MissesVoters))
+    }
+
+    fn bit(self) -> u64 {
+        (self.state.membership().slot_of(self.id)).map_or(0, |slot| 1 << slot)
+    }
+
+    /// For this member itself: what it reports to its leader. A hung voter sends no handshakes, although its transport runs.
+    pub(crate) fn own_handicaps(self) -> Handicaps {
+        let is_heard = |it: Peer<'_>| {
+            it.recent_handshake().is_some()
+                && !it.is_excluded()
+                && !it.is_late()
+                && !it.is_unmeasured()
+        };
+        // Without a cluster id, a member may run 0.1.0, which sends no handshakes.
+        let others = self
+            .voters()
+            .filter(|it| it.id != self.id && self.gate.cluster_id().is_some());
+        Handicaps {
+            unheard: others.filter(|it| !is_heard(*it)).map(Peer::bit).sum(),
+            cannot_vote: self.cannot_vote(),
+        }
     }
 }

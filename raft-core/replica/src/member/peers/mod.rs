@@ -85,6 +85,11 @@ impl<'a> Peer<'a> {
             .unwrap_or(&self.peers.blank)
     }
 
+    fn voters(self) -> impl Iterator<Item = Peer<'a>> {
+        let ids = self.state.membership().voters();
+        ids.map(move |id| Peer { id, ..self })
+    }
+
     fn own(self) -> Option<&'a Own> {
         (self.id == self.config.id()).then_some(&self.peers.own)
     }

@@ -11,6 +11,7 @@ use super::{Peer, Peers};
 use crate::member::invariants::{Violation, ensure};
 use crate::member::report::timings::Timings;
 use crate::member::times;
+use crate::member::wire::handshake::Level;
 use crate::member::wire::probe::{Kind, Probe, Report};
 
 /// How many rounds back a response can be timed. A round trip may span many heartbeat intervals.
@@ -88,6 +89,28 @@ impl Peer<'_> {
     /// The latest round-trip time of a heartbeat. Zero if there was none.
     pub(crate) fn heartbeat_round_trip(self) -> Duration {
         (self.record().contact.as_ref()).map_or(Duration::ZERO, |it| it.round_trip)
+    }
+
+    pub(crate) fn reads_probes(self) -> bool {
+        let handshake = self.handshakes.get(&self.id);
+        handshake.is_some_and(|(it, _)| it.level() >= Level::PROCESS)
+            && self.gate.uses_headers(self.id)
+    }
+
+    /// Whether it is a follower whose latest response came too late for an election.
+    pub(crate) fn is_late(self) -> bool {
+        let limit = self.config.election_timeout() * times::ELECTION_ROUND_TRIP_PERCENT / 100;
+        self.record().path.latest_round_trip >= limit
+            && self.state.leader() != Some(self.id)
+            && self.reads_probes()
+    }
+
+    /// After a start or a promotion, a path may be too slow without anybody knowing, so it does not count until it is measured.
+    pub(crate) fn is_unmeasured(self) -> bool {
+        !self.record().path.is_measured
+            && self.state.leader() != Some(self.id)
+            && self.recent_handshake().is_some()
+            && self.reads_probes()
     }
 
     pub(crate) fn shortest_round_trip(self) -> Option<Duration> {

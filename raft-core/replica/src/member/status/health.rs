@@ -5,7 +5,7 @@ use std::time::Duration;
 use raft_core::{LogIndex, NodeId};
 use tracing::{info, warn};
 
-use super::assessor::{self, Assessor, Doubts};
+use super::assessor::{Assessor, Doubts};
 use super::lag::Lag;
 use super::reach::Reach;
 use crate::member::address_book::AddressBook;
@@ -13,9 +13,10 @@ use crate::member::context::Context;
 use crate::member::invariants::Violation;
 use crate::member::links::Links;
 use crate::member::membership::scaling;
+use crate::member::peers::Peer;
 use crate::member::report::stats::{LogStatus, MemberStatus};
 use crate::member::times;
-use crate::member::wire::assessment::Assessment;
+use crate::member::wire::assessment::{Assessment, Doubt};
 use crate::member::wire::cause::Cause;
 use crate::member::wire::frames::Note;
 use crate::member::wire::packet::Channel;
@@ -134,18 +135,9 @@ impl Health {
 
     /// For a leader that has applied the entry `applied`: each voter, and why it does not count on it.
     fn doubts(&self, cx: &Context, applied: LogIndex) -> Doubts {
-        let doubt = |id| {
-            let is_caught_up = Some(
-                !cx.peer(id).is_behind() && (id != cx.id || self.lag.is_caught_up(cx, applied)),
-            );
-            (
-                id,
-                assessor::doubt(cx, id, cx.peer(id).trouble(), is_caught_up),
-            )
-        };
-        let mut doubts = cx.state().membership().voters().map(doubt).collect();
-        self.assessor.doubt_electors(cx, &mut doubts);
-        doubts
+        let own = (!self.lag.is_caught_up(cx, applied)).then_some(Doubt::Behind);
+        let doubt = |it: Peer<'_>| it.doubt().or(own.filter(|_| it.id == cx.id));
+        cx.voters().map(|it| (it.id, doubt(it))).collect()
     }
 
     /// The assessment for this leader's heartbeats.

@@ -19,6 +19,7 @@ use crate::member::identity::Route;
 use crate::member::io::{Checked, Input, News, Notice};
 use crate::member::jobs::{Done, Finished};
 use crate::member::leadership::LeadershipState;
+use crate::member::leadership::distance::probe_new_voters;
 use crate::member::leadership::slow::Fitness;
 use crate::member::leadership::succession::Reason;
 use crate::member::markers::Marker;
@@ -201,7 +202,9 @@ impl Member {
         if matches!(message, Message::Heartbeat(_)) && cx.state().leader() == Some(from) {
             let votes = cx.votes(cx.id) == Some(true);
             cx.peers_mut().follow(from, votes);
-            self.leadership.distances.probe_new_voters(cx, from);
+            if votes {
+                probe_new_voters(cx);
+            }
         }
     }
 

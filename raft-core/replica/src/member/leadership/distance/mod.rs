@@ -14,9 +14,9 @@ use std::time::Duration;
 use raft_core::{Config, NodeId};
 
 use crate::member::context::Context;
+use crate::member::peers::Peer;
 use crate::member::peers::rtt;
 use crate::member::times;
-use crate::member::wire::handshake::Level;
 use crate::member::wire::packet::Packet;
 use crate::member::wire::probe::{Kind, Probe, Report};
 use lease::{Headroom, headroom, suitable_timeout};
@@ -118,60 +118,20 @@ impl Distances {
         self.probe_unless_done_within(cx, self.period);
     }
 
-    /// Returns the followers whose latest response to this member came too late for an election, so that the verdict does not count on them.
-    /// A leader knows that from its heartbeats, and a follower probes the others.
-    pub(super) fn watch_followers(&mut self, cx: &mut Context) -> Vec<NodeId> {
-        let Some(leader) = cx.known_leader() else {
-            return Vec::new();
-        };
-        let timeout = cx.election_timeout();
-        let late = self.late_followers(cx, leader);
+    /// A follower probes the others, so that the verdict does not count on one that is [late](Peer::is_late).
+    pub(super) fn watch_followers(&mut self, cx: &mut Context) {
         // A pause of either process also makes a response late, which the next one should correct soon.
-        let pause = if late.is_empty() {
-            times::HANDSHAKE_TIMEOUTS
-        } else {
-            1
+        let pause = match cx.voters().any(Peer::is_late) {
+            true => 1,
+            false => times::HANDSHAKE_TIMEOUTS,
         };
         let latest = self.probed_at.max(self.watched_at);
-        if !cx.leads() && latest.is_none_or(|at| cx.since(at) >= pause * timeout) {
+        if let Some(leader) = cx.known_leader().filter(|_| !cx.leads())
+            && latest.is_none_or(|at| cx.since(at) >= pause * cx.election_timeout())
+        {
             self.watched_at = Some(cx.now);
             self.send_probes(cx, Some(leader));
         }
-        late
-    }
-
-    fn late_followers(&self, cx: &Context, leader: NodeId) -> Vec<NodeId> {
-        let limit = cx.election_timeout() * times::ELECTION_ROUND_TRIP_PERCENT / 100;
-        let is_late = |id: &NodeId| {
-            cx.peer(*id).record().path.latest_round_trip >= limit
-                && *id != leader
-                && reads_probes(cx, *id)
-        };
-        cx.state().membership().voters().filter(is_late).collect()
-    }
-
-    /// Call this before a follower responds to a heartbeat. After a start or a promotion, a path may be too slow without anybody knowing,
-    /// so it does not count until it is measured. Probing it at each heartbeat keeps that time short.
-    pub(crate) fn probe_new_voters(&mut self, cx: &mut Context, leader: NodeId) {
-        let votes = cx.votes(cx.id) == Some(true);
-        let is_new = |id: &NodeId| {
-            *id != cx.id
-                && !cx.peer(*id).record().path.is_measured
-                && cx.peer(*id).recent_handshake().is_some()
-                && reads_probes(cx, *id)
-        };
-        let new: Vec<_> = cx.state().membership().voters().filter(is_new).collect();
-        if votes {
-            let probe = Probe {
-                kind: Kind::Request,
-                sent_at: cx.now,
-                report: None,
-            };
-            new.iter().for_each(|id| send(cx, *id, probe));
-        }
-        // Both lists change at once, or a voter whose first response was late would briefly be in neither.
-        cx.unmeasured_voters = new;
-        cx.late_followers = self.late_followers(cx, leader);
     }
 
     fn probe_unless_done_within(&mut self, cx: &mut Context, pause: Duration) {
@@ -221,13 +181,21 @@ impl Distances {
     }
 }
 
-fn reads_probes(cx: &Context, peer: NodeId) -> bool {
-    cx.peer_has(peer, Level::PROCESS) == Some(true) && cx.gate.uses_headers(peer)
+/// A voter does this at each heartbeat, so that no path stays [unmeasured](Peer::is_unmeasured) for long.
+pub(crate) fn probe_new_voters(cx: &mut Context) {
+    let probe = Probe {
+        kind: Kind::Request,
+        sent_at: cx.now,
+        report: None,
+    };
+    for id in Vec::from_iter(cx.voters().filter(|it| it.is_unmeasured()).map(|it| it.id)) {
+        send(cx, id, probe);
+    }
 }
 
 /// Sends a probe, if the receiver can read it.
 fn send(cx: &mut Context, to: NodeId, probe: Probe) {
-    if reads_probes(cx, to) {
+    if cx.peer(to).reads_probes() {
         cx.send(to, Packet::Datagram(probe.encode().into()));
     }
 }

@@ -6,7 +6,6 @@ use super::Components;
 use crate::member::context::Context;
 use crate::member::context::stepper::Stepper;
 use crate::member::io::Output;
-use crate::member::status::assessor::own_handicaps;
 use crate::member::wire::handshake::Level;
 use crate::member::wire::packet::Packet;
 use crate::member::wire::trailer::Trailer;
@@ -33,7 +32,9 @@ impl Components {
                 *reading = clock.reading(cx);
                 *assessment = Some(self.health.assess(cx, applied));
             }
-            (Some(Trailer::Follower(report)), _) => report.handicaps = own_handicaps(cx),
+            (Some(Trailer::Follower(report)), _) => {
+                report.handicaps = cx.peer(cx.id).own_handicaps()
+            }
             (_, Message::RequestVoteResponse(_)) => {
                 (trailer, level) = (clock.reading(cx).map(Trailer::Voter), Level::CLOCK);
             }
