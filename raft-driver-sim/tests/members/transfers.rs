@@ -4,11 +4,11 @@ use std::time::Duration;
 
 use raft_core::{Config, NodeId, Options, Term, TransferRefusal, Turn};
 use raft_driver_sim::cluster::Setup;
-use raft_replica::member::{Admin, Reply, TransferError, Work, takeover_wait};
+use raft_replica::member::{Admin, Lane, Reply, TransferError, Work, takeover_wait};
 
 use super::helpers::{
     Nodes, T, TIMEOUT, VOTERS, bootstrap, bootstrap_with, leader, lease_term, others, run_until,
-    stats, view,
+    stats, view, write,
 };
 
 type Successor = Result<NodeId, TransferError>;
@@ -280,4 +280,36 @@ fn a_node_that_yields_to_a_more_preferred_one_has_not_failed() {
     make_leader(&mut cluster, last);
     cluster.run_for(13 * T).unwrap();
     assert!(lease_term(&cluster, second).is_some());
+}
+
+#[test]
+fn an_impaired_voter_succeeds_only_if_no_other_one_can() {
+    let faults: [fn(&mut Nodes, NodeId); 2] = [
+        |it, node| it.disk(node).fill(64 << 10),
+        |it, node| it.set_stalled(node, Lane::Apply, true),
+    ];
+    for (fault, impaired) in faults.into_iter().flat_map(|it| VOTERS.map(|id| (it, id))) {
+        let mut cluster = bootstrap(&Setup::default());
+        let [first, second] = others(impaired);
+        make_leader(&mut cluster, first);
+        fault(&mut cluster, impaired);
+        write(&mut cluster, first);
+        for (from, to) in [(first, second), (second, first)] {
+            cluster.run_for(8 * T).unwrap();
+            assert_eq!(transfer(&mut cluster, from, None), Ok(to));
+        }
+        cluster.admin(second, Admin::SetPaused(true));
+        cluster.run_for(4 * T).unwrap();
+        let token = cluster.admin(first, Admin::Transfer(None));
+        let mut reply = None;
+        run_until(&mut cluster, |it| {
+            reply = it.reply(token);
+            reply.is_some()
+        });
+        let chosen = [
+            Reply::TransferPending(impaired),
+            Reply::Transfer(Ok(impaired)),
+        ];
+        assert!(chosen.contains(&reply.unwrap()));
+    }
 }

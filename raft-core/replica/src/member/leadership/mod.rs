@@ -63,7 +63,7 @@ pub(crate) struct LeadershipState {
 
 #[derive(Clone, Copy, Debug)]
 struct RequestedTransfer {
-    /// `None` lets the core choose the successor.
+    /// `None` leaves the choice until the work has ended.
     to: Option<NodeId>,
     deadline: Duration,
 }
@@ -231,7 +231,7 @@ impl LeadershipState {
         let successor = cx
             .node
             .raft()
-            .transfer_target(to)
+            .transfer_target(to.or_else(|| self.successor(cx)))
             .map_err(TransferError::Refused)?;
         if self.requested.is_some() {
             return Err(ALREADY_STARTED);
@@ -263,6 +263,11 @@ impl LeadershipState {
             to = successor.0
         );
         Ok(successor)
+    }
+
+    /// The successor for a transfer that names none. This leader has to go, so it takes the best voter that it has, however bad.
+    pub(crate) fn successor(&self, cx: &Context) -> Option<NodeId> {
+        succession::choose(cx, |_| Some(()))
     }
 
     /// Ends the wait for the driver's work. Returns the successor that the request has named.

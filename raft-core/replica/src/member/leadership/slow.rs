@@ -23,7 +23,7 @@ const MIN_SLOW_SYNCS: u32 = 3;
 /// This many fast syncs in a row always end a streak.
 const MAX_SLOW_SYNCS: u32 = 8;
 
-/// What a leader knows about the state machines and disks of the members.
+/// What a leader knows about its own state machine.
 pub(crate) trait Fitness {
     /// Whether the leader's state machine keeps up with the commits.
     fn is_caught_up(&self, cx: &Context) -> bool;

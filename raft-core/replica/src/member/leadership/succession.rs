@@ -1,4 +1,4 @@
-//! Decides every transfer of leadership that no operator has asked for.
+//! Decides every transfer of leadership that no operator has asked for, and [chooses](choose) every successor that no operator has named.
 //!
 //! Components only report a [`Reason`]. A transfer interrupts the leader's work, and may fail or move the problem to the successor. So
 //! [`LeadershipState::consider`] applies the same three rules to all of them:
@@ -7,10 +7,11 @@
 //! - A member pauses between two transfers for the same reason, and the pause doubles until a transfer has helped.
 //! - A voter that has failed to take over is the last choice the next time.
 
+use std::cmp::Reverse;
 use std::mem::discriminant;
 use std::time::Duration;
 
-use raft_core::{NodeId, SendMode};
+use raft_core::NodeId;
 use tracing::{info, warn};
 
 use super::preferred::PreferredLeaders;
@@ -20,6 +21,8 @@ use crate::backoff::Backoff;
 use crate::member::context::Context;
 use crate::member::invariants::{Violation, ensure};
 use crate::member::markers::Marker;
+use crate::member::peers::Peer;
+use crate::member::peers::health::Suitability;
 use crate::member::times;
 
 /// Why another voter should lead.
@@ -163,15 +166,15 @@ impl Attempts {
     }
 }
 
-/// Whether a voter would campaign if this leader asked it now.
-fn is_willing(cx: &Context, id: NodeId) -> bool {
-    cx.peer(id).willing_since().is_some() && !cx.peer(id).is_excluded()
-}
-
-/// Puts the longest log first, and then the latest sign of life, because in an idle cluster a dead voter may also have the whole log.
-fn by_log(cx: &Context, id: NodeId) -> Option<Rank> {
-    let matched = cx.peer(id).progress()?.matched;
-    Some((u64::MAX - matched.0, cx.since(cx.peer(id).heard_at()?)))
+/// The best successor among the voters that have a `rank`. Health comes first, then the lowest rank, and then the longest log. The latest
+/// response breaks a tie, because in an idle cluster a dead voter may also have the whole log.
+pub(crate) fn choose<R: Ord>(cx: &Context, rank: impl Fn(Peer<'_>) -> Option<R>) -> Option<NodeId> {
+    let ranked = cx.voters().filter_map(|it| {
+        let progress = (it.progress().map(|it| it.matched), it.answered(), it.id);
+        Some((it.suitability()?, rank(it)?, Reverse(progress)))
+    });
+    let (.., Reverse((.., chosen))) = ranked.min()?;
+    Some(chosen)
 }
 
 impl LeadershipState {
@@ -191,11 +194,10 @@ impl LeadershipState {
             return None;
         }
         let failed = previous.filter(|it| it.outcome != Outcome::HasLed);
-        let ranked = cx.state().membership().voters().filter_map(|id| {
-            let rank = self.rank(cx, fitness, reason, id)?;
-            Some((failed.is_some_and(|it| it.to == id), rank, id))
-        });
-        let (.., to) = ranked.min()?;
+        let rank = |it: Peer<'_>| self.rank(cx, fitness, reason, it);
+        let is_untried = |id| failed.is_none_or(|it| it.to != id);
+        let to =
+            choose(cx, |it| rank(it).filter(|_| is_untried(it.id))).or_else(|| choose(cx, rank))?;
         let mut backoff = Backoff::default();
         if let Some(useless) = failed.or(previous.filter(|_| reason.is_slowness())) {
             backoff = useless.backoff;
@@ -226,20 +228,17 @@ impl LeadershipState {
         cx: &Context,
         fitness: Option<&impl Fitness>,
         reason: Reason,
-        id: NodeId,
+        peer: Peer<'_>,
     ) -> Option<Rank> {
-        let is_fit = is_willing(cx, id)
-            && cx
-                .peer(id)
-                .progress()
-                .is_none_or(|it| it.mode != SendMode::Snapshot)
-            && fitness.is_none_or(|it| {
-                !cx.peer(id).is_full() && !it.should_not_lead(cx, id) && !cx.peer(id).is_behind()
-            });
+        let id = peer.id;
+        let is_healthy = |it: Peer<'_>| it.suitability() == Some(Suitability::Healthy);
+        let is_fit = peer.suitability()? <= Suitability::Impaired;
         let latency = cx.latency_of(id).unwrap_or(Duration::MAX);
         match reason {
             _ if !is_fit => None,
-            Reason::Differs => by_log(cx, id),
+            Reason::Differs => Some(Rank::default()),
+            // A healthy voter will make an offer too.
+            Reason::FullDisk(_) if !is_healthy(peer) && cx.voters().any(is_healthy) => None,
             Reason::FullDisk(offered) => (id == offered).then(Rank::default),
             // The exports of the others may be no better, so the leadership moves through all voters in turn.
             Reason::BlockedExport => Some((id.0.wrapping_sub(cx.id.0), Duration::ZERO)),
@@ -253,8 +252,9 @@ impl LeadershipState {
             // It would soon give the leadership away again if its disk or its link is slow. It may also have left because it cannot
             // export, and its return would then end the transfer to another member each time.
             Reason::Preferred => {
-                let would_stay = fitness
-                    .is_none_or(|it| !it.is_exporting() && !slow::has_slower_disk(cx, id))
+                let would_stay = is_healthy(peer)
+                    && fitness
+                        .is_none_or(|it| !it.is_exporting() && !slow::has_slower_disk(cx, id))
                     && slow_link::may_take_back(cx, &self.distances, id);
                 Some((
                     self.preferred.rank(cx, id).filter(|_| would_stay)?,
@@ -262,16 +262,5 @@ impl LeadershipState {
                 ))
             }
         }
-    }
-
-    /// The one of these voters that can take over soonest.
-    pub(crate) fn best_of(
-        &self,
-        cx: &Context,
-        voters: impl Iterator<Item = NodeId>,
-    ) -> Option<NodeId> {
-        let willing = voters.filter(|id| is_willing(cx, *id));
-        let ranked = willing.filter_map(|id| Some((by_log(cx, id)?, id)));
-        ranked.min().map(|(_, id)| id)
     }
 }

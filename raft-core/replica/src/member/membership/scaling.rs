@@ -23,7 +23,7 @@ use super::transition::Transition;
 use crate::files::disk_identity::DiskId;
 use crate::member::address_book::AddressBook;
 use crate::member::context::Context;
-use crate::member::leadership::LeadershipState;
+use crate::member::leadership::succession;
 use crate::member::settings::{Settings, Start};
 use crate::member::wire::handshake::{Handshake, Level, Obstacle, Scaling};
 use crate::member::wire::incarnations::{Incarnation, Leaving, Origin, Purpose};
@@ -137,16 +137,9 @@ pub(crate) fn refused(cx: &Context, book: &AddressBook) -> Vec<(NodeId, Obstacle
 
 /// The voter to which an extra leader transfers leadership when it stops. Extra nodes tend to stop together, and a transfer to one that is
 /// stopping ends in an election timeout. The permanent voters are a majority, so the best of them has all committed entries.
-pub(crate) fn successor(
-    cx: &Context,
-    book: &AddressBook,
-    leadership: &LeadershipState,
-) -> Option<NodeId> {
-    if !book.is_extra(cx, cx.id) {
-        return None;
-    }
-    let voters = cx.state().membership().voters();
-    leadership.best_of(cx, voters.filter(|id| !book.is_extra(cx, *id)))
+pub(crate) fn successor(cx: &Context, book: &AddressBook) -> Option<NodeId> {
+    book.is_extra(cx, cx.id)
+        .then(|| succession::choose(cx, |it| Some(book.is_extra(cx, it.id))))?
 }
 
 fn check_join(cx: &Context, book: &AddressBook, id: NodeId) -> Result<(), Obstacle> {

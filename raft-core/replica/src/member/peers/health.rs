@@ -4,11 +4,26 @@
 //! store a vote, or it does not hear another voter. Only the leader sees all of that. The voters without a [doubt](Peer::doubt) store
 //! entries and hear each other, so any majority of them elects a leader and commits.
 
+use raft_core::SendMode;
+
 use super::Peer;
+use super::liveness::Willingness;
 use crate::member::times;
 use crate::member::wire::assessment::Doubt;
 use crate::member::wire::cause::Cause;
 use crate::member::wire::trailer::{FollowerReport, Handicaps};
+
+/// How well a voter would lead, from the best to the worst.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum Suitability {
+    Healthy,
+    /// It has a problem, but may still be better than a leader that has one too.
+    Impaired,
+    /// It would have to pass the leadership on.
+    Unfit,
+    /// It may be down.
+    Silent,
+}
 
 impl Peer<'_> {
     /// Whether its latest handshake has come from a disk that takes no part in this cluster, because it is empty, was refused or
@@ -77,6 +92,23 @@ impl Peer<'_> {
         let misses_voters = self.is_late() || unheard != 0 && self.voters().any(is_missed);
         self.impairment()
             .or(misses_voters.then_some(Doubt::MissesVoters))
+    }
+
+    /// `None` if it would refuse to succeed this leader, or could not win.
+    pub(crate) fn suitability(self) -> Option<Suitability> {
+        let has_log =
+            (self.progress()).is_none_or(|it| !it.lost_entries && it.mode != SendMode::Snapshot);
+        if !has_log || !matches!(self.record().willingness, Willingness::Since(_)) {
+            None
+        } else if self.willing_since().is_none() || self.is_excluded() {
+            Some(Suitability::Silent)
+        } else if self.is_full() || self.is_behind() || self.cannot_vote() {
+            Some(Suitability::Unfit)
+        } else if self.doubt().is_some() {
+            Some(Suitability::Impaired)
+        } else {
+            Some(Suitability::Healthy)
+        }
     }
 
     fn bit(self) -> u64 {

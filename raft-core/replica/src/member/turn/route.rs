@@ -278,7 +278,7 @@ impl Member {
             }
             Admin::ShutDown(work) => {
                 let book = self.log.as_ref().map(|log| &log.components.book);
-                let to = book.and_then(|it| scaling::successor(cx, it, leadership));
+                let to = book.and_then(|it| scaling::successor(cx, it));
                 transfers::shut_down(cx, leadership, to, work);
                 self.start_drain();
             }

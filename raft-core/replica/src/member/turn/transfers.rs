@@ -15,6 +15,7 @@ fn begin(
     to: Option<NodeId>,
     work: Work,
 ) -> Successor {
+    let to = to.or_else(|| leadership.successor(cx));
     let successor = cx.node.raft().transfer_target(to);
     let event = leadership.transfer_event(cx, to, work);
     leadership.transfer_begun(cx.step(event), successor)
@@ -68,7 +69,7 @@ pub(super) fn consider(
     }
 }
 
-/// Stops the member, after a transfer if it leads. Without `to`, the core chooses the successor.
+/// Stops the member, after a transfer if it leads.
 pub(super) fn shut_down(
     cx: &mut Stepper,
     leadership: &mut LeadershipState,

@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 
 use super::Components;
 use crate::member::context::stepper::Stepper;
+use crate::member::peers::liveness::Willingness;
 
 impl Components {
     pub(super) fn tick_records(&mut self, cx: &mut Stepper) {
@@ -21,7 +22,11 @@ impl Components {
                 let keeps_up = peer.is_in_touch() && it.matched >= cx.state().commit();
                 (peer.record().log.tight_ticks).saturating_sub(keeps_up.into())
             });
+            let differs = self.comparisons.standings().should_not_lead(cx, id);
             let record = cx.record(id);
+            if differs {
+                record.willingness = Willingness::Unwilling;
+            }
             record.lagged_at = lagged_at.or(record.lagged_at);
             record.log.tight_ticks = tight_ticks;
             record.log.is_breaking = breaking.contains(&id);
