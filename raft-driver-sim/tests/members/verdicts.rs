@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use raft_core::NodeId;
 use raft_driver_sim::cluster::{Crash, Setup, Write, address};
-use raft_replica::member::{Admin, Lane};
+use raft_replica::member::{Admin, Lane, MemberChange};
 
 use super::helpers::{Nodes, T, VOTERS, bootstrap, leader, log_status, others, run_until, write};
 
@@ -288,4 +288,21 @@ fn a_new_leader_does_not_count_its_dead_predecessor_as_reachable() {
     let (leader, _) = leader(&mut cluster);
     let member = cluster.member(leader).unwrap().member();
     assert_eq!(member.voters_reachable(|_| true), 2);
+}
+
+#[test]
+fn no_removal_makes_the_majority_depend_on_an_impaired_voter() {
+    let (mut cluster, former, followers) = healthy(3);
+    let (stuck, leader) = (followers[0], followers[1]);
+    cluster.set_stalled(stuck, Lane::Apply, true);
+    write(&mut cluster, former);
+    cluster.run_for(8 * T).unwrap();
+    transfer(&mut cluster, former, leader);
+    for (node, remaining) in [(former, 3), (stuck, 2)] {
+        for _ in 0..40 {
+            cluster.admin(leader, Admin::ChangeMembers(MemberChange::Remove(node)));
+            cluster.run_for(T / 10).unwrap();
+        }
+        assert_eq!(log_status(&cluster, leader).members.len(), remaining);
+    }
 }

@@ -204,6 +204,9 @@ fn explain(cx: &Context, goal: &Goal, hindrance: Hindrance) -> ChangeState {
             Refused(ChangeError::NoPermanentMajority(goal.id()))
         }
         (Hindrance::Majority(obstacle), _) => Waiting(obstacle.to_string()),
+        (Hindrance::Impaired(id), _) => Waiting(format!(
+            "the majority would depend on node {id}, which has a problem: repair or remove that node first"
+        )),
         (Hindrance::Space, _) => waiting(
             "without this node, no majority has room on its disks: free the full disks, or delete data",
         ),

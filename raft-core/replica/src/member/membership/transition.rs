@@ -6,6 +6,7 @@ use super::majorities::{self, Role};
 use crate::member::address_book::AddressBook;
 use crate::member::context::Context;
 use crate::member::markers::Marker;
+use crate::member::peers::Peer;
 use crate::member::space::Space;
 use crate::member::wire::handshake::Obstacle;
 use crate::member::wire::incarnations::{Incarnation, Leaving, Purpose};
@@ -26,6 +27,8 @@ pub(super) enum Hindrance {
     Majority(Obstacle),
     /// The other voters would have no majority with free space.
     Space,
+    /// The majority would depend on this voter, which the leader reports as impaired.
+    Impaired(NodeId),
     Core(ChangeRefusal),
 }
 
@@ -70,8 +73,8 @@ impl Transition {
         };
         majorities::check(cx, book, id, role, self.purpose == Purpose::Extra)
             .map_err(Hindrance::Majority)?;
-        // A silent disk makes way for one with free space, so its removal must not wait for the full ones.
-        if self.is_final() && space.needs_voter(cx, id) {
+        // A full member may be unable to store the entries that it is missing, and no deletion could then be committed.
+        if self.is_final() && self.would_need(cx, |it| it.is_full()).is_some() {
             return Err(Hindrance::Space);
         }
         let Some(change) = self.change else {
@@ -89,7 +92,27 @@ impl Transition {
             cx.mark(Marker::RemovalWaitsForFollowers);
             return Err(Hindrance::Core(ChangeRefusal::NoMajority));
         }
-        Ok(())
+        // A broken path between two voters does not count, because removing either of them repairs it.
+        let needed = self.would_need(cx, |it| it.impairment().is_some());
+        needed.map_or(Ok(()), |id| Err(Hindrance::Impaired(id)))
+    }
+
+    /// An impaired voter, if those that are not impaired would lose their majority. So a cluster that has no such majority can still be
+    /// repaired, and an impaired voter can always be removed.
+    fn would_need(&self, cx: &Context, is_impaired: fn(&Peer<'_>) -> bool) -> Option<NodeId> {
+        let needed = |voters: &[Peer<'_>]| {
+            let impaired = Vec::from_iter(voters.iter().copied().filter(is_impaired));
+            (2 * impaired.len() >= voters.len()).then_some(impaired.last()?.id)
+        };
+        let mut voters = Vec::from_iter(cx.voters());
+        match self.change? {
+            _ if needed(&voters).is_some() => return None,
+            Change::Promote(id) => voters.push(cx.peer(id)),
+            // A silent disk makes way for a better one, so its removal must not wait for the others.
+            Change::Remove(id) if self.is_final() => voters.retain(|it| it.id != id),
+            Change::Remove(_) | Change::AddLearner(_) => {}
+        }
+        needed(&voters)
     }
 
     /// The entry that precedes the change, if it needs one. Call this only after a successful [`check`](Self::check).
