@@ -121,6 +121,11 @@ impl Transition {
             book.is_settled(cx),
             "a change of membership begins only when the previous one is committed",
         );
+        cx.require(
+            self.would_need(cx, |it| it.impairment().is_some())
+                .is_none(),
+            "no change of membership makes a healthy majority depend on an impaired voter",
+        );
         let number = |it: Option<Incarnation>| it.map_or(0, |it| it.number);
         let rises = number(self.incarnation) > number(book.incarnation(cx, self.id));
         cx.require(
