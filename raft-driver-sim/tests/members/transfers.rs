@@ -313,3 +313,20 @@ fn an_impaired_voter_succeeds_only_if_no_other_one_can() {
         assert!(chosen.contains(&reply.unwrap()));
     }
 }
+
+#[test]
+fn work_that_fails_is_tried_on_every_host_before_any_gets_a_second_try() {
+    let mut setup = Setup::default();
+    setup.founders = 5;
+    let mut cluster = bootstrap(&setup);
+    let mut tried = Vec::new();
+    for _ in 0..setup.founders {
+        let (node, _) = settled_leader(&mut cluster);
+        assert!(!tried.contains(&node), "{node} after {tried:?}");
+        tried.push(node);
+        cluster.admin(node, Admin::SetFit(false));
+        hand_over(&mut cluster, node, None).unwrap();
+        cluster.run_for(T).unwrap();
+        cluster.admin(node, Admin::SetFit(true));
+    }
+}

@@ -47,6 +47,8 @@ const ALREADY_STARTED: TransferError = TransferError::Refused(TransferRefusal::A
 pub(crate) struct LeadershipState {
     pub(crate) tenure: Option<Tenure>,
     pub(crate) lost: Option<(Term, LostReason)>,
+    /// Whether the driver can do the work of a leader.
+    pub(crate) is_fit: bool,
     pub(crate) distances: Distances,
     pub(crate) candidacy: Candidacy,
     preferred: PreferredLeaders,
@@ -90,6 +92,7 @@ impl LeadershipState {
         LeadershipState {
             tenure: None,
             lost: None,
+            is_fit: true,
             distances: Distances::new(&settings.config),
             preferred: PreferredLeaders::default(),
             candidacy: Candidacy::default(),
@@ -267,7 +270,9 @@ impl LeadershipState {
 
     /// The successor for a transfer that names none. This leader has to go, so it takes the best voter that it has, however bad.
     pub(crate) fn successor(&self, cx: &Context) -> Option<NodeId> {
-        succession::choose(cx, |_| Some(()))
+        // Work that has failed here may fail on other hosts too, and two of them must not take turns beside a healthy one.
+        let turn = |id| (!self.is_fit).then(|| succession::turn_of(cx, id));
+        succession::choose(cx, |it| Some(turn(it.id)))
     }
 
     /// Ends the wait for the driver's work. Returns the successor that the request has named.

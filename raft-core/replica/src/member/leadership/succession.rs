@@ -183,6 +183,11 @@ pub(crate) fn choose<R: Ord>(cx: &Context, rank: impl Fn(Peer<'_>) -> Option<R>)
     Some(chosen)
 }
 
+/// Orders the voters in a ring that begins at this leader. If each leader takes the next one, all get a turn before any gets a second.
+pub(super) fn turn_of(cx: &Context, id: NodeId) -> u64 {
+    id.0.wrapping_sub(cx.id.0)
+}
+
 impl LeadershipState {
     /// The transfer to begin for this reason, if the rules allow one. `fitness` is `None` without a log.
     pub(crate) fn consider(
@@ -247,7 +252,7 @@ impl LeadershipState {
             Reason::FullDisk(_) if !is_healthy(peer) && cx.voters().any(is_healthy) => None,
             Reason::FullDisk(offered) => (id == offered).then(Rank::default),
             // The exports of the others may be no better, so the leadership moves through all voters in turn.
-            Reason::BlockedExport => Some((id.0.wrapping_sub(cx.id.0), Duration::ZERO)),
+            Reason::BlockedExport => Some((turn_of(cx, id), Duration::ZERO)),
             Reason::SlowDisk => (latency <= cx.latency_without_leader(|id| cx.latency_of(id))?)
                 .then_some((0, latency)),
             Reason::StuckStateMachine => slow::has_kept_up(cx, id).then_some((0, latency)),

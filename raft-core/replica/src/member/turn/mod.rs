@@ -61,9 +61,8 @@ pub struct Member {
     publisher: Publisher,
     /// `None` if the member only elects a leader.
     log: Option<Box<WithLog>>,
-    /// Whether the operator has paused the member, and whether its health check passes.
+    /// Whether the operator has paused the member.
     is_paused: bool,
-    is_fit: bool,
     next_tick: Duration,
     /// Whether anything has happened since the latest [`Components::serve`].
     needs_serving: bool,
@@ -183,7 +182,6 @@ impl Member {
             state_writer,
             log,
             is_paused: false,
-            is_fit: true,
             next_tick: Duration::ZERO,
             needs_serving: true,
             drain: Drain::NotStarted,
@@ -260,7 +258,7 @@ impl Member {
             it.awaits_database(cx) || !cx.leads() && it.should_not_lead(cx, cx.id)
         };
         !self.is_paused
-            && self.is_fit
+            && self.leadership.is_fit
             && self.drain == Drain::NotStarted
             && !self.components().is_some_and(stays_out)
     }

@@ -261,7 +261,7 @@ impl Member {
                 let begun = transfers::hand_over(cx, leadership, to, work);
                 leadership.reply(token, begun);
             }
-            Admin::SetPaused(is_paused) => self.set_candidacy(is_paused, self.is_fit),
+            Admin::SetPaused(is_paused) => self.set_candidacy(is_paused, self.leadership.is_fit),
             Admin::SetFit(is_fit) => self.set_candidacy(self.is_paused, is_fit),
             Admin::SetAddresses(peers) => {
                 cx.settings.peers = peers;
@@ -342,7 +342,7 @@ impl Member {
 
     fn set_candidacy(&mut self, paused: bool, fit: bool) {
         self.is_paused = paused;
-        self.is_fit = fit;
+        self.leadership.is_fit = fit;
         info!(event = "held", node = self.cx.id.0, paused, unfit = !fit);
         self.cx.step(if self.may_campaign() {
             Event::Resume
