@@ -208,7 +208,7 @@ impl Handle {
         Ok(response)
     }
 
-    /// Transfers leadership to `to`, or with `None` to the voter that responded most recently. Returns the successor.
+    /// Transfers leadership to `to`, or with `None` to the healthiest voter. Returns the successor.
     ///
     /// When this returns, the lease has ended, and this node will not lead again in this term. The successor is told to campaign after the
     /// old leader's work has had time to stop (see [`lease`](Handle::lease)).
@@ -224,7 +224,7 @@ impl Handle {
         self.find_successor(Admin::Transfer(to))
     }
 
-    /// Transfers leadership to the voter that responded most recently. This is [`transfer`](Handle::transfer) with `None`.
+    /// Transfers leadership to the healthiest voter. This is [`transfer`](Handle::transfer) with `None`.
     ///
     /// # Errors
     ///
@@ -234,7 +234,7 @@ impl Handle {
     }
 
     /// Completes a leadership transfer, after the application has stopped its work or has tried to. Returns the successor. If `to` is
-    /// `None`, that is the voter requested earlier, or else the one that responded most recently.
+    /// `None`, that is the voter requested earlier, or else the healthiest one.
     ///
     /// When this returns, the lease has ended. With [`Work::Ended`], the successor campaigns and starts its work without delay.
     ///
@@ -307,6 +307,8 @@ impl Handle {
 
     /// Reports whether the application is able to do a leader's work. An unfit node votes, but does not campaign, and is not chosen for a
     /// leadership transfer. A leader remains leader, so also call [`transfer`](Handle::transfer).
+    ///
+    /// An unfit leader chooses the next healthy voter in the order of ids, so that every host gets a try before any gets a second.
     ///
     /// A node is fit when it starts. This setting is independent of [`pause`](Handle::pause).
     pub fn set_fit(&self, fit: bool) -> Result<(), Stopped> {

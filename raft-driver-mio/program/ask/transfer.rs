@@ -31,7 +31,7 @@ Exit status:
 Example:
   raft transfer 2 --state-dir /var/lib/raft")]
 pub(crate) struct TransferArgs {
-    /// Id of the next leader [default: the node that responded most recently]
+    /// Id of the next leader [default: the healthiest voter]
     #[arg(value_name = "ID", value_parser = parse_id)]
     id: Option<u64>,
     /// An alternative to ID, kept for compatibility

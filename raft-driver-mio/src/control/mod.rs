@@ -59,7 +59,7 @@ pub enum Request {
     /// Transfers leadership. In the response, `to` is the successor and `term` is the term of the outgoing leader. `stopping` is true if
     /// the application must first stop its work, in which case the node remains leader until it has.
     Transfer {
-        /// The successor, or `null` for the voter that responded most recently.
+        /// The successor, or `null` for the healthiest voter.
         to: Option<NodeId>,
     },
     /// Stops the node from campaigning. It still votes.
