@@ -41,6 +41,12 @@ groups:
         for: 1m
         labels: {severity: critical}
         annotations: {summary: Members hold different states. `raft compare` names them.}
+      - alert: RaftCondition
+        # Every lasting problem of a node is a condition, so this covers those without a rule of their own. A removed node harms nobody.
+        expr: max by (cluster, node, condition) (raft_condition unless on (cluster, node) raft_condition{condition="removed"} == 1) == 1
+        for: 10m
+        labels: {severity: warning}
+        annotations: {summary: A node has a lasting problem. `raft status` on that node names the remedy.}
       - alert: RaftVoterMissing
         # Healing removes the voter first, so RaftVoterDown does not count it. Only the leader's view is certain to be current.
         expr: max by (cluster) (raft_missing_voters and raft_is_leader == 1) > 0

@@ -10,8 +10,8 @@ impl Handle {
     /// Says why calls to this node fail or time out, as a sentence with the remedy. Show it beside the error of such a call.
     ///
     /// It names the [error that has stopped the node](Handle::failure), a state machine that has been busy in one call for seconds, or the
-    /// problem in the [latest status](Handle::latest), such as a missing initial member. This never blocks. The text is for people, and
-    /// may change in any release.
+    /// problem in the [latest status](Handle::latest), such as a missing initial member or any of its [conditions](Status::conditions).
+    /// This never blocks. The text is for people, and may change in any release.
     #[must_use]
     pub fn diagnosis(&self) -> String {
         // A status that says "stopped" is published after the failure, so read it first.
@@ -47,6 +47,9 @@ fn explain(status: &Status, slow_call: Option<String>) -> String {
         format!("{cause}: {}", cause.remedy_for(status.tcp))
     } else if !status.is_ready() {
         "this node is catching up with the leader: try again, or use another one".to_owned()
+    } else if !status.conditions.is_empty() {
+        let sentences = status.conditions.iter().map(|it| format!("this node {it}"));
+        Vec::from_iter(sentences).join("; ")
     } else {
         "this node knows of no problem now: its log shows earlier ones".to_owned()
     }
@@ -65,8 +68,12 @@ mod tests {
             status.log.get_or_insert_default()
         }
         type Problem = fn(&mut Status);
-        let problems: [(Problem, &str); 9] = [
+        let problems: [(Problem, &str); 10] = [
             (|it| it.leader = Some(NodeId(1)), "no problem"),
+            (
+                |it| it.conditions = [crate::Condition::SnapshotFailed].into(),
+                "cannot write a snapshot",
+            ),
             (|it| log(it).term_committed = false, "catching up"),
             (|it| it.leader = None, Cause::NoLeader.remedy()),
             (

@@ -106,6 +106,12 @@ impl Handle {
         self.inner.shared.set_program_health(health);
     }
 
+    /// For the `raft` binary: adds one of the [`Status::conditions`], or ends it. Never blocks.
+    #[doc(hidden)]
+    pub fn set_condition(&self, condition: crate::Condition, holds: bool) {
+        self.inner.shared.set_condition(condition, holds);
+    }
+
     /// For the `raft` binary: sets [`Status::restoring`].
     #[doc(hidden)]
     pub fn set_restoring(&self, restoring: bool) {

@@ -5,7 +5,7 @@ use std::fmt::{Display, Write};
 use serde_json::{Value, json};
 
 use crate::shared::MAX_STATUS_AGE;
-use crate::{Handle, HealthState, Status, TIMING_BOUNDS};
+use crate::{Condition, Handle, HealthState, Status, TIMING_BOUNDS};
 
 /// Metrics that are copied from the status, as (name, label, field, help). The label determines how the field is read:
 /// - `peer` or `member`: from each peer or member;
@@ -141,8 +141,24 @@ fn render(node: &Handle, status: Option<&Status>, hook_failures: Option<u64>) ->
             text.family(name, help, &samples(&status, label, field));
         }
         render_log(&mut text, &status["log"]);
+        render_conditions(&mut text, &status["conditions"]);
     }
     text.out
+}
+
+fn render_conditions(text: &mut Text, present: &Value) {
+    let values = [json!(0), json!(1)];
+    let sample = |condition| {
+        let name = json!(condition);
+        let holds = present.as_array().is_some_and(|it| it.contains(&name));
+        (format!(",condition={name}"), &values[usize::from(holds)])
+    };
+    let samples = Vec::from_iter(Condition::ALL.iter().map(sample));
+    text.family(
+        "condition",
+        "Whether the node has this lasting problem.",
+        &samples,
+    );
 }
 
 fn render_log(text: &mut Text, log: &Value) {

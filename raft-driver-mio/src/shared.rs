@@ -2,7 +2,7 @@
 //!
 //! No lock in this module is held across a blocking system call, because a slow disk must not extend a lease.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::future::poll_fn;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError};
@@ -10,12 +10,12 @@ use std::task::{Poll, Waker};
 use std::time::{Duration, Instant as StdInstant};
 
 use raft_core::{LogPosition, Term};
-use raft_replica::member::View;
+use raft_replica::member::{Condition, DriverHealth, ProgramState, View};
 use tracing::error;
 
 use crate::clock::Instant;
 use crate::error::{NodeError, Stopped};
-use crate::health::ProgramHealth;
+use crate::health::{HealthState, ProgramHealth};
 use crate::status::{Leadership, ProgramStatus, Status};
 
 /// A running event loop refreshes the status within a heartbeat interval and this time.
@@ -33,6 +33,8 @@ struct Watched {
     /// The application's child process, and when it was reported.
     program: Option<(StdInstant, ProgramStatus)>,
     program_health: Option<ProgramHealth>,
+    /// The conditions that the member cannot know.
+    conditions: BTreeSet<Condition>,
     /// Whether the application has stopped its work, or is stopping it.
     idle: bool,
     /// The call in which the state machine has been busy for seconds, as a sentence.
@@ -96,6 +98,7 @@ impl Shared {
                 written: StdInstant::now(),
                 program: None,
                 program_health: None,
+                conditions: BTreeSet::new(),
                 idle: false,
                 slow_call: None,
                 log_tail: None,
@@ -171,6 +174,7 @@ impl Shared {
     }
 
     pub(crate) fn set_slow_call(&self, call: Option<String>) {
+        self.set_condition(Condition::StateMachineBusy, call.is_some());
         lock(&self.watched).slow_call = call;
     }
 
@@ -187,7 +191,33 @@ impl Shared {
     }
 
     pub(crate) fn set_restoring(&self, restoring: bool) {
+        self.set_condition(Condition::Restoring, restoring);
         lock(&self.watched).status.restoring = restoring;
+    }
+
+    pub(crate) fn set_condition(&self, condition: Condition, holds: bool) {
+        let conditions = &mut lock(&self.watched).conditions;
+        match holds {
+            true => conditions.insert(condition),
+            false => conditions.remove(&condition),
+        };
+    }
+
+    pub(crate) fn health(&self) -> DriverHealth {
+        let watched = lock(&self.watched);
+        let check = watched.program_health.as_ref().map(|it| it.state);
+        let program = watched
+            .program
+            .as_ref()
+            .map(|(_, it)| match (it.pid, check) {
+                (None, _) => ProgramState::Idle,
+                (Some(_), None | Some(HealthState::Healthy)) => ProgramState::Working,
+                (Some(_), Some(_)) => ProgramState::Starting,
+            });
+        DriverHealth {
+            conditions: watched.conditions.clone(),
+            program,
+        }
     }
 
     pub(crate) fn program(&self) -> Option<ProgramStatus> {

@@ -1,6 +1,6 @@
 //! The status of a running node, and its JSON representation.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
 
 use raft_core::{LogIndex, NodeId, RoleKind, Round, Term};
@@ -9,7 +9,7 @@ use serde::{Deserialize, Serialize};
 use crate::clock::Instant;
 use crate::health::ProgramHealth;
 use raft_net::PeerReport;
-use raft_replica::member::{Elections, LogStatus, Timings};
+use raft_replica::member::{Condition, Elections, LogStatus, Timings};
 
 /// The schema version of [`Status`] in JSON. It increases when a field is removed or changes its meaning, but not when one is added.
 pub const STATUS_SCHEMA: u32 = 1;
@@ -133,6 +133,9 @@ pub struct Status {
     #[doc(hidden)]
     #[serde(default)]
     pub restoring: bool,
+    /// The node's lasting problems.
+    #[serde(default)]
+    pub conditions: BTreeSet<Condition>,
     /// The status of the log. `None` for a node that only takes part in elections.
     #[serde(default)]
     pub log: Option<LogStatus>,
@@ -186,6 +189,7 @@ impl Default for Status {
             program: None,
             program_health: None,
             restoring: false,
+            conditions: BTreeSet::new(),
             log: None,
         }
     }

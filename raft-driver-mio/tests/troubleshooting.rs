@@ -4,6 +4,8 @@ use std::collections::BTreeSet;
 use std::fs;
 use std::path::Path;
 
+use raft_driver_mio::Condition;
+
 /// The code that runs in a node, relative to this crate.
 const SOURCES: [&str; 6] = [
     "src",
@@ -58,7 +60,7 @@ fn logged_events() -> BTreeSet<String> {
     events.chain([LOGGER_EVENT.to_owned()]).collect()
 }
 
-/// The events that have a cause and a fix in a table of events.
+/// The events that have a cause and a fix in a table of events, and either conditions or the statement that they have none.
 fn documented_events() -> BTreeSet<String> {
     let paragraphs = include_str!("../docs/reference/troubleshooting.md").split("\n\n");
     let tables = paragraphs.filter(|text| text.starts_with("| event | cause | fix |"));
@@ -66,9 +68,16 @@ fn documented_events() -> BTreeSet<String> {
     rows.map(|row| {
         let cells: Vec<&str> = row.trim_matches('|').split('|').map(str::trim).collect();
         assert!(
-            cells.len() == 3 && !cells.contains(&""),
+            cells.len() == 4 && !cells.contains(&""),
             "incomplete: {row}"
         );
+        for name in cells[3].split(", ").filter(|it| *it != "none") {
+            let condition = serde_json::from_str(&name.replace('`', "\""));
+            assert!(
+                condition.is_ok_and(|it| Condition::ALL.contains(&it)),
+                "no condition: {row}"
+            );
+        }
         cells[0].trim_matches('`').to_owned()
     })
     .collect()

@@ -224,6 +224,19 @@ tests:
         eval_time: 26h
         exp_samples: [{labels: '{cluster="b"}', value: 1}]
 
+  - name: a condition that lasts, unless the node was removed
+    interval: 1m
+    input_series:
+      - {series: 'raft_condition{cluster="a",node="1",condition="memory_short"}', values: 1x12}
+      - {series: 'raft_condition{cluster="a",node="1",condition="removed"}', values: 0x12}
+      - {series: 'raft_condition{cluster="a",node="2",condition="stopping"}', values: 0x8 1x3}
+      - {series: 'raft_condition{cluster="a",node="3",condition="removed"}', values: 1x12}
+      - {series: 'raft_condition{cluster="a",node="3",condition="cannot_commit"}', values: 1x12}
+    promql_expr_test:
+      - expr: 'group by (node, condition) (ALERTS{alertname="RaftCondition",alertstate="firing"})'
+        eval_time: 12m
+        exp_samples: [{labels: '{node="1",condition="memory_short"}', value: 1}]
+
   - name: all other alerts
     interval: 1m
     input_series:

@@ -8,8 +8,8 @@ use raft_driver_mio::control::client::{self, AskError};
 use raft_driver_mio::duration;
 use raft_driver_mio::raft_replica::member::verdict;
 use raft_driver_mio::{
-    Carrier, Cause, HealthState, LogStatus, PeerStatus, ProgramEnd, ProgramHealth, ProgramStatus,
-    Status,
+    Carrier, Cause, Condition, HealthState, LogStatus, PeerStatus, ProgramEnd, ProgramHealth,
+    ProgramStatus, Status,
 };
 
 use super::survey::Survey;
@@ -35,6 +35,23 @@ const NORMAL_DROPS: [&str; 17] = [
     "stream_unknown",
     "unknown_peer",
     "unresolved",
+];
+
+/// The conditions that other lines of the output describe in detail.
+const DETAILED: [Condition; 13] = [
+    Condition::DiskFull,
+    Condition::CannotExport,
+    Condition::Restoring,
+    Condition::MisplacedRehearsal,
+    Condition::CannotCommit,
+    Condition::Waiting,
+    Condition::Removed,
+    Condition::VotersUnreachable,
+    Condition::StatesDiffer,
+    Condition::SlowLinks,
+    Condition::JoinRefused,
+    Condition::NoClusterKey,
+    Condition::MemberImpaired,
 ];
 
 /// Show the status of a running node, or of the whole cluster
@@ -187,6 +204,9 @@ fn describe(status: &Status) -> String {
     }
     if status.needs_key {
         text += "  no cluster key: anyone who reaches a node's proxy can act as a member; give all nodes --key-file\n";
+    }
+    for condition in status.conditions.iter().filter(|it| !DETAILED.contains(it)) {
+        text += &format!("  this node {condition}\n");
     }
     let dropped = status.dropped.iter();
     for (reason, count) in dropped.filter(|(it, _)| !NORMAL_DROPS.contains(&it.as_str())) {

@@ -6,7 +6,7 @@ use std::sync::mpsc::{Receiver, RecvTimeoutError, channel};
 use std::time::{Duration, Instant as StdInstant};
 
 use raft_core::{NodeId, Term};
-use raft_driver_mio::{Handle, Instant, ProgramEnd, ProgramStatus, Work};
+use raft_driver_mio::{Condition, Handle, Instant, ProgramEnd, ProgramStatus, Work};
 use rustix::process::Pid;
 use signal_hook::consts::{SIGHUP, SIGINT, SIGKILL, SIGTERM};
 use signal_hook::iterator::Signals;
@@ -370,6 +370,8 @@ impl Supervisor {
 
     /// Schedules the exit of this member. The first call determines the status.
     fn exit_with(&mut self, status: u8, signal: Option<i32>) {
+        // The node keeps working until the child has stopped, but nobody may count on it.
+        self.handle.set_condition(Condition::Stopping, true);
         self.exit.get_or_insert(Exit {
             status,
             signal,

@@ -9,7 +9,7 @@ use std::thread::{self, JoinHandle};
 use std::time::{Duration, Instant as StdInstant};
 
 use raft_core::{NodeId, Term};
-use raft_driver_mio::{Handle, Instant, Status, Work};
+use raft_driver_mio::{Condition, Handle, Instant, Status, Work};
 use tracing::{error, info, warn};
 
 use super::programs::{Hook, HookOptions};
@@ -354,7 +354,10 @@ impl Worker {
         while let Some(wake) = next {
             match wake {
                 Wake::Changed => changes += 1,
-                Wake::Stop => self.stopping = true,
+                Wake::Stop => {
+                    self.stopping = true;
+                    self.handle.set_condition(Condition::Stopping, true);
+                }
             }
             next = self.wake.try_recv().ok();
         }

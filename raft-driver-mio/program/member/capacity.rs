@@ -3,8 +3,8 @@
 use std::time::{Duration, Instant};
 use std::{io, thread};
 
-use raft_driver_mio::Replicated;
 use raft_driver_mio::kv::Store;
+use raft_driver_mio::{Condition, Replicated};
 use raft_replica::kv::MemoryGuard;
 use tracing::info;
 
@@ -61,6 +61,7 @@ fn report_shortages(store: &Replicated<Store>, total: u64) {
         // The kernel and other programs have a part of the machine's memory.
         let reachable = memory::available().map_or(total, |it| it.saturating_add(resident));
         let (report, pause) = guard.check(resident, total.min(reachable));
+        store.set_condition(Condition::MemoryShort, guard.is_short());
         let began = Instant::now();
         if let (Some(report), Some(_)) = (report, status.leader) {
             // Even if this member is slow to apply a report, it must renew it on time.

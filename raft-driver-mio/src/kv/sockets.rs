@@ -19,6 +19,7 @@ use tracing::{info, warn};
 use super::access::Access;
 use super::host::Member;
 use super::tls::{self, Stream};
+use crate::Condition;
 use crate::replicate::Replicated;
 use crate::system::unless_closed;
 use crate::system_call::failed;
@@ -32,6 +33,8 @@ const SERVE: &str = "serve the store's clients";
 
 /// How often to refresh the member list and the statistics, and to retry connections that could not be accepted for lack of file descriptors.
 const REFRESH_INTERVAL: Duration = Duration::from_secs(1);
+/// The store counts as full if it has no space for a key of this size, such as a lock.
+const SMALL_KEY_BYTES: u64 = 1024;
 
 /// How soon to look again if the node has a new leader, but has not published its status yet, if it waits for its successor, or if
 /// connections wait for a place.
@@ -160,6 +163,9 @@ impl Sockets {
         while !self.service.has_shut_down() {
             match self.poll.poll(&mut events, Some(wait)) {
                 Err(error) if error.kind() != ErrorKind::Interrupted => {
+                    self.member
+                        .store
+                        .set_condition(Condition::StoreFailed, true);
                     return warn!(event = "kv_failed", %error);
                 }
                 Ok(()) | Err(_) => {}
@@ -175,8 +181,7 @@ impl Sockets {
             if may_accept {
                 next_refresh = Instant::now() + REFRESH_INTERVAL;
                 self.tls.report_failures();
-                let statistics = self.service.statistics(&self.member);
-                *self.signal.statistics() = statistics;
+                self.refresh_statistics();
             }
             if may_accept || self.has_new_leader() {
                 self.refresh_members();
@@ -213,6 +218,19 @@ impl Sockets {
                 wait = wait.min(STATUS_DELAY);
             }
         }
+        self.member.store.set_condition(Condition::StoreFull, false);
+    }
+
+    fn refresh_statistics(&mut self) {
+        let statistics = self.service.statistics(&self.member);
+        let memory = statistics
+            .get("used_memory_dataset")
+            .zip(statistics.get("maxmemory"));
+        let is_full = memory.is_some_and(|(used, limit)| used + SMALL_KEY_BYTES > *limit);
+        self.member
+            .store
+            .set_condition(Condition::StoreFull, is_full);
+        *self.signal.statistics() = statistics;
     }
 
     /// This must precede the closing of connections, or a client's retry could reach this member again.

@@ -76,6 +76,7 @@ pub(super) fn of(member: &Member, network: &Network, started: Instant, turns: Ti
         needed_election_timeout_seconds: stats.needed_election_timeout.map(|it| it.as_secs_f64()),
         leader_changes: stats.leader_changes,
         elections: stats.elections,
+        conditions: stats.conditions,
         log: stats.log,
         ..Status::default()
     }

@@ -92,6 +92,7 @@ fn assert_log(log: &Value) {
             ("number", "id lacks"),
             ("bool", "votes learner extra caught_up cannot_export"),
             ("null", "trouble doubt"),
+            ("array", "conditions"),
             ("string", "address"),
         ],
     );
@@ -127,7 +128,7 @@ fn the_fields_of_the_status_are_documented() {
                 "datagrams_sent datagrams_received bytes_sent bytes_received",
             ),
             ("object", "dropped elections sync_seconds loop_seconds log"),
-            ("array", "peers"),
+            ("array", "peers conditions"),
             (
                 "null",
                 "program program_health lost needed_election_timeout_seconds",

@@ -4,9 +4,11 @@ use std::time::Duration;
 
 use raft_core::NodeId;
 use raft_driver_sim::cluster::{Crash, Setup, Write, address};
-use raft_replica::member::{Admin, Lane, MemberChange};
+use raft_replica::member::{Admin, Condition, DriverHealth, Lane, MemberChange, ProgramState};
 
-use super::helpers::{Nodes, T, VOTERS, bootstrap, leader, log_status, others, run_until, write};
+use super::helpers::{
+    Nodes, T, VOTERS, bootstrap, leader, log_status, others, run_until, stats, write,
+};
 
 const UNRESPONSIVE: &str =
     "does not respond to heartbeats in time (check its disk and its network)";
@@ -305,4 +307,120 @@ fn no_removal_makes_the_majority_depend_on_an_impaired_voter() {
         }
         assert_eq!(log_status(&cluster, leader).members.len(), remaining);
     }
+}
+
+fn report(
+    cluster: &mut Nodes,
+    node: NodeId,
+    condition: Option<Condition>,
+    program: Option<ProgramState>,
+) {
+    let conditions = condition.into_iter().collect();
+    cluster.admin(
+        node,
+        Admin::SetHealth(DriverHealth {
+            conditions,
+            program,
+        }),
+    );
+}
+
+/// All members give this verdict a moment later.
+#[track_caller]
+fn assert_verdicts(cluster: &mut Nodes, expected: &str) {
+    cluster.run_for(2 * T).unwrap();
+    for node in VOTERS {
+        assert_eq!(verdict(cluster, node), expected, "on node {node}");
+    }
+}
+
+const HEALTHY: &str = "healthy, tolerates 1 failure";
+
+fn degraded(node: NodeId, condition: Condition) -> String {
+    format!("degraded, tolerates 1 failure: node {node} {condition}")
+}
+
+#[test]
+fn every_member_reports_a_condition_and_stays_ready() {
+    let (mut cluster, former, followers) = healthy(3);
+    let expected = degraded(followers[1], Condition::MemoryShort);
+    report(
+        &mut cluster,
+        followers[1],
+        Some(Condition::MemoryShort),
+        None,
+    );
+    assert_verdicts(&mut cluster, &expected);
+    cluster.admin(former, Admin::Transfer(None));
+    assert_verdicts(&mut cluster, &expected);
+    assert_eq!(cluster.leader(), Some(followers[0]));
+    assert!(
+        VOTERS
+            .iter()
+            .all(|id| log_status(&cluster, *id).is_ready(*id))
+    );
+    report(&mut cluster, followers[1], None, None);
+    assert_verdicts(&mut cluster, HEALTHY);
+}
+
+#[test]
+fn a_node_that_is_stopping_is_no_spare() {
+    let (mut cluster, node, followers) = healthy(3);
+    let expected = format!("degraded, tolerates no failure: node {node} is stopping");
+    report(&mut cluster, node, Some(Condition::Stopping), None);
+    assert_verdicts(&mut cluster, &expected);
+    assert!(!log_status(&cluster, node).is_ready(node));
+    transfer(&mut cluster, node, followers[0]);
+    assert_verdicts(&mut cluster, &expected);
+}
+
+#[test]
+fn a_cluster_with_a_program_is_healthy_only_while_that_works_or_starts() {
+    use ProgramState::{Idle, Starting, Working};
+    let (mut cluster, former, followers) = healthy(3);
+    let (next, plain) = (followers[0], followers[1]);
+    report(&mut cluster, former, None, Some(Working));
+    report(&mut cluster, next, None, Some(Idle));
+    assert_verdicts(&mut cluster, &degraded(plain, Condition::NoProgram));
+    cluster.admin(plain, Admin::SetPaused(true));
+    report(&mut cluster, former, None, Some(Idle));
+    transfer(&mut cluster, former, next);
+    assert_verdicts(&mut cluster, HEALTHY);
+
+    let down = degraded(next, Condition::ProgramDown);
+    cluster.run_for(8 * T).unwrap();
+    assert_verdicts(&mut cluster, &down);
+    report(&mut cluster, next, None, Some(Starting));
+    cluster.run_for(16 * T).unwrap();
+    assert_verdicts(&mut cluster, HEALTHY);
+    for is_fit in [false, true] {
+        cluster.admin(next, Admin::SetFit(is_fit));
+        assert_verdicts(&mut cluster, &down);
+    }
+    report(&mut cluster, next, None, Some(Working));
+    assert_verdicts(&mut cluster, HEALTHY);
+}
+
+#[test]
+fn a_follower_reports_commands_that_stay_unanswered() {
+    let (mut cluster, former, followers) = healthy(3);
+    let node = followers[0];
+    let reports = |it: &Nodes| {
+        stats(it, node)
+            .conditions
+            .contains(&Condition::CommandsUnanswered)
+    };
+    for _ in 0..4 {
+        write(&mut cluster, node);
+        cluster.run_for(5 * T).unwrap();
+        assert!(!reports(&cluster));
+    }
+    cluster.limit_packets(node, 1_000);
+    cluster.propose(node, &Write::pad(2_000)).unwrap();
+    run_until(&mut cluster, |it| reports(it));
+    transfer(&mut cluster, former, followers[1]);
+    cluster.run_for(16 * T).unwrap();
+    assert!(reports(&cluster));
+    cluster.heal(node);
+    run_until(&mut cluster, |it| !reports(it));
 }

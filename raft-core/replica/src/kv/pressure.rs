@@ -47,6 +47,12 @@ impl MemoryGuard {
         }
     }
 
+    /// Whether the latest measurement has found a shortage.
+    #[doc(hidden)]
+    pub fn is_short(&self) -> bool {
+        self.is_short
+    }
+
     /// Takes a measurement in bytes. Returns a report to propose, if one is due, and the time until the next measurement.
     pub fn check(&mut self, resident: u64, limit: u64) -> (Option<Command>, Duration) {
         let percent = if self.is_short {

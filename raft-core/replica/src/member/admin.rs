@@ -1,6 +1,6 @@
 //! The requests of operators and drivers, and their replies.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::time::Duration;
 
@@ -11,6 +11,7 @@ use super::change_error::ChangeError;
 use super::change_plan::ChangePlan;
 use super::report::stats::LogStatus;
 use super::wire::compared::{CompareError, Comparison};
+use super::wire::condition::Condition;
 use super::wire::goal::{ChangeState, Goal, Step};
 
 /// How many requests of one kind wait for their reply at most.
@@ -69,6 +70,29 @@ pub enum Admin {
     /// Take the next step of a plan. The reply is [`Reply::Change`].
     #[doc(hidden)]
     Change(ChangePlan),
+    /// Replace what the driver knows about this node's health.
+    #[doc(hidden)]
+    SetHealth(DriverHealth),
+}
+
+/// What only the driver knows about a node's health. Not a stable interface.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct DriverHealth {
+    /// The conditions of the driver, the store and the application.
+    pub conditions: BTreeSet<Condition>,
+    /// `None` unless the node runs a program while it leads.
+    pub program: Option<ProgramState>,
+}
+
+/// The state of that program on this node.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum ProgramState {
+    /// It does not run.
+    Idle,
+    /// It runs, but has not passed its health check.
+    Starting,
+    /// It runs, and has passed any health check.
+    Working,
 }
 
 /// The reply to an [`Admin`] request.

@@ -202,6 +202,7 @@ mod tests {
             lacks: None,
             caught_up: None,
             doubt: None,
+            conditions: Default::default(),
             trouble: None,
             cannot_export: false,
         }

@@ -58,6 +58,8 @@ pub mod verdict;
 mod wire;
 
 pub use admin::{Admin, CompactError, MemberChange, Reply, Token, TransferError, Work};
+#[doc(hidden)]
+pub use admin::{DriverHealth, ProgramState};
 pub use change_error::ChangeError;
 #[doc(hidden)]
 pub use change_plan::ChangePlan;
@@ -97,6 +99,7 @@ pub use turn::Member;
 pub use wire::assessment::Doubt;
 pub use wire::cause::Cause;
 pub use wire::compared::{CompareError, Compared, ComparedMember, Comparison};
+pub use wire::condition::Condition;
 pub use wire::goal::Step;
 pub use wire::packet::{Channel, LinkEvent, LinkOrder, Packet, Peer};
 pub use wire::recovery::Recovery;

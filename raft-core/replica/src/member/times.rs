@@ -146,6 +146,8 @@ pub(crate) const EXPORT_TIMEOUTS: u32 = 8;
 
 /// A caller repeats its requests after this time without a result. It outlasts an election.
 pub(crate) const RETRY_TIMEOUTS: u32 = 4;
+/// That time doubles five times, so a caller that has not repeated a request for this long has given it up.
+pub(crate) const LAST_RETRY_TIMEOUTS: u32 = 33 * RETRY_TIMEOUTS;
 /// How long a busy member collects work that no client waits for. It is also at most a tenth of the heartbeat interval.
 pub(crate) const MAX_BATCH_DELAY: Duration = Duration::from_millis(5);
 /// Alarms within this time share an entry.

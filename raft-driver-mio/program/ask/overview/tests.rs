@@ -1,5 +1,5 @@
 use raft_core::{LogIndex, RoleKind, Term};
-use raft_driver_mio::{Cause, LogStatus, Status};
+use raft_driver_mio::{Cause, Condition, LogStatus, Status};
 use serde_json::{from_value, json};
 
 use super::*;
@@ -324,4 +324,18 @@ fn a_cluster_that_cannot_commit_is_unavailable_for_writes() {
 fn the_voters_of_a_node_without_a_log_are_its_peers() {
     let no_log = |it: &mut Survey| (it.status.log, it.goal) = (None, None);
     assert_verdict(4, no_log, "healthy, tolerates 2 failures");
+}
+
+#[test]
+fn each_condition_affects_the_verdict_as_documented() {
+    let reference = include_str!("../../../docs/reference/status.md");
+    let (_, table) = reference.split_once("## Conditions").unwrap();
+    for &condition in Condition::ALL {
+        let mut survey = cluster(2, 3, 0);
+        log(&mut survey).members[1].conditions = [condition].into();
+        let is_healthy = survey.findings().verdict().text.starts_with("healthy");
+        let name = json!(condition).to_string().replace('"', "`");
+        let row = format!("| {name} | {} |", if is_healthy { "yes" } else { "no" });
+        assert!(table.contains(&row), "{row}");
+    }
 }

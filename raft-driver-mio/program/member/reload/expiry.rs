@@ -3,8 +3,8 @@
 use std::fmt;
 use std::time::{Duration, SystemTime};
 
-use raft_core::NodeId;
 use raft_driver_mio::kv::Access;
+use raft_driver_mio::{Condition, Handle};
 use tracing::{error, warn};
 
 const DAY: Duration = Duration::from_secs(24 * 3600);
@@ -17,6 +17,13 @@ enum Stage {
     Expired,
 }
 
+fn stage(expiry: SystemTime, now: SystemTime) -> Option<Stage> {
+    match expiry.duration_since(now) {
+        Ok(left) => (left <= WARNING_PERIOD).then_some(Stage::Expiring),
+        Err(_) => Some(Stage::Expired),
+    }
+}
+
 /// Warns when a certificate enters a stage, and then once a day.
 #[derive(Default)]
 pub(super) struct Reminder {
@@ -25,9 +32,15 @@ pub(super) struct Reminder {
 }
 
 impl Reminder {
-    pub(super) fn log(&mut self, node: NodeId, expiry: Option<SystemTime>, now: SystemTime) {
+    pub(super) fn report(&mut self, node: &Handle, expiry: Option<SystemTime>, now: SystemTime) {
+        let stage = expiry.and_then(|it| stage(it, now));
+        node.set_condition(
+            Condition::CertificateExpiring,
+            stage == Some(Stage::Expiring),
+        );
+        node.set_condition(Condition::CertificateExpired, stage == Some(Stage::Expired));
         let Some(expiry) = expiry else { return };
-        let (node, remedy) = (node.0, "renew the certificate in --kv-tls-cert-file");
+        let (node, remedy) = (node.id().0, "renew the certificate in --kv-tls-cert-file");
         match self.due(expiry, now) {
             Some(Stage::Expiring) => warn!(
                 event = "certificate_expiring",
@@ -46,11 +59,7 @@ impl Reminder {
     }
 
     fn due(&mut self, expiry: SystemTime, now: SystemTime) -> Option<Stage> {
-        let stage = match expiry.duration_since(now) {
-            Ok(left) if left > WARNING_PERIOD => return None,
-            Ok(_) => Stage::Expiring,
-            Err(_) => Stage::Expired,
-        };
+        let stage = stage(expiry, now)?;
         let is_recent = |at| now.duration_since(at).is_ok_and(|age| age < DAY);
         if self
             .last

@@ -17,6 +17,7 @@ use std::thread;
 use std::time::{Duration, Instant, SystemTime};
 
 use raft_core::NodeId;
+use raft_driver_mio::Condition;
 use raft_driver_mio::kv::Server;
 use raft_driver_mio::{Handle, PeerAddress};
 use serde_json::{Value, json};
@@ -108,14 +109,16 @@ impl Reloader {
                 continue;
             };
             match values.and_then(|values| self.apply(values)) {
-                Ok(changed) if changed.is_empty() => {}
+                Ok(changed) if changed.is_empty() => {
+                    self.node.set_condition(Condition::ReloadFailed, false)
+                }
                 Ok(changed) => self.log("file", Ok(&changed)),
                 Err(error) => self.log("file", Err(&error)),
             }
         }
         self.secrets = secrets;
         let expiry = self.values.access.certificate_expiry();
-        self.reminder.log(self.node.id(), expiry, SystemTime::now());
+        self.reminder.report(&self.node, expiry, SystemTime::now());
     }
 
     /// Reloads on request, and returns the response for the control socket.
@@ -142,6 +145,8 @@ impl Reloader {
 
     fn log(&self, trigger: &str, result: Result<&[&str], &String>) {
         let node = self.node.id().0;
+        self.node
+            .set_condition(Condition::ReloadFailed, result.is_err());
         match result {
             Ok(changed) => info!(event = "reloaded", node, trigger, changed = list(changed)),
             Err(error) => error!(event = "reload_failed", node, trigger, error),

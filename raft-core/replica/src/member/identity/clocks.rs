@@ -38,7 +38,6 @@ impl Clocks {
         unix.as_millis().try_into().ok()
     }
 
-    #[cfg(test)]
     pub(crate) fn reported(&self) -> Vec<u64> {
         let reported = self.skewed.iter().filter(|(_, it)| **it == Skew::Reported);
         reported.map(|(id, _)| id.0).collect()

@@ -96,6 +96,7 @@ impl Admission {
             foreign_peer: self.warnings.foreign_peer(cx),
             unix_millis: self.clocks.unix_millis(cx.now),
             cannot_export: self.own.cannot_export,
+            health: cx.peers().own.health.clone(),
             findings: Findings {
                 standing: self.own.standing,
                 voters_in_touch: voters_in_touch(cx),
@@ -116,6 +117,12 @@ impl Admission {
             self.announcer.broadcast_now();
             self.send_handshakes(cx, book);
         }
+    }
+
+    /// Sends all peers a handshake, because its content has changed.
+    pub(crate) fn announce_now(&mut self) {
+        self.announcer.broadcast_now();
+        self.wake();
     }
 
     /// Since when the disk record has waited to be written.

@@ -504,6 +504,10 @@ impl Admission {
         self.warnings.other_cluster(cx)
     }
 
+    pub(crate) fn has_short_peer_list(&self) -> bool {
+        self.warnings.has_short_peer_list
+    }
+
     fn reason_to_wait(&self, cx: &Context, book: &AddressBook) -> Option<waiting::Reason> {
         let own = (&self.disk_identity, self.origin);
         waiting::reason(cx, own, &self.survivors, book)

@@ -52,6 +52,7 @@ fn process() -> Process {
         survivor: None,
         foreign_peer: None,
         unix_millis: None,
+        health: Default::default(),
         cannot_export: false,
         findings: Default::default(),
     }

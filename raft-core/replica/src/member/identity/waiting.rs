@@ -221,7 +221,7 @@ pub(super) struct Warnings {
     foreign_peers: BTreeMap<NodeId, Duration>,
     /// The latest such node that runs beside the peer with the same id, whose handshakes must not end the report.
     stranger: Option<(NodeId, Duration)>,
-    has_short_peer_list: bool,
+    pub(super) has_short_peer_list: bool,
     reason: Option<Reason>,
     /// When to log the reason. Most waits end before that. `None` once it is logged.
     log_at: Option<Duration>,

@@ -4,6 +4,8 @@
 //! store a vote, or it does not hear another voter. Only the leader sees all of that. The voters without a [doubt](Peer::doubt) store
 //! entries and hear each other, so any majority of them elects a leader and commits.
 
+use std::collections::BTreeSet;
+
 use raft_core::SendMode;
 
 use super::Peer;
@@ -11,13 +13,14 @@ use super::liveness::Willingness;
 use crate::member::times;
 use crate::member::wire::assessment::Doubt;
 use crate::member::wire::cause::Cause;
+use crate::member::wire::condition::Condition;
 use crate::member::wire::trailer::{FollowerReport, Handicaps};
 
 /// How well a voter would lead, from the best to the worst.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Suitability {
     Healthy,
-    /// It has a problem, but may still be better than a leader that has one too.
+    /// The leader doubts it, or it has a condition that the leader does not share. It may still be better than a slow leader.
     Impaired,
     /// It would have to pass the leadership on.
     Unfit,
@@ -31,6 +34,23 @@ impl Peer<'_> {
     pub(crate) fn is_excluded(self) -> bool {
         let handshake = self.handshakes.get(&self.id);
         handshake.is_some_and(|(it, _)| self.gate.excludes(self.id, &it.disk_identity))
+    }
+
+    /// The conditions that it has recently announced.
+    pub(crate) fn conditions(self) -> BTreeSet<Condition> {
+        let process = self.recent_handshake().and_then(|it| it.process.as_ref());
+        let health = (self.own().map(|it| &it.health)).or(process.map(|it| &it.health));
+        health.map(|it| it.conditions.clone()).unwrap_or_default()
+    }
+
+    fn is_stopping(self) -> bool {
+        self.conditions().contains(&Condition::Stopping)
+    }
+
+    /// This holds while it is down, because the cluster still needs the program then.
+    pub(crate) fn has_program(self) -> bool {
+        let process = (self.handshakes.get(&self.id)).and_then(|(it, _)| it.process.as_ref());
+        process.is_some_and(|it| it.health.has_program) && !self.is_excluded()
     }
 
     pub(crate) fn is_full(self) -> bool {
@@ -79,6 +99,7 @@ impl Peer<'_> {
             Some(Cause::DiskFull) => Some(Doubt::DiskFull),
             Some(_) => Some(Doubt::Other),
             None if !self.responds() => Some(Doubt::Unresponsive),
+            None if self.is_stopping() => Some(Doubt::Other),
             None if self.is_behind() => Some(Doubt::Behind),
             None => self.cannot_vote().then_some(Doubt::CannotVote),
         }
@@ -102,9 +123,13 @@ impl Peer<'_> {
             None
         } else if self.willing_since().is_none() || self.is_excluded() {
             Some(Suitability::Silent)
-        } else if self.is_full() || self.is_behind() || self.cannot_vote() {
+        } else if self.is_full() || self.is_behind() || self.cannot_vote() || self.is_stopping() {
             Some(Suitability::Unfit)
-        } else if self.doubt().is_some() {
+        } else if self.doubt().is_some()
+            || !self
+                .conditions()
+                .is_subset(&self.peers.own.health.conditions)
+        {
             Some(Suitability::Impaired)
         } else {
             Some(Suitability::Healthy)

@@ -17,6 +17,7 @@ use raft_core::{Config, NodeId, State, Term};
 use super::gate::Gate;
 use super::times;
 use super::wire::cause::Cause;
+use super::wire::condition::SelfReport;
 use super::wire::handshake::Handshakes;
 use super::wire::trailer::{FollowerReport, Handicaps};
 use liveness::Willingness;
@@ -60,6 +61,7 @@ pub(crate) struct LogHealth {
 /// What a peer would report, for this member itself.
 #[derive(Default)]
 pub(crate) struct Own {
+    pub(crate) health: SelfReport,
     pub(crate) is_full: bool,
     /// Since when it has been trying to replace the file `disk`.
     pub(crate) unrecorded_since: Option<Duration>,

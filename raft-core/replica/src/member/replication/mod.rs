@@ -31,3 +31,4 @@ pub(super) mod recent;
 pub(super) mod replay;
 pub(super) mod requests;
 pub(super) mod send_queues;
+pub(super) mod unanswered;

@@ -1,5 +1,6 @@
 //! The statistics of a member.
 
+use std::collections::BTreeSet;
 use std::time::Duration;
 
 use raft_core::{LogIndex, NodeId};
@@ -9,6 +10,7 @@ use super::timings::Timings;
 use crate::member::wire::assessment::Doubt;
 use crate::member::wire::cause::Cause;
 use crate::member::wire::compared::Comparison;
+use crate::member::wire::condition::Condition;
 
 /// A lag of this many entries is normal, because some are always in flight.
 pub(crate) const FEW_ENTRIES: u64 = 100;
@@ -31,6 +33,8 @@ pub struct Stats {
     pub sync_seconds: Timings,
     /// An election timeout that would work, while the round trips between the voters are too long for the leader's lease.
     pub needed_election_timeout: Option<Duration>,
+    /// Its lasting problems.
+    pub conditions: BTreeSet<Condition>,
     /// `None` for a member without a log.
     pub log: Option<LogStatus>,
 }
@@ -139,7 +143,10 @@ impl LogStatus {
     pub fn is_ready(&self, id: NodeId) -> bool {
         let is_up_to_date = |it: &MemberStatus| {
             let lags_little = it.lacks.is_some_and(|lag| lag <= FEW_ENTRIES);
-            it.id == id && (it.votes || it.learner) && it.caught_up.unwrap_or(lags_little)
+            it.id == id
+                && (it.votes || it.learner)
+                && it.caught_up.unwrap_or(lags_little)
+                && !it.conditions.contains(&Condition::Stopping)
         };
         self.term_committed
             && !self.removed
@@ -182,6 +189,9 @@ pub struct MemberStatus {
     /// Whether it has recently said that it [could not export its database](LogStatus::cannot_export).
     #[serde(default)]
     pub cannot_export: bool,
+    /// Its lasting problems. For another member, these are the ones that it has announced, which needs 0.1.6 or later.
+    #[serde(default)]
+    pub conditions: BTreeSet<Condition>,
     /// For the verdict: why the leader does not count on this voter. Not a stable interface.
     #[doc(hidden)]
     #[serde(default)]

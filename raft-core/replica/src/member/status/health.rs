@@ -217,6 +217,7 @@ impl Health {
                 lacks: None,
                 caught_up: None,
                 doubt: None,
+                conditions: cx.peer(id).conditions(),
                 trouble: cx.peer(id).trouble(),
                 cannot_export: match id == cx.id {
                     true => status.cannot_export.is_some(),

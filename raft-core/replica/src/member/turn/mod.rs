@@ -6,13 +6,15 @@
 //!
 //! `steps.rs` has the steps, `route.rs` delivers each input to the component that owns it, `actions.rs` carries out the actions of the
 //! core, and `inspect.rs` has the accessors and the invariants. `drain.rs` delays an orderly stop until the pending commands have finished.
-//! [`components`] owns the components that depend on the log, and builds them from the [`contents`] of the data directory.
+//! [`components`] owns the components that depend on the log, and builds them from the [`contents`] of the data directory. [`conditions`]
+//! collects the lasting problems of all of them.
 //!
 //! Only this folder gives the core an input, because only it has the [`Stepper`]. The components return their decisions, and [`transfers`]
 //! carries out those that end a leadership.
 
 mod actions;
 mod components;
+mod conditions;
 pub(super) mod contents;
 mod drain;
 mod inspect;
@@ -48,6 +50,7 @@ use super::status::publisher::Publisher;
 use super::times;
 use super::wire::packet::{Channel, LinkOrder, Peer};
 use components::Components;
+use conditions::Driver;
 use contents::{DiskContents, LogContents, stored};
 use drain::Drain;
 
@@ -63,6 +66,7 @@ pub struct Member {
     log: Option<Box<WithLog>>,
     /// Whether the operator has paused the member.
     is_paused: bool,
+    driver: Driver,
     next_tick: Duration,
     /// Whether anything has happened since the latest [`Components::serve`].
     needs_serving: bool,
@@ -182,6 +186,7 @@ impl Member {
             state_writer,
             log,
             is_paused: false,
+            driver: Driver::default(),
             next_tick: Duration::ZERO,
             needs_serving: true,
             drain: Drain::NotStarted,

@@ -263,6 +263,7 @@ impl Member {
             }
             Admin::SetPaused(is_paused) => self.set_candidacy(is_paused, self.leadership.is_fit),
             Admin::SetFit(is_fit) => self.set_candidacy(self.is_paused, is_fit),
+            Admin::SetHealth(health) => self.set_health(health),
             Admin::SetAddresses(peers) => {
                 cx.settings.peers = peers;
                 if let Some(log) = &mut self.log {
@@ -343,6 +344,7 @@ impl Member {
     fn set_candidacy(&mut self, paused: bool, fit: bool) {
         self.is_paused = paused;
         self.leadership.is_fit = fit;
+        self.driver.has_failed |= !fit;
         info!(event = "held", node = self.cx.id.0, paused, unfit = !fit);
         self.cx.step(if self.may_campaign() {
             Event::Resume
@@ -387,6 +389,9 @@ fn route_note(
     from: NodeId,
     note: Note,
 ) {
+    if matches!(note, Note::Full | Note::TooLarge { .. }) {
+        components.unanswered.clear();
+    }
     let Components {
         links,
         snapshots,

@@ -94,6 +94,7 @@ impl Member {
                 transfers::consider(cx, &mut self.leadership, components, reason);
             }
         }
+        self.announce_conditions();
         true
     }
 

@@ -11,10 +11,13 @@
 mod problem;
 mod survey;
 
+use std::collections::BTreeMap;
+
 use raft_core::NodeId;
 
 use super::wire::assessment::Doubt;
 use super::wire::cause::Cause;
+use super::wire::condition::{Condition, Scope};
 pub use problem::Problem;
 pub use survey::{Report, Survey};
 
@@ -107,16 +110,7 @@ impl Voters<'_> {
                 Some(_) => {}
             }
         }
-        for id in log
-            .members
-            .iter()
-            .filter(|it| it.cannot_export)
-            .map(|it| it.id)
-        {
-            problems.push(format!(
-                "node {id} cannot export its database (its own status says why)"
-            ));
-        }
+        problems.extend(self.conditions(Scope::Announced));
         let second = |id| {
             format!(
                 "a node with the id {id} belongs to a second cluster (stop one of the two clusters, and keep its files)"
@@ -132,7 +126,33 @@ impl Voters<'_> {
                 describe_differing(&log.differing)
             ));
         }
+        // The sentences above are more precise, but no condition may depend on having one.
+        if problems.is_empty() {
+            return self.conditions(Scope::Observed);
+        }
         problems
+    }
+
+    /// A sentence for each such condition. A member with a [`Problem`] is left out, because that may be the cause.
+    fn conditions(&self, scope: Scope) -> Vec<String> {
+        let mut nodes = BTreeMap::<_, Vec<_>>::new();
+        for member in self.survey.log.iter().flat_map(|log| &log.members) {
+            let mut conditions = member.conditions.clone();
+            conditions.retain(|_| self.survey.problem(member.id).is_none());
+            // Earlier releases report only this one.
+            conditions.extend(member.cannot_export.then_some(Condition::CannotExport));
+            for condition in conditions.into_iter().filter(|it| it.scope() == scope) {
+                nodes
+                    .entry(condition)
+                    .or_default()
+                    .push(member.id.to_string());
+            }
+        }
+        let describe = |(condition, ids): (Condition, Vec<String>)| match &ids[..] {
+            [id] => format!("node {id} {condition}"),
+            ids => format!("each of nodes {} {condition}", ids.join(", ")),
+        };
+        nodes.into_iter().map(describe).collect()
     }
 
     fn verdict(&self) -> Verdict {
@@ -162,7 +182,12 @@ impl Voters<'_> {
         let storing = self.count(|it| {
             matches!(
                 it,
-                None | Some(Problem::Behind | Problem::MissesVoters | Problem::CannotVote)
+                None | Some(
+                    Problem::Behind
+                        | Problem::MissesVoters
+                        | Problem::CannotVote
+                        | Problem::Stopping
+                )
             )
         });
         // The fault may be between this node and the silent ones.
@@ -202,6 +227,8 @@ impl Voters<'_> {
             **id != leader
                 && self.survey.problem(**id).is_none()
                 && self.survey.report(**id).is_some_and(|it| it.may_lead)
+                && (self.survey.member(**id))
+                    .is_none_or(|it| !it.conditions.contains(&Condition::NoProgram))
         };
         let successors = self.voters.iter().filter(is_successor).count();
         let spare = (self.count(|it| it.is_none())).saturating_sub(self.majority());

@@ -7,6 +7,7 @@ use raft_core::NodeId;
 use super::survey::Survey;
 use crate::member::wire::assessment::Doubt;
 use crate::member::wire::cause::Cause;
+use crate::member::wire::condition::Condition;
 
 /// If several apply, the first one counts.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -21,6 +22,8 @@ pub enum Problem {
     CutOff,
     /// It accepts no entries. Only the leader may know the cause.
     Trouble(Option<Cause>),
+    /// It still works, but is certain to exit.
+    Stopping,
     /// It sends reports, but does not respond to the leader's heartbeats in time, for example because its disk hangs.
     Unresponsive,
     /// It has not stored or applied what is committed.
@@ -37,7 +40,8 @@ impl fmt::Display for Problem {
             Problem::Silent => f.write_str("does not respond"),
             Problem::Excluded => f.write_str("has no usable data of this cluster"),
             Problem::Waiting => f.write_str("is waiting to take part"),
-            Problem::CutOff => f.write_str("does not follow the leader"),
+            Problem::Stopping => f.write_str("is stopping"),
+Problem::CutOff => f.write_str("does not follow the leader"),
             Problem::Trouble(Some(cause)) => write!(f, "accepts no entries ({cause})"),
             Problem::Trouble(None) => {
                 f.write_str("accepts no entries (the leader's status says why)")
@@ -69,6 +73,8 @@ impl Survey<'_> {
             return Some(Problem::CutOff);
         } else if trouble.is_some() {
             return Some(Problem::Trouble(trouble));
+        } else if member.is_some_and(|it| it.conditions.contains(&Condition::Stopping)) {
+            return Some(Problem::Stopping);
         }
         // Without a leader, there is nothing to catch up with.
         let (_, leader) = leader?;

@@ -22,7 +22,7 @@ pub enum Doubt {
     DiskFull,
     /// It can append to its log, but cannot replace a file, so it would fail at the next election.
     CannotVote,
-    /// It accepts no entries for another reason, including any that only a later release reports.
+    /// It is stopping, or accepts no entries for another reason, including any that only a later release reports.
     #[serde(other)]
     Other,
 }

@@ -15,6 +15,7 @@ pub(super) mod assessment;
 pub(super) mod cause;
 pub(super) mod compared;
 pub(super) mod comparison;
+pub(super) mod condition;
 pub(super) mod frames;
 pub(super) mod goal;
 pub(super) mod handshake;

@@ -150,7 +150,7 @@ impl Compaction {
     }
 
     /// Whether the latest attempt that has ended was a failure.
-    pub(super) fn has_failed(&self) -> bool {
+    pub(crate) fn has_failed(&self) -> bool {
         matches!(
             self.state,
             State::Failed | State::Writing(Attempt { is_retry: true, .. })

@@ -83,6 +83,7 @@ impl Components {
         // A session's first request names the initial state, so it must wait for the snapshot that is about to replace that state.
         let has_state = self.snapshots.has_state() && !cx.backing.is_missing();
         if !cx.is_joining() && has_state && !self.is_removed() {
+            self.unanswered.submitted(cx, &request.bytes);
             self.requests.push(cx, cx.id, request);
         }
     }
@@ -121,6 +122,9 @@ impl Components {
         let bytes = contents.iter().flatten().map(|it| it.len() as u64).sum();
         let largest = contents.iter().flatten().map(|it| it.len()).max();
         self.requests.breaks.progressed(largest.unwrap_or(0));
+        for entry in contents.iter().flatten() {
+            self.unanswered.entry_received(entry);
+        }
         let mut usage = self.usage(cx);
         if self.applier.awaits_space() && self.applier.backlog() >= cx.settings.limits.backlog {
             // The log may have space, but the entries would pile up in memory.

@@ -42,6 +42,7 @@ use crate::member::replication::reads::Reads;
 use crate::member::replication::replay::Replay;
 use crate::member::replication::requests::Requests;
 use crate::member::replication::send_queues::SendQueues;
+use crate::member::replication::unanswered::Unanswered;
 use crate::member::snapshot::Snapshots;
 use crate::member::space::Space;
 use crate::member::space::policy::{self, Cleanup, Usage};
@@ -59,6 +60,7 @@ pub(crate) struct Components {
     replay: Replay,
     requests: Requests,
     healer: Healer,
+    pub(super) unanswered: Unanswered,
     pub(super) links: Links,
     pub(super) reads: Reads,
     pub(super) snapshots: Snapshots,
@@ -104,6 +106,7 @@ impl Components {
             replay: Replay::default(),
             requests: Requests::new(stored.checks, seed),
             healer: Healer::default(),
+            unanswered: Unanswered::default(),
             links: Links::default(),
             reads: Reads::new(seed >> 1),
             snapshots: Snapshots::new(cx, stored.snapshot, size),
@@ -180,6 +183,7 @@ impl Components {
                 self.book.commit(position.index);
                 self.book.follow_members(cx);
                 self.replay = Replay::default();
+                self.unanswered.clear();
                 cx.backing.install(&snapshot);
                 self.applier.load(cx, &snapshot);
                 self.snapshots.installed(snapshot);
@@ -363,6 +367,7 @@ impl Components {
         if leader.is_some() && leader != self.leader {
             self.leader = leader;
             self.requests.breaks = Default::default();
+            self.unanswered.clear();
             self.snapshots.receiver.abandon();
             self.retry_requests(cx);
             if cx.leads()

@@ -1,0 +1,129 @@
+//! Collects this node's [conditions](Condition) from its components and its driver.
+
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+use super::Member;
+use super::drain::Drain;
+use crate::member::admin::{DriverHealth, ProgramState};
+use crate::member::peers::Peer;
+use crate::member::report::stats::{MemberStatus, RehearsalHold, Stats};
+use crate::member::times;
+use crate::member::wire::condition::{Condition, Scope, SelfReport};
+
+/// What the driver has reported.
+#[derive(Default)]
+pub(super) struct Driver {
+    health: DriverHealth,
+    program_changed_at: Duration,
+    /// Whether it has been unfit since its program last worked.
+    pub(super) has_failed: bool,
+}
+
+fn present<const N: usize>(all: [(Condition, bool); N]) -> impl Iterator<Item = Condition> {
+    (all.into_iter()).filter_map(|(it, holds)| holds.then_some(it))
+}
+
+impl Member {
+    pub(super) fn set_health(&mut self, health: DriverHealth) {
+        if health.program != self.driver.health.program {
+            self.driver.program_changed_at = self.cx.now;
+            self.driver.has_failed &= health.program != Some(ProgramState::Working);
+        }
+        self.driver.health = health;
+        self.announce_conditions();
+    }
+
+    /// Tells the peers if the conditions have changed.
+    pub(super) fn announce_conditions(&mut self) {
+        let mut health = SelfReport {
+            conditions: self.own_conditions(),
+            has_program: self.driver.health.program.is_some(),
+        };
+        (health.conditions).retain(|it| it.scope() == Scope::Announced);
+        if let Some(log) = &mut self.log
+            && health != self.cx.peers().own.health
+        {
+            self.cx.peers_mut().own.health = health;
+            log.admission.announce_now();
+        }
+    }
+
+    /// An ordinary start or transfer is no problem. A start after a failure is, or a program that never passes its check would look healthy.
+    fn is_program_down(&self) -> bool {
+        match (self.driver.health.program, self.leadership.tenure) {
+            (Some(_), _) if !self.leadership.is_fit => true,
+            (Some(ProgramState::Starting), Some(_)) => self.driver.has_failed,
+            (Some(ProgramState::Idle), Some(tenure)) => {
+                let due = tenure.may_start.max(self.driver.program_changed_at);
+                self.cx.since(due) >= times::LASTING_TIMEOUTS * self.cx.election_timeout()
+            }
+            _ => false,
+        }
+    }
+
+    fn lacks_program(&self) -> bool {
+        let cx = &self.cx;
+        let campaigns =
+            cx.votes(cx.id) == Some(true) && !cx.settings.config.witness() && !self.is_paused;
+        self.driver.health.program.is_none()
+            && (campaigns || cx.leads())
+            && cx.voters().any(Peer::has_program)
+    }
+
+    /// The conditions that need no status.
+    pub(super) fn own_conditions(&self) -> BTreeSet<Condition> {
+        use Condition::*;
+        let mut conditions = self.driver.health.conditions.clone();
+        conditions.extend(present([
+            (Stopping, self.drain != Drain::NotStarted),
+            (Unfit, !self.leadership.is_fit),
+            (ProgramDown, self.is_program_down()),
+            (NoProgram, self.lacks_program()),
+        ]));
+        if let Some(log) = &self.log {
+            let (admission, components) = (&log.admission, &log.components);
+            let compaction = &components.snapshots.compaction;
+            let is_misplaced = admission.rehearsal_hold() == Some(RehearsalHold::OtherCluster);
+            conditions.extend(present([
+                (DiskFull, components.space.is_full()),
+                (SnapshotFailed, compaction.has_failed()),
+                (CannotExport, compaction.reports_no_exports()),
+                (
+                    CommandsUnanswered,
+                    components.unanswered.has_lasted(&self.cx),
+                ),
+                (ShortPeerList, admission.has_short_peer_list()),
+                (MisplacedRehearsal, is_misplaced),
+                (ClocksDiffer, !admission.clocks.reported().is_empty()),
+            ]));
+        }
+        conditions
+    }
+
+    /// Adds the conditions that sum up other fields.
+    pub(super) fn add_observed_conditions(&self, stats: &mut Stats) {
+        use Condition::*;
+        (stats.conditions).extend(stats.needed_election_timeout.map(|_| SlowLinks));
+        let Some(log) = &mut stats.log else {
+            return;
+        };
+        let is_impaired = |it: &MemberStatus| {
+            it.trouble.is_some() || it.doubt.is_some() || it.caught_up == Some(false)
+        };
+        let has_impaired = log.members.iter().any(is_impaired) || !log.missing.is_empty();
+        stats.conditions.extend(present([
+            (CannotCommit, log.cannot_commit.is_some()),
+            (Waiting, log.waits_for.is_some()),
+            (Removed, log.removed),
+            (MemberImpaired, self.cx.leads() && has_impaired),
+            (VotersUnreachable, !log.unreachable.is_empty()),
+            (OtherCluster, log.other_cluster.is_some()),
+            (StatesDiffer, !log.differing.is_empty()),
+            (JoinRefused, !log.refused_joins.is_empty()),
+        ]));
+        if let Some(own) = log.members.iter_mut().find(|it| it.id == self.cx.id) {
+            own.conditions.clone_from(&stats.conditions);
+        }
+    }
+}

@@ -1,0 +1,100 @@
+//! The lasting problems that a node can have.
+//!
+//! The status, the verdict, the diagnosis, the gauge `raft_condition` and its alert all go through a node's set of conditions, so a row
+//! in this table reaches all of them. Handshakes carry the index of a row, so add new ones at the end.
+
+use std::collections::BTreeSet;
+use std::fmt;
+
+use serde::{Deserialize, Serialize};
+
+/// How a condition reaches the verdict.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Scope {
+    /// Only the node itself can know it, so it tells its peers.
+    Announced,
+    /// It sums up other fields of the node's status, which have the details.
+    Observed,
+    /// The service works, so the verdict ignores it.
+    Advisory,
+}
+
+macro_rules! conditions {
+    ($($name:ident, $scope:ident, $problem:literal, $remedy:literal;)*) => {
+        /// A lasting problem of a node. It is displayed with its remedy, as the rest of a sentence that begins with the node.
+        #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+        #[serde(rename_all = "snake_case")]
+        #[non_exhaustive]
+        pub enum Condition {
+            $(#[doc = concat!("The node ", $problem, ".")] $name,)*
+            /// A problem that only a later release knows.
+            #[serde(other)]
+            Other,
+        }
+
+        impl Condition {
+            /// The conditions that a node of this release can have.
+            #[doc(hidden)]
+            pub const ALL: &[Condition] = &[$(Condition::$name),*];
+
+            fn row(self) -> (Scope, &'static str, &'static str) {
+                match self {
+                    $(Condition::$name => (Scope::$scope, $problem, $remedy),)*
+                    Condition::Other => (Scope::Announced, "has a problem", "its own status says which"),
+                }
+            }
+        }
+    };
+}
+
+conditions! {
+    Stopping, Announced, "is stopping", "wait until it has restarted";
+    DiskFull, Announced, "has a full disk", "free disk space, or delete data";
+    SnapshotFailed, Announced, "cannot write a snapshot, so it could not heal another node", "see snapshot_failed in its log";
+    CannotExport, Announced, "cannot export its database", "its own status says why";
+    ShortPeerList, Announced, "lists too few peers to heal after losing its disk", "list all voters in Settings::peers";
+    CommandsUnanswered, Announced, "gets no response to the commands that it forwards", "check its connection to the leader, or restart it";
+    StateMachineBusy, Announced, "has been in one call of its state machine for seconds", "see state_machine_busy in its log";
+    MemoryShort, Announced, "is nearly out of memory, so all nodes refuse new keys", "restart it, give it more memory, or delete keys";
+    StoreFull, Announced, "refuses new keys, because the store is at its memory limit", "delete keys, or raise the limit";
+    StoreFailed, Announced, "has stopped serving the store", "restart it";
+    CertificateExpired, Announced, "serves the store with an expired certificate", "renew it";
+    ProgramDown, Announced, "has a program that has failed or does not start", "its own status says why";
+    NoProgram, Announced, "may lead, but has no program, while another voter has one", "give it the program, or make it a witness";
+    Restoring, Announced, "runs no program until a restore has finished", "repeat the restore if it was interrupted";
+    MisplacedRehearsal, Announced, "belongs to a rehearsal, and has heard another cluster", "put its own data directory back, or give the rehearsal another key";
+    CannotCommit, Observed, "cannot commit", "its status names the cause";
+    Waiting, Observed, "is waiting to take part", "its status says for what";
+    Removed, Observed, "was removed from the cluster", "stop it, or use Handle::add_voter";
+    MemberImpaired, Observed, "leads a member that is down, missing, behind or impaired", "see LogStatus::members";
+    VotersUnreachable, Observed, "does not hear all voters", "check the network between them";
+    OtherCluster, Observed, "knows of a second cluster with the same name", "stop one of the two, and keep its files";
+    StatesDiffer, Observed, "knows of members whose states differ", "see Replicated::compare";
+    SlowLinks, Observed, "finds the links too slow for the lease", "raise Options::election_timeout on all nodes";
+    Unfit, Advisory, "cannot do a leader's work, so it does not campaign", "its log says why";
+    JoinRefused, Advisory, "knows of a node that cannot join", "its status says why";
+    ClocksDiffer, Advisory, "has another time of day than a peer", "synchronize the clocks";
+    NoClusterKey, Advisory, "is reached through a proxy, but has no cluster key", "set Settings::keys on all nodes";
+    CertificateExpiring, Advisory, "has a certificate that expires within 14 days", "renew it";
+    ReloadFailed, Advisory, "could not reload its configuration", "see reload_failed in its log";
+}
+
+impl Condition {
+    pub(crate) fn scope(self) -> Scope {
+        self.row().0
+    }
+}
+
+impl fmt::Display for Condition {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let (_, problem, remedy) = self.row();
+        write!(f, "{problem} ({remedy})")
+    }
+}
+
+/// What a node's handshakes say about its health. Later releases may append fields.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct SelfReport {
+    pub(crate) conditions: BTreeSet<Condition>,
+    pub(crate) has_program: bool,
+}
