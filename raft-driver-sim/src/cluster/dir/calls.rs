@@ -32,6 +32,9 @@ impl Dir for SimDir {
     fn rename(&self, from: &str, to: &str) -> io::Result<()> {
         let mut volume = self.volume();
         let number = volume.find(from)?;
+        if volume.fails_snapshots && from.starts_with("snapshots/") && from.ends_with(".tmp") {
+            return Err(io::Error::other(super::INJECTED));
+        }
         volume.rename(Some(from), Some((to, number)))
     }
 

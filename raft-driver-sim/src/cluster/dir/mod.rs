@@ -45,6 +45,7 @@ struct Volume {
     fatal_call: Option<u64>,
     database: Stored,
     export_error: Option<ExportError>,
+    fails_snapshots: bool,
     random: Random,
 }
 
@@ -212,6 +213,7 @@ impl SimDir {
             fatal_call: None,
             database: Stored::default(),
             export_error: None,
+            fails_snapshots: false,
             random,
         })))
     }
@@ -241,6 +243,11 @@ impl SimDir {
     /// Makes the exports of that database fail, until the faults end.
     pub(super) fn fail_exports(&self, error: ExportError) {
         self.volume().export_error = Some(error);
+    }
+
+    /// Keeps the member from writing a snapshot of its own state.
+    pub(super) fn fail_snapshots(&self, fails: bool) {
+        self.volume().fails_snapshots = fails;
     }
 
     pub(super) fn export_error(&self) -> Option<ExportError> {
@@ -335,6 +342,7 @@ impl SimDir {
         volume.inodes = u64::MAX;
         volume.failing_call = None;
         volume.export_error = None;
+        volume.fails_snapshots = false;
     }
 
     /// Flips a bit in a file whose name begins with `prefix`, and returns the name. The last write to a log segment is never chosen,

@@ -109,6 +109,10 @@ pub(super) enum Trial {
     BesideFullDisk(NodeId),
     /// All faults end, and the disk of this voter hangs. The followers get no assessment, as from a leader of 0.1.4.
     UnderEarlierLeader(NodeId),
+    /// All faults end, and this voter cannot write a snapshot. No member may call that healthy.
+    BesideFailingSnapshots(NodeId),
+    /// The same, but its driver reports a shortage of memory.
+    BesideMemoryShortage(NodeId),
 }
 
 /// The initial members of the new cluster that get the backup.

@@ -104,6 +104,8 @@ syntax! {
         (Step::RequestChange(node)) = ["request-change" "at" node],
         (Step::Verdict(Trial::AsItIs(load))) = ["test-verdict" "load" load],
         (Step::Verdict(Trial::BesideFullDisk(node))) = ["test-verdict" "with-full-disk-of" node],
+        (Step::Verdict(Trial::BesideFailingSnapshots(node))) = ["test-verdict" "with-failing-snapshots-of" node],
+        (Step::Verdict(Trial::BesideMemoryShortage(node))) = ["test-verdict" "with-memory-shortage-of" node],
         (Step::Verdict(Trial::UnderEarlierLeader(node))) = ["test-verdict" "under-earlier-leader" "with-hung-disk-of" node],
         (Step::EndFaults) = ["end-faults"],
         (Step::Lasting(node, fault)) = ["node" node "stays" fault],

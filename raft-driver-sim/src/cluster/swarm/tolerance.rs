@@ -6,7 +6,7 @@ use core::time::Duration;
 use std::collections::{BTreeMap, BTreeSet};
 
 use raft_core::{LogIndex, NodeId};
-use raft_replica::member::{Lane, Stats};
+use raft_replica::member::{Admin, CompactError, Condition, DriverHealth, Lane, Reply, Stats};
 
 use super::plan::Disks;
 use super::run::{Phase, Run};
@@ -46,7 +46,7 @@ struct Claim {
 }
 
 /// What shows that a fault has struck a running machine: its starts, its disk id, and whether it has free space.
-type Condition = BTreeMap<NodeId, (u32, Option<u64>, bool)>;
+type Signs = BTreeMap<NodeId, (u32, Option<u64>, bool)>;
 
 impl Run<'_> {
     pub(super) fn may_try_verdict(&self, trial: Trial) -> bool {
@@ -55,7 +55,9 @@ impl Run<'_> {
                 Trial::AsItIs(_) => true,
                 Trial::BesideFullDisk(node) => self.machines().contains(&node),
                 // The reports alone do not show a full disk.
-                Trial::UnderEarlierLeader(node) => {
+                Trial::UnderEarlierLeader(node)
+                | Trial::BesideFailingSnapshots(node)
+                | Trial::BesideMemoryShortage(node) => {
                     self.plan.disks == Disks::Ample && self.operator.voters.contains(&node)
                 }
             }
@@ -63,6 +65,8 @@ impl Run<'_> {
 
     pub(super) fn try_verdict(&mut self, trial: Trial) -> Result<(), Failure> {
         let (load, leader) = match trial {
+            Trial::BesideFailingSnapshots(node) => return self.fail_snapshots(node),
+            Trial::BesideMemoryShortage(node) => return self.run_short_of_memory(node),
             Trial::AsItIs(load) => (load, Leader::Current),
             Trial::BesideFullDisk(_) => (Load::None, Leader::Current),
             Trial::UnderEarlierLeader(node) => {
@@ -81,7 +85,7 @@ impl Run<'_> {
             self.cluster.disk(node).fill(0);
             self.pass(self.plan.timeout() * QUIET_TIMEOUTS)?;
         }
-        let before = self.condition();
+        let before = self.signs();
         self.pass(self.plan.timeout() * NOTICE_TIMEOUTS)?;
         if let Some(claim) = self.boldest_claim(leader)? {
             let is_recent = self.is_struck_since(&before);
@@ -94,6 +98,58 @@ impl Run<'_> {
             }
         }
         self.set_load(former_load);
+        Ok(())
+    }
+
+    fn fail_snapshots(&mut self, node: NodeId) -> Result<(), Failure> {
+        self.check(Check::Responses)?;
+        self.phase = Phase::Faults;
+        self.cluster.disk(node).fail_snapshots(true);
+        self.touch_disks()?;
+        let token = self.cluster.admin(node, Admin::Compact);
+        self.pass(self.plan.timeout() * QUIET_TIMEOUTS)?;
+        if self.cluster.reply(token) == Some(Reply::Compacted(Err(CompactError::SnapshotFailed))) {
+            self.expect_unhealthy(node, Condition::SnapshotFailed)?;
+        }
+        self.cluster.disk(node).fail_snapshots(false);
+        Ok(())
+    }
+
+    fn run_short_of_memory(&mut self, node: NodeId) -> Result<(), Failure> {
+        self.check(Check::Responses)?;
+        self.phase = Phase::Faults;
+        let health = DriverHealth {
+            conditions: [Condition::MemoryShort].into(),
+            program: None,
+        };
+        self.cluster.admin(node, Admin::SetHealth(health));
+        self.expect_unhealthy(node, Condition::MemoryShort)?;
+        self.cluster
+            .admin(node, Admin::SetHealth(DriverHealth::default()));
+        Ok(())
+    }
+
+    /// The leadership moves, and all members must notice that the service does not work.
+    fn expect_unhealthy(&mut self, node: NodeId, condition: Condition) -> Result<(), Failure> {
+        if (self.cluster).exempts(Exemption::NoClusterId, self.cluster_id(node).is_none()) {
+            return Ok(());
+        }
+        let before = self.signs();
+        if let Some(leader) = self.cluster.leader() {
+            self.cluster.admin(leader, Admin::Transfer(None));
+        }
+        self.pass(self.plan.timeout() * NOTICE_TIMEOUTS)?;
+        let is_wrong = |id: &NodeId| {
+            self.cluster
+                .verdict(*id)
+                .is_some_and(|it| it.text.starts_with("healthy"))
+        };
+        if let Some(wrong) = self.operator.members().into_iter().find(is_wrong)
+            && !(self.cluster).exempts(Exemption::LateFault, self.is_struck_since(&before))
+        {
+            let text = format!("node {wrong} says \"healthy\", but node {node} {condition}");
+            return Err(self.cluster.broken(Promise::ReportsHealth, text));
+        }
         Ok(())
     }
 
@@ -110,7 +166,7 @@ impl Run<'_> {
         self.cluster.host(machine).settings.config.id()
     }
 
-    fn condition(&self) -> Condition {
+    fn signs(&self) -> Signs {
         let of = |id| {
             let disk = self.cluster.member(id).and_then(|it| it.member().disk());
             let starts = self.cluster.counts(id).starts;
@@ -120,8 +176,8 @@ impl Run<'_> {
     }
 
     /// Whether a machine has since exited, given up its disk, or run out of space.
-    fn is_struck_since(&self, before: &Condition) -> bool {
-        let now = self.condition();
+    fn is_struck_since(&self, before: &Signs) -> bool {
+        let now = self.signs();
         before.iter().any(|(id, &(starts, disk, had_space))| {
             (now.get(id)).is_none_or(|it| {
                 (it.0, it.1) != (starts, disk) || had_space && self.is_full_for_now(*id)
@@ -233,7 +289,7 @@ impl Run<'_> {
             self.cluster.crash(machine, Crash::Kill);
         }
         self.set_load(Load::None);
-        let (before, began) = (self.condition(), self.cluster.now());
+        let (before, began) = (self.signs(), self.cluster.now());
         let commits = self.rest_commits(&before)?;
         self.was_checked(Promise::ToleratesFailures, began);
         if !commits && !(self.cluster).exempts(Exemption::LateFault, self.is_struck_since(&before))
@@ -255,7 +311,7 @@ impl Run<'_> {
     }
 
     /// Whether a majority of the voters applies a command that follows all present entries.
-    fn rest_commits(&mut self, before: &Condition) -> Result<bool, Failure> {
+    fn rest_commits(&mut self, before: &Signs) -> Result<bool, Failure> {
         let (last, mut earlier) = (self.last_of_all(), None);
         for timeouts in 0..COMMIT_TIMEOUTS {
             self.send_commands(timeouts)?;

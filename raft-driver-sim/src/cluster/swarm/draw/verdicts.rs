@@ -28,6 +28,14 @@ impl Draw<'_, '_> {
             let trial = Trial::BesideFullDisk(self.dice.pick(&voters));
             self.run.perform(Step::Verdict(trial))?;
         }
+        if self.dice.one_in(3) {
+            let node = self.dice.pick(&voters);
+            let trial = self.dice.pick(&[
+                Trial::BesideFailingSnapshots(node),
+                Trial::BesideMemoryShortage(node),
+            ]);
+            self.run.perform(Step::Verdict(trial))?;
+        }
         // A larger cluster offers more combinations.
         for _ in 0..if self.is_brief() { 1 } else { voters.len() / 2 } {
             self.run.perform(Step::EndFaults)?;
