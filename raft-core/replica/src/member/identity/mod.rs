@@ -58,6 +58,7 @@ mod history;
 pub(super) mod lost_writes;
 mod moves;
 pub(super) mod overwrite;
+mod receive;
 mod rehearsal;
 mod reset;
 mod restart;
@@ -82,12 +83,10 @@ use super::error::Failure;
 use super::invariants::{Violation, ensure};
 use super::jobs::Renew;
 use super::markers::Marker;
-use super::membership::healer::{RejoinRequest, RejoinRequests};
-use super::membership::scaling;
 use super::random::Random;
 use super::settings::Start;
 use super::state_writer::StateWriter;
-use super::wire::handshake::{Handshake, Standing, configured_ids};
+use super::wire::handshake::{Standing, configured_ids};
 use crate::files::StoreError;
 use crate::files::disk_identity::{DiskIdentity, DiskStatus};
 use crate::files::disk_record::{DiskRecord, TermStart};
@@ -320,95 +319,6 @@ impl Admission {
         is_certain.then(|| self.stop_permanently(cx, state_writer, DiskStatus::Diverged, error))
     }
 
-    /// Handles a handshake.
-    pub(crate) fn receive(
-        &mut self,
-        cx: &mut Context,
-        state_writer: &mut StateWriter,
-        book: &mut AddressBook,
-        (from, route): (NodeId, Route),
-        bytes: &[u8],
-    ) -> Option<NewCore> {
-        let Some(handshake) = Handshake::decode(bytes).filter(|_| from != cx.id) else {
-            cx.warn_of_drop("malformed", Some(from));
-            return None;
-        };
-        if matches!(self.pending, Pending::Reset(_) | Pending::Stop(_)) {
-            return None;
-        }
-        self.wake();
-        if route == Route::Detour && !self.moves.admit(cx, book, from, &handshake) {
-            return None;
-        }
-        let theirs = &handshake.disk_identity;
-        let decision = self
-            .compare_histories(cx, from, &handshake)
-            .or_else(|| local_node(cx, &self.disk_identity).on_handshake(from, &handshake))
-            .and_then(|decision| self.weigh(cx, book, (from, route), theirs, decision));
-        if self.disk_identity.status == DiskStatus::Empty {
-            self.survivors.received(from, &handshake);
-        }
-        let is_foreign = decision == Some(Decision::ForeignPeer);
-        self.warnings.peer_checked(cx, from, is_foreign);
-        if theirs.is_admitted() {
-            cx.gate.set_foreign(from, is_foreign);
-        }
-        if let Some((leader, Some(address))) = &handshake.leader
-            && book.of_peer(*leader).is_none()
-            && cx.is_joining()
-        {
-            book.hint([(*leader, address.clone())].into());
-        }
-        // A node that has to wait stays a peer, so that it keeps learning why.
-        if let Some(address) = scaling::requested_address(cx, &handshake)
-            && self.disk_identity.is_admitted()
-            && cx.votes(from).is_none()
-        {
-            book.hint([(from, address.clone())].into());
-        }
-        if theirs.cluster_id.is_some() && theirs.cluster_id == self.disk_identity.cluster_id {
-            cx.gate.expect(from, theirs.incarnation);
-        }
-        self.origin.follow(cx.id, &handshake);
-        let must_stop = !is_foreign
-            && self.would_be_overwritten(cx, from, &handshake)
-            && self.trusts(cx, book, from, theirs);
-        let unix_millis = handshake.process.as_ref().and_then(|it| it.unix_millis);
-        self.announcer.received(cx, from, handshake);
-        self.listen_for_clusters(cx);
-        self.clocks.compare(cx, from, unix_millis);
-        if must_stop {
-            let error = StoreError::ForeignState(self.path.clone(), self.origin.refusal());
-            self.pending = Pending::Stop(error);
-            return None;
-        }
-        let decision = decision.filter(|it| !it.joins(cx.id) || self.may_join(cx, from))?;
-        self.carry_out(cx, state_writer, book, decision)
-    }
-
-    /// Whether this node may join the cluster of a peer, judging by its latest handshake.
-    fn may_join(&self, cx: &Context, peer: NodeId) -> bool {
-        cx.handshakes.get(&peer).is_some_and(|(handshake, _)| {
-            let theirs = &handshake.disk_identity;
-            self.origin.allows(cx.id, theirs)
-                && successors::may_join(cx, &self.disk_identity, theirs)
-        })
-    }
-
-    /// Whether a listed peer's cluster is running without this node, and must not overwrite its state. A stranger stops no node.
-    fn would_be_overwritten(&self, cx: &Context, from: NodeId, handshake: &Handshake) -> bool {
-        let theirs = &handshake.disk_identity;
-        let is_initial_member = self.disk_identity.status == DiskStatus::Empty
-            && theirs.bootstrap.disk(cx.id) == Some(self.disk_identity.disk_id());
-        cx.is_joining()
-            && cx.settings.peers.contains_key(&from)
-            && theirs.is_admitted()
-            && handshake.leader.is_some()
-            && !is_initial_member
-            && !self.origin.allows(cx.id, theirs)
-            && successors::rival(cx, theirs).is_none()
-    }
-
     /// A node of a former or a recovered cluster runs at another address than the one that this member has for its id.
     pub(crate) fn stranger_heard(&mut self, cx: &Context, id: NodeId) {
         self.warnings.stranger_heard(cx, id);
@@ -473,26 +383,6 @@ impl Admission {
         let has_peers = cx.state().membership().peers_of(cx.id).next().is_some();
         let latest = book.latest_incarnations().filter(|_| has_peers);
         local.on_log(latest, book.committed_incarnations())
-    }
-
-    /// The disks that have recently asked to join this cluster, and that respond at the address of their node id.
-    pub(crate) fn rejoin_requests(&self, cx: &Context) -> RejoinRequests {
-        let is_valid = |handshake: &Handshake, at| {
-            handshake.asks_to_join
-                && handshake.echo == self.disk_identity.disk_id()
-                && cx.since(at) <= cx.election_timeout()
-                && rules::may_belong_to(&handshake.disk_identity, &self.disk_identity)
-        };
-        let request = |handshake: &Handshake| RejoinRequest {
-            disk: handshake.disk_identity.disk_id(),
-            heals: handshake.configured_ids.is_some() && !handshake.disk_identity.is_admitted(),
-            capacity: handshake.history.as_ref().map(|it| it.capacity),
-        };
-        cx.handshakes
-            .iter()
-            .filter(|(_, (handshake, at))| is_valid(handshake, *at))
-            .map(|(id, (handshake, _))| (*id, request(handshake)))
-            .collect()
     }
 
     /// Why this member does not vote yet, for the operator.

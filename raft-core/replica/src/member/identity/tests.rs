@@ -6,7 +6,9 @@ use super::*;
 use crate::files::disk_identity::DiskId;
 use crate::files::disk_record::{Sighting, TermStart};
 use crate::member::identity::moves::Moves;
-use crate::member::wire::handshake::{Handshakes, History, Level, Obstacle, Process, Scaling};
+use crate::member::wire::handshake::{
+    Handshake, Handshakes, History, Level, Obstacle, Process, Scaling,
+};
 use crate::member::wire::recovery::Recovery;
 use crate::member::wire::{handshake, header};
 
