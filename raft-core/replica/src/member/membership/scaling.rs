@@ -110,9 +110,9 @@ pub(crate) fn obstacle(cx: &Context, book: &AddressBook, id: NodeId) -> Option<O
     let (handshake, _) = cx.handshakes.get(&id)?;
     book.incarnations(cx)?;
     let is_read_replica = book.is_read_replica(cx, id);
-    let waits_for = |role| {
-        let checked = majorities::check(cx, book, id, role, book.is_extra(cx, id));
-        checked.err().filter(|_| !is_read_replica)
+    let waits_for = |role| match is_read_replica {
+        true => None,
+        false => majorities::check(cx, book, id, role, book.is_extra(cx, id)).err(),
     };
     if handshake.disk_identity.is_admitted() {
         return (cx.votes(id) == Some(false)).then(|| waits_for(Role::Voter))?;
