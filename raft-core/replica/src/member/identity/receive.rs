@@ -30,7 +30,9 @@ impl Admission {
         if matches!(self.pending, Pending::Reset(_) | Pending::Stop(_)) {
             return None;
         }
-        self.wake();
+        if route == Route::Detour || !self.is_routine(cx, book, from, &handshake) {
+            self.wake();
+        }
         if route == Route::Detour && !self.moves.admit(cx, book, from, &handshake) {
             return None;
         }
@@ -77,7 +79,26 @@ impl Admission {
             return None;
         }
         let decision = decision.filter(|it| !it.joins(cx.id) || self.may_join(cx, from))?;
+        self.wake();
         self.carry_out(cx, state_writer, book, decision)
+    }
+
+    /// Whether a handshake to or from a read replica only shows that its sender still runs, so that the next step can wait for the
+    /// next election timeout. A step looks at all members, so taking one for each handshake would cost the square of their number.
+    fn is_routine(&self, cx: &Context, book: &AddressBook, from: NodeId, new: &Handshake) -> bool {
+        let is_repeated = |old: &Handshake| {
+            old.process_id() == new.process_id() && old.disk_identity == new.disk_identity
+        };
+        let has_news = new.wants_response
+            || new.asks_to_join
+            || new
+                .process
+                .as_ref()
+                .is_none_or(|it| it.is_stopping || !it.successors.is_empty());
+        [from, cx.id].iter().any(|id| book.is_read_replica(cx, *id))
+            && !has_news
+            && !cx.is_joining()
+            && cx.peer(from).recent_handshake().is_some_and(is_repeated)
     }
 
     /// Whether this node may join the cluster of a peer, judging by its latest handshake.
