@@ -19,13 +19,14 @@ const LIBRARIES: [&str; 5] = [
 ];
 
 /// Names in messages that are meant for the author of a program, and that the binary leaves alone.
-const LIBRARY_ONLY: [&str; 6] = [
+const LIBRARY_ONLY: [&str; 7] = [
     "Handle::diagnosis",
     "Limits::largest_packet",
     "Start::ReplaceVoters",
     "Storage::save",
     "raft_driver_mio::replicate",
     "raft_driver_sim::check",
+    "serde_json::value::Value",
 ];
 
 /// The string literals of a source file, except those of attributes that no user sees at run time, and those of its tests.

@@ -47,7 +47,8 @@ fn enter_container() -> Option<PathBuf> {
         thread::current().name().unwrap().to_owned(),
     );
     if !unshare().arg("true").status().is_ok_and(|it| it.success()) {
-        writeln!(io::stderr(), "SKIPPED: {test} needs namespaces").unwrap();
+        // Unlike `eprintln!`, this is not captured.
+        let _ = writeln!(io::stderr(), "SKIPPED: {test} needs namespaces");
         return None;
     }
     let mut command = unshare();

@@ -41,7 +41,7 @@ impl fmt::Display for Problem {
             Problem::Excluded => f.write_str("has no usable data of this cluster"),
             Problem::Waiting => f.write_str("is waiting to take part"),
             Problem::Stopping => f.write_str("is stopping"),
-Problem::CutOff => f.write_str("does not follow the leader"),
+            Problem::CutOff => f.write_str("does not follow the leader"),
             Problem::Trouble(Some(cause)) => write!(f, "accepts no entries ({cause})"),
             Problem::Trouble(None) => {
                 f.write_str("accepts no entries (the leader's status says why)")
