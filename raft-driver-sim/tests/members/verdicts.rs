@@ -402,6 +402,24 @@ fn a_cluster_with_a_program_is_healthy_only_while_that_works_or_starts() {
 }
 
 #[test]
+fn a_leader_without_the_program_steps_down_to_a_voter_that_has_it() {
+    for position in 0..2 {
+        let (mut cluster, former, followers) = healthy(3);
+        let host = followers[position];
+        report(
+            &mut cluster,
+            host,
+            Some(Condition::StoreFull),
+            Some(ProgramState::Idle),
+        );
+        cluster.run_for(4 * T).unwrap();
+        cluster.admin(former, Admin::Transfer(None));
+        cluster.run_for(2 * T).unwrap();
+        assert_eq!(cluster.leader(), Some(host));
+    }
+}
+
+#[test]
 fn a_follower_reports_commands_that_stay_unanswered() {
     let (mut cluster, former, followers) = healthy(3);
     let node = followers[0];

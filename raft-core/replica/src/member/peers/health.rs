@@ -20,7 +20,7 @@ use crate::member::wire::trailer::{FollowerReport, Handicaps};
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Suitability {
     Healthy,
-    /// The leader doubts it, or it has a condition that the leader does not share. It may still be better than a slow leader.
+    /// The leader doubts it, or it has a condition that makes it a worse leader. It may still be better than a slow leader.
     Impaired,
     /// It would have to pass the leadership on.
     Unfit,
@@ -125,15 +125,21 @@ impl Peer<'_> {
             Some(Suitability::Silent)
         } else if self.is_full() || self.is_behind() || self.cannot_vote() || self.is_stopping() {
             Some(Suitability::Unfit)
-        } else if self.doubt().is_some()
-            || !self
-                .conditions()
-                .is_subset(&self.peers.own.health.conditions)
-        {
+        } else if self.doubt().is_some() || self.has_handicapping_condition() {
             Some(Suitability::Impaired)
         } else {
             Some(Suitability::Healthy)
         }
+    }
+
+    fn has_handicapping_condition(self) -> bool {
+        self.conditions().iter().any(|condition| match condition {
+            // These are the same under any leader.
+            Condition::StoreFull | Condition::Restoring => false,
+            // Otherwise two voters without the program would take turns beside one that has it.
+            Condition::NoProgram => true,
+            _ => !self.peers.own.health.conditions.contains(condition),
+        })
     }
 
     fn bit(self) -> u64 {
