@@ -420,6 +420,34 @@ fn a_leader_without_the_program_steps_down_to_a_voter_that_has_it() {
 }
 
 #[test]
+fn a_start_is_ordinary_unless_the_program_has_just_failed_on_any_host() {
+    use ProgramState::{Idle, Starting, Working};
+    let (mut cluster, former, followers) = healthy(3);
+    let next = followers[0];
+    for node in VOTERS {
+        report(&mut cluster, node, None, Some(Idle));
+    }
+    cluster.admin(former, Admin::SetFit(false));
+    cluster.run_for(2 * T).unwrap();
+    transfer(&mut cluster, former, next);
+    report(&mut cluster, next, None, Some(Starting));
+    cluster.admin(former, Admin::SetFit(true));
+    cluster.run_for(16 * T).unwrap();
+    assert_verdicts(&mut cluster, &degraded(next, Condition::ProgramDown));
+
+    report(&mut cluster, next, None, Some(Working));
+    cluster.run_for(16 * T).unwrap();
+    report(&mut cluster, next, None, Some(Idle));
+    transfer(&mut cluster, next, former);
+    report(&mut cluster, former, None, Some(Starting));
+    assert_verdicts(&mut cluster, HEALTHY);
+
+    report(&mut cluster, former, Some(Condition::Restoring), Some(Idle));
+    cluster.run_for(16 * T).unwrap();
+    assert_verdicts(&mut cluster, &degraded(former, Condition::Restoring));
+}
+
+#[test]
 fn a_follower_reports_commands_that_stay_unanswered() {
     let (mut cluster, former, followers) = healthy(3);
     let node = followers[0];

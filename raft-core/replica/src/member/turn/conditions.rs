@@ -16,8 +16,8 @@ use crate::member::wire::condition::{Condition, Scope, SelfReport};
 pub(super) struct Driver {
     health: DriverHealth,
     program_changed_at: Duration,
-    /// Whether it has been unfit since its program last worked.
-    pub(super) has_failed: bool,
+    /// When the program was last known to be down, here or on another voter.
+    pub(super) failed_at: Option<Duration>,
 }
 
 fn present<const N: usize>(all: [(Condition, bool); N]) -> impl Iterator<Item = Condition> {
@@ -28,7 +28,6 @@ impl Member {
     pub(super) fn set_health(&mut self, health: DriverHealth) {
         if health.program != self.driver.health.program {
             self.driver.program_changed_at = self.cx.now;
-            self.driver.has_failed &= health.program != Some(ProgramState::Working);
         }
         self.driver.health = health;
         self.announce_conditions();
@@ -36,6 +35,13 @@ impl Member {
 
     /// Tells the peers if the conditions have changed.
     pub(super) fn announce_conditions(&mut self) {
+        let is_down =
+            |it: Peer<'_>| it.id != self.cx.id && it.conditions().contains(&Condition::ProgramDown);
+        if self.driver.health.program.is_some()
+            && (!self.leadership.is_fit || self.cx.voters().any(is_down))
+        {
+            self.driver.failed_at = Some(self.cx.now);
+        }
         let mut health = SelfReport {
             conditions: self.own_conditions(),
             has_program: self.driver.health.program.is_some(),
@@ -51,12 +57,19 @@ impl Member {
 
     /// An ordinary start or transfer is no problem. A start after a failure is, or a program that never passes its check would look healthy.
     fn is_program_down(&self) -> bool {
+        let lasting = times::LASTING_TIMEOUTS * self.cx.election_timeout();
+        let is_held = self
+            .driver
+            .health
+            .conditions
+            .contains(&Condition::Restoring);
         match (self.driver.health.program, self.leadership.tenure) {
             (Some(_), _) if !self.leadership.is_fit => true,
-            (Some(ProgramState::Starting), Some(_)) => self.driver.has_failed,
-            (Some(ProgramState::Idle), Some(tenure)) => {
+            (Some(ProgramState::Starting), Some(_)) => (self.driver.failed_at)
+                .is_some_and(|at| at + lasting >= self.driver.program_changed_at),
+            (Some(ProgramState::Idle), Some(tenure)) if !is_held => {
                 let due = tenure.may_start.max(self.driver.program_changed_at);
-                self.cx.since(due) >= times::LASTING_TIMEOUTS * self.cx.election_timeout()
+                self.cx.since(due) >= lasting
             }
             _ => false,
         }

@@ -344,7 +344,9 @@ impl Member {
     fn set_candidacy(&mut self, paused: bool, fit: bool) {
         self.is_paused = paused;
         self.leadership.is_fit = fit;
-        self.driver.has_failed |= !fit;
+        if !fit {
+            self.driver.failed_at = Some(self.cx.now);
+        }
         info!(event = "held", node = self.cx.id.0, paused, unfit = !fit);
         self.cx.step(if self.may_campaign() {
             Event::Resume
