@@ -223,6 +223,17 @@ fn an_index_that_sqlite_gets_wrong_stops_no_member() {
 }
 
 #[test]
+fn a_default_that_sqlite_rounds_in_two_ways_stops_no_member() {
+    let mut member = Member::new(
+        "CREATE TABLE t(a); INSERT INTO t VALUES(1);
+        ALTER TABLE t ADD b REAL DEFAULT 9007199254740993; CREATE INDEX i ON t(b)",
+    );
+    member.execute("UPDATE t SET a = 2").unwrap();
+    assert_eq!(member.execute("DELETE FROM t WHERE a").unwrap(), "1:");
+    assert_eq!(member.query("PRAGMA integrity_check").unwrap(), "ok");
+}
+
+#[test]
 fn a_search_index_is_the_same_after_a_restart() {
     let schema = "CREATE VIRTUAL TABLE f USING fts5(a, content = '', contentless_delete = 1)";
     let writes = [
