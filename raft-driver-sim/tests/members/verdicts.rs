@@ -470,3 +470,17 @@ fn a_follower_reports_commands_that_stay_unanswered() {
     cluster.heal(node);
     run_until(&mut cluster, |it| !reports(it));
 }
+
+#[test]
+fn a_leader_steps_down_to_a_voter_that_does_not_share_its_condition() {
+    for position in 0..2 {
+        let (mut cluster, former, followers) = healthy(3);
+        for node in [former, followers[1 - position]] {
+            report(&mut cluster, node, Some(Condition::SnapshotFailed), None);
+        }
+        cluster.run_for(4 * T).unwrap();
+        cluster.admin(former, Admin::Transfer(None));
+        cluster.run_for(2 * T).unwrap();
+        assert_eq!(cluster.leader(), Some(followers[position]));
+    }
+}

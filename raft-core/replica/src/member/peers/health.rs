@@ -132,13 +132,13 @@ impl Peer<'_> {
         }
     }
 
+    /// A condition that all running voters have is no reason to choose another one.
     fn has_handicapping_condition(self) -> bool {
+        let runs = |it: &Peer<'_>| it.own().is_some() || it.recent_handshake().is_some();
         self.conditions().iter().any(|condition| match condition {
-            // These are the same under any leader.
+            // These are the same under any leader, although not every node reports them.
             Condition::StoreFull | Condition::Restoring => false,
-            // Otherwise two voters without the program would take turns beside one that has it.
-            Condition::NoProgram => true,
-            _ => !self.peers.own.health.conditions.contains(condition),
+            _ => (self.voters().filter(runs)).any(|it| !it.conditions().contains(condition)),
         })
     }
 
