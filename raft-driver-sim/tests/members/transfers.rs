@@ -4,7 +4,9 @@ use std::time::Duration;
 
 use raft_core::{Config, NodeId, Options, Term, TransferRefusal, Turn};
 use raft_driver_sim::cluster::Setup;
-use raft_replica::member::{Admin, Lane, Reply, TransferError, Work, takeover_wait};
+use raft_replica::member::{
+    Admin, DriverHealth, Lane, ProgramState, Reply, TransferError, Work, takeover_wait,
+};
 
 use super::helpers::{
     Nodes, T, TIMEOUT, VOTERS, bootstrap, bootstrap_with, leader, lease_term, others, run_until,
@@ -329,4 +331,30 @@ fn work_that_fails_is_tried_on_every_host_before_any_gets_a_second_try() {
         cluster.run_for(T).unwrap();
         cluster.admin(node, Admin::SetFit(true));
     }
+}
+
+#[test]
+fn a_preferred_host_whose_program_has_failed_lets_the_next_one_finish_its_start() {
+    let preferred = VOTERS[2];
+    let report = |cluster: &mut Nodes, node, state| {
+        let health = DriverHealth {
+            program: Some(state),
+            ..DriverHealth::default()
+        };
+        cluster.admin(node, Admin::SetHealth(health));
+    };
+    let mut cluster = bootstrap_with(|settings| settings.take_back = vec![preferred]);
+    make_leader(&mut cluster, preferred);
+    for node in VOTERS {
+        report(&mut cluster, node, ProgramState::Idle);
+    }
+    cluster.admin(preferred, Admin::SetFit(false));
+    let next = hand_over(&mut cluster, preferred, None).unwrap();
+    report(&mut cluster, next, ProgramState::Starting);
+    cluster.run_for(2 * T).unwrap();
+    cluster.admin(preferred, Admin::SetFit(true));
+    cluster.run_for(60 * T).unwrap();
+    assert_eq!(cluster.leader(), Some(next));
+    report(&mut cluster, next, ProgramState::Working);
+    run_until(&mut cluster, |it| lease_term(it, preferred).is_some());
 }

@@ -32,6 +32,7 @@ use super::peers::liveness::Willingness;
 use super::report::names::LogName;
 use super::report::view::Tenure;
 use super::settings::Settings;
+use super::wire::condition::Condition;
 use candidacy::Candidacy;
 use distance::Distances;
 use preferred::PreferredLeaders;
@@ -331,8 +332,11 @@ impl LeadershipState {
         let differs = fitness
             .filter(|it| it.should_not_lead(cx, cx.id))
             .map(|_| Reason::Differs);
-        let is_preferred =
-            self.preferred.has_candidate(cx) && cx.node.lease().valid_at(cx.now).is_some();
+        // After a failure the hosts try the program in turn, and a preferred one must not cut this host's try short.
+        let is_retrying = (cx.peers().own.health.conditions).contains(&Condition::ProgramDown);
+        let is_preferred = self.preferred.has_candidate(cx)
+            && !is_retrying
+            && cx.node.lease().valid_at(cx.now).is_some();
         let reasons = [differs].into_iter().chain(slowness.into_iter().flatten());
         reasons
             .flatten()
