@@ -223,10 +223,12 @@ impl Sockets {
 
     fn refresh_statistics(&mut self) {
         let statistics = self.service.statistics(&self.member);
-        let memory = statistics
-            .get("used_memory_dataset")
-            .zip(statistics.get("maxmemory"));
-        let is_full = memory.is_some_and(|(used, limit)| used + SMALL_KEY_BYTES > *limit);
+        let is_used_up = |used, limit| {
+            let memory = statistics.get(used).zip(statistics.get(limit));
+            memory.is_some_and(|(used, limit)| *used > 0 && used + SMALL_KEY_BYTES > *limit)
+        };
+        let is_full = is_used_up("used_memory_dataset", "maxmemory")
+            || is_used_up("used_memory_once", "maxmemory_once");
         self.member
             .store
             .set_condition(Condition::StoreFull, is_full);

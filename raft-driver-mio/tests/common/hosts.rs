@@ -275,6 +275,13 @@ impl Node {
         client::status(&self.state_dir).ok()
     }
 
+    pub(crate) fn wait_for_condition(&self, condition: raft_driver_mio::Condition, holds: bool) {
+        wait_until(&format!("{condition:?} is {holds}"), || {
+            self.status()
+                .is_some_and(|it| it.conditions.contains(&condition) == holds)
+        });
+    }
+
     pub(crate) fn ask(&self, request: &Request) -> serde_json::Value {
         client::ask(&self.state_dir, request).expect("a response")
     }

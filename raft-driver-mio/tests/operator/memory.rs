@@ -3,6 +3,8 @@
 
 use std::process::Command;
 
+use raft_driver_mio::Condition;
+
 use crate::common::hosts::{Hosts, Node, leader};
 use crate::common::redis::{Client, responses};
 use crate::common::skip::skip;
@@ -85,6 +87,7 @@ fn a_member_that_is_short_of_memory_stops_growth_under_any_leader_until_it_is_go
     assert_eq!(client.ask("SET a 1"), "+OK");
     std::fs::write(hosts.path("meminfo"), "MemAvailable: 0 kB\n").expect("a file");
     nodes[2].line(&["event=memory_short", "restart this node"]);
+    nodes[2].wait_for_condition(Condition::MemoryShort, true);
     let mut is_refused = || {
         client
             .ask("APPEND b x")
@@ -100,4 +103,23 @@ fn a_member_that_is_short_of_memory_stops_growth_under_any_leader_until_it_is_go
     assert_eq!(code, Some(0), "{text}");
     nodes[2].kill();
     wait_until("the report expires", || client.ask("SET c 1") == "+OK");
+}
+
+#[test]
+fn a_store_that_refuses_small_writes_is_not_healthy() {
+    let hosts = Hosts::new(1);
+    let kv = format!("--kv={}", hosts.address(1));
+    let node = hosts.start(1, &[&kv, "--kv-max-memory=8000", "--kv-max-value=1024"]);
+    node.line(&["kv_ready"]);
+    let mut client = Client::connect(hosts.address(1));
+    for command in ["SET # v", "RAFT ONCE # SET a v"] {
+        node.wait_for_condition(Condition::StoreFull, false);
+        let mut responses =
+            (0..).map(|number| client.ask(&command.replace('#', &number.to_string())));
+        let refusal = responses.find(|it| it != "+OK").expect("a refusal");
+        assert!(refusal.starts_with("-OOM"), "{refusal}");
+        node.wait_for_condition(Condition::StoreFull, true);
+        assert!(hosts.ask(1, &["members"]).1.contains("degraded"));
+        assert_eq!(client.ask("FLUSHALL"), "+OK");
+    }
 }

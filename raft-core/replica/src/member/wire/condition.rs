@@ -56,7 +56,7 @@ conditions! {
     CommandsUnanswered, Announced, "gets no response to the commands that it forwards", "check its connection to the leader, or restart it";
     StateMachineBusy, Announced, "has been in one call of its state machine for seconds", "see state_machine_busy in its log";
     MemoryShort, Announced, "is nearly out of memory, so all nodes refuse new keys", "restart it, give it more memory, or delete keys";
-    StoreFull, Announced, "refuses new keys, because the store is at its memory limit", "delete keys, or raise the limit";
+    StoreFull, Announced, "refuses new keys or ids of RAFT ONCE, because the store is at a memory limit", "delete keys, or raise the limit";
     StoreFailed, Announced, "has stopped serving the store", "restart it";
     CertificateExpired, Announced, "serves the store with an expired certificate", "renew it";
     ProgramDown, Announced, "has a program that has failed or does not start", "its own status says why";
