@@ -49,6 +49,11 @@ impl Backoff {
         self.until.is_some()
     }
 
+    /// Whether any delay has begun.
+    pub(crate) fn has_failed(&self) -> bool {
+        self.last.is_some()
+    }
+
     /// The end of the delay.
     pub(crate) fn until(&self) -> Option<Instant> {
         self.until

@@ -159,6 +159,9 @@ impl Worker {
             if status.stopped {
                 return true;
             }
+            let is_backing_off = self.leader_backoff.waiting() || self.follower_backoff.waiting();
+            self.handle
+                .set_condition(Condition::ProgramDown, is_backing_off);
             if !self.report_change() {
                 let timeout = self.timeout();
                 self.take_wakes(timeout);
@@ -232,6 +235,8 @@ impl Worker {
         self.state = State::Unclean;
         self.has_started_work = true;
         self.handle.set_idle(false);
+        self.handle
+            .set_condition(Condition::ProgramDown, self.leader_backoff.has_failed());
         match self.run(Hook::Leader, Event::Leader(term), status, Some(term)) {
             Outcome::Succeeded => {
                 self.state = State::Leading(term);
@@ -240,6 +245,7 @@ impl Worker {
             Outcome::Outdated => {}
             Outcome::Failed(_) => {
                 self.set_fit(false);
+                self.handle.set_condition(Condition::ProgramDown, true);
                 let delay = self.leader_backoff.begin(Duration::ZERO);
                 let (node, seconds) = (self.handle.id().0, delay.as_secs_f64());
                 warn!(event = "leadership_given_up", node, term = term.0, seconds);

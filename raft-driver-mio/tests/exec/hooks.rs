@@ -4,6 +4,7 @@ use std::fs;
 use std::os::unix::fs::PermissionsExt;
 use std::process::Command;
 
+use raft_driver_mio::Condition;
 use raft_driver_mio::control::{Request, client};
 use rustix::process::Signal;
 
@@ -254,10 +255,12 @@ fn a_hook_that_succeeds_resets_the_back_off() {
         failures.filter(|line| line.contains("seconds=1.0")).count()
     };
     wait_until("on-leader fails", || first_delays() == 1);
+    node.wait_for_condition(Condition::ProgramDown, true);
     fs::write(&gate, "").expect("a file");
     wait_until("on-leader succeeds", || {
         fs::exists(&done).is_ok_and(|done| done)
     });
+    node.wait_for_condition(Condition::ProgramDown, false);
     fs::remove_file(&gate).expect("a file");
     node.ask(&Request::Isolate { on: true });
     wait_until("on-follower runs", || {

@@ -59,7 +59,7 @@ conditions! {
     StoreFull, Announced, "refuses new keys or ids of RAFT ONCE, because the store is at a memory limit", "delete keys, or raise the limit";
     StoreFailed, Announced, "has stopped serving the store", "restart it";
     CertificateExpired, Announced, "serves the store with an expired certificate", "renew it";
-    ProgramDown, Announced, "has a program that has failed or does not start", "its own status says why";
+    ProgramDown, Announced, "has a program or a hook that has failed or does not start", "its own status or log says why";
     NoProgram, Announced, "may lead, but has no program, while another voter has one", "give it the program, or make it a witness";
     Restoring, Announced, "runs no program until a restore has finished", "repeat the restore if it was interrupted";
     MisplacedRehearsal, Announced, "belongs to a rehearsal, and has heard another cluster", "put its own data directory back, or give the rehearsal another key";
