@@ -3,6 +3,7 @@
 use std::fs;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
+use raft_driver_mio::Condition;
 use raft_driver_mio::kv::Access;
 
 use super::{certify, check, openssl, serve};
@@ -188,6 +189,7 @@ fn a_node_serves_a_whole_chain_warns_of_its_expiry_and_follows_a_renewal() {
     let end = expiry(&hosts, "middle.crt");
     node.line(&["event=certificate_expiring", &end]);
     assert_eq!(exported_expiry(&hosts), end);
+    node.wait_for_condition(Condition::CertificateExpiring, true);
 
     // A client reads all of its authorities too.
     certify(&hosts, "new", 1);
@@ -205,9 +207,11 @@ fn a_node_serves_a_whole_chain_warns_of_its_expiry_and_follows_a_renewal() {
 
     fs::rename(hosts.path("new.crt"), hosts.path("own.crt")).expect("a file");
     node.line(&["event=reload_failed", "does not match"]);
+    node.wait_for_condition(Condition::ReloadFailed, true);
     check(&hosts, "root.crt", "kv del a", 0, "");
     fs::rename(hosts.path("new.key"), hosts.path("own.key")).expect("a file");
     node.line(&["event=reloaded", "trigger=file changed=certificate"]);
+    node.wait_for_condition(Condition::ReloadFailed, false);
     check(&hosts, "own.crt", "kv del a", 0, "");
     assert_eq!(exported_expiry(&hosts), expiry(&hosts, "own.crt"));
 }

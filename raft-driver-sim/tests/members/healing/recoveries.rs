@@ -1,6 +1,6 @@
 //! Real recoveries, which must stop the former cluster whatever the survivor's directory has been through, and interrupted ones.
 
-use raft_replica::member::{RehearsalHold, Survivor, rehearse_recovery};
+use raft_replica::member::{Condition, RehearsalHold, Survivor, rehearse_recovery};
 
 use super::*;
 
@@ -189,6 +189,8 @@ fn a_rehearsal_listens_before_it_may_run_a_program_and_never_forgets_its_former_
         [A, B, C].map(|it| hold(&hosts, it)),
         [None, None, Some(OtherCluster)]
     );
+    let conditions = member(&hosts, C).stats().conditions;
+    assert!(conditions.contains(&Condition::MisplacedRehearsal));
     hosts.partition(&[C]);
     pass(&mut hosts, 60);
     assert_eq!(
