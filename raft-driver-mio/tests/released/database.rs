@@ -12,13 +12,13 @@ use std::time::Duration;
 
 use raft_driver_mio::raft_core::{LogIndex, NodeId, Term};
 use raft_driver_mio::raft_replica::member::{
-    Admin, ChangeError, Input, Notice, Output, Packet, Reply, Start, Step, Token,
+    Admin, ChangeError, Inline, Input, Notice, Output, Packet, Reply, Start, Step, Token,
 };
 use raft_driver_mio::raft_replica::{OnDisk, Replica};
 use raft_driver_mio::replicate;
 use tempfile::TempDir;
 
-use super::packets::{open_inline, recording, replay, run};
+use super::packets::{PROCESS, open_inline, open_with_random, recording, replay, run};
 use super::tables::{Rows, Tables};
 use super::{V0_1_2, V0_1_3, V0_1_4};
 use crate::common::cluster::{Cluster, when_free};
@@ -132,11 +132,28 @@ fn the_database_of_another_member_is_refused() {
     );
 }
 
+/// Restarts member 2 as the process that the recorded packets name. A member XORs a hash of its files into that random number. The hash is
+/// where the handshakes of two starts with complementary numbers differ in every bit.
+fn recorded_process() -> (tempfile::TempDir, Inline<OnDisk<Tables>>) {
+    let open = |random| {
+        let (temporary, folder) = copy_of("2");
+        let member = open_with_random(2, Start::Restart, &folder, database(&folder), random);
+        (temporary, member.expect("a member"))
+    };
+    let [zeros, ones] = [0, u64::MAX].map(|random| run(&mut open(random).1).remove(0).1);
+    let number = |bytes: &[u8]| u64::from_le_bytes(bytes.try_into().expect("eight bytes"));
+    let mut pairs = zeros
+        .windows(8)
+        .map(number)
+        .zip(ones.windows(8).map(number));
+    let (hash, _) = pairs.find(|(zero, one)| *zero == !one).expect("a process");
+    open(PROCESS ^ hash)
+}
+
 /// The member sends trailers only to a peer whose handshake it has read to the end.
 #[test]
 fn a_member_exchanges_the_released_handshakes_and_trailers() {
-    let (_temporary, folder) = copy_of("2");
-    let mut member = open_inline(2, Start::Restart, &folder, database(&folder)).expect("a member");
+    let (_temporary, mut member) = recorded_process();
     replay(&mut member, V0_1_2);
     let rows = &member.machine().state().expect("a state").rows;
     assert_has_the_frozen_commands(rows);
@@ -147,8 +164,7 @@ fn a_member_exchanges_the_released_handshakes_and_trailers() {
 /// Level 3 names the process in each header. The recording also has wall clocks, a comparison and the orderly stop of member 3.
 #[test]
 fn a_member_exchanges_the_released_packets_of_level_3() {
-    let (_temporary, folder) = copy_of("2");
-    let mut member = open_inline(2, Start::Restart, &folder, database(&folder)).expect("a member");
+    let (_temporary, mut member) = recorded_process();
     replay(&mut member, V0_1_3);
     let rows = &member.machine().state().expect("a state").rows;
     assert_eq!(rows.values["wire"], b"sent by 0.1.3");
@@ -160,8 +176,7 @@ fn a_member_exchanges_the_released_packets_of_level_3() {
 /// Level 4 adds the cluster's time to heartbeats, and has another kind of comparison. The last packet is a refusal with a code of level 5.
 #[test]
 fn a_member_exchanges_the_released_packets_of_levels_4_and_5() {
-    let (_temporary, folder) = copy_of("2");
-    let mut member = open_inline(2, Start::Restart, &folder, database(&folder)).expect("a member");
+    let (_temporary, mut member) = recorded_process();
     replay(&mut member, V0_1_4);
     let rows = &member.machine().state().expect("a state").rows;
     assert_eq!(rows.values["wire"], b"sent by 0.1.4");

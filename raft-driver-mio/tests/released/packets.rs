@@ -17,22 +17,25 @@ use raft_files::StateDir;
 use super::{Release, V0_1_1, V0_1_3, V0_1_4};
 use crate::common::cluster::Cluster;
 
-/// A handshake contains a random number. A constant keeps that number as it was recorded, whatever the order of the draws.
-struct Constant;
+/// The random number of member 2's process in the recordings.
+pub(super) const PROCESS: u64 = u64::from_le_bytes([0x5a; 8]);
+
+/// A constant makes the order of the draws irrelevant.
+struct Constant(u64);
 
 impl rand_core::TryRng for Constant {
     type Error = Infallible;
 
     fn try_next_u32(&mut self) -> Result<u32, Infallible> {
-        Ok(u32::from_le_bytes([0x5a; 4]))
+        Ok(self.0 as u32)
     }
 
     fn try_next_u64(&mut self) -> Result<u64, Infallible> {
-        Ok(u64::from_le_bytes([0x5a; 8]))
+        Ok(self.0)
     }
 
     fn try_fill_bytes(&mut self, bytes: &mut [u8]) -> Result<(), Infallible> {
-        bytes.fill(0x5a);
+        bytes.fill(self.0 as u8);
         Ok(())
     }
 }
@@ -44,6 +47,16 @@ pub(super) fn open_inline<S: Storage>(
     folder: &Path,
     state: S,
 ) -> Result<Inline<S>, OpenError> {
+    open_with_random(id, start, folder, state, PROCESS)
+}
+
+pub(super) fn open_with_random<S: Storage>(
+    id: u64,
+    start: Start,
+    folder: &Path,
+    state: S,
+    random: u64,
+) -> Result<Inline<S>, OpenError> {
     let cluster = Cluster::bind(1, "127.0.0.1").expect("the loopback");
     let options = cluster.members[0].settings(false).options;
     let config = Config::new(NodeId(id), options).expect("valid options");
@@ -51,7 +64,13 @@ pub(super) fn open_inline<S: Storage>(
     let peers = (1..=3).filter(|peer| *peer != id);
     settings.peers = peers.map(|id| (NodeId(id), id.to_string())).collect();
     let dir = StateDir::open(&folder.join("raft")).expect("a data directory");
-    let mut member = Inline::open(settings, dir, state, Box::new(Constant), Duration::ZERO)?;
+    let mut member = Inline::open(
+        settings,
+        dir,
+        state,
+        Box::new(Constant(random)),
+        Duration::ZERO,
+    )?;
     member.handle(Input::Admin(Token(0), Admin::SetPaused(true)));
     Ok(member)
 }

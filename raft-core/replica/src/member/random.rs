@@ -4,6 +4,14 @@ use std::convert::Infallible;
 
 use rand_core::TryRng;
 
+/// A hash of what tells one start from another. It is XORed into every random number that must be unique, because a driver may reuse a
+/// seed. With equal nonces, for example, a caller takes another session's results for its own, and its commands are never applied.
+pub(crate) fn salt(facts: &[u64]) -> u64 {
+    facts
+        .iter()
+        .fold(0, |hash, fact| Random(hash ^ fact).next())
+}
+
 /// `SplitMix64`.
 pub(crate) struct Random(u64);
 

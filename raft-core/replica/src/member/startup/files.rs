@@ -6,7 +6,6 @@ use std::{fmt, io};
 
 use bytes::Bytes;
 use raft_core::{HardState, LogPosition, Membership, NodeId};
-use rand_core::Rng;
 use tracing::warn;
 
 use super::mode::{StartMode, lost_state, may_have_committed, outdated, read_state_file};
@@ -111,11 +110,11 @@ impl Opening {
     pub(crate) fn with_log(
         settings: &Settings,
         dir: Arc<dyn Dir>,
-        rng: &mut dyn Rng,
+        random: &mut dyn FnMut() -> u64,
     ) -> Result<(Opening, Outline<Bytes>), OpenError> {
         let (dir, quota) = with_quota(settings, dir);
-        let seed = rng.next_u64();
-        let (state, mode) = read_state_file(settings, &dir, rng.next_u64())?;
+        let seed = random();
+        let (state, mode) = read_state_file(settings, &dir, random())?;
         let files = || SegmentFiles::new(Arc::clone(&dir), seed);
         let folder = dir.path(segments::FOLDER);
         let new = |initial_members: Option<Membership>| {

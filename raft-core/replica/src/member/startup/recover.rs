@@ -25,6 +25,7 @@ use crate::member::address_book::AddressBook;
 use crate::member::conflict::Conflict;
 use crate::member::error::OpenError;
 use crate::member::jobs::disk::mark;
+use crate::member::random::salt;
 use crate::member::settings::{Settings, Start};
 use crate::member::turn::contents::stored;
 use crate::term_after_loss;
@@ -104,8 +105,9 @@ fn recover_as(
         Config::new(id, Options::default())?,
         Start::Restart,
     );
-    let (files, entries) = Opening::with_log(&settings, Arc::clone(&dir), &mut *rng)?;
-    let cluster_id = rng.next_u64();
+    let (files, entries) = Opening::with_log(&settings, Arc::clone(&dir), &mut || rng.next_u64())?;
+    let term = files.state.state().current_term;
+    let cluster_id = rng.next_u64() ^ salt(&[id.0, term.0, unix.as_nanos() as u64]);
     let snapshots = Snapshots(Arc::clone(&dir));
     let newest = usable_snapshots(&dir, &entries, LogPosition::default())?
         .first()

@@ -163,7 +163,9 @@ fn read_as_start<S: Storage>(
         let replica = Replica::open(state).map_err(OpenError::State)?;
         let mut machine = Machine::new(settings.config.id(), replica, Snapshots(Arc::clone(dir)));
         let saved = SavedState::read(&machine.replica).map_err(OpenError::State)?;
-        let read = super::read(settings, dir, (&mut machine, saved), None, &mut *rng)?;
+        let read = super::read(settings, dir, (&mut machine, saved), None, &mut || {
+            rng.next_u64()
+        })?;
         return Ok((read.files, read.entries.last()));
     }
     let parts = super::open(
@@ -193,7 +195,7 @@ fn read_without_state(
     dir: &Arc<dyn Dir>,
     mut rng: Box<dyn Rng + Send>,
 ) -> Result<(Opening, LogPosition), OpenError> {
-    let (files, entries) = Opening::with_log(settings, Arc::clone(dir), &mut *rng)?;
+    let (files, entries) = Opening::with_log(settings, Arc::clone(dir), &mut || rng.next_u64())?;
     check_status(settings, &**dir, &files.state)?;
     let snapshots = Snapshots(Arc::clone(dir));
     let newest = usable_snapshots(dir, &entries, LogPosition::default())?

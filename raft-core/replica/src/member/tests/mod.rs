@@ -14,6 +14,7 @@ mod order;
 mod preconditions;
 mod probes;
 mod progress;
+mod seeds;
 mod startup;
 mod verify;
 

@@ -25,6 +25,8 @@ pub(crate) struct DiskContents {
     /// With the path of the directory, for errors. `None` for a member without a log.
     pub(crate) disk_identity: Option<(DiskIdentity, PathBuf)>,
     pub(crate) record: Option<DiskRecord>,
+    /// [Tells this start](crate::member::random::salt) from others with the same seed.
+    pub(crate) salt: u64,
 }
 
 pub(crate) struct LogContents {

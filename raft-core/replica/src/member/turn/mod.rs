@@ -143,8 +143,8 @@ impl Member {
         mut rng: Box<dyn Rng + Send>,
     ) -> Result<Member, OpenError> {
         let (id, state) = (settings.config.id(), contents.state);
-        let replication_seed = rng.next_u64();
-        let admission_seed = rng.next_u64();
+        let replication_seed = rng.next_u64() ^ contents.salt;
+        let admission_seed = rng.next_u64() ^ contents.salt;
         let node = match &contents.log {
             Some(log) => core_with(&settings, state, log, rng)?,
             None => Node::without_log(Node::restore(
