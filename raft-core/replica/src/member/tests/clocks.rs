@@ -1,4 +1,4 @@
-//! Members notice when their wall clocks differ.
+//! Members notice when their wall clocks differ, and when their own clock goes backwards.
 
 use super::*;
 
@@ -34,5 +34,19 @@ fn a_small_or_brief_difference_is_not_reported() {
         set_clocks(&mut hosts, [0, 0, error]);
         hosts.pass(timeouts * T);
         assert!(reported(&hosts).iter().all(Vec::is_empty), "{error}");
+    }
+}
+
+#[test]
+fn a_clock_that_goes_backwards_is_reported_under_any_leader() {
+    let mut hosts = Hosts::bootstrap(&[1, 2, 3]);
+    let earlier = hosts.now - STEP;
+    let _ = hosts.host(1).member.next(|| earlier);
+    for leader in [1, 2] {
+        hosts.ask(1, Admin::Transfer(Some(NodeId(leader))));
+        hosts.pass(3 * T);
+        let members = hosts.log(leader).members.into_iter();
+        let reported = members.map(|it| it.conditions.contains(&Condition::ClockWentBack));
+        assert_eq!(Vec::from_iter(reported), [true, false, false]);
     }
 }

@@ -3,6 +3,8 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
+use tracing::error;
+
 use super::Member;
 use super::drain::Drain;
 use crate::member::admin::{DriverHealth, ProgramState};
@@ -18,6 +20,7 @@ pub(super) struct Driver {
     program_changed_at: Duration,
     /// When the program was last known to be down, here or on another voter.
     pub(super) failed_at: Option<Duration>,
+    has_clock_gone_back: bool,
 }
 
 fn present<const N: usize>(all: [(Condition, bool); N]) -> impl Iterator<Item = Condition> {
@@ -25,6 +28,21 @@ fn present<const N: usize>(all: [(Condition, bool); N]) -> impl Iterator<Item = 
 }
 
 impl Member {
+    /// The member continues after a step backwards, because only its leases depend on the clock.
+    pub(super) fn set_time(&mut self, now: Duration) {
+        if now < self.cx.now && !std::mem::replace(&mut self.driver.has_clock_gone_back, true) {
+            let seconds = (self.cx.now - now).as_secs_f64();
+            let remedy = "leases may overlap, and reads may be stale: restart the node with a monotonic clock";
+            error!(
+                event = "clock_went_back",
+                node = self.cx.id.0,
+                seconds,
+                remedy
+            );
+        }
+        self.cx.now = now;
+    }
+
     pub(super) fn set_health(&mut self, health: DriverHealth) {
         if health.program != self.driver.health.program {
             self.driver.program_changed_at = self.cx.now;
@@ -90,6 +108,7 @@ impl Member {
         let mut conditions = self.driver.health.conditions.clone();
         conditions.extend(present([
             (Stopping, self.drain != Drain::NotStarted),
+            (ClockWentBack, self.driver.has_clock_gone_back),
             (Unfit, !self.leadership.is_fit),
             (ProgramDown, self.is_program_down()),
             (NoProgram, self.lacks_program()),

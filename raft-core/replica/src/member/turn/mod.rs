@@ -214,13 +214,14 @@ impl Member {
     }
 
     /// The next thing for the driver to do. `now` reads a monotonic clock that also advances while the machine sleeps. It must not
-    /// return a cached time.
+    /// return a cached time. Otherwise a lease lasts too long, and reads can be stale. A clock that goes backwards is logged, and reported as
+    /// [`Condition::ClockWentBack`](super::Condition::ClockWentBack).
     pub fn next(&mut self, now: impl Fn() -> Duration) -> Output {
         loop {
             if let Some(output) = self.cx.outputs.pop_front() {
                 return output;
             }
-            self.cx.now = now();
+            self.set_time(now());
             if let Activity::Idle(wait) = self.step()
                 && self.cx.outputs.is_empty()
             {

@@ -63,6 +63,7 @@ conditions! {
     NoProgram, Announced, "may lead, but has no program, while another voter has one", "give it the program, or make it a witness";
     Restoring, Announced, "runs no program until a restore has finished", "repeat the restore if it was interrupted";
     MisplacedRehearsal, Announced, "belongs to a rehearsal, and has heard another cluster", "put its own data directory back, or give the rehearsal another key";
+    ClockWentBack, Announced, "has a clock that has gone backwards, so its leases are unsafe", "restart it with a monotonic clock";
     CannotCommit, Observed, "cannot commit", "its status names the cause";
     Waiting, Observed, "is waiting to take part", "its status says for what";
     Removed, Observed, "was removed from the cluster", "stop it, or use Handle::add_voter";
