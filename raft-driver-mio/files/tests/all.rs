@@ -1,5 +1,6 @@
 //! Runs the binaries in `examples/`. `cargo test -p raft-files` builds them, but not with a filter or `--test`.
 
+mod conformance;
 mod descriptors;
 mod kernel;
 mod ports;

@@ -11,6 +11,17 @@ const SYNC_EVERY: u64 = 1 << 20;
 /// A directory that no other member uses. Names are relative to it, as in `log/0000000001`; its own name is empty.
 ///
 /// Nothing survives a power cut unless it was synced: content by [`File::sync`], and names by [`Dir::sync`].
+///
+/// `raft_files::StateDir` uses real files. `raft_driver_sim::cluster::SimDir` keeps them in memory, and simulates power cuts and full disks.
+/// Test your own implementation with [`check_dir`](super::check_dir).
+///
+/// # Errors
+///
+/// The member handles two situations, which it recognizes by the kind of the error. It treats any other error as a failure of the disk.
+///
+/// - A missing file must be [`ErrorKind::NotFound`], in `open` and in `remove`.
+/// - A full disk must be [`ErrorKind::StorageFull`] or [`ErrorKind::QuotaExceeded`], in every call of a `Dir` or a [`File`]. Otherwise the
+///   member stops, instead of refusing writes until there is space.
 pub trait Dir: Debug + Send + Sync {
     /// The path of a file, for error messages.
     fn path(&self, name: &str) -> PathBuf;
@@ -23,7 +34,7 @@ pub trait Dir: Debug + Send + Sync {
     fn rename(&self, from: &str, to: &str) -> io::Result<()>;
     /// Removes a file.
     fn remove(&self, name: &str) -> io::Result<()>;
-    /// The names in a folder, without the folder's name. A missing folder has none.
+    /// The names of the files and folders in a folder, in any order and without the folder's name. A missing folder has none.
     fn list(&self, folder: &str) -> io::Result<Vec<String>>;
     /// Makes a folder, unless it exists. The folder around it must exist.
     fn create_folder(&self, folder: &str) -> io::Result<()>;

@@ -18,9 +18,11 @@
 //!
 //! Files of other programs are left alone.
 //!
-//! The driver supplies the file calls as a [`Dir`]. The crate `raft-files` implements it for Unix.
+//! The driver supplies the file calls as a [`Dir`]. The crate `raft-files` implements it for Unix and Windows, and [`check_dir`] tests
+//! your own.
 
 pub(crate) mod aside;
+mod conformance;
 pub(crate) mod differences;
 mod dir;
 pub(crate) mod disk_identity;
@@ -40,6 +42,7 @@ mod state_format;
 #[cfg(test)]
 pub(crate) mod tests;
 
+pub use conformance::check_dir;
 pub use dir::{Dir, File};
 #[doc(hidden)]
 pub use disk_record::{has_seen_later_disk, stored_counter};

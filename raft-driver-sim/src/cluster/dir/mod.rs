@@ -16,6 +16,16 @@ pub(super) const INJECTED: &str = "the simulated disk fails";
 pub(super) const FILLED: &str = "another process has filled the simulated disk";
 
 /// The simulated disk of a member. Clones refer to the same disk.
+///
+/// It is a [`Dir`](raft_replica::files::Dir) in memory, so it also serves the tests of your own driver. Keep a clone, drop the member, call
+/// [`cut_power`](Self::cut_power), and open the member again.
+///
+/// ```
+/// use raft_driver_sim::{Random, Stream, cluster::SimDir};
+///
+/// let dir = SimDir::new(Random::new(42, Stream::Disk { index: 1 }));
+/// raft_replica::files::check_dir(&dir).unwrap();
+/// ```
 #[derive(Clone, Debug)]
 pub struct SimDir(Arc<Mutex<Volume>>);
 
