@@ -12,7 +12,7 @@ use crate::membership::{Change, Membership};
 use crate::types::{LogIndex, LogPosition, Term};
 
 /// A range of consecutive entries of one term. The driver transports their content alongside the message.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 pub struct Entries {
     /// The term in which a leader received the entries.

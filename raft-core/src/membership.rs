@@ -295,7 +295,7 @@ impl Membership {
 
 /// A membership change. Changes affect one server at a time (thesis section 4.1), so that the majorities of two successive configurations
 /// always overlap. A change takes effect as soon as it is in the log, even before it is committed.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 #[doc(alias = "ConfChange")]
 pub enum Change {

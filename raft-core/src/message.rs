@@ -14,7 +14,9 @@ use crate::types::{LogIndex, LogPosition, Round, Term};
 use crate::words::in_words;
 
 /// A message from one node to another.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+///
+/// The order of messages means nothing. It lets a model checker keep them in a sorted set.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 pub enum Message {
     /// A candidate asks for a vote.
@@ -102,7 +104,7 @@ impl MessageKind {
 }
 
 /// Figure 2, RequestVote RPC, arguments: "Invoked by candidates to gather votes (section 5.2)."
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 pub struct RequestVote {
     /// "Candidate's term."
@@ -115,7 +117,7 @@ pub struct RequestVote {
 }
 
 /// Figure 2, RequestVote RPC, results.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 pub struct RequestVoteResponse {
     /// "CurrentTerm, for candidate to update itself."
@@ -125,7 +127,7 @@ pub struct RequestVoteResponse {
 }
 
 /// Figure 2, AppendEntries RPC, as "heartbeat (section 5.2)". It carries no information about the log.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 pub struct Heartbeat {
     /// "Leader's term."
@@ -139,7 +141,7 @@ pub struct Heartbeat {
 }
 
 /// The response to a [`Heartbeat`].
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 pub struct HeartbeatResponse {
     /// "CurrentTerm, for leader to update itself."
@@ -156,7 +158,7 @@ pub struct HeartbeatResponse {
 
 /// Figure 2, AppendEntries RPC, arguments: "Invoked by leader to replicate log entries (section 5.3)." The message only describes a range
 /// of entries, and the driver transports their content alongside it. A driver may split the range into several messages, or drop it.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 pub struct AppendEntries {
     /// "Leader's term."
@@ -220,7 +222,7 @@ impl AppendEntries {
 }
 
 /// Figure 2, AppendEntries RPC, results.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 pub struct AppendEntriesResponse {
     /// "CurrentTerm, for leader to update itself."
@@ -232,7 +234,7 @@ pub struct AppendEntriesResponse {
 }
 
 /// Whether a follower's log contained the entry before the new ones.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 pub enum AppendResult {
     /// The consistency check succeeded.
@@ -253,7 +255,7 @@ pub enum AppendResult {
 }
 
 /// A pre-vote request (thesis section 9.6), which asks whether the receiver would vote for the sender in the next term.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 pub struct RequestPreVote {
     /// The term in which the sender would campaign: its own plus one.
@@ -265,7 +267,7 @@ pub struct RequestPreVote {
 }
 
 /// The response to a [`RequestPreVote`]. It does not bind the voter.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 pub struct RequestPreVoteResponse {
     /// The voter's own term, so that a sender with an old term learns it.
@@ -279,7 +281,7 @@ pub struct RequestPreVoteResponse {
 }
 
 /// Leadership transfer (thesis section 3.10): asks the receiver to start an election for the next term immediately.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 pub struct TimeoutNow {
     /// The leader's term. The receiver campaigns in exactly the next one.
