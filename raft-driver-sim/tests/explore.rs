@@ -4,7 +4,13 @@
 //! count. Larger searches take minutes and gigabytes. Run them with
 //! `cargo test --release -p raft-driver-sim-tests --test all explore:: -- --ignored --nocapture`.
 
-use raft_driver_sim::explore::{Bounds, Network, Options, Report, explore, explore_with_facts};
+use std::collections::BTreeSet;
+use std::sync::Mutex;
+
+use raft_core::{Event, LogIndex, NodeId, RoleKind};
+use raft_driver_sim::explore::{
+    Bounds, Network, Options, Report, Transition, explore, explore_with, explore_with_facts,
+};
 
 const COUNTS: &str = include_str!("../explore-counts.txt");
 
@@ -330,4 +336,94 @@ fn a_search_that_stops_at_a_limit_is_not_exhausted() {
     let report =
         explore(Bounds::standard(3, 2), options, &|_| {}).expect("the box can be searched");
     assert!(!report.exhausted && report.violation.is_none());
+}
+
+fn with_one_command() -> Bounds {
+    Bounds {
+        entries: Some(1),
+        ..Bounds::plain(2, 1)
+    }
+}
+
+#[test]
+fn a_property_that_holds_sees_every_kind_of_message_and_changes_no_count() {
+    for (bounds, kinds) in [(Bounds::standard(2, 2), 7), (with_one_command(), 6)] {
+        let options = Options {
+            forget: bounds.entries.is_none(),
+            ..Options::default()
+        };
+        let messages = Mutex::new(BTreeSet::new());
+        let report = explore_with(bounds, options, |step| {
+            assert_eq!(step.cluster[step.node.0 as usize], step.after);
+            assert!(step.after.current_term().0 <= bounds.terms);
+            if let Event::Receive { message, .. } = step.event {
+                messages.lock().unwrap().insert(*message);
+            }
+            Ok(())
+        });
+        assert_eq!(
+            line(bounds, &report.unwrap()),
+            line(bounds, &search(bounds, options))
+        );
+        let mut messages = Vec::from_iter(messages.into_inner().unwrap());
+        messages.dedup_by_key(|it| it.kind());
+        assert_eq!(messages.len(), kinds, "{messages:?}");
+    }
+}
+
+#[test]
+fn a_violated_property_gives_a_shortest_counterexample_that_ends_with_its_step() {
+    type Violates = fn(&Transition<'_>) -> bool;
+    let cases: [(Bounds, Violates, usize); 4] = [
+        (
+            Bounds::plain(3, 1),
+            |it| it.after.role().kind() == RoleKind::Leader,
+            3,
+        ),
+        (Bounds::plain(2, 1), |it| it.before == it.after, 2),
+        (
+            Bounds::plain(3, 2),
+            |it| {
+                it.cluster
+                    .iter()
+                    .filter(|it| it.role().kind() == RoleKind::Leader)
+                    .count()
+                    > 1
+            },
+            6,
+        ),
+        (
+            with_one_command(),
+            |it| it.cluster.iter().all(|it| it.commit() == LogIndex(2)),
+            7,
+        ),
+    ];
+    for (bounds, violates, steps) in cases {
+        let report = explore_with(bounds, Options::default(), |step| match violates(step) {
+            true => Err(format!("{} {:?}", step.node, step.after.hard_state())),
+            false => Ok(()),
+        });
+        let trace = report.unwrap().violation.unwrap();
+        assert_eq!(trace.replay().unwrap().lines.len(), steps, "{bounds}");
+        let mut records = trace.record().unwrap().records.into_iter().rev();
+        let last = records.find_map(|it| Some(format!("{} {:?}", it.node, it.state?.hard_state())));
+        assert_eq!(last.as_deref(), Some(trace.violation()));
+    }
+}
+
+#[test]
+fn without_symmetry_a_property_may_name_a_node() {
+    let options = Options {
+        symmetry: false,
+        ..Options::default()
+    };
+    for node in (0..3).map(NodeId) {
+        let report = explore_with(Bounds::plain(3, 1), options, |step| {
+            match step.after.leader() == Some(node) {
+                true => Err("it leads".to_owned()),
+                false => Ok(()),
+            }
+        });
+        assert_eq!(report.unwrap().violation.map(|it| it.len()), Some(3));
+    }
 }

@@ -15,11 +15,14 @@
 //! # Ok::<(), Box<dyn std::error::Error>>(())
 //! ```
 //!
+//! [`explore_with`] also checks a property of your own.
+//!
 //! To read the source, follow this order:
 //!
 //! - The model: `bounds`, `step`, `local` (one node), `log` (its log), `outcome` (executes a step), `key` (compares local states),
 //!   `messages` and `ranges` (the network), and `facts` (terms and commits that no message carries).
-//! - The checks: `check` (one step), `history` (votes, leaders and leases), `committed` (logs), and `recovery` and `links` (liveness).
+//! - The checks: `check` (one step), `history` (votes, leaders and leases), `committed` (logs), `recovery` and `links` (liveness), and
+//!   `property` (the caller's own).
 //! - The search: `tables` (memoized steps), `transitions`, `symmetry`, `obsolete` and `audit` (discarding messages), `store`, `search` and
 //!   `graph`.
 //! - Single runs: `run`, `trace` and `record` (counterexamples), `walk` (random walks) and `shrink`.
@@ -39,6 +42,7 @@ mod log;
 mod messages;
 mod obsolete;
 mod outcome;
+mod property;
 mod ranges;
 mod record;
 mod recovery;
@@ -63,11 +67,13 @@ use serde::Serialize;
 
 pub use self::bounds::Bounds;
 pub use self::links::Network;
+pub use self::property::Transition;
 pub use self::shape::Shape;
 pub use self::trace::{Replayed, Trace};
 pub use self::walk::{Walk, Walked, walk, walk_with_facts};
 pub use crate::former::in_explore::*;
 
+use self::property::Property;
 use self::search::{End, Search};
 
 /// How a search is performed. By default it is exhaustive, uses all reductions and runs on one thread.
@@ -144,14 +150,61 @@ pub fn explore(
     options: Options,
     progress: &(dyn Fn(&Report) + Sync),
 ) -> Result<Report, ExploreError> {
-    finish(Search::new(bounds, false, options)?, options, progress).map(|(report, _)| report)
+    finish(
+        Search::new(bounds, false, options)?,
+        options,
+        None,
+        progress,
+    )
+    .map(|(report, _)| report)
+}
+
+/// Like [`explore`], but also calls `property` for every step in every state. Its first error becomes the [`Report::violation`].
+///
+/// ```
+/// use raft_driver_sim::explore::{Bounds, Options, explore_with};
+///
+/// let report = explore_with(Bounds::plain(2, 1), Options::default(), |step| {
+///     match step.after.current_term() >= step.before.current_term() {
+///         true => Ok(()),
+///         false => Err(format!("{:?} has lowered the term", step.event)),
+///     }
+/// })?;
+/// assert!(report.exhausted);
+/// # Ok::<(), Box<dyn std::error::Error>>(())
+/// ```
+///
+/// The calls come in no particular order, and may be repeated, so the property cannot keep a history. A crash and the end of a slow write
+/// are no events, but the steps that follow them are checked.
+///
+/// # What the reductions preserve
+///
+/// The search keeps one representative of all states that behave alike. A property is checked exhaustively if it depends only on terms,
+/// votes, roles, known leaders, rounds, memberships, the terms of entries and the commit index. These are the exceptions:
+///
+/// - It must treat all node ids alike, or you must turn [`Options::symmetry`] off. Comparing two ids for equality is fine.
+/// - To see the messages that can no longer change any node, such as a late refusal, turn [`Options::forget`] off.
+/// - The durations and numbers of timers, pre-vote nonces, and a leader's records of its followers are those of the representative.
+/// - A follower may receive any range of its leader's log, including ranges that a real leader would not send. A rejection of entries is
+///   never delivered, and the commit index in a response to a heartbeat is delivered as 0.
+///
+/// # Errors
+///
+/// As for [`explore`].
+pub fn explore_with(
+    bounds: Bounds,
+    options: Options,
+    property: impl Fn(&Transition<'_>) -> Result<(), String> + Sync,
+) -> Result<Report, ExploreError> {
+    let search = Search::new(bounds, false, options)?;
+    finish(search, options, Some(&property), &|_| {}).map(|(report, _)| report)
 }
 
 /// For this project's tests: like [`explore`], but the nodes also learn of terms and commits as members do. It is a function of its own
 /// because [`Bounds`] cannot gain a field. Not a stable interface.
 #[doc(hidden)]
 pub fn explore_with_facts(bounds: Bounds, options: Options) -> Result<Report, ExploreError> {
-    finish(Search::new(bounds, true, options)?, options, &|_| {}).map(|(report, _)| report)
+    finish(Search::new(bounds, true, options)?, options, None, &|_| {}).map(|(report, _)| report)
 }
 
 /// Like [`explore`], but also writes the state graph to `out`, one JSON object per line: the bounds, the states, then the transitions.
@@ -165,7 +218,12 @@ pub fn explore_graph(
     progress: &(dyn Fn(&Report) + Sync),
     out: &mut dyn io::Write,
 ) -> Result<Report, ExploreError> {
-    let (report, search) = finish(Search::new(bounds, false, options)?, options, progress)?;
+    let (report, search) = finish(
+        Search::new(bounds, false, options)?,
+        options,
+        None,
+        progress,
+    )?;
     graph::write(&search, out).map_err(|error| ExploreError::Graph(error.to_string()))?;
     Ok(report)
 }
@@ -173,9 +231,10 @@ pub fn explore_graph(
 fn finish(
     mut search: Search,
     options: Options,
+    property: Option<Property<'_>>,
     progress: &(dyn Fn(&Report) + Sync),
 ) -> Result<(Report, Search), ExploreError> {
-    let end = search.run(progress)?;
+    let end = search.run(property, progress)?;
     let mut report = search.report(0);
     report.exhausted = matches!(end, End::Exhausted);
     if let End::Violation(found) = end {

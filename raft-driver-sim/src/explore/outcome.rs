@@ -343,7 +343,7 @@ impl Execution<'_> {
 }
 
 /// Whether a state exceeds the bounds. That includes a pre-vote for a term that exceeds them.
-fn exceeds_bounds(state: &State, bounds: &Bounds) -> bool {
+pub(super) fn exceeds_bounds(state: &State, bounds: &Bounds) -> bool {
     let term = state.current_term().0;
     let pre_vote = matches!(state.role(), Role::PreCandidate(_));
     term + u64::from(pre_vote) > bounds.terms || state.round().0 > bounds.rounds

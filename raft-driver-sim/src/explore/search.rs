@@ -8,6 +8,7 @@ use super::bounds::Bounds;
 use super::committed::Committed;
 use super::links::Links;
 use super::messages::MAX_WORDS;
+use super::property::{self, Property};
 use super::recovery::{DeadEnd, Recovery};
 use super::store::{Batch, Chunk, Number, Store};
 use super::symmetry::Global;
@@ -64,6 +65,7 @@ pub(super) struct Search {
 /// A level and the progress of the threads that expand it.
 struct Level<'a> {
     chunks: &'a [Chunk],
+    property: Option<Property<'a>>,
     next: AtomicUsize,
     transitions: AtomicUsize,
     stopped: AtomicBool,
@@ -119,7 +121,11 @@ impl Search {
         })
     }
 
-    pub(super) fn run(&mut self, progress: &(dyn Fn(&Report) + Sync)) -> Result<End, ExploreError> {
+    pub(super) fn run(
+        &mut self,
+        property: Option<Property<'_>>,
+        progress: &(dyn Fn(&Report) + Sync),
+    ) -> Result<End, ExploreError> {
         self.store.advance();
         loop {
             let chunks = self.store.level(CHUNK_STATES);
@@ -127,7 +133,7 @@ impl Search {
                 self.depth = self.depth.saturating_sub(1);
                 return Ok(End::Exhausted);
             }
-            let (transitions, stop) = self.expand_level(&chunks, progress);
+            let (transitions, stop) = self.expand_level(&chunks, property, progress);
             if let Some(Stop::Widen) = stop {
                 // The states found so far stay, and this level is expanded again.
                 let tables = self.tables();
@@ -183,10 +189,12 @@ impl Search {
     fn expand_level(
         &self,
         chunks: &[Chunk],
+        property: Option<Property<'_>>,
         progress: &(dyn Fn(&Report) + Sync),
     ) -> (usize, Option<Stop>) {
         let level = Level {
             chunks,
+            property,
             next: AtomicUsize::new(0),
             transitions: AtomicUsize::new(0),
             stopped: AtomicBool::new(false),
@@ -220,7 +228,7 @@ impl Search {
             self.store.read(*chunk, &mut rows, &mut numbers);
             let mut transitions = 0;
             for (row, number) in rows.chunks(self.store.width()).zip(&numbers) {
-                match self.expand(row, *number, &mut next_row, &mut batch) {
+                match self.expand(row, *number, &mut next_row, &mut batch, level.property) {
                     Ok(found) => transitions += found,
                     Err(stop) => {
                         level.stop(stop);
@@ -263,6 +271,7 @@ impl Search {
         number: Number,
         next_row: &mut [u64],
         batch: &mut Batch,
+        property: Option<Property<'_>>,
     ) -> Result<usize, Stop> {
         loop {
             let tables = self.tables();
@@ -288,6 +297,10 @@ impl Search {
             });
             let (local, input) = match result {
                 Ok(()) => {
+                    if let Some(property) = property {
+                        property::check(&tables, &state, property)
+                            .map_err(|(taken, what)| violation(Some(taken), what, None))?;
+                    }
                     let recovered = self.recovery.check(&state.locals, || tables.rafts(&state));
                     return match recovered {
                         Ok(()) => Ok(transitions),

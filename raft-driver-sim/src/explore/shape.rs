@@ -64,7 +64,7 @@ impl Shape {
         }
         networks.extend(options.dead_ends.then(|| Links::all(bounds.nodes)));
         search.recovery = Recovery::new(networks);
-        let (report, search) = finish(search, options, progress)?;
+        let (report, search) = finish(search, options, None, progress)?;
         if let Some(out) = out {
             graph::write(&search, out).map_err(|error| ExploreError::Graph(error.to_string()))?;
         }

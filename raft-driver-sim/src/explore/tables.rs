@@ -127,6 +127,10 @@ impl Tables {
         &self.entries[local as usize]
     }
 
+    pub(super) fn local(&self, local: u32) -> &Local {
+        &self.entry(local).local
+    }
+
     pub(super) fn key(&self, local: u32) -> &Key {
         &self.entry(local).key
     }

@@ -104,7 +104,7 @@ impl Trace {
         Recovery::new(vec![self.links.unwrap_or(all)])
     }
 
-    /// Replays the steps with the same checks as the search.
+    /// Replays and describes the steps, with the built-in checks. A [property of your own](super::explore_with) is not checked again.
     ///
     /// # Errors
     ///
