@@ -577,3 +577,26 @@ fn every_leader_of_a_rolling_upgrade_chooses_a_hashing_that_all_members_know() {
         }
     }
 }
+
+#[test]
+fn a_comparison_is_repeated_if_a_leader_change_has_lost_its_result() {
+    let (mut sums, [differing, leader, other]) = Sums::with_differing_leader();
+    sums.cluster.admin(differing, Admin::Transfer(Some(leader)));
+    assert_eq!(sums.leader_after(4 * T), Some(leader));
+    // The result waits for the last fingerprint, until the differing member can no longer receive it.
+    sums.cluster.set_stalled(other, Lane::Image, true);
+    let token = sums.cluster.admin(leader, Admin::Compare);
+    sums.cluster.run_for(T / 2).unwrap();
+    sums.cluster.set_cut(leader, differing, true);
+    sums.cluster.set_stalled(other, Lane::Image, false);
+    assert_eq!(sums.reply(token).unwrap().differing(), [differing]);
+    sums.restart(leader, Build::Right);
+    sums.cluster.run_for(T).unwrap();
+    sums.cluster.heal(differing);
+    assert_eq!(sums.log(differing).differing, []);
+
+    let pins = PINS.get();
+    sums.cluster.run_for(60 * T).unwrap();
+    assert_eq!(sums.reports(), [[differing]; 3]);
+    assert!(PINS.get() - pins <= 2 * VOTERS.len() as u32);
+}

@@ -6,7 +6,7 @@
 use std::mem::take;
 use std::time::Duration;
 
-use raft_core::NodeId;
+use raft_core::{NodeId, Term};
 
 use super::Outbox;
 use crate::backoff::Backoff;
@@ -30,6 +30,8 @@ pub(super) struct Requester {
     /// The time until the next scheduled comparison, unless the interval is shorter. It doubles while this member is left out of them, and
     /// is `None` once it has been included.
     delay: Option<Backoff>,
+    /// The term of a comparison whose result this member has not seen, and when it last knew no leader of a later term.
+    unfinished: Option<(Term, Duration)>,
 }
 
 struct Asked {
@@ -51,6 +53,7 @@ impl Requester {
             last_ticket: random as u32,
             since: None,
             delay: Some(Backoff::default()),
+            unfinished: None,
         }
     }
 
@@ -77,6 +80,7 @@ impl Requester {
     }
 
     fn ask(&mut self, cx: &mut Context, outbox: &mut Outbox) {
+        self.unfinished = None;
         self.last_ticket = self.last_ticket.wrapping_add(1);
         let is_optional = self.queued.is_empty() && cx.settings.compare == CompareSchedule::Default;
         self.asked = Some(Asked {
@@ -120,11 +124,37 @@ impl Requester {
         let delay = self
             .delay
             .map_or(Duration::MAX, |it| it.of(times::FIRST_COMPARISON));
+        let is_result_lost = self.is_result_lost(cx);
         if self.asked.is_some() {
             self.send(cx, outbox);
-        } else if interval.is_some_and(|it| waited >= it.min(delay)) {
+        } else if is_result_lost || interval.is_some_and(|it| waited >= it.min(delay)) {
             self.ask(cx, outbox);
         }
+    }
+
+    /// A leader has asked for this member's fingerprint.
+    pub(super) fn expect_result(&mut self, cx: &Context) {
+        self.unfinished = Some((cx.state().current_term(), cx.now));
+    }
+
+    /// Only its leader repeats a result. If that one was replaced after it had told the requester, a differing member might never learn of
+    /// its difference. The pause lets a late result arrive, or the requester ask again.
+    fn is_result_lost(&mut self, cx: &Context) -> bool {
+        let Some((term, since)) = &mut self.unfinished else {
+            return false;
+        };
+        if *term == cx.state().current_term() || cx.known_leader().is_none() {
+            *since = cx.now;
+        }
+        // Without the former leader, the equal members may be no majority, and would be reported too.
+        let timeouts = match cx
+            .voters()
+            .all(|it| it.id == cx.id || it.handshake_at() > Some(*since))
+        {
+            true => times::COMPARISON_PAUSE_TIMEOUTS,
+            false => times::COMPARISON_TIMEOUTS,
+        };
+        cx.since(*since) >= timeouts * cx.election_timeout()
     }
 
     pub(super) fn pending(&mut self, cx: &Context) {
@@ -160,6 +190,7 @@ impl Requester {
         comparison: &Comparison,
         outbox: &mut Outbox,
     ) {
+        self.unfinished = None;
         let is_own = self
             .asked
             .as_ref()
