@@ -110,6 +110,12 @@ exemptions! {
     /// Another program does not fill the disks, because the reserve would not protect them: a database shares the free space, and under a
     /// quota the first failed write releases the whole reserve.
     UnprotectedReserve,
+    /// A promoted node is not replaced, because a member that lags may still take it for a read replica, and add the new one in that role.
+    FormerReadReplica,
+    /// No oversized write is sent, because a leader cannot tell that it exceeds a quota which it has not found yet.
+    UnknownQuota,
+    /// A node does not move, because a full disk cannot record its stop, or because the leader may remove an extra node meanwhile.
+    UnprovenMove,
 
     // What an operator must do, because the cluster cannot.
     /// Repairs a corrupt file, because this node does not start with it.

@@ -97,6 +97,17 @@ impl Run<'_> {
                 Exemption::UnprotectedReserve,
                 self.plan.state != State::InMemory || self.plan.has_quota,
             ),
+            Step::ReplaceMember(node) => (
+                Exemption::FormerReadReplica,
+                self.learners_since.contains_key(&node),
+            ),
+            Step::Expect(Check::OversizedWrite(_)) => {
+                (Exemption::UnknownQuota, self.plan.has_quota)
+            }
+            Step::Expect(Check::MovedPod(node)) => (
+                Exemption::UnprovenMove,
+                self.plan.disks != Disks::Ample || self.is_extra(node),
+            ),
             _ => return false,
         };
         self.cluster.exempts(cause, applies)
@@ -136,11 +147,8 @@ impl Run<'_> {
             Step::AddMember | Step::AddLearner | Step::Promote(_) | Step::RemoveMember(_) => {
                 self.may_begin_change(step)
             }
-            // A member that lags may still take a promoted node for a read replica, and add the new one in that role first.
             Step::ReplaceMember(node) => {
-                operator.voters.contains(&node)
-                    && !self.learners_since.contains_key(&node)
-                    && self.may_begin_change(Step::AddMember)
+                operator.voters.contains(&node) && self.may_begin_change(Step::AddMember)
             }
             Step::Readmit(node) => self.may_readmit(node) && self.short_list.is_none(),
             Step::ScaleUp(node) => self.may_scale_up(node),
@@ -190,11 +198,8 @@ impl Run<'_> {
                     && self.plan.disks == Disks::Ample
                     && !self.machines().iter().any(is_old)
             }
-            // A leader cannot tell that a write exceeds a quota which it has not found yet.
             Check::OversizedWrite(node) => {
-                self.healthy().contains(&node)
-                    && self.plan.disks == Disks::TooSmall
-                    && !self.plan.has_quota
+                self.healthy().contains(&node) && self.plan.disks == Disks::TooSmall
             }
             // The limits of the other plans are too small for a reserve.
             Check::FilledDisks => self.plan.disks == Disks::Small,
@@ -213,13 +218,10 @@ impl Run<'_> {
             Check::SlowLeader(slowness) => {
                 slowness != Slowness::StuckStateMachine || self.plan.disks == Disks::Ample
             }
-            // A full disk cannot record the stop, and the leader may remove an extra node meanwhile.
             Check::MovedPod(node) => {
                 self.plan.has_detours()
-                    && self.plan.disks == Disks::Ample
                     && minority.faulty.is_empty()
                     && self.healthy().contains(&node)
-                    && !self.is_extra(node)
             }
             Check::BlockedExport(node, _)
             | Check::LastDatabase(node)
