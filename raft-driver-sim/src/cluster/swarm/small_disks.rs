@@ -22,8 +22,9 @@ impl Run<'_> {
     /// A replacement disk that cannot hold the state never becomes a voter, so the operator deletes data. That needs a majority, which may
     /// wait for an export. If full disks and lost ones together leave none, no protocol can commit, and only larger disks help.
     pub(super) fn make_space(&mut self, has_tried_deleting: bool) -> Result<(), Failure> {
+        let is_stuck = has_tried_deleting && !self.has_majority_with_space();
         for node in self.operator.members() {
-            let is_full = has_tried_deleting && self.is_full(node);
+            let is_full = is_stuck && self.is_full(node);
             if self.cluster.exempts(Exemption::EnlargesFullDisk, is_full) {
                 self.cluster.disk(node).set_capacity(u64::MAX);
             }
@@ -38,6 +39,20 @@ impl Run<'_> {
                 .write(&mut self.cluster, leader, Write::clear());
         }
         Ok(())
+    }
+
+    /// Whether most voters of the latest membership have their data and free space.
+    fn has_majority_with_space(&self) -> bool {
+        let state = |id| Some(self.cluster.member(id)?.member().state());
+        let states = self.operator.members().into_iter().filter_map(state);
+        let can_store = |id: &NodeId| {
+            state(*id).is_some()
+                && self.log_status(*id).waits_for.is_none()
+                && !self.is_full_for_now(*id)
+        };
+        states.max_by_key(|it| it.last_log()).is_some_and(|it| {
+            it.membership().voters().filter(can_store).count() >= it.membership().majority()
+        })
     }
 
     /// A member keeps the files that lack its cluster id, because they may be the only copy. A small disk has no space for them.
