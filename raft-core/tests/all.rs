@@ -13,3 +13,4 @@ mod links;
 mod log;
 mod readme;
 mod rules;
+mod seeded;

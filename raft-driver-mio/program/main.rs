@@ -24,6 +24,9 @@ mod output;
 mod reaper;
 mod recover;
 mod reload;
+#[cfg(test)]
+#[path = "../../raft-core/tests/seeded.rs"]
+mod seeded;
 #[path = "../src/system_call.rs"]
 mod system_call;
 mod tls;

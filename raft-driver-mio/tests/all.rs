@@ -16,6 +16,8 @@ mod operator;
 mod readme;
 #[cfg(feature = "cli")]
 mod released;
+#[path = "../../raft-core/tests/seeded.rs"]
+mod seeded;
 mod store;
 mod threats;
 mod transport;

@@ -5,7 +5,6 @@ use std::fs;
 use std::path::Path;
 use std::time::Duration;
 
-use quickcheck::quickcheck;
 use raft_core::{HardState, Membership, NodeId, Term};
 use raft_driver_mio::{Identity, MAX_TERM, StartError, Store, StoreError};
 use tempfile::TempDir;
@@ -443,7 +442,7 @@ fn the_name_of_a_cluster_may_have_255_bytes_and_no_more() {
     }
 }
 
-quickcheck! {
+crate::seeded::properties! {
     fn persisted_state_is_found_again(term: u64, voted_for: Option<u64>, seconds: u64, nanoseconds: u32) -> bool {
         let state = HardState {
             current_term: Term(term.min(MAX_TERM.0)),

@@ -6,3 +6,5 @@ mod frame;
 mod network;
 mod replays;
 mod scripted;
+#[path = "../../tests/seeded.rs"]
+mod seeded;

@@ -193,6 +193,6 @@ mod tests {
                 assert!(ours.slots.len() <= 2 * model.len());
             }
         }
-        quickcheck::quickcheck(holds as fn(_));
+        crate::seeded::check(100, 100, holds as fn(_));
     }
 }

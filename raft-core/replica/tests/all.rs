@@ -9,3 +9,5 @@
 mod kv;
 mod layers;
 mod replica;
+#[path = "../../tests/seeded.rs"]
+mod seeded;

@@ -3,25 +3,17 @@
 
 use core::time::Duration;
 
-use quickcheck::{Gen, QuickCheck, Testable};
 use raft_core::{
     Heartbeat, HeartbeatResponse, RequestPreVote, RequestPreVoteResponse, RequestVote,
     RequestVoteResponse, TimeoutNow,
 };
 
 use crate::common::*;
+pub(crate) use crate::seeded::check;
 use raft_core::LogIndex;
 
 /// One event, before it is interpreted with the state of a node.
 pub(crate) type Choice = (u8, u8, u8, u8);
-
-/// Checks a property for runs of up to `size` events.
-pub(crate) fn check<A: Testable>(tests: u64, size: usize, property: A) {
-    QuickCheck::new()
-        .rng(Gen::new(size))
-        .tests(tests)
-        .quickcheck(property);
-}
 
 /// A node of a cluster of 1 to 5, under one of three configurations.
 pub(crate) fn node(setup: u8, seed: u64) -> Node {

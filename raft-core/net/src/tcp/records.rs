@@ -117,7 +117,6 @@ impl Queue {
 
 #[cfg(test)]
 mod tests {
-    use quickcheck::quickcheck;
 
     use super::*;
 
@@ -132,7 +131,7 @@ mod tests {
         assert_eq!(bytes, []);
     }
 
-    quickcheck! {
+    crate::seeded::properties! {
         fn records_survive_any_division_of_the_stream(records: Vec<(Vec<u8>, u8)>) -> bool {
             let (mut queue, mut reader, mut received) = (Queue::default(), Reader::default(), Vec::new());
             let mut write = |queue: &mut Queue, most: usize| {

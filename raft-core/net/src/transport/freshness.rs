@@ -279,8 +279,6 @@ fn is_later(one: Challenge, other: Challenge) -> bool {
 mod tests {
     use std::time::Duration;
 
-    use quickcheck::quickcheck;
-
     use super::*;
     use crate::TimingDigest;
 
@@ -320,7 +318,7 @@ mod tests {
         }
     }
 
-    quickcheck! {
+    crate::seeded::properties! {
         /// A replay of a fresh frame must not undo anything.
         fn a_replayed_frame_changes_nothing(renewals: Vec<bool>, replayed: usize) -> bool {
             let mut random = counting();

@@ -1,6 +1,5 @@
 //! The reasons to drop a datagram.
 
-use quickcheck::quickcheck;
 use raft_core::{Message, NodeId, Options, RequestVoteResponse, Term};
 use raft_net::{DropReason, MAX_DATAGRAM, Opened, Transport};
 use raft_replica::files::{Identity, MAX_TERM};
@@ -261,7 +260,7 @@ fn bytes_after_the_message_are_refused_though_the_checksum_holds() {
     ));
 }
 
-quickcheck! {
+crate::seeded::properties! {
     /// Every bit of a datagram matters.
     fn a_datagram_with_one_bit_flipped_is_dropped(message: AnyMessage, with_key: bool) -> bool {
         let (mut a, mut b) = pair(if with_key { encrypted } else { plaintext });

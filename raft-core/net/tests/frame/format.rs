@@ -2,7 +2,6 @@
 
 use std::time::Duration;
 
-use quickcheck::quickcheck;
 use raft_core::{Config, Message, NodeId, Options, Protocol, Term, TimeoutNow};
 use raft_net::{Keyring, MAX_DATAGRAM, Opened, TimingDigest, Transport};
 use raft_replica::files::Identity;
@@ -205,7 +204,7 @@ fn an_encrypted_frame_hides_its_message() {
     }
 }
 
-quickcheck! {
+crate::seeded::properties! {
     fn every_message_survives_a_round_trip(messages: Vec<AnyMessage>, with_key: bool) -> bool {
         let (mut a, mut b) = pair(if with_key { encrypted } else { plaintext });
         messages.iter().all(|AnyMessage(message)| {

@@ -1,6 +1,6 @@
 //! Replays, restarts and clones.
 
-use quickcheck::{Arbitrary, Gen, TestResult, quickcheck};
+use quickcheck::{Arbitrary, Gen, TestResult};
 use raft_core::{Message, Term, TimeoutNow};
 use raft_net::{DropReason, Opened, Transport};
 
@@ -277,7 +277,7 @@ impl World {
     }
 }
 
-quickcheck! {
+crate::seeded::properties! {
     /// No recording from before a restart of its receiver or from before two renewals is accepted. No response is longer
     /// than its cause, every exchange of responses ends, and no history locks a node out.
     fn no_replay_is_accepted_late_amplified_or_locks_out_a_peer(steps: Vec<Step>) -> TestResult {

@@ -197,9 +197,7 @@ mod tests {
             }
             assert!(stored.into_keys().eq(0..=2));
         }
-        quickcheck::QuickCheck::new()
-            .tests(10)
-            .quickcheck(holds as fn(_));
+        crate::seeded::check(10, 100, holds as fn(_));
     }
 
     #[test]

@@ -10,7 +10,7 @@ use std::os::unix::net::UnixStream;
 use std::path::PathBuf;
 use std::process::{Child, Command, Stdio};
 
-use quickcheck::{Arbitrary, Gen, QuickCheck};
+use quickcheck::{Arbitrary, Gen};
 
 use super::member::{Member, bulk};
 use super::scripts::{LOCKS, STATES};
@@ -249,8 +249,7 @@ fn check(name: &str, property: fn(Vec<Call>)) {
     let redis = Redis::start(name);
     if redis.is_some() {
         REDIS.set(redis);
-        let seeded = Gen::from_size_and_seed(60, 1);
-        QuickCheck::new().rng(seeded).quickcheck(property);
+        crate::seeded::check(100, 60, property);
         REDIS.set(None);
     }
 }

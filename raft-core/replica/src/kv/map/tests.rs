@@ -1,8 +1,6 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use quickcheck::{Gen, QuickCheck};
-
 use super::{MAX_ITEMS, Map, Ranked};
 
 /// Several keys share each rank, and many share the maximum rank.
@@ -65,12 +63,8 @@ fn a_map_and_its_clones_behave_like_ordered_maps() {
         changes.iter_mut().for_each(|(_, key, _)| *key %= 50);
         agrees(changes)
     };
-    let check = |size, tests, property| {
-        let mut check = QuickCheck::new().rng(Gen::new(size)).tests(tests);
-        check.quickcheck(property);
-    };
-    check(300, 100, few);
-    check(10_000, 20, agrees);
+    crate::seeded::check(100, 300, few);
+    crate::seeded::check(20, 10_000, agrees as fn(_) -> bool);
 }
 
 /// A map is freed incrementally, without affecting its clones.

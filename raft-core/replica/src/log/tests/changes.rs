@@ -1,6 +1,6 @@
 //! Everything that was written is read back.
 
-use quickcheck::{Arbitrary, Gen, quickcheck};
+use quickcheck::{Arbitrary, Gen};
 use raft_core::{Change, NodeId};
 
 use super::{Both, Step, open, write};
@@ -21,7 +21,7 @@ impl Arbitrary for Step {
     }
 }
 
-quickcheck! {
+crate::seeded::properties! {
     fn any_log_is_read_as_it_was_written(steps: Vec<Step>, more: Vec<Step>) -> bool {
         let both = Both::after(&steps);
         let (disk, log, cut) = open(both.disk.files()).expect("a whole log");

@@ -4,7 +4,7 @@ use std::fs::{self, File};
 use std::io::Write;
 use std::os::unix::fs::symlink;
 
-use quickcheck::{Arbitrary, Gen, QuickCheck};
+use quickcheck::{Arbitrary, Gen};
 
 use super::*;
 
@@ -162,6 +162,5 @@ fn follows_the_model(steps: Vec<Step>) {
 
 #[test]
 fn a_password_follows_random_edits_of_its_file() {
-    let mut check = QuickCheck::new().rng(Gen::new(20)).tests(30);
-    check.quickcheck(follows_the_model as fn(Vec<Step>));
+    crate::seeded::check(30, 20, follows_the_model as fn(Vec<Step>));
 }
