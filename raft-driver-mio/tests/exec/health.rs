@@ -2,6 +2,7 @@
 
 use std::fs;
 
+use raft_driver_mio::control::Request;
 use raft_driver_mio::{HealthState, ProgramEnd};
 use rustix::process::{Signal, kill_process};
 
@@ -144,4 +145,41 @@ fn checks_go_on_after_either_keeper_is_killed_and_end_with_the_supervisor() {
     let checks = hosts.pids("ledger.checks", 3);
     member.kill();
     wait_until("no check is left", || !checks.iter().copied().any(runs));
+}
+
+#[test]
+fn every_run_gets_its_own_term_in_the_program_and_in_its_checks() {
+    let hosts = Hosts::steady(2);
+    let check = "--health-cmd=env | grep ^RAFT_ | sort > $TEST_LEDGER.check.$RAFT_TERM";
+    let program = [
+        "sh",
+        "-c",
+        "env | grep ^RAFT_ | sort > $TEST_LEDGER.program.$RAFT_TERM; exec sleep 10000",
+    ];
+    let members = [1, 2].map(|id| hosts.start_program(id, &[check, OFTEN, PATIENT], &program));
+    let mut term = 0;
+    // The third run is the second one on its host.
+    for _ in 0..3 {
+        let mut active = None;
+        wait_until("a run in a later term", || {
+            active = members
+                .iter()
+                .filter_map(Node::status)
+                .find(|it| it.active && it.term.0 > term);
+            active.is_some()
+        });
+        let status = active.expect("a status");
+        term = status.term.0;
+        let read = |name| {
+            fs::read_to_string(hosts.path(format!("ledger.{name}.{term}"))).unwrap_or_default()
+        };
+        wait_until("the check has the variables of the program", || {
+            let (program, check) = (read("program"), read("check"));
+            program.contains(&format!("RAFT_TERM={term}\n"))
+                && program.lines().all(|it| check.contains(it))
+        });
+        let member = &members[status.node_id.0 as usize - 1];
+        wait_for_state(member, HealthState::Healthy);
+        member.ask(&Request::Transfer { to: None });
+    }
 }

@@ -127,8 +127,8 @@ mod tests {
     }
 
     /// Runs checks that pass (`+`), fail (`-`) or hang (`h`), and returns after how many seconds the child is unhealthy.
-    fn unhealthy_after(schedule: &mut Schedule, checks: &str) -> Option<u64> {
-        let began = Duration::from_secs(1_000);
+    fn unhealthy_after(schedule: &mut Schedule, run: u64, checks: &str) -> Option<u64> {
+        let began = Duration::from_secs(1_000 * run);
         schedule.begin(began);
         checks.chars().find_map(|check| {
             let mut now = schedule.deadline().expect("a check");
@@ -148,7 +148,7 @@ mod tests {
     #[test]
     fn with_the_defaults_a_hung_child_is_dead_within_30_seconds() {
         let options = parse("").expect("options");
-        let found = unhealthy_after(&mut Schedule::new(options.health), "hhh");
+        let found = unhealthy_after(&mut Schedule::new(options.health), 1, "hhh");
         assert_eq!(
             found.map(|it| it + options.stop_timeout.as_secs()),
             Some(28)
@@ -159,15 +159,15 @@ mod tests {
     fn only_consecutive_failures_outside_the_start_period_count() {
         let options = parse("--health-interval=1s --health-start-period=5s --health-retries=2");
         let schedule = &mut Schedule::new(options.expect("options").health);
-        for (checks, expected) in [
+        for (run, (checks, expected)) in (1..).zip([
             ("--------", Some(6)),
             ("-----+-+-+-", None),
             // The first success ends the start period.
             ("-+--", Some(4)),
             // A check that began in the start period does not count.
             ("---h--", Some(9)),
-        ] {
-            assert_eq!(unhealthy_after(schedule, checks), expected, "{checks}");
+        ]) {
+            assert_eq!(unhealthy_after(schedule, run, checks), expected, "{checks}");
             schedule.end();
             let state = expected.map_or(HealthState::Idle, |_| HealthState::Unhealthy);
             assert_eq!(
