@@ -363,6 +363,29 @@ fn a_stop_within_a_pipeline_is_an_error_because_a_retry_would_repeat_its_writes(
 }
 
 #[test]
+fn a_stop_answers_the_whole_pipeline_wherever_the_reads_have_split_it() {
+    for command in ["INCR a\n", "*2\r\n$4\r\nINCR\r\n$1\r\na\r\n"] {
+        let pipeline = command.repeat(3);
+        for offset in 0..=pipeline.len() {
+            let mut server = Server::new(true);
+            server.send(&["PING"]);
+            server.output(0);
+            server.host.has_leader = false;
+            for part in [&pipeline[..offset], &pipeline[offset..]] {
+                server.sockets[&0].0.borrow_mut().0.extend(part.bytes());
+                server.service.ready(0, true, false);
+                server.pass(Duration::ZERO);
+            }
+            server.host.has_leader = true;
+            server.host.stops_after_write = true;
+            server.pass(SECOND);
+            let output = server.output(0);
+            assert_eq!(output.lines().count(), 3, "at {offset}: {output:?}");
+        }
+    }
+}
+
+#[test]
 fn a_shutdown_replies_to_every_command_that_ran_before_it_closes_the_connection() {
     let mut server = Server::new(true);
     server.send(&["XREAD BLOCK 0 STREAMS changes:k $", "PING"]);
