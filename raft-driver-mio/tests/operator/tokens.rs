@@ -1,5 +1,6 @@
 //! Terms and fencing tokens never decrease after disaster recovery.
 
+use std::io::Write;
 use std::process::Command;
 
 use crate::common::hosts::{Hosts, Node, raft, ready, said};
@@ -62,16 +63,28 @@ fn a_released_backup_is_restored_twice_and_a_survivor_is_recovered() {
 
 #[test]
 fn a_backup_from_ahead_of_the_clock_raises_them_too() {
-    let (old, new, mut last) = (Hosts::new(1), Hosts::new(1), (0, 0));
-    let (lost, node, file) = (start(&old, 1), start(&new, 1), old.path("backup"));
+    let (old, mut last) = (Hosts::new(1), (0, 0));
+    let (lost, file) = (start(&old, 1), old.path("backup"));
     rise(&old, &lost, &mut last);
     crate::common::wait_until("the term has risen", || {
         ask(&old, "RAFT RAISE 8000000000000") > 1_000_000
     });
     run(&old, "backup", &file);
     rise(&old, &lost, &mut last);
-    run(&new, "restore", &file);
-    rise(&new, &node, &mut last);
+    for source in [&file, "-", "/dev/stdin"] {
+        let new = Hosts::new(1);
+        let node = start(&new, 1);
+        let (pipe, mut writer) = std::io::pipe().expect("a pipe");
+        writer
+            .write_all(&std::fs::read(&file).expect("a backup"))
+            .expect("a pipe");
+        drop(writer);
+        let (status, _, error) =
+            said(raft(["restore", source, "--kv", &new.address(1)]).stdin(pipe));
+        assert_eq!((status, &*error), (Some(0), ""));
+        let mut before = last;
+        rise(&new, &node, &mut before);
+    }
 }
 
 #[test]
