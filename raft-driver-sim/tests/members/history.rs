@@ -184,3 +184,27 @@ fn a_damaged_log_gives_only_the_snapshot_and_never_seems_complete() {
     assert!(is_damage(replay.step().err()));
     assert_eq!(warnings(&replay), [ReplayWarning::Damaged(next)]);
 }
+
+#[test]
+fn a_backup_names_the_first_acknowledged_command_that_it_omits_although_requests_overlap() {
+    let mut cluster = bootstrap(&Setup::default());
+    let (node, _) = leader(&mut cluster);
+    for voter in VOTERS {
+        write(&mut cluster, voter);
+    }
+    cluster.run_for(4 * T).unwrap();
+    let first = log_status(&cluster, node).last.0 + 1;
+    cluster.set_link_delay(node, T / 8);
+    for _ in 0..12 {
+        cluster.propose(node, &Write::pad(0)).unwrap();
+        cluster.run_for(T / 10).unwrap();
+    }
+    let history = stop(&mut cluster, node);
+    let indexes = history.entries::<Ledger>().map(|it| it.unwrap().index.0);
+    let omitted = Vec::from_iter(indexes.filter(|it| *it >= first));
+    for &index in &omitted[..3] {
+        let warnings = warnings(&before(&history, index).unwrap());
+        let expected = ReplayWarning::LaterCommandFinished(LogIndex(index));
+        assert!(warnings.contains(&expected), "{index}: {warnings:?}");
+    }
+}
