@@ -308,7 +308,7 @@ fn describe_member(log: &LogStatus, id: NodeId) -> String {
             let excluded = log
                 .excluded
                 .contains(&id)
-                .then(|| format!(", {}", verdict::Problem::Excluded));
+                .then(|| format!(", {}", verdict::HealthProblem::Excluded));
             let trouble = lost
                 .or(member.trouble)
                 .map(|cause| format!(" ({cause})"))

@@ -96,7 +96,7 @@ pub use startup::verify::{Finding, Verified, verify};
 pub use startup::{Parts, open, open_with_backup, open_without_log};
 pub use turn::Member;
 #[doc(hidden)]
-pub use wire::assessment::Doubt;
+pub use wire::assessment::Impairment;
 pub use wire::cause::Cause;
 pub use wire::compared::{CompareError, Compared, ComparedMember, Comparison};
 pub use wire::condition::Condition;

@@ -177,7 +177,7 @@ pub(crate) fn choose<R: Ord>(cx: &Context, rank: impl Fn(Peer<'_>) -> Option<R>)
     let is_alternative =
         |it: Peer<'_>| it.suitability() == Some(Suitability::Healthy) && rank(it).is_some();
     cx.require(
-        cx.peer(chosen).doubt().is_none() || !cx.voters().any(is_alternative),
+        cx.peer(chosen).voter_impairment().is_none() || !cx.voters().any(is_alternative),
         "a voter that the leader reports as impaired succeeds it only if no healthy one can",
     );
     Some(chosen)

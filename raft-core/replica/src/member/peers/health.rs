@@ -1,7 +1,7 @@
 //! What a member can be relied on for.
 //!
 //! A voter may run and respond to an operator, yet be of no use in a majority: its disk hangs or is full, its state machine is stuck, it cannot
-//! store a vote, or it does not hear another voter. Only the leader sees all of that. The voters without a [doubt](Peer::doubt) store
+//! store a vote, or it does not hear another voter. Only the leader sees all of that. The voters without an [impairment](Peer::voter_impairment) store
 //! entries and hear each other, so any majority of them elects a leader and commits.
 
 use std::collections::BTreeSet;
@@ -11,16 +11,16 @@ use raft_core::SendMode;
 use super::Peer;
 use super::liveness::Willingness;
 use crate::member::times;
-use crate::member::wire::assessment::Doubt;
+use crate::member::wire::assessment::Impairment;
 use crate::member::wire::cause::Cause;
 use crate::member::wire::condition::Condition;
-use crate::member::wire::trailer::{FollowerReport, Handicaps};
+use crate::member::wire::trailer::{ElectionHealth, FollowerReport};
 
 /// How well a voter would lead, from the best to the worst.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Suitability {
     Healthy,
-    /// The leader doubts it, or it has a condition that makes it a worse leader. It may still be better than a slow leader.
+    /// The leader does not count on it, or it has a condition that makes it a worse leader. It may still be better than a slow leader.
     Impaired,
     /// It would have to pass the leadership on.
     Unfit,
@@ -78,7 +78,7 @@ impl Peer<'_> {
     pub(crate) fn cannot_vote(self) -> bool {
         let since = self.own().and_then(|it| it.unrecorded_since);
         since.is_some_and(|at| !self.is_within(at, times::REPLACE_FILE_TIMEOUTS))
-            || self.record().log.handicaps.cannot_vote
+            || self.record().log.election_health.cannot_vote
     }
 
     /// What it has recently reported to this leader. Releases before 0.1.2 report nothing.
@@ -94,25 +94,25 @@ impl Peer<'_> {
     }
 
     /// What this leader holds against the node itself, whichever nodes the other voters are.
-    pub(crate) fn impairment(self) -> Option<Doubt> {
+    pub(crate) fn impairment(self) -> Option<Impairment> {
         match self.trouble() {
-            Some(Cause::DiskFull) => Some(Doubt::DiskFull),
-            Some(_) => Some(Doubt::Other),
-            None if !self.responds() => Some(Doubt::Unresponsive),
-            None if self.is_stopping() => Some(Doubt::Other),
-            None if self.is_behind() => Some(Doubt::Behind),
-            None => self.cannot_vote().then_some(Doubt::CannotVote),
+            Some(Cause::DiskFull) => Some(Impairment::DiskFull),
+            Some(_) => Some(Impairment::Other),
+            None if !self.responds() => Some(Impairment::Unresponsive),
+            None if self.is_stopping() => Some(Impairment::Other),
+            None if self.is_behind() => Some(Impairment::Behind),
+            None => self.cannot_vote().then_some(Impairment::CannotVote),
         }
     }
 
     /// Why this leader does not count on it as a voter.
-    pub(crate) fn doubt(self) -> Option<Doubt> {
-        let unheard = self.record().log.handicaps.unheard;
+    pub(crate) fn voter_impairment(self) -> Option<Impairment> {
+        let unheard = self.record().log.election_health.unheard;
         let is_missed =
             |it: Peer<'_>| unheard & it.bit() != 0 && it.impairment().is_none() && !it.is_late();
         let misses_voters = self.is_late() || unheard != 0 && self.voters().any(is_missed);
         self.impairment()
-            .or(misses_voters.then_some(Doubt::MissesVoters))
+            .or(misses_voters.then_some(Impairment::MissesVoters))
     }
 
     /// `None` if it would refuse to succeed this leader, or could not win.
@@ -125,7 +125,7 @@ impl Peer<'_> {
             Some(Suitability::Silent)
         } else if self.is_full() || self.is_behind() || self.cannot_vote() || self.is_stopping() {
             Some(Suitability::Unfit)
-        } else if self.doubt().is_some() || self.has_handicapping_condition() {
+        } else if self.voter_impairment().is_some() || self.has_impairing_condition() {
             Some(Suitability::Impaired)
         } else {
             Some(Suitability::Healthy)
@@ -133,7 +133,7 @@ impl Peer<'_> {
     }
 
     /// A condition that all running voters have is no reason to choose another one.
-    fn has_handicapping_condition(self) -> bool {
+    fn has_impairing_condition(self) -> bool {
         let runs = |it: &Peer<'_>| it.own().is_some() || it.recent_handshake().is_some();
         self.conditions().iter().any(|condition| match condition {
             // These are the same under any leader, although not every node reports them.
@@ -147,7 +147,7 @@ impl Peer<'_> {
     }
 
     /// For this member itself: what it reports to its leader. A hung voter sends no handshakes, although its transport runs.
-    pub(crate) fn own_handicaps(self) -> Handicaps {
+    pub(crate) fn own_election_health(self) -> ElectionHealth {
         let is_heard = |it: Peer<'_>| {
             it.recent_handshake().is_some()
                 && !it.is_excluded()
@@ -158,7 +158,7 @@ impl Peer<'_> {
         let others = self
             .voters()
             .filter(|it| it.id != self.id && self.gate.cluster_id().is_some());
-        Handicaps {
+        ElectionHealth {
             unheard: others.filter(|it| !is_heard(*it)).map(Peer::bit).sum(),
             cannot_vote: self.cannot_vote(),
         }

@@ -19,7 +19,7 @@ use super::times;
 use super::wire::cause::Cause;
 use super::wire::condition::SelfReport;
 use super::wire::handshake::Handshakes;
-use super::wire::trailer::{FollowerReport, Handicaps};
+use super::wire::trailer::{ElectionHealth, FollowerReport};
 use liveness::Willingness;
 use rtt::{Contact, Path, Rounds};
 
@@ -47,7 +47,7 @@ pub(crate) struct Record {
 pub(crate) struct LogHealth {
     /// Its latest report to this leader, with the term and the time of arrival.
     pub(crate) report: Option<(Term, Duration, FollowerReport)>,
-    pub(crate) handicaps: Handicaps,
+    pub(crate) election_health: ElectionHealth,
     /// Why the transport cannot serve it.
     pub(crate) blocked: Option<Cause>,
     /// Whether its link keeps breaking before a request or an entry has got through.

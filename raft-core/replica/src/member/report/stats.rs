@@ -7,7 +7,7 @@ use raft_core::{LogIndex, NodeId};
 use serde::{Deserialize, Serialize};
 
 use super::timings::Timings;
-use crate::member::wire::assessment::Doubt;
+use crate::member::wire::assessment::Impairment;
 use crate::member::wire::cause::Cause;
 use crate::member::wire::compared::Comparison;
 use crate::member::wire::condition::Condition;
@@ -195,5 +195,5 @@ pub struct MemberStatus {
     /// For the verdict: why the leader does not count on this voter. Not a stable interface.
     #[doc(hidden)]
     #[serde(default)]
-    pub doubt: Option<Doubt>,
+    pub doubt: Option<Impairment>,
 }

@@ -8,7 +8,7 @@ use crate::member::context::Context;
 use crate::member::invariants::{Violation, ensure};
 use crate::member::report::stats::LogStatus;
 use crate::member::times;
-use crate::member::wire::assessment::{Assessment, Doubt};
+use crate::member::wire::assessment::{Assessment, Impairment};
 use crate::member::wire::trailer::Trailer;
 
 #[derive(Default)]
@@ -26,16 +26,19 @@ struct Dated {
 }
 
 /// Each voter, and why the leader does not count on it.
-pub(super) type Doubts = Vec<(NodeId, Option<Doubt>)>;
+pub(super) type Impairments = Vec<(NodeId, Option<Impairment>)>;
 
-fn summarize(cx: &Context, doubts: &Doubts) -> Assessment {
+fn summarize(cx: &Context, impairments: &Impairments) -> Assessment {
     let members = cx.state().membership();
-    let counted = doubts.iter().filter(|(_, doubt)| doubt.is_none()).count();
-    let mut named =
-        (doubts.iter()).filter_map(|(id, doubt)| Some((members.slot_of(*id)? as u8, (*doubt)?)));
+    let counted = impairments
+        .iter()
+        .filter(|(_, impairment)| impairment.is_none())
+        .count();
+    let mut named = (impairments.iter())
+        .filter_map(|(id, impairment)| Some((members.slot_of(*id)? as u8, (*impairment)?)));
     Assessment {
         spare: counted.saturating_sub(members.majority()) as u8,
-        doubts: std::array::from_fn(|_| named.next()),
+        impairments: std::array::from_fn(|_| named.next()),
     }
 }
 
@@ -53,8 +56,8 @@ impl Assessor {
         self.latest.filter(|it| it.round == round)?.assessment
     }
 
-    pub(super) fn begin_round(&mut self, cx: &Context, doubts: &Doubts) -> Assessment {
-        let assessment = summarize(cx, doubts);
+    pub(super) fn begin_round(&mut self, cx: &Context, impairments: &Impairments) -> Assessment {
+        let assessment = summarize(cx, impairments);
         self.latest = Some(Dated {
             round: (cx.state().current_term(), cx.state().round()),
             at: cx.now,
@@ -85,33 +88,40 @@ impl Assessor {
         }
     }
 
-    /// Adds the leader's assessment to a status. On the leader, `doubts` are its present ones.
-    pub(super) fn complete(&self, cx: &Context, doubts: Option<Doubts>, status: &mut LogStatus) {
+    /// Adds the leader's assessment to a status. On the leader, `impairments` are its present ones.
+    pub(super) fn complete(
+        &self,
+        cx: &Context,
+        impairments: Option<Impairments>,
+        status: &mut LogStatus,
+    ) {
         let is_present = |it: &Dated| {
             it.round.0 == cx.state().current_term()
                 && cx.since(it.at) <= times::SILENCE_TIMEOUTS * cx.election_timeout()
         };
         let heartbeat = self.latest.filter(is_present).map(|it| it.assessment);
-        let (spare, doubts) = match (doubts, heartbeat) {
-            (Some(doubts), _) => (Some(summarize(cx, &doubts).spare), doubts),
+        let (spare, impairments) = match (impairments, heartbeat) {
+            (Some(impairments), _) => (Some(summarize(cx, &impairments).spare), impairments),
             (None, _) if cx.known_leader().is_none() => return,
             // While a write of the vote or of a snapshot hangs, this member reads no heartbeats, and does not notice that they are missing.
             // It may know its leader only from the entries that have come before.
-            (None, None) => (None, vec![(cx.id, Some(Doubt::Unresponsive))]),
+            (None, None) => (None, vec![(cx.id, Some(Impairment::Unresponsive))]),
             (None, Some(None)) => return,
             (None, Some(Some(assessment))) => {
                 let members = cx.state().membership();
-                let doubt = |id| {
-                    let mut named = assessment.doubts.into_iter().flatten();
+                let impairment = |id| {
+                    let mut named = assessment.impairments.into_iter().flatten();
                     named.find(|(slot, _)| members.slot_of(id) == Some(usize::from(*slot)))
                 };
-                let doubts = members.voters().map(|id| (id, doubt(id).map(|it| it.1)));
-                (Some(assessment.spare), doubts.collect())
+                let impairments = members
+                    .voters()
+                    .map(|id| (id, impairment(id).map(|it| it.1)));
+                (Some(assessment.spare), impairments.collect())
             }
         };
         status.spare_voters = spare.map(usize::from);
         for member in &mut status.members {
-            member.doubt = doubts
+            member.doubt = impairments
                 .iter()
                 .find(|it| it.0 == member.id)
                 .and_then(|it| it.1);

@@ -5,7 +5,7 @@ use std::time::Duration;
 use raft_core::{LogIndex, NodeId};
 use tracing::{info, warn};
 
-use super::assessor::{Assessor, Doubts};
+use super::assessor::{Assessor, Impairments};
 use super::lag::Lag;
 use super::reach::Reach;
 use crate::member::address_book::AddressBook;
@@ -16,7 +16,7 @@ use crate::member::membership::scaling;
 use crate::member::peers::Peer;
 use crate::member::report::stats::{LogStatus, MemberStatus};
 use crate::member::times;
-use crate::member::wire::assessment::{Assessment, Doubt};
+use crate::member::wire::assessment::{Assessment, Impairment};
 use crate::member::wire::cause::Cause;
 use crate::member::wire::frames::Note;
 use crate::member::wire::packet::Channel;
@@ -134,17 +134,17 @@ impl Health {
     }
 
     /// For a leader that has applied the entry `applied`: each voter, and why it does not count on it.
-    fn doubts(&self, cx: &Context, applied: LogIndex) -> Doubts {
-        let own = (!self.lag.is_caught_up(cx, applied)).then_some(Doubt::Behind);
-        let doubt = |it: Peer<'_>| it.doubt().or(own.filter(|_| it.id == cx.id));
-        cx.voters().map(|it| (it.id, doubt(it))).collect()
+    fn impairments(&self, cx: &Context, applied: LogIndex) -> Impairments {
+        let own = (!self.lag.is_caught_up(cx, applied)).then_some(Impairment::Behind);
+        let impairment = |it: Peer<'_>| it.voter_impairment().or(own.filter(|_| it.id == cx.id));
+        cx.voters().map(|it| (it.id, impairment(it))).collect()
     }
 
     /// The assessment for this leader's heartbeats.
     pub(crate) fn assess(&mut self, cx: &Context, applied: LogIndex) -> Assessment {
         self.assessor.of_round(cx).unwrap_or_else(|| {
-            let doubts = self.doubts(cx, applied);
-            self.assessor.begin_round(cx, &doubts)
+            let impairments = self.impairments(cx, applied);
+            self.assessor.begin_round(cx, &impairments)
         })
     }
 
@@ -227,8 +227,8 @@ impl Health {
             self.lag.complete(cx, status.applied, &mut member);
             status.members.push(member);
         }
-        let doubts = cx.leads().then(|| self.doubts(cx, status.applied));
-        self.assessor.complete(cx, doubts, &mut status);
+        let impairments = cx.leads().then(|| self.impairments(cx, status.applied));
+        self.assessor.complete(cx, impairments, &mut status);
         status
     }
 }

@@ -192,7 +192,7 @@ impl Lag {
             applied,
             lag,
             is_caught_up: current_at.is_some_and(|(at, _)| cx.since(*at) <= max_age),
-            handicaps: Default::default(),
+            election_health: Default::default(),
         }
     }
 

@@ -15,10 +15,10 @@ use std::collections::BTreeMap;
 
 use raft_core::NodeId;
 
-use super::wire::assessment::Doubt;
+use super::wire::assessment::Impairment;
 use super::wire::cause::Cause;
 use super::wire::condition::{Condition, Scope};
-pub use problem::Problem;
+pub use problem::HealthProblem;
 pub use survey::{Report, Survey};
 
 /// The state of a cluster, as one node sees it.
@@ -82,7 +82,7 @@ impl Voters<'_> {
         self.voters.len() / 2 + 1
     }
 
-    fn count(&self, counts: impl Fn(Option<Problem>) -> bool) -> usize {
+    fn count(&self, counts: impl Fn(Option<HealthProblem>) -> bool) -> usize {
         let problems = self.voters.iter().map(|id| self.survey.problem(*id));
         problems.filter(|problem| counts(*problem)).count()
     }
@@ -133,7 +133,7 @@ impl Voters<'_> {
         problems
     }
 
-    /// A sentence for each such condition. A member with a [`Problem`] is left out, because that may be the cause.
+    /// A sentence for each such condition. A member with a [`HealthProblem`] is left out, because that may be the cause.
     fn conditions(&self, scope: Scope) -> Vec<String> {
         let mut nodes = BTreeMap::<_, Vec<_>>::new();
         for member in self.survey.log.iter().flat_map(|log| &log.members) {
@@ -157,8 +157,8 @@ impl Voters<'_> {
 
     fn verdict(&self) -> Verdict {
         let (node, all, majority) = (self.survey.node, self.voters.len(), self.majority());
-        let silent = self.count(|it| it == Some(Problem::Silent));
-        let excluded = self.count(|it| it == Some(Problem::Excluded));
+        let silent = self.count(|it| it == Some(HealthProblem::Silent));
+        let excluded = self.count(|it| it == Some(HealthProblem::Excluded));
         let responding = all - silent - excluded;
         let mut no_majority = format!(
             "unavailable, no majority: this node reaches {responding} of {all} voters, and needs {majority}"
@@ -183,10 +183,10 @@ impl Voters<'_> {
             matches!(
                 it,
                 None | Some(
-                    Problem::Behind
-                        | Problem::MissesVoters
-                        | Problem::CannotVote
-                        | Problem::Stopping
+                    HealthProblem::Behind
+                        | HealthProblem::MissesVoters
+                        | HealthProblem::CannotVote
+                        | HealthProblem::Stopping
                 )
             )
         });
@@ -261,7 +261,7 @@ impl Voters<'_> {
     /// Without heartbeats, the node that was asked does not learn what the leader holds against the other voters.
     fn misses_heartbeats(&self) -> bool {
         let (survey, node) = (self.survey, self.survey.node);
-        let doubt = survey.member(node).and_then(|it| it.doubt);
-        survey.is_cut_off(node) || doubt == Some(Doubt::Unresponsive)
+        let impairment = survey.member(node).and_then(|it| it.doubt);
+        survey.is_cut_off(node) || impairment == Some(Impairment::Unresponsive)
     }
 }

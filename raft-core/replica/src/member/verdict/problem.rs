@@ -5,13 +5,13 @@ use std::fmt;
 use raft_core::NodeId;
 
 use super::survey::Survey;
-use crate::member::wire::assessment::Doubt;
+use crate::member::wire::assessment::Impairment;
 use crate::member::wire::cause::Cause;
 use crate::member::wire::condition::Condition;
 
 /// If several apply, the first one counts.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Problem {
+pub enum HealthProblem {
     /// It has sent no report.
     Silent,
     /// A node responds, but its disk is empty, was refused, or belongs to another cluster.
@@ -34,24 +34,24 @@ pub enum Problem {
     CannotVote,
 }
 
-impl fmt::Display for Problem {
+impl fmt::Display for HealthProblem {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Problem::Silent => f.write_str("does not respond"),
-            Problem::Excluded => f.write_str("has no usable data of this cluster"),
-            Problem::Waiting => f.write_str("is waiting to take part"),
-            Problem::Stopping => f.write_str("is stopping"),
-            Problem::CutOff => f.write_str("does not follow the leader"),
-            Problem::Trouble(Some(cause)) => write!(f, "accepts no entries ({cause})"),
-            Problem::Trouble(None) => {
+            HealthProblem::Silent => f.write_str("does not respond"),
+            HealthProblem::Excluded => f.write_str("has no usable data of this cluster"),
+            HealthProblem::Waiting => f.write_str("is waiting to take part"),
+            HealthProblem::Stopping => f.write_str("is stopping"),
+            HealthProblem::CutOff => f.write_str("does not follow the leader"),
+            HealthProblem::Trouble(Some(cause)) => write!(f, "accepts no entries ({cause})"),
+            HealthProblem::Trouble(None) => {
                 f.write_str("accepts no entries (the leader's status says why)")
             }
-            Problem::Unresponsive => f.write_str(
+            HealthProblem::Unresponsive => f.write_str(
                 "does not respond to heartbeats in time (check its disk and its network)",
             ),
-            Problem::Behind => f.write_str("has not caught up"),
-            Problem::MissesVoters => f.write_str("does not hear all other voters"),
-            Problem::CannotVote => f.write_str(
+            HealthProblem::Behind => f.write_str("has not caught up"),
+            HealthProblem::MissesVoters => f.write_str("does not hear all other voters"),
+            HealthProblem::CannotVote => f.write_str(
                 "cannot replace files, and could not vote (check its disk and the permissions of its data directory)",
             ),
         }
@@ -60,40 +60,42 @@ impl fmt::Display for Problem {
 
 impl Survey<'_> {
     /// Why the cluster cannot rely on this member.
-    pub fn problem(&self, id: NodeId) -> Option<Problem> {
+    pub fn problem(&self, id: NodeId) -> Option<HealthProblem> {
         let Some(report) = self.report(id) else {
-            return Some((self.response(id)).map_or(Problem::Silent, |_| Problem::Excluded));
+            return Some(
+                (self.response(id)).map_or(HealthProblem::Silent, |_| HealthProblem::Excluded),
+            );
         };
         let (member, leader) = (self.member(id), self.leader());
         let has_lost = self.log.is_some_and(|log| log.lost.contains(&id));
         let trouble = (has_lost.then_some(Cause::EntriesLost)).or(member.and_then(|it| it.trouble));
         if id == self.node && self.log.is_some_and(|it| it.waits_for.is_some()) {
-            return Some(Problem::Waiting);
+            return Some(HealthProblem::Waiting);
         } else if self.is_cut_off(id) {
-            return Some(Problem::CutOff);
+            return Some(HealthProblem::CutOff);
         } else if trouble.is_some() {
-            return Some(Problem::Trouble(trouble));
+            return Some(HealthProblem::Trouble(trouble));
         } else if member.is_some_and(|it| it.conditions.contains(&Condition::Stopping)) {
-            return Some(Problem::Stopping);
+            return Some(HealthProblem::Stopping);
         }
         // Without a leader, there is nothing to catch up with.
         let (_, leader) = leader?;
         let is_behind = self.lags(id) || member.is_some_and(|it| it.caught_up == Some(false));
         match member.and_then(|it| it.doubt) {
-            Some(Doubt::DiskFull) => Some(Problem::Trouble(Some(Cause::DiskFull))),
-            Some(Doubt::Other) => Some(Problem::Trouble(None)),
-            Some(Doubt::Unresponsive) => Some(Problem::Unresponsive),
-            Some(Doubt::Behind) => Some(Problem::Behind),
-            _ if is_behind => Some(Problem::Behind),
-            Some(Doubt::MissesVoters) => Some(Problem::MissesVoters),
-            Some(Doubt::CannotVote) => Some(Problem::CannotVote),
+            Some(Impairment::DiskFull) => Some(HealthProblem::Trouble(Some(Cause::DiskFull))),
+            Some(Impairment::Other) => Some(HealthProblem::Trouble(None)),
+            Some(Impairment::Unresponsive) => Some(HealthProblem::Unresponsive),
+            Some(Impairment::Behind) => Some(HealthProblem::Behind),
+            _ if is_behind => Some(HealthProblem::Behind),
+            Some(Impairment::MissesVoters) => Some(HealthProblem::MissesVoters),
+            Some(Impairment::CannotVote) => Some(HealthProblem::CannotVote),
             // A count shows a broken link sooner than handshakes do, and earlier releases report nothing else. For a moment, the leader still
             // counts a voter that has stopped.
             None => {
                 let responding = self.voters().filter(|id| self.report(*id).is_some());
                 let expected = responding.count().min(leader.voters_reachable);
                 (self.votes(id) && report.voters_reachable < expected)
-                    .then_some(Problem::MissesVoters)
+                    .then_some(HealthProblem::MissesVoters)
             }
         }
     }
@@ -101,8 +103,12 @@ impl Survey<'_> {
     /// Whether no member has a problem that often ends within a moment, so that repeating the survey is of no use.
     pub fn is_settled(&self) -> bool {
         let is_doubted = |id| {
-            let doubt = self.member(id).and_then(|it| it.doubt);
-            self.report(id).is_some() && matches!(doubt, Some(Doubt::Unresponsive | Doubt::Behind))
+            let impairment = self.member(id).and_then(|it| it.doubt);
+            self.report(id).is_some()
+                && matches!(
+                    impairment,
+                    Some(Impairment::Unresponsive | Impairment::Behind)
+                )
         };
         !self.ids().any(|id| self.lags(id) || is_doubted(id))
     }

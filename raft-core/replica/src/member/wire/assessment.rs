@@ -5,13 +5,13 @@
 use serde::{Deserialize, Serialize};
 
 /// How many voters an assessment names. It counts all of them, so the limit only shortens the explanation.
-pub(crate) const MAX_DOUBTS: usize = 4;
+pub(crate) const MAX_IMPAIRMENTS: usize = 4;
 
 /// Why a leader does not count on a voter. Not a stable interface.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 #[non_exhaustive]
-pub enum Doubt {
+pub enum Impairment {
     /// It does not respond to heartbeats, or too late to keep a leader in office.
     Unresponsive,
     /// It has not applied what was committed a moment ago.
@@ -32,5 +32,5 @@ pub(crate) struct Assessment {
     /// By how many the voters without a doubt exceed a majority.
     pub(crate) spare: u8,
     /// The first of the other voters, by their slots in the membership.
-    pub(crate) doubts: [Option<(u8, Doubt)>; MAX_DOUBTS],
+    pub(crate) impairments: [Option<(u8, Impairment)>; MAX_IMPAIRMENTS],
 }

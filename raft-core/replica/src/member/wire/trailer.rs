@@ -59,12 +59,12 @@ pub(crate) struct FollowerReport {
     pub(crate) is_caught_up: bool,
     /// It follows the other fields, where releases before 0.1.5 ignore it, and is left out if it is the default.
     #[serde(skip)]
-    pub(crate) handicaps: Handicaps,
+    pub(crate) election_health: ElectionHealth,
 }
 
 /// What would keep a follower from helping to elect a successor.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) struct Handicaps {
+pub(crate) struct ElectionHealth {
     /// The voters that it does not hear, with a bit for each slot.
     pub(crate) unheard: u64,
     pub(crate) cannot_vote: bool,
@@ -92,7 +92,7 @@ pub(crate) fn decode(datagram: &[u8]) -> Option<(Message, Option<(usize, Trailer
                     }
                 }
                 Trailer::Follower(it) => {
-                    it.handicaps = postcard::from_bytes(appended).unwrap_or_default()
+                    it.election_health = postcard::from_bytes(appended).unwrap_or_default()
                 }
                 Trailer::Voter(_) => {}
             }
@@ -118,8 +118,8 @@ impl Trailer {
                 reading: Some(reading),
                 ..
             } => postcard::to_extend(&(self, reading), before),
-            Trailer::Follower(it) if it.handicaps != Handicaps::default() => {
-                postcard::to_extend(&(self, it.handicaps), before)
+            Trailer::Follower(it) if it.election_health != ElectionHealth::default() => {
+                postcard::to_extend(&(self, it.election_health), before)
             }
             _ => postcard::to_extend(&self, before),
         };
@@ -159,7 +159,7 @@ mod tests {
     use raft_core::{HeartbeatResponse, Round, Term, wire};
 
     use super::*;
-    use crate::member::wire::assessment::{Doubt, MAX_DOUBTS};
+    use crate::member::wire::assessment::{Impairment, MAX_IMPAIRMENTS};
 
     fn longest_response() -> (Message, Packet) {
         let message = Message::HeartbeatResponse(HeartbeatResponse {
@@ -191,14 +191,14 @@ mod tests {
         let reading = Reading::new(Term(3), Duration::from_micros(8));
         let assessment = Assessment {
             spare: 1,
-            doubts: [Some((2, Doubt::DiskFull)), None, None, None],
+            impairments: [Some((2, Impairment::DiskFull)), None, None, None],
         };
         let follower = |unheard| {
             Trailer::Follower(FollowerReport {
                 applied: LogIndex(7),
                 lag: Some(3),
                 is_caught_up: true,
-                handicaps: Handicaps {
+                election_health: ElectionHealth {
                     unheard,
                     cannot_vote: unheard != 0,
                 },
@@ -244,7 +244,7 @@ mod tests {
             reading: Some(Reading::new(Term(u64::MAX), Duration::MAX)),
             assessment: Some(Assessment {
                 spare: u8::MAX,
-                doubts: [Some((u8::MAX, Doubt::Other)); MAX_DOUBTS],
+                impairments: [Some((u8::MAX, Impairment::Other)); MAX_IMPAIRMENTS],
             }),
         }
         .append_to(&mut packet);

@@ -33,7 +33,7 @@ impl Components {
                 *assessment = Some(self.health.assess(cx, applied));
             }
             (Some(Trailer::Follower(report)), _) => {
-                report.handicaps = cx.peer(cx.id).own_handicaps()
+                report.election_health = cx.peer(cx.id).own_election_health()
             }
             (_, Message::RequestVoteResponse(_)) => {
                 (trailer, level) = (clock.reading(cx).map(Trailer::Voter), Level::CLOCK);
@@ -62,7 +62,7 @@ impl Components {
             && it.term == cx.state().current_term()
             && cx.peer(from).progress().is_some()
         {
-            cx.record(from).log.handicaps = report.handicaps;
+            cx.record(from).log.election_health = report.election_health;
             if !self.health.lag.is_input_stale(cx) {
                 cx.record(from).log.report = Some((it.term, cx.now, report));
             }
