@@ -84,7 +84,7 @@ impl Admission {
                 term_starts: self.own.term_starts.clone(),
                 capacity: self.capacity.bytes(),
                 scaling: scaling::part_of(&cx.settings, self.disk_identity.is_admitted()),
-                obstacle: scaling::obstacle(cx, book, to),
+                rejection: scaling::rejection(cx, book, to),
             }
         };
         let process = |cx: &Context| Process {

@@ -7,7 +7,7 @@ use crate::files::disk_identity::DiskId;
 use crate::files::disk_record::{Sighting, TermStart};
 use crate::member::identity::moves::Moves;
 use crate::member::wire::handshake::{
-    Handshake, Handshakes, History, Level, Obstacle, Process, Scaling,
+    Handshake, Handshakes, History, JoinRejected, Level, Process, Scaling,
 };
 use crate::member::wire::recovery::Recovery;
 use crate::member::wire::{handshake, header};
@@ -76,7 +76,7 @@ fn handshake_of(id: u64, process: Process) -> Handshake {
         term_starts: Vec::new(),
         capacity: 0,
         scaling: Scaling::Off,
-        obstacle: None,
+        rejection: None,
     };
     let handshake = Handshake {
         history: Some(history),
@@ -257,7 +257,7 @@ fn term_starts_never_make_a_handshake_too_long() {
         term_starts: vec![start; 16],
         capacity: u64::MAX,
         scaling: Scaling::On,
-        obstacle: Some(Obstacle::Off(NodeId(u64::MAX))),
+        rejection: Some(JoinRejected::Off(NodeId(u64::MAX))),
     };
     let largest = Handshake {
         configured_ids: Some(ids.take(Membership::MAX_MEMBERS).collect()),

@@ -16,7 +16,9 @@ use crate::member::address_book::AddressBook;
 use crate::member::context::Context;
 use crate::member::membership::scaling;
 use crate::member::times;
-use crate::member::wire::handshake::{Handshake, Obstacle, Scaling, configured_ids, is_majority};
+use crate::member::wire::handshake::{
+    Handshake, JoinRejected, Scaling, configured_ids, is_majority,
+};
 use crate::member::wire::incarnations::{Leaving, Origin};
 
 const CHOOSE_CLUSTER: &str = "stop the nodes of the cluster that your clients should not use, and keep their files, because each \
@@ -33,7 +35,7 @@ pub(super) enum Reason {
     CatchingUp,
     Rejoining,
     Joining,
-    CannotJoin(Obstacle),
+    CannotJoin(JoinRejected),
     NotAMember(NodeId),
     ReplicaNotAdded(NodeId),
     NoClusterId,
@@ -63,7 +65,7 @@ impl fmt::Display for Reason {
                  for long enough, if this disk has space for the state"),
             Reason::Joining => f.write_str("this node has asked to join, and waits for the leader. A disk that replaces another one \
                  must have space for the state"),
-            Reason::CannotJoin(obstacle) => write!(f, "this node cannot join: {obstacle}"),
+            Reason::CannotJoin(rejection) => write!(f, "this node cannot join: {rejection}"),
             Reason::NotAMember(id) => write!(f, "the cluster has no member {id}: add it with Handle::add_voter"),
             Reason::ReplicaNotAdded(id) => write!(f, "no leader has admitted read replica {id}: add it with Handle::add_read_replica, \
                  or start a majority of the voters"),
@@ -118,15 +120,15 @@ pub(super) fn reason(
     let histories = recent
         .clone()
         .filter_map(|(_, (it, _))| it.history.as_ref());
-    let best = histories.max_by_key(|it| (it.leads, it.obstacle.is_some()));
-    let obstacle = best.and_then(|it| it.obstacle).map(Reason::CannotJoin);
+    let best = histories.max_by_key(|it| (it.leads, it.rejection.is_some()));
+    let rejection = best.and_then(|it| it.rejection).map(Reason::CannotJoin);
     if own.is_admitted() {
-        return is_catching_up(cx, own, book).then(|| obstacle.unwrap_or(Reason::CatchingUp));
+        return is_catching_up(cx, own, book).then(|| rejection.unwrap_or(Reason::CatchingUp));
     }
     let is_replica = cx.settings.learners.contains(&cx.id);
     if find(&|it| it.leader.is_some()).is_some() {
-        if obstacle.is_some() {
-            return obstacle;
+        if rejection.is_some() {
+            return rejection;
         }
         let scales = matches!(scaling::part_of(&cx.settings, false), Scaling::Joins(_));
         let knows_this_id = |it: &Handshake| {

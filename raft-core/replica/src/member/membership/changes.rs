@@ -9,7 +9,7 @@ use std::collections::VecDeque;
 use raft_core::{Change, ChangeRefusal, ProposalRefusal, TransferRefusal};
 
 use super::goals::{self, state_of};
-use super::transition::{Hindrance, Transition};
+use super::transition::{ChangeBlocked, Transition};
 use crate::member::address_book::AddressBook;
 use crate::member::admin::TransferError;
 use crate::member::change_error::ChangeError;
@@ -22,7 +22,7 @@ use crate::member::space::Space;
 use crate::member::wire::frames::{Frame, Note};
 use crate::member::wire::goal::ChangeState::{self, Done, Refused, Waiting};
 use crate::member::wire::goal::Goal;
-use crate::member::wire::handshake::Obstacle;
+use crate::member::wire::handshake::JoinRejected;
 use crate::member::wire::packet::Channel;
 
 /// How many unfinished goals a follower remembers. Beyond that, it forgets the one that was not asked for the longest.
@@ -159,13 +159,13 @@ pub(crate) fn next_move(cx: &Context, book: &AddressBook, space: &Space, goal: &
         Err(state) => return Move::Reply(state),
     };
     match transition.check(cx, book, space) {
-        Err(Hindrance::Core(ChangeRefusal::Leader | ChangeRefusal::Transferring))
+        Err(ChangeBlocked::Core(ChangeRefusal::Leader | ChangeRefusal::Transferring))
             if *goal == Goal::Remove(cx.id) =>
         {
             cx.mark(Marker::LeaderAskedToRemoveItself);
             Move::Transfer
         }
-        Err(hindrance) => Move::Reply(explain(cx, goal, hindrance)),
+        Err(blocked) => Move::Reply(explain(cx, goal, blocked)),
         Ok(()) => {
             if *goal == Goal::Promote(transition.id) && transition.change.is_some() {
                 cx.mark(Marker::ReadReplicaPromoted);
@@ -195,29 +195,29 @@ pub(crate) fn after_transfer(successor: Successor) -> ChangeState {
     }
 }
 
-fn explain(cx: &Context, goal: &Goal, hindrance: Hindrance) -> ChangeState {
-    match (hindrance, goal) {
-        (Hindrance::Majority(Obstacle::ShortPeerList(id)), _) => {
+fn explain(cx: &Context, goal: &Goal, blocked: ChangeBlocked) -> ChangeState {
+    match (blocked, goal) {
+        (ChangeBlocked::Majority(JoinRejected::ShortPeerList(id)), _) => {
             Refused(ChangeError::ShortPeerList(id))
         }
-        (Hindrance::Majority(Obstacle::NoPermanentMajority(_)), _) => {
+        (ChangeBlocked::Majority(JoinRejected::NoPermanentMajority(_)), _) => {
             Refused(ChangeError::NoPermanentMajority(goal.id()))
         }
-        (Hindrance::Majority(obstacle), _) => Waiting(obstacle.to_string()),
-        (Hindrance::Impaired(id), _) => Waiting(format!(
+        (ChangeBlocked::Majority(rejection), _) => Waiting(rejection.to_string()),
+        (ChangeBlocked::Impaired(id), _) => Waiting(format!(
             "the majority would depend on node {id}, which has a problem: repair or remove that node first"
         )),
-        (Hindrance::Space, _) => waiting(
+        (ChangeBlocked::Space, _) => waiting(
             "without this node, no majority has room on its disks: free the full disks, or delete data",
         ),
-        (Hindrance::Core(ChangeRefusal::Behind), Goal::Promote(id))
+        (ChangeBlocked::Core(ChangeRefusal::Behind), Goal::Promote(id))
             if !cx.peer(*id).is_in_touch() =>
         {
             Waiting(format!("node {id} does not respond: start it"))
         }
-        (Hindrance::Core(reason), Goal::Add(id, address)) => {
+        (ChangeBlocked::Core(reason), Goal::Add(id, address)) => {
             goals::state_of_learner(cx, *id, address, reason)
         }
-        (Hindrance::Core(reason), _) => state_of(reason),
+        (ChangeBlocked::Core(reason), _) => state_of(reason),
     }
 }

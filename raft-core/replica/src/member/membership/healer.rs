@@ -27,7 +27,7 @@ use crate::member::markers::Marker;
 use crate::member::snapshot::compaction::Compaction;
 use crate::member::space::Space;
 use crate::member::times;
-use crate::member::wire::handshake::Obstacle;
+use crate::member::wire::handshake::JoinRejected;
 use crate::member::wire::incarnations::{Incarnations, Leaving, Origin, Purpose};
 use crate::member::wire::record::Update;
 
@@ -61,7 +61,7 @@ pub(crate) struct Healer {
     /// The latest disk of each node id that was reported as too small.
     too_small: BTreeMap<NodeId, DiskId>,
     /// The nodes that were reported as unable to join.
-    refused: Vec<(NodeId, Obstacle)>,
+    refused: Vec<(NodeId, JoinRejected)>,
 }
 
 #[derive(Default)]
@@ -190,10 +190,10 @@ impl Healer {
     fn report_refusals(&mut self, cx: &Context, book: &AddressBook) {
         let mut refused = scaling::refused(cx, book);
         // Right after a start, this only means that a handshake is under way.
-        refused.retain(|(_, obstacle)| !matches!(obstacle, Obstacle::UnknownRelease(_)));
-        for (id, obstacle) in refused.iter().filter(|it| !self.refused.contains(it)) {
+        refused.retain(|(_, rejection)| !matches!(rejection, JoinRejected::UnknownRelease(_)));
+        for (id, rejection) in refused.iter().filter(|it| !self.refused.contains(it)) {
             cx.mark(Marker::JoinRefused);
-            warn!(event = "join_refused", node = cx.id.0, peer = id.0, remedy = %obstacle);
+            warn!(event = "join_refused", node = cx.id.0, peer = id.0, remedy = %rejection);
         }
         self.refused = refused;
     }

@@ -13,7 +13,7 @@ use raft_core::NodeId;
 
 use crate::member::address_book::AddressBook;
 use crate::member::context::Context;
-use crate::member::wire::handshake::{Obstacle, configured_ids};
+use crate::member::wire::handshake::{JoinRejected, configured_ids};
 
 type Ids = BTreeSet<NodeId>;
 
@@ -53,7 +53,7 @@ pub(super) fn check(
     id: NodeId,
     role: Role,
     is_extra: bool,
-) -> Result<(), Obstacle> {
+) -> Result<(), JoinRejected> {
     let places = book.voter_ids(cx);
     // A node that is not on its own list never bootstraps.
     let list = |id| Some((id, list_of(cx, id).filter(|list| list.contains(&id))?));
@@ -99,10 +99,11 @@ impl View {
     }
 }
 
-fn decide(before: &View, after: &View) -> Result<(), Obstacle> {
-    let permanent = Obstacle::NoPermanentMajority((before.places.len() - before.extra.len()) as u8);
+fn decide(before: &View, after: &View) -> Result<(), JoinRejected> {
+    let permanent =
+        JoinRejected::NoPermanentMajority((before.places.len() - before.extra.len()) as u8);
     let lists = after.lists.iter();
-    let lists = lists.map(|(owner, list)| (Some(list), Obstacle::ShortPeerList(*owner)));
+    let lists = lists.map(|(owner, list)| (Some(list), JoinRejected::ShortPeerList(*owner)));
     let is_removal = after.voters.len() < before.voters.len();
     let mut result = Ok(());
     for (list, refusal) in (!after.extra.is_empty())
@@ -123,7 +124,7 @@ fn decide(before: &View, after: &View) -> Result<(), Obstacle> {
         let least = isize::from(list.is_none());
         let is_early = votes < least && votes < had_votes && !is_removal && places > 0;
         if is_outvoted || is_early {
-            result = Err(Obstacle::TooFewRejoined);
+            result = Err(JoinRejected::TooFewRejoined);
         }
     }
     result
@@ -174,7 +175,10 @@ mod tests {
 
     #[test]
     fn a_lack_of_places_refuses_a_change_and_a_lack_of_votes_delays_it() {
-        let (short, waits) = (Obstacle::ShortPeerList(NodeId(0)), Obstacle::TooFewRejoined);
+        let (short, waits) = (
+            JoinRejected::ShortPeerList(NodeId(0)),
+            JoinRejected::TooFewRejoined,
+        );
         // The voters, the places and the list; then the change, and the result.
         for (before, id, role, result) in [
             (view(0b1, 0b1, 0b111), 1, Role::Waiting, Ok(())),

@@ -25,7 +25,7 @@ use crate::member::address_book::AddressBook;
 use crate::member::context::Context;
 use crate::member::leadership::succession;
 use crate::member::settings::{Settings, Start};
-use crate::member::wire::handshake::{Handshake, Level, Obstacle, Scaling};
+use crate::member::wire::handshake::{Handshake, JoinRejected, Level, Scaling};
 use crate::member::wire::incarnations::{Incarnation, Leaving, Origin, Purpose};
 
 /// The log remembers every node id that was ever a member. No new id joins by itself beyond this number.
@@ -41,43 +41,43 @@ pub(crate) fn part_of(settings: &Settings, is_admitted: bool) -> Scaling {
     }
 }
 
-impl fmt::Display for Obstacle {
+impl fmt::Display for JoinRejected {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Obstacle::Removed => {
+            JoinRejected::Removed => {
                 f.write_str("an operator has removed it: add it again with Handle::add_voter")
             }
-            Obstacle::Off(id) => write!(
+            JoinRejected::Off(id) => write!(
                 f,
                 "node {id} does not run with Settings::auto_scale: set that on all nodes, or use Handle::add_voter"
             ),
-            Obstacle::NoPermanentMajority(count) => write!(
+            JoinRejected::NoPermanentMajority(count) => write!(
                 f,
                 "growth has stopped, because the permanent voters ({count}) must stay a majority, or they could bootstrap a second \
                  cluster after losing their disks: scale down to {} nodes, or add read replicas",
                 (2 * u32::from(*count)).saturating_sub(1)
             ),
-            Obstacle::ShortPeerList(id) => write!(
+            JoinRejected::ShortPeerList(id) => write!(
                 f,
                 "the peers that node {id} lists would no longer be a majority of the voters: list all permanent voters there"
             ),
-            Obstacle::OlderRelease(id) => {
+            JoinRejected::OlderRelease(id) => {
                 write!(f, "node {id} runs a release before 0.1.2: upgrade it")
             }
-            Obstacle::UnknownRelease(id) => write!(
+            JoinRejected::UnknownRelease(id) => write!(
                 f,
                 "node {id} has not responded, and must show that it runs 0.1.2 or later: start it"
             ),
-            Obstacle::TooManyMembers => write!(
+            JoinRejected::TooManyMembers => write!(
                 f,
                 "the cluster has {} members, which is the limit",
                 Membership::MAX_MEMBERS
             ),
-            Obstacle::TooManyIds => write!(
+            JoinRejected::TooManyIds => write!(
                 f,
                 "the cluster has used {MAX_KNOWN_IDS} node ids: give this node an id that has left"
             ),
-            Obstacle::TooFewRejoined => f.write_str(
+            JoinRejected::TooFewRejoined => f.write_str(
                 "too few of the permanent voters have rejoined, and they could bootstrap a second cluster: start them, or, if they \
                  are gone, list the remaining nodes in Settings::peers and run them without Settings::auto_scale",
             ),
@@ -106,7 +106,7 @@ pub(crate) fn requested_address<'a>(cx: &Context, handshake: &'a Handshake) -> O
 }
 
 /// Why this member, as the leader, would not let a node join or vote. `None` also if that node does not ask for it.
-pub(crate) fn obstacle(cx: &Context, book: &AddressBook, id: NodeId) -> Option<Obstacle> {
+pub(crate) fn rejection(cx: &Context, book: &AddressBook, id: NodeId) -> Option<JoinRejected> {
     let (handshake, _) = cx.handshakes.get(&id)?;
     book.incarnations(cx)?;
     let is_read_replica = book.is_read_replica(cx, id);
@@ -120,18 +120,18 @@ pub(crate) fn obstacle(cx: &Context, book: &AddressBook, id: NodeId) -> Option<O
     match requested_address(cx, handshake) {
         _ if book.node_ids(cx).contains(&id) => waits_for(Role::Waiting),
         Some(_) => check_join(cx, book, id).err(),
-        None => book.has_left(cx, id).then_some(Obstacle::Off(id)),
+        None => book.has_left(cx, id).then_some(JoinRejected::Off(id)),
     }
 }
 
 /// The nodes that have recently asked to join, and cannot.
-pub(crate) fn refused(cx: &Context, book: &AddressBook) -> Vec<(NodeId, Obstacle)> {
+pub(crate) fn refused(cx: &Context, book: &AddressBook) -> Vec<(NodeId, JoinRejected)> {
     let recent = cx
         .handshakes
         .keys()
         .filter(|id| cx.peer(**id).recent_handshake().is_some());
     recent
-        .filter_map(|id| Some((*id, obstacle(cx, book, *id)?)))
+        .filter_map(|id| Some((*id, rejection(cx, book, *id)?)))
         .collect()
 }
 
@@ -142,28 +142,28 @@ pub(crate) fn successor(cx: &Context, book: &AddressBook) -> Option<NodeId> {
         .then(|| succession::choose(cx, |it| Some(book.is_extra(cx, it.id))))?
 }
 
-fn check_join(cx: &Context, book: &AddressBook, id: NodeId) -> Result<(), Obstacle> {
+fn check_join(cx: &Context, book: &AddressBook, id: NodeId) -> Result<(), JoinRejected> {
     if book.was_removed(cx, id) {
-        return Err(Obstacle::Removed);
+        return Err(JoinRejected::Removed);
     }
-    timeout(&cx.settings).ok_or(Obstacle::Off(cx.id))?;
+    timeout(&cx.settings).ok_or(JoinRejected::Off(cx.id))?;
     majorities::check(cx, book, id, Role::Waiting, true)?;
     if book.node_ids(cx).len() >= Membership::MAX_MEMBERS {
-        return Err(Obstacle::TooManyMembers);
+        return Err(JoinRejected::TooManyMembers);
     }
     let known = book.known_ids(cx);
     if known.len() >= MAX_KNOWN_IDS && !known.contains(&id) {
-        return Err(Obstacle::TooManyIds);
+        return Err(JoinRejected::TooManyIds);
     }
     check_releases(cx, book)
 }
 
 /// After the first mark, a silent member is no obstacle: it has shown its release before.
-fn check_releases(cx: &Context, book: &AddressBook) -> Result<(), Obstacle> {
+fn check_releases(cx: &Context, book: &AddressBook) -> Result<(), JoinRejected> {
     for peer in cx.state().membership().peers_of(cx.id) {
         match cx.peer_has(peer, Level::HISTORY) {
-            Some(false) => return Err(Obstacle::OlderRelease(peer)),
-            None if !book.has_marks(cx) => return Err(Obstacle::UnknownRelease(peer)),
+            Some(false) => return Err(JoinRejected::OlderRelease(peer)),
+            None if !book.has_marks(cx) => return Err(JoinRejected::UnknownRelease(peer)),
             Some(true) | None => {}
         }
     }

@@ -8,7 +8,7 @@ use crate::member::context::Context;
 use crate::member::markers::Marker;
 use crate::member::peers::Peer;
 use crate::member::space::Space;
-use crate::member::wire::handshake::Obstacle;
+use crate::member::wire::handshake::JoinRejected;
 use crate::member::wire::incarnations::{Incarnation, Leaving, Purpose};
 use crate::member::wire::record::Update;
 
@@ -22,9 +22,9 @@ pub(crate) struct Transition {
 }
 
 /// Why a transition is not possible now.
-pub(super) enum Hindrance {
+pub(super) enum ChangeBlocked {
     /// It would [allow a second cluster](majorities).
-    Majority(Obstacle),
+    Majority(JoinRejected),
     /// The other voters would have no majority with free space.
     Space,
     /// The majority would depend on this voter, which the leader reports as impaired.
@@ -63,7 +63,7 @@ impl Transition {
         cx: &Context,
         book: &AddressBook,
         space: &Space,
-    ) -> Result<(), Hindrance> {
+    ) -> Result<(), ChangeBlocked> {
         let (id, is_voter) = (self.id, cx.votes(self.id) == Some(true));
         let role = match self.change {
             Some(Change::Promote(_)) => Role::Voter,
@@ -72,10 +72,10 @@ impl Transition {
             _ => Role::Waiting,
         };
         majorities::check(cx, book, id, role, self.purpose == Purpose::Extra)
-            .map_err(Hindrance::Majority)?;
+            .map_err(ChangeBlocked::Majority)?;
         // A full member may be unable to store the entries that it is missing, and no deletion could then be committed.
         if self.is_final() && self.would_need(cx, |it| it.is_full()).is_some() {
-            return Err(Hindrance::Space);
+            return Err(ChangeBlocked::Space);
         }
         let Some(change) = self.change else {
             return Ok(());
@@ -83,18 +83,18 @@ impl Transition {
         cx.node
             .raft()
             .check_change(change, None)
-            .map_err(Hindrance::Core)?;
+            .map_err(ChangeBlocked::Core)?;
         // If a voter that lags is full, the removal is never committed, and the removed one cannot help even if it returns.
         if is_voter
             && change == Change::Remove(id)
             && !space.announcements.is_stored_without(cx, id)
         {
             cx.mark(Marker::RemovalWaitsForFollowers);
-            return Err(Hindrance::Core(ChangeRefusal::NoMajority));
+            return Err(ChangeBlocked::Core(ChangeRefusal::NoMajority));
         }
         // A broken path between two voters does not count, because removing either of them repairs it.
         let needed = self.would_need(cx, |it| it.impairment().is_some());
-        needed.map_or(Ok(()), |id| Err(Hindrance::Impaired(id)))
+        needed.map_or(Ok(()), |id| Err(ChangeBlocked::Impaired(id)))
     }
 
     /// An impaired voter, if those that are not impaired would lose their majority. So a cluster that has no such majority can still be
