@@ -1,4 +1,4 @@
-//! Flow control: the send credit for each peer's channels, and the notes that wait for credit.
+//! Flow control: the send credit for each peer's channels, and the control messages that wait for credit.
 
 use std::collections::{BTreeMap, VecDeque};
 
@@ -7,12 +7,12 @@ use raft_core::NodeId;
 use crate::member::context::Context;
 use crate::member::invariants::{Violation, ensure};
 use crate::member::io::Output;
-use crate::member::wire::frames::{Frame, Note};
+use crate::member::wire::frames::{ControlMessage, Frame};
 use crate::member::wire::header::Header;
 use crate::member::wire::packet::{Channel, LinkOrder, Packet};
 
-/// How many notes wait for a peer at most. The oldest is dropped: every request is retried.
-const MAX_NOTES: usize = 16;
+/// How many control messages wait for a peer at most. The oldest is dropped: every request is retried.
+const MAX_CONTROL_MESSAGES: usize = 16;
 
 #[derive(Default)]
 pub(crate) struct Links(BTreeMap<NodeId, Link>);
@@ -21,7 +21,7 @@ pub(crate) struct Links(BTreeMap<NodeId, Link>);
 struct Link {
     ordered: Window,
     bulk: Window,
-    notes: VecDeque<Note>,
+    controls: VecDeque<ControlMessage>,
 }
 
 #[derive(Default)]
@@ -34,9 +34,10 @@ impl Links {
     pub(crate) fn check(&self) -> Result<(), Violation> {
         ensure(
             self.0.values().all(|it| {
-                it.notes.len() <= MAX_NOTES && (it.notes.is_empty() || it.ordered.credit == 0)
+                it.controls.len() <= MAX_CONTROL_MESSAGES
+                    && (it.controls.is_empty() || it.ordered.credit == 0)
             }),
-            "notes wait only for send credit, and only a few of them",
+            "control messages wait only for send credit, and only a few of them",
         )
     }
 
@@ -73,17 +74,18 @@ impl Links {
         self.send(cx, to, Packet::Frame(frame.encode()));
     }
 
-    /// Sends or queues a note. A queued note goes before any entries, because the channel to a follower that lags is nearly always full.
-    pub(crate) fn send_note(&mut self, cx: &mut Context, to: NodeId, note: Note) {
+    /// Sends or queues a control message. A queued one goes before any entries, because the channel to a follower that lags is nearly
+    /// always full.
+    pub(crate) fn send_control(&mut self, cx: &mut Context, to: NodeId, control: ControlMessage) {
         if self.request_credit(cx, to, Channel::Ordered) {
-            return self.send_frame(cx, to, &Frame::Note(note));
+            return self.send_frame(cx, to, &Frame::Control(control));
         }
-        let notes = &mut self.0.entry(to).or_default().notes;
-        notes.retain(|waiting| *waiting != note);
-        if notes.len() == MAX_NOTES {
-            notes.pop_front();
+        let controls = &mut self.0.entry(to).or_default().controls;
+        controls.retain(|waiting| *waiting != control);
+        if controls.len() == MAX_CONTROL_MESSAGES {
+            controls.pop_front();
         }
-        notes.push_back(note);
+        controls.push_back(control);
     }
 
     pub(crate) fn grant(
@@ -97,10 +99,10 @@ impl Links {
             credit,
             is_requested: false,
         };
-        for note in std::mem::take(&mut self.0.entry(peer).or_default().notes) {
+        for control in std::mem::take(&mut self.0.entry(peer).or_default().controls) {
             // The node may have been added again while this one has waited. Its new disk would refuse all commands.
-            if note != Note::Removed || cx.votes(peer).is_none() {
-                self.send_note(cx, peer, note);
+            if control != ControlMessage::Removed || cx.votes(peer).is_none() {
+                self.send_control(cx, peer, control);
             }
         }
     }

@@ -71,8 +71,8 @@ pub(crate) const COST_FACTOR: u32 = 10;
 /// A probe briefly takes all free space, so it is this rare if it can only end a warning.
 pub(crate) const QUOTA_WARNING_PAUSE: Duration = Duration::from_secs(30);
 /// How often a full member says so, and for how long that counts. Clients refuse writes for a second after each notice.
-pub(crate) const FULL_NOTE_INTERVAL: Duration = Duration::from_millis(250);
-pub(crate) const FULL_NOTE_LIFETIME: Duration = Duration::from_secs(2);
+pub(crate) const FULL_REPORT_INTERVAL: Duration = Duration::from_millis(250);
+pub(crate) const FULL_REPORT_LIFETIME: Duration = Duration::from_secs(2);
 /// For how long a follower that keeps up counts as short of space after it has said so.
 pub(crate) const TIGHT_TIMEOUTS: u32 = 10;
 /// When a request that does not fit may move the leadership again, and the least time for that. It must outlast the pause before that

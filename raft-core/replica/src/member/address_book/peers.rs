@@ -13,7 +13,7 @@ use crate::member::io::{News, Notice, Output};
 use crate::member::links::Links;
 use crate::member::settings::Start;
 use crate::member::times;
-use crate::member::wire::frames::Note;
+use crate::member::wire::frames::ControlMessage;
 use crate::member::wire::packet::{LinkOrder, Peer};
 use crate::member::wire::record::Addresses;
 
@@ -79,7 +79,7 @@ impl AddressBook {
         {
             self.peers
                 .iter()
-                .for_each(|peer| links.send_note(cx, peer.id, Note::FindMembers));
+                .for_each(|peer| links.send_control(cx, peer.id, ControlMessage::FindMembers));
         }
     }
 
@@ -89,15 +89,15 @@ impl AddressBook {
             && cx.gate.is_current(to)
             && !self.node_ids(cx).contains(&to)
         {
-            links.send_note(cx, to, Note::Removed);
+            links.send_control(cx, to, ControlMessage::Removed);
         }
     }
 
-    /// Responds to [`Note::FindMembers`].
+    /// Responds to [`ControlMessage::FindMembers`].
     pub(crate) fn send_members(&self, cx: &mut Context, links: &mut Links, to: NodeId) {
         self.notify_if_removed(cx, links, to);
         let addresses = self.addresses(cx);
-        links.send_note(cx, to, Note::MembersAre(addresses));
+        links.send_control(cx, to, ControlMessage::MembersAre(addresses));
     }
 
     /// A change of the membership takes effect as soon as it is in the log.

@@ -19,7 +19,7 @@ use crate::member::leadership::Successor;
 use crate::member::links::Links;
 use crate::member::markers::Marker;
 use crate::member::space::Space;
-use crate::member::wire::frames::{Frame, Note};
+use crate::member::wire::frames::{ControlMessage, Frame};
 use crate::member::wire::goal::ChangeState::{self, Done, Refused, Waiting};
 use crate::member::wire::goal::Goal;
 use crate::member::wire::handshake::JoinRejected;
@@ -125,11 +125,11 @@ impl Changes {
         self.forwarded.push_back((goal.clone(), None));
         // Do not queue the request behind a blocked link: the operator may have given up by the time it arrives.
         if links.request_credit(cx, leader, Channel::Ordered) {
-            let note = match cx.gate.cluster_id() {
-                Some(_) => Note::ChangeAt(goal.clone(), revision(cx, book, goal)),
-                None => Note::Change(goal.clone()),
+            let control = match cx.gate.cluster_id() {
+                Some(_) => ControlMessage::ChangeAt(goal.clone(), revision(cx, book, goal)),
+                None => ControlMessage::Change(goal.clone()),
             };
-            links.send_frame(cx, leader, &Frame::Note(note));
+            links.send_frame(cx, leader, &Frame::Control(control));
         }
         state
     }

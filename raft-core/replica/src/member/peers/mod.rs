@@ -113,7 +113,7 @@ impl Peers {
     /// A full follower repeats its announcement, so a lost one does no harm, and none has to be withdrawn.
     pub(crate) fn expire_full(&mut self, now: Duration, leads: bool) {
         for record in self.records.values_mut() {
-            (record.log.full_at).take_if(|at| !leads || now >= *at + times::FULL_NOTE_LIFETIME);
+            (record.log.full_at).take_if(|at| !leads || now >= *at + times::FULL_REPORT_LIFETIME);
         }
     }
 

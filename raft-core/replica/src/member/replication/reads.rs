@@ -12,7 +12,7 @@ use crate::member::context::Context;
 use crate::member::invariants::{Violation, ensure};
 use crate::member::io::Notice;
 use crate::member::links::Links;
-use crate::member::wire::frames::Note;
+use crate::member::wire::frames::ControlMessage;
 
 /// How many retried requests may still get their response. On a slow link, a response takes longer than the retry interval.
 const MAX_ASKED: usize = 64;
@@ -81,10 +81,10 @@ impl Reads {
         self.for_peers
             .retain(|follower, (read, request)| match cx.node.read_index(read) {
                 Ok(Some(index)) => {
-                    links.send_note(
+                    links.send_control(
                         cx,
                         *follower,
-                        Note::ReadIndexIs {
+                        ControlMessage::ReadIndexIs {
                             request: *request,
                             index,
                         },
@@ -115,10 +115,10 @@ impl Reads {
                 self.asked.pop_front();
             }
             self.asked.push_back((self.request, token));
-            links.send_note(
+            links.send_control(
                 cx,
                 leader,
-                Note::ReadIndex {
+                ControlMessage::ReadIndex {
                     request: self.request,
                 },
             );

@@ -21,7 +21,7 @@ use crate::member::markers::Marker;
 use crate::member::random::Random;
 use crate::member::space::{Space, Verdict};
 use crate::member::times;
-use crate::member::wire::frames::{Contents, Frame, Note};
+use crate::member::wire::frames::{Contents, ControlMessage, Frame};
 use crate::member::wire::handshake::Level;
 use crate::member::wire::packet::Channel;
 use crate::request::{Request, Submission, opens_session};
@@ -109,9 +109,9 @@ fn report_too_large(cx: &mut Context, links: &mut Links, from: NodeId, bytes: us
     );
     match cx.peer_has(from, Level::PROCESS) {
         _ if from == cx.id => cx.notify(Notice::Caller(News::TooLarge(bytes))),
-        Some(true) => links.send_note(cx, from, Note::TooLarge { bytes }),
+        Some(true) => links.send_control(cx, from, ControlMessage::TooLarge { bytes }),
         // This at least lets a deletion pass that request.
-        _ => links.send_note(cx, from, Note::Full),
+        _ => links.send_control(cx, from, ControlMessage::Full),
     }
 }
 

@@ -15,7 +15,7 @@ use crate::member::reserve::Role;
 use crate::member::space::Space;
 use crate::member::space::policy::Level;
 use crate::member::times;
-use crate::member::wire::frames::Note;
+use crate::member::wire::frames::ControlMessage;
 use crate::member::wire::handshake::History;
 
 /// A follower that is short of space may need a snapshot of its own for every few entries that it catches up. After this many, while
@@ -60,11 +60,11 @@ impl Snapshots {
     ) {
         self.receiver.size_announced(position, bytes);
         // A new leader may not know that the awaited entry is committed, and may need this member to commit anything.
-        // An earlier leader must not learn of it: the note has no term, so a successor without that entry could still depose it.
+        // An earlier leader must not learn of it: the control message has no term, so a successor without that entry could still depose it.
         if let Some(awaited) = self.compaction.awaits().filter(|it| *it > position)
             && cx.state().leader() == Some(leader)
         {
-            links.send_note(cx, leader, Note::Committed(awaited));
+            links.send_control(cx, leader, ControlMessage::Committed(awaited));
         }
     }
 

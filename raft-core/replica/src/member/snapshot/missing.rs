@@ -18,7 +18,7 @@ use crate::member::context::Context;
 use crate::member::links::Links;
 use crate::member::markers::Marker;
 use crate::member::times;
-use crate::member::wire::frames::Note;
+use crate::member::wire::frames::ControlMessage;
 use crate::member::wire::handshake::Level;
 
 #[derive(Default)]
@@ -79,9 +79,9 @@ impl ExportSearch {
             self.unanswered += 1;
             if cx.peer_has(peer, Level::PROCESS) == Some(true) {
                 let (position, term) = (at_least, cx.state().current_term());
-                links.send_note(cx, peer, Note::CommittedBy { position, term });
+                links.send_control(cx, peer, ControlMessage::CommittedBy { position, term });
             }
-            links.send_note(cx, peer, Note::NeedExport { at_least });
+            links.send_control(cx, peer, ControlMessage::NeedExport { at_least });
         }
     }
 

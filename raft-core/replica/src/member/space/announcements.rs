@@ -10,7 +10,7 @@ use crate::member::io::{News, Notice};
 use crate::member::links::Links;
 use crate::member::peers::Peer;
 use crate::member::times;
-use crate::member::wire::frames::Note;
+use crate::member::wire::frames::ControlMessage;
 
 #[derive(Default)]
 pub(crate) struct Announcements {
@@ -45,7 +45,7 @@ impl Announcements {
             && self.next_tightness <= cx.now
         {
             self.next_tightness = cx.now + cx.election_timeout();
-            links.send_note(cx, leader, Note::FollowerIsTight);
+            links.send_control(cx, leader, ControlMessage::FollowerIsTight);
         }
     }
 
@@ -62,7 +62,8 @@ impl Announcements {
     /// Returns whether the leader has been full for so long that any follower with free space should take over.
     pub(super) fn leader_is_full(&mut self, cx: &mut Context) -> bool {
         cx.notify(Notice::Caller(News::Full));
-        let series = (self.full_leader).filter(|(_, at)| cx.since(*at) < times::FULL_NOTE_LIFETIME);
+        let series =
+            (self.full_leader).filter(|(_, at)| cx.since(*at) < times::FULL_REPORT_LIFETIME);
         let first = series.map_or(cx.now, |(first, _)| first);
         self.full_leader = Some((first, cx.now));
         cx.since(first) >= times::TAKEOVER_TIMEOUTS * cx.election_timeout()
@@ -78,14 +79,14 @@ impl Announcements {
         if !is_full && !self.is_majority_full || cx.now < self.next_announcement {
             return;
         }
-        self.next_announcement = cx.now + times::FULL_NOTE_INTERVAL;
+        self.next_announcement = cx.now + times::FULL_REPORT_INTERVAL;
         cx.notify(Notice::Caller(News::Full));
         if cx.leads() {
             for follower in cx.state().membership().peers_of(cx.id).collect::<Vec<_>>() {
-                links.send_note(cx, follower, Note::Full);
+                links.send_control(cx, follower, ControlMessage::Full);
             }
         } else if let Some(leader) = cx.known_leader() {
-            links.send_note(cx, leader, Note::FollowerIsFull);
+            links.send_control(cx, leader, ControlMessage::FollowerIsFull);
         }
     }
 

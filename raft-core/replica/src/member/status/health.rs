@@ -18,7 +18,7 @@ use crate::member::report::stats::{LogStatus, MemberStatus};
 use crate::member::times;
 use crate::member::wire::assessment::{Assessment, Impairment};
 use crate::member::wire::cause::Cause;
-use crate::member::wire::frames::Note;
+use crate::member::wire::frames::ControlMessage;
 use crate::member::wire::packet::Channel;
 
 /// Durations grow with each tick, not with the clock, so that a process that was suspended raises no alarm.
@@ -108,7 +108,7 @@ impl Health {
                 && cx.leads()
                 && let Some(cause) = diagnosis.or(own)
             {
-                links.send_note(cx, peer, Note::CannotCommit(cause));
+                links.send_control(cx, peer, ControlMessage::CannotCommit(cause));
             }
         }
     }
@@ -116,7 +116,7 @@ impl Health {
     /// Sends the leader's diagnosis again, because the entries behind it have broken the link before it arrived.
     pub(crate) fn repeat_report(&self, cx: &mut Context, links: &mut Links, follower: NodeId) {
         if let Some(cause) = self.logged.filter(|_| cx.leads()) {
-            links.send_note(cx, follower, Note::CannotCommit(cause));
+            links.send_control(cx, follower, ControlMessage::CannotCommit(cause));
         }
     }
 

@@ -96,15 +96,15 @@ fn a_snapshot_with_an_impossible_position_is_not_received() {
         let mut hosts = Hosts::bootstrap(&[1, 2, 3]);
         hosts.pass(8 * T);
         let cluster_id = hosts.member(2).identity().unwrap();
-        // `Note::HaveSnapshot`.
-        let note = postcard::to_extend(&(2u8, 3u8, term, index), Vec::new()).unwrap();
+        // `ControlMessage::HaveSnapshot`.
+        let control = postcard::to_extend(&(2u8, 3u8, term, index), Vec::new()).unwrap();
         let frame = Header {
             process: None,
             cluster_id,
             from: 0,
             to: 0,
         }
-        .before(&note);
+        .before(&control);
         hosts.deliver(NodeId(1), NodeId(2), Packet::Frame(vec![frame.into()]));
         hosts.pass(STEP);
         let files = hosts.host(2).memory.files();

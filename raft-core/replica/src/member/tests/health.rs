@@ -218,7 +218,7 @@ fn a_peer_with_the_handshake_of_an_older_release_gets_no_trailer_and_is_followed
 #[test]
 fn a_peer_of_level_3_is_spared_the_messages_of_level_4() {
     use crate::member::wire::comparison::Message::{Pin, PinOrdered};
-    use crate::member::wire::frames::{Frame, Note};
+    use crate::member::wire::frames::{ControlMessage, Frame};
     use crate::member::wire::handshake::{Handshake, Level};
     use crate::member::wire::header::Header;
     use crate::member::wire::trailer::Trailer;
@@ -234,8 +234,8 @@ fn a_peer_of_level_3_is_spared_the_messages_of_level_4() {
                 let frame = (packet.channel() == crate::member::Channel::Ordered)
                     .then(|| bytes.slice(1 + Header::LENGTH..));
                 match frame.and_then(|it| Frame::from_parts(&[it])) {
-                    Some(Frame::Note(Note::Comparison(Pin { .. }))) => !ordered,
-                    Some(Frame::Note(Note::Comparison(PinOrdered { .. }))) => ordered,
+                    Some(Frame::Control(ControlMessage::Comparison(Pin { .. }))) => !ordered,
+                    Some(Frame::Control(ControlMessage::Comparison(PinOrdered { .. }))) => ordered,
                     _ => false,
                 }
             }) > 0

@@ -2,7 +2,7 @@
 
 use super::*;
 use crate::member::jobs::{ApplyTask, LogTask, Task};
-use crate::member::wire::frames::{Frame, Note, bulk_header};
+use crate::member::wire::frames::{ControlMessage, Frame, bulk_header};
 use crate::member::wire::header::Header;
 
 const FIRST: &str = "log/0000000001";
@@ -91,21 +91,23 @@ fn a_full_follower_keeps_its_state_if_its_log_reaches_the_offered_snapshot() {
         from: 0,
         to: 0,
     };
-    let note = |note| {
+    let control = |control| {
         Packet::Frame(vec![
-            header.before(&Frame::Note(note).encode().concat()).into(),
+            header
+                .before(&Frame::Control(control).encode().concat())
+                .into(),
         ])
     };
     // The download runs out of space, and the leader repeats its offer.
     for packet in [
-        note(Note::HaveSnapshot { position }),
+        control(ControlMessage::HaveSnapshot { position }),
         Packet::BulkBegan(header.before(&bulk_header(position, 0)).into()),
         Packet::Bulk(vec![0; 1_000].into()),
-        note(Note::SnapshotSize {
+        control(ControlMessage::SnapshotSize {
             position,
             bytes: 1_000,
         }),
-        note(Note::HaveSnapshot { position }),
+        control(ControlMessage::HaveSnapshot { position }),
     ] {
         hosts.deliver(NodeId(1), NodeId(2), packet);
         hosts.pass(T);

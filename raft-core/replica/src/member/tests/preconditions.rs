@@ -14,7 +14,7 @@ use super::*;
 use crate::files::Dir;
 use crate::files::snapshots::Snapshots;
 use crate::files::tests::at;
-use crate::member::wire::frames::{Contents, Frame, Note, bulk_header};
+use crate::member::wire::frames::{Contents, ControlMessage, Frame, bulk_header};
 use crate::member::wire::header::Header;
 
 /// A cluster whose member 2 has voted for node 1, and has recorded its commit index.
@@ -238,11 +238,15 @@ fn forge(hosts: &mut Hosts, forger: &Forger, to: u64, rng: &mut impl Rng) {
             };
             forger.message(hosts, to, Message::TimeoutNow(take_over));
         }
-        3 => forger.frame(hosts, to, &Frame::Note(Note::Committed(position))),
+        3 => forger.frame(
+            hosts,
+            to,
+            &Frame::Control(ControlMessage::Committed(position)),
+        ),
         4 => forger.frame(
             hosts,
             to,
-            &Frame::Note(Note::CommittedBy { position, term }),
+            &Frame::Control(ControlMessage::CommittedBy { position, term }),
         ),
         _ => forger.frame(hosts, to, &entries(term, round, position, new, commit)),
     }
@@ -305,7 +309,11 @@ fn a_snapshot_that_contradicts_a_committed_entry_is_also_ignored_after_a_restart
     let file = scratch.read(position, 0, u64::MAX).unwrap();
 
     let forger = Forger::of(&mut hosts, 1);
-    forger.frame(&mut hosts, 2, &Frame::Note(Note::HaveSnapshot { position }));
+    forger.frame(
+        &mut hosts,
+        2,
+        &Frame::Control(ControlMessage::HaveSnapshot { position }),
+    );
     hosts.serve(2);
     hosts.host(2).held = Some(Lane::Transfer);
     for packet in [

@@ -28,7 +28,7 @@ use crate::member::plausibility::accepts_term;
 use crate::member::snapshot::on_demand;
 use crate::member::times;
 use crate::member::wire::compared::CompareError;
-use crate::member::wire::frames::{Frame, Note};
+use crate::member::wire::frames::{ControlMessage, Frame};
 use crate::member::wire::goal::{ChangeState, Goal};
 use crate::member::wire::packet::{Channel, LinkEvent, Packet};
 use crate::member::wire::probe::Probe;
@@ -371,27 +371,30 @@ fn route_frame(
         Some(Frame::Request(bytes, sequence)) => {
             components.receive_request(cx, from, Submission::unchecked(bytes, sequence));
         }
-        Some(Frame::Note(Note::Removed))
+        Some(Frame::Control(ControlMessage::Removed))
             if !log.admission.trusts_sender(cx, &components.book, from) =>
         {
             cx.count_drop("other_disk");
         }
-        Some(Frame::Note(note)) => {
-            route_note(cx, components, leadership, from, note);
+        Some(Frame::Control(control)) => {
+            route_control(cx, components, leadership, from, control);
         }
         // Later frames are still in order, and Raft repairs the loss.
         None => cx.warn_of_drop("stream_malformed", Some(from)),
     }
 }
 
-fn route_note(
+fn route_control(
     cx: &mut Stepper,
     components: &mut Components,
     leadership: &mut LeadershipState,
     from: NodeId,
-    note: Note,
+    control: ControlMessage,
 ) {
-    if matches!(note, Note::Full | Note::TooLarge { .. }) {
+    if matches!(
+        control,
+        ControlMessage::Full | ControlMessage::TooLarge { .. }
+    ) {
         components.unanswered.clear();
     }
     let Components {
@@ -401,51 +404,63 @@ fn route_note(
         book,
         ..
     } = components;
-    match note {
-        Note::ReadIndex { request } => components.begin_read_for(cx, from, request),
-        Note::ReadIndexIs { request, index } => components.reads.responded(cx, request, index),
+    match control {
+        ControlMessage::ReadIndex { request } => components.begin_read_for(cx, from, request),
+        ControlMessage::ReadIndexIs { request, index } => {
+            components.reads.responded(cx, request, index)
+        }
 
-        Note::NeedSnapshot { at_least } => snapshots.offer(cx, links, space, from, at_least),
-        Note::SnapshotSize { position, bytes } => {
+        ControlMessage::NeedSnapshot { at_least } => {
+            snapshots.offer(cx, links, space, from, at_least)
+        }
+        ControlMessage::SnapshotSize { position, bytes } => {
             snapshots.size_announced(cx, links, from, position, bytes);
         }
-        Note::HaveSnapshot { position } => snapshots.offered(cx, from, position),
-        Note::SendSnapshot { position, offset } => snapshots.send(cx, from, position, offset),
-        Note::NeedExport { at_least } => components.offer_export(cx, from, at_least),
-        Note::ExportPending => snapshots.search.responded(from),
-        Note::HaveExport { position, term } => components.export_offered(cx, from, position, term),
-        Note::CommittedBy { position, term } => components.learn_commit(cx, from, position, term),
-        Note::Committed(position) => {
+        ControlMessage::HaveSnapshot { position } => snapshots.offered(cx, from, position),
+        ControlMessage::SendSnapshot { position, offset } => {
+            snapshots.send(cx, from, position, offset)
+        }
+        ControlMessage::NeedExport { at_least } => components.offer_export(cx, from, at_least),
+        ControlMessage::ExportPending => snapshots.search.responded(from),
+        ControlMessage::HaveExport { position, term } => {
+            components.export_offered(cx, from, position, term)
+        }
+        ControlMessage::CommittedBy { position, term } => {
+            components.learn_commit(cx, from, position, term)
+        }
+        ControlMessage::Committed(position) => {
             let term = None;
             cx.learn(Fact::Committed { position, term });
         }
 
-        Note::Full => space.leader_is_full(cx, links, from),
-        Note::HasSpace if space.is_full() => {
+        ControlMessage::Full => space.leader_is_full(cx, links, from),
+        ControlMessage::HasSpace if space.is_full() => {
             transfers::consider(cx, leadership, Some(components), Reason::FullDisk(from))
         }
-        Note::HasSpace => {}
-        Note::TooLarge { bytes } => cx.notify(Notice::Caller(News::TooLarge(bytes))),
-        Note::FollowerIsTight => {
+        ControlMessage::HasSpace => {}
+        ControlMessage::TooLarge { bytes } => cx.notify(Notice::Caller(News::TooLarge(bytes))),
+        ControlMessage::FollowerIsTight => {
             cx.mark(Marker::FollowerIsTight);
             cx.record(from).log.tight_ticks = times::TIGHT_TIMEOUTS;
         }
-        Note::FollowerIsFull => cx.record(from).log.full_at = Some(cx.now),
-        Note::CannotCommit(cause) => components.health.leader_reported(cx, from, cause),
-        Note::Comparison(message) => components.comparisons.receive(cx, from, message),
+        ControlMessage::FollowerIsFull => cx.record(from).log.full_at = Some(cx.now),
+        ControlMessage::CannotCommit(cause) => components.health.leader_reported(cx, from, cause),
+        ControlMessage::Comparison(message) => components.comparisons.receive(cx, from, message),
 
-        Note::Change(change) => components.change_members_for(cx, leadership, from, change, 0),
-        Note::ChangeAt(change, age) => {
+        ControlMessage::Change(change) => {
+            components.change_members_for(cx, leadership, from, change, 0)
+        }
+        ControlMessage::ChangeAt(change, age) => {
             components.change_members_for(cx, leadership, from, change, age);
         }
-        Note::ChangeIs(change, step) => components
+        ControlMessage::ChangeIs(change, step) => components
             .changes
             .leader_responded(change, ChangeState::from_released(step)),
-        Note::ChangeRefused(change, refusal) => components
+        ControlMessage::ChangeRefused(change, refusal) => components
             .changes
             .leader_responded(change, ChangeState::Refused(refusal.into())),
-        Note::FindMembers => book.send_members(cx, links, from),
-        Note::MembersAre(addresses) => book.hint(addresses),
-        Note::Removed => book.removed(cx),
+        ControlMessage::FindMembers => book.send_members(cx, links, from),
+        ControlMessage::MembersAre(addresses) => book.hint(addresses),
+        ControlMessage::Removed => book.removed(cx),
     }
 }

@@ -1,4 +1,4 @@
-//! The frames that members exchange on their ordered streams: entries, forwarded requests and control messages (*notes*).
+//! The frames that members exchange on their ordered streams: entries, forwarded requests and control messages.
 
 use std::collections::BTreeMap;
 
@@ -29,15 +29,15 @@ pub(crate) enum Frame {
     /// A request of a member's session, for the leader to propose. Only a leader of 0.1.2 or later gets one with a sequence number.
     Request(Bytes, Option<Sequence>),
     /// A control message.
-    Note(Note),
+    Control(ControlMessage),
 }
 
 /// A control message. The order of the variants is part of the wire format.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
-pub(crate) enum Note {
+pub(crate) enum ControlMessage {
     /// A follower asks for a read index.
     ReadIndex { request: u64 },
-    /// The response to [`Note::ReadIndex`].
+    /// The response to [`ControlMessage::ReadIndex`].
     ReadIndexIs { request: u64, index: LogIndex },
     /// A follower needs a snapshot that contains at least this entry.
     NeedSnapshot { at_least: LogPosition },
@@ -53,29 +53,29 @@ pub(crate) enum Note {
     ChangeIs(Goal, Step),
     /// Asks for the members' addresses. A joining node may know only one.
     FindMembers,
-    /// The response to [`Note::FindMembers`].
+    /// The response to [`ControlMessage::FindMembers`].
     MembersAre(BTreeMap<NodeId, String>),
-    /// The response to [`Note::Full`] of a follower that could take over.
+    /// The response to [`ControlMessage::Full`] of a follower that could take over.
     HasSpace,
-    /// [`Note::Change`] in a cluster that has a cluster id, with the age of the node's incarnation in the sender's log.
+    /// [`ControlMessage::Change`] in a cluster that has a cluster id, with the age of the node's incarnation in the sender's log.
     ChangeAt(Goal, u64),
-    /// The size of an offered snapshot. Only a follower that has sent [`Note::FollowerIsFull`] gets it, so no older release does.
+    /// The size of an offered snapshot. Only a follower that has sent [`ControlMessage::FollowerIsFull`] gets it, so no older release does.
     SnapshotSize { position: LogPosition, bytes: u64 },
     /// From a follower that has discarded its state: this entry is committed, because an earlier leader had a snapshot of it.
     Committed(LogPosition),
-    /// A member whose database is missing asks any peer for a snapshot that contains this entry. No older release gets this note.
+    /// A member whose database is missing asks any peer for a snapshot that contains this entry. No older release gets this control message.
     NeedExport { at_least: LogPosition },
     /// The peer is writing one.
     ExportPending,
     /// The peer offers one, and names its own term.
     HaveExport { position: LogPosition, term: Term },
-    /// Precedes [`Note::NeedExport`] from 0.1.3 on: this entry was committed in this term or an earlier one.
+    /// Precedes [`ControlMessage::NeedExport`] from 0.1.3 on: this entry was committed in this term or an earlier one.
     CommittedBy { position: LogPosition, term: Term },
-    /// A step of a comparison. No release before 0.1.3 gets this note.
+    /// A step of a comparison. No release before 0.1.3 gets this control message.
     Comparison(comparison::Message),
-    /// The follower's request of this size fits on no leader's disk. No release before 0.1.3 gets this note.
+    /// The follower's request of this size fits on no leader's disk. No release before 0.1.3 gets this control message.
     TooLarge { bytes: usize },
-    /// The leader refuses a membership change. No release before 0.1.4 gets this note.
+    /// The leader refuses a membership change. No release before 0.1.4 gets this control message.
     ChangeRefused(Goal, Refusal),
     /// Tells a former voter that it has been removed.
     #[serde(skip)]
@@ -91,36 +91,38 @@ pub(crate) enum Note {
     FollowerIsTight,
 }
 
-/// Release 0.1.0 resets its stream on an unknown note, but ignores a read index that it has not requested. So later notes without
-/// fields are encoded as a [`Note::ReadIndexIs`] for this request id, with their position in the list below as the index.
+/// Release 0.1.0 resets its stream on an unknown control message, but ignores a read index that it has not requested. So later control messages without
+/// fields are encoded as a [`ControlMessage::ReadIndexIs`] for this request id, with their position in the list below as the index.
 const NEVER_ASKED: u64 = u64::MAX;
-static LATER_NOTES: [Note; 9] = [
-    Note::Removed,
-    Note::FollowerIsFull,
-    Note::CannotCommit(Cause::NoStream),
-    Note::CannotCommit(Cause::SmallMtu),
-    Note::CannotCommit(Cause::DiskFull),
-    Note::CannotCommit(Cause::EntriesLost),
-    Note::CannotCommit(Cause::Stalled),
-    Note::CannotCommit(Cause::StreamBreaks),
-    Note::FollowerIsTight,
+static LATER_MESSAGES: [ControlMessage; 9] = [
+    ControlMessage::Removed,
+    ControlMessage::FollowerIsFull,
+    ControlMessage::CannotCommit(Cause::NoStream),
+    ControlMessage::CannotCommit(Cause::SmallMtu),
+    ControlMessage::CannotCommit(Cause::DiskFull),
+    ControlMessage::CannotCommit(Cause::EntriesLost),
+    ControlMessage::CannotCommit(Cause::Stalled),
+    ControlMessage::CannotCommit(Cause::StreamBreaks),
+    ControlMessage::FollowerIsTight,
 ];
 
-impl Note {
+impl ControlMessage {
     /// The leader's response to a membership change, for a follower that knows codes or not.
-    pub(crate) fn change_is(goal: Goal, state: ChangeState, knows_codes: bool) -> Note {
+    pub(crate) fn change_is(goal: Goal, state: ChangeState, knows_codes: bool) -> ControlMessage {
         match state {
-            ChangeState::Refused(error) if knows_codes => Note::ChangeRefused(goal, error.into()),
-            ChangeState::Refused(error) => {
-                Note::ChangeIs(goal, Step::Refused(released_text(&error)))
+            ChangeState::Refused(error) if knows_codes => {
+                ControlMessage::ChangeRefused(goal, error.into())
             }
-            state => Note::ChangeIs(goal, state.into()),
+            ChangeState::Refused(error) => {
+                ControlMessage::ChangeIs(goal, Step::Refused(released_text(&error)))
+            }
+            state => ControlMessage::ChangeIs(goal, state.into()),
         }
     }
 
-    fn wrapped(&self) -> Note {
-        match LATER_NOTES.iter().position(|later| later == self) {
-            Some(place) => Note::ReadIndexIs {
+    fn wrapped(&self) -> ControlMessage {
+        match LATER_MESSAGES.iter().position(|later| later == self) {
+            Some(place) => ControlMessage::ReadIndexIs {
                 request: NEVER_ASKED,
                 index: LogIndex(place as u64),
             },
@@ -128,12 +130,15 @@ impl Note {
         }
     }
 
-    fn unwrapped(self) -> Note {
+    fn unwrapped(self) -> ControlMessage {
         match self {
-            Note::ReadIndexIs {
+            ControlMessage::ReadIndexIs {
                 request: NEVER_ASKED,
                 index,
-            } => LATER_NOTES.get(index.0 as usize).cloned().unwrap_or(self),
+            } => LATER_MESSAGES
+                .get(index.0 as usize)
+                .cloned()
+                .unwrap_or(self),
             other => other,
         }
     }
@@ -145,7 +150,7 @@ enum Head {
     /// For each entry, its size plus one; 0 if it has no content.
     Entries(AppendEntries, Vec<u32>),
     Request,
-    Note(Note),
+    Control(ControlMessage),
     NumberedRequest(Sequence),
 }
 
@@ -166,7 +171,7 @@ impl Frame {
                 sequence.map_or(Head::Request, Head::NumberedRequest),
                 &[Some(request.clone())][..],
             ),
-            Frame::Note(note) => (Head::Note(note.wrapped()), none),
+            Frame::Control(control) => (Head::Control(control.wrapped()), none),
         };
         // Encoding fails only for a sequence of unknown length, and there is none.
         let mut first = postcard::to_extend(&head, Vec::new()).unwrap_or_default();
@@ -195,7 +200,7 @@ impl Frame {
             Head::NumberedRequest(sequence) => {
                 return Some(Frame::Request(content, Some(sequence)));
             }
-            Head::Note(note) => Frame::Note(note.unwrapped()),
+            Head::Control(control) => Frame::Control(control.unwrapped()),
             Head::Entries(_, sizes) if sizes.len() > MAX_ENTRIES => return None,
             Head::Entries(message, sizes) => {
                 let entries = sizes.into_iter().map(|size| match size.checked_sub(1) {
@@ -236,10 +241,11 @@ mod tests {
     #[test]
     fn only_a_follower_that_knows_codes_gets_one() {
         let (goal, error) = (Goal::Known(NodeId(4)), ChangeError::Refused("a".into()));
-        let note =
-            |knows| Note::change_is(goal.clone(), ChangeState::Refused(error.clone()), knows);
-        has_bytes(Frame::Note(note(false)), &[2, 7, 2, 4, 2, 1, 97]);
-        has_bytes(Frame::Note(note(true)), &[2, 20, 2, 4, 0, 0, 1, 97]);
+        let control = |knows| {
+            ControlMessage::change_is(goal.clone(), ChangeState::Refused(error.clone()), knows)
+        };
+        has_bytes(Frame::Control(control(false)), &[2, 7, 2, 4, 2, 1, 97]);
+        has_bytes(Frame::Control(control(true)), &[2, 20, 2, 4, 0, 0, 1, 97]);
     }
 
     /// These bytes are released.
@@ -247,22 +253,28 @@ mod tests {
     fn golden_bytes() {
         let (term, index, id) = (Term(3), LogIndex(9), NodeId(4));
         let (position, request) = (LogPosition { term, index }, 7);
-        let change_is = |change, step| Note::ChangeIs(change, step);
-        let notes: [(Note, &[u8]); 16] = [
-            (Note::ReadIndex { request }, &[2, 0, 7]),
-            (Note::ReadIndexIs { request, index }, &[2, 1, 7, 9]),
-            (Note::NeedSnapshot { at_least: position }, &[2, 2, 3, 9]),
-            (Note::HaveSnapshot { position }, &[2, 3, 3, 9]),
+        let change_is = |change, step| ControlMessage::ChangeIs(change, step);
+        let controls: [(ControlMessage, &[u8]); 16] = [
+            (ControlMessage::ReadIndex { request }, &[2, 0, 7]),
             (
-                Note::SendSnapshot {
+                ControlMessage::ReadIndexIs { request, index },
+                &[2, 1, 7, 9],
+            ),
+            (
+                ControlMessage::NeedSnapshot { at_least: position },
+                &[2, 2, 3, 9],
+            ),
+            (ControlMessage::HaveSnapshot { position }, &[2, 3, 3, 9]),
+            (
+                ControlMessage::SendSnapshot {
                     position,
                     offset: 300,
                 },
                 &[2, 4, 3, 9, 172, 2],
             ),
-            (Note::Full, &[2, 5]),
+            (ControlMessage::Full, &[2, 5]),
             (
-                Note::Change(Goal::Add(id, "a".into())),
+                ControlMessage::Change(Goal::Add(id, "a".into())),
                 &[2, 6, 0, 4, 1, 97],
             ),
             (change_is(Goal::Remove(id), Step::Done), &[2, 7, 1, 4, 0]),
@@ -274,34 +286,37 @@ mod tests {
                 change_is(Goal::Known(id), Step::Refused("a".into())),
                 &[2, 7, 2, 4, 2, 1, 97],
             ),
-            (Note::FindMembers, &[2, 8]),
+            (ControlMessage::FindMembers, &[2, 8]),
             (
-                Note::MembersAre([(id, "a".into())].into()),
+                ControlMessage::MembersAre([(id, "a".into())].into()),
                 &[2, 9, 1, 4, 1, 97],
             ),
-            (Note::HasSpace, &[2, 10]),
-            (Note::ChangeAt(Goal::Remove(id), 3), &[2, 11, 1, 4, 3]),
+            (ControlMessage::HasSpace, &[2, 10]),
             (
-                Note::Removed,
+                ControlMessage::ChangeAt(Goal::Remove(id), 3),
+                &[2, 11, 1, 4, 3],
+            ),
+            (
+                ControlMessage::Removed,
                 &[2, 1, 255, 255, 255, 255, 255, 255, 255, 255, 255, 1, 0],
             ),
             (
-                Note::FollowerIsFull,
+                ControlMessage::FollowerIsFull,
                 &[2, 1, 255, 255, 255, 255, 255, 255, 255, 255, 255, 1, 1],
             ),
         ];
-        notes
+        controls
             .into_iter()
-            .for_each(|(note, bytes)| has_bytes(Frame::Note(note), bytes));
+            .for_each(|(control, bytes)| has_bytes(Frame::Control(control), bytes));
         assert_eq!(*bulk_header(position, 300), [3, 9, 172, 2]);
     }
 
     #[test]
     fn golden_bytes_of_changes_of_read_replicas() {
-        let note = |goal| Frame::Note(Note::ChangeAt(goal, 2));
+        let control = |goal| Frame::Control(ControlMessage::ChangeAt(goal, 2));
         let add = Goal::AddLearner(NodeId(4), "a".into());
-        has_bytes(note(add), &[2, 11, 3, 4, 1, 97, 2]);
-        has_bytes(note(Goal::Promote(NodeId(4))), &[2, 11, 4, 4, 2]);
+        has_bytes(control(add), &[2, 11, 3, 4, 1, 97, 2]);
+        has_bytes(control(Goal::Promote(NodeId(4))), &[2, 11, 4, 4, 2]);
     }
 
     #[test]
@@ -370,7 +385,7 @@ mod tests {
         }
         for frame in [
             Frame::Request(Bytes::from_static(b"request"), None),
-            Frame::Note(Note::ReadIndex { request: 7 }),
+            Frame::Control(ControlMessage::ReadIndex { request: 7 }),
         ] {
             assert_eq!(Frame::decode(&joined(&frame)), Some(frame));
         }

@@ -62,7 +62,7 @@ impl From<ChangeState> for Step {
 }
 
 impl ChangeState {
-    /// The state in a note without a code.
+    /// The state in a control message without a code.
     pub(crate) fn from_released(step: Step) -> ChangeState {
         match step {
             Step::Done => ChangeState::Done,
