@@ -1,21 +1,21 @@
 //! The members that are known to differ.
 //!
 //! A member stays in the report until a comparison finds it equal to a majority of the voters. A restart must not hide a difference, so
-//! the report is stored in the data directory. The [`standing`](crate::member::comparison::standing) of each member follows from it.
+//! the report is stored in the data directory. The [status](crate::member::comparison::divergence) of each member follows from it.
 
 use std::collections::BTreeSet;
 
 use raft_core::NodeId;
 use tracing::{error, info, warn};
 
-use super::standing::Standings;
+use super::divergence::Divergence;
 use crate::files::differences::{Differences, MAX_MEMBERS};
 use crate::member::context::Context;
 use crate::member::jobs::Task;
 use crate::member::markers::Marker;
 use crate::member::report::stats::LogStatus;
 use crate::member::wire::compared::Comparison;
-use crate::member::wire::handshake::Standing;
+use crate::member::wire::handshake::DivergenceStatus;
 
 const REMEDY: &str =
     "keep clients and backups away from these members, find the cause, and replace their data";
@@ -24,7 +24,7 @@ const REMEDY: &str =
 pub(super) struct Report {
     /// The latest result, with its round.
     latest: Option<(u64, Comparison)>,
-    pub(super) standings: Standings,
+    pub(super) divergence: Divergence,
     file: File,
 }
 
@@ -42,13 +42,13 @@ fn list<'a>(ids: impl IntoIterator<Item = &'a NodeId>) -> String {
 
 fn log(
     cx: &Context,
-    standings: &Standings,
+    divergence: &Divergence,
     comparison: &Comparison,
     confirmed: &BTreeSet<NodeId>,
     found: &[NodeId],
 ) {
     let (node, index) = (cx.id.0, comparison.index.0);
-    let was_reported = |id: &&NodeId| standings.of(cx, **id) != Standing::Clear;
+    let was_reported = |id: &&NodeId| divergence.of(cx, **id) != DivergenceStatus::Clear;
     let cleared = list(confirmed.iter().filter(was_reported));
     if !cleared.is_empty() {
         info!(event = "replicas_equal", node, index, members = cleared);
@@ -79,14 +79,14 @@ impl Report {
         let (mut confirmed, mut found) = (comparison.confirmed(&voters), comparison.differing());
         // A state that has spread from the minority must not outvote the last correct copy.
         let has_spread = !confirmed.is_empty()
-            && (confirmed.intersection(&voters)).all(|id| self.standings.should_not_lead(cx, *id));
+            && (confirmed.intersection(&voters)).all(|id| self.divergence.should_not_lead(cx, *id));
         if has_spread {
             found.extend(std::mem::take(&mut confirmed));
             found.sort_unstable();
         }
-        log(cx, &self.standings, comparison, &confirmed, &found);
+        log(cx, &self.divergence, comparison, &confirmed, &found);
 
-        let mut differing = &self.standings.differences.differing - &confirmed;
+        let mut differing = &self.divergence.differences.differing - &confirmed;
         differing.extend(found);
         // A former member is kept as long as there is space, because it may return with its state.
         if differing.len() > MAX_MEMBERS {
@@ -100,11 +100,11 @@ impl Report {
             differing.clone()
         } else if has_spread || !voters.iter().all(is_compared) {
             // While an equal voter is down or heals, the others are no majority. That is when the minority must not lead.
-            &self.standings.differences.minority & &differing
+            &self.divergence.differences.minority & &differing
         } else {
             BTreeSet::new()
         };
-        let times = &mut self.standings.confirmed;
+        let times = &mut self.divergence.confirmed;
         times.extend(confirmed.iter().map(|id| (*id, cx.now)));
         times.retain(|id, _| cx.handshakes.contains_key(id));
         self.update(
@@ -116,13 +116,13 @@ impl Report {
         );
     }
 
-    /// The receiver of a snapshot has the standing of its sender, unless its own is worse.
+    /// The receiver of a snapshot has the divergence status of its sender, unless its own is worse.
     pub(super) fn state_received(&mut self, cx: &mut Context, from: NodeId) {
-        let (standing, mut differences) = (
-            self.standings.of(cx, from),
-            self.standings.differences.clone(),
+        let (divergence_status, mut differences) = (
+            self.divergence.of(cx, from),
+            self.divergence.differences.clone(),
         );
-        if standing == Standing::Clear {
+        if divergence_status == DivergenceStatus::Clear {
             return;
         }
         cx.mark(Marker::DifferingStateReceived);
@@ -133,15 +133,15 @@ impl Report {
             remedy = REMEDY
         );
         differences.differing.insert(cx.id);
-        if standing == Standing::Minority {
+        if divergence_status == DivergenceStatus::Minority {
             differences.minority.insert(cx.id);
         }
         self.update(cx, differences);
     }
 
     fn update(&mut self, cx: &mut Context, differences: Differences) {
-        if differences != self.standings.differences {
-            self.standings.differences = differences;
+        if differences != self.divergence.differences {
+            self.divergence.differences = differences;
             self.file = File::Outdated;
             self.store(cx);
         }
@@ -149,7 +149,7 @@ impl Report {
 
     pub(super) fn store(&mut self, cx: &mut Context) {
         if std::mem::take(&mut self.file) == File::Outdated {
-            cx.run(Task::StoreDifferences(self.standings.differences.clone()));
+            cx.run(Task::StoreDifferences(self.divergence.differences.clone()));
         }
     }
 
@@ -160,7 +160,7 @@ impl Report {
     pub(super) fn complete(&self, cx: &Context, status: &mut LogStatus) {
         let members = cx.state().membership().iter();
         status.differing = members
-            .filter(|id| self.standings.of(cx, *id) != Standing::Clear)
+            .filter(|id| self.divergence.of(cx, *id) != DivergenceStatus::Clear)
             .collect();
         status.differing.sort_unstable();
         status.comparison = self.latest.as_ref().map(|it| it.1.clone());

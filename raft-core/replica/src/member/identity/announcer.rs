@@ -13,7 +13,9 @@ use crate::files::disk_identity::DiskId;
 use crate::member::address_book::AddressBook;
 use crate::member::context::Context;
 use crate::member::times;
-use crate::member::wire::handshake::{Handshake, History, Process, Standing, configured_ids};
+use crate::member::wire::handshake::{
+    DivergenceStatus, Handshake, History, Process, configured_ids,
+};
 use crate::member::wire::packet::Packet;
 
 #[derive(Default)]
@@ -28,8 +30,8 @@ pub(super) struct Announcer {
     last_broadcast: Option<Duration>,
     /// When the unsettled peers were last asked for a response.
     last_request: Duration,
-    /// The standing that was announced last. The peers must learn of a change before the next comparison.
-    standing: Standing,
+    /// The divergence status that was announced last. The peers must learn of a change before the next comparison.
+    divergence_status: DivergenceStatus,
 }
 
 impl Announcer {
@@ -64,8 +66,9 @@ impl Announcer {
         cx.handshakes.retain(|id, _| book.of_peer(*id).is_some());
         let period = times::HANDSHAKE_TIMEOUTS * cx.election_timeout();
         let heartbeat = cx.settings.config.heartbeat_interval();
-        let standing = process(cx).findings.standing;
-        let broadcasts = std::mem::replace(&mut self.standing, standing) != standing
+        let divergence_status = process(cx).findings.divergence_status;
+        let broadcasts = std::mem::replace(&mut self.divergence_status, divergence_status)
+            != divergence_status
             || self.identity_announced.is_none()
             || self.last_broadcast.is_none_or(|at| cx.since(at) >= period);
         let is_new_identity = cx.since(*self.identity_announced.get_or_insert(cx.now)) < period;

@@ -98,7 +98,7 @@ impl Admission {
             cannot_export: self.own.cannot_export,
             health: cx.peers().own.health.clone(),
             findings: Findings {
-                standing: self.own.standing,
+                divergence_status: self.own.divergence_status,
                 voters_in_touch: voters_in_touch(cx),
             },
         };

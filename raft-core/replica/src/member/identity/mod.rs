@@ -86,7 +86,7 @@ use super::markers::Marker;
 use super::random::Random;
 use super::settings::Start;
 use super::state_writer::StateWriter;
-use super::wire::handshake::{Standing, configured_ids};
+use super::wire::handshake::{DivergenceStatus, configured_ids};
 use crate::files::StoreError;
 use crate::files::disk_identity::{DiskIdentity, DiskStatus};
 use crate::files::disk_record::{DiskRecord, TermStart};
@@ -133,7 +133,7 @@ pub(crate) struct OwnLog {
     /// The last entry that the member knows to be committed, unless it has discarded its state.
     pub(crate) committed: Option<LogPosition>,
     pub(crate) term_starts: Vec<TermStart>,
-    pub(crate) standing: Standing,
+    pub(crate) divergence_status: DivergenceStatus,
     pub(crate) cannot_export: bool,
 }
 

@@ -28,7 +28,7 @@ use crate::member::times;
 /// Why another voter should lead.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Reason {
-    /// The leader's state [differs](crate::member::comparison::standing) from the majority's, and each node that heals would copy it.
+    /// The leader's state [differs](crate::member::comparison::divergence) from the majority's, and each node that heals would copy it.
     Differs,
     /// The leader's disk is full, and this follower has offered to take over.
     FullDisk(NodeId),

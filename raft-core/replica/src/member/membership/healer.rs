@@ -20,7 +20,7 @@ use super::transition::Transition;
 use crate::backoff::Backoff;
 use crate::files::disk_identity::{DiskId, DiskIdentity};
 use crate::member::address_book::AddressBook;
-use crate::member::comparison::standing::Standings;
+use crate::member::comparison::divergence::Divergence;
 use crate::member::context::Context;
 use crate::member::invariants::{Violation, ensure};
 use crate::member::markers::Marker;
@@ -88,7 +88,7 @@ impl Healer {
         &mut self,
         cx: &Context,
         book: &AddressBook,
-        (compaction, space, standings): (&mut Compaction, &Space, &Standings),
+        (compaction, space, divergence): (&mut Compaction, &Space, &Divergence),
         disk_identity: &DiskIdentity,
         rejoin_requests: &RejoinRequests,
     ) -> Option<Repair> {
@@ -120,7 +120,7 @@ impl Healer {
             return None;
         };
         // A new disk would receive this leader's state, so it is admitted only if an operator has added it.
-        let differs = standings.should_not_lead(cx, cx.id);
+        let differs = divergence.should_not_lead(cx, cx.id);
         let next_step = |id: &NodeId| {
             let request = rejoin_requests.get(id).map(|it| RejoinRequest {
                 heals: it.heals && !differs,

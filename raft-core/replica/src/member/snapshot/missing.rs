@@ -13,7 +13,7 @@
 use raft_core::{Fact, LogPosition, NodeId, Term};
 
 use crate::backoff::Backoff;
-use crate::member::comparison::standing::Standings;
+use crate::member::comparison::divergence::Divergence;
 use crate::member::context::Context;
 use crate::member::links::Links;
 use crate::member::markers::Marker;
@@ -62,17 +62,17 @@ impl ExportSearch {
         &mut self,
         cx: &mut Context,
         links: &mut Links,
-        standings: &Standings,
+        divergence: &Divergence,
         at_least: LogPosition,
     ) {
         let is_silent = self.unanswered >= times::SILENCE_TIMEOUTS;
         let timeout = cx.election_timeout();
         if self.requests * timeout >= self.patience.of(times::EXPORT_TIMEOUTS * timeout) {
             self.patience.double();
-            self.turn_to_next_peer(cx, standings);
+            self.turn_to_next_peer(cx, divergence);
         } else if self.peer.is_none() || is_silent {
             self.silent_peers = self.silent_peers.saturating_add(is_silent.into());
-            self.turn_to_next_peer(cx, standings);
+            self.turn_to_next_peer(cx, divergence);
         }
         if let Some(peer) = self.peer {
             self.requests += 1;
@@ -85,12 +85,12 @@ impl ExportSearch {
         }
     }
 
-    fn turn_to_next_peer(&mut self, cx: &Context, standings: &Standings) {
+    fn turn_to_next_peer(&mut self, cx: &Context, divergence: &Divergence) {
         // Earlier releases send no history in their handshakes, and do not know the request.
         let can_export = |id: &NodeId| cx.peer_has(*id, Level::HISTORY) == Some(true);
         let peers = || cx.state().membership().peers_of(cx.id).filter(can_export);
         // Voters come first, because a read replica may be far away. Members whose states differ come last.
-        let rank = |id: &NodeId| (standings.of(cx, *id), cx.votes(*id) != Some(true), *id);
+        let rank = |id: &NodeId| (divergence.of(cx, *id), cx.votes(*id) != Some(true), *id);
         let later = peers().filter(|id| Some(rank(id)) > self.peer.as_ref().map(rank));
         self.peer = later.min_by_key(rank).or_else(|| peers().min_by_key(rank));
         (self.requests, self.unanswered) = (0, 0);

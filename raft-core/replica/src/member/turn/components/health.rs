@@ -22,7 +22,7 @@ impl Components {
                 let keeps_up = peer.is_in_touch() && it.matched >= cx.state().commit();
                 (peer.record().log.tight_ticks).saturating_sub(keeps_up.into())
             });
-            let differs = self.comparisons.standings().should_not_lead(cx, id);
+            let differs = self.comparisons.divergence().should_not_lead(cx, id);
             let record = cx.record(id);
             if differs {
                 record.willingness = Willingness::Unwilling;

@@ -20,7 +20,7 @@ impl Fitness for Components {
     }
 
     fn should_not_lead(&self, cx: &Context, id: NodeId) -> bool {
-        self.comparisons.standings().should_not_lead(cx, id)
+        self.comparisons.divergence().should_not_lead(cx, id)
     }
 
     fn is_exporting(&self) -> bool {
@@ -73,7 +73,7 @@ impl Components {
             // The position of a placeholder may never have been committed.
             committed: self.snapshots.has_state().then_some(committed),
             term_starts: self.applier.terms.starts().to_vec(),
-            standing: self.comparisons.standings().of(cx, cx.id),
+            divergence_status: self.comparisons.divergence().of(cx, cx.id),
             cannot_export: self.snapshots.compaction.reports_no_exports(),
         }
     }

@@ -68,7 +68,7 @@ impl Components {
             (
                 &mut self.snapshots.compaction,
                 &self.space,
-                self.comparisons.standings(),
+                self.comparisons.divergence(),
             ),
             disk_identity,
             rejoin_requests,

@@ -400,7 +400,7 @@ impl Components {
             cx,
             &mut self.links,
             &self.space,
-            self.comparisons.standings(),
+            self.comparisons.divergence(),
         );
         self.book.tick(cx, &mut self.links);
         if !self.is_removed() {

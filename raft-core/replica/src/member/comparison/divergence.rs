@@ -3,7 +3,7 @@
 //! A follower takes snapshots only from its leader. If a differing member led, each node that heals would copy its state, until the last
 //! correct copy was the one that differs. So a member of the *minority* leaves the leadership to the other voters.
 //!
-//! This member knows the results of the comparisons that it has seen. In addition, each peer states its own standing in its handshakes,
+//! This member knows the results of the comparisons that it has seen. In addition, each peer states its own divergence status in its handshakes,
 //! because only the peer knows whose snapshot it has received.
 
 use std::collections::BTreeMap;
@@ -13,29 +13,30 @@ use raft_core::NodeId;
 
 use crate::files::differences::Differences;
 use crate::member::context::Context;
-use crate::member::wire::handshake::Standing;
+use crate::member::wire::handshake::DivergenceStatus;
 
 #[derive(Default)]
-pub(crate) struct Standings {
+pub(crate) struct Divergence {
     pub(super) differences: Differences,
     /// When a comparison last found each member equal. What it has stated until then is outdated.
     pub(super) confirmed: BTreeMap<NodeId, Duration>,
 }
 
-impl Standings {
-    pub(crate) fn of(&self, cx: &Context, id: NodeId) -> Standing {
+impl Divergence {
+    pub(crate) fn of(&self, cx: &Context, id: NodeId) -> DivergenceStatus {
         if self.differences.minority.contains(&id) {
-            return Standing::Minority;
+            return DivergenceStatus::Minority;
         }
         let found = match self.differences.differing.contains(&id) {
-            true => Standing::Differs,
-            false => Standing::Clear,
+            true => DivergenceStatus::Differs,
+            false => DivergenceStatus::Clear,
         };
         let handshake = cx
             .handshakes
             .get(&id)
             .filter(|(_, at)| Some(at) > self.confirmed.get(&id));
-        let stated = handshake.and_then(|(it, _)| Some(it.process.as_ref()?.findings.standing));
+        let stated =
+            handshake.and_then(|(it, _)| Some(it.process.as_ref()?.findings.divergence_status));
         stated
             .filter(|it| *it > found && !cx.peer(id).is_excluded())
             .unwrap_or(found)
@@ -43,7 +44,9 @@ impl Standings {
 
     /// Whether a member leads only if no other voter can. If no voter may still have the majority's state, there is nothing to protect.
     pub(crate) fn should_not_lead(&self, cx: &Context, id: NodeId) -> bool {
-        let is_trusted = |id| self.of(cx, id) != Standing::Minority && !cx.peer(id).is_excluded();
-        self.of(cx, id) == Standing::Minority && cx.state().membership().voters().any(is_trusted)
+        let is_trusted =
+            |id| self.of(cx, id) != DivergenceStatus::Minority && !cx.peer(id).is_excluded();
+        self.of(cx, id) == DivergenceStatus::Minority
+            && cx.state().membership().voters().any(is_trusted)
     }
 }
