@@ -34,7 +34,7 @@ impl Capacity {
 
     pub(crate) fn measured(&mut self, cx: &mut Context, directory: u64) {
         self.directory = directory;
-        match cx.backing.measuring_task() {
+        match cx.snapshot_kind.measuring_task() {
             Some(task) => cx.run(task),
             None => self.database_measured(cx, None),
         }

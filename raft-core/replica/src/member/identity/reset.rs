@@ -95,7 +95,7 @@ impl DiskReset {
         let (next_stage, tasks) = match self.next_stage {
             Stage::Drain => {
                 let lanes = [Lane::Log, Lane::Apply, Lane::Image, Lane::Transfer];
-                let next_stage = match cx.backing.binds_before_reset() {
+                let next_stage = match cx.snapshot_kind.binds_before_reset() {
                     true => Stage::BindDatabase,
                     false => Stage::SetAside,
                 };
@@ -114,8 +114,9 @@ impl DiskReset {
             Stage::CreateLog => {
                 let log = Box::new((cx.settings.clone(), self.initial_members.clone()));
                 let mut tasks = vec![Renew::CreateLog(log, self.record())];
-                tasks
-                    .extend((!cx.backing.binds_before_reset()).then(|| Renew::Bind(self.record())));
+                tasks.extend(
+                    (!cx.snapshot_kind.binds_before_reset()).then(|| Renew::Bind(self.record())),
+                );
                 (Stage::Done, tasks)
             }
             Stage::Done => return false,

@@ -199,7 +199,7 @@ fn distrust(
 }
 
 fn no_leader(cx: &Context) -> Reason {
-    match cx.backing.can_be_salvaged() {
+    match cx.snapshot_kind.can_be_salvaged() {
         true => Reason::NoLeaderForDatabase,
         false => Reason::NoLeader,
     }

@@ -83,7 +83,7 @@ pub(crate) fn wait_for_overdue_sync(cx: &mut Context) {
 
 /// A member without its database is paused, but if no other voter is elected, it would campaign or accept a late transfer.
 fn must_not_stand_in(cx: &Context) -> bool {
-    cx.backing.is_missing() && cx.state().stands_in()
+    cx.snapshot_kind.is_missing() && cx.state().stands_in()
 }
 
 /// Keeps such a member from campaigning.

@@ -117,7 +117,7 @@ impl Applier {
         self.backlog += bytes;
         self.given = self.given.max(through);
         self.unsaved_since.get_or_insert(cx.now);
-        if let Some(interval) = cx.backing.sync_interval() {
+        if let Some(interval) = cx.snapshot_kind.sync_interval() {
             self.sync_at.get_or_insert(cx.now + interval);
         }
         let limits = cx.settings.limits;

@@ -24,7 +24,7 @@ impl BatchDelay {
 
     /// The same, if the receiver is the state machine.
     pub(super) fn start_for_state_machine(&mut self, cx: &Context) {
-        self.ends = cx.now + cx.backing.batch_delays() * delay(cx);
+        self.ends = cx.now + cx.snapshot_kind.batch_delays() * delay(cx);
     }
 
     /// Turns the delay off for a while, because a client at the receiver has begun a write or a read.

@@ -47,7 +47,8 @@ impl Snapshots {
     /// Whether the snapshot that would replace the dropped entries does not come. Without those entries, this member could not open the
     /// session in which its clients delete data. A database would grow by them.
     pub(crate) fn awaits_in_vain(&self, cx: &Context) -> bool {
-        cx.backing.snapshot_holds_state() && self.ticks_without_space >= times::USE_RESERVE_TIMEOUTS
+        cx.snapshot_kind.snapshot_holds_state()
+            && self.ticks_without_space >= times::USE_RESERVE_TIMEOUTS
     }
 
     pub(crate) fn size_announced(
@@ -131,12 +132,12 @@ impl Snapshots {
         };
         let usage = space.usage();
         let needed = size.saturating_add(usage.reserve.deletions(Role::Leader));
-        let would_fit = match cx.backing.snapshot_holds_state() {
+        let would_fit = match cx.snapshot_kind.snapshot_holds_state() {
             true => usage.could_hold(size),
             // A database stays, so only the log is freed. A checkpoint does that too, unless it fails or the entries are uncommitted.
             false => {
                 (self.compaction.has_failed() || self.compaction.growth() == 0)
-                    && !cx.backing.is_missing()
+                    && !cx.snapshot_kind.is_missing()
                     && needed <= log.free().saturating_add(log.bytes())
             }
         };

@@ -69,7 +69,9 @@ impl Snapshots {
             capacity: self.capacity.unwrap_or(u64::MAX),
             free: log.free(),
             log: log.bytes(),
-            snapshot: cx.backing.planned_snapshot(cx.settings.limits, snapshot),
+            snapshot: cx
+                .snapshot_kind
+                .planned_snapshot(cx.settings.limits, snapshot),
             growth: self.compaction.growth(),
             unsynced,
             waiting: 0,
@@ -82,12 +84,12 @@ impl Snapshots {
 
     /// Checks whether an export would fit, unless a transfer takes space for the moment.
     pub(super) fn watch_export_size(&mut self, cx: &Context, log: &Log, applier: &Applier) {
-        let is_steady = cx.backing.sends_exports()
+        let is_steady = cx.snapshot_kind.sends_exports()
             && self.is_settled(log)
             && !self.is_storing()
             && !self.keeps_older_snapshot();
         let has_database =
-            !cx.is_joining() && !cx.backing.is_missing() && applier.loading().is_empty();
+            !cx.is_joining() && !cx.snapshot_kind.is_missing() && applier.loading().is_empty();
         if let Some((exports, capacity)) = self.compaction.exports.as_mut().zip(self.capacity)
             && is_steady
             && has_database

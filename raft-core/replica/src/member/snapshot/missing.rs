@@ -40,7 +40,7 @@ pub(super) fn holds(cx: &Context, position: LogPosition) -> bool {
 
 /// Whether an export lets a member with a missing database continue with its log.
 pub(crate) fn restores_database(cx: &Context, export: LogPosition) -> bool {
-    cx.backing
+    cx.snapshot_kind
         .needs()
         .is_some_and(|needs| export.index >= needs.index)
         && holds(cx, export)
@@ -113,6 +113,6 @@ impl ExportSearch {
                  export, put the database back, or restore a backup"
             }
         };
-        cx.backing.is_missing().then(|| text.to_owned())
+        cx.snapshot_kind.is_missing().then(|| text.to_owned())
     }
 }

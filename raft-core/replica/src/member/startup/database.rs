@@ -24,7 +24,7 @@ use crate::files::snapshots::{Kind, Snapshot, Snapshots};
 use crate::files::{Dir, StoreError, founding, is_full, segments};
 use crate::log::Outline;
 use crate::member::conflict::Conflict;
-use crate::member::context::backing::Backing;
+use crate::member::context::snapshot_kind::SnapshotKind;
 use crate::member::error::OpenError;
 use crate::member::jobs::machine::Machine;
 
@@ -112,17 +112,17 @@ fn bootstrap<S: Storage>(
 }
 
 /// What holds the state after a start, and whether the member must import the newest snapshot.
-pub(super) fn backing<S: Storage>(
+pub(super) fn snapshot_kind<S: Storage>(
     machine: &Machine<S>,
     entries: &Outline<Bytes>,
     snapshot: Option<&Snapshot>,
-) -> (Backing, bool) {
+) -> (SnapshotKind, bool) {
     let needs = snapshot.map(|it| it.position).unwrap_or_default();
     match snapshot {
-        _ if !machine.replica.is_database() => (Backing::IMAGES, false),
-        _ if machine.contains(needs) => (Backing::DATABASE, false),
-        Some(it) if it.kind != Kind::Checkpoint => (Backing::DATABASE, !it.is_placeholder()),
-        None if entries.is_joining() => (Backing::DATABASE, false),
-        _ => (Backing::missing_database(needs), false),
+        _ if !machine.replica.is_database() => (SnapshotKind::IMAGES, false),
+        _ if machine.contains(needs) => (SnapshotKind::DATABASE, false),
+        Some(it) if it.kind != Kind::Checkpoint => (SnapshotKind::DATABASE, !it.is_placeholder()),
+        None if entries.is_joining() => (SnapshotKind::DATABASE, false),
+        _ => (SnapshotKind::missing_database(needs), false),
     }
 }

@@ -10,7 +10,7 @@ use crate::files::disk_identity::DiskIdentity;
 use crate::files::disk_record::DiskRecord;
 use crate::files::snapshots::Snapshot;
 use crate::log::Outline;
-use crate::member::context::backing::Backing;
+use crate::member::context::snapshot_kind::SnapshotKind;
 use crate::member::identity::overwrite::StateOrigin;
 use crate::member::jobs::Applied;
 use crate::member::replication::requests::RequestChecks;
@@ -36,7 +36,7 @@ pub(crate) struct LogContents {
     /// An entry that was committed before the start.
     pub(crate) commit: LogPosition,
     pub(crate) applied: Applied,
-    pub(crate) backing: Backing,
+    pub(crate) snapshot_kind: SnapshotKind,
     pub(crate) origin: StateOrigin,
     /// Whether the database has yet to import the snapshot.
     pub(crate) needs_import: bool,
@@ -52,7 +52,7 @@ impl LogContents {
         LogContents {
             entries: Outline::new(initial_members),
             snapshot: None,
-            backing: self.backing.restored(),
+            snapshot_kind: self.snapshot_kind.restored(),
             needs_import: false,
             differences: Differences::default(),
             commit: LogPosition::default(),

@@ -1,5 +1,5 @@
 //! Decides which snapshot other members get: the newest image, or an [export](crate::member::snapshot::exports) if the member
-//! [sends those](crate::member::context::backing::Backing::sends_exports). A checkpoint has no data, so it is never offered.
+//! [sends those](crate::member::context::snapshot_kind::SnapshotKind::sends_exports). A checkpoint has no data, so it is never offered.
 
 use raft_core::LogPosition;
 use tracing::warn;

@@ -94,7 +94,7 @@ fn cause(error: &StoreError) -> String {
 impl Compaction {
     pub(super) fn new(cx: &Context) -> Compaction {
         Compaction {
-            exports: cx.backing.sends_exports().then(Exports::default),
+            exports: cx.snapshot_kind.sends_exports().then(Exports::default),
             ..Compaction::default()
         }
     }

@@ -39,7 +39,7 @@ impl Compaction {
     fn interval(&self, cx: &Context) -> u64 {
         let members = cx.state().membership();
         let limit = cx
-            .backing
+            .snapshot_kind
             .snapshot_interval(cx.settings.limits, self.length());
         let earlier = members.iter().filter(|id| *id < cx.id).count() as u64;
         limit - limit / 4 / members.iter().count().max(1) as u64 * earlier
@@ -107,6 +107,6 @@ impl Compaction {
         let is_later = self
             .newest()
             .is_none_or(|it| it.position.index < position.index);
-        is_ready && has_state && !cx.backing.is_missing() && (is_later || changes_kind)
+        is_ready && has_state && !cx.snapshot_kind.is_missing() && (is_later || changes_kind)
     }
 }

@@ -54,7 +54,7 @@ impl Components {
 
     /// Whether a snapshot must wait, because the memory may not hold a third copy of the state.
     pub(super) fn holds_copy_for_comparison(&self, cx: &Context) -> bool {
-        self.comparisons.is_hashing() && cx.backing.snapshot_takes_memory()
+        self.comparisons.is_hashing() && cx.snapshot_kind.snapshot_takes_memory()
     }
 
     pub(super) fn tick_comparisons(&mut self, cx: &mut Context) {

@@ -29,7 +29,7 @@ use crate::request::Submission;
 
 impl Components {
     pub(super) fn has_state(&self, cx: &Context) -> bool {
-        !cx.is_joining() && !cx.backing.is_missing() && self.snapshots.has_state()
+        !cx.is_joining() && !cx.snapshot_kind.is_missing() && self.snapshots.has_state()
     }
 
     /// A member whose database is missing has named the entry that an export must include.
@@ -81,7 +81,7 @@ impl Components {
     pub(crate) fn submit(&mut self, cx: &Context, request: Submission) {
         self.applier.hurry(cx);
         // A session's first request names the initial state, so it must wait for the snapshot that is about to replace that state.
-        let has_state = self.snapshots.has_state() && !cx.backing.is_missing();
+        let has_state = self.snapshots.has_state() && !cx.snapshot_kind.is_missing();
         if !cx.is_joining() && has_state && !self.is_removed() {
             self.unanswered.submitted(cx, &request.bytes);
             self.requests.push(cx, cx.id, request);

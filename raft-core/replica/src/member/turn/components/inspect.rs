@@ -89,8 +89,8 @@ impl Components {
 
     /// Whether the state machine is a database that is missing, or is importing a snapshot.
     pub(crate) fn awaits_database(&self, cx: &Context) -> bool {
-        cx.backing.is_missing()
-            || cx.backing.pauses_for_state() && !self.applier.loading().is_empty()
+        cx.snapshot_kind.is_missing()
+            || cx.snapshot_kind.pauses_for_state() && !self.applier.loading().is_empty()
     }
 
     pub(crate) fn is_installing(&self) -> bool {
@@ -139,7 +139,7 @@ impl Components {
             "only a committed entry is stored as committed",
         )?;
         ensure(
-            self.snapshots.has_state() && !cx.backing.is_missing() || !cx.leads(),
+            self.snapshots.has_state() && !cx.snapshot_kind.is_missing() || !cx.leads(),
             "a member without its state does not lead",
         )?;
         if !is_settled || self.log.is_installing() || self.log.unsynced() > 0 {

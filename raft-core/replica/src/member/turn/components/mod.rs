@@ -83,8 +83,8 @@ impl Components {
         terms: CommittedTerms,
         seed: u64,
     ) -> Components {
-        cx.backing = stored.backing;
-        if cx.backing.is_missing() {
+        cx.snapshot_kind = stored.snapshot_kind;
+        if cx.snapshot_kind.is_missing() {
             let remedy = "none: the node fetches a copy from another member";
             warn!(event = "database_missing", node = cx.id.0, remedy);
         }
@@ -184,7 +184,7 @@ impl Components {
                 self.book.follow_members(cx);
                 self.replay = Replay::default();
                 self.unanswered.clear();
-                cx.backing.install(&snapshot);
+                cx.snapshot_kind.install(&snapshot);
                 self.applier.load(cx, &snapshot);
                 self.snapshots.installed(snapshot);
             }
@@ -239,7 +239,7 @@ impl Components {
             let (node, index) = (cx.id.0, export.position.index.0);
             info!(event = "snapshot_installed", node, index);
             cx.mark(Marker::DatabaseRestored);
-            cx.backing = cx.backing.restored();
+            cx.snapshot_kind = cx.snapshot_kind.restored();
             self.applier.load(cx, &export);
             self.snapshots.installed(export);
             self.replay = Replay::default();

@@ -21,7 +21,7 @@ const DATABASE_DELAY_FACTOR: u32 = 5;
 
 /// What holds the state as of the newest snapshot.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct Backing(Kind);
+pub(crate) struct SnapshotKind(Kind);
 
 #[derive(Clone, Copy, Debug)]
 enum Kind {
@@ -33,12 +33,12 @@ enum Kind {
 }
 
 /// The choice, and the loss of a database.
-impl Backing {
-    pub(crate) const IMAGES: Backing = Backing(Images);
-    pub(crate) const DATABASE: Backing = Backing(Database { needs: None });
+impl SnapshotKind {
+    pub(crate) const IMAGES: SnapshotKind = SnapshotKind(Images);
+    pub(crate) const DATABASE: SnapshotKind = SnapshotKind(Database { needs: None });
 
-    pub(crate) fn missing_database(needs: LogPosition) -> Backing {
-        Backing(Database { needs: Some(needs) })
+    pub(crate) fn missing_database(needs: LogPosition) -> SnapshotKind {
+        SnapshotKind(Database { needs: Some(needs) })
     }
 
     /// The entry that an export must include to replace a missing database.
@@ -54,10 +54,10 @@ impl Backing {
     }
 
     /// The same kind with nothing missing: after an import, or for an empty log.
-    pub(crate) fn restored(self) -> Backing {
+    pub(crate) fn restored(self) -> SnapshotKind {
         match self.0 {
-            Images => Backing::IMAGES,
-            Database { .. } => Backing::DATABASE,
+            Images => SnapshotKind::IMAGES,
+            Database { .. } => SnapshotKind::DATABASE,
         }
     }
 
@@ -75,7 +75,7 @@ impl Backing {
 }
 
 /// Snapshots.
-impl Backing {
+impl SnapshotKind {
     /// Whether another member gets an export that is written for it, instead of the newest snapshot.
     pub(crate) fn sends_exports(self) -> bool {
         matches!(self.0, Database { .. })
@@ -104,7 +104,7 @@ impl Backing {
 }
 
 /// Disk space.
-impl Backing {
+impl SnapshotKind {
     /// The size of a snapshot for the disk-space policy, which keeps twice this much free. For a database, that is a margin for its own
     /// overhead.
     pub(crate) fn planned_snapshot(self, limits: Limits, newest: u64) -> u64 {
@@ -142,7 +142,7 @@ impl Backing {
 }
 
 /// Applying entries.
-impl Backing {
+impl SnapshotKind {
     /// How long after an entry the state machine is synced, if it needs that apart from snapshots.
     pub(crate) fn sync_interval(self) -> Option<Duration> {
         match self.0 {
@@ -161,7 +161,7 @@ impl Backing {
 }
 
 /// The identity of the disk.
-impl Backing {
+impl SnapshotKind {
     /// Whether the state must store the new disk id before the previous files are set aside. Any other state learns it afterwards.
     pub(crate) fn binds_before_reset(self) -> bool {
         matches!(self.0, Database { .. })
