@@ -124,8 +124,8 @@ pub(crate) const SLOW_LINK_BACKLOG_TIMEOUTS: u32 = 20;
 pub(crate) const SURVEY_TIMEOUTS: u32 = 2;
 pub(crate) const MIN_SURVEY_PERIOD: Duration = Duration::from_secs(1);
 /// For how many periods a round trip, a report of it or a gap in the lease counts. That allows for two lost probes.
-pub(crate) const DISTANCE_PERIODS: u32 = 3;
-/// For how many periods a voter must have been closer to a majority. The leader's own distance is already a minimum over three.
+pub(crate) const QUORUM_RTT_PERIODS: u32 = 3;
+/// For how many periods a voter must have been closer to a majority. The leader's own quorum RTT is already a minimum over three.
 pub(crate) const CLOSER_PERIODS: u32 = 2;
 /// How long a member that stops waits for its commands. It leaves time to replace a leader that fails meanwhile.
 pub(crate) const DRAIN_TIMEOUTS: u32 = 10;

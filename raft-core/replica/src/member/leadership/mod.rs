@@ -8,12 +8,12 @@
 //! The invariant is that a new leader starts its work at once only if its predecessor has confirmed that all earlier work has ended.
 //! Otherwise it waits for the time that [`takeover`] computes.
 //!
-//! [`succession`] decides when leadership moves without an operator. [`preferred`] and [`slow`] report reasons for that, and [`distance`]
+//! [`succession`] decides when leadership moves without an operator. [`preferred`] and [`slow`] report reasons for that, and [`quorum_rtt`]
 //! and [`slow_link`] tell whether a link is the cause. [`candidacy`] gives slow voters time to respond.
 
 pub(super) mod candidacy;
-pub(super) mod distance;
 mod preferred;
+pub(super) mod quorum_rtt;
 pub(super) mod slow;
 mod slow_link;
 pub(super) mod succession;
@@ -34,8 +34,8 @@ use super::report::view::Tenure;
 use super::settings::Settings;
 use super::wire::condition::Condition;
 use candidacy::Candidacy;
-use distance::Distances;
 use preferred::PreferredLeaders;
+use quorum_rtt::QuorumRtts;
 use slow::{Fitness, SlowLeader};
 use succession::{Attempts, Reason};
 use takeover::takeover_wait;
@@ -50,7 +50,7 @@ pub(crate) struct LeadershipState {
     pub(crate) lost: Option<(Term, LostReason)>,
     /// Whether the driver can do the work of a leader.
     pub(crate) is_fit: bool,
-    pub(crate) distances: Distances,
+    pub(crate) quorum_rtts: QuorumRtts,
     pub(crate) candidacy: Candidacy,
     preferred: PreferredLeaders,
     slow: SlowLeader,
@@ -94,7 +94,7 @@ impl LeadershipState {
             tenure: None,
             lost: None,
             is_fit: true,
-            distances: Distances::new(&settings.config),
+            quorum_rtts: QuorumRtts::new(&settings.config),
             preferred: PreferredLeaders::default(),
             candidacy: Candidacy::default(),
             slow: SlowLeader::default(),
@@ -153,7 +153,7 @@ impl LeadershipState {
             }
             Leadership::RoundStarted { .. } => {}
             Leadership::Confirmed { term, .. } => {
-                self.distances.lease_renewed(cx);
+                self.quorum_rtts.lease_renewed(cx);
                 if let Some(tenure) = self.tenure.as_mut().filter(|tenure| !tenure.confirmed) {
                     tenure.confirmed = true;
                     let lease = cx.settings.config.lease().unwrap_or_default().as_secs_f64();
@@ -162,7 +162,7 @@ impl LeadershipState {
             }
             Leadership::Lost { term, reason } => {
                 self.tenure = None;
-                self.distances.leadership_lost();
+                self.quorum_rtts.leadership_lost();
                 self.requested = None;
                 self.lost = Some((term, reason));
                 if reason != LostReason::Transfer {
@@ -323,7 +323,7 @@ impl LeadershipState {
             [
                 self.slow.watch_exports(cx, it),
                 self.slow.tick(cx, it),
-                self.slow.compare_links(cx, &self.distances),
+                self.slow.compare_links(cx, &self.quorum_rtts),
             ]
         });
         if self.slow.is_healthy(cx) {
@@ -347,18 +347,20 @@ impl LeadershipState {
     /// Probes the links while a decision or the status depends on them.
     fn measure_links(&mut self, cx: &mut Context) {
         let is_needed = match cx.leads() {
-            true => slow_link::is_distant(cx, &self.distances) || self.preferred.has_candidate(cx),
+            true => {
+                slow_link::is_distant(cx, &self.quorum_rtts) || self.preferred.has_candidate(cx)
+            }
             false => cx.known_leader().is_none(),
         };
         if is_needed {
-            self.distances.probe(cx);
+            self.quorum_rtts.probe(cx);
         }
-        self.distances.watch_followers(cx);
-        let own = self.distances.report_of(cx, cx.id);
+        self.quorum_rtts.watch_followers(cx);
+        let own = self.quorum_rtts.report_of(cx, cx.id);
         if own.is_some_and(|it| it.loses_lease) {
             cx.mark(Marker::LinksTooSlowForLease);
         }
-        let allowance = slow_link::catch_up_time(cx, &self.distances);
+        let allowance = slow_link::catch_up_time(cx, &self.quorum_rtts);
         cx.latencies.set_slow_link(allowance);
     }
 

@@ -12,7 +12,7 @@ use std::time::Duration;
 
 use raft_core::NodeId;
 
-use super::distance::Distances;
+use super::quorum_rtt::QuorumRtts;
 use super::slow_link::{self, SLOW_FACTOR};
 use super::succession::Reason;
 use crate::member::context::Context;
@@ -42,7 +42,7 @@ pub(crate) struct SlowLeader {
     streak: Option<Streak>,
     /// Since when the state machine has not kept up.
     behind_since: Option<Duration>,
-    /// The voters that would lead better because of their links: since when, and their latest distance.
+    /// The voters that would lead better because of their links: since when, and their latest quorum RTT.
     closer: BTreeMap<NodeId, (Duration, Duration)>,
     /// Since when this leader has shown no sign of slowness.
     healthy_since: Duration,
@@ -135,11 +135,15 @@ impl SlowLeader {
     }
 
     /// Compares the leader's links with those of the other voters. Called once per election timeout.
-    pub(super) fn compare_links(&mut self, cx: &Context, distances: &Distances) -> Option<Reason> {
+    pub(super) fn compare_links(
+        &mut self,
+        cx: &Context,
+        quorum_rtts: &QuorumRtts,
+    ) -> Option<Reason> {
         let closer = |id| {
-            let distance = slow_link::better_distance(cx, distances, id)?;
+            let quorum_rtt = slow_link::better_quorum_rtt(cx, quorum_rtts, id)?;
             let since = self.closer.get(&id).map_or(cx.now, |(since, _)| *since);
-            Some((id, (since, distance)))
+            Some((id, (since, quorum_rtt)))
         };
         let others = cx.state().membership().voters().filter(|id| *id != cx.id);
         self.closer = others.filter_map(closer).collect();
@@ -164,14 +168,14 @@ impl SlowLeader {
         !self.is_latest_sync_slow && cx.since(self.healthy_since) >= times::HEALTHY_TIME
     }
 
-    /// The distance of a voter that has been closer to a majority for long enough.
+    /// The quorum RTT of a voter that has been closer to a majority for long enough.
     pub(super) fn lasting_advantage(
         &self,
         cx: &Context,
-        distances: &Distances,
+        quorum_rtts: &QuorumRtts,
         id: NodeId,
     ) -> Option<Duration> {
-        let (since, distance) = *self.closer.get(&id)?;
-        (cx.since(since) >= times::CLOSER_PERIODS * distances.period).then_some(distance)
+        let (since, quorum_rtt) = *self.closer.get(&id)?;
+        (cx.since(since) >= times::CLOSER_PERIODS * quorum_rtts.period).then_some(quorum_rtt)
     }
 }

@@ -1,4 +1,4 @@
-//! Decides which voters would lead better than a leader behind a slow link, from their [distances](super::distance).
+//! Decides which voters would lead better than a leader behind a slow link, from their [quorum RTTs](super::quorum_rtt).
 //!
 //! Such a leader stays in office, because its heartbeats still arrive. But every write waits for its link, and its lease may end before a
 //! majority has confirmed it.
@@ -10,8 +10,8 @@ use std::time::Duration;
 
 use raft_core::NodeId;
 
-use super::distance::Distances;
-use super::distance::lease::{Headroom, headroom};
+use super::quorum_rtt::QuorumRtts;
+use super::quorum_rtt::lease::{Headroom, headroom};
 use crate::member::context::Context;
 use crate::member::times;
 
@@ -21,22 +21,22 @@ pub(super) const SLOW_FACTOR: u32 = 4;
 const TOLERANCE_DIVISOR: u32 = 8;
 
 /// Whether this leader's links are slow enough that another voter might be better. Only then is a survey worth its traffic.
-pub(super) fn is_distant(cx: &Context, distances: &Distances) -> bool {
-    let own = distances.report_of(cx, cx.id);
-    own.is_some_and(|it| it.loses_lease || it.distance > times::SLOW_LINK_MARGIN)
+pub(super) fn is_distant(cx: &Context, quorum_rtts: &QuorumRtts) -> bool {
+    let own = quorum_rtts.report_of(cx, cx.id);
+    own.is_some_and(|it| it.loses_lease || it.quorum_rtt > times::SLOW_LINK_MARGIN)
 }
 
 /// How long a successor may need to receive the last entries over this leader's link, beyond the usual allowance.
-pub(super) fn catch_up_time(cx: &Context, distances: &Distances) -> Duration {
+pub(super) fn catch_up_time(cx: &Context, quorum_rtts: &QuorumRtts) -> Duration {
     let mut voters = cx.state().membership().voters();
-    if cx.leads() && voters.any(|id| better_distance(cx, distances, id).is_some()) {
+    if cx.leads() && voters.any(|id| better_quorum_rtt(cx, quorum_rtts, id).is_some()) {
         return times::SLOW_LINK_BACKLOG_TIMEOUTS * cx.election_timeout();
     }
-    let own = distances.report_of(cx, cx.id).filter(|it| it.loses_lease);
+    let own = quorum_rtts.report_of(cx, cx.id).filter(|it| it.loses_lease);
     // An entry may need a second round trip. On links that have just become slow, the leader would take that for a stall.
     let is_slow = |it: &Duration| headroom(&cx.settings.config, *it) == Headroom::None;
-    let latest = distances.latest(cx).filter(is_slow);
-    own.map(|it| it.distance).max(latest).unwrap_or_default()
+    let latest = quorum_rtts.latest(cx).filter(is_slow);
+    own.map(|it| it.quorum_rtt).max(latest).unwrap_or_default()
 }
 
 /// Orders successors by the operator's preference, so that `--take-back` does not cause a second transfer.
@@ -54,30 +54,35 @@ fn is_preferred_to(cx: &Context, id: NodeId) -> bool {
         .any(|list| list.iter().find(|it| [cx.id, id].contains(it)) == Some(&cx.id))
 }
 
-/// The distance of a voter, if it is so much shorter than this leader's that a transfer is worth the interruption.
-pub(super) fn better_distance(cx: &Context, distances: &Distances, id: NodeId) -> Option<Duration> {
-    let own = distances.report_of(cx, cx.id)?;
-    let other = distances.report_of(cx, id)?.distance;
-    let is_far_closer = own.distance.saturating_sub(times::SLOW_LINK_MARGIN) / SLOW_FACTOR > other;
+/// The quorum RTT of a voter, if it is so much shorter than this leader's that a transfer is worth the interruption.
+pub(super) fn better_quorum_rtt(
+    cx: &Context,
+    quorum_rtts: &QuorumRtts,
+    id: NodeId,
+) -> Option<Duration> {
+    let own = quorum_rtts.report_of(cx, cx.id)?;
+    let other = quorum_rtts.report_of(cx, id)?.quorum_rtt;
+    let is_far_closer =
+        own.quorum_rtt.saturating_sub(times::SLOW_LINK_MARGIN) / SLOW_FACTOR > other;
     let has_lease = headroom(&cx.settings.config, other) != Headroom::None;
     let is_better = match own.loses_lease {
-        true => is_far_closer || has_lease && other + other / TOLERANCE_DIVISOR < own.distance,
+        true => is_far_closer || has_lease && other + other / TOLERANCE_DIVISOR < own.quorum_rtt,
         false => is_far_closer && !is_preferred_to(cx, id),
     };
     is_better.then_some(other)
 }
 
 /// Whether the links of a preferred voter are good enough for it to take the leadership back: its lease would work with ease, or would
-/// work and be no worse than this leader's. A voter that cannot report its distance is judged by its link to this leader.
-pub(super) fn may_take_back(cx: &Context, distances: &Distances, id: NodeId) -> bool {
-    let reported = distances.report_of(cx, id).map(|it| it.distance);
+/// work and be no worse than this leader's. A voter that cannot report its quorum RTT is judged by its link to this leader.
+pub(super) fn may_take_back(cx: &Context, quorum_rtts: &QuorumRtts, id: NodeId) -> bool {
+    let reported = quorum_rtts.report_of(cx, id).map(|it| it.quorum_rtt);
     let Some(other) = reported.or_else(|| cx.peer(id).shortest_round_trip()) else {
         return false;
     };
     match headroom(&cx.settings.config, other) {
         Headroom::Ample => true,
-        Headroom::Fair | Headroom::Tight => (distances.report_of(cx, cx.id))
-            .is_some_and(|own| other <= own.distance + own.distance / TOLERANCE_DIVISOR),
+        Headroom::Fair | Headroom::Tight => (quorum_rtts.report_of(cx, cx.id))
+            .is_some_and(|own| other <= own.quorum_rtt + own.quorum_rtt / TOLERANCE_DIVISOR),
         Headroom::None => false,
     }
 }

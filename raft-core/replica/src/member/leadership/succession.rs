@@ -257,8 +257,8 @@ impl LeadershipState {
                 .then_some((0, latency)),
             Reason::StuckStateMachine => slow::has_kept_up(cx, id).then_some((0, latency)),
             Reason::SlowLink => {
-                let distance = self.slow.lasting_advantage(cx, &self.distances, id)?;
-                Some((slow_link::rank(cx, id), distance))
+                let quorum_rtt = self.slow.lasting_advantage(cx, &self.quorum_rtts, id)?;
+                Some((slow_link::rank(cx, id), quorum_rtt))
             }
             // It would soon give the leadership away again if its disk or its link is slow. It may also have left because it cannot
             // export, and its return would then end the transfer to another member each time.
@@ -266,7 +266,7 @@ impl LeadershipState {
                 let would_stay = is_healthy(peer)
                     && fitness
                         .is_none_or(|it| !it.is_exporting() && !slow::has_slower_disk(cx, id))
-                    && slow_link::may_take_back(cx, &self.distances, id);
+                    && slow_link::may_take_back(cx, &self.quorum_rtts, id);
                 Some((
                     self.preferred.rank(cx, id).filter(|_| would_stay)?,
                     Duration::ZERO,

@@ -72,7 +72,7 @@ impl Path {
         probe: Probe,
         surveyed_at: Option<Duration>,
     ) {
-        // A probe of only the followers must not change the distance, because the leader may be the closest voter.
+        // A probe of only the followers must not change the quorum RTT, because the leader may be the closest voter.
         if probe.kind == Kind::Response && Some(probe.sent_at) > surveyed_at {
             self.latest_round_trip = now.saturating_sub(probe.sent_at);
             self.is_measured = true;

@@ -17,7 +17,7 @@ pub(super) struct Window(VecDeque<(Duration, Duration)>);
 impl Window {
     pub(super) fn add(&mut self, now: Duration, period: Duration, round_trip: Duration) {
         self.0
-            .retain(|(at, _)| now <= *at + times::DISTANCE_PERIODS * period);
+            .retain(|(at, _)| now <= *at + times::QUORUM_RTT_PERIODS * period);
         match self.0.back_mut() {
             Some((at, shortest)) if now < *at + period / SLOTS_PER_PERIOD => {
                 *shortest = round_trip.min(*shortest);
@@ -29,7 +29,7 @@ impl Window {
     /// `None` unless two slots have a round trip, because the responses that waited during a pause all arrive at once.
     pub(super) fn shortest(&self, now: Duration, period: Duration) -> Option<Duration> {
         let recent =
-            (self.0.iter()).filter(|(at, _)| now <= *at + times::DISTANCE_PERIODS * period);
+            (self.0.iter()).filter(|(at, _)| now <= *at + times::QUORUM_RTT_PERIODS * period);
         recent.clone().nth(1)?;
         recent.map(|(_, shortest)| *shortest).min()
     }

@@ -19,7 +19,7 @@ use crate::member::identity::Route;
 use crate::member::io::{Checked, Input, News, Notice};
 use crate::member::jobs::{Done, Finished};
 use crate::member::leadership::LeadershipState;
-use crate::member::leadership::distance::probe_new_voters;
+use crate::member::leadership::quorum_rtt::probe_new_voters;
 use crate::member::leadership::slow::Fitness;
 use crate::member::leadership::succession::Reason;
 use crate::member::markers::Marker;
@@ -148,9 +148,9 @@ impl Member {
             return self.cx.count_drop("malformed");
         };
         if self.cx.votes(from).is_some() {
-            let distances = &mut self.leadership.distances;
-            self.cx.record_probe(from, probe, distances.probed_at);
-            distances.respond(&mut self.cx, from, probe);
+            let quorum_rtts = &mut self.leadership.quorum_rtts;
+            self.cx.record_probe(from, probe, quorum_rtts.probed_at);
+            quorum_rtts.respond(&mut self.cx, from, probe);
         }
     }
 

@@ -27,7 +27,7 @@ pub(crate) enum Kind {
 /// A voter's own account of its links.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Report {
-    pub(crate) distance: Duration,
+    pub(crate) quorum_rtt: Duration,
     /// Whether its lease expires between two renewals, or would if it led.
     pub(crate) loses_lease: bool,
 }
@@ -54,7 +54,7 @@ mod tests {
 
     fn probe(kind: Kind, time: Duration) -> Probe {
         let report = Report {
-            distance: time,
+            quorum_rtt: time,
             loses_lease: true,
         };
         Probe {

@@ -1,11 +1,11 @@
-//! Measures each voter's *distance*: the round trip in which it reaches a majority. A leader needs that long to commit an entry or to
+//! Measures each voter's *quorum RTT*: the round trip in which it reaches a majority. A leader needs that long to commit an entry or to
 //! renew its lease.
 //!
-//! A leader knows its own distance from its heartbeats. Followers exchange no such messages, so they must
+//! A leader knows its own quorum RTT from its heartbeats. Followers exchange no such messages, so they must
 //! [probe](crate::member::wire::probe) each other. They do that in every period while the leader surveys them, or while there is no
 //! leader. Otherwise they probe only as often as they send handshakes, to learn whether they could elect a successor.
 //!
-//! [`slow_link`](super::slow_link) decides what follows from the distances. Safety depends on none of them.
+//! [`slow_link`](super::slow_link) decides what follows from the quorum RTTs. Safety depends on none of them.
 
 pub(super) mod lease;
 
@@ -22,7 +22,7 @@ use crate::member::wire::probe::{Kind, Probe, Report};
 use lease::{Headroom, headroom, suitable_timeout};
 
 #[derive(Debug)]
-pub(crate) struct Distances {
+pub(crate) struct QuorumRtts {
     pub(super) period: Duration,
     pub(crate) probed_at: Option<Duration>,
     /// When this follower has last probed only the other followers.
@@ -44,9 +44,9 @@ fn to_majority(cx: &Context, to_peer: impl Fn(NodeId) -> Option<Duration>) -> Op
     round_trips.get(members.majority() - 1).copied()
 }
 
-impl Distances {
-    pub(super) fn new(config: &Config) -> Distances {
-        Distances {
+impl QuorumRtts {
+    pub(super) fn new(config: &Config) -> QuorumRtts {
+        QuorumRtts {
             period: rtt::period(config),
             probed_at: None,
             watched_at: None,
@@ -67,28 +67,28 @@ impl Distances {
     }
 
     fn is_recent(&self, cx: &Context, at: Duration) -> bool {
-        cx.since(at) <= times::DISTANCE_PERIODS * self.period
+        cx.since(at) <= times::QUORUM_RTT_PERIODS * self.period
     }
 
-    /// The distance of this member or of another voter. `None` if too few voters have responded to it lately.
+    /// The quorum RTT of this member or of another voter. `None` if too few voters have responded to it lately.
     pub(super) fn report_of(&self, cx: &Context, id: NodeId) -> Option<Report> {
         if id != cx.id {
             let (at, report) = cx.peer(id).record().path.survey?;
             return report.filter(|_| self.is_recent(cx, at));
         }
-        let distance = to_majority(cx, |id| cx.peer(id).shortest_round_trip())?;
-        let loses_lease = match headroom(&cx.settings.config, distance) {
+        let quorum_rtt = to_majority(cx, |id| cx.peer(id).shortest_round_trip())?;
+        let loses_lease = match headroom(&cx.settings.config, quorum_rtt) {
             Headroom::None => true,
             Headroom::Tight => self.gap_at.is_some_and(|at| self.is_recent(cx, at)),
             Headroom::Fair | Headroom::Ample => false,
         };
         Some(Report {
-            distance,
+            quorum_rtt,
             loses_lease,
         })
     }
 
-    /// This member's distance by the latest round trips. Unlike its report, this shows at once that the links have become slower.
+    /// This member's quorum RTT by the latest round trips. Unlike its report, this shows at once that the links have become slower.
     pub(super) fn latest(&self, cx: &Context) -> Option<Duration> {
         to_majority(cx, |id| {
             cx.peer(id).shortest_round_trip()?;
@@ -103,14 +103,14 @@ impl Distances {
             let members = cx.state().membership();
             let reports = members.voters().filter_map(|id| self.report_of(cx, id));
             let reports: Vec<_> = reports.collect();
-            let best = reports.iter().min_by_key(|it| it.distance).copied();
+            let best = reports.iter().min_by_key(|it| it.quorum_rtt).copied();
             best.filter(|_| reports.len() >= members.majority())
         };
         let of_leader = cx.known_leader().and_then(|id| self.report_of(cx, id));
         let report = of_leader
             .or_else(of_best_voter)
             .filter(|it| it.loses_lease)?;
-        suitable_timeout(&cx.settings.config, report.distance)
+        suitable_timeout(&cx.settings.config, report.quorum_rtt)
     }
 
     /// Probes the other members, once per period at most. A leader thereby surveys them.
