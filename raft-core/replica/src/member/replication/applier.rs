@@ -16,7 +16,7 @@ use crate::member::wire::record::is_addresses;
 
 pub(crate) struct Applier {
     /// The last entry that the state machine has been given.
-    given: LogPosition,
+    applying: LogPosition,
     /// No request up to that entry has a later term.
     request_term: Term,
     pub(crate) terms: CommittedTerms,
@@ -33,10 +33,10 @@ pub(crate) struct Applier {
 }
 
 impl Applier {
-    pub(crate) fn new(given: LogPosition, applied: Applied, terms: CommittedTerms) -> Applier {
+    pub(crate) fn new(applying: LogPosition, applied: Applied, terms: CommittedTerms) -> Applier {
         Applier {
-            given,
-            request_term: given.term,
+            applying,
+            request_term: applying.term,
             terms,
             applied,
             backlog: 0,
@@ -50,11 +50,11 @@ impl Applier {
 
     pub(crate) fn check(&self, cx: &Context) -> Result<(), Violation> {
         ensure(
-            self.applied.through <= self.given.index,
+            self.applied.through <= self.applying.index,
             "the state machine applies only entries that it was given",
         )?;
         ensure(
-            self.given.index <= cx.state().commit(),
+            self.applying.index <= cx.state().commit(),
             "the state machine is given only committed entries",
         )?;
         ensure(
@@ -63,8 +63,8 @@ impl Applier {
         )
     }
 
-    pub(crate) fn given(&self) -> LogPosition {
-        self.given
+    pub(crate) fn applying(&self) -> LogPosition {
+        self.applying
     }
 
     pub(super) fn request_term(&self) -> Term {
@@ -106,16 +106,16 @@ impl Applier {
                 content.clone(),
             ))
         };
-        let entries: Vec<_> = (self.given.index.0 + 1..=through.index.0)
+        let entries: Vec<_> = (self.applying.index.0 + 1..=through.index.0)
             .map(LogIndex)
             .filter_map(request)
             .collect();
         let bytes = entries.iter().map(|(_, content)| content.len()).sum();
         self.request_term = entries.last().map_or(self.request_term, |it| it.0.term);
         let entry_at = |index| log.entries().entry(index);
-        self.terms.commit(self.given, through, entry_at);
+        self.terms.commit(self.applying, through, entry_at);
         self.backlog += bytes;
-        self.given = self.given.max(through);
+        self.applying = self.applying.max(through);
         self.unsaved_since.get_or_insert(cx.now);
         if let Some(interval) = cx.snapshot_kind.sync_interval() {
             self.sync_at.get_or_insert(cx.now + interval);
@@ -123,7 +123,7 @@ impl Applier {
         let limits = cx.settings.limits;
         let is_awaited = self.backlog >= limits.backlog.min(limits.uncommitted) / 2;
         let may_wait = !is_awaited && !cx.leads() && self.deadline(cx.now).is_some();
-        self.give(
+        self.start_applying(
             cx,
             Committed {
                 entries,
@@ -136,7 +136,7 @@ impl Applier {
         bytes
     }
 
-    fn give(&mut self, cx: &mut Context, committed: Committed) {
+    fn start_applying(&mut self, cx: &mut Context, committed: Committed) {
         self.owes_urgent_job = committed.may_wait;
         if !committed.may_wait && !cx.leads() {
             self.batch_delay.start_for_state_machine(cx);
@@ -155,7 +155,7 @@ impl Applier {
 
     /// If the snapshot is from before the entries that were given, those must be given again.
     pub(crate) fn load(&mut self, cx: &mut Context, snapshot: &Snapshot) {
-        self.given = snapshot.position;
+        self.applying = snapshot.position;
         self.request_term = snapshot.position.term;
         self.loading.push(snapshot.position);
         let cluster_id = cx.gate.cluster_id();
@@ -171,7 +171,7 @@ impl Applier {
 
     pub(crate) fn serve(&mut self, cx: &mut Context) {
         if self.owes_urgent_job && self.deadline(cx.now).is_none() {
-            self.give(cx, Committed::default());
+            self.start_applying(cx, Committed::default());
         }
         // For a database, this job measures the free space and repeats what has not fitted.
         if self.applied.database_free.is_some() {

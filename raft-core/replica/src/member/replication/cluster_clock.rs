@@ -40,7 +40,7 @@ pub(crate) struct ClusterClock {
 
 /// Whether this log may hold a request of a term after this one.
 fn has_request_after(term: Term, cx: &Context, applier: &Applier, log: &Log) -> bool {
-    let pending = applier.given().index.0 + 1..=log.entries().last().index.0;
+    let pending = applier.applying().index.0 + 1..=log.entries().last().index.0;
     for index in pending.rev().map(LogIndex) {
         let Some(entry) = log.entries().entry(index) else {
             return cx.state().log().and_then(|it| it.term_at(index)) > Some(term);

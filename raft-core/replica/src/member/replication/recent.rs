@@ -16,8 +16,8 @@ pub(crate) struct Recent {
     last: LogPosition,
     bytes: usize,
     /// How many of them the state machine has been given, and their size.
-    given_count: usize,
-    given_bytes: usize,
+    applying_count: usize,
+    applying_bytes: usize,
     /// Earlier entries that were read for the state machine.
     pub(crate) old: Chunk,
 }
@@ -80,14 +80,15 @@ impl Recent {
     }
 
     pub(crate) fn check(&self) -> Result<(), Violation> {
-        let (count, given) = (self.entries.len(), self.given_count);
+        let (count, applying) = (self.entries.len(), self.applying_count);
         ensure(
-            self.last.index.0 == self.after.0 + count as u64 && given <= count,
+            self.last.index.0 == self.after.0 + count as u64 && applying <= count,
             "the entries in memory end at the last index",
         )?;
         let bytes = |count| self.entries.iter().take(count).map(size).sum::<usize>();
         ensure(
-            count > MAX_RECOUNTED || (bytes(count), bytes(given)) == (self.bytes, self.given_bytes),
+            count > MAX_RECOUNTED
+                || (bytes(count), bytes(applying)) == (self.bytes, self.applying_bytes),
             "the byte counters of the log match its entries",
         )
     }
@@ -121,15 +122,19 @@ impl Recent {
     /// Releases entries that the state machine has been given, which are committed and on disk. The latest `kept` bytes stay.
     pub(crate) fn release(&mut self, through: LogIndex, kept: usize) {
         self.old = Chunk::default();
-        let count = self.count_through(through).max(self.given_count);
-        let new: usize = self.entries.range(self.given_count..count).map(size).sum();
-        self.given_count = count;
-        self.given_bytes += new;
-        while self.given_count * size_of::<Entry<Bytes>>() + self.given_bytes > kept
+        let count = self.count_through(through).max(self.applying_count);
+        let new: usize = self
+            .entries
+            .range(self.applying_count..count)
+            .map(size)
+            .sum();
+        self.applying_count = count;
+        self.applying_bytes += new;
+        while self.applying_count * size_of::<Entry<Bytes>>() + self.applying_bytes > kept
             && let Some(entry) = self.entries.pop_front()
         {
-            self.given_count -= 1;
-            self.given_bytes -= size(&entry);
+            self.applying_count -= 1;
+            self.applying_bytes -= size(&entry);
             self.bytes -= size(&entry);
             self.after.0 += 1;
         }

@@ -38,7 +38,7 @@ impl Replay {
         log: &mut Log,
         applier: &Applier,
     ) -> Option<LogPosition> {
-        let first = LogIndex(applier.given().index.0 + 1);
+        let first = LogIndex(applier.applying().index.0 + 1);
         let last = self.goal?.index.min(log.entries().after());
         if first > last {
             return self.goal.take();

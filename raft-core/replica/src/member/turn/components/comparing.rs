@@ -9,18 +9,18 @@ use crate::member::wire::compared::Compared;
 
 impl Components {
     /// Splits the entries up to `through` if a comparison needs the state in between, and gives the state machine the first part.
-    pub(super) fn give_compared_entries(&mut self, cx: &mut Context, through: LogPosition) {
+    pub(super) fn apply_compared_entries(&mut self, cx: &mut Context, through: LogPosition) {
         let Some(index) = self.comparisons.awaited() else {
             return;
         };
-        if self.applier.given().index < index
+        if self.applier.applying().index < index
             && index < through.index
             && let Some(term) = self.log.entries().entry(index).map(|it| it.term)
         {
             if self.replay.is_under_way() {
                 cx.mark(Marker::ComparisonSplitsReplay);
             }
-            self.give(cx, LogPosition { term, index });
+            self.start_applying(cx, LogPosition { term, index });
         }
         self.pin_if_reached(cx);
     }
@@ -34,7 +34,7 @@ impl Components {
             false => Some(Compared::NoState),
         };
         self.comparisons
-            .follow(cx, self.applier.given().index, obstacle);
+            .follow(cx, self.applier.applying().index, obstacle);
     }
 
     pub(super) fn serve_comparisons(&mut self, cx: &mut Context) {
@@ -68,7 +68,7 @@ impl Components {
         self.comparisons.may_clone_slowly = applied.may_clone_slowly;
         self.comparisons.tick(
             cx,
-            self.applier.given().index,
+            self.applier.applying().index,
             interval.filter(|_| is_ready),
         );
         self.pin_if_reached(cx);

@@ -71,7 +71,7 @@ impl Components {
         if is_removed || !self.has_state(cx) {
             return;
         }
-        if self.applier.given().index >= at_least.index {
+        if self.applier.applying().index >= at_least.index {
             self.snapshots
                 .offer_export(cx, &mut self.links, to, at_least);
         }
@@ -275,7 +275,7 @@ impl Components {
         let entries = match read.entries {
             Ok(entries) => entries,
             Err(_) if is_deleted || request.last > self.log.entries().after() => Vec::new(),
-            Err(error) if first <= self.applier.given().index => {
+            Err(error) if first <= self.applier.applying().index => {
                 self.snapshots.entry_is_corrupt(cx, first, &error);
                 Vec::new()
             }

@@ -68,7 +68,7 @@ impl Components {
     }
 
     pub(crate) fn own_log(&self, cx: &Context) -> OwnLog {
-        let committed = self.log.commit.max(self.applier.given());
+        let committed = self.log.commit.max(self.applier.applying());
         OwnLog {
             // The position of a placeholder may never have been committed.
             committed: self.snapshots.has_state().then_some(committed),
@@ -174,7 +174,7 @@ impl Components {
     pub(crate) fn status(&self, cx: &Context) -> LogStatus {
         let exports = self.snapshots.compaction.exports.as_ref();
         // The core's commit index also covers entries that still wait for the disk, and would hide that it hangs.
-        let stored = self.log.commit.max(self.applier.given()).index;
+        let stored = self.log.commit.max(self.applier.applying()).index;
         let mut status = LogStatus {
             cannot_export: exports.and_then(|it| it.status(cx)),
             last: cx.state().last_log().index,

@@ -89,11 +89,11 @@ impl Components {
             warn!(event = "database_missing", node = cx.id.0, remedy);
         }
         let snapshot = stored.snapshot.as_ref();
-        let given = snapshot.map_or(stored.entries.base(), |it| it.position);
+        let applying = snapshot.map_or(stored.entries.base(), |it| it.position);
         let initial_members = cx.state().members_at(LogIndex(0));
         let book = AddressBook::of_log(&stored.entries, snapshot, initial_members);
         let size = stored.applied.size;
-        let mut applier = Applier::new(given, stored.applied, terms);
+        let mut applier = Applier::new(applying, stored.applied, terms);
         if let Some(snapshot) = snapshot.filter(|_| stored.needs_import) {
             applier.load(cx, snapshot);
         }
@@ -210,15 +210,15 @@ impl Components {
     /// Gives the state machine the committed entries that are in memory.
     fn apply(&mut self, cx: &mut Context) {
         while let Some(through) = self.replay.next(cx, &mut self.log, &self.applier) {
-            self.give_compared_entries(cx, through);
-            self.give(cx, through);
+            self.apply_compared_entries(cx, through);
+            self.start_applying(cx, through);
             // Only now, because it drops the whole chunk that a replay has read.
             self.log.release(cx, through.index);
         }
     }
 
-    fn give(&mut self, cx: &mut Context, through: LogPosition) {
-        let after = self.applier.given().index;
+    fn start_applying(&mut self, cx: &mut Context, through: LogPosition) {
+        let after = self.applier.applying().index;
         let bytes = self.applier.commit(cx, &self.log, through);
         // After an import, a database gets entries a second time.
         if !self.book.is_committed(through.index) {
@@ -232,9 +232,9 @@ impl Components {
 
     /// Imports the export that was fetched for a missing database, once the member has passed its position. The log stays as it is.
     fn restore_database(&mut self, cx: &mut Context) {
-        let given = self.applier.given();
+        let applying = self.applier.applying();
         if !self.replay.is_under_way()
-            && let Some(export) = self.snapshots.receiver.take_export(cx, given)
+            && let Some(export) = self.snapshots.receiver.take_export(cx, applying)
         {
             let (node, index) = (cx.id.0, export.position.index.0);
             info!(event = "snapshot_installed", node, index);
@@ -243,7 +243,7 @@ impl Components {
             self.applier.load(cx, &export);
             self.snapshots.installed(export);
             self.replay = Replay::default();
-            self.replay.committed(given);
+            self.replay.committed(applying);
         }
     }
 
@@ -335,7 +335,7 @@ impl Components {
         self.snapshots.respond_to_offer(cx, log, space, applier);
         if !self.replay.is_under_way() && !self.holds_copy_for_comparison(cx) {
             self.snapshots
-                .compact(cx, &self.space, &self.book, self.applier.given());
+                .compact(cx, &self.space, &self.book, self.applier.applying());
         }
         let last = cx.state().last_log().index;
         if std::mem::replace(&mut self.upkeep.1, last) < last {
