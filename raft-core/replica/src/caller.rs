@@ -10,7 +10,7 @@ use raft_core::NodeId;
 use crate::backoff::Backoff;
 use crate::error::{CommandError, Refusal};
 use crate::outcome::{Outcome, SessionId, Ticket};
-use crate::progress::Progress;
+use crate::progress::AppliedState;
 use crate::replica::Replica;
 use crate::request::{Prepared, Request, Submission};
 use crate::session::{MAX_REQUEST_BYTES, Session};
@@ -334,7 +334,7 @@ impl<S: StateMachine> Caller<S> {
     }
 
     /// Notes which of this member's sessions still hold results.
-    fn follow_results(&mut self, progress: &Progress<S::Answer>) {
+    fn follow_results(&mut self, progress: &AppliedState<S::Answer>) {
         let Some(own) = self.session.id() else {
             self.awaits_release = false;
             return;

@@ -9,7 +9,7 @@ use std::io;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
-use super::{Progress, SessionState};
+use super::{AppliedState, SessionState};
 use crate::numbered::Numbered;
 use crate::value::{self, Opaque};
 
@@ -67,10 +67,10 @@ impl<A: Serialize + DeserializeOwned> SessionState<A> {
     }
 }
 
-impl<A: Serialize + DeserializeOwned> Progress<A> {
+impl<A: Serialize + DeserializeOwned> AppliedState<A> {
     pub(super) fn decode(bytes: &[u8]) -> io::Result<Self> {
         value::read(&mut &*bytes).or_else(|_| {
-            let opaque: Progress<Opaque> = value::read_untyped(&mut &*bytes)?;
+            let opaque: AppliedState<Opaque> = value::read_untyped(&mut &*bytes)?;
             let mut progress = opaque.without_sessions();
             for (id, session) in opaque.sessions {
                 let session = session.decode_results(value::is_tree(bytes));
@@ -85,7 +85,7 @@ impl<A: Serialize + DeserializeOwned> Progress<A> {
         if self.sessions.values().all(|it| it.foreign.is_empty()) {
             return Ok(bytes);
         }
-        let mut opaque: Progress<Opaque> = value::read_untyped(&mut &*bytes)?;
+        let mut opaque: AppliedState<Opaque> = value::read_untyped(&mut &*bytes)?;
         for (session, own) in opaque.sessions.values_mut().zip(self.sessions.values()) {
             session.add_foreign_results(own);
         }
@@ -110,18 +110,18 @@ mod tests {
     where
         A: Clone + Debug + PartialEq + Serialize + DeserializeOwned,
     {
-        let (mut old, id) = (Progress::new(), SessionId(raft_core::LogIndex(0)));
+        let (mut old, id) = (AppliedState::new(), SessionId(raft_core::LogIndex(0)));
         old.open_session(7, None);
         let answers = &mut old.touch_session(id, 0).unwrap().answers;
         answers.insert(1, result.clone());
 
-        let mut new = Progress::<Other>::decode(&old.write().unwrap()).unwrap();
+        let mut new = AppliedState::<Other>::decode(&old.write().unwrap()).unwrap();
         let session = new.touch_session(id, 0).unwrap();
         assert!(session.answers.is_empty() && session.has_lost_result(1));
         session.answers.insert(2, Other::Only);
 
         let record = SessionState::<A>::decode(&session.encode().unwrap()).unwrap();
-        let back = Progress::<A>::decode(&new.write().unwrap()).unwrap();
+        let back = AppliedState::<A>::decode(&new.write().unwrap()).unwrap();
         for session in [&record, &back.sessions[&id]] {
             assert_eq!(session.answers.get(1), Some(&result));
             assert!(session.has_lost_result(2));

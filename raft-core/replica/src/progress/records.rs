@@ -1,7 +1,7 @@
 //! The progress as a [`Database`](crate::Database) stores it. It is written with every batch, so each session has a record of its own,
 //! and a commit writes only those that have changed.
 //!
-//! The record [`HEAD`] is a [`Progress`] without sessions. It has them only if a [`Storage`](crate::Storage) implementation saved it.
+//! The record [`HEAD`] is an [`AppliedState`] without sessions. It has them only if a [`Storage`](crate::Storage) implementation saved it.
 //!
 //! Databases limit the size of a value, and a commit that fails on all members would stop the cluster for good. So a large session has no
 //! record under its id, but several *parts* under ascending keys from [`FIRST_PART`] on. Each begins with the session's id.
@@ -14,7 +14,7 @@ use serde::Serialize;
 use serde::de::DeserializeOwned;
 
 use super::foreign::write_verified;
-use super::{Owner, Progress, SessionState};
+use super::{AppliedState, Owner, SessionState};
 use crate::StateMachine;
 use crate::outcome::SessionId;
 
@@ -52,7 +52,7 @@ impl<A: Clone + Serialize + DeserializeOwned> SessionState<A> {
     }
 }
 
-impl<A: Clone + Serialize + DeserializeOwned> Progress<A> {
+impl<A: Clone + Serialize + DeserializeOwned> AppliedState<A> {
     /// `None` if there are no records.
     pub(crate) fn from_records<S: StateMachine>(
         mut records: BTreeMap<u64, Vec<u8>>,
@@ -93,7 +93,7 @@ impl<A: Clone + Serialize + DeserializeOwned> Progress<A> {
         Owner { disk, cluster }: Owner,
         part: usize,
     ) -> io::Result<Changes> {
-        let head = Progress::<A> {
+        let head = AppliedState::<A> {
             through: Some(through),
             disk,
             cluster,
@@ -150,7 +150,7 @@ mod tests {
         Unreadable,
     }
 
-    fn open_session(progress: &mut Progress<Answer>, index: u64) -> SessionId {
+    fn open_session(progress: &mut AppliedState<Answer>, index: u64) -> SessionId {
         progress.applied.index = LogIndex(index);
         progress.open_session(index, None);
         SessionId(LogIndex(index))
@@ -158,7 +158,7 @@ mod tests {
 
     const PART: usize = 200;
 
-    fn commit(progress: &mut Progress<Answer>) -> Changes {
+    fn commit(progress: &mut AppliedState<Answer>) -> Changes {
         let records = progress.changed_records(progress.applied, Owner::default(), PART);
         let records = records.unwrap();
         progress.records_stored(records.iter().map(|(key, it)| (*key, it.as_ref())));
@@ -168,7 +168,7 @@ mod tests {
     #[test]
     fn sessions_of_any_size_read_back_from_bounded_records_and_leave_none_behind() {
         fn holds(steps: Vec<(bool, u8, bool)>) {
-            let (mut progress, mut stored) = (Progress::new(), BTreeMap::new());
+            let (mut progress, mut stored) = (AppliedState::new(), BTreeMap::new());
             progress.track_all_sessions();
             let ids = [1, 2].map(|index| open_session(&mut progress, index));
             let releases = [(false, 0, false), (true, 0, false)];
@@ -187,7 +187,7 @@ mod tests {
                     };
                 }
                 assert!(stored.values().all(|it| it.len() <= PART + 8));
-                let read = Progress::<Answer>::from_records::<Text>(stored.clone());
+                let read = AppliedState::<Answer>::from_records::<Text>(stored.clone());
                 let mut read = read.unwrap().unwrap();
                 read.through = None;
                 assert_eq!(read.write().unwrap(), progress.write().unwrap());
@@ -202,7 +202,7 @@ mod tests {
 
     #[test]
     fn a_commit_writes_only_the_sessions_that_have_changed() {
-        let mut progress = Progress::new();
+        let mut progress = AppliedState::new();
         progress.track_all_sessions();
         let sessions = [1, 2, 3].map(|index| open_session(&mut progress, index));
         assert!(commit(&mut progress).into_keys().eq(0..=3));
@@ -218,7 +218,7 @@ mod tests {
 
     #[test]
     fn an_unreadable_result_is_stored_as_lost_and_prevents_an_image_until_it_is_released() {
-        let mut progress = Progress::new();
+        let mut progress = AppliedState::new();
         progress.track_all_sessions();
         let id = open_session(&mut progress, 1);
         let answers = &mut progress.touch_session(id, 0).unwrap().answers;
@@ -226,7 +226,7 @@ mod tests {
         answers.insert(2, Answer::Fine);
         let records = commit(&mut progress).into_iter();
         let records = records.map(|(key, it)| (key, it.unwrap())).collect();
-        let read = Progress::<Answer>::from_records::<Text>(records);
+        let read = AppliedState::<Answer>::from_records::<Text>(records);
         let mut read = read.unwrap().unwrap();
         assert!(read.sessions[&id].lost.iter().eq(&[1]));
         assert!(read.sessions[&id].answers.iter().eq([(2, &Answer::Fine)]));

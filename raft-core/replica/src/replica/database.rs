@@ -12,7 +12,7 @@ use crate::activity::Method;
 use crate::database::Transactions;
 use crate::error::CHOOSE_INITIAL_STATE;
 use crate::image::ChunkReader;
-use crate::progress::Progress;
+use crate::progress::AppliedState;
 use crate::storage::Storage;
 
 type Handle<'a, S> = &'a mut dyn Transactions<<S as crate::StateMachine>::Command, <S as crate::StateMachine>::Answer>;
@@ -41,13 +41,13 @@ impl<S: Storage> Replica<S> {
     pub(super) fn read_records(&mut self) -> io::Result<()> {
         let records = self.call_mut(Method::Progress, |it| database(it)?.progress())?;
         // At index 0, the progress of a `Storage` implementation does not have the fingerprint of the initial state.
-        let stored = Progress::from_records::<S>(records)?
+        let stored = AppliedState::from_records::<S>(records)?
             .filter(|it| it.through.is_some() || it.applied != LogPosition::default());
         self.durability = match stored {
             Some(_) => Durability::Saved,
             None => Durability::Foreign,
         };
-        self.progress = stored.unwrap_or_else(Progress::new);
+        self.progress = stored.unwrap_or_else(AppliedState::new);
         self.progress.changed.get_or_insert_default();
         self.through = self.progress.through.take().unwrap_or_default();
         let saved = self.progress.take_owner();
@@ -85,7 +85,7 @@ impl<S: Storage> Replica<S> {
     /// Replaces the contents by an image that includes the entries up to `through`. This does not sync.
     pub(crate) fn import(&mut self, image: impl Read, through: LogPosition) -> io::Result<()> {
         let mut chunks = ChunkReader::new(image)?;
-        let mut progress = Progress::read::<S>(&mut chunks)?;
+        let mut progress = AppliedState::read::<S>(&mut chunks)?;
         // The first request compares the initial states, but an import skips it.
         if let Some((own, theirs)) = self.progress.founded.zip(progress.founded)
             && own != theirs

@@ -8,7 +8,7 @@ use super::Replica;
 use crate::activity::Method;
 use crate::image::ChunkReader;
 use crate::medium::{self, AfterProgress, StoreImage};
-use crate::progress::Progress;
+use crate::progress::AppliedState;
 use crate::storage::{Storage, WriteImage};
 use crate::value::not_read_back;
 
@@ -20,7 +20,7 @@ impl<S: Storage> Replica<S> {
     /// The reason why the image cannot be restored.
     pub fn check_image(image: impl Read) -> io::Result<()> {
         let mut chunks = ChunkReader::new(image)?;
-        Progress::<S::Answer>::read::<S>(&mut chunks)?;
+        AppliedState::<S::Answer>::read::<S>(&mut chunks)?;
         match (S::images(), S::decoder()) {
             (Some(images), _) => (images.check)(&mut chunks),
             (None, Some(decode)) => decode(&mut chunks).map(drop).map_err(not_read_back),
@@ -50,11 +50,11 @@ impl<S: Storage> Replica<S> {
     /// For drivers: the cluster that a [backup](Replica::backup) names.
     #[doc(hidden)]
     pub fn cluster_of(backup: impl Read) -> Option<u64> {
-        let progress = Progress::<S::Answer>::read::<S>(ChunkReader::new(backup).ok()?);
+        let progress = AppliedState::<S::Answer>::read::<S>(ChunkReader::new(backup).ok()?);
         progress.ok()?.cluster
     }
 
-    fn image_with(&self, progress: &Progress<S::Answer>) -> io::Result<WriteImage> {
+    fn image_with(&self, progress: &AppliedState<S::Answer>) -> io::Result<WriteImage> {
         self.check()?;
         if self.is_database() && !self.has_contents() {
             return Err(io::Error::other("the database is missing"));
@@ -82,7 +82,7 @@ impl<S: Storage> Replica<S> {
         self.snapshot_with(&self.progress)
     }
 
-    fn snapshot_with(&self, progress: &Progress<S::Answer>) -> io::Result<StoreImage> {
+    fn snapshot_with(&self, progress: &AppliedState<S::Answer>) -> io::Result<StoreImage> {
         self.check()?;
         let Some(state) = self.call(Method::Image, S::verified_image) else {
             return self.image_with(progress).map(Self::checked);
