@@ -174,7 +174,7 @@ impl ChangePlan {
     ///
     /// The text of a refusal.
     pub fn replied(&mut self, step: Step) -> Result<(), ChangeError> {
-        self.follow(match step {
+        self.on_state(match step {
             Step::Done => ChangeState::Done,
             Step::Waiting(text) => ChangeState::Waiting(text),
             Step::Refused(text) => ChangeState::Refused(ChangeError::Refused(text)),

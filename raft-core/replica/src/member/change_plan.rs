@@ -164,7 +164,7 @@ impl ChangePlan {
     }
 
     /// Takes the state of the latest [`goal`](Self::goal).
-    pub(super) fn follow(&mut self, state: ChangeState) -> Result<(), ChangeError> {
+    pub(super) fn on_state(&mut self, state: ChangeState) -> Result<(), ChangeError> {
         match state {
             ChangeState::Done => {
                 self.reached = self.goals.pop_front();
@@ -233,12 +233,12 @@ mod tests {
                 continue;
             }
             assert_eq!(
-                plan.follow(ChangeState::Waiting("a reason".to_owned())),
+                plan.on_state(ChangeState::Waiting("a reason".to_owned())),
                 Ok(())
             );
             assert_eq!(plan.waits_for(), "a reason");
             assert_eq!(plan.first_goal(OWN, Some(log)), request);
-            assert_eq!(plan.follow(ChangeState::Done), Ok(()));
+            assert_eq!(plan.on_state(ChangeState::Done), Ok(()));
             requests.extend(request.expect("no error"));
         }
         requests
@@ -278,7 +278,7 @@ mod tests {
                 plan.first_goal(OWN, Some(&log(read_replica(OLD)))),
                 Ok(Some(_))
             ));
-            assert_eq!(plan.follow(ChangeState::Done), Ok(()));
+            assert_eq!(plan.on_state(ChangeState::Done), Ok(()));
         }
         let goals = [(); 2].map(|()| plan.first_goal(OWN, Some(&log(voter(OLD)))));
         assert_eq!(goals, [Ok(None), Ok(Some(Goal::Promote(NEW)))]);
@@ -287,7 +287,7 @@ mod tests {
     #[test]
     fn a_voter_that_is_named_as_a_replacement_is_not_to_be_emptied() {
         let refusal = ChangeState::Refused(ChangeError::IsVoter(NEW));
-        let error = ChangePlan::replace(OLD, NEW, "a".to_owned()).follow(refusal);
+        let error = ChangePlan::replace(OLD, NEW, "a".to_owned()).on_state(refusal);
         assert!(error.is_err_and(|it| it.to_string().ends_with("an unused id")));
     }
 

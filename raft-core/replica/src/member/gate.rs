@@ -79,12 +79,7 @@ impl Gate {
         )
     }
 
-    pub(crate) fn follow_identity(
-        &mut self,
-        own: NodeId,
-        process: u64,
-        disk_identity: &DiskIdentity,
-    ) {
+    pub(crate) fn on_identity(&mut self, own: NodeId, process: u64, disk_identity: &DiskIdentity) {
         self.process = process;
         self.cluster_id = disk_identity.cluster_id;
         self.incarnation = disk_identity.incarnation;
@@ -101,7 +96,7 @@ impl Gate {
             .collect();
     }
 
-    pub(crate) fn follow_log(&mut self, logged: Option<&Incarnations>) {
+    pub(crate) fn on_log(&mut self, logged: Option<&Incarnations>) {
         self.peers.values_mut().for_each(|peer| peer.logged = 0);
         for (id, it) in logged.iter().flat_map(|it| &it.all) {
             self.peers.entry(*id).or_default().logged = it.number;
@@ -318,7 +313,7 @@ mod tests {
 
     fn node(id: u64, cluster_id: u64, incarnation: u32) -> (NodeId, Gate) {
         let mut gate = Gate::default();
-        gate.follow_identity(
+        gate.on_identity(
             NodeId(id),
             id,
             &DiskIdentity {

@@ -101,7 +101,7 @@ impl AddressBook {
     }
 
     /// A change of the membership takes effect as soon as it is in the log.
-    pub(crate) fn follow_members(&mut self, cx: &mut Context) {
+    pub(crate) fn on_membership(&mut self, cx: &mut Context) {
         if self.announced != Some(cx.state().membership().entry()) {
             self.announce(cx);
         }
@@ -120,7 +120,7 @@ impl AddressBook {
     /// they learn of their removal.
     pub(crate) fn announce(&mut self, cx: &mut Context) {
         self.announced = Some(cx.state().membership().entry());
-        cx.gate.follow_log(self.latest_incarnations());
+        cx.gate.on_log(self.latest_incarnations());
         // The leader always stays on the list: a new member receives entries from it that are older than its address.
         let leader = cx
             .state()

@@ -254,7 +254,7 @@ impl Coordinator {
     }
 
     /// Begins and ends attempts. `last_round` is the number of this process's latest one.
-    pub(super) fn serve(
+    pub(super) fn poll(
         &mut self,
         cx: &Context,
         cost: Cost,

@@ -23,7 +23,7 @@ impl Capacity {
     }
 
     /// Call this while the disk is not admitted. Its own files count as free space if they belong to the cluster that it asks.
-    pub(super) fn serve(&mut self, cx: &mut Context) {
+    pub(super) fn poll(&mut self, cx: &mut Context) {
         let mut with_leader = cx.handshakes.values().filter(|(it, _)| it.leader.is_some());
         let cluster_id = with_leader.find_map(|(it, _)| it.disk_identity.cluster_id);
         if let Some(cluster_id) = cluster_id.filter(|_| self.next_measurement <= cx.now) {

@@ -45,7 +45,7 @@ impl Admission {
                 .set_suspected(from, went_back.then_some(theirs.incarnation));
             cx.gate.set_checked(from, handshake.process_id());
             self.moves
-                .follow(cx.now, cx.election_timeout(), from, handshake);
+                .on_handshake(cx.now, cx.election_timeout(), from, handshake);
         }
         let history = history?;
         if let Some(own) = self.own.committed
@@ -142,7 +142,7 @@ impl Admission {
             return None;
         }
         let is_peer = |id| book.of_peer(id).is_some();
-        self.rollback.serve(
+        self.rollback.poll(
             cx,
             state_writer.persisted_state(),
             &self.own.term_starts,

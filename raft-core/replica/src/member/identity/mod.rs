@@ -185,7 +185,7 @@ impl Admission {
         state_writer: &StateWriter,
         seed: u64,
     ) -> Admission {
-        cx.gate.follow_identity(cx.id, seed, &disk_identity);
+        cx.gate.on_identity(cx.id, seed, &disk_identity);
         let has_run = disk_identity.is_admitted() && cx.state().current_term().0 > 0;
         Admission {
             disk_identity,
@@ -243,7 +243,7 @@ impl Admission {
         cx.is_joining() && !self.origin.allows(cx.id, &self.disk_identity)
     }
 
-    /// When to call [`serve`](Self::serve) at the latest.
+    /// When to call [`poll`](Self::poll) at the latest.
     pub(crate) fn due(&self) -> Duration {
         self.due
     }
@@ -272,8 +272,8 @@ impl Admission {
         }
     }
 
-    /// Updates the member's progress. Call it before [`receive`](Self::receive) and [`serve`](Self::serve).
-    pub(crate) fn follow_log(&mut self, own: OwnLog, applied: LogIndex) {
+    /// Updates the member's progress. Call it before [`receive`](Self::receive) and [`poll`](Self::poll).
+    pub(crate) fn on_log(&mut self, own: OwnLog, applied: LogIndex) {
         self.own = own;
         if applied > LogIndex(0) {
             self.rollback.state_loaded();
@@ -326,7 +326,7 @@ impl Admission {
     }
 
     /// Takes the next step. Do not call it while the state file is being written: a handshake must report only durable state.
-    pub(crate) fn serve(
+    pub(crate) fn poll(
         &mut self,
         cx: &mut Context,
         state_writer: &mut StateWriter,
@@ -352,10 +352,10 @@ impl Admission {
             let (now, delay) = (cx.now, cx.election_timeout());
             let is_peer = |id| book.of_peer(id).is_some();
             self.moves.expire(now, delay, &mut cx.gate, is_peer);
-            book.follow_members(cx);
+            book.on_membership(cx);
             book.allow_detours(cx, self.moves.peers());
             if !self.disk_identity.is_admitted() {
-                self.capacity.serve(cx);
+                self.capacity.poll(cx);
             }
             let due = [
                 self.send_handshakes(cx, book),
@@ -363,7 +363,7 @@ impl Admission {
             ];
             self.due = due.into_iter().flatten().min().unwrap_or(Duration::MAX);
             let reason = self.reason_to_wait(cx, book);
-            self.warnings.serve(cx, reason, book);
+            self.warnings.poll(cx, reason, book);
         }
         Ok(new_core)
     }

@@ -89,7 +89,7 @@ impl Moves {
 
     /// Sees each handshake of an admitted disk of this cluster. The announcement of a stop may overtake earlier handshakes of
     /// the same process, so those are ignored for `delay`.
-    pub(crate) fn follow(
+    pub(crate) fn on_handshake(
         &mut self,
         now: Duration,
         delay: Duration,

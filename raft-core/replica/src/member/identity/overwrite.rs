@@ -60,7 +60,7 @@ impl StateOrigin {
     }
 
     /// Remembers the cluster that a handshake shows the state to come from. That cluster forgets the disk when it admits the new one.
-    pub(super) fn follow(&mut self, id: NodeId, handshake: &Handshake) {
+    pub(super) fn on_handshake(&mut self, id: NodeId, handshake: &Handshake) {
         let theirs = &handshake.disk_identity;
         let (StateOrigin::Disk(disk), Some(cluster_id)) = (*self, theirs.cluster_id) else {
             return;

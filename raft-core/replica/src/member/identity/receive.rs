@@ -65,7 +65,7 @@ impl Admission {
         if theirs.cluster_id.is_some() && theirs.cluster_id == self.disk_identity.cluster_id {
             cx.gate.expect(from, theirs.incarnation);
         }
-        self.origin.follow(cx.id, &handshake);
+        self.origin.on_handshake(cx.id, &handshake);
         let must_stop = !is_foreign
             && self.would_be_overwritten(cx, from, &handshake)
             && self.trusts(cx, book, from, theirs);

@@ -118,7 +118,7 @@ impl Rollback {
     }
 
     /// Writes the record if it has changed. Returns when to call this again.
-    pub(super) fn serve(
+    pub(super) fn poll(
         &mut self,
         cx: &mut Context,
         persisted_state: PersistedState,

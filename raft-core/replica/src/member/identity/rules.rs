@@ -114,7 +114,7 @@ impl LocalNode<'_> {
             // From here on, both ends are admitted.
             _ if is_fenced => Some(Decision::GiveUpDisk(Unfit::EntriesLost)),
             _ if own.cluster_id.is_none() => self.without_cluster_id(from, handshake),
-            _ if own.cluster_id == theirs.cluster_id => self.follow_incarnation(handshake),
+            _ if own.cluster_id == theirs.cluster_id => self.on_incarnation(handshake),
             // The sender has yet to learn the cluster id.
             _ if may_belong_to(theirs, own) => None,
             // The other cluster has committed entries, and this member has none to lose.
@@ -268,7 +268,7 @@ impl LocalNode<'_> {
     }
 
     /// Notices that the cluster has ended this member's incarnation. A sender that knows only earlier incarnations lags, and is ignored.
-    fn follow_incarnation(&self, handshake: &Handshake) -> Option<Decision> {
+    fn on_incarnation(&self, handshake: &Handshake) -> Option<Decision> {
         let own = self.disk_identity.incarnation;
         let committed = handshake.incarnation.filter(|it| it.number >= own)?;
         match committed.leaving {

@@ -134,11 +134,11 @@ impl Bootstrap {
             bootstrapped: BTreeMap::new(),
             random,
         };
-        (0..ids.len()).for_each(|disk| run.serve(disk));
+        (0..ids.len()).for_each(|disk| run.poll(disk));
         run
     }
 
-    fn serve(&mut self, disk: usize) {
+    fn poll(&mut self, disk: usize) {
         let disk = &mut self.disks[disk];
         if !disk.disk_identity.is_admitted() {
             disk.carry_out(
@@ -163,7 +163,7 @@ impl Bootstrap {
         if disk.id != from {
             disk.carry_out(disk.local().on_handshake(from, &handshake));
             disk.handshakes.insert(from, (handshake, Duration::ZERO));
-            self.serve(to);
+            self.poll(to);
         }
     }
 
@@ -186,7 +186,7 @@ impl Bootstrap {
                 disk.disk_identity = DiskIdentity::new(DiskStatus::Empty, self.random.next());
                 disk.disk_identity.rank.attempt = attempt + 1;
             }
-            self.serve(to);
+            self.poll(to);
             for from in 0..3 {
                 self.deliver(
                     (
@@ -300,10 +300,10 @@ fn only_the_successor_of_an_orderly_stop_may_move_and_only_for_two_minutes() {
         )
     };
     let (successor, mut moves) = (after(11, Some(10)), Moves::default());
-    moves.follow(at(0), at(1), peer, &after(10, None));
+    moves.on_handshake(at(0), at(1), peer, &after(10, None));
     assert!(!moves.peers().any(|id| id == peer) && !moves.is_successor(peer, &successor));
 
-    moves.follow(
+    moves.on_handshake(
         at(1),
         at(1),
         peer,
@@ -316,7 +316,7 @@ fn only_the_successor_of_an_orderly_stop_may_move_and_only_for_two_minutes() {
         ),
     );
     // The stop has overtaken an earlier handshake.
-    moves.follow(at(1), at(1), peer, &after(10, None));
+    moves.on_handshake(at(1), at(1), peer, &after(10, None));
     let mut damaged = successor.clone();
     damaged.disk_identity.status = DiskStatus::Lost;
     for other in [
@@ -328,19 +328,19 @@ fn only_the_successor_of_an_orderly_stop_may_move_and_only_for_two_minutes() {
         assert!(!moves.is_successor(peer, &other));
     }
     assert!(moves.is_successor(peer, &successor));
-    moves.follow(at(1_000), at(1), peer, &successor);
+    moves.on_handshake(at(1_000), at(1), peer, &successor);
     assert!(!moves.is_successor(peer, &after(12, Some(10))));
 
     // A process that continues after its stop is a clone of its memory, and has the configured address.
     let (mut cloned, mut stop) = (Moves::default(), after(10, None));
     stop.process.as_mut().unwrap().is_stopping = true;
-    cloned.follow(at(1), at(1), peer, &stop);
-    cloned.follow(at(2), at(1), peer, &after(10, None));
+    cloned.on_handshake(at(1), at(1), peer, &stop);
+    cloned.on_handshake(at(2), at(1), peer, &after(10, None));
     assert!(!cloned.peers().any(|id| id == peer));
 
     // A node that has missed the stop learns of the successor from a third one, with the same deadline.
     let (successors, mut late) = (moves.successors(at(1_100)), Moves::default());
-    late.follow(
+    late.on_handshake(
         at(1_100),
         at(1),
         third,
@@ -354,7 +354,7 @@ fn only_the_successor_of_an_orderly_stop_may_move_and_only_for_two_minutes() {
     );
     for mut moves in [moves, late] {
         for (time, may_move) in [(1_119, true), (1_120, false)] {
-            moves.follow(at(time), at(1), peer, &successor);
+            moves.on_handshake(at(time), at(1), peer, &successor);
             moves.expire(at(time), at(1), &mut Default::default(), |_| true);
             assert_eq!(moves.is_successor(peer, &successor), may_move);
         }

@@ -211,7 +211,7 @@ impl Admission {
             );
         }
         cx.gate
-            .follow_identity(cx.id, self.rollback.process(), &disk_identity);
+            .on_identity(cx.id, self.rollback.process(), &disk_identity);
         self.disk_identity = disk_identity;
         self.settings_changed();
     }

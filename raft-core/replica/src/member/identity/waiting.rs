@@ -274,7 +274,7 @@ impl Warnings {
         }
     }
 
-    pub(super) fn serve(&mut self, cx: &Context, reason: Option<Reason>, book: &AddressBook) {
+    pub(super) fn poll(&mut self, cx: &Context, reason: Option<Reason>, book: &AddressBook) {
         if reason != self.reason {
             self.reason = reason;
             self.log_at = Some(cx.now + times::HANDSHAKE_TIMEOUTS * cx.election_timeout());

@@ -106,8 +106,8 @@ impl LeadershipState {
         }
     }
 
-    pub(crate) fn check(&self, cx: &Context, is_served: bool) -> Result<(), Violation> {
-        if is_served {
+    pub(crate) fn check(&self, cx: &Context, is_polled: bool) -> Result<(), Violation> {
+        if is_polled {
             let waits = |it: RequestedTransfer| self.tenure.is_some() && cx.now < it.deadline;
             ensure(
                 self.requested.is_none_or(waits),
@@ -122,8 +122,8 @@ impl LeadershipState {
     }
 
     /// Called after each message that the core has accepted.
-    pub(crate) fn follow_leader(&mut self, cx: &Context) {
-        self.preferred.follow_leader(cx);
+    pub(crate) fn on_leader(&mut self, cx: &Context) {
+        self.preferred.on_leader(cx);
     }
 
     pub(crate) fn carry_out(&mut self, cx: &Context, change: Leadership) {

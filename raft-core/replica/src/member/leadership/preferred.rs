@@ -43,7 +43,7 @@ fn place(cx: &Context, id: NodeId) -> Option<usize> {
 
 impl PreferredLeaders {
     /// Judges the leadership of a preferred voter once another node has taken over.
-    pub(super) fn follow_leader(&mut self, cx: &Context) {
+    pub(super) fn on_leader(&mut self, cx: &Context) {
         let is_new = |id: &NodeId| self.leader.is_none_or(|(known, _)| known != *id);
         let Some(new) = cx.known_leader().filter(is_new) else {
             return;

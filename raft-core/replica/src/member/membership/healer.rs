@@ -84,7 +84,7 @@ impl Healer {
     }
 
     #[must_use]
-    pub(crate) fn serve(
+    pub(crate) fn poll(
         &mut self,
         cx: &Context,
         book: &AddressBook,

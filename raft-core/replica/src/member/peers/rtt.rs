@@ -141,7 +141,7 @@ impl Rounds {
 
 impl Peers {
     /// A heartbeat has arrived. Nobody watches the path between a learner and a former leader, so only a voter's measurements last.
-    pub(crate) fn follow(&mut self, leader: NodeId, votes: bool) {
+    pub(crate) fn on_heartbeat(&mut self, leader: NodeId, votes: bool) {
         for record in self.records.values_mut() {
             record.path.is_measured &= votes;
         }

@@ -27,7 +27,7 @@ impl Alarm {
     }
 
     /// `due` and `time` are in cluster time.
-    pub(crate) fn serve(&mut self, cx: &mut Context, due: Option<Duration>, time: Duration) {
+    pub(crate) fn poll(&mut self, cx: &mut Context, due: Option<Duration>, time: Duration) {
         self.deadline = due.filter(|_| cx.leads()).map(|due| {
             if due <= time && self.quiet_until <= cx.now {
                 self.quiet_until = cx.now + times::ALARM_INTERVAL;

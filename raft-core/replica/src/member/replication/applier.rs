@@ -169,7 +169,7 @@ impl Applier {
         self.applied = applied;
     }
 
-    pub(crate) fn serve(&mut self, cx: &mut Context) {
+    pub(crate) fn poll(&mut self, cx: &mut Context) {
         if self.owes_urgent_job && self.deadline(cx.now).is_none() {
             self.start_applying(cx, Committed::default());
         }

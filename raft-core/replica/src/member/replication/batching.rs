@@ -102,7 +102,7 @@ impl Batching {
     }
 
     /// Returns the followers that are due to hear the commit index, and the messages that have waited for long enough.
-    pub(crate) fn serve(&mut self, cx: &Context) -> (Vec<NodeId>, Vec<(NodeId, AppendEntries)>) {
+    pub(crate) fn poll(&mut self, cx: &Context) -> (Vec<NodeId>, Vec<(NodeId, AppendEntries)>) {
         let (commit, mut uninformed, mut due) = (cx.state().commit(), Vec::new(), Vec::new());
         self.followers.retain(|id, follower| {
             let is_follower = cx.peer(*id).progress().is_some();

@@ -129,7 +129,7 @@ impl ClusterClock {
     }
 
     /// Takes a reading. A leader does that only after its first commit, which shows that no later log has other requests before its own.
-    pub(crate) fn serve(&mut self, cx: &mut Context, applier: &Applier) {
+    pub(crate) fn poll(&mut self, cx: &mut Context, applier: &Applier) {
         if cx.leads() && cx.is_term_committed() {
             let reading = Reading::new(cx.state().current_term(), self.time(cx, applier));
             (self.latest, self.heard_at) = (Some(reading), None);

@@ -44,7 +44,7 @@ impl Reads {
         }
     }
 
-    pub(crate) fn check(&self, cx: &Context, is_served: bool) -> Result<(), Violation> {
+    pub(crate) fn check(&self, cx: &Context, is_polled: bool) -> Result<(), Violation> {
         ensure(
             self.asked.len() <= MAX_ASKED
                 && self
@@ -54,7 +54,7 @@ impl Reads {
             "a read index is requested only for reads that have begun",
         )?;
         ensure(
-            !is_served || cx.leads() || self.own.is_none() && self.for_peers.is_empty(),
+            !is_polled || cx.leads() || self.own.is_none() && self.for_peers.is_empty(),
             "a former leader gives no read index",
         )
     }
@@ -77,7 +77,7 @@ impl Reads {
         }
     }
 
-    pub(crate) fn serve(&mut self, cx: &mut Context, links: &mut Links) {
+    pub(crate) fn poll(&mut self, cx: &mut Context, links: &mut Links) {
         self.for_peers
             .retain(|follower, (read, request)| match cx.node.read_index(read) {
                 Ok(Some(index)) => {

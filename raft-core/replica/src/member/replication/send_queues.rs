@@ -71,12 +71,12 @@ impl SendQueues {
         if let Some(message) = queue.without_probed(message, cx.peer(to).progress().copied()) {
             queue.push(message);
         }
-        queue.serve(cx, links, log, to);
+        queue.poll(cx, links, log, to);
     }
 
-    pub(crate) fn serve(&mut self, cx: &mut Context, links: &mut Links, log: &mut Log) {
+    pub(crate) fn poll(&mut self, cx: &mut Context, links: &mut Links, log: &mut Log) {
         for (to, queue) in &mut self.0 {
-            queue.serve(cx, links, log, *to);
+            queue.poll(cx, links, log, *to);
         }
     }
 
@@ -252,7 +252,7 @@ impl SendQueue {
     }
 
     /// Sends as much as the credit allows, in chunks, so that the follower writes while it receives.
-    fn serve(&mut self, cx: &mut Context, links: &mut Links, log: &mut Log, to: NodeId) {
+    fn poll(&mut self, cx: &mut Context, links: &mut Links, log: &mut Log, to: NodeId) {
         while let Some(&message) = self.waiting.front()
             && self.breaks.may_send()
             && links.request_credit(cx, to, Channel::Ordered)

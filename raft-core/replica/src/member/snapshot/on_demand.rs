@@ -51,7 +51,7 @@ impl Snapshots {
     }
 
     /// Call this before the log is trimmed.
-    pub(super) fn serve_demands(&mut self, cx: &mut Context, log: &Log) {
+    pub(super) fn poll_demands(&mut self, cx: &mut Context, log: &Log) {
         while let Some(&(token, target)) = self.demands.0.front() {
             if cx.is_joining() || cx.snapshot_kind.is_missing() || !self.has_state() {
                 return self.refuse_demands(cx, CompactError::NoState);

@@ -50,12 +50,12 @@ impl Pruning {
         self.corrupt.truncate(MAX_CORRUPT);
     }
 
-    /// Makes the next call of [`serve`](Self::serve) start a job, even if the same snapshots are to be kept.
+    /// Makes the next call of [`poll`](Self::poll) start a job, even if the same snapshots are to be kept.
     pub(super) fn run_again(&mut self) {
         self.kept = Kept::default();
     }
 
-    pub(super) fn serve(
+    pub(super) fn poll(
         &mut self,
         cx: &mut Context,
         newest: LogPosition,

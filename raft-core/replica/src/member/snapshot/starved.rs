@@ -44,7 +44,7 @@ impl Starved {
     }
 
     /// Forgets the followers that have caught up or are gone, and all if this member does not lead.
-    pub(super) fn serve(&mut self, cx: &Context) {
+    pub(super) fn poll(&mut self, cx: &Context) {
         self.losses.retain(|id, _| {
             let progress = cx
                 .peer(*id)

@@ -65,7 +65,7 @@ impl Lag {
     }
 
     /// Called in each turn, except while the disk hangs.
-    pub(crate) fn serve(&mut self, cx: &Context) {
+    pub(crate) fn poll(&mut self, cx: &Context) {
         self.notice_absence(cx);
         let served_at = std::mem::replace(&mut self.served_at, cx.now);
         let Some(commit) = commit_as_leader(cx) else {

@@ -37,7 +37,7 @@ impl Publisher {
     }
 
     /// Publishes any change. A new role or term is held back until it `is_stored` in the state file of an admitted disk.
-    pub(crate) fn follow(
+    pub(crate) fn poll(
         &mut self,
         cx: &mut Context,
         is_stored: bool,

@@ -9,7 +9,7 @@ fn settle(hosts: &mut Hosts) {
     [1, 2, 3]
         .repeat(4)
         .into_iter()
-        .for_each(|id| hosts.serve(id));
+        .for_each(|id| hosts.poll(id));
 }
 
 fn is_written_at_once(hosts: &mut Hosts, id: u64) -> bool {
@@ -89,7 +89,7 @@ fn an_urgent_job_follows_after_a_pause_or_for_a_reader() {
             true => hosts.host(2).member.handle(Input::Read(Token(1))),
             false => pause(&mut hosts, 2),
         }
-        hosts.serve(2);
+        hosts.poll(2);
         assert!(hosts.host(2).jobs[1].is_urgent());
     }
 }

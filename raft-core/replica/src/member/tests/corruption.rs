@@ -128,7 +128,7 @@ fn a_flipped_bit_in_a_handshake_makes_no_member_give_up_its_disk() {
         let mut corrupt = handshake.clone();
         corrupt[bit / 8] ^= 1 << (bit % 8);
         hosts.deliver(NodeId(1), NodeId(2), Packet::Hello(corrupt.into()));
-        hosts.serve(2);
+        hosts.poll(2);
     }
     assert_all_restart(&mut hosts);
 }

@@ -202,12 +202,12 @@ impl Hosts {
         while self.now < end {
             self.now += STEP;
             for id in self.all.keys().copied().collect::<Vec<_>>() {
-                self.serve(id);
+                self.poll(id);
             }
         }
     }
 
-    fn serve(&mut self, id: u64) {
+    fn poll(&mut self, id: u64) {
         loop {
             let (now, drops_handshakes, host) = (self.now, self.drops_handshakes, self.host(id));
             host.jobs

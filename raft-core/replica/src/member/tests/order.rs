@@ -78,7 +78,7 @@ fn a_commit_and_the_end_of_a_lease_are_published_before_a_peer_hears_of_them() {
     hosts.propose(1, "second");
     hosts.pass(STEP);
     hosts.host(1).outputs.clear();
-    hosts.serve(1);
+    hosts.poll(1);
     hosts.ask(1, Admin::HandOver(None, Work::Ended));
     let last = hosts.log(1).last;
     hosts.pass(STEP);
@@ -128,7 +128,7 @@ fn a_follower_does_not_serve_a_later_read_with_an_earlier_index() {
     // The response is delayed until a write has completed and another read has begun.
     hosts.cut.insert(3);
     hosts.host(1).outputs.clear();
-    hosts.serve(1);
+    hosts.poll(1);
     let delayed = std::mem::take(&mut hosts.host(1).outputs);
     hosts.write(1, "second");
     let late = hosts.host(3).member.begin_read(now);

@@ -267,7 +267,7 @@ fn no_packet_breaks_a_precondition_whichever_member_leads_and_whichever_job_is_l
             let forger = &forgers[rng.next_u64() as usize % 2];
             forge(&mut hosts, forger, to, &mut rng);
             hosts.now += STEP;
-            hosts.serve(to);
+            hosts.poll(to);
             let (after, last) = (hosts.member(to).state(), before.last_log());
             votes +=
                 u32::from(after.voted_for().is_some() && after.voted_for() != before.voted_for());
@@ -314,7 +314,7 @@ fn a_snapshot_that_contradicts_a_committed_entry_is_also_ignored_after_a_restart
         2,
         &Frame::Control(ControlMessage::HaveSnapshot { position }),
     );
-    hosts.serve(2);
+    hosts.poll(2);
     hosts.host(2).held = Some(Lane::Transfer);
     for packet in [
         Packet::BulkBegan(forger.on_stream(&bulk_header(position, 0))),

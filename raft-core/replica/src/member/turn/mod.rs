@@ -68,8 +68,8 @@ pub struct Member {
     is_paused: bool,
     driver: Driver,
     next_tick: Duration,
-    /// Whether anything has happened since the latest [`Components::serve`].
-    needs_serving: bool,
+    /// Whether anything has happened since the latest [`Components::poll`].
+    needs_polling: bool,
     drain: Drain,
     has_stopped: bool,
     pub(super) stop_signal: StopSignal,
@@ -188,7 +188,7 @@ impl Member {
             is_paused: false,
             driver: Driver::default(),
             next_tick: Duration::ZERO,
-            needs_serving: true,
+            needs_polling: true,
             drain: Drain::NotStarted,
             has_stopped: false,
             stop_signal: StopSignal::default(),
@@ -225,7 +225,7 @@ impl Member {
             if let Activity::Idle(wait) = self.step()
                 && self.cx.outputs.is_empty()
             {
-                self.needs_serving = true;
+                self.needs_polling = true;
                 debug_assert!(
                     self.has_stopped || self.check().is_ok(),
                     "{:?}",
@@ -282,33 +282,33 @@ impl Member {
         let phase = self.phase();
         let is_busy = match phase {
             Phase::Stopped => return Activity::Idle(times::HOUSEKEEPING),
-            Phase::Persisting => self.serve_input(phase),
+            Phase::Persisting => self.poll_input(phase),
             Phase::NotAdmitted => {
-                self.serve_driver()
-                    || self.serve_admission()
-                    || self.serve_input(phase)
-                    || self.serve_tick(phase)
+                self.poll_driver()
+                    || self.poll_admission()
+                    || self.poll_input(phase)
+                    || self.poll_tick(phase)
             }
             Phase::Installing => {
                 self.start_log_job();
-                self.serve_driver() || self.serve_input(phase)
+                self.poll_driver() || self.poll_input(phase)
             }
             Phase::Stalled => {
                 self.start_log_job();
-                self.serve_core() || self.serve_driver() || self.serve_input(phase)
+                self.poll_core() || self.poll_driver() || self.poll_input(phase)
             }
             Phase::Running => {
                 self.start_log_job();
                 // Timers come before inputs, so that a flood of packets cannot delay a heartbeat or an election. The components come
                 // after them, so that all requests of a turn share one proposal.
-                self.serve_core()
-                    || self.serve_driver()
+                self.poll_core()
+                    || self.poll_driver()
                     || self.raise_term()
-                    || self.follow_state()
-                    || self.serve_timer()
-                    || self.serve_admission()
-                    || self.serve_input(phase)
-                    || self.serve_components()
+                    || self.poll_pause()
+                    || self.poll_timer()
+                    || self.poll_admission()
+                    || self.poll_input(phase)
+                    || self.poll_components()
             }
         };
         match is_busy {
@@ -389,7 +389,7 @@ impl Member {
     fn publish(&mut self) {
         let is_stored = self.is_admitted() && self.state_writer.holds(self.cx.state().hard_state());
         let is_removed = self.components().is_some_and(Components::is_removed);
-        self.publisher.follow(
+        self.publisher.poll(
             &mut self.cx,
             is_stored,
             &self.leadership,
@@ -428,7 +428,7 @@ impl WithLog {
     fn update_admission(&mut self, cx: &Context) {
         let components = &self.components;
         self.admission
-            .follow_log(components.own_log(cx), components.applied());
+            .on_log(components.own_log(cx), components.applied());
         if components.has_begun() {
             self.admission.origin = StateOrigin::Replaceable;
         }

@@ -195,13 +195,13 @@ impl Member {
             return;
         }
         cx.record_message(from, &message);
-        self.leadership.follow_leader(cx);
+        self.leadership.on_leader(cx);
         if let Some(log) = &mut self.log {
             log.components.message_accepted(cx, from, &message);
         }
         if matches!(message, Message::Heartbeat(_)) && cx.state().leader() == Some(from) {
             let votes = cx.votes(cx.id) == Some(true);
-            cx.peers_mut().follow(from, votes);
+            cx.peers_mut().on_heartbeat(from, votes);
             if votes {
                 probe_new_voters(cx);
             }
@@ -325,7 +325,7 @@ impl Member {
             since.is_some() && heard > since
         };
         if let Some(goal) = plan.goal(own, status.as_ref(), responds)? {
-            plan.follow(self.pursue(&goal))?;
+            plan.on_state(self.pursue(&goal))?;
         }
         Ok(plan)
     }

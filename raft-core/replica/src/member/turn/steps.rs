@@ -8,12 +8,12 @@ use crate::member::io::Notice;
 use crate::member::leadership::candidacy::wait_for_database;
 
 impl Member {
-    pub(super) fn serve_core(&mut self) -> bool {
+    pub(super) fn poll_core(&mut self) -> bool {
         let now = self.cx.now;
         let Some(next) = self.cx.core().next_action(|| now) else {
             return false;
         };
-        self.needs_serving = true;
+        self.needs_polling = true;
         self.carry_out(next);
         // The actions of one event are one step, unless one of them changes the phase.
         while self.phase() == Phase::Running
@@ -25,7 +25,7 @@ impl Member {
     }
 
     /// Publishes the view and the pending replies. Counts as a step only if it completes a shutdown.
-    pub(super) fn serve_driver(&mut self) -> bool {
+    pub(super) fn poll_driver(&mut self) -> bool {
         self.publish();
         for (token, reply) in self.leadership.take_replies() {
             self.cx.notify(Notice::Reply(token, reply));
@@ -45,7 +45,7 @@ impl Member {
     }
 
     /// Pauses the core while the database is missing or being imported, or the state differs.
-    pub(super) fn follow_state(&mut self) -> bool {
+    pub(super) fn poll_pause(&mut self) -> bool {
         if self.log.is_none() {
             return false;
         }
@@ -59,7 +59,7 @@ impl Member {
         true
     }
 
-    pub(super) fn serve_timer(&mut self) -> bool {
+    pub(super) fn poll_timer(&mut self) -> bool {
         // A leader that has been away must step down before it sends a heartbeat, which would interrupt the election of its successor,
         // and show followers an old commit index as current.
         let (now, deadlines) = (self.cx.now, self.cx.core().deadlines_mut());
@@ -70,11 +70,11 @@ impl Member {
             self.cx.step(event);
             return true;
         }
-        self.serve_tick(Phase::Running) || transfers::expire(&mut self.cx, &mut self.leadership)
+        self.poll_tick(Phase::Running) || transfers::expire(&mut self.cx, &mut self.leadership)
     }
 
     /// Does the periodic work, once in each election timeout.
-    pub(super) fn serve_tick(&mut self, phase: Phase) -> bool {
+    pub(super) fn poll_tick(&mut self, phase: Phase) -> bool {
         let cx = &mut self.cx;
         if cx.now < self.next_tick {
             return false;
@@ -84,7 +84,7 @@ impl Member {
             log.admission.wake();
         }
         if phase == Phase::Running {
-            self.needs_serving = true;
+            self.needs_polling = true;
             cx.forget_former_members();
             if let Some(log) = &mut self.log {
                 log.components.tick(cx);
@@ -98,7 +98,7 @@ impl Member {
         true
     }
 
-    pub(super) fn serve_admission(&mut self) -> bool {
+    pub(super) fn poll_admission(&mut self) -> bool {
         let cx = &mut self.cx;
         let Some(log) = &mut self.log else {
             return false;
@@ -116,9 +116,9 @@ impl Member {
             ..
         } = &mut **log;
         let book = &mut components.book;
-        let served = admission.serve(cx, &mut self.state_writer, book);
+        let polled = admission.poll(cx, &mut self.state_writer, book);
         cx.peers_mut().own.unrecorded_since = admission.unrecorded_since();
-        match served {
+        match polled {
             Ok(None) if cx.leads() && !self.state_writer.is_writing() => components.heal(
                 cx,
                 admission.disk_identity(),
@@ -130,23 +130,23 @@ impl Member {
         true
     }
 
-    pub(super) fn serve_input(&mut self, phase: Phase) -> bool {
+    pub(super) fn poll_input(&mut self, phase: Phase) -> bool {
         let Some(input) = self.inbox.take(|input| phase.accepts(input)) else {
             return false;
         };
-        self.needs_serving = true;
+        self.needs_polling = true;
         if let Err(failure) = self.route(input, phase) {
             self.stop(Err(failure));
         }
         true
     }
 
-    pub(super) fn serve_components(&mut self) -> bool {
-        let Some(log) = self.log.as_mut().filter(|_| self.needs_serving) else {
+    pub(super) fn poll_components(&mut self) -> bool {
+        let Some(log) = self.log.as_mut().filter(|_| self.needs_polling) else {
             return false;
         };
-        self.needs_serving = false;
-        log.components.serve(&mut self.cx);
+        self.needs_polling = false;
+        log.components.poll(&mut self.cx);
         true
     }
 }

@@ -81,7 +81,7 @@ impl Size {
 
     /// Call this while no export and no import changes the free space. `capacity` includes the log, which takes `log` bytes of it.
     pub(crate) fn observe(&mut self, cx: &Context, capacity: u64, log: u64) {
-        self.estimate = self.follow(capacity);
+        self.estimate = self.on_capacity(capacity);
         let (limits, reserve) = (cx.settings.limits, cx.settings.limits.reserve().whole());
         let log = log.max(limits.log.saturating_mul(LOG_FACTOR));
         let needed = self.estimate.saturating_add(reserve).saturating_add(log);
@@ -94,7 +94,7 @@ impl Size {
         self.has_warned &= capacity < needed.saturating_add(reserve);
     }
 
-    fn follow(&mut self, now: u64) -> u64 {
+    fn on_capacity(&mut self, now: u64) -> u64 {
         let (size, hint) = match (self.baseline, self.hint) {
             (Baseline::Start, hint) => (hint.unwrap_or(0), hint.unwrap_or(0)),
             (Baseline::Export, hint) => (self.latest, hint.unwrap_or(0)),

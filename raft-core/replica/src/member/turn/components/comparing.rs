@@ -34,13 +34,13 @@ impl Components {
             false => Some(Compared::NoState),
         };
         self.comparisons
-            .follow(cx, self.applier.applying().index, obstacle);
+            .on_applying(cx, self.applier.applying().index, obstacle);
     }
 
-    pub(super) fn serve_comparisons(&mut self, cx: &mut Context) {
-        self.comparisons.serve(cx, &mut self.links);
+    pub(super) fn poll_comparisons(&mut self, cx: &mut Context) {
+        self.comparisons.poll(cx, &mut self.links);
         self.pin_if_reached(cx);
-        self.comparisons.serve(cx, &mut self.links);
+        self.comparisons.poll(cx, &mut self.links);
     }
 
     /// The stream of a snapshot has ended. The report is stored first, and in the lane that then completes the snapshot's file, so a crash

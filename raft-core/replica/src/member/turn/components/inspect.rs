@@ -102,13 +102,13 @@ impl Components {
     }
 
     /// `is_settled` means that the member has carried out all actions of the core, except those that wait for a write of the log.
-    /// `is_served` means that the turn has included a call of [`serve`](Self::serve) after all of them.
+    /// `is_polled` means that the turn has included a call of [`poll`](Self::poll) after all of them.
     pub(crate) fn check(
         &self,
         cx: &Context,
         state_writer: &StateWriter,
         is_settled: bool,
-        is_served: bool,
+        is_polled: bool,
     ) -> Result<(), Violation> {
         let (state, last) = (cx.state(), self.log.entries().last());
         self.log.check()?;
@@ -117,17 +117,17 @@ impl Components {
         self.applier.check(cx)?;
         self.replay.check(cx)?;
         self.requests.check(cx)?;
-        self.reads.check(cx, is_served)?;
+        self.reads.check(cx, is_polled)?;
         self.book.check(last.index)?;
-        let is_disk_served = is_served && self.upkeep.0.waits_until(self.served_at).is_none();
+        let is_disk_served = is_polled && self.upkeep.0.waits_until(self.served_at).is_none();
         self.snapshots
             .check(cx, is_disk_served.then_some(self.served_at))?;
         self.space.check()?;
-        self.comparisons.check(cx, is_served)?;
+        self.comparisons.check(cx, is_polled)?;
         self.healer.check()?;
         self.changes.check()?;
         self.health.check(cx)?;
-        if is_served {
+        if is_polled {
             self.batching.check(self.served_at)?;
             self.alarm.check(cx)?;
         }

@@ -62,7 +62,7 @@ impl Components {
         disk_identity: &DiskIdentity,
         rejoin_requests: &RejoinRequests,
     ) {
-        let repair = self.healer.serve(
+        let repair = self.healer.poll(
             cx,
             &self.book,
             (

@@ -72,7 +72,7 @@ pub(crate) struct Components {
     /// The leader to which the pending requests and reads were sent.
     leader: Option<(Term, NodeId)>,
     served_at: Duration,
-    /// The pause of [`serve_disk`](Self::serve_disk), and the last entry when it began.
+    /// The pause of [`poll_disk`](Self::poll_disk), and the last entry when it began.
     upkeep: (BatchDelay, LogIndex),
 }
 
@@ -152,7 +152,7 @@ impl Components {
             Next::Write(append, contents) => {
                 self.book.write(append.after, &contents);
                 self.log.write(&append, contents)?;
-                self.book.follow_members(cx);
+                self.book.on_membership(cx);
             }
             Next::Sync => self.log.sync(cx, state_writer)?,
             Next::CarryOut(Action::Send {
@@ -181,7 +181,7 @@ impl Components {
                 );
                 self.book.load(&snapshot.addresses, None);
                 self.book.commit(position.index);
-                self.book.follow_members(cx);
+                self.book.on_membership(cx);
                 self.replay = Replay::default();
                 self.unanswered.clear();
                 cx.snapshot_kind.install(&snapshot);
@@ -254,7 +254,7 @@ impl Components {
         }
     }
 
-    /// When [`serve`](Self::serve) is due even without an input.
+    /// When [`poll`](Self::poll) is due even without an input.
     pub(crate) fn deadline(&self) -> Option<Duration> {
         let deadlines = [
             self.batching.deadline(self.served_at),
@@ -267,29 +267,29 @@ impl Components {
     }
 
     /// Continues all pending work. It runs after the inputs of a turn, so that their requests share one proposal.
-    pub(crate) fn serve(&mut self, cx: &mut Stepper) {
+    pub(crate) fn poll(&mut self, cx: &mut Stepper) {
         self.served_at = cx.now;
-        self.book.follow_members(cx);
+        self.book.on_membership(cx);
         self.requests.announce_pipelining(cx);
-        self.follow_leader(cx);
+        self.on_leader(cx);
         self.restore_database(cx);
         self.apply(cx);
-        self.serve_comparisons(cx);
-        self.requests.clock.serve(cx, &self.applier);
+        self.poll_comparisons(cx);
+        self.requests.clock.poll(cx, &self.applier);
         let time = self.requests.clock.time(cx, &self.applier);
-        self.alarm.serve(cx, self.applier.applied().alarm, time);
-        let (commit, (uninformed, due)) = (cx.state().commit(), self.batching.serve(cx));
+        self.alarm.poll(cx, self.applier.applied().alarm, time);
+        let (commit, (uninformed, due)) = (cx.state().commit(), self.batching.poll(cx));
         for follower in uninformed {
             cx.core().tell_commit(follower, commit);
         }
         for (to, message) in due {
             self.send_entries(cx, to, message);
         }
-        self.reads.serve(cx, &mut self.links);
-        self.send_queues.serve(cx, &mut self.links, &mut self.log);
-        self.snapshots.sender.serve(cx, &mut self.links);
-        self.applier.serve(cx);
-        self.serve_disk(cx);
+        self.reads.poll(cx, &mut self.links);
+        self.send_queues.poll(cx, &mut self.links, &mut self.log);
+        self.snapshots.sender.poll(cx, &mut self.links);
+        self.applier.poll(cx);
+        self.poll_disk(cx);
 
         self.requests
             .add_empty_request(cx, &self.book, &self.applier);
@@ -297,7 +297,7 @@ impl Components {
             true => self.propose_requests(cx),
             false => self.requests.forward(cx, &mut self.links),
         }
-        self.health.lag.serve(cx);
+        self.health.lag.poll(cx);
     }
 
     fn propose_requests(&mut self, cx: &mut Stepper) {
@@ -311,7 +311,7 @@ impl Components {
 
     /// Follows the free space, and takes and deletes snapshots. Each write causes several turns, so while the log grows and free
     /// space is ample, this happens once in each batch delay.
-    fn serve_disk(&mut self, cx: &mut Stepper) {
+    fn poll_disk(&mut self, cx: &mut Stepper) {
         let is_due = self.upkeep.0.waits_until(cx.now).is_none()
             || self.space.level() > policy::Level::Normal;
         if is_due {
@@ -329,7 +329,7 @@ impl Components {
             return;
         }
         let (log, space, applier) = (&mut self.log, &self.space, &self.applier);
-        if let Some(through) = self.snapshots.serve(cx, log, space, applier, &self.book) {
+        if let Some(through) = self.snapshots.poll(cx, log, space, applier, &self.book) {
             cx.step(Event::Compacted { through });
         }
         self.snapshots.respond_to_offer(cx, log, space, applier);
@@ -359,7 +359,7 @@ impl Components {
         usage
     }
 
-    fn follow_leader(&mut self, cx: &mut Stepper) {
+    fn on_leader(&mut self, cx: &mut Stepper) {
         let leader = cx
             .state()
             .leader()

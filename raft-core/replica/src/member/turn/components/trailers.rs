@@ -28,7 +28,7 @@ impl Components {
                 }),
                 _,
             ) => {
-                clock.serve(cx, &self.applier);
+                clock.poll(cx, &self.applier);
                 *reading = clock.reading(cx);
                 *assessment = Some(self.health.assess(cx, applied));
             }
