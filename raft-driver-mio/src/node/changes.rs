@@ -11,7 +11,7 @@ use raft_replica::member::{Admin, ChangeError, ChangePlan, Reply};
 
 use super::Driver;
 use crate::command::Command;
-use crate::replicate::Supplier;
+use crate::replicate::OneshotSender;
 
 /// An unfinished change.
 #[derive(Debug)]
@@ -21,14 +21,14 @@ pub(crate) struct Change {
     reply: Option<Receiver<Reply>>,
     /// A copy of [`ChangePlan::waits_for`] for the application.
     waits_for: Arc<Mutex<String>>,
-    result: Supplier<Result<(), ChangeError>>,
+    result: OneshotSender<Result<(), ChangeError>>,
 }
 
 impl Change {
     pub(crate) fn new(
         plan: ChangePlan,
         waits_for: Arc<Mutex<String>>,
-        result: Supplier<Result<(), ChangeError>>,
+        result: OneshotSender<Result<(), ChangeError>>,
     ) -> Change {
         Change {
             plan,
@@ -69,7 +69,7 @@ impl Driver {
         };
         let stepped = self.step(&mut change);
         if stepped.is_err() || change.plan.is_done() {
-            return change.result.supply(stepped);
+            return change.result.send(stepped);
         }
         let waits_for = change.plan.waits_for().to_owned();
         *change

@@ -9,7 +9,7 @@ use std::time::{Duration, Instant};
 use raft_replica::{Caller, CommandError, Prepared, Refusal, StateMachine, Ticket};
 
 use super::nesting::Scope;
-use super::promise::{Promise, Supplier, promise};
+use super::oneshot::{OneshotReceiver, OneshotSender, oneshot};
 use crate::command::{Requests, Turn};
 use raft_replica::member::{Input, News};
 
@@ -29,13 +29,13 @@ pub(crate) struct Calls<S: StateMachine> {
 
 struct State<S: StateMachine> {
     caller: Caller<S>,
-    waiting: BTreeMap<Ticket, Supplier<CommandResult<S>>>,
+    waiting: BTreeMap<Ticket, OneshotSender<CommandResult<S>>>,
 }
 
 /// A command that the caller has accepted.
 pub(super) struct Call<S: StateMachine> {
     ticket: Ticket,
-    pub(super) result: Promise<CommandResult<S>>,
+    pub(super) result: OneshotReceiver<CommandResult<S>>,
     pub(super) had_capacity: bool,
 }
 
@@ -134,12 +134,12 @@ impl<S: StateMachine> Calls<S> {
     /// Stops waiting for a result.
     pub(super) fn end(&self, call: &mut Call<S>, conclude: Conclude<S>) -> CommandResult<S> {
         // Dropping the supplier calls a waker, which must not run under the lock.
-        let mut supplier = None;
+        let mut sender = None;
         self.change(|state, _| {
-            supplier = state.waiting.remove(&call.ticket);
-            // Results are delivered under the lock, so a result is always either in the promise or still in the caller.
+            sender = state.waiting.remove(&call.ticket);
+            // Results are delivered under the lock, so a result is always either in the channel or still in the caller.
             let arrived = call.result.take();
-            // After a removal, the promise has this error while the caller still holds the command.
+            // After a removal, the channel has this error while the caller still holds the command.
             let arrived = arrived.filter(|it| !matches!(it, Err(CommandError::Unknown(Some(_)))));
             arrived.unwrap_or_else(|| conclude(&mut state.caller, call.ticket))
         })
@@ -147,11 +147,11 @@ impl<S: StateMachine> Calls<S> {
 
     /// Withdraws a command if it has not been sent yet, and returns whether it did.
     pub(super) fn withdraw(&self, call: &Call<S>) -> bool {
-        let mut supplier = None;
+        let mut sender = None;
         self.change(|state, _| {
             let is_withdrawn = state.caller.withdraw(call.ticket);
             if is_withdrawn {
-                supplier = state.waiting.remove(&call.ticket);
+                sender = state.waiting.remove(&call.ticket);
             }
             is_withdrawn
         })
@@ -162,10 +162,10 @@ impl<S: StateMachine> Calls<S> {
         let mut wakers = Vec::new();
         self.change(|state, _| {
             for ticket in tell(&mut state.caller) {
-                if let Some(mut supplier) = state.waiting.remove(&ticket)
+                if let Some(mut sender) = state.waiting.remove(&ticket)
                     && let Some(result) = state.caller.answer(ticket)
                 {
-                    wakers.extend(supplier.close(Some(result)));
+                    wakers.extend(sender.close(Some(result)));
                 }
             }
         });
@@ -179,8 +179,8 @@ impl<S: StateMachine> Calls<S> {
         let mut wakers = Vec::new();
         self.change(|state, _| {
             state.caller.stop(reason);
-            for (ticket, mut supplier) in std::mem::take(&mut state.waiting) {
-                wakers.extend(supplier.close(Some(state.caller.give_up(ticket))));
+            for (ticket, mut sender) in std::mem::take(&mut state.waiting) {
+                wakers.extend(sender.close(Some(state.caller.give_up(ticket))));
             }
         });
         // Wake after unlocking, because a waker may poll its task at once.
@@ -190,10 +190,10 @@ impl<S: StateMachine> Calls<S> {
 
 impl<S: StateMachine> State<S> {
     fn call(&mut self, ticket: Ticket, had_capacity: bool) -> Call<S> {
-        let (supplier, result) = promise();
+        let (sender, result) = oneshot();
         match self.caller.answer(ticket) {
-            Some(result) => supplier.supply(result),
-            None => drop(self.waiting.insert(ticket, supplier)),
+            Some(result) => sender.send(result),
+            None => drop(self.waiting.insert(ticket, sender)),
         }
         Call {
             ticket,

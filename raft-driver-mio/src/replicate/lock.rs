@@ -11,7 +11,7 @@ use std::sync::mpsc::{Receiver, Sender, channel};
 use std::sync::{Mutex, MutexGuard, PoisonError, RwLock, RwLockReadGuard};
 use std::time::{Duration, Instant};
 
-use super::promise::{Promise, Supplier, promise};
+use super::oneshot::{OneshotReceiver, OneshotSender, oneshot};
 
 /// How long the writer pauses for a woken task. The pause doubles each time that the task comes too late, up to the maximum.
 const FIRST_PAUSE: Duration = Duration::from_millis(1);
@@ -44,7 +44,7 @@ impl<T> Deref for ReadGuard<'_, T> {
 struct Queue {
     /// The threads that hold the write lock or wait for it. While there is none, taking the read lock does not block.
     writers: usize,
-    tasks: Vec<Supplier<Pass>>,
+    tasks: Vec<OneshotSender<Pass>>,
     /// The longest pause that one of the tasks needs.
     pause: Duration,
     /// The tasks that were woken last, and until when a writer waits for them.
@@ -65,7 +65,7 @@ impl<T> Drop for Writer<'_, T> {
         queue.woken = Some((passes, Instant::now() + std::mem::take(&mut queue.pause)));
         // Unlock first, because a waker may poll its task at once.
         drop(queue);
-        tasks.into_iter().for_each(|task| task.supply(pass.clone()));
+        tasks.into_iter().for_each(|task| task.send(pass.clone()));
     }
 }
 
@@ -120,19 +120,19 @@ impl<T> Lock<T> {
         }
     }
 
-    fn read_or_enqueue(&self, pause: Duration) -> Result<ReadGuard<'_, T>, Promise<Pass>> {
+    fn read_or_enqueue(&self, pause: Duration) -> Result<ReadGuard<'_, T>, OneshotReceiver<Pass>> {
         let mut queue = self.queue();
         if queue.writers == 0 {
             return Ok(self.read());
         }
         // Remove cancelled tasks before the list grows, so that timeouts do not leak memory while the writer is stuck.
         if queue.tasks.len() == queue.tasks.capacity() {
-            queue.tasks.retain(Supplier::is_awaited);
+            queue.tasks.retain(OneshotSender::is_awaited);
             let waiting = queue.tasks.len();
             queue.tasks.reserve(waiting);
         }
-        let (supplier, woken) = promise();
-        queue.tasks.push(supplier);
+        let (sender, woken) = oneshot();
+        queue.tasks.push(sender);
         queue.pause = queue.pause.max(pause);
         Err(woken)
     }
@@ -144,7 +144,7 @@ mod tests {
     use std::sync::atomic::{AtomicBool, Ordering};
     use std::task::{Context, Waker};
 
-    use super::super::promise::wait;
+    use super::super::oneshot::wait;
     use super::*;
 
     fn is_pending(future: Pin<&mut impl Future>) -> bool {

@@ -10,7 +10,7 @@ use raft_core::NodeId;
 use raft_replica::member::{ChangeError, ChangePlan};
 
 use super::nesting::Scope;
-use super::promise::{Promise, Supplier, promise, wait};
+use super::oneshot::{OneshotReceiver, OneshotSender, oneshot, wait};
 use crate::address::PeerAddress;
 use crate::command::{Command, Requests};
 use crate::handle::Handle;
@@ -85,19 +85,19 @@ impl Handle {
 #[must_use = "a change does nothing until you await it or call `wait`"]
 pub struct PendingChange {
     /// `None` after the first poll.
-    unsent: Option<(Requests, ChangePlan, Supplier<Outcome>)>,
+    unsent: Option<(Requests, ChangePlan, OneshotSender<Outcome>)>,
     waits_for: Arc<Mutex<String>>,
-    result: Promise<Outcome>,
+    result: OneshotReceiver<Outcome>,
     /// The member whose state machine may have to take a snapshot for a new node.
     needs: Option<Scope>,
 }
 
 impl PendingChange {
     fn new(node: &Handle, plan: ChangePlan) -> PendingChange {
-        let (supplier, result) = promise();
+        let (sender, result) = oneshot();
         let waits_for = Arc::new(Mutex::new(plan.waits_for().to_owned()));
         PendingChange {
-            unsent: Some((node.requests().clone(), plan, supplier)),
+            unsent: Some((node.requests().clone(), plan, sender)),
             waits_for,
             result,
             needs: None,
@@ -135,9 +135,9 @@ impl Future for PendingChange {
     type Output = Result<(), ChangeError>;
 
     fn poll(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Self::Output> {
-        if let Some((requests, plan, supplier)) = self.unsent.take() {
-            let change = Change::new(plan, Arc::clone(&self.waits_for), supplier);
-            // A node that has stopped drops the change, which ends the promise.
+        if let Some((requests, plan, sender)) = self.unsent.take() {
+            let change = Change::new(plan, Arc::clone(&self.waits_for), sender);
+            // A node that has stopped drops the change, which ends the channel.
             let _ = requests.send(Command::Change(Box::new(change)));
         }
         let result = Pin::new(&mut self.result).poll(context);

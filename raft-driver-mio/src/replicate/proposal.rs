@@ -9,7 +9,7 @@ use std::time::Duration;
 use raft_replica::{Caller, CommandError, Prepared, Refusal, StateMachine};
 
 use super::calls::{Call, Calls, CommandResult, Conclude};
-use super::promise::wait;
+use super::oneshot::wait;
 use super::timeouts::Timeouts;
 use crate::command::Turn;
 
@@ -182,7 +182,7 @@ impl<S: StateMachine> Future for Proposal<S> {
         };
         let result = match &mut call {
             Ok(call) => Pin::new(&mut call.result).poll(context).map(|result| {
-                // The promise is empty if another proposal has resumed the same ticket.
+                // The channel is empty if another proposal has resumed the same ticket.
                 result.unwrap_or_else(|| self.calls.end(call, Caller::give_up))
             }),
             Err(refusal) => Poll::Ready(Err(CommandError::Refused(*refusal))),

@@ -8,14 +8,14 @@ use raft_core::{LogIndex, Term};
 use raft_replica::Refusal;
 use raft_replica::member::{Input, PendingReads, Token};
 
-use super::promise::{Promise, Supplier, promise, push};
+use super::oneshot::{OneshotReceiver, OneshotSender, oneshot, push};
 use crate::shared::Shared;
 
 /// The state machine's progress, and the threads and tasks that are waiting for it.
 #[derive(Default)]
 pub(super) struct Readers(Mutex<Progress>);
 
-type Waiting<K> = Vec<(K, Supplier<LogIndex>)>;
+type Waiting<K> = Vec<(K, OneshotSender<LogIndex>)>;
 
 #[derive(Default)]
 struct Progress {
@@ -34,14 +34,14 @@ struct Progress {
 }
 
 /// Wakes `ready`, and the readers that may proceed. The lock is released first, because a waker may poll its task at once.
-fn wake_ready(mut progress: MutexGuard<'_, Progress>, mut ready: Vec<Supplier<LogIndex>>) {
+fn wake_ready(mut progress: MutexGuard<'_, Progress>, mut ready: Vec<OneshotSender<LogIndex>>) {
     let Progress { pending, reads, .. } = &mut *progress;
     let count = reads.partition_point(|(token, _)| pending.is_ready(*token));
-    ready.extend(reads.drain(..count).map(|(_, supplier)| supplier));
+    ready.extend(reads.drain(..count).map(|(_, sender)| sender));
     let applied = progress.applied;
     drop(progress);
-    for supplier in ready {
-        supplier.supply(applied);
+    for sender in ready {
+        sender.send(applied);
     }
 }
 
@@ -81,20 +81,20 @@ impl Readers {
         progress.time.1 += since.map_or(Duration::ZERO, |at| at.elapsed());
     }
 
-    /// The reason why a promise was closed without a value.
+    /// The reason why a channel was closed without a value.
     pub(super) fn refusal(&self) -> Refusal {
         self.lock().end.unwrap_or(Refusal::Stopped)
     }
 
-    /// Returns a promise of the applied index, which resolves once that has reached `index`.
-    pub(super) fn reaches(&self, index: LogIndex) -> Promise<LogIndex> {
-        let ((supplier, promise), mut progress) = (promise(), self.lock());
+    /// Returns a receiver for the applied index, which resolves once that has reached `index`.
+    pub(super) fn reaches(&self, index: LogIndex) -> OneshotReceiver<LogIndex> {
+        let ((sender, receiver), mut progress) = (oneshot(), self.lock());
         if progress.applied >= index {
-            supplier.supply(progress.applied);
+            sender.send(progress.applied);
         } else if progress.end.is_none() {
-            push(&mut progress.waiting, index, supplier);
+            push(&mut progress.waiting, index, sender);
         }
-        promise
+        receiver
     }
 
     /// Whether a linearizable read may proceed at once.
@@ -103,17 +103,17 @@ impl Readers {
         node.with_view(|view, now| progress.pending.is_latest(view, now))
     }
 
-    /// Starts a linearizable read. Returns a promise of the applied index, and an input if the member must obtain a read index.
-    pub(super) fn begin_read(&self, node: &Shared) -> (Promise<LogIndex>, Option<Input>) {
-        let ((supplier, promise), mut progress) = (promise(), self.lock());
+    /// Starts a linearizable read. Returns a receiver for the applied index, and an input if the member must obtain a read index.
+    pub(super) fn begin_read(&self, node: &Shared) -> (OneshotReceiver<LogIndex>, Option<Input>) {
+        let ((sender, receiver), mut progress) = (oneshot(), self.lock());
         if progress.end.is_some() {
-            return (promise, None);
+            return (receiver, None);
         }
         // The view is taken under the lock. An older view could release the read of another thread that began after it.
         let (token, input) = node.with_view(|view, now| progress.pending.begin(view, now));
-        push(&mut progress.reads, token, supplier);
+        push(&mut progress.reads, token, sender);
         wake_ready(progress, Vec::new());
-        (promise, input)
+        (receiver, input)
     }
 
     pub(super) fn set_read_index(&self, token: Token, index: LogIndex) {
@@ -129,7 +129,7 @@ impl Readers {
         progress.entry_time = time;
         progress.pending.set_applied(applied);
         let arrived = progress.waiting.extract_if(.., |(at, _)| *at <= applied);
-        let arrived = arrived.map(|(_, supplier)| supplier).collect();
+        let arrived = arrived.map(|(_, sender)| sender).collect();
         wake_ready(progress, arrived);
     }
 

@@ -10,7 +10,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
 use std::task::Poll;
 use std::time::{Duration, Instant};
 
-use super::promise::{Promise, Supplier, promise, push};
+use super::oneshot::{OneshotReceiver, OneshotSender, oneshot, push};
 use crate::worker::spawn;
 
 /// The shortest pause of the thread, so that it handles a stream of timeouts in batches.
@@ -24,7 +24,7 @@ pub(super) struct Timeouts {
 #[derive(Default)]
 struct State {
     /// In the order of their deadlines. Dropping a supplier wakes its task.
-    timers: Vec<(Instant, Supplier<()>)>,
+    timers: Vec<(Instant, OneshotSender<()>)>,
     /// The thread starts with the first timer, and exits when this is dropped.
     thread: Option<Sender<()>>,
 }
@@ -52,8 +52,8 @@ impl Timeouts {
         self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    fn start_timer(self: &Arc<Self>) -> Promise<()> {
-        let ((supplier, timer), mut state) = (promise(), self.state());
+    fn start_timer(self: &Arc<Self>) -> OneshotReceiver<()> {
+        let ((sender, timer), mut state) = (oneshot(), self.state());
         if state.thread.is_none() {
             let (timeouts, (sender, dropped)) = (Arc::downgrade(self), channel());
             match spawn("raft-timeouts", move || run(&timeouts, &dropped)) {
@@ -61,7 +61,7 @@ impl Timeouts {
                 Err(_) => return timer,
             }
         }
-        push(&mut state.timers, Instant::now() + self.length, supplier);
+        push(&mut state.timers, Instant::now() + self.length, sender);
         timer
     }
 
@@ -92,7 +92,7 @@ fn run(timeouts: &Weak<Timeouts>, dropped: &Receiver<()>) {
 mod tests {
     use std::future::{pending, ready};
 
-    use super::super::promise::wait;
+    use super::super::oneshot::wait;
     use super::*;
 
     const HOUR: Duration = Duration::from_secs(3_600);

@@ -8,12 +8,12 @@ use std::time::{Duration, Instant};
 
 /// The receiving end.
 #[derive(Debug)]
-pub(crate) struct Promise<T>(Arc<Mutex<Slot<T>>>);
+pub(crate) struct OneshotReceiver<T>(Arc<Mutex<Slot<T>>>);
 
-/// The sending end. If it is dropped, the promise yields `None`. Unlike with a channel, the value can be stored while a lock is held, and
+/// The sending end. If it is dropped, the channel yields `None`. Unlike with a channel, the value can be stored while a lock is held, and
 /// the receiver woken after the lock is released.
 #[derive(Debug)]
-pub(crate) struct Supplier<T>(Option<Arc<Mutex<Slot<T>>>>);
+pub(crate) struct OneshotSender<T>(Option<Arc<Mutex<Slot<T>>>>);
 
 #[derive(Debug)]
 enum Slot<T> {
@@ -25,22 +25,29 @@ fn lock<T>(slot: &Mutex<T>) -> MutexGuard<'_, T> {
     slot.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
-pub(crate) fn promise<T>() -> (Supplier<T>, Promise<T>) {
+pub(crate) fn oneshot<T>() -> (OneshotSender<T>, OneshotReceiver<T>) {
     let slot = Arc::new(Mutex::new(Slot::Open(None)));
-    (Supplier(Some(Arc::clone(&slot))), Promise(slot))
+    (
+        OneshotSender(Some(Arc::clone(&slot))),
+        OneshotReceiver(slot),
+    )
 }
 
 /// Adds a waiter. Abandoned waiters are removed before the list grows, so that timeouts do not leak memory.
-pub(super) fn push<K, T>(waiting: &mut Vec<(K, Supplier<T>)>, key: K, supplier: Supplier<T>) {
+pub(super) fn push<K, T>(
+    waiting: &mut Vec<(K, OneshotSender<T>)>,
+    key: K,
+    sender: OneshotSender<T>,
+) {
     if waiting.len() == waiting.capacity() {
-        waiting.retain(|(_, supplier)| supplier.is_awaited());
+        waiting.retain(|(_, sender)| sender.is_awaited());
         waiting.reserve(waiting.len());
     }
-    waiting.push((key, supplier));
+    waiting.push((key, sender));
 }
 
-impl<T> Supplier<T> {
-    pub(crate) fn supply(mut self, value: T) {
+impl<T> OneshotSender<T> {
+    pub(crate) fn send(mut self, value: T) {
         self.close(Some(value)).into_iter().for_each(Waker::wake);
     }
 
@@ -60,13 +67,13 @@ impl<T> Supplier<T> {
     }
 }
 
-impl<T> Drop for Supplier<T> {
+impl<T> Drop for OneshotSender<T> {
     fn drop(&mut self) {
         self.close(None).into_iter().for_each(Waker::wake);
     }
 }
 
-impl<T> Promise<T> {
+impl<T> OneshotReceiver<T> {
     /// The value, if it has arrived.
     pub(crate) fn take(&mut self) -> Option<T> {
         match &mut *lock(&self.0) {
@@ -76,7 +83,7 @@ impl<T> Promise<T> {
     }
 }
 
-impl<T> Drop for Promise<T> {
+impl<T> Drop for OneshotReceiver<T> {
     fn drop(&mut self) {
         if Arc::strong_count(&self.0) > 1 {
             // Drop the waker, which would otherwise keep its task alive.
@@ -85,7 +92,7 @@ impl<T> Drop for Promise<T> {
     }
 }
 
-impl<T> Future for Promise<T> {
+impl<T> Future for OneshotReceiver<T> {
     type Output = Option<T>;
 
     fn poll(self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Option<T>> {
