@@ -235,7 +235,7 @@ fn the_data_directory_stays_locked_until_the_log_is_closed() {
     let disk = Stopped::new(member.pid(), "raft-log");
     member.signal(Signal::TERM);
     wait_until("the node waits only for its disk", || {
-        find_thread(member.pid(), "raft-state").is_none()
+        find_thread(member.pid(), "raft-apply").is_none()
     });
     let is_locked = || {
         matches!(
