@@ -10,9 +10,11 @@ export PATH="$CARGO_TARGET_DIR/tools/deny/bin:$CARGO_TARGET_DIR/tools/bin:$PATH"
 export CARGO_INCREMENTAL=0 CARGO_PROFILE_DEV_CODEGEN_UNITS=2
 
 summary=""
+# 1 if a step has failed, otherwise 77 if one was skipped, otherwise 0.
+outcome=0
 
-# Runs a command, and exits if it fails. Status 77 means that this machine lacks a tool or a privilege, and the command has said which.
-step() {
+# Runs a command, and records its result. Status 77 means that this machine lacks a tool or a privilege, and the command has said which.
+try_step() {
     echo
     echo "== $*"
     started=$(date +%s)
@@ -21,11 +23,17 @@ step() {
     note=""
     case $status in
         0) ;;
-        77) note="  (SKIPPED)" ;;
-        *) echo "FAILED: $*" >&2 && exit "$status" ;;
+        77) note="  (SKIPPED)" outcome=$((outcome == 1 ? 1 : 77)) ;;
+        *) note="  (FAILED)" outcome=1 && echo "FAILED: $*" >&2 ;;
     esac
     summary="$summary$(printf '%5d s  %s%s' $(($(date +%s) - started)) "$*" "$note")
 "
+}
+
+# Like try_step, but exits if the command fails.
+step() {
+    try_step "$@"
+    [ "$status" = 0 ] || [ "$status" = 77 ] || exit "$status"
 }
 
 # Runs a command that needs a tool: with_tool TOOL COMMAND...

@@ -2,7 +2,7 @@
 """Stops and moves real servers under load, and compares their logs with those of stops without raft: stops.py RAFT [SERVER...]
 
 The servers are postgres, supervisord, gunicorn and dumb-init. POSTGRES names the prefix of PostgreSQL 18 or later, which
-`.ci/install --full` provides. Everything runs in new namespaces. Exit status 77: root or a program is missing.
+`.ci/install services` provides. Everything runs in new namespaces. Exit status 77: root or a program is missing.
 """
 
 import os
