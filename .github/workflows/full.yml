@@ -4,12 +4,35 @@ on:
   schedule:
     - cron: "17 2 * * *"
   workflow_dispatch:
+    inputs:
+      member-seeds:
+        description: The number of seeds in the part `members`
+        default: "1000"
 
 permissions:
   contents: read
 
 jobs:
+  list:
+    runs-on: ubuntu-24.04
+    timeout-minutes: 10
+    outputs:
+      parts: ${{ steps.list.outputs.parts }}
+    steps:
+      - uses: actions/checkout@v5
+        with:
+          persist-credentials: false
+      - id: list
+        shell: bash
+        run: .ci/full --list | jq --raw-input --null-input --raw-output '"parts=\([inputs])"' >>"$GITHUB_OUTPUT"
+
   full:
+    name: ${{ matrix.part }}
+    needs: list
+    strategy:
+      fail-fast: false
+      matrix:
+        part: ${{ fromJSON(needs.list.outputs.parts) }}
     runs-on: ubuntu-24.04
     timeout-minutes: 360
     steps:
@@ -19,4 +42,16 @@ jobs:
           # The checks of compatibility build earlier releases.
           fetch-depth: 0
       - run: rustup default 1.95.0
-      - run: sudo env "PATH=$PATH" "RUSTUP_HOME=$HOME/.rustup" "CARGO_HOME=$HOME/.cargo" .ci/full
+      # Without micromamba, the steps that need zig or PostgreSQL 18 are skipped.
+      - uses: mamba-org/setup-micromamba@v2
+        with:
+          init-shell: none
+          post-cleanup: none
+      # Tests start the binary as other users and in user namespaces, where even root cannot enter a private home directory.
+      - run: chmod o+x "$HOME"
+      - run: sudo env "PATH=$PATH" "RUSTUP_HOME=$HOME/.rustup" "CARGO_HOME=$HOME/.cargo" "MEMBER_SEEDS=$MEMBER_SEEDS" .ci/full ${{ matrix.part }}
+        env:
+          MEMBER_SEEDS: ${{ inputs.member-seeds }}
+      # A job also succeeds if it has skipped a step, and this shows the difference.
+      - if: always()
+        run: cat target/full/${{ matrix.part }} >>"$GITHUB_STEP_SUMMARY"
