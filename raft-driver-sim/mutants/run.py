@@ -2,21 +2,34 @@
 """Plants known bugs in a copy of the core, the member, the transport and the driver, and runs the layers of checks on it that must notice them.
 
 usage: run.py [NAME [LAYER]]   NAME is a bug of bugs.toml, or "none" for the core without a bug, which must pass.
-                               Default: "none" and all bugs, each with the layers that bugs.toml names for it.
+                               Default: all bugs, each with the layers that bugs.toml names for it.
+       run.py --layer LAYER    all bugs of one layer
+       run.py --slice K/N      the Kth of N equal parts of the bugs
        run.py --check          only check that all bugs can still be planted
        run.py --list           list bugs and layers
 
 One build, in target/mutants, holds all bugs. The variable PLANTED_BUG chooses one when a test runs.
-A test that takes five minutes counts as a failure.
-Exit status: 0 every bug is found by each of its layers; 1 a layer misses a bug, or fails without one;
+A run without NAME skips the bugs that were already found in the same sources. Delete target/mutants/found to repeat them.
+Exit status: 0 every bug is found by each of its layers; 1 a bug is missed or undecided, or a test fails without one;
 2 a bug cannot be planted, or the changed core does not compile.
 """
 
+import hashlib
+import json
 import os
+import re
+import signal
 import subprocess
 import sys
+import time
 import tomllib
+from collections import Counter
+from collections.abc import Iterator
+from concurrent.futures import ThreadPoolExecutor, as_completed, wait
+from functools import cache
 from pathlib import Path
+from threading import Lock
+from typing import NamedTuple
 
 HERE = Path(__file__).resolve().parent
 ROOT = HERE.parent.parent
@@ -27,46 +40,62 @@ NONE = "none"
 FILES = {"bugs.toml": 2, "member.toml": 1, "driver.toml": 1}
 BUGS = {bug["name"]: bug | {"least": least} for file, least in FILES.items() for bug in tomllib.loads((HERE / file).read_text())["bug"]}
 
-CORE = ["-p", "raft-core-tests"]
-REPLICA = ["-p", "raft-replica-tests"]
-SIM = ["-p", "raft-driver-sim-tests"]
-DRIVER = ["-p", "raft-driver-mio"]
-FUZZ = ["--manifest-path", "fuzz/Cargo.toml", "--no-default-features", "--test", "replay"]
-# The arguments of `cargo test`, before and after `--`.
+CORE = "raft-core/tests"
+REPLICA = "raft-core/replica/tests"
+SIM = "raft-driver-sim/tests"
+DRIVER = "raft-driver-mio"
+DRIVER_FILES = "raft-driver-mio/files"
+THREADS = "raft-driver-mio/testbed/threads"
+FUZZ = "fuzz"
+# The arguments of `cargo test` for the packages outside the workspace.
+SEPARATE = {THREADS: ("--tests",), FUZZ: ("--no-default-features", "--test=replay")}
+# The tests of these packages have deadlines in real time, so a busy machine can make them fail.
+REAL_TIME = (DRIVER, DRIVER_FILES)
+# The folder of the package, the name of the test binary (None for all), and the arguments that select the tests.
 LAYERS = {
-    "rules": (CORE + ["--test", "all"], ["rules::"]),
-    "any-event": (CORE + ["--test", "all"], ["contract::"]),
-    "log": (CORE + ["--test", "all"], ["log::", "--skip", "any_order"]),
-    "any-order": (CORE + ["--test", "all"], ["any_order"]),
-    "explorer": (SIM + ["--test", "all"], ["explore::"]),
-    "swarm": (SIM + ["--test", "all"], ["swarm::"]),
-    "simulated-log": (SIM + ["--test", "all"], ["log::"]),
-    "replica": (REPLICA + ["--test", "all"], ["replica::"]),
-    "simulated-replica": (SIM + ["--test", "all"], ["replicated::"]),
-    "lab-4": (SIM + ["--test", "all"], ["lab_4"]),
-    "member": (REPLICA + ["--test", "unit"], ["member::", "files::", "sequence::"]),
-    "store": (REPLICA + ["--test", "all"], ["kv::"]),
-    "store-units": (REPLICA + ["--test", "unit"], ["kv::"]),
-    "simulated-store": (SIM + ["--test", "all"], ["kv::"]),
-    "net": (["-p", "raft-net"], []),
-    "simulated-member": (SIM + ["--test", "all"], ["members::"]),
-    "simulated-links": (SIM + ["--test", "unit"], ["wire::"]),
-    "searched-member": (SIM + ["--test", "all"], ["search::"]),
-    "replicated": (DRIVER + ["--test", "all"], ["node::"]),
-    "descriptors": (["-p", "raft-files"], []),
-    "files": (["-p", "raft-files", "--test", "all"], ["kernel::"]),
-    "threads": (["--manifest-path", "raft-driver-mio/testbed/threads/Cargo.toml"], []),
-    "system-calls": (DRIVER + ["--test", "all"], ["syncs::"]),
-    "reload": (DRIVER + ["--test", "all"], ["reload::"]),
-    "reload-model": (DRIVER + ["--bin", "raft"], ["reload::secret::"]),
-    "hooks": (DRIVER + ["--bin", "raft"], ["hooks::"]),
-    "http": (DRIVER + ["--test", "all"], ["operator::http::"]),
-    "exec": (DRIVER + ["--test", "all"], ["exec::faults::", "exec::health::", "exec::orderly::"]),
-    "backups": (DRIVER + ["--test", "all"], ["operator::backups::"]),
-    "sockets": (DRIVER + ["--lib"], ["node::"]),
-    "figure2": (FUZZ, ["figure2"]),
-    "fuzz": (FUZZ, ["--skip", "figure2"]),
+    "rules": (CORE, "all", ["rules::"]),
+    "any-event": (CORE, "all", ["contract::"]),
+    "log": (CORE, "all", ["log::", "--skip", "any_order"]),
+    "any-order": (CORE, "all", ["any_order"]),
+    "explorer": (SIM, "all", ["explore::"]),
+    "swarm": (SIM, "all", ["swarm::"]),
+    "simulated-log": (SIM, "all", ["log::"]),
+    "replica": (REPLICA, "all", ["replica::"]),
+    "simulated-replica": (SIM, "all", ["replicated::"]),
+    "lab-4": (SIM, "all", ["lab_4"]),
+    "member": (REPLICA, "unit", ["member::", "files::", "sequence::"]),
+    "store": (REPLICA, "all", ["kv::"]),
+    "store-units": (REPLICA, "unit", ["kv::"]),
+    "simulated-store": (SIM, "all", ["kv::"]),
+    "net": ("raft-core/net", None, []),
+    "simulated-member": (SIM, "all", ["members::"]),
+    "simulated-links": (SIM, "unit", ["wire::"]),
+    "searched-member": (SIM, "all", ["search::"]),
+    "replicated": (DRIVER, "all", ["node::"]),
+    "descriptors": (DRIVER_FILES, None, ["descriptors::", "tests::"]),
+    "files": (DRIVER_FILES, "all", ["kernel::"]),
+    "threads": (THREADS, None, []),
+    "system-calls": (DRIVER, "all", ["syncs::"]),
+    "reload": (DRIVER, "all", ["reload::"]),
+    "reload-model": (DRIVER, "raft", ["reload::secret::"]),
+    "hooks": (DRIVER, "raft", ["hooks::"]),
+    "http": (DRIVER, "all", ["operator::http::"]),
+    "exec": (DRIVER, "all", ["exec::faults::", "exec::health::", "exec::orderly::"]),
+    "backups": (DRIVER, "all", ["operator::backups::"]),
+    "sockets": (DRIVER, "raft_driver_mio", ["node::"]),
+    "figure2": (FUZZ, "replay", ["figure2"]),
+    "fuzz": (FUZZ, "replay", ["--skip", "figure2"]),
 }
+# The suffix of the slow tests, which `cargo test` ignores.
+SLOW = "_in_ci"
+# After how many seconds a test is killed. The limit in real time exceeds the tests' own deadlines.
+LIMIT, REAL_TIME_LIMIT, SEARCH_LIMIT = 900, 180, 60
+# A failure in real time that takes this many seconds may be a test's own deadline.
+SHORTEST_DEADLINE = 25
+# Such a failure counts only if the test passes this many times faster without the bug.
+MARGIN = 10
+# A bug that makes every test hang must not take hours.
+MAX_UNDECIDED = 5
 PLANTED = """
 extern crate std as planted_std;
 pub(crate) fn planted(name: &str) -> bool {
@@ -101,13 +130,15 @@ def plant():
 
 
 def copy_source():
-    """Updates the copy. Unchanged files keep their time stamps, so that cargo does not build them again."""
+    """Updates the copy, and returns its hash. Unchanged files keep their time stamps, so that cargo does not build them again."""
     changed = {path: text.encode() for path, text in plant().items()}
     command = ["git", "ls-files", "-z", "--cached", "--others", "--exclude-standard"]
     listed = subprocess.run(command, cwd=ROOT, check=True, capture_output=True, text=True).stdout
     wanted = {name for name in listed.split("\0") if name and (ROOT / name).is_file()}
-    for name in wanted:
+    digest = hashlib.sha256()
+    for name in sorted(wanted):
         data, copy = changed.get(ROOT / name) or (ROOT / name).read_bytes(), SOURCE / name
+        digest.update(name.encode() + hashlib.sha256(data).digest())
         if not copy.is_file() or copy.read_bytes() != data:
             copy.parent.mkdir(parents=True, exist_ok=True)
             copy.write_bytes(data)
@@ -115,34 +146,181 @@ def copy_source():
     for copy in [path for path in SOURCE.rglob("*") if path.is_file()]:
         if str(copy.relative_to(SOURCE)) not in wanted:
             copy.unlink()
+    return digest.hexdigest()
 
 
-def test(layer, bug=None, build_only=False):
-    """Builds or runs the tests of a layer, and returns whether they pass."""
-    build, run = LAYERS[layer]
-    named = BUGS.get(bug, {}).get("test", "")
-    if any(named.startswith(prefix) for prefix in run):
-        if not cargo_test(build, ["--exact", named], bug):
-            return False
-        print(f"{bug}: {named} does not find it, so the whole layer runs", flush=True)
-    return cargo_test(build, run, bug, build_only)
+class Test(NamedTuple):
+    folder: str
+    binary: str
+    name: str
 
 
-def cargo_test(build, run, bug, build_only=False):
-    command = ["cargo", "test", "--locked", *build] + (["--no-run"] if build_only else ["--", *run])
-    env = dict(os.environ, CARGO_TARGET_DIR=str(BUILD))
-    if bug:
-        env["PLANTED_BUG"] = bug
-    if build_only:
-        done = subprocess.run(command, cwd=SOURCE, env=env, capture_output=True, text=True)
-        if done.returncode != 0:
-            fail(f"the changed core does not build:\n{done.stderr[-3000:]}")
-        return True
-    # One failed test is enough, so the rest of the layer does not run.
-    with subprocess.Popen(["timeout", "300", *command], cwd=SOURCE, env=env, stdout=subprocess.PIPE, stderr=subprocess.DEVNULL, text=True) as tests:
-        if any(line.endswith("... FAILED\n") for line in tests.stdout):
-            tests.terminate()
-    return tests.returncode == 0
+class Result(NamedTuple):
+    status: int
+    seconds: float
+
+
+@cache
+def build(*arguments: str) -> list[tuple[Path, str, str]]:
+    """Returns the package's folder, the name and the path of each test binary."""
+    command = ["cargo", "test", "--locked", "--no-run", "--message-format=json", *arguments]
+    # Without the settings of .ci/steps.sh, a corrected bug needs only an incremental build, and a run by hand shares that build.
+    env = {name: value for name, value in os.environ.items() if name not in ("CARGO_INCREMENTAL", "CARGO_PROFILE_DEV_CODEGEN_UNITS")}
+    done = subprocess.run(command, cwd=SOURCE, env=env | {"CARGO_TARGET_DIR": str(BUILD)}, stdout=subprocess.PIPE, text=True, check=False)
+    messages = [json.loads(line) for line in done.stdout.splitlines() if line.startswith("{")]
+    if done.returncode != 0:
+        errors = [it["message"]["rendered"] for it in messages if it.get("message", {}).get("level") == "error"]
+        fail(f"the changed core does not build:\n{''.join(errors)}")
+    binaries = [it for it in messages if it.get("executable") and it["profile"]["test"]]
+    return sorted((Path(it["manifest_path"]).parent, it["target"]["name"], it["executable"]) for it in binaries)
+
+
+def list_tests(*command: str) -> list[str]:
+    return re.findall(r"^(.*): test$", subprocess.check_output([*command, "--list"], text=True), re.MULTILINE)
+
+
+@cache
+def tests_of(layer: str) -> list[Test]:
+    folder, wanted, filters = LAYERS[layer]
+    # Each selection of packages has other features, and would compile the member and the simulator again.
+    arguments = (f"--manifest-path={folder}/Cargo.toml", *SEPARATE[folder]) if folder in SEPARATE else ("--workspace", "--tests")
+    tests = []
+    for package, target, binary in build(*arguments):
+        if package == SOURCE / folder and wanted in (None, target):
+            # The other ignored tests are measurements, or child processes of tests.
+            ignored = list_tests(binary, "--ignored")
+            tests += [Test(folder, binary, name) for name in list_tests(binary, *filters) if name.endswith(SLOW) or name not in ignored]
+    if not tests:
+        fail(f"the layer {layer} has no tests: correct it in LAYERS")
+    return tests
+
+
+def run(test: Test, bug: str, limit: float) -> Result:
+    command = ["timeout", "--signal=KILL", str(limit), test.binary, "--include-ignored", "--exact", test.name]
+    # With a single thread, the harness would run the test on the main thread, unlike `cargo test`.
+    env = os.environ | {"PLANTED_BUG": bug, "RUST_TEST_THREADS": "16"}
+    log = WORK / "logs" / bug / test.name
+    log.parent.mkdir(parents=True, exist_ok=True)
+    began = time.monotonic()
+    with log.open("w") as output:
+        status = subprocess.call(command, cwd=SOURCE / test.folder, env=env, stdin=subprocess.DEVNULL, stdout=output, stderr=output)
+    if status == 0 and bug != NONE:
+        log.unlink(missing_ok=True)
+    return Result(status, time.monotonic() - began)
+
+
+baselines: dict[Test, Result] = {}
+locks: dict[Test, Lock] = {}
+
+
+def baseline(test: Test) -> Result:
+    """The result without a bug."""
+    with locks.setdefault(test, Lock()):
+        if test not in baselines:
+            baselines[test] = run(test, NONE, LIMIT)
+        return baselines[test]
+
+
+def candidates(bug: str, layer: str) -> Iterator[tuple[Test, float]]:
+    """Yields the tests with their time limits: the one that the bug names, the default tests from the fastest on, and the slow tests."""
+    tests = tests_of(layer)
+    named = [it for it in tests if it.name.removesuffix(SLOW) == BUGS[bug].get("test", "").removesuffix(SLOW)]
+    for test in named:
+        yield test, LIMIT
+        print(f"{bug}: {test.name} does not find it, so the whole layer runs", flush=True)
+    others = [it for it in tests if it not in named]
+    for test in sorted(others, key=lambda it: LIMIT if it.name.endswith(SLOW) else baseline(it).seconds):
+        yield test, SEARCH_LIMIT + MARGIN * baseline(test).seconds
+
+
+def confirm(test: Test, bug: str) -> str | None:
+    """Repeats a failure in real time, while the same test keeps running without the bug, and so under the same load."""
+    with ThreadPoolExecutor(1) as pool:
+        repetition = pool.submit(run, test, bug, REAL_TIME_LIMIT)
+        controls: list[Result] = []
+        while len(controls) < 3 or not repetition.done():
+            controls.append(run(test, NONE, REAL_TIME_LIMIT))
+            wait([repetition], timeout=2)
+    result = repetition.result()
+    if result.status == 0 or any(it.status != 0 for it in controls):
+        return None
+    if result.seconds < SHORTEST_DEADLINE:
+        return "found"
+    return "found as a hang" if result.seconds >= MARGIN * max(it.seconds for it in controls) else None
+
+
+def judge(bug: str, layer: str) -> tuple[str, list[Test]]:
+    """Returns the verdict, and the tests that it rests on."""
+    if bug == NONE:
+        failed = [test for test in tests_of(layer) if baseline(test).status != 0]
+        return "FAILS" if failed else "passes", failed
+    undecided = []
+    for test, limit in candidates(bug, layer):
+        if baseline(test).status != 0:
+            continue
+        status = run(test, bug, REAL_TIME_LIMIT if test.folder in REAL_TIME else limit).status
+        if status == 0:
+            continue
+        if test.folder in REAL_TIME:
+            if verdict := confirm(test, bug):
+                return verdict, [test]
+        # A failed assertion, or an abort such as a stack overflow. A test that was killed from outside has shown nothing.
+        elif status in (101, -signal.SIGABRT):
+            return "found", [test]
+        undecided.append(test)
+        if len(undecided) == MAX_UNDECIDED:
+            break
+    return "UNDECIDED" if undecided else "MISSED", undecided
+
+
+def select(arguments: list[str]) -> list[tuple[str, str]]:
+    """The bug and the layer of each run."""
+    runs = [(name, layer) for name, bug in BUGS.items() for layer in bug["layers"]]
+    match arguments:
+        case []:
+            return runs
+        case ["--layer", layer] if layer in LAYERS:
+            return [it for it in runs if it[1] == layer]
+        case ["--slice", text] if re.fullmatch(r"\d+/\d+", text):
+            number, count = map(int, text.split("/"))
+            if 1 <= number <= count:
+                return runs[len(runs) * (number - 1) // count : len(runs) * number // count]
+        case [name] if name in (NONE, *BUGS):
+            return [(name, layer) for layer in BUGS.get(name, {}).get("layers", LAYERS)]
+        case [name, layer] if name in (NONE, *BUGS) and layer in LAYERS:
+            return [(name, layer)]
+    return []
+
+
+def judge_all(runs: list[tuple[str, str]], found: Path, resumes: bool) -> bool:
+    """The folder `found` has a file with the verdict of each run that has found its bug."""
+    found.mkdir(parents=True, exist_ok=True)
+    earlier = {it: file.read_text() for it in runs if resumes and (file := found / ".".join(it)).exists()}
+    if earlier:
+        print(f"{len(earlier)} of {len(runs)} verdicts come from earlier runs on the same sources", flush=True)
+    remaining, verdicts = [it for it in runs if it not in earlier], Counter(earlier.values())
+    for _, layer in remaining:
+        tests_of(layer)
+    # One more than the cores, because the tests in real time mostly wait.
+    with ThreadPoolExecutor((os.cpu_count() or 1) + 1) as pool:
+        futures = {pool.submit(judge, *it): it for it in remaining}
+        for future in as_completed(futures):
+            (name, layer), (verdict, tests) = futures[future], future.result()
+            print(f"{name}: {layer}: {verdict}", *(f"({it.name})" for it in tests), flush=True)
+            verdicts[verdict] += 1
+            if verdict.startswith("found"):
+                (found / f"{name}.{layer}").write_text(verdict)
+            else:
+                (found / f"{name}.{layer}").unlink(missing_ok=True)
+    broken = [test for test, result in baselines.items() if result.status != 0]
+    for test in broken:
+        print(f"{test.name} FAILS without a bug")
+        # The next run must not pass merely because it skips this test.
+        for name, layer in remaining:
+            if test in tests_of(layer):
+                (found / f"{name}.{layer}").unlink(missing_ok=True)
+    print(", ".join(f"{count} {verdict}" for verdict, count in verdicts.most_common()))
+    return not broken and set(verdicts) <= {"found", "found as a hang", "passes"}
 
 
 def main(arguments):
@@ -155,21 +333,10 @@ def main(arguments):
         plant()
         print(f"{len(BUGS)} bugs can be planted")
         return True
-    if len(arguments) == 2 and arguments[0] == "--layer":
-        names = [name for name, bug in BUGS.items() if arguments[1] in bug["layers"]]
-        return all([main([name, arguments[1]]) for name in [NONE, *names]])
-    names = arguments[:1] or [NONE, *BUGS]
-    if len(arguments) > 2 or names[0] not in [NONE, *BUGS] or not set(arguments[1:]) <= set(LAYERS):
-        fail(__doc__)
-    copy_source()
-    runs = [(name, layer) for name in names for layer in arguments[1:] or BUGS.get(name, {}).get("layers", LAYERS)]
-    for layer in dict.fromkeys(layer for _, layer in runs):
-        test(layer, build_only=True)
-    good = True
-    for name, layer in runs:
-        passes = test(layer, bug=name)
-        good &= passes == (name == NONE)
-        print(f"{name}: {layer} {'passes' if passes else 'fails'}", flush=True)
+    runs = select(arguments) or fail(__doc__)
+    # After a KeyboardInterrupt, the threads would still run all remaining bugs.
+    signal.signal(signal.SIGINT, signal.SIG_DFL)
+    good = judge_all(runs, WORK / "found" / copy_source(), resumes=not arguments or arguments[0].startswith("--"))
     print("PASS" if good else "FAIL")
     return good
 
