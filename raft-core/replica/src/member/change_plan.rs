@@ -88,7 +88,7 @@ impl ChangePlan {
         self.succession.is_none() && matches!(self.goals.front(), Some(Goal::Remove(_)))
     }
 
-    /// Why it is not, as a sentence.
+    /// Why the change is not complete yet, as a sentence.
     pub fn waits_for(&self) -> &str {
         &self.waits_for
     }

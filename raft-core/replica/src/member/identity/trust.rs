@@ -1,4 +1,4 @@
-//! Decides whose word can stop this member, or make it give up its disk.
+//! Decides which peers this member trusts enough to stop, or to give up its disk.
 //!
 //! A peer can claim that the cluster was recovered, that it has lost writes, or that this disk is old, replaced or removed. But any data
 //! directory that has ever existed makes such claims if an operator attaches it to a host: an old copy has a history of its own, and the

@@ -27,7 +27,7 @@ pub struct Contact {
     pub acknowledged: Option<Duration>,
     /// The round-trip times of these heartbeats.
     pub round_trips: Timings,
-    /// The latest of them.
+    /// The latest round-trip time.
     round_trip: Duration,
     /// The latest round whose response was timed.
     timed: Option<(Term, Round)>,

@@ -121,7 +121,7 @@ pub struct LogStatus {
     /// The members that keep a higher version from becoming active, because of their binary or their limit, or because they have never
     /// started. It includes those that wait for a replacement disk. It is empty if this node knows of no higher version.
     pub version_held_by: Vec<NodeId>,
-    /// For the verdict: by how many the voters on which the leader counts exceed a majority. `None` without a heartbeat of a leader of 0.1.5
+    /// For the verdict: the number of healthy voters minus the quorum size. `None` without a heartbeat of a leader of 0.1.5
     /// or later. Not a stable interface.
     #[doc(hidden)]
     pub spare_voters: Option<usize>,
