@@ -35,8 +35,8 @@ pub struct Options {
     pub lease: Option<Duration>,
     /// The election rules. Default: [`Protocol::Standard`].
     pub protocol: Protocol,
-    /// Whether this voter is a witness, which votes but does not campaign. As an exception, a witness with a log campaigns if no other
-    /// voter seems able to win, and then transfers leadership as soon as it can. Default: `false`.
+    /// Whether this voter is a witness, which votes and stores the whole log, but does not campaign. As an exception, a witness with a log
+    /// campaigns if no other voter seems able to win, and then transfers leadership as soon as it can. Default: `false`.
     pub witness: bool,
     /// The election priority: which voters campaign first when they lose their leader at the same time. Default: [`Turn::ANY`].
     pub turn: Turn,

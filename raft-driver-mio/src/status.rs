@@ -50,7 +50,8 @@ pub struct Status {
     pub leader: Option<NodeId>,
     /// The address of that leader.
     pub leader_address: Option<SocketAddr>,
-    /// Whether this node may act as leader right now: see [`Handle::serving`](crate::Handle::serving).
+    /// Whether this node acts as leader right now, as [`Handle::serving`](crate::Handle::serving) reports it, which is stricter than
+    /// [`Handle::active`](crate::Handle::active).
     pub active: bool,
     /// The time left on the lease, or 0 without one. A leader with a lease is not yet active while the previous leader's work may still be
     /// running.
@@ -74,7 +75,7 @@ pub struct Status {
     /// [`Handle::hand_over`](crate::Handle::hand_over). This is also set while the successor catches up on the log.
     #[serde(default)]
     pub handing_over: bool,
-    /// Whether the node is a witness: it votes but never campaigns.
+    /// Whether the node is a witness: it votes and stores all data like any voter, but does not campaign.
     pub witness: bool,
     /// Whether the node is dropping all datagrams, after [`Handle::isolate`](crate::Handle::isolate).
     pub isolated: bool,

@@ -157,7 +157,7 @@ impl LogStatus {
     }
 }
 
-/// A member of a cluster.
+/// The status record of one member of a cluster, not the running member itself.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[non_exhaustive]
 pub struct MemberStatus {
@@ -165,7 +165,8 @@ pub struct MemberStatus {
     pub id: NodeId,
     /// Whether it votes. A new member first receives the log.
     pub votes: bool,
-    /// Whether it is a read replica: a member that serves clients, but does not vote until an operator promotes it.
+    /// Whether it is a read replica, so this is false for a learner that is joining as a voter. A read replica serves clients, but does
+    /// not vote until an operator promotes it.
     #[serde(default)]
     #[doc(alias = "read_replica")]
     pub learner: bool,
