@@ -1,6 +1,7 @@
 //! A complete Raft node without I/O: request forwarding, reads, snapshots, membership changes, self-healing and full disks.
 //!
-//! Use this module to run a node in your own runtime. Start with [`Inline`], which runs the other four parts on the calling thread.
+//! Use this module to run a node in your own runtime. Start with [`Inline`], which runs the other four parts on the calling thread. The manual has
+//! a complete driver and the rules for its transport, in `raft-driver-mio/docs/manual/runtime.md`.
 //!
 //! | part | purpose |
 //! |---|---|

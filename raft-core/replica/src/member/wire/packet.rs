@@ -133,7 +133,11 @@ pub enum LinkOrder {
     /// Connect to the peer if necessary, and report [`LinkEvent::Room`] once, as soon as the channel has send credit. The member repeats
     /// this each election timeout.
     Connect(NodeId, Channel),
-    /// The queued packets for this peer are obsolete. A transport may drop them with their connection.
+    /// Drop the queued packets for this peer, and close the streams on which you send to it. The next packet or [`Connect`](Self::Connect)
+    /// opens a new one. You need not report [`LinkEvent::Broken`] for this.
+    ///
+    /// The member orders this when it loses its leader or its leadership. That often follows a partition, which may have killed the
+    /// streams without any error. A transport that keeps them then delivers nothing until it notices.
     Reset(NodeId),
 }
 
@@ -164,6 +168,9 @@ pub enum LinkEvent {
     #[doc(alias = "credit")]
     Room(Channel, usize),
     /// The connection to the peer has ended, and packets may be lost.
+    ///
+    /// Also close a stream and report this if the peer has not acknowledged its bytes for several election timeouts. A write to a dead
+    /// TCP connection succeeds while the buffer has space, so a timeout on the write does not show that.
     Broken,
     /// More bytes of an unfinished frame have arrived from the peer. Without this event, a frame that takes longer than two
     /// election timeouts causes an election.
