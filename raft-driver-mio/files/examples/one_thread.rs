@@ -1,6 +1,7 @@
 //! Three complete members on one thread, without a runtime: `cargo run -p raft-files --example one_thread`.
 //!
-//! The files are real, but the network is a queue and the clock skips every wait. `serve` works unchanged in a real event loop.
+//! The files are real, but the network is a queue and the clock skips every wait. The queue takes no time and connects fixed members, so
+//! it needs no addresses, timeouts or priorities. The example `tokio` has those.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::path::Path;
@@ -8,11 +9,11 @@ use std::time::Duration;
 
 use raft_core::{Config, NodeId, Options};
 use raft_files::StateDir;
-use raft_replica::member::{Inline, Input, LinkEvent, LinkOrder, Output, Settings, Start};
+use raft_replica::member::{Channel, Inline, Input, LinkEvent, LinkOrder, Output, Settings, Start};
 use raft_replica::{At, StateMachine};
 
 type Result<T = ()> = std::result::Result<T, Box<dyn std::error::Error>>;
-/// Inputs in flight, each with its receiver.
+/// Packets and send credit in flight, each with its receiver.
 type Network = VecDeque<(NodeId, Input)>;
 
 const IDS: [NodeId; 3] = [NodeId(1), NodeId(2), NodeId(3)];
@@ -30,6 +31,17 @@ impl StateMachine for Sum {
     }
 }
 
+fn open(folder: &Path, id: NodeId, now: Duration) -> Result<Inline<Sum>> {
+    let config = Config::new(id, Options::default())?;
+    // `Auto` bootstraps, restarts or rejoins, as needed.
+    let mut settings = Settings::new("sum", config, Start::Auto);
+    // An address is any text that your transport understands.
+    settings.peers = IDS.map(|id| (id, id.to_string())).into();
+    let dir = StateDir::create(&folder.join(id.to_string()))?;
+    let rng = Box::new(rand_core::UnwrapErr(getrandom::SysRng));
+    Ok(Inline::open(settings, dir, Sum(0), rng, now)?)
+}
+
 /// Executes the member's outputs, and returns how long it may sleep. Call it after each input.
 fn serve(
     member: &mut Inline<Sum>,
@@ -45,8 +57,15 @@ fn serve(
                 let event = LinkEvent::Room(channel, 1 << 20);
                 network.push_back((from, Input::Link { peer, event }));
             }
+            Output::Link(LinkOrder::Reset(peer)) => network.retain(|(to, input)| match input {
+                Input::Packet {
+                    from: sender,
+                    packet,
+                } => (*sender, *to) != (from, peer) || packet.channel() == Channel::Datagram,
+                _ => true,
+            }),
             Output::Run(job) => _ = member.run(job),
-            Output::Link(_) | Output::Publish(_) | Output::Notice(_) => {}
+            Output::Link(LinkOrder::Peers(_)) | Output::Publish(_) | Output::Notice(_) => {}
             Output::Stop(result) => result?,
             Output::Wait(time) => return Ok(time),
         }
@@ -61,14 +80,35 @@ struct Cluster {
 }
 
 impl Cluster {
-    fn start(&mut self, folder: &Path, id: NodeId, start: Start) -> Result {
-        let mut settings = Settings::new("sum", Config::new(id, Options::default())?, start);
-        settings.peers = IDS.map(|id| (id, id.to_string())).into();
-        let dir = StateDir::create(&folder.join(id.to_string()))?;
-        let rng = Box::new(rand_core::UnwrapErr(getrandom::SysRng));
-        let member = Inline::open(settings, dir, Sum(0), rng, self.now)?;
-        self.members.insert(id, member);
+    fn start(&mut self, folder: &Path, id: NodeId) -> Result {
+        self.members.insert(id, open(folder, id, self.now)?);
+        self.break_links(id);
         Ok(())
+    }
+
+    fn crash(&mut self, id: NodeId) {
+        self.members.remove(&id);
+        self.network
+            .retain(|(_, input)| !matches!(input, Input::Packet { from, .. } if *from == id));
+        self.break_links(id);
+    }
+
+    /// Tells the others that their packets for this member were lost.
+    fn break_links(&mut self, peer: NodeId) {
+        for (_, member) in self.members.iter_mut().filter(|(id, _)| **id != peer) {
+            let event = LinkEvent::Broken;
+            member.handle(Input::Link { peer, event });
+        }
+    }
+
+    /// Takes the first input whose receiver has space for it.
+    fn next_input(&mut self) -> Option<(NodeId, Input)> {
+        let may_arrive = |(to, input): &(NodeId, Input)| match (self.members.get(to), input) {
+            (Some(member), Input::Packet { packet, .. }) => member.member().takes(packet.channel()),
+            _ => true,
+        };
+        let index = self.network.iter().position(may_arrive)?;
+        self.network.remove(index)
     }
 
     fn member(&mut self, id: NodeId) -> Result<&mut Inline<Sum>> {
@@ -85,7 +125,7 @@ impl Cluster {
             if let Some(found) = find(self.member(id)?) {
                 return Ok(found);
             }
-            match self.network.pop_front() {
+            match self.next_input() {
                 Some((to, input)) => _ = self.member(to).map(|member| member.handle(input)),
                 None => self.now += wait,
             }
@@ -97,7 +137,7 @@ impl Cluster {
 fn main() -> Result {
     let (folder, mut cluster) = (tempfile::tempdir()?, Cluster::default());
     for id in IDS {
-        cluster.start(folder.path(), id, Start::Found)?;
+        cluster.start(folder.path(), id)?;
     }
     let leader = cluster.until(IDS[0], |it| it.member().view().leader)?;
     let (follower, now) = (NodeId(leader.0 % 3 + 1), cluster.now);
@@ -105,8 +145,7 @@ fn main() -> Result {
     cluster.until(leader, |it| {
         (it.machine().state().ok()?.0 == 5).then_some(())
     })?;
-    cluster.members.remove(&leader);
-    cluster.network.clear();
+    cluster.crash(leader);
     println!("the leader has added 5, and crashes before it responds to the follower");
 
     // The follower retries its command with the next leader.
@@ -117,7 +156,7 @@ fn main() -> Result {
     let (_, result) = cluster.until(follower, Inline::next_answer)?;
     println!("it adds 2, and gets {}", result?);
 
-    cluster.start(folder.path(), leader, Start::Restart)?;
+    cluster.start(folder.path(), leader)?;
     let now = cluster.now;
     cluster.member(leader)?.begin_read(now);
     let sum = cluster.until(leader, |it| Some(it.next_read()?.1.map(|sum| sum.0)))?;

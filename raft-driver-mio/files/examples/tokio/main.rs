@@ -3,20 +3,17 @@
 //!
 //! The transport does not authenticate its peers, so it listens on loopback. Between hosts, use mutual TLS.
 
+mod transport;
+
 use std::collections::BTreeMap;
 use std::{env, io, thread, time::Duration};
 
 use raft_core::{Config, NodeId, Options};
 use raft_replica::member::{MemberChange::*, *};
-use tokio::io::{AsyncReadExt, AsyncWriteExt};
-use tokio::net::{TcpListener, TcpStream};
-use tokio::sync::mpsc::{self, Sender, UnboundedSender};
-use tokio::time::{sleep, timeout};
+use tokio::{net, sync::mpsc, time::sleep};
+use transport::Transport;
 
 type Result<T = ()> = std::result::Result<T, Box<dyn std::error::Error + Send + Sync>>;
-/// The packets for one channel of one peer. `None` requests send credit.
-type Queue = UnboundedSender<Option<Packet>>;
-const TIMEOUT: Duration = Duration::from_secs(10);
 
 #[derive(Clone, Debug, Default, serde::Serialize, serde::Deserialize)]
 struct Visits(BTreeMap<String, u64>);
@@ -53,19 +50,14 @@ async fn main() -> Result {
     let mut settings = Settings::new("visits", Config::new(id, Options::default())?, start);
     settings.peers = [1, 2, 3].map(|n| (NodeId(n), address(NodeId(n)))).into();
     settings.limits.log = 64 << 10; // Tiny, so that you see snapshots.
-    let listener = TcpListener::bind(address(id)).await?;
+    let listener = net::TcpListener::bind(address(id)).await?;
+    let mut transport = Transport::new(&settings, address(id), listener);
     let dir = raft_files::StateDir::create(format!("tokio-{id}").as_ref())?;
     let rng = Box::new(rand_core::UnwrapErr(getrandom::SysRng));
     let began = boot_time::Instant::now();
     let mut member = Inline::open(settings, dir, Visits::default(), rng, began.elapsed())?;
-    let [(urgent, mut urgents), (other, mut others)] = [256, 4].map(mpsc::channel);
-    let ((typed, mut lines), mut links) = (mpsc::channel(1), BTreeMap::new());
+    let (typed, mut lines) = mpsc::channel(1);
     thread::spawn(move || io::stdin().lines().try_for_each(|l| typed.blocking_send(l)));
-    let mut send = |to, channel, packet| {
-        links.retain(|_, queue: &mut Queue| !queue.is_closed());
-        let new = || connect(id, to, channel, urgent.clone());
-        _ = links.entry((to, channel)).or_insert_with(new).send(packet);
-    };
     eprintln!("listening on {}: press Enter for the commands", address(id));
     loop {
         // `next` waits for the disk. Inside a spawned task, wrap it in `block_in_place`.
@@ -78,18 +70,14 @@ async fn main() -> Result {
         }
         let has_capacity = member.member().takes(Channel::Ordered);
         match output {
-            Output::Send { to, packet } => send(to, packet.channel(), Some(packet)),
-            Output::Link(LinkOrder::Connect(to, channel)) => send(to, channel, None),
+            Output::Send { to, packet } => transport.send(to, packet),
+            Output::Link(order) => transport.execute(order),
             Output::Notice(Notice::Reply(_, Reply::Step(step))) => println!("{step:?}"),
-            Output::Link(_) | Output::Notice(_) | Output::Publish(_) | Output::Run(_) => {}
+            Output::Notice(_) | Output::Publish(_) | Output::Run(_) => {}
             Output::Stop(result) => return Ok(result?),
             Output::Wait(time) => tokio::select! {
                 () = sleep(time) => {}
-                Some(input) = urgents.recv() => member.handle(input),
-                Some(input) = others.recv(), if has_capacity => member.handle(input),
-                Ok((stream, _)) = listener.accept() => {
-                    tokio::spawn(receive(stream, urgent.clone(), other.clone()));
-                }
+                input = transport.receive(has_capacity) => member.handle(input),
                 Some(Ok(line)) = lines.recv() => {
                     execute(&mut member, &line, began.elapsed()).unwrap_or_else(|e| println!("{e}"));
                 }
@@ -109,44 +97,4 @@ fn execute(member: &mut Inline<Visits>, line: &str, now: Duration) -> Result {
         _ => println!("type: visit PAGE, read, leader, add ID or remove ID"),
     }
     Ok(())
-}
-
-/// Each channel has its own connection, so heartbeats never wait behind entries. Send credit bounds the queue.
-fn connect(own: NodeId, peer: NodeId, channel: Channel, member: Sender<Input>) -> Queue {
-    let (queue, mut packets): (Queue, _) = mpsc::unbounded_channel();
-    tokio::spawn(async move {
-        let tell = |event| member.send(Input::Link { peer, event });
-        let write = async {
-            let mut stream = timeout(TIMEOUT, TcpStream::connect(address(peer))).await??;
-            stream.set_nodelay(true)?;
-            stream.write_u64(own.0).await?;
-            while let Some(packet) = packets.recv().await {
-                if let Some(bytes) = packet.as_ref().map(Packet::to_bytes) {
-                    let frame = [&(bytes.len() as u32).to_be_bytes(), &*bytes].concat();
-                    timeout(TIMEOUT, stream.write_all(&frame)).await??;
-                } else {
-                    _ = tell(LinkEvent::Room(channel, 1 << 20)).await;
-                }
-            }
-            Ok(())
-        };
-        let _: Result = write.await;
-        sleep(Duration::from_millis(50)).await; // The member would retry immediately.
-        packets.close();
-        _ = tell(LinkEvent::Broken).await;
-    });
-    queue
-}
-
-async fn receive(mut stream: TcpStream, urgent: Sender<Input>, other: Sender<Input>) -> Result {
-    let from = NodeId(stream.read_u64().await?);
-    while let length @ ..0x100_0000 = stream.read_u32().await? {
-        let mut bytes = vec![0; length as usize];
-        stream.read_exact(&mut bytes).await?;
-        let packet = Packet::from_bytes(bytes).ok_or("malformed packet")?;
-        let is_urgent = packet.channel() == Channel::Datagram;
-        let member = if is_urgent { &urgent } else { &other };
-        _ = member.send(Input::Packet { from, packet }).await;
-    }
-    Err("a packet of 16 MiB or more".into())
 }
