@@ -13,7 +13,6 @@ dictionary=fuzz/dictionaries/$1.dict
 # The steps of `member` have no magic values to guess, and these two heuristics would take most of its time.
 [ "$1" = member ] && build=--no-trace-compares schedule=-entropic=0 || build='' schedule=''
 mkdir -p "fuzz/corpus/$1"
-# cargo-fuzz needs unstable options of the compiler.
 # shellcheck disable=SC2086
-RUSTC_BOOTSTRAP=1 exec cargo fuzz run -s none $build "$1" "fuzz/corpus/$1" "fuzz/seeds/$1" -- \
+exec cargo fuzz run -s none $build "$1" "fuzz/corpus/$1" "fuzz/seeds/$1" -- \
     -max_total_time="${2:-60}" -max_len=1000 -print_final_stats=1 $dictionary $schedule

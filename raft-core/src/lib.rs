@@ -74,8 +74,8 @@
 //! ```
 //!
 //! [`Node`] orders the actions, sets the timers and computes the lease. It handles expired timers before messages, so a flood of messages
-//! cannot stop heartbeats. `examples/threads.rs` runs a three-node cluster with this loop, and `docs/internals/drivers.md` explains
-//! snapshots and membership changes.
+//! cannot stop heartbeats. `examples/threads.rs` runs a three-node cluster with this loop, and `examples/election.rs` one with the bare
+//! [`Raft::step`]. The manual continues in `raft-driver-mio/docs/manual/core.md`.
 //!
 //! # The driver's contract
 //!

@@ -11,6 +11,7 @@ mod lab;
 mod log;
 mod members;
 mod pictures;
+mod property;
 mod readme;
 mod released;
 mod replicated;

@@ -427,3 +427,9 @@ fn without_symmetry_a_property_may_name_a_node() {
         assert_eq!(report.unwrap().violation.map(|it| it.len()), Some(3));
     }
 }
+
+#[test]
+fn the_manual_shows_the_tested_property() {
+    let chapter = include_str!("../../raft-driver-mio/docs/manual/verification.md");
+    assert!(chapter.contains(include_str!("property.rs")));
+}

@@ -48,3 +48,39 @@ fn three_loops_apply_the_same_commands() {
     });
     assert!(logs.iter().all(|log| log[..5] == logs[0][..5]), "{logs:?}");
 }
+
+#[test]
+fn the_step_in_the_main_readme_stores_and_sends_a_vote() {
+    use raft_core::{Deadlines, Event, LogPosition, Protocol, Raft, RequestVote, Term};
+
+    struct Disk(HardState);
+    impl Disk {
+        fn save(&mut self, state: HardState) {
+            self.0 = state;
+        }
+    }
+
+    assert!(include_str!("../../../README.md").contains(include_str!("step.rs")));
+    let [id, from] = [1, 2].map(NodeId);
+    let options = Options {
+        protocol: Protocol::Plain,
+        ..Options::default()
+    };
+    let (config, members) = (
+        Config::new(id, options).unwrap(),
+        Membership::new(&[id, from]).unwrap(),
+    );
+    let (mut disk, last_log) = (Disk(HardState::first_boot()), LogPosition::default());
+    let (mut raft, _) = Raft::restore(config, members, disk.0, last_log, SplitMix64(1)).unwrap();
+    let message = Message::RequestVote(RequestVote {
+        term: Term(1),
+        last_log,
+        leadership_transfer: false,
+    });
+    let (mut network, mut timers, now) = (Vec::new(), Deadlines::new(), Duration::ZERO);
+    include!("step.rs");
+    assert_eq!(disk.0.voted_for, Some(from));
+    assert!(
+        matches!(network[..], [(to, Message::RequestVoteResponse(it))] if to == from && it.vote_granted)
+    );
+}

@@ -32,6 +32,17 @@ fn on_one_thread_a_repeated_command_runs_once() {
     assert!(ends.eq(["follower", "5", "7", "7"]), "{text}");
 }
 
+#[test]
+fn the_manual_shows_the_loop_on_one_thread() {
+    let chapter = concat!(env!("CARGO_MANIFEST_DIR"), "/../docs/manual/runtime.md");
+    let chapter = std::fs::read_to_string(chapter).unwrap();
+    let mut blocks = chapter.split("```");
+    let code = blocks
+        .find_map(|it| it.strip_prefix("rust,ignore\n"))
+        .unwrap();
+    assert!(include_str!("../examples/one_thread.rs").contains(code));
+}
+
 /// A process of the tokio example, which is killed on drop.
 struct Member {
     id: u64,

@@ -4,7 +4,20 @@ include!("seats.rs");
 include!("seats_apply.rs");
 include!("seats_check.rs");
 include!("seats_timer.rs");
+include!("seats_fuzz.rs");
 include!("hotfix.rs");
+
+/// Runs a fuzz target on quickcheck's inputs, so that these tests need no C++ compiler.
+mod libfuzzer_sys {
+    macro_rules! fuzz_target {
+        (|$input:ident: $type:ty| $body:block) => {
+            crate::seeded::properties! {
+                fn the_fuzz_target_finds_nothing($input: $type) -> () $body
+            }
+        };
+    }
+    pub(super) use fuzz_target;
+}
 
 #[derive(Clone, Default, Serialize, Deserialize)]
 struct Bill<const FEWEST_PEOPLE: u64>(u64);
@@ -31,6 +44,8 @@ fn the_guides_show_the_tested_code() {
         include_str!("cluster.rs"),
     ];
     super::assert_shows(include_str!("../../docs/manual/testing.md"), &code);
+    let fuzzing = include_str!("../../docs/manual/verification.md");
+    assert!(fuzzing.contains(include_str!("seats_fuzz.rs")));
     let failures = include_str!("../../docs/manual/failures.md");
     super::assert_shows(failures, &[include_str!("hotfix.rs")]);
 }

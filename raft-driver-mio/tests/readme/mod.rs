@@ -28,11 +28,11 @@ fn readme() -> String {
     std::fs::read_to_string(path).expect("the README")
 }
 
-/// The README's code blocks in one language. The SQLite crate tests its own.
+/// The README's code blocks in one language. The SQLite crate and the core test their own.
 fn blocks(language: &str) -> Vec<String> {
     let page = readme();
     let blocks = page.split("```").skip(1).step_by(2);
-    let blocks = blocks.filter(|block| !block.contains("raft_rusqlite"));
+    let blocks = blocks.filter(|block| !block.starts_with("rust,ignore"));
     let code = |block: &str| Some(block.strip_prefix(language)?.split_once('\n')?.1.to_owned());
     blocks.filter_map(code).collect()
 }
