@@ -8,6 +8,7 @@ use std::time::Duration;
 use tracing::warn;
 
 use crate::member::context::Context;
+use crate::member::invariants::{Violation, ensure};
 use crate::member::times;
 
 const MAX_MISSES: u32 = 2;
@@ -26,6 +27,13 @@ struct Watched {
 }
 
 impl Unanswered {
+    pub(crate) fn check(&self, cx: &Context) -> Result<(), Violation> {
+        ensure(
+            !cx.leads() || !self.has_lasted(cx),
+            "only a follower reports unanswered commands",
+        )
+    }
+
     /// The watched request, unless its client has given up.
     fn pending(&self, cx: &Context) -> Option<&Watched> {
         let lifetime = times::LAST_RETRY_TIMEOUTS * cx.election_timeout();
