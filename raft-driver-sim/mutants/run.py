@@ -81,7 +81,9 @@ LAYERS = {
     "hooks": (DRIVER, "raft", ["hooks::"]),
     "http": (DRIVER, "all", ["operator::http::"]),
     "exec": (DRIVER, "all", ["exec::faults::", "exec::health::", "exec::orderly::"]),
-    "backups": (DRIVER, "all", ["operator::backups::"]),
+    "backups": (DRIVER, "all", ["operator::backups::", "operator::tokens::"]),
+    "memory": (DRIVER, "all", ["operator::memory::"]),
+    "health-schedule": (DRIVER, "raft", ["exec::health::"]),
     "sockets": (DRIVER, "raft_driver_mio", ["node::"]),
     "figure2": (FUZZ, "replay", ["figure2"]),
     "fuzz": (FUZZ, "replay", ["--skip", "figure2"]),
@@ -186,7 +188,7 @@ def tests_of(layer: str) -> list[Test]:
     arguments = (f"--manifest-path={folder}/Cargo.toml", *SEPARATE[folder]) if folder in SEPARATE else ("--workspace", "--tests")
     tests = []
     for package, target, binary in build(*arguments):
-        if package == SOURCE / folder and wanted in (None, target):
+        if package in (SOURCE / folder, SOURCE / folder / "tests") and wanted in (None, target):
             # The other ignored tests are measurements, or child processes of tests.
             ignored = list_tests(binary, "--ignored")
             tests += [Test(folder, binary, name) for name in list_tests(binary, *filters) if name.endswith(SLOW) or name not in ignored]
