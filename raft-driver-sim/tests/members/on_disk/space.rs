@@ -257,16 +257,22 @@ fn a_former_leader_deletes_its_uncommitted_entries_for_an_export() {
     let mut test = with_long_log(4_000, false);
     let former = test.hosts.leader().unwrap();
     let pipeline = |test: &mut Test| {
-        for _ in 0..1_000 {
-            test.hosts.propose(former, &7).unwrap();
-        }
+        let tickets = Vec::from_iter((0..1_000).map(|_| test.hosts.propose(former, &7).unwrap()));
         test.hosts.run_for(SETTLE).unwrap();
+        tickets
     };
     // A caller sends many commands at once only when it knows the size of their results.
     pipeline(&mut test);
     test.compact(former);
     test.hosts.partition(&[former]);
-    pipeline(&mut test);
+    // If it retried these commands, an export with their results would not fit at all.
+    for ticket in pipeline(&mut test) {
+        test.hosts
+            .member_mut(former)
+            .unwrap()
+            .abandon(ticket)
+            .unwrap_err();
+    }
     test.hosts.disk(former).fill(0);
     test.insert(others(former)[0], 2 * MANY);
     test.hosts.run_for(2 * SETTLE).unwrap();
