@@ -172,7 +172,8 @@ fn hall<const VERSION: u32>(bug: Bug) -> Check<'static, Hall<VERSION>> {
 }
 
 #[test]
-fn a_correct_service_passes_and_every_variant_has_an_effect() {
+#[ignore = "slow: .ci/run runs it"]
+fn a_correct_service_passes_and_every_variant_has_an_effect_in_ci() {
     let check = hall::<2>(Bug::None).seeds(0..2);
     for coverage in [check.run(), check.run_upgrade_from(&hall::<1>(Bug::None))] {
         let coverage = coverage.unwrap();
@@ -183,7 +184,8 @@ fn a_correct_service_passes_and_every_variant_has_an_effect() {
 }
 
 #[test]
-fn a_bug_is_reported_with_a_short_list_of_commands() {
+#[ignore = "slow: .ci/run runs it"]
+fn a_bug_is_reported_with_a_short_list_of_commands_in_ci() {
     for (bug, name, commands) in [
         (Bug::ConfirmsTwice, "\"revenue\"", 3),
         (Bug::IndexAsToken, "\"seats\"", 2),

@@ -208,7 +208,8 @@ fn check(mistake: Option<Mistake>, seeds: Range<u64>) -> Result<Rc<Counts>, Chec
 }
 
 #[test]
-fn a_correct_database_passes_although_running_members_import_and_roll_back() {
+#[ignore = "slow: .ci/run runs it"]
+fn a_correct_database_passes_although_running_members_import_and_roll_back_in_ci() {
     let seeds = std::env::var("DATABASE_SEEDS").map_or(3, |it| it.parse().unwrap());
     let counts = check(None, 0..seeds).unwrap();
     assert!(u64::from(counts.imports.get()) >= seeds);

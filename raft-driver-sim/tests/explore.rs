@@ -77,7 +77,8 @@ fn two_rounds(bounds: Bounds) -> Bounds {
 }
 
 #[test]
-fn plain_raft_has_no_violation() {
+#[ignore = "slow: .ci/run runs it"]
+fn plain_raft_has_no_violation_in_ci() {
     for nodes in 1..=5 {
         compare(Bounds::plain(nodes, 1));
     }
@@ -125,7 +126,8 @@ fn slow_log(bounds: Bounds) -> Bounds {
 }
 
 #[test]
-fn a_replicated_log_has_no_violation() {
+#[ignore = "slow: .ci/run runs it"]
+fn a_replicated_log_has_no_violation_in_ci() {
     compare(log(Bounds::plain(1, 2), 2));
     compare(log(Bounds::plain(2, 2), 1));
     compare(log(Bounds::plain(3, 1), 0));
@@ -160,7 +162,8 @@ fn compare_facts(bounds: Bounds) {
 }
 
 #[test]
-fn raised_terms_and_learned_commits_cause_no_violation() {
+#[ignore = "slow: .ci/run runs it"]
+fn raised_terms_and_learned_commits_cause_no_violation_in_ci() {
     compare_facts(Bounds::standard(2, 2));
     compare_facts(log(Bounds::plain(2, 2), 1));
     compare_facts(log(Bounds::plain(2, 3), 0));

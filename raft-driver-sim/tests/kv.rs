@@ -8,7 +8,8 @@ use raft_replica::{At, StateMachine};
 use serde::{Deserialize, Serialize};
 
 #[test]
-fn replies_are_linearizable_and_keys_expire_in_time() {
+#[ignore = "slow: .ci/run runs it"]
+fn replies_are_linearizable_and_keys_expire_in_time_in_ci() {
     for seed in 2..=7 {
         let (totals, result) = StoreSwarm::new(seed).run(None);
         assert_eq!(result, Ok(()));

@@ -37,7 +37,8 @@ fn every_seed_passes_on_the_unreliable_network() {
 }
 
 #[test]
-fn the_log_passes_the_tests_of_the_other_parts() {
+#[ignore = "slow: .ci/run runs it"]
+fn the_log_passes_the_tests_of_the_other_parts_in_ci() {
     for part in [Part::B, Part::C, Part::D] {
         for test in part.tests() {
             let summary = Summary::run(&Lab::default(), test, 1..=5);

@@ -31,12 +31,14 @@ fn row<'a>(card: &'a Card, title: &str) -> &'a Row {
 }
 
 #[test]
-fn the_same_seeds_give_the_same_card() {
+#[ignore = "slow: .ci/run runs it"]
+fn the_same_seeds_give_the_same_card_in_ci() {
     assert_eq!(Card::measure(&Ours(Protocol::Standard), SIZES), *CARD);
 }
 
 #[test]
-fn failover_takes_little_more_than_a_timeout_also_where_a_third_of_all_messages_is_lost() {
+#[ignore = "slow: .ci/run runs it"]
+fn failover_takes_little_more_than_a_timeout_also_where_a_third_of_all_messages_is_lost_in_ci() {
     for nodes in [3, 5, 7] {
         for loss in [0, 10, 30] {
             let row = row(&CARD, &format!("{nodes} nodes, {loss} % loss"));
@@ -57,7 +59,8 @@ fn failover_takes_little_more_than_a_timeout_also_where_a_third_of_all_messages_
 }
 
 #[test]
-fn every_bad_network_has_a_stable_leader_with_a_majority() {
+#[ignore = "slow: .ci/run runs it"]
+fn every_bad_network_has_a_stable_leader_with_a_majority_in_ci() {
     let mut networks = 0;
     for row in CARD.rows.iter().filter(|row| row.title.starts_with('S')) {
         networks += 1;

@@ -1,5 +1,5 @@
-//! The search over complete members. The default tests sample partitions in every scenario. `.ci/run` searches two scenarios
-//! exhaustively and samples every fault in the others, and `raft-sim explore --members` searches all of them exhaustively.
+//! The search over complete members. `.ci/run` searches two scenarios exhaustively and samples every fault in the others, and
+//! `raft-sim explore --members` searches all of them exhaustively.
 
 use raft_driver_sim::check_every_fault;
 use raft_driver_sim::cluster::search::Search;
@@ -17,7 +17,8 @@ fn exhaust(scenario: &str) {
 }
 
 #[test]
-fn every_scenario_survives_partitions_at_some_points() {
+#[ignore = "slow: .ci/run runs it"]
+fn every_scenario_survives_partitions_at_some_points_in_ci() {
     for search in Search::all() {
         let search = search.only(&["partition"]).unwrap().stride(STRIDE);
         let coverage = search.run().unwrap();
@@ -69,7 +70,8 @@ fn the_documentation_lists_every_scenario() {
 }
 
 #[test]
-fn a_sound_state_machine_passes_every_scenario() {
+#[ignore = "slow: .ci/run runs it"]
+fn a_sound_state_machine_passes_every_scenario_in_ci() {
     for search in Search::all() {
         let command = |random: &mut raft_driver_sim::Random| random.below(100);
         search

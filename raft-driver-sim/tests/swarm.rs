@@ -8,7 +8,8 @@ use raft_driver_sim::swarm::Swarm;
 const SEEDS: std::ops::RangeInclusive<u64> = 1..=200;
 
 #[test]
-fn clusters_keep_the_invariants_and_recover_from_all_faults() {
+#[ignore = "slow: .ci/run runs it"]
+fn clusters_keep_the_invariants_and_recover_from_all_faults_in_ci() {
     let mut leaderships = 0;
     for seed in SEEDS {
         match Swarm::new(seed).run() {
@@ -21,7 +22,8 @@ fn clusters_keep_the_invariants_and_recover_from_all_faults() {
 }
 
 #[test]
-fn a_follower_that_is_about_to_campaign_does_not_count_as_recovered() {
+#[ignore = "slow: .ci/run runs it"]
+fn a_follower_that_is_about_to_campaign_does_not_count_as_recovered_in_ci() {
     // The link heals when the follower has heard nothing for up to 2T. It may campaign before a heartbeat arrives.
     for tenths in 1..=20 {
         for seed in 0..10 {

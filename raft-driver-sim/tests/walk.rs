@@ -24,7 +24,8 @@ fn far(bounds: Bounds) -> Bounds {
 }
 
 #[test]
-fn a_short_walk_finds_no_violation() {
+#[ignore = "slow: .ci/run runs it"]
+fn a_short_walk_finds_no_violation_in_ci() {
     for nodes in 2..=5 {
         let walked = take(far(Bounds::standard(nodes, 20)), steps(100_000));
         assert_eq!(walked.violation, None, "{nodes} nodes");
@@ -57,7 +58,8 @@ fn a_short_walk_with_raised_terms_and_learned_commits_finds_no_violation() {
 }
 
 #[test]
-fn the_seed_determines_the_steps_and_the_threads_do_not() {
+#[ignore = "slow: .ci/run runs it"]
+fn the_seed_determines_the_steps_and_the_threads_do_not_in_ci() {
     let bounds = far(Bounds::standard(3, 9));
     let counts = |seed, threads| {
         let options = Walk {

@@ -132,7 +132,8 @@ fn a_storage_survives_the_death_of_all_members() {
 }
 
 #[test]
-fn members_switch_from_a_storage_to_a_database_one_at_a_time() {
+#[ignore = "slow: .ci/run runs it"]
+fn members_switch_from_a_storage_to_a_database_one_at_a_time_in_ci() {
     let (ports, mut count) = (Ports::claim(), 0);
     let directory = TempDir::new().expect("a directory");
     let mut members = start_all("storage", &ports, &directory);
@@ -162,7 +163,8 @@ fn open(place: &mut Place) -> database::Visits {
 }
 
 #[test]
-fn the_example_keeps_the_rules_of_a_database() {
+#[ignore = "slow: .ci/run runs it"]
+fn the_example_keeps_the_rules_of_a_database_in_ci() {
     let page = |random: &mut raft_driver_sim::Random| format!("page {}", random.below(5));
     raft_driver_sim::check_database(open, page, 0..1).expect("no broken rule");
 }

@@ -138,7 +138,8 @@ fn a_transfer_waits_for_on_follower_and_the_next_node_starts_at_once() {
 
 // Jobs that checked `raft is-leader` may still be running, so the successor must wait for the kill delay.
 #[test]
-fn without_on_follower_the_successor_is_not_told_that_all_work_has_ended() {
+#[ignore = "slow: .ci/run runs it"]
+fn without_on_follower_the_successor_is_not_told_that_all_work_has_ended_in_ci() {
     for (options, transfer) in [
         (&[][..], false),
         (&[], true),

@@ -45,7 +45,9 @@ fn wait_for_line(hosts: &Hosts, line: &str) {
 }
 
 #[test]
-fn an_interrupted_restore_holds_the_program_across_leaders_until_it_is_repeated_or_released() {
+#[ignore = "slow: .ci/run runs it"]
+fn an_interrupted_restore_holds_the_program_across_leaders_until_it_is_repeated_or_released_in_ci()
+{
     let hosts = Hosts::steady(3);
     let mut nodes = Vec::from_iter((1..=3).map(|id| start(&hosts, id, "--restart")));
     wait_for_line(&hosts, "found ");

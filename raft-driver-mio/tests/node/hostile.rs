@@ -99,7 +99,8 @@ fn damaged_and_reflected_frames_change_nothing_and_are_counted() {
 }
 
 #[test]
-fn timers_and_control_socket_work_during_a_flood() {
+#[ignore = "slow: .ci/run runs it"]
+fn timers_and_control_socket_work_during_a_flood_in_ci() {
     let (cluster, node) = alone();
     // Corrupt only the last byte, so that rejecting the datagram takes a full decryption.
     let mut forged = impostor(&cluster, NodeId(2)).seal(node.id(), None);

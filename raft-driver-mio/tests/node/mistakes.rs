@@ -141,7 +141,8 @@ fn two_nodes_with_one_id_and_address_are_reported() {
 }
 
 #[test]
-fn a_copy_of_a_node_at_another_address_is_reported_and_ignored() {
+#[ignore = "slow: .ci/run runs it"]
+fn a_copy_of_a_node_at_another_address_is_reported_and_ignored_in_ci() {
     let hosts = Hosts::new(3);
     let mut nodes = hosts.start_all();
     let (first, term) = take_leader(&mut nodes);

@@ -125,7 +125,8 @@ fn load(addresses: &[String], over: &AtomicBool) {
 }
 
 #[test]
-fn a_key_rotation_under_load_keeps_the_leader_and_ends_the_old_key() {
+#[ignore = "slow: .ci/run runs it"]
+fn a_key_rotation_under_load_keeps_the_leader_and_ends_the_old_key_in_ci() {
     let files = Files::new();
     let mut nodes = files.start_all();
     let (first, term) = take_leader(&mut nodes);

@@ -145,7 +145,8 @@ fn a_transfer_to_a_stopped_node_times_out() {
 }
 
 #[test]
-fn a_failed_transfer_names_the_leader() {
+#[ignore = "slow: .ci/run runs it"]
+fn a_failed_transfer_names_the_leader_in_ci() {
     for itself in [true, false] {
         let hosts = Hosts::steady(3);
         let nodes = three(&hosts);
@@ -374,7 +375,8 @@ fn watchers_are_never_replaced_and_one_too_many_is_told_the_limit() {
 }
 
 #[test]
-fn a_slow_watcher_gets_the_latest_state_and_blocks_nobody() {
+#[ignore = "slow: .ci/run runs it"]
+fn a_slow_watcher_gets_the_latest_state_and_blocks_nobody_in_ci() {
     let hosts = Hosts::steady(1);
     let node = hosts.start(1, &[]);
     node.line(&["event=lease_gained"]);

@@ -141,7 +141,8 @@ fn released_routes_metrics_and_fields_remain() {
 
 /// Most events need a rare fault, so this searches the code for their names.
 #[test]
-fn released_log_events_remain() {
+#[ignore = "slow: .ci/run runs it"]
+fn released_log_events_remain_in_ci() {
     let code = sources().concat();
     for (kind, prefix) in [("events", "event = "), ("chosen events", "")] {
         for (_, name) in released(kind) {
@@ -198,7 +199,8 @@ fn restart_is_the_opposite_of_once() {
 }
 
 #[test]
-fn the_demo_accepts_a_size_and_timing_and_prints_json() {
+#[ignore = "slow: .ci/run runs it"]
+fn the_demo_accepts_a_size_and_timing_and_prints_json_in_ci() {
     for nodes in [1, 2, 4] {
         let options = [
             "demo",

@@ -87,7 +87,8 @@ fn a_host_that_lost_its_disk_comes_back_with_the_command_that_its_error_names() 
 }
 
 #[test]
-fn a_change_continues_when_it_is_repeated_on_another_member() {
+#[ignore = "slow: .ci/run runs it"]
+fn a_change_continues_when_it_is_repeated_on_another_member_in_ci() {
     let hosts = Hosts::steady(3);
     let mut nodes = hosts.start_all();
     let first = leader(&nodes);
@@ -154,7 +155,8 @@ fn a_wrong_id_changes_nothing() {
 
 /// Otherwise the cluster would be left with one dead node, and one that has no majority on its own.
 #[test]
-fn a_member_stays_while_the_others_have_no_majority() {
+#[ignore = "slow: .ci/run runs it"]
+fn a_member_stays_while_the_others_have_no_majority_in_ci() {
     let hosts = Hosts::steady(3);
     let mut nodes = hosts.start_all();
     let first = leader(&nodes);
@@ -181,7 +183,8 @@ fn a_member_stays_while_the_others_have_no_majority() {
 }
 
 #[test]
-fn a_survivor_continues_alone_and_others_join_it() {
+#[ignore = "slow: .ci/run runs it"]
+fn a_survivor_continues_alone_and_others_join_it_in_ci() {
     let hosts = Hosts::steady(3);
     let mut nodes = hosts.start_all();
     leader(&nodes);
@@ -227,7 +230,8 @@ fn a_survivor_continues_alone_and_others_join_it() {
 }
 
 #[test]
-fn a_rehearsal_at_the_address_of_a_member_says_what_it_is_and_stops_nobody() {
+#[ignore = "slow: .ci/run runs it"]
+fn a_rehearsal_at_the_address_of_a_member_says_what_it_is_and_stops_nobody_in_ci() {
     let hosts = Hosts::steady(3);
     let mut nodes = hosts.start_all();
     leader(&nodes);
@@ -262,7 +266,8 @@ fn a_rehearsal_at_the_address_of_a_member_says_what_it_is_and_stops_nobody() {
 }
 
 #[test]
-fn a_read_replica_serves_the_store_heals_as_one_and_is_promoted() {
+#[ignore = "slow: .ci/run runs it"]
+fn a_read_replica_serves_the_store_heals_as_one_and_is_promoted_in_ci() {
     let hosts = Hosts::new(4);
     let store = |id| format!("--kv={}", hosts.address(id));
     let start = |id| {
@@ -318,7 +323,8 @@ fn a_read_replica_serves_the_store_heals_as_one_and_is_promoted() {
 }
 
 #[test]
-fn the_address_of_a_running_member_is_refused_and_that_of_a_dead_one_is_not() {
+#[ignore = "slow: .ci/run runs it"]
+fn the_address_of_a_running_member_is_refused_and_that_of_a_dead_one_is_not_in_ci() {
     let hosts = Hosts::steady(3);
     let mut nodes = hosts.start_all();
     leader(&nodes);

@@ -59,7 +59,8 @@ fn the_smallest_machine_limits_the_store() {
 }
 
 #[test]
-fn roomy_members_stop_at_the_capacity_of_a_small_one_even_while_it_is_down() {
+#[ignore = "slow: .ci/run runs it"]
+fn roomy_members_stop_at_the_capacity_of_a_small_one_even_while_it_is_down_in_ci() {
     let hosts = Hosts::steady(3);
     let Some(mut nodes) = with_small_member(&hosts, SHOW_LIMIT) else {
         return;
@@ -78,7 +79,8 @@ fn roomy_members_stop_at_the_capacity_of_a_small_one_even_while_it_is_down() {
 }
 
 #[test]
-fn a_member_that_is_short_of_memory_stops_growth_under_any_leader_until_it_is_gone() {
+#[ignore = "slow: .ci/run runs it"]
+fn a_member_that_is_short_of_memory_stops_growth_under_any_leader_until_it_is_gone_in_ci() {
     let hosts = Hosts::steady(3);
     let Some(mut nodes) = with_small_member(&hosts, &small_machine(&hosts)) else {
         return;

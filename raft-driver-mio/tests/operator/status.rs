@@ -172,7 +172,8 @@ fn the_fields_of_the_status_are_documented() {
 }
 
 #[test]
-fn status_all_shows_the_reports_of_the_peers_and_marks_silent_ones() {
+#[ignore = "slow: .ci/run runs it"]
+fn status_all_shows_the_reports_of_the_peers_and_marks_silent_ones_in_ci() {
     let hosts = Hosts::steady(3);
     let nodes = three(&hosts);
     let first = leader(&nodes);
@@ -242,7 +243,8 @@ fn status_all_shows_the_reports_of_the_peers_and_marks_silent_ones() {
 }
 
 #[test]
-fn each_member_gives_the_same_verdict_as_the_cluster_shrinks() {
+#[ignore = "slow: .ci/run runs it"]
+fn each_member_gives_the_same_verdict_as_the_cluster_shrinks_in_ci() {
     let hosts = Hosts::steady(3);
     let mut nodes = three(&hosts);
     let first = leader(&nodes);

@@ -29,7 +29,8 @@ fn wait_for_carriers(nodes: &[Node], carrier: impl Fn(u64, u64) -> Carrier) {
 
 /// The proxy passes no UDP, accepts connections while a node is down, checks its health, and hides all source addresses.
 #[test]
-fn a_cluster_runs_behind_haproxy() {
+#[ignore = "slow: .ci/run runs it"]
+fn a_cluster_runs_behind_haproxy_in_ci() {
     let hosts = Hosts::steady(3);
     let published = |id| hosts.nth_address(id, 2);
     let mut config =
@@ -79,7 +80,8 @@ fn a_cluster_runs_behind_haproxy() {
 }
 
 #[test]
-fn a_cluster_switches_to_tcp_and_back_under_writes() {
+#[ignore = "slow: .ci/run runs it"]
+fn a_cluster_switches_to_tcp_and_back_under_writes_in_ci() {
     let hosts = Hosts::steady(3);
     let start = |id, is_tcp: bool| {
         let mut options = hosts.options(id);

@@ -92,7 +92,8 @@ fn a_backup_fails_on_a_terminal_a_closed_pipe_and_a_full_disk() {
 }
 
 #[test]
-fn the_directories_and_backups_of_all_releases_are_intact() {
+#[ignore = "slow: .ci/run runs it"]
+fn the_directories_and_backups_of_all_releases_are_intact_in_ci() {
     let folder = tempfile::tempdir().expect("a directory");
     crate::released::unpack_all(folder.path());
     let files = tree(folder.path());
@@ -198,7 +199,8 @@ fn a_node_starts_after_a_torn_write_but_not_after_damage_as_verify_says() {
 
 #[test]
 #[cfg(target_os = "linux")]
-fn a_long_line_is_refused_under_a_memory_cap() {
+#[ignore = "slow: .ci/run runs it"]
+fn a_long_line_is_refused_under_a_memory_cap_in_ci() {
     let hosts = Hosts::new(1);
     let (numbers, escapes) = ("1,".repeat(5 << 20), "\x7f".repeat(30 << 20));
     for line in [

@@ -151,7 +151,8 @@ fn a_snapshot_and_the_log_after_it_open_whole() {
 
 /// Member 4 received a snapshot when it replaced 1. In 0.1.0, member 2 took a snapshot and 3 has only its log.
 #[test]
-fn a_cluster_with_changed_members_opens_whole() {
+#[ignore = "slow: .ci/run runs it"]
+fn a_cluster_with_changed_members_opens_whole_in_ci() {
     opens_whole(V0_1_0, "members", 4, &[2, 3, 4]);
     opens_whole(V0_1_1, "members", 4, &[2, 3, 4]);
     opens_whole(V0_1_2, "members", 4, &[2, 3, 4]);

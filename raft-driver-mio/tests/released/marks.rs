@@ -61,7 +61,8 @@ fn marks_are_read_from_a_snapshot() {
 }
 
 #[test]
-fn a_cluster_with_a_read_replica_and_an_extra_node_opens_whole() {
+#[ignore = "slow: .ci/run runs it"]
+fn a_cluster_with_a_read_replica_and_an_extra_node_opens_whole_in_ci() {
     [V0_1_2, V0_1_3, V0_1_4, V0_1_5]
         .into_iter()
         .for_each(opens_whole);

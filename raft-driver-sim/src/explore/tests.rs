@@ -51,7 +51,8 @@ fn states(bounds: Bounds, options: Options) -> (Tables, Vec<Global>) {
 }
 
 #[test]
-fn a_state_has_the_same_future_without_its_obsolete_messages() {
+#[ignore = "slow: .ci/run runs it"]
+fn a_state_has_the_same_future_without_its_obsolete_messages_in_ci() {
     for bounds in [
         Bounds::plain(2, 2),
         Bounds::plain(3, 1),
@@ -90,7 +91,8 @@ fn a_state_has_the_same_future_without_its_obsolete_messages() {
 }
 
 #[test]
-fn the_audit_finds_a_message_that_was_wrongly_forgotten() {
+#[ignore = "slow: .ci/run runs it"]
+fn the_audit_finds_a_message_that_was_wrongly_forgotten_in_ci() {
     let (mut tables, _) = states(Bounds::standard(3, 1), Options::default());
     assert_eq!(audit(&tables), Ok(()));
     let with_effect = |tables: &Tables, local: u32| {

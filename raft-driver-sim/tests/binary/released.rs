@@ -30,7 +30,8 @@ fn every_released_option_is_still_accepted() {
 }
 
 #[test]
-fn every_released_json_field_is_still_printed() {
+#[ignore = "slow: .ci/run runs it"]
+fn every_released_json_field_is_still_printed_in_ci() {
     for (command, fields) in paragraphs(include_str!("fields.txt")) {
         let printed = json(&words(command));
         for field in fields {

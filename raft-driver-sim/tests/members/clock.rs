@@ -229,7 +229,8 @@ fn a_leader_without_a_commit_does_not_spread_its_time() {
 }
 
 #[test]
-fn a_restart_of_all_nodes_delays_an_alarm_by_little() {
+#[ignore = "slow: .ci/run runs it"]
+fn a_restart_of_all_nodes_delays_an_alarm_by_little_in_ci() {
     for (alarm, idle) in [(10, 6), (200, 37), (3_600, 170), (2_600_000, 175)] {
         let (alarm, idle) = (alarm * SECOND, idle * SECOND);
         let mut clocked = Clocked::new(&Setup::default(), Some(alarm));
@@ -244,7 +245,8 @@ fn a_restart_of_all_nodes_delays_an_alarm_by_little() {
 }
 
 #[test]
-fn an_idle_cluster_writes_only_for_an_alarm_and_rarely_unless_a_voter_is_older() {
+#[ignore = "slow: .ci/run runs it"]
+fn an_idle_cluster_writes_only_for_an_alarm_and_rarely_unless_a_voter_is_older_in_ci() {
     let entries = |alarm| Clocked::new(&Setup::default(), alarm).entries_in(4 * MINUTE);
     assert_eq!(entries(None), 0);
     assert!((2..=4).contains(&entries(Some(60 * MINUTE))));

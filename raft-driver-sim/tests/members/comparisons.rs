@@ -299,7 +299,8 @@ fn writes_continue_while_a_hash_hangs_and_the_others_are_compared() {
 }
 
 #[test]
-fn a_comparison_ends_although_most_hashes_hang() {
+#[ignore = "slow: .ci/run runs it"]
+fn a_comparison_ends_although_most_hashes_hang_in_ci() {
     let mut sums = Sums::new();
     let [leader, hanging, _] = sums.roles();
     for node in [leader, hanging] {

@@ -377,7 +377,8 @@ fn a_follower_that_catches_up_keeps_space_for_its_snapshot() -> Result {
 }
 
 #[test]
-fn a_follower_without_space_for_a_snapshot_soon_tries_a_newer_one() -> Result {
+#[ignore = "slow: .ci/run runs it"]
+fn a_follower_without_space_for_a_snapshot_soon_tries_a_newer_one_in_ci() -> Result {
     for seconds in [17, 20, 23] {
         let (mut cluster, leader, small) = after_absence(100 << 10, 200)?;
         cluster.run_for(seconds * SECOND)?;
@@ -465,7 +466,8 @@ fn a_follower_that_has_deleted_its_state_restarts_votes_and_gets_one_from_the_ne
 }
 
 #[test]
-fn no_crash_keeps_an_outdated_follower_from_catching_up() -> Result {
+#[ignore = "slow: .ci/run runs it"]
+fn no_crash_keeps_an_outdated_follower_from_catching_up_in_ci() -> Result {
     for seed in 0..9 {
         let (mut cluster, leader, small) = with_outdated_follower()?;
         cluster.call(leader, &Write::put(0, 0), WITHIN)??;
@@ -688,7 +690,8 @@ fn with_lagging_follower(values: u64) -> Result<(Cluster<'static, Ledger>, [Node
 }
 
 #[test]
-fn a_full_follower_that_the_cluster_needs_writes_no_snapshot_for_each_entry() -> Result {
+#[ignore = "slow: .ci/run runs it"]
+fn a_full_follower_that_the_cluster_needs_writes_no_snapshot_for_each_entry_in_ci() -> Result {
     let (mut cluster, [_, small, _]) = with_lagging_follower(140)?;
     assert_eq!(cluster.read(small, WITHIN)?.count(), 155);
 

@@ -40,7 +40,8 @@ fn run(seeds: impl IntoIterator<Item = u64>) -> Totals {
 }
 
 #[test]
-fn random_clusters_keep_all_invariants() {
+#[ignore = "slow: .ci/run runs it"]
+fn random_clusters_keep_all_invariants_in_ci() {
     let totals = run(1..=8);
     assert_eq!(totals.stalls, 0, "the disks had to be enlarged");
     // The faults have effects.
@@ -77,8 +78,9 @@ fn replay(script: &str) -> Totals {
 /// A step that cannot apply is skipped, so a change of timing could make a script pass without testing anything. Each therefore names a
 /// marker, an exemption or a fault that it must reach. If it no longer does, find another seed.
 macro_rules! scripts {
-    ($($name:ident: $file:literal reaches $marker:ident,)*) => {$(
+    ($($(#[$attribute:meta])* $name:ident: $file:literal reaches $marker:ident,)*) => {$(
         #[test]
+        $(#[$attribute])*
         fn $name() {
             replay_to(include_str!(concat!("scripts/", $file, ".toml")), stringify!($marker));
         }
@@ -104,7 +106,8 @@ scripts! {
     an_export_that_a_full_member_asks_for_makes_way_for_a_newer_one: "export-for-a-full-disk" reaches ExportDeleted,
     a_comparison_during_a_replay_skips_no_entry: "comparison-during-replay" reaches ComparisonSplitsReplay,
     large_results_fit_into_the_records_of_a_database: "large-results" reaches LargeResults,
-    deletions_from_a_slow_log_do_not_hold_up_its_writes: "deletions-on-slow-disks" reaches SlowSyncTolerated,
+    #[ignore = "slow: .ci/run runs it"]
+    deletions_from_a_slow_log_do_not_hold_up_its_writes_in_ci: "deletions-on-slow-disks" reaches SlowSyncTolerated,
     a_transfer_to_an_old_copy_loses_no_write: "transfer-to-old-copy" reaches OldCopyRefused,
     a_permanent_voter_returns_after_a_recovery_without_it: "recovery-with-a-vacant-id" reaches ExtraNodeReturned,
     a_leader_accepts_only_what_a_smaller_follower_can_store: "unequal-disks" reaches FollowerIsTight,
@@ -114,27 +117,36 @@ scripts! {
     overload_starves_the_clients_of_no_member: "overload" reaches RetryBackoff,
     a_failed_export_is_repeated_as_soon_as_it_fits: "export-after-deletion" reaches ExportFailed,
     a_later_lack_of_inodes_excuses_a_verdict: "inodes-after-a-verdict" reaches LateFault,
-    a_removed_node_without_a_database_makes_no_member_keep_an_export: "export-for-a-removed-node" reaches CompactedOnDemand,
+    #[ignore = "slow: .ci/run runs it"]
+    a_removed_node_without_a_database_makes_no_member_keep_an_export_in_ci: "export-for-a-removed-node" reaches CompactedOnDemand,
     the_warning_about_exports_ends_when_a_quota_is_gone: "warning-after-a-quota" reaches QuotaFound,
-    a_follower_on_a_thin_link_needs_few_snapshots: "thin-link" reaches EntriesKeptForFollower,
+    #[ignore = "slow: .ci/run runs it"]
+    a_follower_on_a_thin_link_needs_few_snapshots_in_ci: "thin-link" reaches EntriesKeptForFollower,
     a_candidate_whose_disk_has_hung_does_not_hold_up_the_election: "candidate-after-a-hang" reaches HungVoteDiscounted,
     a_snapshot_that_was_sent_for_a_lost_database_makes_way_for_entries: "sent-snapshot-in-the-way" reaches DatabaseRestored,
     a_hung_export_does_not_prolong_the_pause_before_the_next_one: "export-after-a-hang" reaches LongAttemptDiscounted,
     an_export_that_fails_after_a_hang_is_repeated_soon: "retry-after-a-hang" reaches LongAttemptDiscounted,
     a_verdict_is_tested_only_after_a_hung_vote_could_show: "verdict-beside-hung-vote" reaches LaneStall,
-    the_end_of_a_detour_behind_nat_does_not_interrupt_the_lease: "detour-behind-nat" reaches DetourUsed,
-    a_wrong_estimate_of_an_export_does_not_keep_entries: "overestimated-export" reaches DownloadOutdated,
-    followers_get_time_for_the_entries_that_a_slow_disk_has_held_back: "held-entries-on-slow-disks" reaches SlowSyncTolerated,
+    #[ignore = "slow: .ci/run runs it"]
+    the_end_of_a_detour_behind_nat_does_not_interrupt_the_lease_in_ci: "detour-behind-nat" reaches DetourUsed,
+    #[ignore = "slow: .ci/run runs it"]
+    a_wrong_estimate_of_an_export_does_not_keep_entries_in_ci: "overestimated-export" reaches DownloadOutdated,
+    #[ignore = "slow: .ci/run runs it"]
+    followers_get_time_for_the_entries_that_a_slow_disk_has_held_back_in_ci: "held-entries-on-slow-disks" reaches SlowSyncTolerated,
     an_export_that_a_full_follower_never_fetches_makes_way_for_entries: "export-that-is-never-fetched" reaches DownloadFailed,
     a_full_follower_opens_a_session_although_its_leader_cannot_write_a_snapshot: "session-on-full-disks" reaches FollowerUsesReserve,
     an_export_that_is_not_fetched_makes_way_for_a_later_one: "export-that-blocks-a-later-one" reaches ExportFailed,
     a_log_that_a_full_database_cannot_apply_makes_way_for_an_export: "log-in-the-way-of-an-export" reaches DatabaseOutOfSpace,
-    a_link_that_has_become_thin_carries_no_jumbo_frames: "thinned-link" reaches EntryInTransit,
-    the_operator_deletes_files_from_before_the_cluster_id: "aside-without-cluster-id" reaches DeletesAside,
-    the_operator_deletes_files_from_before_a_recovery: "aside-before-recovery" reaches DeletesAside,
+    #[ignore = "slow: .ci/run runs it"]
+    a_link_that_has_become_thin_carries_no_jumbo_frames_in_ci: "thinned-link" reaches EntryInTransit,
+    #[ignore = "slow: .ci/run runs it"]
+    the_operator_deletes_files_from_before_the_cluster_id_in_ci: "aside-without-cluster-id" reaches DeletesAside,
+    #[ignore = "slow: .ci/run runs it"]
+    the_operator_deletes_files_from_before_a_recovery_in_ci: "aside-before-recovery" reaches DeletesAside,
     a_large_write_is_not_retried_while_it_is_in_transit: "large-write-on-a-slow-link" reaches EntryInTransit,
     a_node_that_is_added_again_is_not_told_of_its_earlier_removal: "removal-note-for-a-new-disk" reaches RemovedMemberRejoins,
-    a_slow_leader_is_replaced_during_a_long_deletion: "long-deletion-on-a-slow-leader" reaches SlowDeletionNotExcused,
+    #[ignore = "slow: .ci/run runs it"]
+    a_slow_leader_is_replaced_during_a_long_deletion_in_ci: "long-deletion-on-a-slow-leader" reaches SlowDeletionNotExcused,
     a_deletion_that_begins_a_segment_costs_no_election: "deletion-begins-a-segment" reaches SlowSyncTolerated,
     a_comparison_that_begins_during_a_transfer_does_not_continue_in_a_later_term: "comparison-during-a-transfer" reaches ComparisonRepeated,
     an_oversized_write_ends_after_the_disks_have_shrunk: "oversized-write-on-a-shrunk-disk" reaches RequestFitsNowhere,
@@ -181,7 +193,8 @@ fn a_run_repeats_and_has_a_timeline() {
 }
 
 #[test]
-fn a_failure_shrinks_to_the_steps_that_cause_it() {
+#[ignore = "slow: .ci/run runs it"]
+fn a_failure_shrinks_to_the_steps_that_cause_it_in_ci() {
     let long = Swarm::from_script(include_str!("scripts/slow-clock.toml")).unwrap();
     let text = long.shrink().unwrap();
     let failure = Swarm::from_script(&text).unwrap().run(None).1.unwrap_err();

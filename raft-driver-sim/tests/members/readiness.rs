@@ -36,7 +36,8 @@ fn set_sync_time(cluster: &mut Nodes, node: NodeId, time: Duration) {
 }
 
 #[test]
-fn a_member_with_hundreds_of_entries_in_flight_stays_ready() {
+#[ignore = "slow: .ci/run runs it"]
+fn a_member_with_hundreds_of_entries_in_flight_stays_ready_in_ci() {
     let (mut setup, fast) = (Setup::default(), MILLISECOND / 20);
     setup.jobs = fast..=fast;
     setup.network = Conditions::delay(fast..=fast);

@@ -58,7 +58,8 @@ fn elections(cluster: &Nodes) -> usize {
 }
 
 #[test]
-fn equally_slow_disks_keep_their_leader_and_its_lease() {
+#[ignore = "slow: .ci/run runs it"]
+fn equally_slow_disks_keep_their_leader_and_its_lease_in_ci() {
     for millis in [300, 600, 2_000] {
         let mut cluster = settled(&Setup::default(), 1);
         let (first, term) = leader(&mut cluster);
@@ -102,7 +103,8 @@ fn a_fast_leader_waits_for_slow_followers() {
 }
 
 #[test]
-fn slow_disks_elect_a_successor_in_one_or_two_terms() {
+#[ignore = "slow: .ci/run runs it"]
+fn slow_disks_elect_a_successor_in_one_or_two_terms_in_ci() {
     for (seed, founders) in (1..=12).zip([3, 4, 5].into_iter().cycle()) {
         let mut setup = Setup::default();
         setup.founders = founders;
@@ -286,7 +288,8 @@ fn a_follower_with_a_hung_log_does_not_campaign() {
 }
 
 #[test]
-fn a_leader_with_a_slow_disk_gives_way_within_ten_seconds() {
+#[ignore = "slow: .ci/run runs it"]
+fn a_leader_with_a_slow_disk_gives_way_within_ten_seconds_in_ci() {
     for millis in [100, 300, 900] {
         let mut cluster = settled(&Setup::default(), 1);
         let ((first, _), before) = (leader(&mut cluster), elections(&cluster));
@@ -353,7 +356,8 @@ fn a_preferred_voter_gets_the_leadership_back_only_when_it_is_fast_again() {
 
 /// For example, the child process of `raft exec` saturates the disk of whichever node leads.
 #[test]
-fn transfers_become_rare_if_the_slowness_follows_the_leadership() {
+#[ignore = "slow: .ci/run runs it"]
+fn transfers_become_rare_if_the_slowness_follows_the_leadership_in_ci() {
     let mut cluster = settled(&Setup::default(), 1);
     let mut counts = Vec::new();
     for _ in 0..2 {

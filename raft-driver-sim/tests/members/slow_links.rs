@@ -174,7 +174,8 @@ fn a_leader_with_a_thin_link_waits_until_its_successor_has_the_backlog() {
 }
 
 #[test]
-fn a_leader_stays_unless_a_transfer_helps_much() {
+#[ignore = "slow: .ci/run runs it"]
+fn a_leader_stays_unless_a_transfer_helps_much_in_ci() {
     for (all, own) in [(0, 80), (60, 250), (200, 200), (390, 390)] {
         let mut cluster = led_by_first(|_| {});
         set_round_trip(&mut cluster, &VOTERS, all);
@@ -224,7 +225,8 @@ fn a_preferred_leader_stays_while_its_lease_works() {
 }
 
 #[test]
-fn a_preferred_voter_gets_the_leadership_back_when_its_link_has_recovered() {
+#[ignore = "slow: .ci/run runs it"]
+fn a_preferred_voter_gets_the_leadership_back_when_its_link_has_recovered_in_ci() {
     let mut cluster = led_by_first(|it| it.take_back = vec![FIRST]);
     for recovered in [0, 200] {
         set_round_trip(&mut cluster, &[FIRST], 390);
@@ -239,7 +241,8 @@ fn a_preferred_voter_gets_the_leadership_back_when_its_link_has_recovered() {
 
 /// For example, the child process of `raft exec` fills the uplink of whichever node leads.
 #[test]
-fn transfers_become_rare_if_the_slow_link_follows_the_leadership() {
+#[ignore = "slow: .ci/run runs it"]
+fn transfers_become_rare_if_the_slow_link_follows_the_leadership_in_ci() {
     let mut cluster = led_by_first(|_| {});
     let counts = [(); 2].map(|()| {
         let before = cluster.leaders().len();
@@ -256,7 +259,8 @@ fn transfers_become_rare_if_the_slow_link_follows_the_leadership() {
 }
 
 #[test]
-fn the_status_names_a_timeout_that_works() {
+#[ignore = "slow: .ci/run runs it"]
+fn the_status_names_a_timeout_that_works_in_ci() {
     // The longest round trip leaves no leader in office.
     for millis in [390, 700, 1_200] {
         let mut cluster = led_by_first(|_| {});
@@ -289,7 +293,8 @@ fn round_trips_longer_than_a_heartbeat_are_measured() {
 }
 
 #[test]
-fn followers_probe_rarely_and_only_peers_that_respond() {
+#[ignore = "slow: .ci/run runs it"]
+fn followers_probe_rarely_and_only_peers_that_respond_in_ci() {
     let requests_in_a_minute = |millis, down: &[NodeId]| {
         let mut setup = Setup::default();
         setup.founders = 5;

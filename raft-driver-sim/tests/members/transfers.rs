@@ -163,7 +163,8 @@ fn every_new_leader_waits_for_a_long_kill_delay() {
 }
 
 #[test]
-fn take_back_returns_the_leadership_to_the_most_preferred_node() {
+#[ignore = "slow: .ci/run runs it"]
+fn take_back_returns_the_leadership_to_the_most_preferred_node_in_ci() {
     let [last, second, preferred] = VOTERS;
     let mut cluster = bootstrap_with(|settings| settings.take_back = vec![preferred, second]);
     // After a brief leadership, the preferred node would have to wait.
@@ -248,7 +249,8 @@ fn absence_after(cluster: &mut Nodes, node: NodeId, time: Duration, to: NodeId) 
 }
 
 #[test]
-fn a_preferred_node_that_leads_only_briefly_waits_ever_longer_under_any_leader() {
+#[ignore = "slow: .ci/run runs it"]
+fn a_preferred_node_that_leads_only_briefly_waits_ever_longer_under_any_leader_in_ci() {
     let [first, second, preferred] = VOTERS;
     let mut cluster = bootstrap_with(|settings| settings.take_back = vec![preferred]);
     make_leader(&mut cluster, preferred);

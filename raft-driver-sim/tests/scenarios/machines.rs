@@ -8,7 +8,8 @@ use raft_driver_sim::{ClockRate, DiskOptions, Observation, Observer, Syncing, Ti
 use super::{Elections, MS, S, SEEDS, Scene, T, settings};
 
 #[test]
-fn quiet_clusters_keep_one_leader_and_one_term() {
+#[ignore = "slow: .ci/run runs it"]
+fn quiet_clusters_keep_one_leader_and_one_term_in_ci() {
     for nodes in [1, 2, 3, 4, 5, 7] {
         let mut scene = Scene::new(nodes, 1);
         scene.run(300 * S);

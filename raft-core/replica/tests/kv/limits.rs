@@ -89,7 +89,8 @@ fn a_full_store_refuses_only_what_makes_it_larger() {
 
 /// A client that sends and never reads costs a fixed amount of memory.
 #[test]
-fn a_client_that_never_reads_gets_backpressure() {
+#[ignore = "slow: .ci/run runs it"]
+fn a_client_that_never_reads_gets_backpressure_in_ci() {
     let mut member = Member::new();
     let mut connection = member.connect();
     let value = "v".repeat(60_000);

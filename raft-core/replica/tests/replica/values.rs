@@ -342,7 +342,8 @@ fn an_unknown_field_with_bytes_is_not_ignored() {
 }
 
 #[test]
-fn four_megabytes_fit_into_a_command_or_the_error_names_the_remedy() {
+#[ignore = "slow: .ci/run runs it"]
+fn four_megabytes_fit_into_a_command_or_the_error_names_the_remedy_in_ci() {
     fn submit<T: Value>(value: T) -> Result<(), Refusal> {
         let mut member = super::caller::Member::bootstrap(1, Count::<T>(0, PhantomData));
         let command = Prepared::new(&vec![value])?;

@@ -103,7 +103,8 @@ fn a_wait_ends_inside_its_window() {
 }
 
 #[test]
-fn aimed_faults_hit_every_window_and_replay_exactly() {
+#[ignore = "slow: .ci/run runs it"]
+fn aimed_faults_hit_every_window_and_replay_exactly_in_ci() {
     let mut script =
         Script::parse("seed = 1\nsteps = []\ncluster = { spares = 4, healing = 'from-bootstrap' }")
             .unwrap();

@@ -91,7 +91,8 @@ impl Led {
 }
 
 #[test]
-fn seven_absent_hosts_of_fifteen_cost_no_lease() {
+#[ignore = "slow: .ci/run runs it"]
+fn seven_absent_hosts_of_fifteen_cost_no_lease_in_ci() {
     let mut led = Led::new(&Setup {
         send_buffer: Some(212_992),
         ..setup(15, 1, 1_000)
@@ -106,7 +107,8 @@ fn seven_absent_hosts_of_fifteen_cost_no_lease() {
 }
 
 #[test]
-fn followers_that_share_a_thin_uplink_fill_it_and_cost_no_lease() {
+#[ignore = "slow: .ci/run runs it"]
+fn followers_that_share_a_thin_uplink_fill_it_and_cost_no_lease_in_ci() {
     for (members, round_trip, mbit) in [(3, 20, 10), (7, 20, 10), (5, 150, 4), (3, 2, 2)] {
         let mut led = Led::new(&setup(members, round_trip, mbit));
         // Ten seconds of traffic.
@@ -120,7 +122,8 @@ fn followers_that_share_a_thin_uplink_fill_it_and_cost_no_lease() {
 }
 
 #[test]
-fn windows_that_have_each_filled_the_uplink_cost_no_lease_together() {
+#[ignore = "slow: .ci/run runs it"]
+fn windows_that_have_each_filled_the_uplink_cost_no_lease_together_in_ci() {
     let mut led = Led::new(&setup(7, 100, 20));
     for follower in led.followers() {
         led.cluster.crash(follower, Crash::Kill);
@@ -135,7 +138,8 @@ fn windows_that_have_each_filled_the_uplink_cost_no_lease_together() {
 }
 
 #[test]
-fn bursts_cost_no_lease_although_the_followers_finish_in_turn() {
+#[ignore = "slow: .ci/run runs it"]
+fn bursts_cost_no_lease_although_the_followers_finish_in_turn_in_ci() {
     for (members, round_trip, mbit) in [(5, 150, 8), (3, 170, 4)] {
         let mut led = Led::new(&setup(members, round_trip, mbit));
         for _ in 0..8 {
@@ -161,7 +165,8 @@ fn on_a_fast_link_a_write_after_a_pause_waits_for_no_acknowledgement() {
 }
 
 #[test]
-fn reordering_does_not_slow_writes_down() {
+#[ignore = "slow: .ci/run runs it"]
+fn reordering_does_not_slow_writes_down_in_ci() {
     for round_trip in [4, 100] {
         let took = [false, true].map(|reorders| {
             let delay = ms(round_trip) / 2;
@@ -188,7 +193,8 @@ fn a_longer_route_does_not_starve_the_streams() {
 }
 
 #[test]
-fn a_backlog_is_sent_once_and_delays_small_writes_little() {
+#[ignore = "slow: .ci/run runs it"]
+fn a_backlog_is_sent_once_and_delays_small_writes_little_in_ci() {
     let mut led = Led::new(&setup(3, 20, 10));
     let follower = led.leave_behind(40);
     let before = led.cluster.counts(led.leader).bytes;
@@ -206,7 +212,8 @@ fn a_backlog_is_sent_once_and_delays_small_writes_little() {
 }
 
 #[test]
-fn a_follower_catches_up_over_a_link_that_flaps() {
+#[ignore = "slow: .ci/run runs it"]
+fn a_follower_catches_up_over_a_link_that_flaps_in_ci() {
     let mut led = Led::new(&setup(3, 50, 10));
     // Each period carries 25 values.
     let follower = led.leave_behind(50);
@@ -225,7 +232,8 @@ fn over_tcp(setup: Setup) -> Setup {
 }
 
 #[test]
-fn over_tcp_alone_followers_fill_a_thin_uplink_and_cost_no_lease() {
+#[ignore = "slow: .ci/run runs it"]
+fn over_tcp_alone_followers_fill_a_thin_uplink_and_cost_no_lease_in_ci() {
     for (members, round_trip, mbit) in [(3, 20, 10), (5, 150, 4), (3, 2, 2)] {
         let mut led = Led::new(&over_tcp(setup(members, round_trip, mbit)));
         let count = (10 * mbit * MBIT) as usize / (members - 1) / VALUE;
@@ -236,7 +244,8 @@ fn over_tcp_alone_followers_fill_a_thin_uplink_and_cost_no_lease() {
 
 /// The kernel would repeat its last segment only after seconds.
 #[test]
-fn a_stalled_connection_is_replaced_soon_after_its_link_returns() {
+#[ignore = "slow: .ci/run runs it"]
+fn a_stalled_connection_is_replaced_soon_after_its_link_returns_in_ci() {
     for outage in [5, 9, 17].map(|it| it * SECOND) {
         let mut led = Led::new(&over_tcp(setup(3, 20, 100)));
         let follower = led.leave_behind(1);
@@ -260,7 +269,8 @@ fn resets_of_all_connections_cost_no_lease() {
 }
 
 #[test]
-fn proxies_that_are_down_for_a_quarter_of_the_lease_cost_no_lease() {
+#[ignore = "slow: .ci/run runs it"]
+fn proxies_that_are_down_for_a_quarter_of_the_lease_cost_no_lease_in_ci() {
     for (timeout, heartbeat, lease, round_trip) in [
         (500, 50, 400, 40),
         (500, 125, 400, 30),
@@ -290,7 +300,8 @@ fn proxies_that_are_down_for_a_quarter_of_the_lease_cost_no_lease() {
 }
 
 #[test]
-fn a_second_host_costs_no_lease_and_takes_over_after_a_soft_reload_of_the_proxy() {
+#[ignore = "slow: .ci/run runs it"]
+fn a_second_host_costs_no_lease_and_takes_over_after_a_soft_reload_of_the_proxy_in_ci() {
     for replaces_leader in [false, true] {
         let mut led = Led::new(&Setup {
             heals: true,

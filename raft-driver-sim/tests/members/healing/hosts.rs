@@ -22,7 +22,8 @@ fn holds(settings: &str, steps: &[&str], fault: &str) {
 }
 
 #[test]
-fn a_clone_gets_no_vote_in_a_partition() {
+#[ignore = "slow: .ci/run runs it"]
+fn a_clone_gets_no_vote_in_a_partition_in_ci() {
     let steps = [
         "load none",
         "wait 8s",
@@ -36,7 +37,8 @@ fn a_clone_gets_no_vote_in_a_partition() {
 }
 
 #[test]
-fn a_copy_from_before_an_orderly_stop_does_not_take_the_place_of_its_original() {
+#[ignore = "slow: .ci/run runs it"]
+fn a_copy_from_before_an_orderly_stop_does_not_take_the_place_of_its_original_in_ci() {
     for copy in ["clone", "copy-settings"] {
         let steps = [
             "load none",
@@ -54,7 +56,8 @@ fn a_copy_from_before_an_orderly_stop_does_not_take_the_place_of_its_original() 
 }
 
 #[test]
-fn a_replaced_host_does_not_evict_its_successor() {
+#[ignore = "slow: .ci/run runs it"]
+fn a_replaced_host_does_not_evict_its_successor_in_ci() {
     let steps = [
         "host of 1 replace known-to 7",
         "expect responses",
@@ -69,7 +72,8 @@ fn a_replaced_host_does_not_evict_its_successor() {
 }
 
 #[test]
-fn a_pod_that_restarts_in_order_does_not_wait_for_dns_even_beside_strays() {
+#[ignore = "slow: .ci/run runs it"]
+fn a_pod_that_restarts_in_order_does_not_wait_for_dns_even_beside_strays_in_ci() {
     let steps = ["expect moved-pod 0", "expect moved-pod 1", "node 2 compact"];
     holds(NAMED, &steps, "Compact");
     let strays = [
@@ -83,7 +87,8 @@ fn a_pod_that_restarts_in_order_does_not_wait_for_dns_even_beside_strays() {
 }
 
 #[test]
-fn an_extra_node_that_has_left_returns_at_a_new_address() {
+#[ignore = "slow: .ci/run runs it"]
+fn an_extra_node_that_has_left_returns_at_a_new_address_in_ci() {
     let steps = [
         "shorten-lists on 127",
         "scale-up 3",
@@ -98,7 +103,8 @@ fn an_extra_node_that_has_left_returns_at_a_new_address() {
 }
 
 #[test]
-fn a_former_site_stops_when_it_reaches_the_survivor() {
+#[ignore = "slow: .ci/run runs it"]
+fn a_former_site_stops_when_it_reaches_the_survivor_in_ci() {
     for (site, fault) in [
         ("unreachable-site", "Unreachable"),
         ("returning-site", "Returning"),
@@ -124,7 +130,8 @@ fn an_old_copy_that_meets_its_witness_late_is_not_heard() {
 }
 
 #[test]
-fn listed_voters_heal_one_after_the_other() {
+#[ignore = "slow: .ci/run runs it"]
+fn listed_voters_heal_one_after_the_other_in_ci() {
     let steps = [
         "shorten-lists on 31",
         "node 0 wipe",
@@ -136,7 +143,8 @@ fn listed_voters_heal_one_after_the_other() {
 }
 
 #[test]
-fn rebuilt_hosts_wait_for_a_survivor_that_one_has_heard_and_report_a_second_cluster() {
+#[ignore = "slow: .ci/run runs it"]
+fn rebuilt_hosts_wait_for_a_survivor_that_one_has_heard_and_report_a_second_cluster_in_ci() {
     for rebuild in ["rebuild-listed-hosts one-first", "rebuild-listed-hosts"] {
         for settings in ["initial_members = 5", BY_ADDRESS] {
             holds(settings, &["shorten-lists on 31", rebuild], "Rebuild");
@@ -145,7 +153,8 @@ fn rebuilt_hosts_wait_for_a_survivor_that_one_has_heard_and_report_a_second_clus
 }
 
 #[test]
-fn a_rehearsal_is_reported_and_neither_stops_a_member_nor_takes_a_wiped_one() {
+#[ignore = "slow: .ci/run runs it"]
+fn a_rehearsal_is_reported_and_neither_stops_a_member_nor_takes_a_wiped_one_in_ci() {
     let steps = [
         "rehearse-recovery on-copy-of 2",
         "wait 10s",

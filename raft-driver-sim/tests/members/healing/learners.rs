@@ -322,7 +322,8 @@ fn slowest_write(hosts: &mut Hosts) -> Duration {
 }
 
 #[test]
-fn a_slow_read_replica_delays_no_write_and_no_change() {
+#[ignore = "slow: .ci/run runs it"]
+fn a_slow_read_replica_delays_no_write_and_no_change_in_ci() {
     let faults: [fn(&mut Hosts); 5] = [
         |it| it.set_bandwidth(D, 20_000),
         |it| it.stall_disk(D),

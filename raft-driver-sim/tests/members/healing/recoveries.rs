@@ -100,7 +100,8 @@ fn a_rehearsal_says_what_it_is_until_it_is_recovered_in_earnest() {
 }
 
 #[test]
-fn an_interrupted_recovery_refuses_to_start_and_can_be_repeated() {
+#[ignore = "slow: .ci/run runs it"]
+fn an_interrupted_recovery_refuses_to_start_and_can_be_repeated_in_ci() {
     let mut refusals = 0;
     for calls in 0.. {
         let mut hosts = before_two_histories();

@@ -58,7 +58,8 @@ fn nor_does_it_after_its_node_was_replaced_or_removed() {
 }
 
 #[test]
-fn no_directory_of_a_declared_rehearsal_stops_a_member() {
+#[ignore = "slow: .ci/run runs it"]
+fn no_directory_of_a_declared_rehearsal_stops_a_member_in_ci() {
     let steps = [
         "recover-copy of 2 as-rehearsal",
         "node 2 attach-directory 2",
@@ -73,7 +74,8 @@ fn no_directory_of_a_declared_rehearsal_stops_a_member() {
 }
 
 #[test]
-fn nor_does_one_that_has_joined_an_undeclared_rehearsal() {
+#[ignore = "slow: .ci/run runs it"]
+fn nor_does_one_that_has_joined_an_undeclared_rehearsal_in_ci() {
     let steps = ["recover-copy of 2 undeclared", "node 1 attach-directory 1"];
     survives(HEALS, &steps);
     #[cfg(feature = "wire")]

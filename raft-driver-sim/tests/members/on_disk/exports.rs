@@ -82,7 +82,8 @@ fn an_error_of_an_export_fails_only_that_transfer_or_backup() {
 }
 
 #[test]
-fn leaders_that_all_cannot_export_transfer_leadership_ever_more_rarely() {
+#[ignore = "slow: .ci/run runs it"]
+fn leaders_that_all_cannot_export_transfer_leadership_ever_more_rarely_in_ci() {
     let mut test = Test::with_rows(3);
     let set_error = |test: &Test, error| {
         for place in &test.places {

@@ -102,7 +102,8 @@ fn an_export_is_repeated_soon_after_a_quota_is_raised() {
 }
 
 #[test]
-fn without_a_hint_the_space_that_commands_have_taken_tells_the_size() {
+#[ignore = "slow: .ci/run runs it"]
+fn without_a_hint_the_space_that_commands_have_taken_tells_the_size_in_ci() {
     let mut test = Test::new(1);
     assert!(!warns_with(&mut test, A, SIZE));
     // These overwrite data, as far as the disk shows.
@@ -202,7 +203,8 @@ fn expect_rows_of_leader(test: &mut Test, follower: NodeId) {
 }
 
 #[test]
-fn a_follower_deletes_its_log_for_an_export_if_its_database_has_left_no_space() {
+#[ignore = "slow: .ci/run runs it"]
+fn a_follower_deletes_its_log_for_an_export_if_its_database_has_left_no_space_in_ci() {
     for (has_backlog, has_quota) in [(false, false), (true, false), (false, true), (true, true)] {
         let (mut test, follower) = with_follower_without_a_byte(has_backlog, false);
         if has_quota {

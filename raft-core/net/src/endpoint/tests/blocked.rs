@@ -26,7 +26,8 @@ fn verdicts(pair: &mut Pair, seconds: u64) -> Vec<Option<Cause>> {
 }
 
 #[test]
-fn a_path_blocked_in_either_direction_is_reported_until_it_recovers() {
+#[ignore = "slow: .ci/run runs it"]
+fn a_path_blocked_in_either_direction_is_reported_until_it_recovers_in_ci() {
     for cause in [Cause::SmallMtu, Cause::NoStream] {
         for (is_connected, is_outward) in
             [(false, false), (false, true), (true, false), (true, true)]

@@ -57,7 +57,8 @@ fn agrees(changes: Vec<(bool, u16, u8)>) -> bool {
 }
 
 #[test]
-fn a_map_and_its_clones_behave_like_ordered_maps() {
+#[ignore = "slow: .ci/run runs it"]
+fn a_map_and_its_clones_behave_like_ordered_maps_in_ci() {
     // A small key range exercises removal and replacement. A large one builds a tree with several levels.
     let few: fn(_) -> bool = |mut changes: Vec<(bool, u16, u8)>| {
         changes.iter_mut().for_each(|(_, key, _)| *key %= 50);

@@ -208,7 +208,8 @@ impl Bootstrap {
 }
 
 #[test]
-fn two_disks_with_one_node_id_never_cause_two_bootstraps() {
+#[ignore = "slow: .ci/run runs it"]
+fn two_disks_with_one_node_id_never_cause_two_bootstraps_in_ci() {
     let mut bootstrapped = 0;
     for seed in 0..2_000 {
         let mut run = Bootstrap::new(&[1, 2, 3, 3], seed);
@@ -220,7 +221,8 @@ fn two_disks_with_one_node_id_never_cause_two_bootstraps() {
 }
 
 #[test]
-fn nobody_waits_for_a_dead_disk() {
+#[ignore = "slow: .ci/run runs it"]
+fn nobody_waits_for_a_dead_disk_in_ci() {
     for seed in 0..1_000 {
         let mut run = Bootstrap::new(&[1, 2, 3, 3], seed);
         run.shuffle(1 + seed % 80);

@@ -28,7 +28,8 @@ fn delay(hosts: &mut Hosts, id: u64, time: Duration) {
 }
 
 #[test]
-fn a_slow_minority_prolongs_neither_an_attempt_nor_the_pause_after_it() {
+#[ignore = "slow: .ci/run runs it"]
+fn a_slow_minority_prolongs_neither_an_attempt_nor_the_pause_after_it_in_ci() {
     let mut hosts = Hosts::bootstrap(&[1, 2, 3, 4, 5]);
     let almost_too_long = (times::COMPARISON_TIMEOUTS - 5) * T;
     hosts.host(5).held = Some(Lane::Image);

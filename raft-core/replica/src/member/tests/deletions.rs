@@ -50,7 +50,8 @@ fn before_a_long_deletion() -> Hosts {
 }
 
 #[test]
-fn a_leader_stays_while_its_deletion_advances() {
+#[ignore = "slow: .ci/run runs it"]
+fn a_leader_stays_while_its_deletion_advances_in_ci() {
     let mut hosts = before_a_long_deletion();
     for _ in 0..SEGMENTS {
         sync_slowly(&mut hosts, &[1, 2, 3]);
@@ -61,7 +62,8 @@ fn a_leader_stays_while_its_deletion_advances() {
 }
 
 #[test]
-fn a_leader_whose_deletion_hangs_is_replaced_and_finishes_it_later() {
+#[ignore = "slow: .ci/run runs it"]
+fn a_leader_whose_deletion_hangs_is_replaced_and_finishes_it_later_in_ci() {
     let mut hosts = before_a_long_deletion();
     (0..2 * times::HANG_TIMEOUTS).for_each(|_| sync_slowly(&mut hosts, &[2, 3]));
     assert!(matches!(leader(&hosts), Some(NodeId(2 | 3))));

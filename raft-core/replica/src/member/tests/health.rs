@@ -78,7 +78,8 @@ fn a_lonely_member_and_a_hanging_disk_are_named() {
 }
 
 #[test]
-fn load_a_suspension_and_an_election_raise_no_alarm() {
+#[ignore = "slow: .ci/run runs it"]
+fn load_a_suspension_and_an_election_raise_no_alarm_in_ci() {
     let mut hosts = Hosts::bootstrap(&[1, 2, 3]);
     for step in 0..1200 {
         match step {

@@ -55,7 +55,8 @@ fn changed(files: &Files, name: &str, change: impl FnOnce(&mut Vec<u8>)) -> File
 }
 
 #[test]
-fn every_changed_byte_is_reported_and_refused_exactly_if_a_start_refuses_it() {
+#[ignore = "slow: .ci/run runs it"]
+fn every_changed_byte_is_reported_and_refused_exactly_if_a_start_refuses_it_in_ci() {
     let (mut refused, mut survived) = (0, 0);
     for files in histories() {
         assert_eq!(findings(&files, "intact"), Ok(Vec::new()));
@@ -76,7 +77,8 @@ fn every_changed_byte_is_reported_and_refused_exactly_if_a_start_refuses_it() {
 }
 
 #[test]
-fn short_missing_and_outdated_files_are_refused_exactly_if_a_start_refuses_them() {
+#[ignore = "slow: .ci/run runs it"]
+fn short_missing_and_outdated_files_are_refused_exactly_if_a_start_refuses_them_in_ci() {
     let [early, files] = histories();
     let mut refused = BTreeSet::new();
     for (name, bytes) in &files {
