@@ -8,7 +8,7 @@ mod rules;
 mod sql;
 mod values;
 
-use std::hash::{DefaultHasher, Hash, Hasher};
+use std::hash::{Hash, Hasher};
 use std::{io, path::Path, time::Duration};
 
 use raft_rusqlite::internal::{self, Pass, Pooled, Store, Written, failure, select};
@@ -86,7 +86,7 @@ impl internal::Session for Session {
     }
 
     fn fingerprint(db: &Connection) -> rusqlite::Result<u64> {
-        let mut hasher = DefaultHasher::new();
+        let mut hasher = siphasher::sip::SipHasher13::new();
         // Members of all versions compare this hash, so it must not change.
         let to_json = |row: &Row| Ok(to_json(row, false));
         select(db, "SELECT sql FROM sqlite_schema", to_json)?.hash(&mut hasher);
