@@ -220,8 +220,12 @@ impl<S: Storage> Inline<S> {
     }
 
     /// Begins a linearizable [read](Inline::read). A read that is given up costs nothing.
+    ///
+    /// `now` must be a fresh reading of the clock of [`next`](Inline::next), because it decides whether the lease still holds.
     pub fn begin_read(&mut self, now: Duration) -> Token {
-        let (token, input) = self.reads.begin(self.member.view(), now);
+        let (token, input) = self
+            .reads
+            .begin(self.member.view(), self.member.time_for_lease(now));
         if let Some(input) = input {
             self.member.handle(input);
         }
@@ -231,7 +235,8 @@ impl<S: Storage> Inline<S> {
     /// Whether a linearizable read may proceed at once.
     #[cfg(feature = "kv")]
     pub(crate) fn is_latest(&self, now: Duration) -> bool {
-        self.reads.is_latest(self.member.view(), now)
+        self.reads
+            .is_latest(self.member.view(), self.member.time_for_lease(now))
     }
 
     /// The state, once it includes every command that was acknowledged before the read began. An error means that it never will.

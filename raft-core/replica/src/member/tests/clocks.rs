@@ -50,3 +50,13 @@ fn a_clock_that_goes_backwards_is_reported_under_any_leader() {
         assert_eq!(Vec::from_iter(reported), [true, false, false]);
     }
 }
+
+#[test]
+fn a_read_with_an_outdated_time_does_not_use_the_lease() {
+    let mut hosts = Hosts::bootstrap(&[1, 2, 3]);
+    let now = hosts.now;
+    let member = &mut hosts.host(1).member;
+    let [current, outdated] = [now, now - STEP].map(|time| member.begin_read(time));
+    assert!(member.read(current).is_some() && member.read(outdated).is_none());
+    hosts.until(|it| it.host(1).member.read(outdated).is_some());
+}

@@ -43,6 +43,15 @@ impl Member {
         self.cx.now = now;
     }
 
+    /// A time before the latest turn is cached, or comes from another clock. No lease counts then, so a read asks a majority.
+    pub(crate) fn time_for_lease(&self, now: Duration) -> Duration {
+        if now < self.cx.now {
+            Duration::MAX
+        } else {
+            now
+        }
+    }
+
     pub(super) fn set_health(&mut self, health: DriverHealth) {
         if health.program != self.driver.health.program {
             self.driver.program_changed_at = self.cx.now;
