@@ -20,6 +20,7 @@ enum Mistake {
     ReadsFromStart,
     ListsPaths,
     ListsOnlyFiles,
+    ListsOnePage,
     RenameRefuses,
     ReopensByName,
 }
@@ -70,6 +71,7 @@ impl Dir for Wrong {
             ListsOnlyFiles => names
                 .filter(|it| self.path(folder).join(it).is_file())
                 .collect(),
+            ListsOnePage => names.take(1_000).collect(),
             _ => names.collect(),
         })
     }
@@ -143,6 +145,7 @@ fn each_mistake_is_reported_with_its_rule() {
         (ReadsFromStart, "`read_at`"),
         (ListsPaths, "bare names"),
         (ListsOnlyFiles, "files and folders"),
+        (ListsOnePage, "large folder"),
         (RenameRefuses, "`rename` replaces"),
         (ReopensByName, "stays usable"),
     ] {

@@ -5,13 +5,15 @@ use std::io::{self, ErrorKind, Read};
 use super::dir::{Dir, File, Reader};
 
 /// No file of a member has one of these names.
-const TOP: &str = "check-file";
+const TOP: &str = ".check-file.tmp";
 const FOLDER: &str = "check-folder";
 const NESTED: &str = "check-folder/nested";
 const INNER: &str = "check-folder/nested/file";
 const MISSING: &str = "check-missing";
 /// Larger than the buffers and the pieces of common I/O libraries.
 const LARGE: usize = (2 << 20) + 1;
+/// More names than one page of an object store has.
+const MANY: usize = 1_001;
 
 type Rule = (&'static str, fn(&dyn Dir) -> io::Result<bool>);
 
@@ -40,18 +42,24 @@ const RULES: &[Rule] = &[
     (
         "`write_at` writes all bytes, and `read_at` returns 0 only at the end",
         |dir| {
-            let bytes = b"abc".repeat(LARGE / 3);
+            let bytes = Vec::from_iter((0..=u8::MAX).cycle().take(LARGE));
             holds(write(dir, TOP, &bytes)?, &bytes)
         },
     ),
     (
-        "`write_at` overwrites at its offset, in a created and in an opened file",
+        "`write_at` overwrites and extends a file at its offset, in a created and in an opened file",
         |dir| {
             write(dir, TOP, b"abcd")?.write_at(0, b"x")?;
-            dir.open(TOP)?.write_at(2, b"y")?;
-            holds(dir.open(TOP)?, b"xbyd")
+            dir.open(TOP)?.write_at(3, b"yz")?;
+            holds(dir.open(TOP)?, b"xbcyz")
         },
     ),
+    ("`read_at` reads at its offset, in any order", |dir| {
+        let (file, mut bytes) = (write(dir, TOP, b"ab")?, [0; 2]);
+        file.read_at(1, &mut bytes[..1])?;
+        file.read_at(0, &mut bytes[1..])?;
+        Ok(bytes == *b"ba")
+    }),
     (
         "all handles of a file see a write before it is synced",
         |dir| {
@@ -63,7 +71,8 @@ const RULES: &[Rule] = &[
     (
         "`truncate` shortens a file, and `sync` and `drop_cache` keep its content",
         |dir| {
-            let file = write(dir, TOP, b"abc")?;
+            write(dir, TOP, b"abcd")?.truncate(3)?;
+            let file = dir.open(TOP)?;
             file.truncate(2)?;
             file.sync()?;
             file.drop_cache()?;
@@ -99,6 +108,13 @@ const RULES: &[Rule] = &[
                 && dir.list("")?.iter().any(|it| it == TOP))
         },
     ),
+    ("`list` returns all names of a large folder", |dir| {
+        let names = || (0..MANY).map(|it| format!("{INNER}{it}"));
+        names().try_for_each(|it| dir.create(&it).map(drop))?;
+        let count = dir.list(NESTED)?.len();
+        names().try_for_each(|it| dir.remove(&it))?;
+        Ok(count > MANY)
+    }),
     (
         "`rename` replaces an existing file, also in another folder",
         |dir| {
