@@ -56,11 +56,11 @@ conditions! {
     CommandsUnanswered, Announced, "gets no response to the commands that it forwards", "check its connection to the leader, or restart it";
     StateMachineBusy, Announced, "has been in one call of its state machine for seconds", "see state_machine_busy in its log";
     MemoryShort, Announced, "is nearly out of memory, so all nodes refuse new keys", "restart it, give it more memory, or delete keys";
-    StoreFull, Announced, "refuses new keys or ids of RAFT ONCE, because the store is at a memory limit", "delete keys, or raise the limit";
+    StoreFull, Announced, "refuses new keys or ids of RAFT ONCE, because the store is at a memory limit", "raise the store's memory limit, or delete keys; the results of RAFT ONCE expire after ten minutes";
     StoreFailed, Announced, "has stopped serving the store", "restart it";
     CertificateExpired, Announced, "serves the store with an expired certificate", "renew it";
-    ProgramDown, Announced, "has a program or a hook that has failed or does not start", "its own status or log says why";
-    NoProgram, Announced, "may lead, but has no program, while another voter has one", "give it the program, or make it a witness";
+    ProgramDown, Announced, "has a program or a hook that has failed, does not start, or is still starting after a failure on any node", "the log of the node on which it failed says why";
+    NoProgram, Announced, "may lead, but has no program, while another voter has one", "give it the program, or make it a witness; if it leads, the program runs nowhere until it steps down";
     Restoring, Announced, "runs no program until a restore has finished", "repeat the restore if it was interrupted";
     MisplacedRehearsal, Announced, "belongs to a rehearsal, and has heard another cluster", "put its own data directory back, or give the rehearsal another key";
     ClockWentBack, Announced, "has a clock that has gone backwards, so its leases are unsafe", "restart it with a monotonic clock";

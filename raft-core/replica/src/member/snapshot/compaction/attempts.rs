@@ -135,7 +135,10 @@ impl Compaction {
                 io::ErrorKind::InvalidData => {
                     "fix the type of the state so that it can be serialized; the log grows until a snapshot is written"
                 }
-                _ => "free some disk space; the log grows until a snapshot is written",
+                _ if crate::files::is_full(error) => {
+                    "free some disk space; the log grows until a snapshot is written"
+                }
+                _ => "remove the cause of this error; the log grows until a snapshot is written",
             };
             warn!(event = "snapshot_failed", node = cx.id.0, %error, remedy);
         }
