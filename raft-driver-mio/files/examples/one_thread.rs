@@ -66,7 +66,10 @@ fn serve(
             }),
             Output::Run(job) => _ = member.run(job),
             Output::Link(LinkOrder::Peers(_)) | Output::Publish(_) | Output::Notice(_) => {}
-            Output::Stop(result) => result?,
+            // Drop the member now. This program never asks for a stop, so even `Ok` is an error here.
+            Output::Stop(result) => {
+                return Err(format!("the member has stopped: {result:?}").into());
+            }
             Output::Wait(time) => return Ok(time),
         }
     }
