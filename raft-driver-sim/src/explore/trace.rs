@@ -189,9 +189,27 @@ impl fmt::Display for Key {
         if let Some(leader) = self.leader {
             write!(f, ", leader {leader} at round {}", self.round)?;
         }
+        let ids = |mask: u8| Vec::from_iter((0..u8::BITS).filter(|id| mask >> id & 1 == 1));
         match &self.role {
             KeyRole::Follower { part_one: true } => f.write_str(", follower in part one")?,
             KeyRole::Follower { part_one: false } => f.write_str(", follower in part two")?,
+            KeyRole::PreCandidate {
+                granted,
+                stood_back,
+            } => write!(
+                f,
+                ", PreCandidate {{ granted by: {:?}, stood_back: {stood_back} }}",
+                ids(*granted)
+            )?,
+            KeyRole::Candidate {
+                granted,
+                transfer,
+                stopped,
+            } => write!(
+                f,
+                ", Candidate {{ granted by: {:?}, transfer: {transfer}, stopped: {stopped} }}",
+                ids(*granted)
+            )?,
             role => write!(f, ", {role:?}")?,
         }
         let Some(log) = &self.log else {
