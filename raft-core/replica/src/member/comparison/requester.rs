@@ -32,6 +32,8 @@ pub(super) struct Requester {
     delay: Option<Backoff>,
     /// The term of a comparison whose result this member has not seen, and when it last knew no leader of a later term.
     unfinished: Option<(Term, Duration)>,
+    /// The latest tick that had no reason to ask.
+    idle_at: Duration,
 }
 
 struct Asked {
@@ -54,10 +56,16 @@ impl Requester {
             since: None,
             delay: Some(Backoff::default()),
             unfinished: None,
+            idle_at: Duration::ZERO,
         }
     }
 
-    pub(super) fn check(&self) -> Result<(), Violation> {
+    pub(super) fn check(&self, cx: &Context) -> Result<(), Violation> {
+        let limit = times::COMPARISON_TIMEOUTS * cx.election_timeout();
+        ensure(
+            (self.unfinished).is_none_or(|(_, since)| self.idle_at.saturating_sub(since) < limit),
+            "a comparison whose result a leader change has lost is requested again",
+        )?;
         ensure(
             (self.asked.as_ref()).is_none_or(|it| it.clients.is_empty() || !is_optional(it.ticket)),
             "the comparison of a client is never optional",
@@ -129,6 +137,8 @@ impl Requester {
             self.send(cx, outbox);
         } else if is_result_lost || interval.is_some_and(|it| waited >= it.min(delay)) {
             self.ask(cx, outbox);
+        } else {
+            self.idle_at = cx.now;
         }
     }
 
