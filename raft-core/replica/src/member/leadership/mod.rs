@@ -88,6 +88,11 @@ fn outcome(action: &Action) -> Option<Successor> {
     }
 }
 
+/// After a failure the hosts try the program in turn, and a preferred one must not cut this host's try short.
+fn is_retrying(cx: &Context) -> bool {
+    (cx.peers().own.health.conditions).contains(&Condition::ProgramDown)
+}
+
 impl LeadershipState {
     pub(crate) fn new(settings: &Settings) -> LeadershipState {
         LeadershipState {
@@ -332,10 +337,8 @@ impl LeadershipState {
         let differs = fitness
             .filter(|it| it.should_not_lead(cx, cx.id))
             .map(|_| Reason::Differs);
-        // After a failure the hosts try the program in turn, and a preferred one must not cut this host's try short.
-        let is_retrying = (cx.peers().own.health.conditions).contains(&Condition::ProgramDown);
         let is_preferred = self.preferred.has_candidate(cx)
-            && !is_retrying
+            && !is_retrying(cx)
             && cx.node.lease().valid_at(cx.now).is_some();
         let reasons = [differs].into_iter().chain(slowness.into_iter().flatten());
         reasons

@@ -16,7 +16,7 @@ use tracing::{info, warn};
 
 use super::preferred::PreferredLeaders;
 use super::slow::{self, Fitness};
-use super::{LeadershipState, slow_link};
+use super::{LeadershipState, is_retrying, slow_link};
 use crate::backoff::Backoff;
 use crate::member::context::Context;
 use crate::member::invariants::{Violation, ensure};
@@ -53,6 +53,8 @@ pub(crate) struct Attempt {
     at: Duration,
     backoff: Backoff,
     outcome: Outcome,
+    /// Whether the program was down when the transfer began.
+    interrupts_retry: bool,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -134,6 +136,11 @@ impl Attempts {
         ensure(
             !self.0.iter().any(is_early),
             "a preferred voter that has led only briefly waits for its next turn",
+        )?;
+        let interrupts = |it: &Attempt| it.reason == Reason::Preferred && it.interrupts_retry;
+        ensure(
+            !self.0.iter().any(interrupts),
+            "a preferred voter interrupts no other host's attempt to start the program",
         )?;
         let is_allowed = |it: &Attempt| !(it.reason.is_slowness() && cx.settings.keep_slow_leader);
         ensure(
@@ -221,6 +228,7 @@ impl LeadershipState {
             at,
             backoff,
             outcome,
+            interrupts_retry: is_retrying(cx),
         })
     }
 
