@@ -15,6 +15,7 @@
 mod fault;
 mod outages;
 mod run;
+mod scenario;
 mod scenarios;
 mod script;
 mod step;
@@ -32,7 +33,8 @@ use crate::world::Observer;
 use crate::{Check, CheckFailure};
 use fault::{Injection, KINDS, parse_plan, plan_text};
 use run::{Commands, Run};
-use scenarios::{SCENARIOS, Scenario};
+use scenario::Scenario;
+use scenarios::SCENARIOS;
 
 /// Runs a state machine through every scenario of the [search](crate::cluster::search), with every single fault at every point.
 ///

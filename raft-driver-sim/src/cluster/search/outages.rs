@@ -7,7 +7,7 @@ use raft_core::NodeId;
 use raft_replica::member::Lane;
 
 use super::fault::Nodes;
-use super::scenarios::T;
+use super::scenario::T;
 use crate::cluster::{Crash, Hosts};
 use crate::time::Time;
 

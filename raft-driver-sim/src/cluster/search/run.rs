@@ -12,7 +12,8 @@ use raft_replica::member::{Lane, Member};
 
 use super::fault::{Fault, Injection, Nodes};
 use super::outages::{Outage, Outages, Until};
-use super::scenarios::{EPILOGUE, Scenario, T};
+use super::scenario::{Scenario, T};
+use super::scenarios::EPILOGUE;
 use super::script::Progress;
 use super::step::Step;
 use crate::cluster::Clients;

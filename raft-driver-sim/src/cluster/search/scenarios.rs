@@ -2,49 +2,26 @@
 //!
 //! To add one, put it into [`SCENARIOS`] and into the table of `raft-core/docs/internals/explorer.md`. A new action is a [`Step`].
 
-use core::time::Duration;
-
 use raft_core::NodeId;
 use raft_replica::member::Lane;
 
 use super::fault::Nodes;
 use super::outages::Outage::{Down, Full, Moved, Paused, SlowDisks, SlowLink, Split, Stalled};
+use super::scenario::{Scenario, T};
 use super::step::Step::{
     self, Add, AddLearner, AttachRehearsal, Begin, Burst, CloneHost, Compact, CompactNow,
     CopyDirectory, DeleteDatabase, End, Install, Lead, Promote, Recover, RecoverBesideSite,
     Rehearse, Remove, RestoreCopy, ReturnDirectory, ScaleDown, ScaleUp, Settle, Shrink,
     SiteReturns, Stop, Submit, Wait, Wipe, WipeDirectory, Write,
 };
-use crate::cluster::any_ledger::Kind;
 use crate::cluster::database::Origin;
-use crate::cluster::setup::{Carriers, Setup, Uplinks};
+use crate::cluster::setup::{Carriers, Uplinks};
 use crate::cluster::versions::Binary::{Limited, New, Old};
-
-/// The election timeout of all scenarios.
-pub(super) const T: Duration = Duration::from_millis(500);
 
 const A: NodeId = NodeId(0);
 const B: NodeId = NodeId(1);
 const C: NodeId = NodeId(2);
 const D: NodeId = NodeId(3);
-
-#[derive(Debug)]
-pub(super) struct Scenario {
-    pub(super) name: &'static str,
-    /// The number of initial members, and of machines that may be added.
-    pub(super) nodes: (usize, usize),
-    /// How many bytes of entries cause a snapshot.
-    log_limit: u64,
-    pub(super) has_database: bool,
-    /// Whether it uses the real transport with host names, and has two machines for strays.
-    pub(super) has_addresses: bool,
-    carriers: Carriers,
-    uplinks: Uplinks,
-    /// Faults are injected during `steps` only, but may last through `after`.
-    pub(super) before: &'static [Step],
-    pub(super) steps: &'static [Step],
-    pub(super) after: &'static [Step],
-}
 
 /// Every run ends like this: the cluster must recover, and must then restart from its files alone.
 pub(super) const EPILOGUE: &[Step] = &[
@@ -490,37 +467,3 @@ pub(super) const SCENARIOS: &[Scenario] = &[
         ..ON_DATABASES
     },
 ];
-
-impl Scenario {
-    pub(super) fn kind(&self) -> Kind {
-        match self.has_database {
-            true => Kind::Database {
-                has_size_hint: true,
-            },
-            false => Kind::InMemory,
-        }
-    }
-
-    pub(super) fn setup(&self) -> Setup {
-        let mut setup = Setup {
-            founders: self.nodes.0,
-            spares: self.nodes.1,
-            heals: true,
-            ..Setup::default()
-        };
-        let scales = self.steps.iter().any(|it| matches!(it, ScaleUp(_)));
-        setup.auto_scale = scales.then_some(10 * T);
-        setup.options.election_timeout = T;
-        setup.options.heartbeat_interval = T / 4;
-        setup.limits.log = self.log_limit;
-        // A snapshot travels in several pieces.
-        setup.limits.packet = self.log_limit as usize;
-        setup.has_names = self.has_addresses;
-        setup.carriers = self.carriers;
-        setup.uplinks = self.uplinks;
-        match self.has_addresses {
-            true => setup.on_wire(2),
-            false => setup,
-        }
-    }
-}

@@ -12,7 +12,7 @@ use raft_replica::member::{self, Admin, MemberChange, OpenError, Reply, Token, W
 
 use super::outages::{Outage, Until};
 use super::run::{Run, TICK};
-use super::scenarios::T;
+use super::scenario::T;
 use super::step::Step;
 use crate::cluster::database::{Origin, Stored};
 use crate::cluster::placement::Placement;

@@ -1,0 +1,62 @@
+//! What a scenario of the search consists of, and the cluster that it runs on.
+
+use core::time::Duration;
+
+use super::step::Step::{self, ScaleUp};
+use crate::cluster::any_ledger::Kind;
+use crate::cluster::setup::{Carriers, Setup, Uplinks};
+
+/// The election timeout of all scenarios.
+pub(super) const T: Duration = Duration::from_millis(500);
+
+#[derive(Debug)]
+pub(super) struct Scenario {
+    pub(super) name: &'static str,
+    /// The number of initial members, and of machines that may be added.
+    pub(super) nodes: (usize, usize),
+    /// How many bytes of entries cause a snapshot.
+    pub(super) log_limit: u64,
+    pub(super) has_database: bool,
+    /// Whether it uses the real transport with host names, and has two machines for strays.
+    pub(super) has_addresses: bool,
+    pub(super) carriers: Carriers,
+    pub(super) uplinks: Uplinks,
+    /// Faults are injected during `steps` only, but may last through `after`.
+    pub(super) before: &'static [Step],
+    pub(super) steps: &'static [Step],
+    pub(super) after: &'static [Step],
+}
+
+impl Scenario {
+    pub(super) fn kind(&self) -> Kind {
+        match self.has_database {
+            true => Kind::Database {
+                has_size_hint: true,
+            },
+            false => Kind::InMemory,
+        }
+    }
+
+    pub(super) fn setup(&self) -> Setup {
+        let mut setup = Setup {
+            founders: self.nodes.0,
+            spares: self.nodes.1,
+            heals: true,
+            ..Setup::default()
+        };
+        let scales = self.steps.iter().any(|it| matches!(it, ScaleUp(_)));
+        setup.auto_scale = scales.then_some(10 * T);
+        setup.options.election_timeout = T;
+        setup.options.heartbeat_interval = T / 4;
+        setup.limits.log = self.log_limit;
+        // A snapshot travels in several pieces.
+        setup.limits.packet = self.log_limit as usize;
+        setup.has_names = self.has_addresses;
+        setup.carriers = self.carriers;
+        setup.uplinks = self.uplinks;
+        match self.has_addresses {
+            true => setup.on_wire(2),
+            false => setup,
+        }
+    }
+}
