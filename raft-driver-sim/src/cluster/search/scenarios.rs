@@ -7,7 +7,7 @@ use raft_replica::member::Lane;
 
 use super::fault::Nodes;
 use super::outages::Outage::{Down, Full, Moved, Paused, SlowDisks, SlowLink, Split, Stalled};
-use super::scenario::{Scenario, T};
+use super::scenario::Scenario;
 use super::step::Step::{
     self, Add, AddLearner, AttachRehearsal, Begin, Burst, CloneHost, Compact, CompactNow,
     CopyDirectory, DeleteDatabase, End, Install, Lead, Promote, Recover, RecoverBesideSite,
