@@ -218,7 +218,8 @@ fn save(client: &mut Client, path: &Path) -> Result<Dumped, Failure> {
     };
     // Renaming a file onto a device would replace the device.
     if path.metadata().is_ok_and(|found| !found.is_file()) {
-        return Err(failed(io::Error::other("not a regular file")));
+        let error = "not a regular file: specify a file in a writable directory, or - to write to standard output";
+        return Err(Failure::new(format!("{}: {error}", path.display()), NO));
     }
     let path = &follow_links(path).map_err(failed)?;
     let directory = path.parent().unwrap_or(path);
@@ -274,13 +275,20 @@ fn partial(path: &Path) -> io::Result<NamedTempFile> {
     }
 }
 
+/// A backup could not be read, although it may be intact.
+#[derive(Debug, thiserror::Error)]
+enum InputError {
+    #[error("TMPDIR must be a directory with enough free space for a copy: {0}")]
+    Copy(io::Error),
+}
+
 fn load(args: &RestoreArgs) -> Result<u64, Failure> {
-    let unusable = |error| {
-        let (file, remedy) = (
-            args.file.display(),
-            "nothing has changed, use another backup",
-        );
-        Failure::new(format!("{file}: {error}: {remedy}"), NO)
+    let unusable = |error: io::Error| {
+        let remedy = match error.get_ref().is_some_and(|it| it.is::<InputError>()) {
+            true => "nothing has changed",
+            false => "nothing has changed, use another backup",
+        };
+        Failure::new(format!("{}: {error}: {remedy}", args.file.display()), NO)
     };
     let (file, term) = checked(&args.file).map_err(unusable)?;
     let mut client = args.target.connect()?;
@@ -333,11 +341,7 @@ pub(crate) fn check(input: impl BufRead) -> io::Result<(u64, Option<u64>)> {
 
 /// Verifies a pipe while copying it to an unnamed file, which disappears when this process exits.
 fn checked_copy(pipe: &mut dyn BufRead) -> io::Result<(File, Option<u64>)> {
-    let failed = |error| {
-        io::Error::other(format!(
-            "TMPDIR must be a directory with enough free space for a copy: {error}"
-        ))
-    };
+    let failed = |error| io::Error::other(InputError::Copy(error));
     let mut copy = BufWriter::new(tempfile::tempfile().map_err(failed)?);
     let (mut reader, mut summary) = (Reader::new(pipe), Summary::default());
     while let Some(entry) = reader.entry()? {

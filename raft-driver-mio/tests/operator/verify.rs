@@ -70,6 +70,18 @@ fn a_backup_on_standard_output_is_restored_unless_it_is_cut_off() {
 }
 
 #[test]
+fn an_unusable_tmpdir_or_destination_has_its_own_remedy() {
+    let (hosts, _node, kv) = one();
+    let (_, _, error) = said(raft(["restore", "-", &kv]).env("TMPDIR", hosts.path("missing")));
+    assert!(error.contains("TMPDIR must be"), "{error}");
+    assert!(!error.contains("another backup"), "{error}");
+    let folder = hosts.path("folder");
+    fs::create_dir(&folder).expect("a directory");
+    let (_, _, error) = said(&mut raft(["backup", &folder, &kv]));
+    assert!(error.contains("- to write to standard output"), "{error}");
+}
+
+#[test]
 #[cfg(target_os = "linux")]
 fn a_backup_fails_on_a_terminal_a_closed_pipe_and_a_full_disk() {
     let (_hosts, _node, kv) = one();
