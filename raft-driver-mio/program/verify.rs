@@ -71,7 +71,7 @@ pub(crate) fn run(args: Args) -> ExitCode {
 }
 
 fn file(path: &Path) -> io::Result<String> {
-    let mut input: Box<dyn Read> = match backup::is_standard_input(path) {
+    let mut input: Box<dyn Read> = match backup::is_standard_input(path)? {
         true => Box::new(io::stdin()),
         false => Box::new(File::open(path)?),
     };

@@ -3,7 +3,7 @@
 use std::fs::File;
 use std::io::{self, BufRead, BufReader, BufWriter, IsTerminal, Seek, Write};
 use std::os::fd::{AsFd, BorrowedFd};
-use std::os::unix::fs::{MetadataExt, OpenOptionsExt};
+use std::os::unix::fs::{FileTypeExt, MetadataExt, OpenOptionsExt};
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 
@@ -280,6 +280,10 @@ fn partial(path: &Path) -> io::Result<NamedTempFile> {
 enum InputError {
     #[error("TMPDIR must be a directory with enough free space for a copy: {0}")]
     Copy(io::Error),
+    #[error(
+        "this directory has a file with that name: pass ./- to read the file, or rename it to read standard input"
+    )]
+    Ambiguous,
 }
 
 fn load(args: &RestoreArgs) -> Result<u64, Failure> {
@@ -314,7 +318,7 @@ fn load(args: &RestoreArgs) -> Result<u64, Failure> {
 
 /// Verifies the whole backup. Returns a file from which it can be read again, and the backup's term.
 fn checked(path: &Path) -> io::Result<(File, Option<u64>)> {
-    if is_standard_input(path) {
+    if is_standard_input(path)? {
         return checked_copy(&mut io::stdin().lock());
     }
     let file = File::open(path)?;
@@ -325,9 +329,18 @@ fn checked(path: &Path) -> io::Result<(File, Option<u64>)> {
     Ok((file, term))
 }
 
-/// A file that is named `-` has precedence.
-pub(crate) fn is_standard_input(path: &Path) -> bool {
-    path == Path::new("-") && !path.exists()
+/// Early releases took `-` for the name of a file, and may have left an old backup under it. That file is still read, but only if standard
+/// input is a terminal or `/dev/null`. Otherwise it could be restored in place of a newer backup.
+pub(crate) fn is_standard_input(path: &Path) -> io::Result<bool> {
+    let is_dash = path == Path::new("-");
+    if !is_dash || !path.exists() {
+        return Ok(is_dash);
+    }
+    let input = File::from(io::stdin().as_fd().try_clone_to_owned()?);
+    match input.metadata()?.file_type().is_char_device() {
+        true => Ok(false),
+        false => Err(io::Error::other(InputError::Ambiguous)),
+    }
 }
 
 /// Verifies a backup, and returns its number of keys and its term.

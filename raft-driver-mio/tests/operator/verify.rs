@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::fs::{self, File, FileTimes};
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
-use std::process::Command;
+use std::process::{Command, Stdio};
 use std::time::UNIX_EPOCH;
 
 use rustix::process::Signal;
@@ -79,6 +79,30 @@ fn an_unusable_tmpdir_or_destination_has_its_own_remedy() {
     fs::create_dir(&folder).expect("a directory");
     let (_, _, error) = said(&mut raft(["backup", &folder, &kv]));
     assert!(error.contains("- to write to standard output"), "{error}");
+}
+
+#[test]
+fn a_file_named_dash_is_never_read_in_place_of_a_pipe() {
+    let (hosts, _node, kv) = one();
+    let run = |arguments: &[&str], input: Stdio| {
+        said(raft(arguments).current_dir(hosts.dir.path()).stdin(input))
+    };
+    let value = || said(&mut raft(["kv", "get", "a", &kv])).1;
+    assert_eq!(run(&["backup", "./-", &kv], Stdio::null()).0, Some(0));
+    assert_eq!(said(&mut raft(["kv", "set", "a", "newer", &kv])).0, Some(0));
+    let restore = ["restore", "-", "--same-cluster", &kv];
+    for command in [&["verify", "-"][..], &restore] {
+        let file = tempfile::tempfile().expect("a file");
+        for input in [Stdio::piped(), file.into()] {
+            let (status, _, error) = run(command, input);
+            assert_eq!(status, Some(1), "{error}");
+            assert!(error.contains("pass ./-"), "{error}");
+        }
+    }
+    assert_eq!(value(), "newer\n");
+    assert_eq!(run(&["verify", "./-"], Stdio::piped()).0, Some(0));
+    assert_eq!(run(&restore, Stdio::null()).1, "2 keys\n");
+    assert_eq!(value(), "kept\n");
 }
 
 #[test]
