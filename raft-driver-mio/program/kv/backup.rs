@@ -3,7 +3,7 @@
 use std::fs::File;
 use std::io::{self, BufRead, BufReader, BufWriter, IsTerminal, Seek, Write};
 use std::os::fd::{AsFd, BorrowedFd};
-use std::os::unix::fs::{FileTypeExt, MetadataExt, OpenOptionsExt};
+use std::os::unix::fs::{MetadataExt, OpenOptionsExt};
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 
@@ -329,18 +329,14 @@ fn checked(path: &Path) -> io::Result<(File, Option<u64>)> {
     Ok((file, term))
 }
 
-/// Early releases took `-` for the name of a file, and may have left an old backup under it. That file is still read, but only if standard
-/// input is a terminal or `/dev/null`. Otherwise it could be restored in place of a newer backup.
+/// Early releases took `-` for the name of a file, and may have left an old backup under it. That file must not be restored in place of a
+/// newer backup. The kind of standard input cannot decide: `kubectl exec` without `-i` replaces the user's pipe with `/dev/null`.
 pub(crate) fn is_standard_input(path: &Path) -> io::Result<bool> {
     let is_dash = path == Path::new("-");
-    if !is_dash || !path.exists() {
-        return Ok(is_dash);
+    if is_dash && path.exists() {
+        return Err(io::Error::other(InputError::Ambiguous));
     }
-    let input = File::from(io::stdin().as_fd().try_clone_to_owned()?);
-    match input.metadata()?.file_type().is_char_device() {
-        true => Ok(false),
-        false => Err(io::Error::other(InputError::Ambiguous)),
-    }
+    Ok(is_dash)
 }
 
 /// Verifies a backup, and returns its number of keys and its term.

@@ -93,7 +93,7 @@ fn a_file_named_dash_is_never_read_in_place_of_a_pipe() {
     let restore = ["restore", "-", "--same-cluster", &kv];
     for command in [&["verify", "-"][..], &restore] {
         let file = tempfile::tempfile().expect("a file");
-        for input in [Stdio::piped(), file.into()] {
+        for input in [Stdio::piped(), file.into(), Stdio::null()] {
             let (status, _, error) = run(command, input);
             assert_eq!(status, Some(1), "{error}");
             assert!(error.contains("pass ./-"), "{error}");
@@ -101,6 +101,7 @@ fn a_file_named_dash_is_never_read_in_place_of_a_pipe() {
     }
     assert_eq!(value(), "newer\n");
     assert_eq!(run(&["verify", "./-"], Stdio::piped()).0, Some(0));
+    let restore = ["restore", "./-", "--same-cluster", &kv];
     assert_eq!(run(&restore, Stdio::null()).1, "2 keys\n");
     assert_eq!(value(), "kept\n");
 }
