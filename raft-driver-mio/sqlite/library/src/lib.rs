@@ -1,10 +1,10 @@
 //! SQLite, replicated with Raft. Every member has the whole database, and accepts both writes and linearizable queries.
 //!
 //! ```no_run
-//! use raft_rusqlite::{Db, Error, Settings};
+//! use raft_rusqlite::{Db, Error, Settings, Start};
 //!
 //! fn run(settings: Settings) -> Result<Vec<String>, Error> {
-//!     let db = Db::open(settings)?;
+//!     let db = Db::open(settings.with_start(Start::Auto))?;
 //!     db.migrate(&["CREATE TABLE notes(id INTEGER PRIMARY KEY, body TEXT)"])?;
 //!     db.execute("INSERT INTO notes(body) VALUES(?)", ["hello"])?;
 //!     db.query("SELECT body FROM notes", (), |row| row.get(0))

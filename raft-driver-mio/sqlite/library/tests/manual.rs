@@ -1,7 +1,9 @@
 //! Runs the code of the manual's chapter and of the READMEs.
 
 use raft_driver_sim::{Check, Random};
-use raft_rusqlite::{At, Command, Connection, Db, Error, Procedure, Settings, Sqlite, Statement};
+use raft_rusqlite::{
+    At, Command, Connection, Db, Error, Procedure, Settings, Sqlite, Start, Statement,
+};
 use tempfile::TempDir;
 
 use crate::cluster::{Cluster, stop};
@@ -61,12 +63,14 @@ fn the_calls_work() -> Result<(), Error> {
         Err(Error::Sql(rusqlite::Error::QueryReturnedNoRows))
     ));
     stop(db);
-    assert_eq!(readme(cluster.alone("notes"))?, ["hello"]);
+    // The README's settings still have the default, which cannot bootstrap.
+    let settings = cluster.alone("notes").with_start(Start::Restart);
+    assert_eq!(readme(settings)?, ["hello"]);
     Ok(())
 }
 
 fn readme(settings: Settings) -> Result<Vec<String>, Error> {
-    let db = raft_rusqlite::Db::open(settings)?;
+    let db = raft_rusqlite::Db::open(settings.with_start(Start::Auto))?;
     db.migrate(&["CREATE TABLE notes(id INTEGER PRIMARY KEY, body TEXT)"])?;
     db.execute("INSERT INTO notes(body) VALUES(?)", ["hello"])?;
     let notes: Vec<String> = db.query("SELECT body FROM notes", (), |row| row.get(0))?;
