@@ -116,7 +116,9 @@ fn a_restored_store_is_the_one_of_the_backup() {
     );
     assert_eq!(run(&["backup", &second, &at]), done("5005 keys\n"));
     let [first, second] = [first, second].map(|path| fs::read_to_string(path).expect("a file"));
-    assert!(first == second, "the backups differ");
+    // The last line has the term, which can change between the two backups.
+    let [before, after] = [&first, &second].map(|text| text.lines().rev().skip(1));
+    assert!(before.eq(after), "the keys of the backups differ");
     assert!(first.contains("{\"key\":[255],\"value\":[254]}\n"));
     let files = fs::read_dir(hosts.dir.path()).expect("a directory");
     let names = files.map(|file| file.expect("a file").file_name());

@@ -37,8 +37,22 @@ fn rise(hosts: &Hosts, node: &Node, last: &mut (u64, u64)) {
 }
 
 fn run(hosts: &Hosts, subcommand: &str, file: &str) {
-    let (status, _, error) = said(&mut raft([subcommand, file, "--kv", &hosts.address(1)]));
-    assert_eq!((status, &*error), (Some(0), ""));
+    succeeds(&mut raft([subcommand, file, "--kv", &hosts.address(1)]));
+}
+
+/// Allows no warning. On a slow machine, a restore reports its progress.
+#[track_caller]
+fn succeeds(command: &mut Command) {
+    let (status, _, error) = said(command);
+    let is_progress = |line: &str| line.contains("waiting for the leader to confirm");
+    assert_eq!(status, Some(0), "{error}");
+    assert!(error.lines().all(is_progress), "{error}");
+}
+
+fn wait_for_version_2(hosts: &Hosts) {
+    crate::common::wait_until("store version 2", || {
+        responses(&hosts.address(1), "INFO server").contains("store_version:2")
+    });
 }
 
 #[test]
@@ -65,6 +79,7 @@ fn a_released_backup_is_restored_twice_and_a_survivor_is_recovered() {
 fn a_backup_from_ahead_of_the_clock_raises_them_too() {
     let (old, mut last) = (Hosts::new(1), (0, 0));
     let (lost, file) = (start(&old, 1), old.path("backup"));
+    wait_for_version_2(&old);
     rise(&old, &lost, &mut last);
     crate::common::wait_until("the term has risen", || {
         ask(&old, "RAFT RAISE 8000000000000") > 1_000_000
@@ -79,9 +94,7 @@ fn a_backup_from_ahead_of_the_clock_raises_them_too() {
             .write_all(&std::fs::read(&file).expect("a backup"))
             .expect("a pipe");
         drop(writer);
-        let (status, _, error) =
-            said(raft(["restore", source, "--kv", &new.address(1)]).stdin(pipe));
-        assert_eq!((status, &*error), (Some(0), ""));
+        succeeds(raft(["restore", source, "--kv", &new.address(1)]).stdin(pipe));
         let mut before = last;
         rise(&new, &node, &mut before);
     }
@@ -99,9 +112,7 @@ fn they_rise_after_all_nodes_are_restored_from_one_moment() {
     };
     let start_all = || ready((1..=3).map(|id| start(&hosts, id)));
     let mut nodes = start_all();
-    crate::common::wait_until("store version 2", || {
-        responses(&hosts.address(1), "INFO server").contains("store_version:2")
-    });
+    wait_for_version_2(&hosts);
     assert_eq!(ask(&hosts, "INCR kept"), 1);
     let (status, _, error) = hosts.ask(1, &["recover", "--term-only"]);
     assert!(status == Some(1) && error.contains("running"), "{error}");
