@@ -3,7 +3,6 @@
 //! Without arguments it prints the nanoseconds of each unit of work. With `UNIT COUNT` it only does this work. Two runs
 //! under `valgrind --tool=callgrind` with different counts then give the instructions of a unit: divide the difference
 //! of the results by that of the counts. For an election, subtract `build3` from `election3`.
-//! `raft-driver-mio/docs/reference/performance.md` has the figures.
 #![allow(
     clippy::disallowed_methods,
     clippy::disallowed_types,

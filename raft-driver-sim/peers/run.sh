@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# Measures raft-core and the `raft` crate, and prints the tables of raft-driver-mio/docs/reference/performance.md. Needs Rust and valgrind.
+# Measures raft-core and the `raft` crate, and prints the results as tables. Needs Rust and valgrind.
 set -euo pipefail
 cd "$(dirname "$0")"
 
