@@ -113,6 +113,13 @@ impl Handle {
         self.inner.shared.set_condition(condition, holds);
     }
 
+    /// For raft-rusqlite: [`set_condition`](Handle::set_condition) as a function. Unlike a handle, it does not keep the node running.
+    #[doc(hidden)]
+    pub fn condition_setter(&self) -> impl Fn(crate::Condition, bool) + Send + Sync + use<> {
+        let shared = Arc::clone(&self.inner.shared);
+        move |condition, holds| shared.set_condition(condition, holds)
+    }
+
     /// For the `raft` binary: sets [`Status::restoring`].
     #[doc(hidden)]
     pub fn set_restoring(&self, restoring: bool) {

@@ -125,6 +125,12 @@ pub trait Database {
     }
 }
 
+/// The payload of an error of [`Database::import`] which blames the export, and not this host. Not a stable interface.
+#[doc(hidden)]
+#[derive(Debug, thiserror::Error)]
+#[error("the export is damaged: {0}")]
+pub struct DamagedExport(pub String);
+
 /// Makes a [`Database`] a state machine, which any driver can replicate. Reads see the database through [`Deref`].
 #[derive(Debug)]
 pub struct OnDisk<D>(D);
