@@ -208,7 +208,7 @@ fn explain(cx: &Context, goal: &Goal, blocked: ChangeBlocked) -> ChangeState {
             "the majority would depend on node {id}, which has a problem: repair or remove that node first"
         )),
         (ChangeBlocked::Space, _) => waiting(
-            "without this node, no majority has room on its disks: free the full disks, or delete data",
+            "without this node, no majority has room on its disks: free the full disks, or delete data in small parts",
         ),
         (ChangeBlocked::Core(ChangeRefusal::Behind), Goal::Promote(id))
             if !cx.peer(*id).is_in_touch() =>

@@ -55,7 +55,9 @@ impl Cause {
                  on all nodes; raise the election timeout if the round trip exceeds it"
             }
             Cause::SmallMtu => "raise the MTU between the members to at least 1280",
-            Cause::DiskFull => "free disk space or inodes, raise the quota, or delete data",
+            Cause::DiskFull => {
+                "free disk space or inodes, raise the quota, or delete data in small parts"
+            }
             Cause::EntriesLost => "start the voters that are down, and replace that member",
             Cause::StreamBreaks => {
                 "check the network; a custom transport must carry packets of `Limits::largest_packet` bytes"

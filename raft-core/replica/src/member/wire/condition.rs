@@ -49,7 +49,7 @@ macro_rules! conditions {
 
 conditions! {
     Stopping, Announced, "is stopping", "wait until it has restarted";
-    DiskFull, Announced, "has a full disk", "free disk space, or delete data";
+    DiskFull, Announced, "has a full disk", "free disk space, or delete data in small parts";
     SnapshotFailed, Announced, "cannot write a snapshot, so it could not heal another node", "see snapshot_failed in its log";
     CannotExport, Announced, "cannot export its database", "its own status says why";
     ShortPeerList, Announced, "lists too few peers to heal after losing its disk", "list all voters in Settings::peers";
