@@ -207,8 +207,8 @@ pub enum TransferError {
     Silent(NodeId),
     /// The named voter would not campaign.
     #[error(
-        "node {0} would not campaign, because it is paused, unfit or a witness, or its state differs: use Handle::unpause on it if it is \
-         paused, or name another voter"
+        "node {0} would not campaign, because it is paused, unfit or a witness, or its state differs or is damaged: use Handle::unpause \
+         on it if it is paused, or name another voter"
     )]
     WouldNotCampaign(NodeId),
     /// The node has stopped.

@@ -41,6 +41,7 @@ markers! {
     CommitLearnedForExport,
     DatabaseRestored,
     DatabaseOutOfSpace,
+    DamagedLeaderTransfers,
     // Comparisons.
     ComparisonRepeated,
     ComparisonSkipped,

@@ -1,7 +1,8 @@
 //! What is known about the state of each member, for the rules that keep a differing state from spreading.
 //!
 //! A follower takes snapshots only from its leader. If a differing member led, each node that heals would copy its state, until the last
-//! correct copy was the one that differs. So a member of the *minority* leaves the leadership to the other voters.
+//! correct copy was the one that differs. So a member of the *minority* leaves the leadership to the other voters. So does one whose
+//! database is damaged, because no node could heal from it at all.
 //!
 //! This member knows the results of the comparisons that it has seen. In addition, each peer states its own divergence status in its handshakes,
 //! because only the peer knows whose snapshot it has received.
@@ -13,6 +14,7 @@ use raft_core::NodeId;
 
 use crate::files::differences::Differences;
 use crate::member::context::Context;
+use crate::member::peers::Peer;
 use crate::member::wire::handshake::DivergenceStatus;
 
 #[derive(Default)]
@@ -42,8 +44,15 @@ impl Divergence {
             .unwrap_or(found)
     }
 
-    /// Whether a member leads only if no other voter can. If no voter may still have the majority's state, there is nothing to protect.
+    /// Whether a member leads only if no other voter can. If all voters are damaged, another leader would be no better.
     pub(crate) fn should_not_lead(&self, cx: &Context, id: NodeId) -> bool {
+        let is_intact =
+            |it: Peer<'_>| !it.is_damaged() && !it.is_excluded() && !self.is_outvoted(cx, it.id);
+        self.is_outvoted(cx, id) || cx.peer(id).is_damaged() && cx.voters().any(is_intact)
+    }
+
+    /// Whether a member is of the minority. If no voter may still have the majority's state, there is nothing to protect.
+    pub(super) fn is_outvoted(&self, cx: &Context, id: NodeId) -> bool {
         let is_trusted =
             |id| self.of(cx, id) != DivergenceStatus::Minority && !cx.peer(id).is_excluded();
         self.of(cx, id) == DivergenceStatus::Minority

@@ -79,7 +79,7 @@ impl Report {
         let (mut confirmed, mut found) = (comparison.confirmed(&voters), comparison.differing());
         // A state that has spread from the minority must not outvote the last correct copy.
         let has_spread = !confirmed.is_empty()
-            && (confirmed.intersection(&voters)).all(|id| self.divergence.should_not_lead(cx, *id));
+            && (confirmed.intersection(&voters)).all(|id| self.divergence.is_outvoted(cx, *id));
         if has_spread {
             found.extend(std::mem::take(&mut confirmed));
             found.sort_unstable();

@@ -334,9 +334,12 @@ impl LeadershipState {
         if self.slow.is_healthy(cx) {
             self.attempts.forget_slowness();
         }
-        let differs = fitness
-            .filter(|it| it.should_not_lead(cx, cx.id))
-            .map(|_| Reason::Differs);
+        let differs = fitness.filter(|it| it.should_not_lead(cx, cx.id)).map(|_| {
+            match cx.peer(cx.id).is_damaged() {
+                true => Reason::Damaged,
+                false => Reason::Differs,
+            }
+        });
         let is_preferred = self.preferred.has_candidate(cx)
             && !is_retrying(cx)
             && cx.node.lease().valid_at(cx.now).is_some();

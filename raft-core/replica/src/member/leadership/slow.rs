@@ -27,7 +27,7 @@ const MAX_SLOW_SYNCS: u32 = 8;
 pub(crate) trait Fitness {
     /// Whether the leader's state machine keeps up with the commits.
     fn is_caught_up(&self, cx: &Context) -> bool;
-    /// Whether a member's state [differs](crate::member::comparison::divergence) from the majority's.
+    /// Whether a member's state [differs](crate::member::comparison::divergence) from the majority's, or its database is damaged.
     fn should_not_lead(&self, cx: &Context, id: NodeId) -> bool;
     /// Whether the leader is writing or sending an export of its database.
     fn is_exporting(&self) -> bool;

@@ -30,6 +30,8 @@ use crate::member::times;
 pub(crate) enum Reason {
     /// The leader's state [differs](crate::member::comparison::divergence) from the majority's, and each node that heals would copy it.
     Differs,
+    /// The leader's database is damaged, so no node could heal from it.
+    Damaged,
     /// The leader's disk is full, and this follower has offered to take over.
     FullDisk(NodeId),
     /// A member waits for an export that hangs or keeps failing. A follower accepts snapshots only from its leader.
@@ -72,7 +74,7 @@ impl Reason {
     fn is_slowness(self) -> bool {
         !matches!(
             self,
-            Reason::Differs | Reason::FullDisk(_) | Reason::Preferred
+            Reason::Differs | Reason::Damaged | Reason::FullDisk(_) | Reason::Preferred
         )
     }
 
@@ -87,6 +89,10 @@ impl Reason {
             Reason::Differs => {
                 cx.mark(Marker::DifferingLeaderTransfers);
                 return warn!(event = "differing_leader", node, to);
+            }
+            Reason::Damaged => {
+                cx.mark(Marker::DamagedLeaderTransfers);
+                return warn!(event = "damaged_leader", node, to);
             }
             Reason::BlockedExport => (
                 Marker::BlockedExporterTransfers,
@@ -114,7 +120,7 @@ impl Reason {
 impl Attempt {
     fn pause(&self, cx: &Context) -> Duration {
         let first = match self.reason {
-            Reason::Differs | Reason::FullDisk(_) => {
+            Reason::Differs | Reason::Damaged | Reason::FullDisk(_) => {
                 times::TAKEOVER_TIMEOUTS * cx.election_timeout()
             }
             _ => times::HEALTHY_TIME,
@@ -255,7 +261,8 @@ impl LeadershipState {
         let latency = cx.latency_of(id).unwrap_or(Duration::MAX);
         match reason {
             _ if !is_fit => None,
-            Reason::Differs => Some(Rank::default()),
+            Reason::Damaged | Reason::BlockedExport if peer.is_damaged() => None,
+            Reason::Differs | Reason::Damaged => Some(Rank::default()),
             // A healthy voter will make an offer too.
             Reason::FullDisk(_) if !is_healthy(peer) && cx.voters().any(is_healthy) => None,
             Reason::FullDisk(offered) => (id == offered).then(Rank::default),

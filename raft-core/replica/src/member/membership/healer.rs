@@ -119,8 +119,9 @@ impl Healer {
             }
             return None;
         };
-        // A new disk would receive this leader's state, so it is admitted only if an operator has added it.
-        let differs = divergence.should_not_lead(cx, cx.id);
+        // A new disk would receive this leader's state, so it is admitted only if an operator has added it. A damaged leader
+        // cannot export at all, and the previous disk may have the last intact copy.
+        let differs = divergence.should_not_lead(cx, cx.id) || cx.peer(cx.id).is_damaged();
         let next_step = |id: &NodeId| {
             let request = rejoin_requests.get(id).map(|it| RejoinRequest {
                 heals: it.heals && !differs,

@@ -53,6 +53,13 @@ impl Peer<'_> {
         process.is_some_and(|it| it.health.has_program) && !self.is_excluded()
     }
 
+    /// Whether it has found its database damaged. This holds while it is down, because a restart repairs nothing.
+    pub(crate) fn is_damaged(self) -> bool {
+        let process = (self.handshakes.get(&self.id)).and_then(|(it, _)| it.process.as_ref());
+        let health = (self.own().map(|it| &it.health)).or(process.map(|it| &it.health));
+        health.is_some_and(|it| it.conditions.contains(&Condition::DatabaseDamaged))
+    }
+
     pub(crate) fn is_full(self) -> bool {
         self.record().log.full_at.is_some() || self.own().is_some_and(|it| it.is_full)
     }

@@ -89,8 +89,16 @@ impl ExportSearch {
         // Earlier releases send no history in their handshakes, and do not know the request.
         let can_export = |id: &NodeId| cx.peer_has(*id, Level::HISTORY) == Some(true);
         let peers = || cx.state().membership().peers_of(cx.id).filter(can_export);
-        // Voters come first, because a read replica may be far away. Members whose states differ come last.
-        let rank = |id: &NodeId| (divergence.of(cx, *id), cx.votes(*id) != Some(true), *id);
+        // Voters come first, because a read replica may be far away. Members whose states differ come later, and damaged ones last.
+        let rank = |id: &NodeId| {
+            let damage = cx.peer(*id).is_damaged();
+            (
+                damage,
+                divergence.of(cx, *id),
+                cx.votes(*id) != Some(true),
+                *id,
+            )
+        };
         let later = peers().filter(|id| Some(rank(id)) > self.peer.as_ref().map(rank));
         self.peer = later.min_by_key(rank).or_else(|| peers().min_by_key(rank));
         (self.requests, self.unanswered) = (0, 0);

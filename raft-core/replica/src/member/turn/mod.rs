@@ -257,7 +257,7 @@ impl Member {
     }
 
     /// A member that is paused, unfit, about to stop or waiting for its database votes, but does not campaign. Nor does one whose
-    /// state differs. If that is elected because no other voter can be, it takes the lease, because a difference must not stop any work.
+    /// state differs or is damaged. If that is elected because no other voter can be, it takes the lease, because neither must stop any work.
     fn may_campaign(&self) -> bool {
         let cx = &self.cx;
         let stays_out = |it: &Components| {

@@ -44,7 +44,7 @@ impl Member {
         log.is_some_and(|log| log.components.raise_term(&mut self.cx))
     }
 
-    /// Pauses the core while the database is missing or being imported, or the state differs.
+    /// Pauses the core while the database is missing or being imported, or the state differs or is damaged.
     pub(super) fn poll_pause(&mut self) -> bool {
         if self.log.is_none() {
             return false;

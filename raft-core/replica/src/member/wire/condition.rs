@@ -101,3 +101,20 @@ pub(crate) struct SelfReport {
     pub(crate) conditions: BTreeSet<Condition>,
     pub(crate) has_program: bool,
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// 0.1.6 has this decoder with 30 rows, so the conditions after those are unknown to it.
+    #[test]
+    fn a_condition_of_a_later_release_is_read_as_other() {
+        let read = |row: u8| postcard::from_bytes::<SelfReport>(&[1, row, 1]).unwrap();
+        assert_eq!(read(30).conditions, [Condition::DatabaseDamaged].into());
+        for later in [0, 1] {
+            let report = read(Condition::ALL.len() as u8 + later);
+            assert_eq!(report.conditions, [Condition::Other].into());
+            assert!(report.has_program);
+        }
+    }
+}
