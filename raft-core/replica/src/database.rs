@@ -131,6 +131,12 @@ pub trait Database {
 #[error("the export is damaged: {0}")]
 pub struct DamagedExport(pub String);
 
+impl DamagedExport {
+    pub(crate) fn of(error: &io::Error) -> Option<&DamagedExport> {
+        error.get_ref()?.downcast_ref()
+    }
+}
+
 /// Makes a [`Database`] a state machine, which any driver can replicate. Reads see the database through [`Deref`].
 #[derive(Debug)]
 pub struct OnDisk<D>(D);

@@ -42,6 +42,7 @@ markers! {
     DatabaseRestored,
     DatabaseOutOfSpace,
     DamagedLeaderTransfers,
+    ExportRejected,
     // Comparisons.
     ComparisonRepeated,
     ComparisonSkipped,

@@ -141,6 +141,10 @@ pub(crate) const ASK_FOR_SNAPSHOT_TIMEOUTS: u32 = 1;
 pub(crate) const USE_RESERVE_TIMEOUTS: u32 = 4;
 /// How long a member first waits for the export of one peer. That doubles each time, because the database may be large.
 pub(crate) const EXPORT_TIMEOUTS: u32 = 8;
+/// For how long a peer is not asked after its export was rejected. That doubles up to the limit, because each attempt copies the whole
+/// database. The first pause outlasts [`PIN_TIME`], or the peer would offer the same file again.
+pub(crate) const REJECTED_EXPORT_PAUSE: Duration = Duration::from_secs(15);
+pub(crate) const MAX_REJECTED_EXPORT_PAUSE: Duration = Duration::from_secs(300);
 
 // Commands.
 

@@ -11,9 +11,10 @@ use super::log_files::UnopenedLog;
 use crate::activity::text_of;
 use crate::files::quota::QuotaDir;
 use crate::files::segments::{SegmentFiles, explain};
-use crate::files::snapshots::{self, Incoming, Kind, Snapshots};
+use crate::files::snapshots::{self, Incoming, Kind, Snapshot, Snapshots};
 use crate::files::{Dir, File, StateFile, StoreError, aside, differences, is_full};
 use crate::log::DiskLog;
+use crate::medium;
 use crate::member::error::Failure;
 use crate::member::jobs::{
     ComparisonResult, Done, Finished, ImageTask, Job, Lane, LogResult, LogTask, ReadResult,
@@ -316,6 +317,12 @@ impl Disk {
         Finished::Nothing
     }
 
+    /// After an error, the export stays until the next snapshot. A restart then rejects it again.
+    fn discard_export(&self, checkpoint: Snapshot) -> Finished {
+        let _ = self.snapshots.write(checkpoint, medium::empty(), 0);
+        Finished::ExportDiscarded
+    }
+
     fn transfer(&mut self, attempt: u64, task: TransferTask) -> Finished {
         let failed =
             |error| StoreError::Io(self.snapshots.0.path(snapshots::FOLDER), "write", error);
@@ -340,6 +347,10 @@ impl Disk {
                     position,
                     self.snapshots.check(position).map(drop),
                 );
+            }
+            (TransferTask::Discard(checkpoint), incoming) => {
+                self.incoming = incoming;
+                return self.discard_export(*checkpoint);
             }
             (TransferTask::Close { delete }, _) => {
                 if delete {

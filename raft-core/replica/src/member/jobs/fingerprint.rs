@@ -53,6 +53,9 @@ impl<S: Storage> Machine<S> {
         if !replica.has_begun() || !replica.has_contents() || !self.backlog.is_empty() {
             return Err(Compared::NoState);
         }
+        if self.is_outdated() {
+            return Err(Compared::NoState);
+        }
         // After a start, a state on disk can be ahead of the entries that it was given.
         if replica.applied().index > index {
             return Err(Compared::Busy);

@@ -25,6 +25,10 @@ pub(crate) struct Applier {
     backlog: usize,
     /// The snapshots that it has yet to load.
     loading: Vec<LogPosition>,
+    /// How many of their jobs have not ended.
+    queued_loads: usize,
+    /// Why a database has rejected the last of them. That of an earlier one does not matter, because the next import replaces it.
+    rejection: Option<String>,
     unsaved_since: Option<Duration>,
     sync_at: Option<Duration>,
     batch_delay: BatchDelay,
@@ -41,6 +45,8 @@ impl Applier {
             applied,
             backlog: 0,
             loading: Vec::new(),
+            queued_loads: 0,
+            rejection: None,
             unsaved_since: None,
             sync_at: None,
             batch_delay: BatchDelay::default(),
@@ -158,11 +164,23 @@ impl Applier {
         self.applying = snapshot.position;
         self.request_term = snapshot.position.term;
         self.loading.push(snapshot.position);
+        self.queued_loads += 1;
+        self.rejection = None;
         let cluster_id = cx.gate.cluster_id();
         cx.run(Task::Apply(ApplyTask::Load(snapshot.clone(), cluster_id)));
     }
 
-    pub(crate) fn finished(&mut self, applied: Applied) {
+    /// The export that the database has rejected, and why. Nothing is being loaded afterwards.
+    pub(crate) fn take_rejection(&mut self) -> Option<(LogPosition, String)> {
+        let reason = self.rejection.take()?;
+        Some((self.loading.drain(..).next_back()?, reason))
+    }
+
+    pub(crate) fn finished(&mut self, mut applied: Applied) {
+        self.queued_loads = self.queued_loads.saturating_sub(applied.is_load.into());
+        if applied.rejection.is_some() && self.queued_loads == 0 {
+            self.rejection = applied.rejection.take();
+        }
         self.backlog = self.backlog.saturating_sub(applied.bytes);
         self.loading
             .retain(|position| position.index > applied.through);

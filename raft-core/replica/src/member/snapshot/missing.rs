@@ -8,13 +8,18 @@
 //! 2. It accepts an export whose last entry is in its log, and [downloads](super::receive) it.
 //! 3. It imports the export, and applies the later entries from its log.
 //!
-//! If it lags so far that it needs the leader's snapshot anyway, that ends the search too.
+//! If it lags so far that it needs the leader's snapshot anyway, that ends the search too. If the database [rejects](super::damage) the
+//! export, the search begins again, and leaves its sender out for a while.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
 
 use raft_core::{Fact, LogPosition, NodeId, Term};
 
 use crate::backoff::Backoff;
 use crate::member::comparison::divergence::Divergence;
 use crate::member::context::Context;
+use crate::member::invariants::{Violation, ensure};
 use crate::member::links::Links;
 use crate::member::markers::Marker;
 use crate::member::times;
@@ -30,6 +35,14 @@ pub(crate) struct ExportSearch {
     patience: Backoff,
     /// How many peers in a row have not responded.
     silent_peers: usize,
+    /// The peers whose exports were rejected since the last successful import.
+    rejected: BTreeMap<NodeId, Rejected>,
+}
+
+#[derive(Default)]
+struct Rejected {
+    retry_at: Duration,
+    backoff: Backoff,
 }
 
 /// Whether the log has this entry.
@@ -57,6 +70,31 @@ pub(crate) fn commit_of_peer(cx: &Context, position: LogPosition, term: Term) ->
 }
 
 impl ExportSearch {
+    pub(super) fn check(&self, cx: &Context) -> Result<(), Violation> {
+        ensure(
+            self.peer.is_none_or(|id| !self.avoids(cx, id)),
+            "the sender of a damaged export is not asked again at once",
+        )
+    }
+
+    pub(super) fn export_rejected(&mut self, cx: &Context, from: NodeId) {
+        let rejected = self.rejected.entry(from).or_default();
+        let pause = rejected.backoff.of(times::REJECTED_EXPORT_PAUSE);
+        rejected.retry_at = cx.now + pause.min(times::MAX_REJECTED_EXPORT_PAUSE);
+        rejected.backoff.double();
+        self.peer = None;
+    }
+
+    pub(crate) fn avoids(&self, cx: &Context, peer: NodeId) -> bool {
+        self.rejected
+            .get(&peer)
+            .is_some_and(|it| cx.now < it.retry_at)
+    }
+
+    pub(super) fn rejected_peers(&self) -> impl Iterator<Item = &NodeId> {
+        self.rejected.keys()
+    }
+
     /// Call this in each election timeout without a download.
     pub(super) fn ask(
         &mut self,
@@ -87,11 +125,13 @@ impl ExportSearch {
 
     fn turn_to_next_peer(&mut self, cx: &Context, divergence: &Divergence) {
         // Earlier releases send no history in their handshakes, and do not know the request.
-        let can_export = |id: &NodeId| cx.peer_has(*id, Level::HISTORY) == Some(true);
+        let can_export =
+            |id: &NodeId| cx.peer_has(*id, Level::HISTORY) == Some(true) && !self.avoids(cx, *id);
         let peers = || cx.state().membership().peers_of(cx.id).filter(can_export);
         // Voters come first, because a read replica may be far away. Members whose states differ come later, and damaged ones last.
         let rank = |id: &NodeId| {
-            let damage = cx.peer(*id).is_damaged();
+            let retry_at = self.rejected.get(id).map(|it| it.retry_at);
+            let damage = (cx.peer(*id).is_damaged(), retry_at);
             (
                 damage,
                 divergence.of(cx, *id),

@@ -18,7 +18,6 @@ use raft_core::LogIndex;
 use super::files::{Opening, usable_snapshots};
 use super::foreign_state;
 use super::mode::StartMode;
-use crate::Storage;
 use crate::files::disk_record::DiskRecord;
 use crate::files::snapshots::{Kind, Snapshot, Snapshots};
 use crate::files::{Dir, StoreError, founding, is_full, segments};
@@ -27,6 +26,7 @@ use crate::member::conflict::Conflict;
 use crate::member::context::snapshot_kind::SnapshotKind;
 use crate::member::error::OpenError;
 use crate::member::jobs::machine::Machine;
+use crate::{DamagedExport, Storage};
 
 /// The disk id in the progress of a node that does not know yet whether it will bootstrap.
 pub(super) const NO_DISK: u64 = 0;
@@ -108,7 +108,11 @@ fn bootstrap<S: Storage>(
             .prepare_bootstrap()
             .and_then(|()| replica.commit_initial_state()),
     };
-    Ok(initialized.map_err(|error| Conflict::InitialState(error.to_string()))?)
+    let explain = |error| match DamagedExport::of(&error) {
+        Some(DamagedExport(reason)) => format!("the backup is damaged ({reason}): use another one"),
+        None => error.to_string(),
+    };
+    Ok(initialized.map_err(|error| Conflict::InitialState(explain(error)))?)
 }
 
 /// What holds the state after a start, and whether the member must import the newest snapshot.

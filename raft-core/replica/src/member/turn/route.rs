@@ -410,9 +410,7 @@ fn route_control(
             components.reads.responded(cx, request, index)
         }
 
-        ControlMessage::NeedSnapshot { at_least } => {
-            snapshots.offer(cx, links, space, from, at_least)
-        }
+        ControlMessage::NeedSnapshot { at_least } => components.offer_snapshot(cx, from, at_least),
         ControlMessage::SnapshotSize { position, bytes } => {
             snapshots.size_announced(cx, links, from, position, bytes);
         }

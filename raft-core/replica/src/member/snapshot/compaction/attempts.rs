@@ -68,6 +68,14 @@ impl Compaction {
         }
     }
 
+    /// This is no failure, which would count as a lack of space.
+    pub(crate) fn image_skipped(&mut self) {
+        self.state = State::Idle;
+        if let Some(exports) = &mut self.exports {
+            exports.checkpoint_skipped();
+        }
+    }
+
     /// The database is synced, so the checkpoint of the export can be written.
     pub(crate) fn export_pinned(&mut self, cx: &mut Context, image: WriteImage, check: CheckImage) {
         if let Some(exports) = &mut self.exports {

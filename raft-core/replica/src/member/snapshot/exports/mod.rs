@@ -218,6 +218,10 @@ impl Exports {
         }
     }
 
+    pub(super) fn checkpoint_skipped(&mut self) {
+        self.writing.take_if(|it| !it.is_running());
+    }
+
     pub(super) fn written(&mut self, cx: &Context, export: &Snapshot) {
         let Some(writing) = self.writing.take() else {
             return;

@@ -55,6 +55,9 @@ impl Components {
         position: LogPosition,
         term: Term,
     ) {
+        if self.snapshots.search.avoids(cx, from) {
+            return;
+        }
         self.snapshots.search.responded(from);
         if missing::restores_database(cx, position) && accepts_term(cx, from, term) {
             // The export commits its entries here, and a leader of an earlier term may not have them.
@@ -68,7 +71,7 @@ impl Components {
         // A removed node gets no more entries, so it cannot use an export, and would ask for ever. Without a leader, this member may have
         // missed that it was added again.
         let is_removed = self.book.is_former_member(cx, to) && cx.known_leader().is_some();
-        if is_removed || !self.has_state(cx) {
+        if is_removed || !self.has_state(cx) || self.is_checking_export(cx) {
             return;
         }
         if self.applier.applying().index >= at_least.index {
@@ -171,13 +174,7 @@ impl Components {
         self.send_queues.follower_responded(cx, from);
         // The core offers no snapshot to a voter that has lost its disk. This one shows that node its loss, so that it stops or heals.
         if result == AppendResult::NoBase && cx.votes(from) == Some(true) {
-            self.snapshots.offer(
-                cx,
-                &mut self.links,
-                &self.space,
-                from,
-                LogPosition::default(),
-            );
+            self.offer_snapshot(cx, from, LogPosition::default());
         }
     }
 

@@ -2,10 +2,12 @@
 //!
 //! A component imports only those below it. Work that involves several, or a higher one, is connected here: [`inputs`] delivers what
 //! arrives, [`comparing`] pins the state for a comparison, [`trailers`] extends heartbeats and votes, [`membership`] proposes changes of
-//! the members, [`health`] updates the records of the peers, and [`inspect`] has the accessors and the invariants.
+//! the members, [`health`] updates the records of the peers, [`imports`] follows the import of a database, and [`inspect`] has the
+//! accessors and the invariants.
 
 mod comparing;
 mod health;
+mod imports;
 mod inputs;
 mod inspect;
 mod membership;
@@ -269,6 +271,9 @@ impl Components {
     /// Continues all pending work. It runs after the inputs of a turn, so that their requests share one proposal.
     pub(crate) fn poll(&mut self, cx: &mut Stepper) {
         self.served_at = cx.now;
+        if self.poll_import(cx).is_break() {
+            return;
+        }
         self.book.on_membership(cx);
         self.requests.announce_pipelining(cx);
         self.on_leader(cx);
