@@ -14,7 +14,7 @@ use crate::common::{PATIENCE, wait_until};
 use crate::troubleshooting::sources;
 
 /// Each release adds a list, and appends its log events to `events.txt`.
-const LISTS: [&str; 8] = [
+const LISTS: [&str; 9] = [
     include_str!("interface/first.txt"),
     include_str!("interface/second.txt"),
     include_str!("interface/third.txt"),
@@ -22,6 +22,7 @@ const LISTS: [&str; 8] = [
     include_str!("interface/fifth.txt"),
     include_str!("interface/sixth.txt"),
     include_str!("interface/seventh.txt"),
+    include_str!("interface/eighth.txt"),
     include_str!("interface/events.txt"),
 ];
 

@@ -28,7 +28,8 @@ const V0_1_2: Release = Release("0.1.2");
 const V0_1_3: Release = Release("0.1.3");
 pub(crate) const V0_1_4: Release = Release("0.1.4");
 const V0_1_5: Release = Release("0.1.5");
-const ALL: [Release; 6] = [V0_1_0, V0_1_1, V0_1_2, V0_1_3, V0_1_4, V0_1_5];
+const V0_1_6: Release = Release("0.1.6");
+const ALL: [Release; 7] = [V0_1_0, V0_1_1, V0_1_2, V0_1_3, V0_1_4, V0_1_5, V0_1_6];
 
 impl Release {
     /// Never regenerate an archive: a test that fails on it has found an incompatibility.
