@@ -215,7 +215,8 @@ impl<P: Procedure> Guarded<P> {
         let is_usual = error
             .code()
             .is_none_or(|it| it & 0xff == ffi::SQLITE_CONSTRAINT);
-        self.state().has_changed_caches |= !is_usual || run.is_out_of_steps();
+        let is_remembered = !is_usual && !self.state().schema.virtual_tables.is_empty();
+        self.state().has_changed_caches |= is_remembered || run.is_out_of_steps();
         // Some flags, such as `defer_foreign_keys`, last until the end of the transaction.
         if (run.mode == Mode::Migrate || run.has_ended_transaction) && !self.db.is_autocommit() {
             self.db.execute_batch("ROLLBACK")?;
