@@ -7,11 +7,15 @@ use rand_core::{Rng, SeedableRng};
 use serde::{Deserialize, Serialize};
 
 use crate::params::Values;
-use crate::{Error, Params};
+use crate::{Error, Params, session::text};
 
 /// The revision of this crate's rules: what it refuses, and how it computes dates and random numbers. Each command names the revision by
 /// which it runs, and each member announces the highest that it knows. So a later release can add one without the application's `VERSION`.
-pub(crate) const REVISION: u32 = 1;
+pub(crate) const REVISION: u32 = 2;
+/// A command names the lowest revision that can run it, so that a program which needs no other can go back to an earlier release.
+pub(crate) const FIRST_REVISION: u32 = 1;
+/// From this revision on, a list of statements can contain `ANALYZE`.
+pub(crate) const ANALYZE_REVISION: u32 = 2;
 
 /// A statement with its parameters, for [`Db::transaction`](crate::Db::transaction).
 #[derive(Clone, Debug, Serialize, Deserialize)]
@@ -71,8 +75,12 @@ impl<P> Command<P> {
     }
 
     pub(crate) fn new(work: Work<P>) -> Self {
+        let revision = match &work {
+            Work::Sql(all) if all.iter().any(|it| text::analyzes(&it.0)) => ANALYZE_REVISION,
+            _ => FIRST_REVISION,
+        };
         Command {
-            revision: REVISION,
+            revision,
             inputs: None,
             work,
         }

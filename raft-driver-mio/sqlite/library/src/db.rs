@@ -6,6 +6,7 @@ use async_lock::Semaphore;
 use futures_lite::future::block_on;
 use raft_driver_mio::{CompareSchedule, OnDisk, Refusal, Replicated, replicate};
 
+use crate::command::FIRST_REVISION;
 use crate::engine::{self, Engine};
 use crate::outcome::Output;
 use crate::session::{Guarded, migration};
@@ -116,6 +117,8 @@ impl<P: Procedure> Db<P> {
     }
 
     /// Runs one statement. To get the id of a new row, use `RETURNING` and [`Outcome::row`].
+    ///
+    /// `ANALYZE` refreshes the statistics of all members. Once it has run, the cluster cannot go back to release 0.1.6.
     pub fn execute(&self, sql: &str, params: impl Params) -> Result<Outcome, Error> {
         block_on(self.execute_async(sql, params))
     }
@@ -169,6 +172,10 @@ impl<P: Procedure> Db<P> {
     }
 
     async fn complete(&self, command: Command<P>) -> Result<Command<P>, Error> {
+        if command.revision > FIRST_REVISION {
+            // The box keeps the future of every other write small.
+            Box::pin(engine::check_revision(self, command.revision)).await?;
+        }
         if command.any_sql(|sql| self.0.engine.is_extended_for(sql)) {
             self.0
                 .engine

@@ -24,6 +24,9 @@ const HARMLESS_OPTIONS: &str = "ATOMIC_INTRINSICS COMPILER DEFAULT_MEMSTATUS ENA
 const EXTENSIONS: &str = "SELECT lower(name), narg FROM pragma_function_list WHERE NOT builtin
     UNION SELECT lower(name), NULL FROM pragma_collation_list";
 const RETRY_DELAY: Duration = Duration::from_secs(1);
+/// A member announces its revision a moment after its start, so a write that needs it waits this many times before it is refused.
+const REVISION_ATTEMPTS: u32 = 50;
+const REVISION_DELAY: Duration = Duration::from_millis(100);
 
 pub(crate) struct Engine {
     /// Its parts are separated by commas. Members of different releases read each other's.
@@ -115,6 +118,31 @@ pub(crate) fn announced(db: &Connection) -> Result<BTreeMap<NodeId, String>> {
         Ok((NodeId(row.get::<_, i64>(0)? as u64), row.get(1)?))
     });
     all.map(BTreeMap::from_iter)
+}
+
+/// A member that does not know the revision of a command stops at it. That includes a voter that is waiting for a new disk.
+pub(crate) async fn check_revision<P: Procedure>(db: &Db<P>, revision: u32) -> Result<(), Error> {
+    let mut behind = db.member().id();
+    for _ in 0..REVISION_ATTEMPTS {
+        let known = db.read_async(|db| {
+            select(db, "SELECT node, revision FROM raft_engines", |row| {
+                Ok((NodeId(row.get::<_, i64>(0)? as u64), row.get::<_, u32>(1)?))
+            })
+        });
+        let known = BTreeMap::from_iter(known.await?);
+        if let Some(log) = db.member().latest().log.filter(|it| !it.members.is_empty()) {
+            let mut members = log.members.iter().map(|it| it.id).chain(log.missing);
+            match members.find(|id| known.get(id) < Some(&revision)) {
+                Some(id) => behind = id,
+                None => return Ok(()),
+            }
+        }
+        blocking::unblock(|| thread::sleep(REVISION_DELAY)).await;
+    }
+    refuse(format!(
+        "node {} has not announced that it can run ANALYZE outside a migration: start it with release 0.1.7 or later, or use `migrate`",
+        behind.0
+    ))
 }
 
 /// Applies an announcement, and returns whether it differs from an earlier one.

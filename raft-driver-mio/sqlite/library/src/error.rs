@@ -118,7 +118,7 @@ impl From<Failure> for Error {
         match failure {
             Failure::Sql(code, message) => sql_error(code, message).into(),
             Failure::NoRows => rusqlite::Error::QueryReturnedNoRows.into(),
-            Failure::Refused(reason) => Error::Refused(reason),
+            Failure::Refused(reason) => Error::Refused(crate::session::rules::reword(reason)),
             Failure::Rejected(reason) => Error::Rejected(reason),
         }
     }

@@ -125,6 +125,7 @@ impl Dice {
                 "{} INSERT INTO audit(what) SELECT count(*) FROM s",
                 series(self.below(36_000))
             )),
+            5 | 6 => all.insert(1, self.sql(&["ANALYZE", "ANALYZE audit"])),
             _ => {}
         }
         match self.below(16) {
@@ -237,7 +238,7 @@ fn run_plain(file: &Path, write: &Write, at: &At) -> Result<String, Error> {
         rows(&db, &sql).map(|rows| {
             format!(
                 "{}:{rows}",
-                if sql.starts_with("SELECT") {
+                if sql.starts_with("SELECT") || sql.starts_with("ANALYZE") {
                     0
                 } else {
                     db.changes()

@@ -108,7 +108,6 @@ fn only_a_migration_changes_the_schema() {
         "CREATE INDEX i ON t(v)",
         "ALTER TABLE t ADD w",
         "DROP TABLE log",
-        "ANALYZE",
         "REINDEX",
         "DELETE FROM sqlite_stat1",
         "PRAGMA user_version = 1",
@@ -441,14 +440,14 @@ fn revision_1_keeps_its_commands_its_results_and_its_hash() {
     );
 
     let newer =
-        serde_json::from_str(&COMMAND.replace(r#""revision": 1"#, r#""revision": 2"#)).unwrap();
+        serde_json::from_str(&COMMAND.replace(r#""revision": 1"#, r#""revision": 3"#)).unwrap();
     assert!(
         member
             .db
             .apply(newer, &at(3))
             .unwrap_err()
             .to_string()
-            .contains("revision 2")
+            .contains("revision 3")
     );
 }
 

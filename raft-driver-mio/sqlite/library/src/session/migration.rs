@@ -25,7 +25,8 @@ const INSIDE_VIRTUAL_TABLE: &str = "SELECT t.type, t.name, v.name FROM sqlite_sc
     AND iif(t.type = 'table', t.name LIKE '%_content' AND t.sql NOT GLOB '*(id INTEGER PRIMARY KEY, c[0-9]*', true)
     AND (SELECT type FROM pragma_table_list(t.tbl_name)) = 'shadow'";
 /// Makes the other connections load the schema again, and with it the statistics.
-const TOUCH_SCHEMA: &str = "CREATE VIEW main.raft_reset AS SELECT 1; DROP VIEW main.raft_reset";
+pub(super) const TOUCH_SCHEMA: &str =
+    "CREATE VIEW main.raft_reset AS SELECT 1; DROP VIEW main.raft_reset";
 
 pub(crate) fn applied(db: &Connection) -> rusqlite::Result<BTreeMap<u32, String>> {
     select::<(u32, String)>(db, "SELECT number, script FROM raft_migrations", |row| {

@@ -7,7 +7,7 @@ pub mod foreign_keys;
 pub mod functions;
 mod host;
 pub(crate) mod migration;
-mod rules;
+pub(crate) mod rules;
 pub(crate) mod schema;
 mod state;
 mod statements;
@@ -19,7 +19,7 @@ use std::{io, marker::PhantomData, mem, path::Path};
 use rusqlite::config::DbConfig::*;
 use rusqlite::{Connection, OpenFlags, Result, ffi, limits::Limit};
 
-use crate::command::{Inputs, REVISION, Work};
+use crate::command::{FIRST_REVISION, Inputs, REVISION, Work};
 use crate::engine::{self, Engine};
 use crate::error::{Failure, refuse};
 use crate::store::errors::{failure, reset_cause};
@@ -112,7 +112,12 @@ impl<P: Procedure> Guarded<P> {
     fn begin(&self, command: &Command<P>, at: &At, pass: Pass) -> Result<()> {
         let is_migration = matches!(command.work, Work::Migrate(..));
         let is_new_version = at.version > self.state().schema.version;
-        self.state().has_changed_caches |= is_migration || is_new_version;
+        let changes_caches = is_migration || command.revision > FIRST_REVISION;
+        self.state().has_changed_caches |= changes_caches || is_new_version;
+        if command.revision > FIRST_REVISION {
+            let raise = "UPDATE raft_versions SET revision = max(revision, ?)";
+            self.db.execute(raise, [command.revision])?;
+        }
         if is_new_version {
             self.db
                 .execute("UPDATE raft_versions SET application = ?", [at.version])?;
@@ -126,7 +131,7 @@ impl<P: Procedure> Guarded<P> {
             self.state().has_changed_caches = true;
             self.db.execute_batch("REINDEX")?;
         }
-        if is_migration || is_new_version || matches!(pass, Pass::Recount | Pass::Reindex) {
+        if changes_caches || is_new_version || matches!(pass, Pass::Recount | Pass::Reindex) {
             self.reload()?;
         }
         let reads_counters = self.state().schema.reads_counters
@@ -153,17 +158,17 @@ impl<P: Procedure> Guarded<P> {
                 Pass::First | Pass::Recount | Pass::Reindex => Some(P::MAX_STEPS),
                 Pass::Replay => None,
             },
-            changes_caches: is_migration,
+            changes_caches,
             ..Run::default()
         };
         reset_cause();
         Ok(())
     }
 
-    fn work(&self, work: &Work<P>, at: &At) -> Result<Output<P::Output>, Error> {
+    fn work(&self, command: &Command<P>, at: &At) -> Result<Output<P::Output>, Error> {
         let db = &self.db;
-        match work {
-            Work::Sql(all) => statements::run(db, all).map(Output::Sql),
+        match &command.work {
+            Work::Sql(all) => self.run_statements(all, command.revision).map(Output::Sql),
             Work::Migrate(number, script) => {
                 self.migrate(*number, script).map(|()| Output::Migrated)
             }
@@ -302,7 +307,7 @@ impl<P: Procedure> Session for Guarded<P> {
     fn write(&mut self, command: &Command<P>, at: &At, pass: Pass) -> io::Result<Written<Self>> {
         check_revision(command.revision).map_err(io::Error::other)?;
         self.begin(command, at, pass).map_err(failure)?;
-        let mut result = self.work(&command.work, at);
+        let mut result = self.work(command, at);
         let run = mem::take(&mut self.state().run);
         self.state().has_changed_caches |= run.changes_caches;
         // The rest of such a procedure has seen the state before the batch, which differs between members.

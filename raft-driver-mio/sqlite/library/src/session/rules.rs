@@ -21,6 +21,10 @@ const ATTACH: &str = "ATTACH would reach a file of one host: copy its tables int
 const ADD_CHECK: &str =
     "ALTER TABLE cannot add a CHECK or NOT NULL constraint to existing columns: rebuild the table";
 
+pub(super) const OPTIMIZE: &str = r#"PRAGMA optimize depends on the earlier queries of one connection: use `execute("ANALYZE", ())`"#;
+const SCHEMA_OR_ANALYZE: &str = "only a migration can run CREATE, ALTER, DROP or REINDEX, or edit statistics: use `migrate`; \
+    for ANALYZE, use `execute` instead of a procedure";
+
 const MODULES: &str = "fts5 fts5vocab rtree rtree_i32";
 /// Pragmas that describe the schema or the rows.
 const DESCRIBING: &str =
@@ -69,6 +73,17 @@ pub(super) fn explain(error: Error) -> Error {
     }
 }
 
+/// Members store a refusal in the words of its revision. So only the member that was called can say what later ones have added.
+pub(crate) fn reword(reason: String) -> String {
+    if reason == SCHEMA {
+        SCHEMA_OR_ANALYZE.into()
+    } else if reason.starts_with("PRAGMA optimize ") {
+        OPTIMIZE.into()
+    } else {
+        reason
+    }
+}
+
 fn lists(list: &str, name: &str) -> bool {
     list.split(' ').any(|it| it.eq_ignore_ascii_case(name))
 }
@@ -101,7 +116,12 @@ pub(super) fn authorize(state: &mut State, it: AuthContext) -> Authorization {
                 pragma_value,
             },
         ) => pragma(state, &pragma_name.to_ascii_lowercase(), pragma_value),
-        (Mode::Read, _) => Ok(Allow),
+        (Mode::Analyze | Mode::Migrate, Analyze { table_name })
+            if RESERVED.contains(&table_name) =>
+        {
+            Ok(Ignore)
+        }
+        (Mode::Read | Mode::Analyze, _) => Ok(Allow),
         (Mode::Write, _) => in_write(state, it),
         (Mode::Migrate, _) => in_migration(state, it),
     };
@@ -144,7 +164,6 @@ fn in_write(state: &mut State, it: AuthContext) -> Result<Authorization, String>
 fn in_migration(state: &mut State, it: AuthContext) -> Result<Authorization, String> {
     let statement = &mut state.run.statement;
     match it.action {
-        Analyze { table_name } if RESERVED.contains(&table_name) => return Ok(Ignore),
         // SQLite would test the new constraint with the original `random()` and clock.
         Function {
             function_name: "sqlite_add_constraint",

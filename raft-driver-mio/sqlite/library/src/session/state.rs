@@ -32,6 +32,8 @@ pub(super) enum Mode {
     Own,
     Read,
     Write,
+    /// An `ANALYZE` among the statements of a write.
+    Analyze,
     Migrate,
 }
 

@@ -2,8 +2,8 @@
 
 use rusqlite::Connection;
 
-use super::text;
-use crate::{Error, Outcome, Statement, error::refuse};
+use super::{Guarded, migration::TOUCH_SCHEMA, state::Mode, text};
+use crate::{Error, Outcome, Procedure, Statement, command::ANALYZE_REVISION, error::refuse};
 
 const MAX_SQL: usize = 64 << 10;
 /// Every member keeps a result in memory and in its progress, until the caller has received it.
@@ -13,21 +13,40 @@ const VALUE_SIZE: usize = 8;
 /// SQLite numbers columns of the same name up to 4, and then at random.
 pub(super) const SAME_NAME: &str = "five columns have the same name: rename them with AS";
 
-pub(super) fn run(db: &Connection, statements: &[Statement]) -> Result<Vec<Outcome>, Error> {
-    let mut size = 0;
-    let mut count = |bytes: usize| {
-        size += VALUE_SIZE + bytes;
-        match size {
-            0..=MAX_RESULT => Ok(()),
-            _ => refuse(
-                "the rows that a write returns exceed 1 MiB: return only their keys, and use `query` for the rest",
-            ),
-        }
-    };
-    statements
-        .iter()
-        .map(|it| run_one(db, it, &mut count))
-        .collect()
+impl<P: Procedure> Guarded<P> {
+    pub(super) fn run_statements(
+        &self,
+        statements: &[Statement],
+        revision: u32,
+    ) -> Result<Vec<Outcome>, Error> {
+        let mut size = 0;
+        let mut count = |bytes: usize| {
+            size += VALUE_SIZE + bytes;
+            match size {
+                0..=MAX_RESULT => Ok(()),
+                _ => refuse(
+                    "the rows that a write returns exceed 1 MiB: return only their keys, and use `query` for the rest",
+                ),
+            }
+        };
+        let run = |it: &Statement| match revision >= ANALYZE_REVISION && text::analyzes(&it.0) {
+            true => self.analyze(it),
+            false => run_one(&self.db, it, &mut count),
+        };
+        statements.iter().map(run).collect()
+    }
+
+    /// This bypasses the cache of statements, in which a procedure could find it already authorized.
+    fn analyze(&self, Statement(sql, values): &Statement) -> Result<Outcome, Error> {
+        text::check(sql, MAX_SQL)?;
+        self.state().run.mode = Mode::Analyze;
+        let mut statement = self.db.prepare(sql)?;
+        values.bind(&mut statement)?;
+        statement.raw_execute()?;
+        self.db.execute_batch(TOUCH_SCHEMA)?;
+        self.state().run.mode = Mode::Write;
+        Ok(Outcome::default())
+    }
 }
 
 fn run_one(

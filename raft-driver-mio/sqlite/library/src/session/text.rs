@@ -75,6 +75,13 @@ pub fn only_deletes(sql: &str) -> bool {
     skip_comments(sql).is_empty() || begins_with(sql, "delete") || begins_with(sql, "drop")
 }
 
+pub(crate) fn analyzes(sql: &str) -> bool {
+    let mut words = skip_comments(sql).split(|it: char| !it.is_alphanumeric() && it != '_');
+    words
+        .next()
+        .is_some_and(|it| it.eq_ignore_ascii_case("analyze"))
+}
+
 fn begins_with(sql: &str, word: &str) -> bool {
     skip_comments(sql)
         .get(..word.len())
