@@ -299,7 +299,12 @@ fn rows<T>(
 ) -> rusqlite::Result<Vec<T>> {
     let mut statement = db.prepare_cached(sql)?;
     values.bind(&mut statement)?;
-    statement.raw_query().mapped(map).collect()
+    let rows = statement.raw_query().mapped(map).collect();
+    // SQLite does not compile it again after a new index or new statistics, so it would keep showing the old plan.
+    if statement.is_explain() != 0 {
+        statement.discard();
+    }
+    rows
 }
 
 impl<P: Procedure> Clone for Db<P> {
