@@ -75,6 +75,7 @@ impl<P: Procedure> Db<P> {
             member: replicate(settings, OnDisk::new(database))
                 .map_err(|it| Error::Start(it.into()))?,
         }));
+        (db.0.readers).report_to(Box::new(db.member().condition_setter()));
         engine::announce(&db)?;
         Ok(db)
     }
@@ -211,7 +212,7 @@ impl<P: Procedure> Db<P> {
 
     /// Passes a read-only connection to `look`. It sees one state, which has every write that completed on any member before this call.
     ///
-    /// Writes continue meanwhile, but SQLite's write-ahead log grows until `look` returns.
+    /// Writes continue meanwhile, but if `look` takes longer than a second, SQLite's write-ahead log can grow until it returns.
     pub fn read<T>(
         &self,
         look: impl FnOnce(&Connection) -> rusqlite::Result<T>,

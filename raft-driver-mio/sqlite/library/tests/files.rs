@@ -63,7 +63,7 @@ fn an_existing_file_and_then_a_backup_start_a_cluster() {
 
     write(&file, "DROP TABLE search");
     let db = start("old", &file);
-    assert_eq!(db.read(|it| rows(it, "PRAGMA auto_vacuum")).unwrap(), "1");
+    assert_eq!(db.read(|it| rows(it, "PRAGMA auto_vacuum")).unwrap(), "2");
     db.backup(&backup).unwrap();
     assert!(
         db.backup(&backup)

@@ -9,3 +9,4 @@ mod member;
 mod processes;
 mod random_sql;
 mod rules;
+mod schedule;

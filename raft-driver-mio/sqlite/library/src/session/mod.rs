@@ -340,8 +340,9 @@ impl<P: Procedure> Session for Guarded<P> {
         })
     }
 
-    fn committed(&mut self) {
+    fn committed(&mut self) -> Result<()> {
         self.state().has_changed_caches = false;
+        Ok(())
     }
 
     fn rolled_back(&mut self, is_after_host_error: bool) -> Result<()> {

@@ -40,6 +40,11 @@ pub fn failure(error: Error) -> io::Error {
     io::Error::new(kind, error)
 }
 
+/// The error of SQLite inside a [`failure`].
+pub(crate) fn sqlite_error(error: &io::Error) -> Option<&Error> {
+    error.get_ref()?.downcast_ref()
+}
+
 /// Reports every shortage as a full disk, which is the error that a member survives.
 pub(crate) fn classify(error: io::Error) -> io::Error {
     let is_shortage = matches!(

@@ -4,13 +4,13 @@
 //! No checkpoint passes a read transaction. So the file has every page of that state, except those in the frames of the write-ahead log
 //! that were not moved yet. If there are such frames, the transaction also keeps that log from starting over.
 
-use std::io::{self, Read, Seek, SeekFrom, Write};
-use std::{collections::BTreeMap, fs::File, ops::Range};
+use std::io::{self, Read, Seek, SeekFrom};
+use std::sync::{Arc, mpsc};
+use std::{collections::BTreeMap, fs::File, ops::Range, thread, time::Duration};
 
 use raft_driver_mio::WriteImage;
-use rusqlite::{Connection, Row};
 
-use super::{Pooled, Session, errors::failure, pool::OpenFile};
+use super::{Readers, Session, number, pool::OpenFile, upkeep::checkpoint};
 
 /// Sizes in [the file format](https://sqlite.org/fileformat2.html#the_write_ahead_log).
 const WAL_HEADER: u64 = 32;
@@ -19,29 +19,40 @@ const FRAME_HEADER: u64 = 24;
 const LOCK_PAGE: u64 = 1 << 30;
 /// A multiple of every page size, and a divisor of [`LOCK_PAGE`].
 const CHUNK: u64 = 256 << 10;
+/// The state is checked first, but an export that writes nothing counts as hanging. So a chunk waits no longer than this for the check.
+const CHUNK_DELAY: Duration = Duration::from_secs(1);
 
-/// No commit may have followed the pin.
-pub(super) fn export<S: Session>(pin: Pooled<S>) -> io::Result<WriteImage> {
-    let pair = |row: &Row| Ok((row.get::<_, u32>(1)?.into(), row.get::<_, u32>(2)?.into()));
-    let ask = |db: &Connection, sql| db.query_row(sql, [], pair).map_err(failure);
-    let (frames, moved) = ask(&pin.file.spare(), "PRAGMA wal_checkpoint(NOOP)")?;
-    let (page_size, pages) = ask(
-        pin.db(),
-        "SELECT 0, * FROM pragma_page_size, pragma_page_count",
-    )?;
+pub(super) fn export<S: Session>(
+    file: &OpenFile<S>,
+    readers: &Readers<S>,
+) -> io::Result<WriteImage> {
+    // No commit may come between the pin and the count of the frames, and the upkeep commits on this connection.
+    let spare = file.spare();
+    let pin = readers.take()?;
+    let wal = checkpoint(&spare, "NOOP")?;
+    let size = number(pin.db(), "PRAGMA page_count")? * file.page_size;
     Ok(Box::new(move |to| {
-        let pin = pin;
-        write(&pin.file, page_size, pages * page_size, moved..frames, to)
+        let (mut pin, (sender, verdict)) = (pin, mpsc::channel());
+        let file = Arc::clone(&pin.file);
+        thread::scope(|scope| {
+            let (pin, thread) = (&mut pin, thread::Builder::new().name("raft-check".into()));
+            thread.spawn_scoped(scope, move || _ = sender.send(pin.verify()))?;
+            write(&file, size, wal.moved..wal.frames, |chunk| {
+                verdict.recv_timeout(CHUNK_DELAY).unwrap_or(Ok(()))?;
+                to.write_all(chunk)
+            })?;
+            verdict.recv().unwrap_or(Ok(()))
+        })
     }))
 }
 
 fn write<S>(
     from: &OpenFile<S>,
-    page_size: u64,
     size: u64,
     frames: Range<u64>,
-    to: &mut dyn Write,
+    mut send: impl FnMut(&[u8]) -> io::Result<()>,
 ) -> io::Result<()> {
+    let page_size = from.page_size;
     let read = |mut file: &File, offset, buffer: &mut [u8]| {
         let _cursor = from.cursor.lock();
         file.seek(SeekFrom::Start(offset))?;
@@ -80,7 +91,7 @@ fn write<S>(
                 &mut chunk[within(*page, page + page_size)],
             )?;
         }
-        to.write_all(&chunk)?;
+        send(&chunk)?;
     }
     Ok(())
 }

@@ -12,8 +12,12 @@ use rusqlite::{Connection, OptionalExtension};
 
 use super::errors::failure;
 
-/// The files that SQLite keeps beside a database.
-const SIDECARS: [&str; 3] = ["-wal", "-shm", "-journal"];
+/// Marks a database in which a check has found damage.
+pub(super) const DAMAGED: &str = "-damaged";
+/// The files beside a database.
+const SIDECARS: [&str; 4] = ["-wal", "-shm", "-journal", DAMAGED];
+/// A copy is synced after this many bytes. One large sync would delay those of the log on the same disk.
+pub(crate) const SYNC_STEP: u64 = 4 << 20;
 /// A member that was dropped in this process releases its lock a moment later.
 const LOCK_ATTEMPTS: u32 = 100;
 const LOCK_DELAY: Duration = Duration::from_millis(50);
@@ -135,6 +139,18 @@ pub(crate) fn sync_dir(dir: &Path) -> io::Result<()> {
     } else {
         Ok(())
     }
+}
+
+/// The free space on the disk of a file, if its file system tells.
+#[cfg(unix)]
+pub(super) fn free_space(file: &File) -> Option<u64> {
+    let disk = rustix::fs::fstatvfs(file).ok()?;
+    (disk.f_blocks.min(disk.f_frsize) > 0).then(|| disk.f_bavail.saturating_mul(disk.f_frsize))
+}
+
+#[cfg(not(unix))]
+pub(super) fn free_space(_: &File) -> Option<u64> {
+    None
 }
 
 /// The numbers and extensions of the files that are named like ours, in order.

@@ -1,36 +1,44 @@
 //! SQLite as a [`Database`]: batches, the progress, checkpoints, exports and imports. One connection applies the commands, and queries run
 //! on other connections, which see only committed batches. What a command does is left to a [`Session`].
 
+pub(crate) mod damage;
 pub(crate) mod errors;
 mod export;
 pub(crate) mod files;
+mod health;
+mod import;
 mod pool;
+mod schedule;
+mod turns;
+mod upkeep;
 
-use std::io::{self, BufReader, ErrorKind::StorageFull, Read};
+use std::io::{self, Read};
+use std::sync::{Arc, Mutex, atomic::Ordering::Relaxed};
 use std::{collections::BTreeMap, fs, fs::File, path::Path, path::PathBuf};
-use std::{sync::Arc, sync::Mutex, thread, time::Duration};
 
 use raft_driver_mio::{At, Database, Fingerprinter, WriteImage};
 use rusqlite::{Connection, Row};
 use serde::{Serialize, de::DeserializeOwned};
 
 use errors::failure;
-use pool::OpenFile;
 pub use pool::Pooled;
 pub(crate) use pool::{MAX_IDLE_READERS, Readers};
+use pool::{OpenFile, Owner};
+use upkeep::Upkeep;
 
-/// In WAL mode, `synchronous = NORMAL` does not sync a commit, but a power cut corrupts nothing. `auto_vacuum` lets deletions relieve a
-/// full disk. If an operator's shell holds a lock, the member waits.
-const SETUP: &str = "
-    PRAGMA busy_timeout = 2000000000; PRAGMA auto_vacuum = FULL; PRAGMA journal_mode = WAL;
-    PRAGMA synchronous = NORMAL; PRAGMA wal_autocheckpoint = 0; PRAGMA journal_size_limit = 64000000";
+/// If an operator's shell holds a lock, the member waits.
+const WAIT_FOR_LOCKS: &str = "PRAGMA busy_timeout = 2000000000";
+/// In WAL mode, `synchronous = NORMAL` does not sync a commit, but a power cut corrupts nothing. SQLite's automatic checkpoints would run
+/// inside a commit.
+const COMMITS: &str =
+    "PRAGMA journal_mode = WAL; PRAGMA synchronous = NORMAL; PRAGMA wal_autocheckpoint = 0";
+/// With this `auto_vacuum`, the upkeep returns the space of deleted rows in steps. `FULL` would do that in their commit, which doubles
+/// the space that a large deletion needs.
+const INCREMENTAL: u64 = 2;
 pub(crate) const PROGRESS_TABLE: &str =
     "CREATE TABLE IF NOT EXISTS raft_progress(key INTEGER PRIMARY KEY, value BLOB)";
-const CHECKPOINT: &str = "PRAGMA wal_checkpoint(PASSIVE)";
-/// SQLite's automatic checkpoints would run inside a commit.
-const CHECKPOINT_INTERVAL: Duration = Duration::from_secs(1);
-/// Each pass moves what was committed during the previous one, so less is left for the writer.
-const CHECKPOINT_PASSES: usize = 3;
+/// The growth of the file at the next checkpoint counts once the free space is at most this multiple of it.
+const GROWTH_FACTOR: u64 = 8;
 
 type Progress = BTreeMap<u64, Vec<u8>>;
 
@@ -54,7 +62,13 @@ pub trait Session: Sized + Send + 'static {
     fn db(&self) -> &Connection;
     /// Runs a command in the open transaction, which an error may end.
     fn write(&mut self, command: &Self::Command, at: &At, pass: Pass) -> io::Result<Written<Self>>;
-    fn committed(&mut self) {}
+    fn committed(&mut self) -> rusqlite::Result<()> {
+        Ok(())
+    }
+    /// Whether a reader may serve another query.
+    fn is_reusable(&self) -> bool {
+        true
+    }
     /// Forgets what the connection has cached about changes that were rolled back.
     fn rolled_back(&mut self, is_after_host_error: bool) -> rusqlite::Result<()>;
     fn fingerprint(db: &Connection) -> rusqlite::Result<u64>;
@@ -84,19 +98,21 @@ pub enum Written<S: Session> {
     Failed(S::Error),
     /// It must be undone, and run again in a later pass.
     Undecided(Pass),
+    /// The session has rolled the whole batch back, which must run again as before. It does that at most once for each batch.
+    Restarted,
 }
 
 /// The database of one member.
 pub struct Store<S: Session> {
+    _upkeep: Upkeep<S>,
     writer: Mutex<S>,
     file: Arc<OpenFile<S>>,
     readers: Readers<S>,
-    checkpointer: Option<thread::JoinHandle<()>>,
     /// The commands of the open transaction, and how many of them precede its savepoint.
     batch: Vec<(S::Command, At, Pass)>,
     saved: usize,
-    page_size: u64,
-    pages: u64,
+    /// The size of the database without its free pages, which the upkeep is going to return.
+    used: u64,
 }
 
 impl<S: Session> Store<S> {
@@ -111,24 +127,32 @@ impl<S: Session> Store<S> {
         if path.exists() {
             S::admit(&path)?;
         }
-        let store = Self::open_file(path, Arc::new(lock))?;
+        let owner = Owner {
+            _lock: lock,
+            ..Owner::default()
+        };
+        let store = Self::open_file(path, Arc::new(owner))?;
         files::remove_others(&store.file.path).map(|()| store)
     }
 
-    fn open_file(path: PathBuf, lock: Arc<Option<File>>) -> io::Result<Self> {
+    fn open_file(path: PathBuf, owner: Arc<Owner>) -> io::Result<Self> {
         let mut writer = S::open(&path, true).map_err(failure)?;
-        script(writer.db(), SETUP)?;
+        script(writer.db(), WAIT_FOR_LOCKS)?;
+        // Setting it is a write, which would fail a start on a full disk.
+        if number(writer.db(), "PRAGMA auto_vacuum")? != INCREMENTAL {
+            script(writer.db(), "PRAGMA auto_vacuum = INCREMENTAL")?;
+        }
+        script(writer.db(), COMMITS)?;
         script(writer.db(), PROGRESS_TABLE)?;
         writer.set_up()?;
-        let file = Arc::new(OpenFile::new(path, lock)?);
+        let file = Arc::new(OpenFile::new(path, owner)?);
         files::sync_dir(&file.path.with_file_name(""))?;
         Ok(Store {
-            page_size: number(writer.db(), "PRAGMA page_size")?,
-            pages: number(writer.db(), "PRAGMA page_count")?,
+            used: count_pages(writer.db())?.used * file.page_size,
+            _upkeep: Upkeep::start(&file)?,
             writer: Mutex::new(writer),
             readers: Readers::new(Arc::clone(&file)),
             file,
-            checkpointer: None,
             batch: Vec::new(),
             saved: 0,
         })
@@ -147,6 +171,7 @@ impl<S: Session> Store<S> {
     fn begin(&mut self) -> io::Result<&mut S> {
         let writer = self.writer.get_mut().unwrap();
         if writer.db().is_autocommit() {
+            self.file.turns.begin_batch();
             // This takes the lock now, where no command can see that fail.
             script(writer.db(), "BEGIN IMMEDIATE")?;
             self.saved = 0;
@@ -170,11 +195,15 @@ impl<S: Session> Store<S> {
             } else {
                 *pass
             };
-            if !matches!(writer.write(command, at, pass)?, Written::Done(_)) {
-                let entry = at.index.0;
-                return Err(io::Error::other(format!(
-                    "a command of entry {entry} has failed when it was repeated: make its procedure and functions deterministic"
-                )));
+            match writer.write(command, at, pass)? {
+                Written::Done(_) => {}
+                Written::Restarted => return self.undo(),
+                Written::Failed(_) | Written::Undecided(_) => {
+                    let entry = at.index.0;
+                    return Err(io::Error::other(format!(
+                        "a command of entry {entry} has failed when it was repeated: make its procedure and functions deterministic"
+                    )));
+                }
             }
         }
         self.saved = self.batch.len();
@@ -184,31 +213,37 @@ impl<S: Session> Store<S> {
         }
     }
 
-    /// Moves the WAL into the file. A thread does most of that, so that commits need not wait. But the WAL starts over only if the writer
-    /// has moved the rest.
-    fn checkpoint(&mut self) -> io::Result<()> {
-        if self
-            .checkpointer
-            .as_ref()
-            .is_some_and(|it| !it.is_finished())
-        {
-            return Ok(());
-        }
-        let error = script(self.writer.get_mut().unwrap().db(), CHECKPOINT).err();
-        // On a full disk, the commits stay in the WAL.
-        (error.filter(|it| it.kind() != StorageFull)).map_or(Ok(()), Err)?;
-        let file = Arc::downgrade(&self.file);
-        let thread = thread::Builder::new()
-            .name("raft-checkpoint".into())
-            .spawn(move || {
-                thread::sleep(CHECKPOINT_INTERVAL);
-                if let Some(file) = file.upgrade() {
-                    (0..CHECKPOINT_PASSES).for_each(|_| _ = script(&file.spare(), CHECKPOINT));
+    fn run(&mut self, command: S::Command, at: &At) -> io::Result<Result<S::Output, S::Error>> {
+        let mut pass = Pass::First;
+        loop {
+            match self.begin()?.write(&command, at, pass)? {
+                Written::Done(output) => {
+                    self.batch.push((command, *at, pass));
+                    return Ok(Ok(output));
                 }
-            });
-        // The writer repeats whatever the thread fails to do.
-        self.checkpointer = thread.ok();
-        Ok(())
+                Written::Failed(error) => return self.undo().map(|()| Err(error)),
+                Written::Undecided(next) => pass = next,
+                Written::Restarted => {}
+            }
+            self.undo()?;
+        }
+    }
+
+    fn commit_batch(&mut self, progress: &BTreeMap<u64, Option<Vec<u8>>>) -> io::Result<Pages> {
+        self.file.turns.check()?;
+        let db = self.begin()?.db();
+        (progress.iter()).try_for_each(|(key, record)| store(db, *key, record.as_ref()))?;
+        let pages = count_pages(db)?;
+        script(db, "COMMIT").map(|()| pages)
+    }
+
+    /// Tells the upkeep of a lack of space, and adds the remedy to corruption.
+    fn explain(&self, error: io::Error) -> io::Error {
+        self.file.turns.note_error(&error);
+        match errors::sqlite_error(&error).filter(|it| damage::is_corruption(it)) {
+            Some(cause) => damage::error(&cause.to_string()),
+            None => error,
+        }
     }
 }
 
@@ -219,42 +254,33 @@ impl<S: Session> Database for Store<S> {
     const VERSION: u32 = S::VERSION;
 
     fn apply(&mut self, command: S::Command, at: &At) -> io::Result<Self::Answer> {
-        let mut pass = Pass::First;
-        loop {
-            match self.begin()?.write(&command, at, pass)? {
-                Written::Done(output) => {
-                    self.batch.push((command, *at, pass));
-                    return Ok(Ok(output));
-                }
-                Written::Failed(error) => return self.undo().map(|()| Err(error)),
-                Written::Undecided(next) => {
-                    self.undo()?;
-                    pass = next;
-                }
-            }
-        }
+        self.run(command, at).map_err(|it| self.explain(it))
     }
 
     fn commit(&mut self, progress: &BTreeMap<u64, Option<Vec<u8>>>) -> io::Result<()> {
-        let db = self.begin()?.db();
-        (progress.iter()).try_for_each(|(key, record)| store(db, *key, record.as_ref()))?;
-        let pages = number(db, "PRAGMA page_count")?;
-        script(db, "COMMIT")?;
-        self.writer.get_mut().unwrap().committed();
-        self.pages = pages;
+        let pages = self.commit_batch(progress).map_err(|it| self.explain(it))?;
+        let (writer, file) = (self.writer.get_mut().unwrap(), &self.file);
         self.batch.clear();
+        self.used = pages.used * file.page_size;
+        file.size.store(pages.all * file.page_size, Relaxed);
         // The batch is committed, so the member must not retry it as it would for a full disk.
-        self.checkpoint().map_err(io::Error::other)
+        writer.committed().map_err(io::Error::other)?;
+        let frames = upkeep::checkpoint(writer.db(), "NOOP").map_or(0, |it| it.frames);
+        file.turns.end_batch(Some(frames * file.page_size));
+        Ok(())
     }
 
     fn rollback(&mut self) -> io::Result<()> {
         self.batch.clear();
         let writer = self.begin()?;
         script(writer.db(), "ROLLBACK")?;
-        writer.rolled_back(true).map_err(failure)
+        writer.rolled_back(true).map_err(failure)?;
+        self.file.turns.end_batch(None);
+        Ok(())
     }
 
     fn sync(&mut self) -> io::Result<()> {
+        self.file.turns.check()?;
         // A failed sync must stop the member, so it must not look like a full disk.
         self.file.wal.sync_data().map_err(io::Error::other)
     }
@@ -266,13 +292,13 @@ impl<S: Session> Database for Store<S> {
     }
 
     fn export(&self) -> io::Result<WriteImage> {
-        export::export(self.readers.take()?)
+        export::export(&self.file, &self.readers)
     }
 
     fn import(&mut self, export: &mut dyn Read, progress: &Progress) -> io::Result<()> {
         let path = files::next(&self.file.path);
-        let opened = write_import(&path, export, progress)
-            .and_then(|()| Self::open_file(path.clone(), Arc::clone(&self.file.lock)));
+        let opened = import::write::<S>(&path, export, progress)
+            .and_then(|()| Self::open_file(path.clone(), Arc::clone(&self.file.owner)));
         let result = match opened {
             Ok(mut new) => {
                 self.readers.switch_to(Arc::clone(&new.file));
@@ -290,6 +316,7 @@ impl<S: Session> Database for Store<S> {
     fn pin_fingerprint(&self) -> io::Result<Option<Fingerprinter>> {
         let pin = self.readers.take()?;
         Ok(Some(Box::new(move || {
+            pin.verify()?;
             S::fingerprint(pin.db()).map_err(failure)
         })))
     }
@@ -298,8 +325,16 @@ impl<S: Session> Database for Store<S> {
         S::holds_data(&self.file.spare()).map(Some).map_err(failure)
     }
 
+    /// During a long read, new pages stay in the WAL. If that took all free space, the file could never grow to take them.
+    fn free_space(&self) -> Option<u64> {
+        let stored = self.file.database.metadata().ok()?.len();
+        let growth = self.file.size.load(Relaxed).checked_sub(stored)?;
+        let free = files::free_space(&self.file.database)?;
+        (free < GROWTH_FACTOR * growth).then(|| free.saturating_sub(growth))
+    }
+
     fn size_hint(&self) -> Option<u64> {
-        Some(self.pages * self.page_size)
+        Some(self.used)
     }
 
     fn needs(command: &S::Command) -> u32 {
@@ -311,17 +346,15 @@ impl<S: Session> Database for Store<S> {
     }
 }
 
-fn write_import(database: &Path, export: &mut dyn Read, progress: &Progress) -> io::Result<()> {
-    let path = database.with_extension("import");
-    let mut export = BufReader::with_capacity(1 << 16, export);
-    io::copy(&mut export, &mut File::create(&path)?)?;
-    let db = Connection::open(&path).map_err(failure)?;
-    script(&db, "BEGIN; DELETE FROM raft_progress")?;
-    (progress.iter()).try_for_each(|(key, record)| store(&db, *key, Some(record)))?;
-    // Unlike closing, this reports a failure to move the WAL into the file.
-    script(&db, "COMMIT; PRAGMA wal_checkpoint(TRUNCATE)")?;
-    drop(db);
-    files::install(&path, database)
+struct Pages {
+    all: u64,
+    used: u64,
+}
+
+fn count_pages(db: &Connection) -> io::Result<Pages> {
+    let all = number(db, "PRAGMA page_count")?;
+    let used = all.saturating_sub(number(db, "PRAGMA freelist_count")?);
+    Ok(Pages { all, used })
 }
 
 fn store(db: &Connection, key: u64, record: Option<&Vec<u8>>) -> io::Result<()> {

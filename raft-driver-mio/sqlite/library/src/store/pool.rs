@@ -1,47 +1,101 @@
 //! The connections that read a database file.
 
-use std::sync::{Arc, Mutex, MutexGuard, RwLock};
+use std::sync::{Arc, Mutex, MutexGuard, OnceLock, RwLock, atomic::AtomicU64};
+use std::time::{Duration, Instant};
 use std::{fs::File, io, ops::Deref, path::PathBuf};
 
 use rusqlite::Connection;
 
-use super::{Session, errors::failure, files, script};
+use super::damage::{self, Damage};
+use super::{Session, errors::failure, files, health::SetCondition, number, script, turns::Turns};
 
 /// Each connection has two file descriptors and up to 2 MB of cache.
 pub(crate) const MAX_IDLE_READERS: usize = 16;
+/// Further ones stay for this long, because queries come in bursts, and a new connection parses the whole schema.
+const IDLE_TIME: Duration = Duration::from_secs(10);
+const BUSY_TIMEOUT: Duration = Duration::from_secs(5);
+
+/// What outlasts an import.
+#[derive(Default)]
+pub(super) struct Owner {
+    pub(super) _lock: Option<File>,
+    pub(super) set_condition: OnceLock<SetCondition>,
+}
 
 /// Closing any descriptor of a file releases the POSIX locks of the whole process, including those of SQLite. So every connection is
 /// closed before the files are.
 pub(super) struct OpenFile<S> {
     pub(super) path: PathBuf,
-    idle: Mutex<Vec<S>>,
-    /// For checkpoints and the progress, which must work when no more files can be opened.
+    /// Each connection with the time of its last use, beginning with the oldest.
+    idle: Mutex<Vec<(S, Instant)>>,
+    /// For the upkeep and the progress, which must work when no more files can be opened.
     spare: Mutex<Connection>,
     pub(super) database: File,
     pub(super) wal: File,
     /// Guards the positions in these two files.
     pub(super) cursor: Mutex<()>,
-    pub(super) lock: Arc<Option<File>>,
+    /// Holds new queries back while a checkpoint waits for the running ones. Lock `spare` first.
+    pub(super) gate: RwLock<()>,
+    pub(super) turns: Turns,
+    pub(super) damage: Damage,
+    pub(super) page_size: u64,
+    /// The size of the committed database, which the file has only after a checkpoint.
+    pub(super) size: AtomicU64,
+    pub(super) owner: Arc<Owner>,
 }
 
 impl<S> OpenFile<S> {
-    pub(super) fn new(path: PathBuf, lock: Arc<Option<File>>) -> io::Result<Self> {
+    pub(super) fn new(path: PathBuf, owner: Arc<Owner>) -> io::Result<Self> {
         let spare = Connection::open(&path).map_err(failure)?;
+        script(&spare, super::COMMITS)?;
         // This opens the write-ahead log.
-        script(&spare, "PRAGMA schema_version")?;
+        let pages = number(&spare, "PRAGMA page_count")?;
+        let page_size = number(&spare, "PRAGMA page_size")?;
         Ok(OpenFile {
             idle: Mutex::default(),
             spare: Mutex::new(spare),
             database: File::open(&path)?,
             wal: files::open(&files::with_suffix(&path, "-wal"))?,
             cursor: Mutex::default(),
+            gate: RwLock::default(),
+            turns: Turns::default(),
+            damage: Damage::default(),
+            page_size,
+            size: (pages * page_size).into(),
             path,
-            lock,
+            owner,
         })
     }
 
     pub(super) fn spare(&self) -> MutexGuard<'_, Connection> {
         self.spare.lock().unwrap()
+    }
+
+    /// Uses the spare connection, on which SQLite meanwhile waits for no lock.
+    pub(super) fn without_waiting<T>(
+        &self,
+        work: impl FnOnce(&Connection) -> io::Result<T>,
+    ) -> io::Result<T> {
+        let db = self.spare();
+        db.busy_timeout(Duration::ZERO).map_err(failure)?;
+        let result = work(&db);
+        db.busy_timeout(BUSY_TIMEOUT).map_err(failure)?;
+        result
+    }
+
+    pub(super) fn close_idle_readers(&self) {
+        let mut idle = self.idle.lock().unwrap();
+        let surplus = &idle[..idle.len().saturating_sub(MAX_IDLE_READERS)];
+        let count = surplus.partition_point(|it| it.1.elapsed() >= IDLE_TIME);
+        // They close after the lock is released.
+        let _closing = Vec::from_iter(idle.drain(..count));
+        drop(idle);
+    }
+
+    /// Takes the result of a complete check.
+    pub(super) fn checked(&self, finding: Option<String>) {
+        *self.damage.finding() = finding;
+        self.turns.request_round();
     }
 }
 
@@ -58,14 +112,21 @@ impl<S: Session> Readers<S> {
         *self.0.write().unwrap() = file;
     }
 
+    pub(crate) fn report_to(&self, set_condition: SetCondition) {
+        let file = self.0.read().unwrap();
+        file.owner.set_condition.get_or_init(|| set_condition);
+        file.turns.request_round();
+    }
+
     pub(crate) fn take(&self) -> io::Result<Pooled<S>> {
         let file = self.0.read().unwrap();
+        drop(file.gate.read());
         let idle = file.idle.lock().unwrap().pop();
-        let session = idle
-            .map_or_else(|| S::open(&file.path, false), Ok)
-            .map_err(failure)?;
+        let session = idle.map_or_else(|| S::open(&file.path, false), |it| Ok(it.0));
         // The query pins the state. It also loads a new schema, which some pragmas do not notice by themselves.
-        script(session.db(), "BEGIN; SELECT 1 FROM sqlite_schema LIMIT 0")?;
+        let pin = "BEGIN; SELECT 1 FROM sqlite_schema LIMIT 0";
+        let session = session.and_then(|it| it.db().execute_batch(pin).map(|()| it));
+        let session = (session.inspect_err(|it| file.damage.note(it))).map_err(failure)?;
         Ok(Pooled {
             session: Some(session),
             file: Arc::clone(&file),
@@ -85,6 +146,20 @@ pub struct Pooled<S: Session> {
     pub(super) file: Arc<OpenFile<S>>,
 }
 
+impl<S: Session> Pooled<S> {
+    /// Fails if the file is damaged. The result also becomes the member's condition.
+    pub(crate) fn verify(&self) -> io::Result<()> {
+        let finding = damage::find(self.db()).map_err(failure)?;
+        self.file.checked(finding.clone());
+        finding.map_or(Ok(()), |it| Err(damage::error(&it)))
+    }
+
+    /// Has the file checked if this error may mean damage.
+    pub(crate) fn note(&self, error: &rusqlite::Error) {
+        self.file.damage.note(error);
+    }
+}
+
 impl<S: Session> Deref for Pooled<S> {
     type Target = S;
 
@@ -95,12 +170,15 @@ impl<S: Session> Deref for Pooled<S> {
 
 impl<S: Session> Drop for Pooled<S> {
     fn drop(&mut self) {
+        // SQLite fails this if a statement has met corruption, so it does not matter whether the query has passed that error on.
+        let ended = self.db().execute_batch("COMMIT");
         // A connection with an unfinished statement would keep its old state.
-        if script(self.db(), "COMMIT").is_ok() && !self.db().is_busy() {
+        if ended.inspect_err(|it| self.note(it)).is_ok()
+            && !self.db().is_busy()
+            && self.is_reusable()
+        {
             let mut idle = self.file.idle.lock().unwrap();
-            if idle.len() < MAX_IDLE_READERS {
-                idle.extend(self.session.take());
-            }
+            idle.extend(self.session.take().map(|it| (it, Instant::now())));
         }
     }
 }

@@ -1,0 +1,99 @@
+//! Finds structural damage: pages or records that SQLite cannot read.
+//!
+//! Only a host can cause that. But SQLite also reports corruption for an index that does not match its table, which SQL can cause on all
+//! members alike. So an error is only a suspicion until a check has confirmed it.
+
+use std::io;
+use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
+use std::sync::{Mutex, MutexGuard};
+
+use rusqlite::{Connection, Error, ErrorCode::*, Result};
+
+use super::select;
+
+pub(crate) const REMEDY: &str = "if another member is intact, stop this one, check its disk, move its directory `db` away, and start it \
+    again; otherwise start a new cluster from a backup";
+/// The check of the schema includes the list of free pages. A virtual table has no pages of its own.
+const TABLES: &str = r#"SELECT 'sqlite_schema'
+    UNION ALL SELECT format('"%w"', name) FROM sqlite_schema WHERE type = 'table' AND rootpage > 0"#;
+/// Reading the last stored column decodes the header of each record.
+const SCAN: &str = r#"SELECT format('SELECT max(typeof("%w")) FROM %s NOT INDEXED', c.name, ?1)
+    FROM sqlite_schema t, pragma_table_xinfo(t.name) c
+    WHERE format('"%w"', t.name) = ?1 AND hidden != 2 ORDER BY pk > 0, cid DESC"#;
+/// SQLite reports pages first, under this heading, and then constraints and the contents of indexes.
+const PAGES: &str = "*** in database main ***\n";
+
+/// What is known about one file.
+#[derive(Default)]
+pub(super) struct Damage {
+    pub(super) is_suspected: AtomicBool,
+    finding: Mutex<Option<String>>,
+}
+
+impl Damage {
+    pub(super) fn note(&self, error: &Error) {
+        self.is_suspected.fetch_or(is_corruption(error), Relaxed);
+    }
+
+    pub(super) fn finding(&self) -> MutexGuard<'_, Option<String>> {
+        self.finding.lock().unwrap()
+    }
+}
+
+pub(crate) fn error(finding: &str) -> io::Error {
+    let text = format!("the database of this member is damaged ({finding}): {REMEDY}");
+    io::Error::new(io::ErrorKind::InvalidData, text)
+}
+
+pub(crate) fn is_corruption(error: &Error) -> bool {
+    matches!(
+        error.sqlite_error_code(),
+        Some(DatabaseCorrupt | NotADatabase)
+    )
+}
+
+/// Corruption that keeps a check from running is its finding.
+pub(crate) fn or_corruption(result: Result<Option<String>>) -> Result<Option<String>> {
+    match result {
+        Err(error) if is_corruption(&error) => Ok(Some(error.to_string())),
+        result => result,
+    }
+}
+
+/// Reads all tables and indexes, and describes the first damage. It takes one table at a time, because SQLite's check of the whole
+/// database would also compute every search index again, and would end at the first expression that fails.
+pub(crate) fn find(db: &Connection) -> Result<Option<String>> {
+    // The cache may still have a page that the file has lost.
+    db.release_memory()?;
+    let first = |tables: Option<Vec<String>>| match tables {
+        Some(all) => (all.iter().find_map(|it| in_table(db, it).transpose())).transpose(),
+        None => Ok(Some("its schema cannot be read".into())),
+    };
+    or_corruption(unless_sql_fails(select(db, TABLES, |row| row.get(0))).and_then(first))
+}
+
+/// Checks a table with its indexes. Its name is quoted.
+pub(crate) fn in_table(db: &Connection, table: &str) -> Result<Option<String>> {
+    let check = || {
+        let sql = format!("PRAGMA main.quick_check({table})");
+        let report = unless_sql_fails(db.query_row(&sql, [], |row| row.get::<_, String>(0)))?;
+        if let Some(pages) = report.as_ref().and_then(|it| it.strip_prefix(PAGES)) {
+            return Ok(pages.lines().next().map(str::to_owned));
+        }
+        // A harmless finding has ended the check before it had read all records.
+        if report.as_deref() != Some("ok") {
+            let scan = db.query_row(SCAN, [table], |row| row.get::<_, String>(0));
+            unless_sql_fails(scan.and_then(|sql| db.query_row(&sql, [], |_| Ok(()))))?;
+        }
+        Ok(None)
+    };
+    Ok(or_corruption(check())?.map(|it| format!("the table {table} or one of its indexes: {it}")))
+}
+
+/// A generated column may fail for some row, or a migration may just have dropped the table.
+pub(crate) fn unless_sql_fails<T>(result: Result<T>) -> Result<Option<T>> {
+    match result.as_ref().map_err(Error::sqlite_error_code) {
+        Err(None | Some(Unknown | ConstraintViolation | TypeMismatch | TooBig)) => Ok(None),
+        _ => result.map(Some),
+    }
+}

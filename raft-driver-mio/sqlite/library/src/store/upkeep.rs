@@ -1,0 +1,222 @@
+//! The thread that checkpoints the write-ahead log (WAL) and returns free pages, as the [schedule](super::schedule) says. It needs no
+//! commit for that, because a full disk allows none.
+
+use std::io::{self, ErrorKind::StorageFull};
+use std::sync::{Arc, atomic::Ordering::Relaxed};
+use std::thread::{self, JoinHandle};
+use std::time::{Duration, Instant};
+
+use rusqlite::{Connection, ErrorCode};
+
+use super::errors::{failure, sqlite_error};
+use super::health::Monitor;
+use super::schedule::{Schedule, Sizes};
+use super::turns::Round;
+use super::{Session, files, number, pool::OpenFile, script};
+
+const INTERVAL: Duration = Duration::from_secs(1);
+/// While free pages are being returned.
+const VACUUM_INTERVAL: Duration = Duration::from_millis(250);
+/// SQLite searches the whole list of free pages for each page, so a step also has a limit on its time.
+const MAX_VACUUM_TIME: Duration = Duration::from_millis(50);
+/// Each pass moves what was committed during the previous one, so less is left for the time in which the writer waits.
+const PASSES: usize = 3;
+const POLL_INTERVAL: Duration = Duration::from_millis(5);
+
+/// Dropping this ends the thread.
+pub(super) struct Upkeep<S> {
+    file: Arc<OpenFile<S>>,
+    thread: Option<JoinHandle<()>>,
+}
+
+impl<S: Session> Upkeep<S> {
+    pub(super) fn start(file: &Arc<OpenFile<S>>) -> io::Result<Self> {
+        let worker = Worker {
+            file: Arc::clone(file),
+            monitor: Monitor::new(Arc::clone(file)),
+            schedule: Schedule::default(),
+            began: Instant::now(),
+            is_vacuuming: false,
+        };
+        // The first round tells the writer the limit.
+        file.turns.request_round();
+        let thread = thread::Builder::new().name("raft-checkpoint".into());
+        Ok(Upkeep {
+            file: Arc::clone(file),
+            thread: Some(thread.spawn(|| worker.run())?),
+        })
+    }
+}
+
+impl<S> Drop for Upkeep<S> {
+    fn drop(&mut self) {
+        self.file.turns.close();
+        let _ = self.thread.take().map(JoinHandle::join);
+    }
+}
+
+struct Worker<S> {
+    file: Arc<OpenFile<S>>,
+    monitor: Monitor<S>,
+    schedule: Schedule,
+    began: Instant,
+    is_vacuuming: bool,
+}
+
+impl<S: Session> Worker<S> {
+    fn run(mut self) {
+        let mut interval = INTERVAL;
+        while let Some(round) = self.file.turns.begin_round(interval) {
+            let result = self.file.turns.check().and_then(|()| self.round(&round));
+            let sizes = result.inspect_err(|it| self.handle(it)).ok();
+            let limited = sizes.filter(|it| self.schedule.enforces_limit(self.began.elapsed(), it));
+            let wal = sizes.map_or(0, |it| it.wal);
+            self.file.turns.end_round(wal, limited.map(|it| it.limit()));
+            self.monitor.poll(sizes);
+            self.file.close_idle_readers();
+            interval = match self.is_vacuuming {
+                true => VACUUM_INTERVAL,
+                false => INTERVAL,
+            };
+        }
+        self.monitor.stop();
+    }
+
+    /// The next round repeats whatever has failed for lack of space or because of a lock.
+    fn handle(&self, error: &io::Error) {
+        self.file.turns.note_error(error);
+        if let Some(cause) = sqlite_error(error) {
+            self.file.damage.note(cause);
+            if cause.sqlite_error_code() == Some(ErrorCode::SystemIoFailure)
+                && error.kind() != StorageFull
+            {
+                self.file.turns.fail(error);
+            }
+        }
+    }
+
+    fn round(&mut self, round: &Round) -> io::Result<Sizes> {
+        let mut sizes = self.measure(round)?;
+        self.is_vacuuming = false;
+        if sizes.is_checkpoint_due() {
+            match self.checkpoint(&sizes) {
+                Ok(true) => {
+                    // SQLite counts the old pages until the next commit.
+                    sizes = self.measure(round)?;
+                    sizes.wal = 0;
+                }
+                Ok(false) => {}
+                // Under a quota, returning free pages may be what lets it fit.
+                Err(error) if error.kind() == StorageFull && sizes.unused > 0 => {
+                    self.handle(&error);
+                    sizes.wal = 0;
+                }
+                Err(error) => return Err(error),
+            }
+        } else {
+            self.schedule.started_over();
+        }
+        // Moving the pages of a damaged file could destroy more of its rows.
+        if let Some(bytes) = self.schedule.vacuum(&sizes)
+            && self.file.damage.finding().is_none()
+        {
+            self.is_vacuuming = self.file.turns.pause_writer()
+                && self.vacuum(bytes).inspect_err(|it| self.handle(it)).is_ok();
+        }
+        Ok(sizes)
+    }
+
+    fn measure(&self, round: &Round) -> io::Result<Sizes> {
+        let (file, db) = (&self.file, self.file.spare());
+        // The example also opens files without `auto_vacuum`, which cannot return their free pages.
+        let unused = match number(&db, "PRAGMA auto_vacuum")? {
+            0 => 0,
+            _ => number(&db, "PRAGMA freelist_count")?,
+        };
+        Ok(Sizes {
+            wal: checkpoint(&db, "NOOP")?.frames * file.page_size,
+            wal_file: file.wal.metadata()?.len(),
+            database: file.size.load(Relaxed),
+            unused: unused * file.page_size,
+            file: file.database.metadata()?.len(),
+            free: files::free_space(&file.database).unwrap_or(u64::MAX),
+            has_overflowed: round.has_overflowed,
+            is_idle: !self.is_vacuuming
+                && round.committed_at.is_none_or(|it| it.elapsed() >= INTERVAL),
+        })
+    }
+
+    /// Returns whether the next commit starts the WAL over.
+    fn checkpoint(&mut self, sizes: &Sizes) -> io::Result<bool> {
+        for _ in 0..PASSES {
+            let pass = checkpoint(&self.file.spare(), "PASSIVE")?;
+            (self.schedule).checkpointed(self.began.elapsed(), pass.moved, pass.frames);
+        }
+        let wait = self.schedule.wait(self.began.elapsed(), sizes);
+        let Some(wait) = wait.filter(|_| self.file.turns.pause_writer()) else {
+            return Ok(false);
+        };
+        let mode = match sizes.truncates() {
+            true => "TRUNCATE",
+            false => "RESTART",
+        };
+        let is_done = self.file.without_waiting(|db| {
+            let mut is_busy = checkpoint(db, mode)?.is_busy;
+            let (_gate, began) = (self.file.gate.write(), Instant::now());
+            let mut waited = Duration::ZERO;
+            // SQLite's own wait is for one lock at a time, which later readers can keep taking.
+            while is_busy && waited < wait {
+                thread::sleep(POLL_INTERVAL);
+                waited = began.elapsed();
+                is_busy = checkpoint(db, mode)?.is_busy;
+            }
+            Ok(!is_busy)
+        })?;
+        match is_done {
+            true => self.schedule.started_over(),
+            false => (self.schedule).waited_in_vain(self.began.elapsed(), sizes, wait),
+        }
+        Ok(is_done)
+    }
+
+    /// This moves no root page and changes no row, so it may happen at different times on different members.
+    fn vacuum(&self, bytes: u64) -> io::Result<()> {
+        let pages = (bytes / self.file.page_size).max(1);
+        self.file.without_waiting(|db| {
+            let transaction = db.unchecked_transaction().map_err(failure)?;
+            let (began, sql) = (
+                Instant::now(),
+                format!("PRAGMA incremental_vacuum({pages})"),
+            );
+            let moved = db.prepare(&sql).and_then(|mut statement| {
+                let mut pages = statement.raw_query();
+                while pages.next()?.is_some() && began.elapsed() < MAX_VACUUM_TIME {}
+                Ok(())
+            });
+            moved.map_err(failure)?;
+            let size = number(db, "PRAGMA page_count")? * self.file.page_size;
+            script(&transaction, "COMMIT")?;
+            self.file.size.store(size, Relaxed);
+            Ok(())
+        })
+    }
+}
+
+/// How many pages the WAL had at the start of a checkpoint, and how many of them the file has now.
+pub(super) struct Checkpoint {
+    is_busy: bool,
+    pub(super) frames: u64,
+    pub(super) moved: u64,
+}
+
+pub(super) fn checkpoint(db: &Connection, mode: &str) -> io::Result<Checkpoint> {
+    let result = db.query_row(&format!("PRAGMA wal_checkpoint({mode})"), [], |row| {
+        // The counts are negative if another process holds a lock, and that fails the conversion.
+        Ok(Checkpoint {
+            is_busy: row.get(0)?,
+            frames: row.get::<_, u32>(1)?.into(),
+            moved: row.get::<_, u32>(2)?.into(),
+        })
+    });
+    result.map_err(failure)
+}
