@@ -19,7 +19,8 @@ pub enum Error {
     /// The SQL or the file could stop the members or make them differ, or it exceeds a limit. The text says what to do instead.
     #[error("{0}")]
     Refused(String),
-    /// For your own use: a [`Procedure`](crate::Procedure) has declined.
+    /// For your own use: a [`Procedure`](crate::Procedure) has declined. An `io::Error` without an OS code that it returns
+    /// arrives as this too.
     #[error("{0}")]
     Rejected(String),
     /// The call has not run and never will, for example because the member is stopping. It is safe to repeat.

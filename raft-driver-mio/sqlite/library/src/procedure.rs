@@ -44,7 +44,8 @@ pub trait Procedure: Clone + Serialize + DeserializeOwned + Send + Sync + 'stati
     ///
     /// - **It must be deterministic**, and may run several times on one member. Use no clock, file, network or `HashMap` order. The date
     ///   functions and `random()` of SQL are safe.
-    /// - **Pass on every error that you do not expect**, because it may be a failure of this host.
+    /// - **Pass on every error that you do not expect**, because it may be a failure of this host. An `io::Error` without an OS code,
+    ///   such as that of a decoder, fails only this call. One with a code counts as a failure of this host.
     /// - Only run statements: leave the connection's settings, hooks and functions alone, and do not read `total_changes`.
     /// - A panic or an endless loop stops every member.
     fn run(&self, db: &Connection, at: &At) -> Result<Self::Output, Error>;

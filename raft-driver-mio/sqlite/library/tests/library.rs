@@ -4,6 +4,7 @@ mod calls;
 mod cluster;
 mod engines;
 mod files;
+mod host_errors;
 mod manual;
 mod member;
 mod processes;

@@ -1,7 +1,8 @@
 //! The application of the tests, and one of its databases without a cluster.
 
-use std::{collections::BTreeMap, time::Duration};
+use std::{collections::BTreeMap, io, time::Duration};
 
+use errno::{Errno, set_errno};
 use raft_driver_mio::Database;
 use raft_rusqlite::internal::Output;
 use raft_rusqlite::{At, Command, Connection, Error, Procedure, Row, Sqlite, Statement};
@@ -16,6 +17,12 @@ pub enum App {
     /// Ignores all errors.
     Careless(Vec<String>),
     Version,
+    /// Passes on an error only as its text, inside an `io::Error`.
+    Wrap(String),
+    /// Runs a statement, and leaves this `errno` before it, after each row and after it.
+    Log(String, i32),
+    /// Deletes all rows of `t`, and returns an `io::Error` with this code.
+    Fail(Option<i32>),
 }
 
 impl Procedure for App {
@@ -38,11 +45,33 @@ impl Procedure for App {
                 Vec::from_iter(all.iter().map(|it| rows(db, it).is_ok()))
             ),
             App::Version => at.version.to_string(),
+            App::Wrap(sql) => rows(db, sql).map_err(|it| io::Error::other(it.to_string()))?,
+            App::Log(sql, code) => {
+                let log = || set_errno(Errno(*code));
+                log();
+                let rows: rusqlite::Result<Vec<_>> = db
+                    .prepare(sql)?
+                    .query_map([], show)?
+                    .inspect(|_| log())
+                    .collect();
+                log();
+                rows?.join(" ")
+            }
+            App::Fail(code) => {
+                db.execute("DELETE FROM t", [])?;
+                Err(code.map_or(
+                    io::ErrorKind::UnexpectedEof.into(),
+                    io::Error::from_raw_os_error,
+                ))?
+            }
         })
     }
 
     fn connect(db: &Connection) -> rusqlite::Result<()> {
         db.create_collation("backwards", |a, b| b.cmp(a))?;
+        db.create_scalar_function("leave_errno", 1, FunctionFlags::SQLITE_UTF8, |it| {
+            it.get(0).inspect(|code| set_errno(Errno(*code)))
+        })?;
         db.create_scalar_function("twice", 1, FunctionFlags::SQLITE_DETERMINISTIC, |it| {
             it.get::<i64>(0).map(|it| it.wrapping_mul(2))
         })

@@ -27,7 +27,7 @@ const MIGRATION: &str =
     "UPDATE ballast SET n = n + 1; DROP INDEX IF EXISTS i; CREATE INDEX i ON keys(key)";
 
 /// Runs the current test again with its own mounts, network and processes, and there returns its directory.
-fn enter_container() -> Option<PathBuf> {
+pub fn enter_container() -> Option<PathBuf> {
     if let Some(root) = env::var_os(ROOT) {
         return Some(root.into());
     }
@@ -63,7 +63,7 @@ fn enter_container() -> Option<PathBuf> {
     None
 }
 
-fn fill(file: &Path) {
+pub fn fill(file: &Path) {
     let mut file = File::options()
         .create(true)
         .append(true)

@@ -1,20 +1,109 @@
 //! Separates the errors that every member gets from those of this host. If a host's error became the result of a command, that member
 //! would skip the command. If a command's error counted as the host's, it would stop all members.
+//!
+//! A procedure may ignore or wrap an error of SQLite, and then only `errno` is left of it. But the application sets `errno` too, for
+//! example when it logs to a full volume. What it leaves between two statements is discarded. What it leaves during a statement, in a
+//! function or between two rows, cannot be told from SQLite's. Such a batch runs again while SQLite keeps everything in memory, so that
+//! no failed write can be SQLite's.
 
-use std::{cell::Cell, io};
+use std::io::{self, ErrorKind, Write};
+use std::{cell::Cell, path::Path};
 
 use rusqlite::trace::{TraceEvent, TraceEventCodes};
 use rusqlite::{Connection, ffi};
 
-use super::text;
-use crate::Error;
-use crate::error::refuse;
-use crate::store::errors::{failure, has_no_cause, host_cause};
+use super::{Guarded, RESET_COUNTERS, TEMP_TABLES, text};
+use crate::store::errors::{classify, failure, has_no_cause, host_cause, reset_cause};
+use crate::store::{Pass, Written, damage};
+use crate::{Error, Procedure, command::Work, error::refuse};
+
+/// A disk that takes this many bytes has not just failed a write of SQLite for lack of space.
+const PROBE_SIZE: usize = 256 << 10;
+/// The value of `PRAGMA temp_store`.
+const MEMORY: u8 = 2;
+/// `EDOM` and `ERANGE`, which mathematical functions leave.
+const OUT_OF_RANGE: [i32; 2] = [33, 34];
 
 thread_local! {
-    // What the statements of the current procedure have met. rusqlite's trace function cannot be a closure.
-    static CAUSE: Cell<Option<io::Error>> = const { Cell::new(None) };
+    // What the statements of the current command have met. rusqlite's trace function cannot be a closure.
+    static SEEN: Cell<Seen> = Cell::default();
     static REFUSAL: Cell<Option<Error>> = const { Cell::new(None) };
+}
+
+/// The values of `errno` at the ends of statements.
+#[derive(Clone, Copy, Default)]
+struct Seen {
+    any: bool,
+    /// One that could have failed a statement.
+    failure: Option<i32>,
+    /// A shortage, or `EIO`.
+    usual: Option<i32>,
+    /// One that is no shortage, at the moment when SQLite rolled the transaction back.
+    at_rollback: Option<i32>,
+    lacks_memory: bool,
+}
+
+pub(super) enum Ending<T> {
+    /// Every member gets this result.
+    Shared(Result<T, Error>),
+    /// SQLite may have met a failure of this host.
+    Doubtful,
+    /// The file is damaged, or an index has an entry for a row that does not exist.
+    Corrupt(rusqlite::Error),
+}
+
+pub(super) fn begin() {
+    SEEN.take();
+    reset_cause();
+}
+
+fn failed_call() -> Option<i32> {
+    use ErrorKind::{AlreadyExists, BrokenPipe, Interrupted, NotFound, TimedOut, WouldBlock};
+    let error = io::Error::last_os_error();
+    match error.kind() {
+        NotFound | AlreadyExists | Interrupted | WouldBlock | TimedOut | BrokenPipe => None,
+        _ => (error.raw_os_error()).filter(|it| *it != 0 && !OUT_OF_RANGE.contains(it)),
+    }
+}
+
+fn lacks_memory() -> bool {
+    io::Error::last_os_error().kind() == ErrorKind::OutOfMemory
+}
+
+/// Call this right after SQLite has run, before another system call can fail.
+pub(super) fn note() {
+    if !has_no_cause() {
+        let (seen, call) = (SEEN.get(), failed_call());
+        SEEN.set(Seen {
+            any: true,
+            failure: call.or(seen.failure),
+            usual: host_cause().and(call).or(seen.usual),
+            lacks_memory: seen.lacks_memory || lacks_memory(),
+            ..seen
+        });
+    }
+}
+
+pub(super) fn note_rollback() {
+    note();
+    let at_rollback = failed_call().filter(|it| os_error(*it).kind() != ErrorKind::StorageFull);
+    let seen = SEEN.get();
+    SEEN.set(Seen {
+        at_rollback: seen.at_rollback.or(at_rollback),
+        ..seen
+    });
+}
+
+/// Between two statements SQLite only compiles, and that needs nothing but memory.
+fn discard_cause() {
+    if lacks_memory() {
+        note();
+    }
+    reset_cause();
+}
+
+fn os_error(code: i32) -> io::Error {
+    classify(io::Error::from_raw_os_error(code))
 }
 
 /// Runs a procedure, and looks at the end of each of its statements, because it may ignore their errors.
@@ -22,49 +111,139 @@ pub(super) fn supervise<T>(
     db: &Connection,
     procedure: impl FnOnce() -> Result<T, Error>,
 ) -> Result<T, Error> {
-    fn after_statement(event: TraceEvent) {
-        let cause = host_cause();
-        CAUSE.set(CAUSE.take().or(cause));
-        if let TraceEvent::Profile(statement, _) = event {
-            REFUSAL.set(
-                REFUSAL
-                    .take()
-                    .or_else(|| text::check(&statement.sql(), usize::MAX).err()),
-            );
+    fn trace(event: TraceEvent) {
+        match event {
+            // SQLite reports triggers and the statements of virtual tables as comments.
+            TraceEvent::Stmt(statement, sql) if statement.sql() == sql => discard_cause(),
+            TraceEvent::Profile(statement, _) => {
+                note();
+                let check = || text::check(&statement.sql(), usize::MAX).err();
+                REFUSAL.set(REFUSAL.take().or_else(check));
+            }
+            _ => {}
         }
     }
-    db.trace_v2(TraceEventCodes::SQLITE_TRACE_PROFILE, Some(after_statement));
+    let events = TraceEventCodes::SQLITE_TRACE_STMT | TraceEventCodes::SQLITE_TRACE_PROFILE;
+    db.trace_v2(events, Some(trace));
     let result = procedure();
+    discard_cause();
     db.trace_v2(TraceEventCodes::empty(), None);
     REFUSAL.take().map_or(result, Err)
 }
 
-/// Call this right after the command, before another system call can fail.
-pub(super) fn separate<T>(
-    result: Result<T, Error>,
-    is_migration: bool,
-) -> io::Result<Result<T, Error>> {
-    let (has_no_cause, latest) = (has_no_cause(), host_cause());
-    if let Some(cause) = CAUSE.take().or(latest) {
-        return Err(cause);
-    }
-    let Err(error) = result else {
-        return Ok(result);
-    };
-    let code = error.code().unwrap_or(ffi::SQLITE_ERROR);
-    let is_shared = match code & 0xff {
-        // All members would wait for ever. If an unrelated call has failed, this one only retries the batch.
-        ffi::SQLITE_FULL if has_no_cause => {
-            return Ok(refuse(
-                "an AUTOINCREMENT counter is exhausted: lower it in sqlite_sequence",
-            ));
+impl<P: Procedure> Guarded<P> {
+    /// Fails if a procedure has hidden corruption. After meeting that, SQLite refuses every write until the transaction ends.
+    pub(super) fn reveal_corruption(&self) -> rusqlite::Result<()> {
+        match self.db.is_autocommit() {
+            true => Ok(()),
+            false => self.run_cached(&RESET_COUNTERS[1..]),
         }
+    }
+
+    pub(super) fn separate<T>(
+        &self,
+        result: Result<T, Error>,
+        work: &Work<P>,
+    ) -> io::Result<Ending<T>> {
+        let (seen, is_call) = (SEEN.take(), matches!(work, Work::Call(_)));
+        if seen.lacks_memory {
+            return Err(classify(ErrorKind::OutOfMemory.into()));
+        }
+        let is_migration = matches!(work, Work::Migrate(..));
+        let result = match result {
+            // All members would wait for ever. If an unrelated call has failed, this one only retries the batch.
+            Err(error) if error.code() == Some(ffi::SQLITE_FULL) && !seen.any => {
+                refuse("an AUTOINCREMENT counter is exhausted: lower it in sqlite_sequence")
+            }
+            Err(Error::Sql(error)) if !is_shared(&error, &seen, is_migration) => {
+                return match seen.usual {
+                    _ if damage::is_corruption(&error) => Ok(Ending::Corrupt(error)),
+                    Some(code) => Err(os_error(code)),
+                    None => Err(failure(error)),
+                };
+            }
+            Err(Error::Io(error)) if comes_from_host(&error) => return Err(classify(error)),
+            result => result,
+        };
+        let is_in_memory = self.state().temp_store.is_some();
+        match (is_in_memory, seen.at_rollback) {
+            (false, _) if seen.usual.is_some() || is_call && seen.failure.is_some() => {
+                Ok(Ending::Doubtful)
+            }
+            // SQLite still reads the database, and rolls back if that fails.
+            (true, Some(code)) if is_call => Err(os_error(code)),
+            _ => Ok(Ending::Shared(result)),
+        }
+    }
+
+    /// On a disk that really is full, this returns that error, because a large write may not fit into the memory.
+    pub(super) fn restart_in_memory(&self) -> io::Result<Written<Self>> {
+        let dir = Path::new(self.db.path().unwrap_or_default()).with_file_name("");
+        let probe =
+            tempfile::tempfile_in(dir).and_then(|mut it| it.write_all(&vec![1; PROBE_SIZE]));
+        probe.map_err(classify)?;
+        let restart = || {
+            self.abandon_batch()?;
+            let usual = self
+                .db
+                .query_row("PRAGMA temp_store", [], |row| row.get(0))?;
+            self.state().temp_store = Some(usual);
+            self.set_storage(MEMORY, false)
+        };
+        restart().map(|()| Written::Restarted).map_err(failure)
+    }
+
+    /// Call this between two batches.
+    pub(super) fn return_to_files(&self) -> rusqlite::Result<()> {
+        let usual = self.state().temp_store.take();
+        usual.map_or(Ok(()), |it| self.set_storage(it, true))
+    }
+
+    fn set_storage(&self, temp_store: u8, spills: bool) -> rusqlite::Result<()> {
+        let sql = format!("PRAGMA temp_store = {temp_store}; PRAGMA cache_spill = {spills}");
+        self.db.execute_batch(&sql)?;
+        // A change of `temp_store` drops them.
+        if !self.db.table_exists(Some("temp"), "raft_reset")? {
+            (TEMP_TABLES.iter()).try_for_each(|it| self.db.execute_batch(it))?;
+        }
+        self.reload()
+    }
+
+    /// Some expressions leave an entry without its row in the index of every member. Only damaged pages may stop this one.
+    pub(super) fn reindex_unless_damaged(
+        &self,
+        error: rusqlite::Error,
+        pass: Pass,
+    ) -> io::Result<Written<Self>> {
+        if matches!(pass, Pass::Reindex | Pass::Replay) {
+            return Err(failure(error));
+        }
+        self.abandon_batch().map_err(failure)?;
+        match damage::find(&self.db).map_err(failure)? {
+            Some(finding) => Err(damage::error(&finding)),
+            None => Ok(Written::Undecided(Pass::Reindex)),
+        }
+    }
+
+    fn abandon_batch(&self) -> rusqlite::Result<()> {
+        self.state().has_changed_caches = true;
+        match self.db.is_autocommit() {
+            true => Ok(()),
+            false => self.db.execute_batch("ROLLBACK"),
+        }
+    }
+}
+
+fn is_shared(error: &rusqlite::Error, seen: &Seen, is_migration: bool) -> bool {
+    // An error with a position in the SQL has no code here, and is always `SQLITE_ERROR`.
+    let code = (error.sqlite_extended_error_code()).unwrap_or(ffi::SQLITE_ERROR);
+    match code & 0xff {
         // SQLite refuses to allocate 2 GB at once, without asking the system.
-        ffi::SQLITE_NOMEM => has_no_cause && !has_heap_limit(),
+        ffi::SQLITE_NOMEM => !seen.any && !has_heap_limit(),
         // SQL can leave an index that does not match its table. The schema was loaded just before the migration.
         ffi::SQLITE_CORRUPT => {
             matches!(code, ffi::SQLITE_CORRUPT_VTAB | ffi::SQLITE_CORRUPT_INDEX)
-                || (is_migration && error.message().starts_with("malformed database schema"))
+                || (is_migration && error.to_string().starts_with("malformed database schema"))
         }
         ffi::SQLITE_FULL
         | ffi::SQLITE_IOERR
@@ -73,12 +252,20 @@ pub(super) fn separate<T>(
         | ffi::SQLITE_NOLFS => false,
         ffi::SQLITE_BUSY | ffi::SQLITE_PROTOCOL | ffi::SQLITE_PERM | ffi::SQLITE_READONLY => false,
         _ => true,
-    };
-    match error {
-        Error::Sql(error) if !is_shared => Err(failure(error)),
-        Error::Io(error) => Err(error),
-        error => Ok(Err(error)),
     }
+}
+
+/// Decoders that work in memory return `io::Error` too, but only a system call gives it a code. An error of SQLite inside one shows by
+/// itself, unless a limit on SQLite's heap has caused it.
+fn comes_from_host(error: &io::Error) -> bool {
+    let payload = error.get_ref().map(|it| it as &dyn std::error::Error);
+    let mut causes = std::iter::successors(payload, |it| (*it).source());
+    error.raw_os_error().is_some()
+        || causes.any(|it| {
+            let code = it.downcast_ref::<ffi::Error>().map(|it| it.extended_code);
+            it.downcast_ref().is_some_and(comes_from_host)
+                || code == Some(ffi::SQLITE_NOMEM) && has_heap_limit()
+        })
 }
 
 /// Any connection of the process can set one.

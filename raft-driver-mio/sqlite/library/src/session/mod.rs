@@ -22,9 +22,10 @@ use rusqlite::{Connection, OpenFlags, Result, ffi, limits::Limit};
 use crate::command::{FIRST_REVISION, Inputs, REVISION, Work};
 use crate::engine::{self, Engine};
 use crate::error::{Failure, refuse};
-use crate::store::errors::{failure, reset_cause};
+use crate::store::errors::{failure, host_cause, reset_cause};
 use crate::store::{Pass, Pooled, Session, Written, has_progress};
 use crate::{At, Command, Error, Procedure, outcome::Output};
+use host::Ending;
 use schema::Schema;
 use state::{Mode, Run, State};
 
@@ -36,6 +37,10 @@ pub(crate) const TABLES: &str = "BEGIN;
     CREATE TABLE IF NOT EXISTS raft_versions(revision INTEGER, application INTEGER);
     INSERT INTO raft_versions SELECT 1, 1 WHERE NOT EXISTS (SELECT 1 FROM raft_versions);
     COMMIT";
+const TEMP_TABLES: [&str; 2] = [
+    foreign_keys::SETUP,
+    "CREATE TEMP TABLE raft_reset(k INTEGER PRIMARY KEY)",
+];
 /// Loads the schema again, which also reconnects the virtual tables.
 const RELOAD: &str = "PRAGMA writable_schema = RESET; SELECT 1 FROM sqlite_schema LIMIT 0";
 /// Sets `last_insert_rowid()` and `changes()` to zero.
@@ -161,7 +166,7 @@ impl<P: Procedure> Guarded<P> {
             changes_caches,
             ..Run::default()
         };
-        reset_cause();
+        host::begin();
         Ok(())
     }
 
@@ -275,8 +280,7 @@ impl<P: Procedure> Session for Guarded<P> {
         }
         P::connect(&db)?;
         if writes {
-            db.execute_batch(foreign_keys::SETUP)?;
-            db.execute_batch("CREATE TEMP TABLE raft_reset(k INTEGER PRIMARY KEY)")?;
+            TEMP_TABLES.iter().try_for_each(|it| db.execute_batch(it))?;
             db.set_limit(Limit::SQLITE_LIMIT_LENGTH, state::MAX_VALUE as i32)?;
             db.set_db_config(SQLITE_DBCONFIG_ENABLE_FKEY, true)?;
             // Only a virtual table itself can write to the tables that store it.
@@ -308,6 +312,8 @@ impl<P: Procedure> Session for Guarded<P> {
         check_revision(command.revision).map_err(io::Error::other)?;
         self.begin(command, at, pass).map_err(failure)?;
         let mut result = self.work(command, at);
+        host::note();
+        reset_cause();
         let run = mem::take(&mut self.state().run);
         self.state().has_changed_caches |= run.changes_caches;
         // The rest of such a procedure has seen the state before the batch, which differs between members.
@@ -318,10 +324,21 @@ impl<P: Procedure> Session for Guarded<P> {
         } else {
             Self::refusal(&run)
         };
+        if let Work::Call(_) = command.work {
+            result = self.reveal_corruption().map_err(Error::from).and(result);
+        }
         if refusal.is_none() {
             result = result.and_then(|output| self.complete(&run).map(|()| output));
         }
-        let error = match (host::separate(result, run.mode == Mode::Migrate)?, refusal) {
+        // No code of the application has run since the reset. SQLite ignores some errors while it loads statistics.
+        host_cause().map_or(Ok(()), Err)?;
+        host::note();
+        let result = match self.separate(result, &command.work)? {
+            Ending::Shared(result) => result,
+            Ending::Doubtful => return self.restart_in_memory(),
+            Ending::Corrupt(error) => return self.reindex_unless_damaged(error, pass),
+        };
+        let error = match (result, refusal) {
             (Ok(output), None) => return Ok(Written::Done(output)),
             (_, Some(error)) | (Err(error), None) => error,
         };
@@ -342,11 +359,14 @@ impl<P: Procedure> Session for Guarded<P> {
 
     fn committed(&mut self) -> Result<()> {
         self.state().has_changed_caches = false;
-        Ok(())
+        self.return_to_files()
     }
 
     fn rolled_back(&mut self, is_after_host_error: bool) -> Result<()> {
         self.db.set_db_config(SQLITE_DBCONFIG_ENABLE_FKEY, true)?;
+        if is_after_host_error {
+            self.return_to_files()?;
+        }
         if is_after_host_error || self.state().has_changed_caches {
             self.reload()
         } else {

@@ -6,7 +6,7 @@ use chacha20::ChaCha20Rng;
 use rand_core::{Rng, SeedableRng};
 use rusqlite::{Connection, Result, hooks::AuthContext};
 
-use super::{functions::Environment, rules, schema::Schema};
+use super::{functions::Environment, host, rules, schema::Schema};
 use crate::command::Inputs;
 
 /// How many steps of a statement pass between two calls of the progress handler.
@@ -21,6 +21,8 @@ pub(super) struct State {
     pub(super) schema: Schema,
     /// Whether the open transaction has changed something that the connection caches, so that a rollback must reload it.
     pub(super) has_changed_caches: bool,
+    /// The usual `PRAGMA temp_store`, while a batch [runs in memory](host).
+    pub(super) temp_store: Option<u8>,
     pub(super) run: Run,
 }
 
@@ -117,6 +119,7 @@ pub(super) fn watch(db: &Connection, shared: &Arc<Mutex<State>>) -> Result<()> {
     }))?;
     let state = Arc::clone(shared);
     db.rollback_hook(Some(move || {
+        host::note_rollback();
         state.lock().unwrap().run.has_ended_transaction = true
     }))?;
     // After an error has ended the transaction, the next statement of a procedure would commit by itself.
