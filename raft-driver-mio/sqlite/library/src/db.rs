@@ -9,7 +9,7 @@ use raft_driver_mio::{CompareSchedule, OnDisk, Refusal, Replicated, replicate};
 use crate::command::FIRST_REVISION;
 use crate::engine::{self, Engine};
 use crate::outcome::Output;
-use crate::session::{Guarded, migration};
+use crate::session::{Guarded, migration, query::CancelOnDrop};
 use crate::store::{MAX_IDLE_READERS, Readers, Session, files};
 use crate::{
     Command, Connection, Error, NodeId, Outcome, Params, Procedure, Row, Settings, Sqlite,
@@ -93,7 +93,7 @@ impl<P: Procedure> Db<P> {
 
     /// The asynchronous version of [`migrate`](Db::migrate). If it is dropped, the current script may still run.
     pub async fn migrate_async(&self, scripts: &[&str]) -> Result<(), Error> {
-        let applied = self.on_thread(|it| it.read(migration::applied)).await?;
+        let applied = self.read_on_thread(migration::applied).await?;
         for (number, script) in (1..).zip(scripts) {
             if applied
                 .get(&number)
@@ -196,7 +196,7 @@ impl<P: Procedure> Db<P> {
         self.read(|db| rows(db, &statement, map))
     }
 
-    /// The asynchronous version of [`query`](Db::query).
+    /// The asynchronous version of [`query`](Db::query). Dropping the future interrupts the query.
     pub fn query_async<T: Send + 'static>(
         &self,
         sql: &str,
@@ -218,27 +218,39 @@ impl<P: Procedure> Db<P> {
         look: impl FnOnce(&Connection) -> rusqlite::Result<T>,
     ) -> Result<T, Error> {
         self.member().read(|_| ())?;
-        self.0.readers.take()?.read(look)
+        self.0.readers.take()?.read(None, look)
     }
 
     /// The asynchronous version of [`read`](Db::read). `look` runs on another thread. Up to 16 run at once, and further ones wait.
+    ///
+    /// Dropping the future interrupts the SQL of `look`, which should then return that error.
     pub async fn read_async<T: Send + 'static>(
         &self,
         look: impl FnOnce(&Connection) -> rusqlite::Result<T> + Send + 'static,
     ) -> Result<T, Error> {
         self.member().read_async(|_| ()).await?;
-        self.on_thread(|it| it.read(look)).await
+        self.read_on_thread(look).await
+    }
+
+    async fn read_on_thread<T: Send + 'static>(
+        &self,
+        look: impl FnOnce(&Connection) -> rusqlite::Result<T> + Send + 'static,
+    ) -> Result<T, Error> {
+        let guard = CancelOnDrop::default();
+        let cancellation = Some(guard.0.clone());
+        self.on_thread(|it| it.take()?.read(cancellation, look))
+            .await
     }
 
     async fn on_thread<T: Send + 'static>(
         &self,
-        work: impl FnOnce(&Guarded<P>) -> Result<T, Error> + Send + 'static,
+        work: impl FnOnce(&Readers<Guarded<P>>) -> Result<T, Error> + Send + 'static,
     ) -> Result<T, Error> {
         let permit = self.0.permits.acquire_arc().await;
         let readers = self.0.readers.clone();
         let task = blocking::unblock(move || {
             let _permit = permit;
-            work(&*readers.take()?)
+            work(&readers)
         });
         task.await
     }
@@ -263,10 +275,8 @@ impl<P: Procedure> Db<P> {
             let remedy = "take the backup from another member, unless this one has the state that you want to keep";
             tracing::warn!(event = "backup_differs", node = member.id().0, path = %file.display(), remedy);
         }
-        self.on_thread(move |it| {
-            backup::write(it.db(), &file).map_err(|it| it.within(file.display()))
-        })
-        .await
+        self.on_thread(move |it| backup::write(it.take()?.db(), &file).map_err(|it| it.within(file.display())))
+            .await
     }
 
     /// Describes the engine that each member has announced at its latest start: the version of SQLite, its compile options, and the

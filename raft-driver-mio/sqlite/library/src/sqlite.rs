@@ -28,6 +28,6 @@ impl<P: Procedure> Sqlite<P> {
         &self,
         look: impl FnOnce(&Connection) -> rusqlite::Result<T>,
     ) -> Result<T, Error> {
-        self.reader()?.read(look)
+        self.reader()?.read(None, look)
     }
 }

@@ -1,5 +1,6 @@
 //! All tests form one binary, which saves build time.
 
+mod analyze;
 mod calls;
 mod cluster;
 mod engines;

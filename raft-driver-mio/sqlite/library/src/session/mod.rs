@@ -7,6 +7,7 @@ pub mod foreign_keys;
 pub mod functions;
 mod host;
 pub(crate) mod migration;
+pub(crate) mod query;
 pub(crate) mod rules;
 pub(crate) mod schema;
 mod state;
@@ -67,17 +68,6 @@ pub struct Guarded<P> {
 impl<P: Procedure> Guarded<P> {
     fn state(&self) -> MutexGuard<'_, State> {
         self.state.lock().unwrap()
-    }
-
-    pub(crate) fn read<T>(&self, look: impl FnOnce(&Connection) -> Result<T>) -> Result<T, Error> {
-        self.state().run = Run {
-            mode: Mode::Read,
-            max_steps: Some(P::MAX_STEPS),
-            ..Run::default()
-        };
-        let result = look(&self.db);
-        let run = mem::take(&mut self.state().run);
-        result.map_err(|error| Self::refusal(&run).unwrap_or_else(|| rules::explain(error.into())))
     }
 
     fn refusal(run: &Run) -> Option<Error> {
@@ -360,6 +350,11 @@ impl<P: Procedure> Session for Guarded<P> {
     fn committed(&mut self) -> Result<()> {
         self.state().has_changed_caches = false;
         self.return_to_files()
+    }
+
+    /// A virtual table may remember that it was interrupted.
+    fn is_reusable(&self) -> bool {
+        !self.state().was_cancelled
     }
 
     fn rolled_back(&mut self, is_after_host_error: bool) -> Result<()> {

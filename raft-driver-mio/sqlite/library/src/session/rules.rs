@@ -100,6 +100,7 @@ pub(super) fn authorize(state: &mut State, it: AuthContext) -> Authorization {
             },
         ) if state.writes => Ok(Ignore),
         (Mode::Own, _) => Ok(Allow),
+        _ if state.run.is_cancelled() => Ok(Deny),
         (_, Insert { .. } | Pragma { .. }) if it.database_name == Some("temp") => Err(TEMP.into()),
         // rusqlite reports an ATTACH of a computed name as unknown.
         (_, Attach { .. } | Detach { .. } | Unknown { .. }) => Err(ATTACH.into()),
@@ -193,6 +194,7 @@ fn pragma(state: &mut State, name: &str, value: Option<&str>) -> Result<Authoriz
             .any(|it| it.eq_ignore_ascii_case(name))
     };
     let run = &mut state.run;
+    run.optimizes |= name == "optimize";
     match (run.mode, name, value) {
         (Mode::Read, _, None) => Ok(Allow),
         (Mode::Read, ..) if lists(DESCRIBING, name) || lists(INSPECTING, name) => Ok(Allow),

@@ -6,7 +6,7 @@ use chacha20::ChaCha20Rng;
 use rand_core::{Rng, SeedableRng};
 use rusqlite::{Connection, Result, hooks::AuthContext};
 
-use super::{functions::Environment, host, rules, schema::Schema};
+use super::{functions::Environment, host, query::Cancellation, rules, schema::Schema};
 use crate::command::Inputs;
 
 /// How many steps of a statement pass between two calls of the progress handler.
@@ -23,6 +23,7 @@ pub(super) struct State {
     pub(super) has_changed_caches: bool,
     /// The usual `PRAGMA temp_store`, while a batch [runs in memory](host).
     pub(super) temp_store: Option<u8>,
+    pub(super) was_cancelled: bool,
     pub(super) run: Run,
 }
 
@@ -47,6 +48,9 @@ pub(super) struct Run {
     pub(super) generator: Option<Box<ChaCha20Rng>>,
     pub(super) steps: u64,
     pub(super) max_steps: Option<u64>,
+    pub(super) cancellation: Option<Cancellation>,
+    /// Whether a query has tried `PRAGMA optimize`.
+    pub(super) optimizes: bool,
     /// It fails the command even if a procedure ignores the error.
     pub(super) refusal: Option<String>,
     pub(super) has_ended_transaction: bool,
@@ -68,6 +72,10 @@ pub(super) struct Compiled {
 impl Run {
     pub(super) fn is_out_of_steps(&self) -> bool {
         self.max_steps.is_some_and(|it| self.steps > it)
+    }
+
+    pub(super) fn is_cancelled(&self) -> bool {
+        self.cancellation.iter().any(Cancellation::is_requested)
     }
 
     /// The key is the seed followed by zeros.
@@ -108,7 +116,7 @@ pub(super) fn watch(db: &Connection, shared: &Arc<Mutex<State>>) -> Result<()> {
     let count = move || {
         let run = &mut state.lock().unwrap().run;
         run.steps += STEP_INTERVAL;
-        run.is_out_of_steps()
+        run.is_out_of_steps() || run.is_cancelled()
     };
     db.progress_handler(STEP_INTERVAL as i32, Some(count))?;
     let state = Arc::clone(shared);
