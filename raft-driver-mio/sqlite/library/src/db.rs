@@ -232,6 +232,31 @@ impl<P: Procedure> Db<P> {
         self.read_on_thread(look).await
     }
 
+    /// Like [`read`](Db::read), but sees what this member has applied so far, which **may be stale** by any time. In return it works
+    /// during a long write, on a full disk and without a majority.
+    ///
+    /// It returns [`Error::NotRun`] on a member that is still waiting for its data, because that member is new or has lost its files.
+    pub fn peek<T>(
+        &self,
+        look: impl FnOnce(&Connection) -> rusqlite::Result<T>,
+    ) -> Result<T, Error> {
+        self.check_data()?;
+        self.0.readers.take()?.read(None, look)
+    }
+
+    /// The asynchronous version of [`peek`](Db::peek). It runs and is interrupted like [`read_async`](Db::read_async).
+    pub async fn peek_async<T: Send + 'static>(
+        &self,
+        look: impl FnOnce(&Connection) -> rusqlite::Result<T> + Send + 'static,
+    ) -> Result<T, Error> {
+        self.check_data()?;
+        self.read_on_thread(look).await
+    }
+
+    fn check_data(&self) -> Result<(), Refusal> {
+        (self.member().has_state().then_some(())).ok_or(Refusal::NoLeader)
+    }
+
     async fn read_on_thread<T: Send + 'static>(
         &self,
         look: impl FnOnce(&Connection) -> rusqlite::Result<T> + Send + 'static,

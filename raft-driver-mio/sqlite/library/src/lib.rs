@@ -18,6 +18,7 @@
 //! | run one statement, or several as a transaction | [`Db::execute`], [`Db::transaction`] |
 //! | run a transaction with logic between its statements | a [`Procedure`], and [`Db::call`] |
 //! | query | [`Db::query`], or [`Db::read`] for a [`Connection`] |
+//! | query without waiting for the cluster, and accept stale rows | [`Db::peek`] |
 //! | change the membership, or get the status and metrics | [`Db::member`] |
 //! | test your procedures in simulated clusters | [`Sqlite`] and [`Command`] |
 //!

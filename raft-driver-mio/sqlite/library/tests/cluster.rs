@@ -4,6 +4,7 @@ use std::net::{SocketAddr, UdpSocket};
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
+use raft_driver_mio::Condition;
 use raft_rusqlite::{Db, NodeId, Procedure, Settings, Start};
 use tempfile::TempDir;
 
@@ -66,6 +67,10 @@ pub fn settings(dir: &Path, claim: u16, id: u64) -> Settings {
     settings.peers = NODES.map(|id| (NodeId(id), address(id).into())).into();
     settings.max_log = 1 << 20;
     settings.with_start(Start::Auto)
+}
+
+pub fn has<P: Procedure>(db: &Db<P>, condition: Condition) -> bool {
+    db.member().latest().conditions.contains(&condition)
 }
 
 pub fn stop<P: Procedure>(db: Db<P>) {

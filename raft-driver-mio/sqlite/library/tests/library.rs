@@ -9,6 +9,8 @@ mod host_errors;
 mod manual;
 mod member;
 mod processes;
+mod queries;
 mod random_sql;
 mod rules;
 mod schedule;
+mod space;

@@ -1,0 +1,180 @@
+//! The write-ahead log and free pages return their space. Each test has a disk of 200 MiB.
+#![cfg(target_os = "linux")]
+
+use std::sync::atomic::{AtomicBool, Ordering::SeqCst};
+use std::{collections::BTreeMap, fs, path::Path, thread, time::Duration};
+
+use raft_driver_mio::{Condition, Database, Refusal};
+use raft_rusqlite::{Db, Error, Sqlite};
+
+use crate::cluster::{has, settings, until};
+use crate::member::{App, at, rows, series, statements};
+use crate::processes::{enter_container, fill};
+
+const MIB: u64 = 1 << 20;
+const SCHEMA: &str = "CREATE TABLE t(id INTEGER PRIMARY KEY, n, body)";
+const REBUILD: &str = "CREATE TABLE new(id INTEGER PRIMARY KEY, n NOT NULL, body); INSERT INTO new SELECT * FROM t; DROP TABLE t;
+    ALTER TABLE new RENAME TO t";
+/// Rewrites 1 MiB.
+const UPDATE: &str = "UPDATE t SET n = n + 1 WHERE id <= 256";
+
+/// Adds 1 MiB, with one row in each page.
+fn insert() -> String {
+    format!(
+        "{} INSERT INTO t(n, body) SELECT 2, zeroblob(4000) FROM s",
+        series(256)
+    )
+}
+
+fn size(root: &Path, suffix: &str) -> u64 {
+    let file = root.join(format!("2/db/0.sqlite{suffix}"));
+    file.metadata().unwrap().len() / MIB
+}
+
+fn write(db: &mut Sqlite<App>, sql: &str) {
+    db.apply(statements(&[sql]), &at(2)).unwrap().unwrap();
+    db.commit(&BTreeMap::new()).unwrap();
+}
+
+fn start(root: &Path, mebibytes: u64) -> Db {
+    let mut settings = settings(root, 0, 2);
+    settings.peers.clear();
+    settings.alone = true;
+    settings.max_log = 16 * MIB;
+    let db = Db::open(settings).unwrap();
+    db.migrate(&[SCHEMA]).unwrap();
+    (0..mebibytes).for_each(|_| _ = db.execute(&insert(), ()).unwrap());
+    db
+}
+
+#[test]
+fn the_wal_is_bounded_beside_overlapping_queries() {
+    let Some(root) = enter_container() else {
+        return;
+    };
+    let (db, is_over) = (&start(&root, 1), &AtomicBool::new(false));
+    let sizes: Result<Vec<_>, _> = thread::scope(|scope| {
+        for millis in [310, 430, 590, 670, 730] {
+            let query = move || {
+                db.peek(|it| {
+                    rows(it, "SELECT 1").map(|_| thread::sleep(Duration::from_millis(millis)))
+                })
+            };
+            scope.spawn(move || {
+                while !is_over.load(SeqCst) {
+                    query().unwrap()
+                }
+            });
+        }
+        let sizes = (0..250).map(|_| db.execute(UPDATE, ()).map(|_| size(&root, "-wal")));
+        let sizes = sizes.collect();
+        is_over.store(true, SeqCst);
+        sizes
+    });
+    let peak = sizes.unwrap().into_iter().max().unwrap();
+    assert!(peak <= 200 / 4 + 2, "{peak}");
+}
+
+#[test]
+fn a_disk_that_a_long_read_has_filled_recovers_without_a_write() {
+    let Some(root) = enter_container() else {
+        return;
+    };
+    let db = start(&root, 1);
+    let long_read = db.read(|pinned| {
+        // The file must still be able to take these pages afterwards.
+        (0..40).for_each(|_| _ = db.execute(&insert(), ()).unwrap());
+        until(|| match db.execute(UPDATE, ()) {
+            Err(Error::NotRun(Refusal::Full)) => true,
+            result => result.map(|_| false).unwrap(),
+        });
+        assert!(size(&root, "-wal") > 100);
+        rows(pinned, "SELECT count(*), max(n) FROM t")
+    });
+    assert_eq!(long_read.unwrap(), "256|2");
+    until(|| size(&root, "-wal") == 0 && !has(&db, Condition::DiskFull));
+    until(|| db.execute(UPDATE, ()).is_ok());
+}
+
+#[test]
+fn a_dropped_table_returns_its_space_in_steps_on_a_nearly_full_disk() {
+    let Some(root) = enter_container() else {
+        return;
+    };
+    let mut db = Sqlite::<App>::for_test(root.join("2/db"), &[SCHEMA]).unwrap();
+    (0..8).for_each(|_| write(&mut db, &insert()));
+    drop(db);
+    let migrations = [
+        SCHEMA,
+        "CREATE TABLE kept AS SELECT * FROM t",
+        "DROP TABLE t",
+    ];
+    drop(Sqlite::<App>::for_test(root.join("2/db"), &migrations[..2]).unwrap());
+    fs::write(root.join("2/gap"), vec![1; 6 * MIB as usize]).unwrap();
+    fill(&root.join("2/filler"));
+    fs::remove_file(root.join("2/gap")).unwrap();
+
+    let db = Sqlite::<App>::for_test(root.join("2/db"), &migrations).unwrap();
+    let fingerprint = db.fingerprint().unwrap();
+    let mut receiver = Sqlite::<App>::for_test(root.join("3"), &[]).unwrap();
+    // An export is consistent while pages move.
+    for mebibytes in [15, 12, 8] {
+        until(|| size(&root, "") <= mebibytes);
+        let mut export = Vec::new();
+        db.export().unwrap()(&mut export).unwrap();
+        receiver.import(&mut &export[..], &BTreeMap::new()).unwrap();
+        assert_eq!(receiver.fingerprint().unwrap(), fingerprint);
+    }
+}
+
+#[test]
+fn a_quarter_of_the_disk_can_be_rebuilt_and_more_gets_a_warning() {
+    let Some(root) = enter_container() else {
+        return;
+    };
+    let db = start(&root, 49);
+    assert!(!has(&db, Condition::RebuildWouldNotFit));
+    db.migrate(&[SCHEMA, REBUILD]).unwrap();
+    until(|| size(&root, "") < 55);
+    (0..12).for_each(|_| _ = db.execute(&insert(), ()).unwrap());
+    until(|| has(&db, Condition::RebuildWouldNotFit) && db.member().latest().is_ready());
+    db.execute("DELETE FROM t WHERE id <= 15 * 256", ())
+        .unwrap();
+    until(|| !has(&db, Condition::RebuildWouldNotFit));
+}
+
+#[test]
+fn a_peek_works_on_a_full_disk() {
+    let Some(root) = enter_container() else {
+        return;
+    };
+    let db = start(&root, 1);
+    let large = format!(
+        "{} INSERT INTO t(body) SELECT zeroblob(1e6) FROM s",
+        series(300)
+    );
+    let writer = db.clone();
+    thread::spawn(move || writer.execute(&large, ()));
+    until(|| has(&db, Condition::DiskFull));
+    assert_eq!(
+        db.peek(|it| rows(it, "SELECT count(*) FROM t")).unwrap(),
+        "256"
+    );
+}
+
+#[test]
+fn the_connections_of_a_burst_are_kept_and_later_closed() {
+    let Some(root) = enter_container() else {
+        return;
+    };
+    let db = Sqlite::<App>::for_test(root.join("2/db"), &[SCHEMA]).unwrap();
+    let connections = || {
+        let files = fs::read_dir("/proc/self/fd").unwrap().flatten();
+        let files = files.flat_map(|it| fs::read_link(it.path()));
+        files.filter(|it| it.ends_with("0.sqlite-wal")).count()
+    };
+    let before = connections();
+    drop(Vec::from_iter((0..40).map(|_| db.reader().unwrap())));
+    assert_eq!(connections(), before + 40);
+    until(|| connections() == before + 16);
+}
