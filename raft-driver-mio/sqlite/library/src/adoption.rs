@@ -7,10 +7,10 @@ use std::io::{self, ErrorKind::NotFound};
 use std::path::{Path, PathBuf};
 use std::{fs, fs::File};
 
-use rusqlite::{Connection, OptionalExtension, Row, ffi};
+use rusqlite::{Connection, OptionalExtension, Row};
 
 use crate::session::{self, Guarded, migration, schema};
-use crate::store::{self, Session, files, has_progress, select};
+use crate::store::{self, Session, damage, files, has_progress, select};
 use crate::{Error, Procedure, backup::LEAVE_CLUSTER, error::refuse};
 
 /// SQLite creates its own tables and those of a virtual table by itself. Tables come first, because the rest depends on them.
@@ -88,6 +88,18 @@ fn copy_unchanged(file: &Path, copy: &Path) -> Result<(), Error> {
 }
 
 fn check<P: Procedure>(db: &Connection) -> Result<(), Error> {
+    check_definitions::<P>(db)?;
+    // A violated CHECK constraint can only fail a statement.
+    db.execute_batch("PRAGMA ignore_check_constraints = ON")?;
+    let is_from_cluster = db.table_exists(None, "raft_versions")?;
+    for table in schema::stored_tables(db)? {
+        check_table(db, &table.name, is_from_cluster)
+            .map_err(|it| it.within(format_args!("the table {}", table.name)))?;
+    }
+    check_rowids(db)
+}
+
+pub(crate) fn check_definitions<P: Procedure>(db: &Connection) -> Result<(), Error> {
     let mut empty = Guarded::<P>::empty()?;
     empty.db().execute_batch(store::PROGRESS_TABLE)?;
     empty.set_up()?;
@@ -102,34 +114,26 @@ fn check<P: Procedure>(db: &Connection) -> Result<(), Error> {
         } else {
             empty.try_script(sql)
         }
-    })?;
-    // A violated CHECK constraint can only fail a statement.
-    db.execute_batch("PRAGMA ignore_check_constraints = ON")?;
-    for table in schema::stored_tables(db)? {
-        check_table(db, &table.name)
-            .map_err(|it| it.within(format_args!("the table {}", table.name)))?;
-    }
-    check_rowids(db)
+    })
 }
 
 /// Another version of SQLite may have computed an index differently, so one that does not match is rebuilt in the copy.
-fn check_table(db: &Connection, table: &str) -> Result<(), Error> {
-    let damage = || match db
-        .query_row(&format!("PRAGMA integrity_check({table})"), [], |row| {
-            row.get::<_, String>(0)
-        })
-        .map_err(Error::from)
-    {
-        // A generated column cannot be computed for some row, which can only fail a statement.
-        Err(error) if error.code() == Some(ffi::SQLITE_ERROR) => Ok(None),
-        result => result.map(|it| (it != "ok").then_some(it)),
+///
+/// A cluster has already run with whatever constraint its data violates, so only structural damage counts against its backup.
+fn check_table(db: &Connection, table: &str, is_from_cluster: bool) -> Result<(), Error> {
+    let problem = || {
+        let sql = format!("PRAGMA integrity_check({table})");
+        let report = damage::unless_sql_fails(db.query_row(&sql, [], |row| row.get(0)));
+        damage::or_corruption(report).map(|it| it.filter(|it| it != "ok"))
     };
-    let Some(reason) = damage()? else {
+    let Some(reason) = problem()? else {
         return Ok(());
     };
     tracing::warn!(event = "sqlite_reindex", table, reason);
-    match db.execute_batch(&format!("REINDEX main.{table}")) {
-        Ok(()) if damage()?.is_none() => Ok(()),
+    match damage::unless_sql_fails(db.execute_batch(&format!("REINDEX main.{table}"))) {
+        Ok(Some(())) if problem()?.is_none() => Ok(()),
+        Ok(_) if is_from_cluster && damage::in_table(db, table)?.is_none() => Ok(()),
+        Err(error) if !damage::is_corruption(&error) => Err(error.into()),
         _ => refuse(format!(
             "it is damaged ({reason}): use a backup, or `.recover` in the SQLite shell"
         )),

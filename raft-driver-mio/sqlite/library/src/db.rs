@@ -10,7 +10,7 @@ use crate::command::FIRST_REVISION;
 use crate::engine::{self, Engine};
 use crate::outcome::Output;
 use crate::session::{Guarded, migration, query::CancelOnDrop};
-use crate::store::{MAX_IDLE_READERS, Readers, Session, files};
+use crate::store::{MAX_IDLE_READERS, Readers, files};
 use crate::{
     Command, Connection, Error, NodeId, Outcome, Params, Procedure, Row, Settings, Sqlite,
     Statement, adoption, backup,
@@ -283,7 +283,8 @@ impl<P: Procedure> Db<P> {
     /// Writes an ordinary SQLite file with every write that completed before this call, while writes continue. A new cluster can
     /// [start from it](Db::open_from).
     ///
-    /// The file appears only when it is complete and durable, and only its owner can read it. An existing file is never replaced.
+    /// The file appears only when it is complete, checked and durable, so a member with a damaged database returns an error. Only its
+    /// owner can read it. An existing file is never replaced.
     pub fn backup(&self, file: impl Into<PathBuf>) -> Result<(), Error> {
         block_on(self.backup_async(file))
     }
@@ -300,7 +301,7 @@ impl<P: Procedure> Db<P> {
             let remedy = "take the backup from another member, unless this one has the state that you want to keep";
             tracing::warn!(event = "backup_differs", node = member.id().0, path = %file.display(), remedy);
         }
-        self.on_thread(move |it| backup::write(it.take()?.db(), &file).map_err(|it| it.within(file.display())))
+        self.on_thread(move |it| backup::write(it, &file).map_err(|it| it.within(file.display())))
             .await
     }
 

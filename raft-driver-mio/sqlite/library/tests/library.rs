@@ -3,6 +3,7 @@
 mod analyze;
 mod calls;
 mod cluster;
+mod damage;
 mod engines;
 mod files;
 mod host_errors;

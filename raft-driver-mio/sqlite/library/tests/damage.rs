@@ -1,0 +1,247 @@
+//! A damaged page stays on its member, and what SQL can cause on all members blocks nothing.
+#![cfg(unix)]
+
+use std::{collections::BTreeMap, fs, path::Path, process};
+
+use raft_driver_mio::{CompareSchedule, Condition::DatabaseDamaged, DamagedExport, Database};
+use raft_rusqlite::{Command, Connection, Db, Settings, Sqlite};
+use rusqlite::ffi::SQLITE_CORRUPT;
+
+use crate::cluster::{Cluster, NODES, has, stop, until};
+use crate::member::{App, Member, at, owned, rows, series, statements};
+
+const SCAN: &str = "SELECT sum(length(body)) FROM t";
+/// The index keeps the entry of the deleted row, and the last column is NULL although it must not be.
+const MISMATCH: &str = "CREATE TABLE m(a, b, c); CREATE INDEX stale ON m(b) WHERE length(json_quote(a)) = 3;
+    INSERT INTO m VALUES(json('[1]'), 1, 1); DELETE FROM m WHERE c;
+    CREATE TABLE n(a, b NOT NULL AS (nullif(json_quote(a) = a, 0))); INSERT INTO n VALUES(json('[1]'))";
+const THROUGH_MISMATCH: &str = "SELECT c FROM m WHERE b = 1 AND length(json_quote(a)) = 3";
+
+fn schema() -> String {
+    format!(
+        "CREATE TABLE t(k, body); CREATE INDEX i ON t(k); CREATE TABLE other(v); CREATE VIRTUAL TABLE f USING fts5(a);
+        CREATE TABLE w(k PRIMARY KEY) WITHOUT ROWID; {} INSERT INTO t SELECT i, zeroblob(100) FROM s",
+        series(1000)
+    )
+}
+
+/// Moves everything into the file, and returns the offset of the last leaf of a table or an index.
+fn leaf(file: &Path, name: &str) -> usize {
+    let db = Connection::open(file).unwrap();
+    until(|| rows(&db, "PRAGMA wal_checkpoint(TRUNCATE)").unwrap() == "0|0|0");
+    let sql =
+        format!("SELECT max(pgoffset) FROM dbstat WHERE name = '{name}' AND pagetype = 'leaf'");
+    rows(&db, &sql).unwrap().parse().unwrap()
+}
+
+/// Another process writes, because closing the file would release SQLite's locks.
+fn zero(file: &Path, name: &str) {
+    let mut dd = process::Command::new("dd");
+    dd.args(["if=/dev/zero", "bs=4096", "count=1", "conv=notrunc"]);
+    dd.args([
+        format!("of={}", file.display()),
+        format!("seek={}", leaf(file, name) / 4096),
+    ]);
+    assert!(dd.output().unwrap().status.success());
+}
+
+fn open(mut settings: Settings) -> Db {
+    settings.compare = CompareSchedule::Never;
+    Db::open(settings).unwrap()
+}
+
+#[test]
+fn whatever_meets_damage_raises_a_condition_and_stops_nothing() {
+    type Meets = fn(&Db, &Path) -> bool;
+    let ways: [(&str, Meets); 6] = [
+        ("t", |db, _| db.read(|it| rows(it, SCAN)).is_err()),
+        ("t", |db, _| {
+            db.peek(|it| Ok(rows(it, SCAN).is_err())).unwrap()
+        }),
+        ("i", |db, _| {
+            db.member().compare().unwrap().members[0]
+                .fingerprint
+                .is_none()
+        }),
+        ("i", |db, to| {
+            db.backup(to)
+                .unwrap_err()
+                .to_string()
+                .contains("move its directory")
+        }),
+        ("f_data", |db, to| db.backup(to).is_err()),
+        ("w", |db, to| db.member().backup(to).is_err()),
+    ];
+    for (name, meets) in ways {
+        let cluster = Cluster::new();
+        let db = open(cluster.alone("db"));
+        db.migrate(&[&schema()]).unwrap();
+        zero(&cluster.path("db/db/0.sqlite"), name);
+        assert!(meets(&db, &cluster.path("backup")), "{name}");
+        assert_eq!(fs::read_dir(cluster.path("")).unwrap().count(), 1);
+        until(|| has(&db, DatabaseDamaged));
+        db.execute("INSERT INTO other VALUES(1)", ()).unwrap();
+    }
+}
+
+#[test]
+fn the_condition_survives_a_restart_and_ends_with_the_damage() {
+    let cluster = Cluster::new();
+    let (db, file) = (open(cluster.alone("db")), cluster.path("db/db/0.sqlite"));
+    let close = |db| {
+        stop(db);
+        until(|| !cluster.path("db/db/0.sqlite-wal").exists());
+        fs::read(&file).unwrap()
+    };
+    db.migrate(&[&schema()]).unwrap();
+    let (offset, intact) = (leaf(&file, "t"), close(db));
+    zero(&file, "t");
+    let db = open(cluster.alone("db"));
+    db.read(|it| rows(it, SCAN)).unwrap_err();
+    until(|| has(&db, DatabaseDamaged));
+    close(db);
+    let db = open(cluster.alone("db"));
+    until(|| has(&db, DatabaseDamaged));
+    let mut repaired = close(db);
+    repaired[offset..][..4096].copy_from_slice(&intact[offset..][..4096]);
+    fs::write(&file, repaired).unwrap();
+    let db = open(cluster.alone("db"));
+    until(|| !cluster.path("db/db/0.sqlite-damaged").exists() && !has(&db, DatabaseDamaged));
+}
+
+#[test]
+fn a_damaged_export_is_rejected_and_replaces_nothing() {
+    let (sender, mut receiver) = (Member::new(&schema()), Member::new("CREATE TABLE mine(v)"));
+    let (before, mut export) = (receiver.fingerprint(), Vec::new());
+    sender.db.export().unwrap()(&mut export).unwrap();
+    let changed = |offset: usize, bytes: &[u8]| {
+        let mut copy = export.clone();
+        copy[offset..][..bytes.len()].copy_from_slice(bytes);
+        copy
+    };
+    let mut all = Vec::from_iter(
+        (0..export.len())
+            .step_by(4096)
+            .map(|it| changed(it, &[0; 4096])),
+    );
+    all.push(export[..export.len() - 4096].to_vec());
+    // The page is well-formed, but the header of a record claims a longer blob.
+    let header = export.windows(4).position(|it| it == [4, 2, 0x81, 0x54]);
+    all.push(changed(header.unwrap() + 2, &[0x85]));
+    for (case, damaged) in all.iter().enumerate() {
+        let error = receiver
+            .db
+            .import(&mut &damaged[..], &BTreeMap::new())
+            .err();
+        assert!(
+            error
+                .as_ref()
+                .and_then(|it| it.get_ref())
+                .is_some_and(|it| it.is::<DamagedExport>()),
+            "{case}: {error:?}"
+        );
+    }
+    assert_eq!(receiver.fingerprint(), before);
+    assert_eq!(fs::read_dir(&receiver.dir).unwrap().count(), 3);
+}
+
+#[test]
+fn a_write_that_meets_damage_has_no_result_even_if_a_procedure_hides_it() {
+    let member = Member::new(&schema());
+    drop(member.db);
+    zero(&member.dir.path().join("0.sqlite"), "t");
+    for command in [
+        statements(&[SCAN]),
+        Command::call(App::Careless(owned(&[SCAN]))),
+        Command::call(App::Careless(owned(&[SCAN, "COMMIT"]))),
+        Command::call(App::Wrap(SCAN.into())),
+    ] {
+        let result = Sqlite::<App>::open(member.dir.path())
+            .unwrap()
+            .apply(command, &at(2));
+        assert!(result.unwrap_err().to_string().contains("is damaged"));
+    }
+}
+
+#[test]
+fn a_mismatched_index_and_a_violated_constraint_block_nothing() {
+    let mut member = Member::new(MISMATCH);
+    assert_eq!(
+        member.query(THROUGH_MISMATCH).unwrap_err().code(),
+        Some(SQLITE_CORRUPT)
+    );
+    assert!(
+        member
+            .query("PRAGMA quick_check(n)")
+            .unwrap()
+            .contains("NULL value")
+    );
+    let before = member.fingerprint();
+    member.import_own_export();
+    assert_eq!(member.fingerprint(), before);
+    member
+        .execute("INSERT INTO m(rowid, c) VALUES(2, 2)")
+        .unwrap();
+    assert_eq!(member.execute(THROUGH_MISMATCH).unwrap(), "0:");
+    assert_eq!(member.query("SELECT c FROM m").unwrap(), "2");
+
+    let cluster = Cluster::new();
+    let db = open(cluster.alone("old"));
+    db.migrate(&[MISMATCH]).unwrap();
+    db.read(|it| rows(it, THROUGH_MISMATCH)).unwrap_err();
+    db.backup(cluster.path("backup")).unwrap();
+    let restored = Db::open_from(cluster.alone("new"), cluster.path("backup")).unwrap();
+    assert_eq!(
+        restored.read(|it| rows(it, "SELECT a FROM n")).unwrap(),
+        "[1]"
+    );
+    assert!(!has(&db, DatabaseDamaged));
+}
+
+/// Nobody knows of the damage until the leader exports its database.
+#[test]
+fn a_member_heals_from_an_intact_one_and_then_the_damaged_leader_does() {
+    let cluster = Cluster::new();
+    let mut all = NODES.map(|id| open(cluster.settings(id)));
+    all[0].migrate(&[&schema()]).unwrap();
+    until(|| {
+        all.iter()
+            .all(|it| it.read(|it| rows(it, SCAN)).is_ok() && it.member().compact().is_ok())
+    });
+    until(|| {
+        all.sort_by_cached_key(|it| it.member().active().is_some());
+        all[2].member().active().is_some()
+    });
+    let [wiped, intact, leader] = all;
+    let path = |db: &Db, name| cluster.path(&format!("{}/{name}", db.member().id().0));
+    let replace = |db: Db, lost| {
+        let (id, lost) = (db.member().id().0, path(&db, lost));
+        stop(db);
+        until(|| fs::remove_dir_all(&lost).is_ok());
+        let db = open(cluster.settings(id));
+        until(|| db.member().latest().is_ready() && db.peek(|_| Ok(())).is_ok());
+        assert_eq!(db.read(|it| rows(it, SCAN)).unwrap(), "100000");
+        db
+    };
+    let file = leader.peek(|it| Ok(it.path().unwrap().to_owned())).unwrap();
+    zero(file.as_ref(), "t");
+    let _healed = replace(wiped, "");
+    // A busy machine may have changed the leader before that export.
+    leader.backup(cluster.path("backup")).unwrap_err();
+    until(|| has(&leader, DatabaseDamaged) && leader.member().active().is_none());
+    let repaired = replace(leader, "db");
+    assert_eq!(
+        intact
+            .execute("DELETE FROM t WHERE k", ())
+            .unwrap()
+            .changes(),
+        1000
+    );
+    assert_eq!(
+        repaired
+            .read(|it| rows(it, "SELECT count(*) FROM t"))
+            .unwrap(),
+        "0"
+    );
+    assert!(!has(&repaired, DatabaseDamaged));
+}
