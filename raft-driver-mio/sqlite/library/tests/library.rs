@@ -12,6 +12,7 @@ mod member;
 mod processes;
 mod queries;
 mod random_sql;
+mod released;
 mod rules;
 mod schedule;
 mod space;
