@@ -4,6 +4,7 @@ mod analyze;
 mod calls;
 mod cluster;
 mod damage;
+mod durability;
 mod engines;
 mod files;
 mod host_errors;
