@@ -2,6 +2,7 @@
 //!
 //! - `raft-sqlite-bench inserts [ROUNDS]` compares the rates of all systems.
 //! - `raft-sqlite-bench query` measures writes beside a long query.
+//! - `raft-sqlite-bench service [SECONDS]` measures a mixed load, and the size of the write-ahead log.
 //! - `raft-sqlite-bench costs MB...` measures disk usage, restarts and healing at each size.
 //! - `raft-sqlite-bench memory MB` measures the peak memory at one size.
 
@@ -11,6 +12,7 @@ mod cluster;
 mod costs;
 mod memory;
 mod rates;
+mod service;
 mod systems;
 
 fn main() {
@@ -20,12 +22,13 @@ fn main() {
     match &arguments[..] {
         ["inserts", rounds @ ..] => rates::compare(rounds.first().map_or(3, number)),
         ["query"] => rates::beside_a_query(),
+        ["service", seconds @ ..] => service::measure(seconds.first().map_or(30, number)),
         ["costs", sizes @ ..] => costs::measure(sizes.iter().map(number)),
         ["memory", size] => memory::measure(number(size)),
         ["system", name, dir] => rates::measure(name, dir.as_ref()),
         _ => {
             eprintln!(
-                "usage: raft-sqlite-bench inserts [ROUNDS] | query | costs MB... | memory MB"
+                "usage: raft-sqlite-bench inserts [ROUNDS] | query | service [SECONDS] | costs MB... | memory MB"
             );
             std::process::exit(2);
         }

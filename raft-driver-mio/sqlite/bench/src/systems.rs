@@ -1,11 +1,11 @@
 //! The compared systems. A replicated one has three nodes in this process, and is called on its
 //! leader without HTTP.
 
-use std::net::{SocketAddr, TcpListener, UdpSocket};
+use std::net::{SocketAddr, UdpSocket};
 use std::path::Path;
 use std::sync::mpsc;
-use std::time::Duration;
 
+#[cfg(feature = "hiqlite")]
 use hiqlite::{LogSync, NodeConfig};
 use raft_rusqlite::{Db, NodeId, Settings, Start};
 use tokio::sync::oneshot;
@@ -23,6 +23,7 @@ pub const NAMES: [&str; 4] = [
 #[derive(Clone)]
 pub enum System {
     Ours(Db),
+    #[cfg(feature = "hiqlite")]
     Hiqlite(hiqlite::Client),
     Unreplicated(mpsc::Sender<(i64, String, oneshot::Sender<usize>)>),
 }
@@ -32,9 +33,12 @@ impl System {
     pub async fn start(name: &str, dir: &Path) -> System {
         match name {
             "raft-rusqlite" => System::Ours(leader(dir)),
+            #[cfg(feature = "hiqlite")]
             "hiqlite-immediate" => hiqlite(dir, || LogSync::Immediate).await,
+            #[cfg(feature = "hiqlite")]
             "hiqlite-default" => hiqlite(dir, || NodeConfig::default().wal_sync).await,
-            _ => unreplicated(dir),
+            "unreplicated" => unreplicated(dir),
+            _ => panic!("this build has no {name}: use the default features"),
         }
     }
 
@@ -45,6 +49,7 @@ impl System {
                 .await
                 .unwrap()
                 .changes(),
+            #[cfg(feature = "hiqlite")]
             System::Hiqlite(db) => db
                 .execute(INSERT, vec![id.into(), body.into()])
                 .await
@@ -81,7 +86,10 @@ pub fn leader(dir: &Path) -> Db {
     all[all[0].member().status().unwrap().leader.unwrap().0 as usize - 1].clone()
 }
 
+#[cfg(feature = "hiqlite")]
 async fn hiqlite(dir: &Path, sync: fn() -> LogSync) -> System {
+    use std::{net::TcpListener, time::Duration};
+
     const SECRET: &str = "a secret for this benchmark";
     let sockets = [(); 6].map(|()| TcpListener::bind("127.0.0.1:0").unwrap());
     let addresses = sockets
