@@ -3,9 +3,9 @@
 //! Only a host can cause that. But SQLite also reports corruption for an index that does not match its table, which SQL can cause on all
 //! members alike. So an error is only a suspicion until a check has confirmed it.
 
-use std::io;
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use std::sync::{Mutex, MutexGuard};
+use std::{io, time::Duration};
 
 use rusqlite::{Connection, Error, ErrorCode::*, Result};
 
@@ -22,6 +22,8 @@ const SCAN: &str = r#"SELECT format('SELECT max(typeof("%w")) FROM %s NOT INDEXE
     WHERE format('"%w"', t.name) = ?1 AND hidden != 2 ORDER BY pk > 0, cid DESC"#;
 /// SQLite reports pages first, under this heading, and then constraints and the contents of indexes.
 const PAGES: &str = "*** in database main ***\n";
+/// SQLite forgets an interrupt that comes between two statements, so ending a check takes several.
+pub(super) const INTERRUPT_INTERVAL: Duration = Duration::from_millis(1);
 
 /// What is known about one file.
 #[derive(Default)]

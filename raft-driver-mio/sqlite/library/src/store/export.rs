@@ -10,7 +10,7 @@ use std::{collections::BTreeMap, fs::File, ops::Range, thread, time::Duration};
 
 use raft_driver_mio::WriteImage;
 
-use super::{Readers, Session, number, pool::OpenFile, upkeep::checkpoint};
+use super::{Readers, Session, damage, number, pool::OpenFile, upkeep::checkpoint};
 
 /// Sizes in [the file format](https://sqlite.org/fileformat2.html#the_write_ahead_log).
 const WAL_HEADER: u64 = 32;
@@ -33,15 +33,20 @@ pub(super) fn export<S: Session>(
     let size = number(pin.db(), "PRAGMA page_count")? * file.page_size;
     Ok(Box::new(move |to| {
         let (mut pin, (sender, verdict)) = (pin, mpsc::channel());
-        let file = Arc::clone(&pin.file);
+        let (file, interrupt) = (Arc::clone(&pin.file), pin.db().get_interrupt_handle());
         thread::scope(|scope| {
             let (pin, thread) = (&mut pin, thread::Builder::new().name("raft-check".into()));
-            thread.spawn_scoped(scope, move || _ = sender.send(pin.verify()))?;
-            write(&file, size, wal.moved..wal.frames, |chunk| {
+            let check = thread.spawn_scoped(scope, move || _ = sender.send(pin.verify()))?;
+            let written = write(&file, size, wal.moved..wal.frames, |chunk| {
                 verdict.recv_timeout(CHUNK_DELAY).unwrap_or(Ok(()))?;
                 to.write_all(chunk)
-            })?;
-            verdict.recv().unwrap_or(Ok(()))
+            });
+            // A member that has given the export up, or is stopping, must not wait for the check.
+            while written.is_err() && !check.is_finished() {
+                interrupt.interrupt();
+                thread::sleep(damage::INTERRUPT_INTERVAL);
+            }
+            written.and_then(|()| verdict.recv().unwrap_or(Ok(())))
         })
     }))
 }

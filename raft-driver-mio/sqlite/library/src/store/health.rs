@@ -14,7 +14,6 @@ use super::{Session, damage, files, pool::OpenFile, schedule::Sizes};
 
 /// The pause after a check, as a multiple of its duration. A query on a mismatched index raises the suspicion each time that it runs.
 const PAUSE_FACTOR: u32 = 20;
-const INTERRUPT_INTERVAL: Duration = Duration::from_millis(1);
 
 /// Adds a condition to the member's status, or ends it.
 pub(crate) type SetCondition = Box<dyn Fn(Condition, bool) + Send + Sync>;
@@ -132,12 +131,11 @@ impl<S: Session> Monitor<S> {
 
     /// A running check would keep the directory locked.
     pub(super) fn stop(mut self) {
-        // SQLite forgets an interrupt that comes between two statements.
         while let Check::Running(thread, interrupt) = &self.check
             && !thread.is_finished()
         {
             interrupt.get().inspect(|it| it.interrupt());
-            thread::sleep(INTERRUPT_INTERVAL);
+            thread::sleep(damage::INTERRUPT_INTERVAL);
         }
         self.record_damage();
     }
