@@ -1,5 +1,5 @@
 #!/usr/bin/env python3
-"""Plants known bugs in a copy of the core, the member, the transport and the driver, and runs the layers of checks on it that must notice them.
+"""Plants known bugs in a copy of the core, the member, the transport, the driver and the SQLite crate, and runs the checks that must notice them.
 
 usage: run.py [NAME [LAYER]]   NAME is a bug of bugs.toml, or "none" for the core without a bug, which must pass.
                                Default: all bugs, each with the layers that bugs.toml names for it.
@@ -37,7 +37,7 @@ WORK = Path(os.environ.get("CARGO_TARGET_DIR", ROOT / "target")).resolve() / "mu
 SOURCE, BUILD = WORK / "source", WORK / "build"
 NONE = "none"
 # For each file of bugs, how many layers must notice each one.
-FILES = {"bugs.toml": 2, "member.toml": 1, "driver.toml": 1}
+FILES = {"bugs.toml": 2, "member.toml": 1, "driver.toml": 1, "sqlite.toml": 1}
 BUGS = {bug["name"]: bug | {"least": least} for file, least in FILES.items() for bug in tomllib.loads((HERE / file).read_text())["bug"]}
 
 CORE = "raft-core/tests"
@@ -46,11 +46,12 @@ SIM = "raft-driver-sim/tests"
 DRIVER = "raft-driver-mio"
 DRIVER_FILES = "raft-driver-mio/files"
 THREADS = "raft-driver-mio/testbed/threads"
+SQLITE = "raft-driver-mio/sqlite/library"
 FUZZ = "fuzz"
 # The arguments of `cargo test` for the packages outside the workspace.
-SEPARATE = {THREADS: ("--tests",), FUZZ: ("--no-default-features", "--test=replay")}
+SEPARATE = {THREADS: ("--tests",), SQLITE: ("--workspace", "--test=library"), FUZZ: ("--no-default-features", "--test=replay")}
 # The tests of these packages have deadlines in real time, so a busy machine can make them fail.
-REAL_TIME = (DRIVER, DRIVER_FILES)
+REAL_TIME = (DRIVER, DRIVER_FILES, SQLITE)
 # The folder of the package, the name of the test binary (None for all), and the arguments that select the tests.
 LAYERS = {
     "rules": (CORE, "all", ["rules::"]),
@@ -85,6 +86,7 @@ LAYERS = {
     "memory": (DRIVER, "all", ["operator::memory::"]),
     "health-schedule": (DRIVER, "raft", ["exec::health::"]),
     "sockets": (DRIVER, "raft_driver_mio", ["node::"]),
+    "sqlite": (SQLITE, "library", ["durability::"]),
     "figure2": (FUZZ, "replay", ["figure2"]),
     "fuzz": (FUZZ, "replay", ["--skip", "figure2"]),
 }
@@ -117,6 +119,7 @@ def plant():
     core = ROOT / "raft-core" / "src"
     roots = [core / "lib.rs", *(ROOT / "raft-core" / name / "src" / "lib.rs" for name in ["replica", "net"])]
     roots += [ROOT / "raft-driver-mio" / name for name in ["src/lib.rs", "files/src/lib.rs", "program/main.rs"]]
+    roots += [ROOT / SQLITE / "src/lib.rs"]
     changed = {root: root.read_text() + PLANTED for root in roots}
     for name, bug in BUGS.items():
         if len(bug["layers"]) < bug["least"] or not set(bug["layers"]) <= set(LAYERS):
