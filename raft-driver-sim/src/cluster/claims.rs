@@ -5,7 +5,7 @@
 
 use raft_core::{LogIndex, NodeId};
 use raft_replica::files::stored_counter;
-use raft_replica::member::Packet;
+use raft_replica::member::{Lane, Member, Packet};
 
 use super::failure::Promise;
 use super::hosts::Hosts;
@@ -14,6 +14,13 @@ use super::hosts::Hosts;
 pub(super) type Counter = (u64, u64);
 
 const PLACEHOLDER_MAGIC: &[u8] = b"raftgap1";
+
+/// Whether a checkpoint from this lane takes the place of a damaged export. It claims no state, but marks the database as missing.
+pub(super) fn replaces_rejected_export(member: &Member, lane: Lane) -> bool {
+    let (names, bits) = member.markers();
+    let bit = names.iter().position(|it| *it == "ExportRejected");
+    lane == Lane::Transfer && bit.is_some_and(|bit| bits >> bit & 1 == 1)
+}
 
 impl Hosts<'_> {
     /// The counter that the stable storage of `node` has for its own disk, or else for that of a peer.

@@ -8,13 +8,15 @@ use std::io::{self, Read};
 
 use raft_core::{LogIndex, NodeId};
 use raft_replica::files::{Dir, File};
-use raft_replica::{At, Database, StateMachine, Storage, WriteImage};
+use raft_replica::{At, DamagedExport, Database, StateMachine, Storage, WriteImage};
 
 use super::dir::SimDir;
 use super::ledger::{Ledger, Receipt, Write};
 use crate::random::Random;
 
 const FILE: &str = "database";
+/// The export of a database that does not know of its damage.
+const GARBAGE: &[u8] = b"damaged pages";
 /// The error of an attempt to write to the database of another cluster.
 pub(super) const OVERWRITTEN: &str = "a database of another origin is overwritten";
 
@@ -44,11 +46,15 @@ enum Commit {
     Replace(Contents),
 }
 
-/// The part of an export that returns an error.
+/// What goes wrong in an export.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum ExportError {
     Pin,
     Write,
+    /// The same, and the database reports that it is damaged.
+    Damage,
+    /// The export succeeds, but every import rejects it.
+    UnnoticedDamage,
 }
 
 /// What a database has written.
@@ -56,6 +62,8 @@ pub(super) enum ExportError {
 pub(super) struct Stored {
     synced: Contents,
     unsynced: Vec<Commit>,
+    /// Whether the next export that it gets is damaged, whoever sends it.
+    pub(super) rejects_import: bool,
 }
 
 impl Contents {
@@ -94,7 +102,7 @@ impl Stored {
         synced.origin = synced.origin.max(origin);
         Stored {
             synced,
-            unsynced: Vec::new(),
+            ..Stored::default()
         }
     }
 
@@ -271,7 +279,10 @@ impl Database for SimDatabase {
         match self.dir.export_error() {
             None => self.ledger().image(),
             Some(ExportError::Pin) => Err(error),
-            Some(ExportError::Write) => Ok(Box::new(|to| to.write_all(&[0]).and(Err(error)))),
+            Some(ExportError::UnnoticedDamage) => Ok(Box::new(|to| to.write_all(GARBAGE))),
+            Some(ExportError::Write | ExportError::Damage) => {
+                Ok(Box::new(|to| to.write_all(&[0]).and(Err(error))))
+            }
         }
     }
 
@@ -286,7 +297,17 @@ impl Database for SimDatabase {
             progress: progress.clone(),
             ..Contents::default()
         };
-        contents.ledger.restore(export)?;
+        let mut bytes = Vec::new();
+        export.read_to_end(&mut bytes)?;
+        if self
+            .dir
+            .with_database(|it| std::mem::take(&mut it.rejects_import))
+            || bytes == GARBAGE
+        {
+            let damage = DamagedExport("a page is unreadable".to_owned());
+            return Err(io::Error::new(io::ErrorKind::InvalidData, damage));
+        }
+        contents.ledger.restore(&mut &bytes[..])?;
         self.resize(0)?;
         self.store(Commit::Replace(Stored::deleted().synced));
         self.resize(contents.ledger.bytes())

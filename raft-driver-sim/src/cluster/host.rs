@@ -130,6 +130,8 @@ pub(super) struct Host {
     pub(super) cpu_quota: Option<CpuQuota>,
     /// A larger packet to or from this machine breaks its connection.
     pub(super) largest_packet: usize,
+    /// Whether the current process was told that its database is damaged.
+    pub(super) knows_damage: bool,
     jobs: [VecDeque<LaneItem>; LANES.len()],
     /// When the first job of each lane ends.
     ends: [Time; LANES.len()],
@@ -165,6 +167,7 @@ impl Host {
             sync_time: None,
             cpu_quota: None,
             largest_packet: usize::MAX,
+            knows_damage: false,
             jobs: Default::default(),
             ends: [NEVER; LANES.len()],
             random,

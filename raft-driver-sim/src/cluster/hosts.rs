@@ -279,6 +279,7 @@ impl<'a> Hosts<'a> {
     pub(super) fn begin_start(&mut self, node: NodeId) -> Random {
         let host = self.host_mut(node);
         host.error = None;
+        host.knows_damage = false;
         host.counts.starts += 1;
         let (index, starts) = (node.0 as usize, host.counts.starts);
         Random::new(self.seed, Stream::Node { index, starts })

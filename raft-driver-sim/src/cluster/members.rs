@@ -8,11 +8,13 @@ use std::sync::Arc;
 
 use raft_core::{ConfigError, NodeId};
 use raft_replica::member::{
-    Admin, Disk, Inline, Input, Job, Lane, Member, MemberChange, Output, Reply, Step, Token,
-    open_with_backup,
+    Admin, Condition, Disk, DriverHealth, Inline, Input, Job, Lane, Member, MemberChange, Output,
+    Reply, Step, Token, open_with_backup,
 };
 use raft_replica::{CommandError, Outcome, Refusal, Replica, Storage, Ticket};
 
+use super::claims::replaces_rejected_export;
+use super::database::ExportError;
 use super::dir::SimDir;
 use super::exits::Exit;
 use super::failure::{Failure, Promise};
@@ -193,6 +195,7 @@ impl<'a, S: Storage> Cluster<'a, S> {
         let node = turn.as_ref().map(|(node, _)| *node);
         if let Some((node, item)) = turn {
             self.hosts.enter(node);
+            self.report_damage(node);
             let survives = match item {
                 Some(LaneItem::Job(job)) if job.lane() == Lane::Apply => self.apply(node, job),
                 Some(LaneItem::Job(job)) => self.run_on_disk(node, job),
@@ -207,6 +210,18 @@ impl<'a, S: Storage> Cluster<'a, S> {
             }
         }
         self.hosts.failure.take().map_or(Ok(node), Err)
+    }
+
+    /// Raises or clears the condition, as the driver of a database does.
+    fn report_damage(&mut self, node: NodeId) {
+        let is_damaged = self.disk(node).export_error() == Some(ExportError::Damage);
+        if std::mem::replace(&mut self.host_mut(node).knows_damage, is_damaged) != is_damaged {
+            let mut health = DriverHealth::default();
+            health
+                .conditions
+                .extend(is_damaged.then_some(Condition::DatabaseDamaged));
+            self.admin(node, Admin::SetHealth(health));
+        }
     }
 
     fn process(&mut self, node: NodeId) -> &mut Inline<S> {
@@ -254,7 +269,10 @@ impl<'a, S: Storage> Cluster<'a, S> {
         if !self.hosts.survives(node, Some(lane), &mut run) {
             return false;
         }
-        if is_database && let Some(claimed) = self.snapshot_written(node, files_before) {
+        if is_database
+            && let Some(claimed) = self.snapshot_written(node, files_before)
+            && !replaces_rejected_export(self.process(node).member(), lane)
+        {
             // A state machine reports no entry before its first request, so only its member can tell how many empty ones it has passed.
             let is_initial = applied.0 == 0 && self.disk(node).with_database(|it| it.is_initial());
             let passed = is_initial.then(|| self.process(node).member().stats().log);

@@ -8,6 +8,7 @@ use raft_replica::member::Lane;
 
 use super::fault::Nodes;
 use super::scenario::T;
+use crate::cluster::database::ExportError;
 use crate::cluster::{Crash, Hosts};
 use crate::time::Time;
 
@@ -20,6 +21,7 @@ pub(super) enum Outage {
     Full(NodeId),
     Quota(NodeId),
     NoInodes(NodeId),
+    BadExports(NodeId, ExportError),
     /// These nodes are cut off from the rest.
     Split(Nodes),
     Stalled(NodeId, Lane),
@@ -79,9 +81,11 @@ impl Outages {
             Outage::Full(node) if lasts => hosts.disk(node).fill(0),
             Outage::Quota(node) if lasts => hosts.disk(node).use_up_quota(0),
             Outage::NoInodes(node) if lasts => hosts.disk(node).use_up_inodes(0),
-            Outage::Full(node) | Outage::Quota(node) | Outage::NoInodes(node) => {
-                hosts.disk(node).end_faults()
-            }
+            Outage::BadExports(node, error) if lasts => hosts.disk(node).fail_exports(error),
+            Outage::BadExports(node, _)
+            | Outage::Full(node)
+            | Outage::Quota(node)
+            | Outage::NoInodes(node) => hosts.disk(node).end_faults(),
             Outage::Stalled(node, lane) => hosts.set_stalled(node, lane, lasts),
             Outage::SlowDisks(nodes) => {
                 for node in nodes.iter() {

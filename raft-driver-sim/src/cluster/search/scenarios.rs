@@ -6,7 +6,9 @@ use raft_core::NodeId;
 use raft_replica::member::Lane;
 
 use super::fault::Nodes;
-use super::outages::Outage::{Down, Full, Moved, Paused, SlowDisks, SlowLink, Split, Stalled};
+use super::outages::Outage::{
+    BadExports, Down, Full, Moved, Paused, SlowDisks, SlowLink, Split, Stalled,
+};
 use super::scenario::Scenario;
 use super::step::Step::{
     self, Add, AddLearner, AttachRehearsal, Begin, Burst, CloneHost, Compact, CompactNow,
@@ -14,6 +16,7 @@ use super::step::Step::{
     Rehearse, Remove, RestoreCopy, ReturnDirectory, ScaleDown, ScaleUp, Settle, Shrink,
     SiteReturns, Stop, Submit, Wait, Wipe, WipeDirectory, Write,
 };
+use crate::cluster::database::ExportError::{Damage, UnnoticedDamage};
 use crate::cluster::database::Origin;
 use crate::cluster::setup::{Carriers, Uplinks};
 use crate::cluster::versions::Binary::{Limited, New, Old};
@@ -59,6 +62,8 @@ const ON_DATABASES: Scenario = Scenario {
     has_database: true,
     ..RUNNING
 };
+
+const DAMAGE_A: Step = Begin(BadExports(A, UnnoticedDamage));
 
 /// Ordered commands in separate requests, from the leader and from a follower. The second half meets a change of the leader.
 const PIPELINE: &[Step] = &[
@@ -418,6 +423,30 @@ pub(super) const SCENARIOS: &[Scenario] = &[
         before: &[Lead(A), Write(A, SMALL), Settle],
         steps: &[WipeDirectory(B, Origin::Foreign), Wait(12), Write(A, SMALL)],
         after: &[DeleteDatabase(B)],
+        ..ON_DATABASES
+    },
+    Scenario {
+        name: "database-damaged",
+        before: &[Lead(A), Write(A, SMALL), Begin(Down(C)), Compact(LARGE)],
+        steps: &[Begin(BadExports(A, Damage)), End(Down(C)), Settle],
+        ..ON_DATABASES
+    },
+    Scenario {
+        name: "database-rejected",
+        before: &[Lead(A), Write(A, SMALL), Begin(Down(C)), Compact(LARGE)],
+        steps: &[DAMAGE_A, End(Down(C)), Write(A, SMALL), Settle],
+        ..ON_DATABASES
+    },
+    Scenario {
+        name: "database-rejected-lost",
+        before: &[Lead(A), Compact(LARGE), Settle, DAMAGE_A],
+        steps: &[DeleteDatabase(C), Wait(1), Lead(B), Settle],
+        ..ON_DATABASES
+    },
+    Scenario {
+        name: "database-rejected-wiped",
+        before: &[Lead(A), Write(A, SMALL), Settle, DAMAGE_A],
+        steps: &[Wipe(C), Wait(8), Settle],
         ..ON_DATABASES
     },
     // Later checkpoints overtake the export.

@@ -48,7 +48,9 @@ impl Run<'_> {
         let can_refuse = !self.cluster.disk(node).is_damaged();
         may_lose
             && match fault {
-                DatabaseFault::Copy | DatabaseFault::Delete => true,
+                DatabaseFault::Copy | DatabaseFault::Delete | DatabaseFault::DeleteAndReject => {
+                    true
+                }
                 DatabaseFault::RestoreCopy => {
                     can_refuse && self.databases.copies.contains_key(&node)
                 }
@@ -56,9 +58,9 @@ impl Run<'_> {
                     can_refuse && other != node && self.machines().contains(&other)
                 }
                 DatabaseFault::Unreplicated => can_refuse,
-                DatabaseFault::WipeBesideUnreplicated | DatabaseFault::WipeBesideOtherCluster => {
-                    self.may_lose_disk(node)
-                }
+                DatabaseFault::WipeAndReject
+                | DatabaseFault::WipeBesideUnreplicated
+                | DatabaseFault::WipeBesideOtherCluster => self.may_lose_disk(node),
                 DatabaseFault::WipeDirectory(other) => {
                     self.may_lose_disk(node) && self.machines().contains(&other)
                 }
@@ -77,6 +79,11 @@ impl Run<'_> {
                 return Ok(());
             }
             DatabaseFault::Delete => Stored::deleted(),
+            DatabaseFault::DeleteAndReject | DatabaseFault::WipeAndReject => {
+                let mut deleted = Stored::deleted();
+                deleted.rejects_import = true;
+                deleted
+            }
             DatabaseFault::RestoreCopy => self.databases.copies[&node].as_copy(),
             DatabaseFault::WipeDirectory(other) if other == node => match self.disks.is_empty() {
                 // A cluster without an id has recorded no disks, so nothing can prove where the database comes from.
@@ -93,6 +100,7 @@ impl Run<'_> {
         };
         self.cluster.crash(node, Crash::Kill);
         if let DatabaseFault::WipeDirectory(_)
+        | DatabaseFault::WipeAndReject
         | DatabaseFault::WipeBesideUnreplicated
         | DatabaseFault::WipeBesideOtherCluster = fault
         {

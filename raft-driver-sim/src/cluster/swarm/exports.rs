@@ -35,6 +35,10 @@ impl Run<'_> {
             && plan.disks == Disks::Ample;
         is_possible
             && match check {
+                // Only a database can reject an export.
+                Check::BlockedExport(_, Some(ExportError::UnnoticedDamage)) => {
+                    plan.state == State::Database
+                }
                 // A leader without a database returns the leadership even while it sends a snapshot.
                 Check::BlockedExport(..) => plan.state == State::Database || !plan.prefers_node_0,
                 Check::LastDatabase(_) => voters.len() == 3 && self.victims.is_empty(),
@@ -81,7 +85,11 @@ impl Run<'_> {
         let Some(leader) = self.leader_with_database(follower)? else {
             return Ok(());
         };
-        if self.keeps_slow_leader(leader) {
+        let is_damaged = matches!(
+            error,
+            Some(ExportError::Damage | ExportError::UnnoticedDamage)
+        );
+        if !is_damaged && self.keeps_slow_leader(leader) {
             return Ok(());
         }
         self.leave_behind(follower)?;

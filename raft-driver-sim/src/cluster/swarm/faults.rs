@@ -9,6 +9,7 @@ use super::plan::{Disks, MAX_PENDING_COMMANDS, Plan};
 use super::run::{CRASHES, Run};
 use super::step::{Fault, File, Network, Transfer};
 use super::stops::Stop;
+use crate::cluster::database::ExportError;
 use crate::cluster::{Crash, Failure, Moment, Write};
 use crate::random::Chance;
 use crate::world::ClockRate;
@@ -40,6 +41,8 @@ impl Run<'_> {
                 }
                 // A node cannot begin without space for its first files.
                 Fault::QuotaUsedUp(_) | Fault::InodesUsedUp(_) => self.applied(node).0 > 0,
+                // Each receiver would lose its database, which only a minority may.
+                Fault::ExportError(ExportError::UnnoticedDamage) => false,
                 Fault::ExportError(_) | Fault::ExportHang => self.plan.has_database(node),
                 Fault::Drift(percent) => percent > 0,
                 // Small disks are sized for the state alone.

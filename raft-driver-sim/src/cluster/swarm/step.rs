@@ -278,6 +278,10 @@ pub(super) enum DatabaseFault {
     Copy,
     RestoreCopy,
     Delete,
+    /// The same, and the first export that the node then gets is damaged.
+    DeleteAndReject,
+    /// The same, and the data directory is emptied too.
+    WipeAndReject,
     /// The database has the progress of this other node, and rows that do not belong to this cluster.
     Foreign(NodeId),
     /// The data directory is emptied. The node keeps its database if it is named here, and gets a foreign one otherwise.
@@ -357,7 +361,7 @@ pub(super) enum Check {
     SlowLinks(u32),
     /// This node restarts in order at a new address, and finds the leader before its name resolves there.
     MovedPod(NodeId),
-    /// This follower catches up although the leader's exports fail, or else hang.
+    /// This follower catches up although the leader's exports fail or are damaged, or else hang.
     BlockedExport(NodeId, Option<ExportError>),
     /// The leader loses its database, and gets a copy from this follower, which has just lost power. The third voter is down.
     LastDatabase(NodeId),

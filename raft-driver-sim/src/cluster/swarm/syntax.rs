@@ -221,6 +221,8 @@ syntax! {
         (DatabaseFault::Copy) = ["copy"],
         (DatabaseFault::RestoreCopy) = ["restore-copy"],
         (DatabaseFault::Delete) = ["delete"],
+        (DatabaseFault::DeleteAndReject) = ["gets-damaged-export"],
+        (DatabaseFault::WipeAndReject) = ["beside-empty-directory" "gets-damaged-export"],
         (DatabaseFault::Foreign(other)) = ["foreign" "like" other],
         (DatabaseFault::WipeDirectory(other)) = ["beside-empty-directory" "like" other],
         (DatabaseFault::Unreplicated) = ["unreplicated"],
@@ -263,6 +265,8 @@ syntax! {
     ExportError {
         (ExportError::Pin) = ["fail-to-pin"],
         (ExportError::Write) = ["fail-to-write"],
+        (ExportError::Damage) = ["meet-damage"],
+        (ExportError::UnnoticedDamage) = ["are-damaged"],
     }
     Syncs {
         (Syncs::About(percent)) = ["percent-of-timeout" "about" percent],

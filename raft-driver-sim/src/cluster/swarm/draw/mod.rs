@@ -357,6 +357,9 @@ impl<'r, 'a> Draw<'r, 'a> {
             DatabaseFault::RestoreCopy,
             DatabaseFault::RestoreCopy,
             DatabaseFault::Delete,
+            DatabaseFault::DeleteAndReject,
+            DatabaseFault::DeleteAndReject,
+            DatabaseFault::WipeAndReject,
             DatabaseFault::Foreign(other),
             DatabaseFault::WipeDirectory(other),
             DatabaseFault::WipeDirectory(node),
@@ -369,8 +372,10 @@ impl<'r, 'a> Draw<'r, 'a> {
 
     /// `None` stands for a hang.
     fn export_error(&mut self) -> Option<ExportError> {
-        let errors = [ExportError::Pin, ExportError::Write].map(Some);
-        self.dice.pick(&[errors, [None; 2]].concat())
+        use ExportError::{Damage, Pin, Write};
+
+        let errors = [Pin, Write, Damage, Damage].map(Some);
+        self.dice.pick(&[&errors[..], &[None; 2]].concat())
     }
 
     /// Restores a copy if it can, or else takes one of this node. So some copies are only a moment old, and others many phases.

@@ -4,6 +4,7 @@ use core::time::Duration;
 
 use super::{Draw, slow_syncs};
 use crate::cluster::Failure;
+use crate::cluster::database::ExportError;
 use crate::cluster::swarm::plan::{Disks, ENTRY_OVERHEAD, State};
 use crate::cluster::swarm::run::CRASHES;
 use crate::cluster::swarm::step::{Check, Lasting, Load, Slowness, Step};
@@ -84,10 +85,11 @@ impl Draw<'_, '_> {
 
     fn exports(&mut self) -> Result<(), Failure> {
         let node = self.dice.pick(&self.run.healthy());
-        let check = match self.dice.below(4) {
+        let check = match self.dice.below(5) {
             0 => Check::BlockedExport(node, self.export_error()),
             1 => Check::LastDatabase(node),
             2 => Check::SmallReplacement(node),
+            3 => Check::BlockedExport(node, Some(ExportError::UnnoticedDamage)),
             _ => Check::ExportWarnings,
         };
         self.run.perform(Step::Expect(check))
