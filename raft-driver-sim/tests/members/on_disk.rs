@@ -1,5 +1,6 @@
 //! The rules for a `Database`, each with the failure that it prevents. The database here has initial rows, and is not on the simulated disk.
 
+mod damage;
 mod exports;
 mod lost;
 mod origins;
@@ -20,7 +21,8 @@ use raft_driver_sim::cluster::{Cluster, Crash, Setup, SimDir};
 use raft_driver_sim::{Random, Stream, check_database};
 use raft_replica::member::{Admin, Lane, Reply, Start, open_with_backup, recover};
 use raft_replica::{
-    At, CommandError, Database, OnDisk, Refusal, Replica, StateMachine, Storage, WriteImage,
+    At, CommandError, DamagedExport, Database, OnDisk, Refusal, Replica, StateMachine, Storage,
+    WriteImage,
 };
 
 use super::helpers::{T, TIMEOUT, VOTERS, others};
@@ -31,6 +33,8 @@ const C: NodeId = NodeId(2);
 const INITIAL_ROW: u8 = 1;
 /// The command that deletes the last row.
 const POP: u8 = 0;
+/// The export of a damaged database.
+const GARBAGE: &[u8] = b"garbage";
 /// More commands than cause a checkpoint.
 const MANY: usize = 60;
 const SETTLE: Duration = Duration::from_secs(4);
@@ -54,6 +58,8 @@ enum Mistake {
 enum ExportError {
     Pin,
     Write,
+    /// None, but the export is [`GARBAGE`].
+    Unnoticed,
 }
 
 #[derive(Default)]
@@ -63,6 +69,8 @@ struct Files {
     commit_error: Option<ErrorKind>,
     free_space: Option<u64>,
     exports: usize,
+    rejected_imports: usize,
+    import_error: Option<ErrorKind>,
     export_error: Option<ExportError>,
     /// The size that the database reports.
     size_hint: Option<u64>,
@@ -161,6 +169,7 @@ impl Database for List {
         match self.place.0.borrow().export_error {
             Some(ExportError::Pin) => return Err(error),
             Some(ExportError::Write) => return Ok(Box::new(|_| Err(error))),
+            Some(ExportError::Unnoticed) => return Ok(Box::new(|to| to.write_all(GARBAGE))),
             None => {}
         }
         let tables = match self.makes(Mistake::Unpinned) {
@@ -177,10 +186,20 @@ impl Database for List {
         export: &mut dyn Read,
         progress: &BTreeMap<u64, Vec<u8>>,
     ) -> io::Result<()> {
+        if let Some(kind) = self.place.0.borrow().import_error {
+            return Err(io::Error::new(kind, "the import has failed"));
+        }
+        let mut imported = Vec::new();
+        export.read_to_end(&mut imported)?;
+        if imported == GARBAGE {
+            self.place.0.borrow_mut().rejected_imports += 1;
+            let damage = DamagedExport("it has no rows".to_owned());
+            return Err(io::Error::new(ErrorKind::InvalidData, damage));
+        }
         if !self.makes(Mistake::KeepsRows) {
             self.rows.clear();
         }
-        export.read_to_end(&mut self.rows)?;
+        self.rows.extend(imported);
         let (rows, progress) = (self.rows.clone(), progress.clone());
         self.place.set(Tables { rows, progress });
         Ok(())
