@@ -85,7 +85,11 @@ fn each_entry_keeps_its_result() {
                 Ok(Output::Call(rowid)) => rowid.to_string(),
                 Ok(Output::Migrated) => "migrated".into(),
                 Ok(Output::Announced(_)) => continue,
-                Err(failure) => Error::from(failure).to_string(),
+                // `Error` may reword a refusal for the caller, but the stored text must stay.
+                Err(failure) => match serde_json::json!(failure)["Refused"].as_str() {
+                    Some(stored) => stored.into(),
+                    None => Error::from(failure).to_string(),
+                },
             });
         }
     }
