@@ -1,5 +1,5 @@
 #!/usr/bin/env python3
-"""Plants known bugs in a copy of the core, the member, the transport, the driver and the SQLite crate, and runs the checks that must notice them.
+"""Plants known bugs in a copy of the sources, and runs the layers of checks on it that must notice them.
 
 usage: run.py [NAME [LAYER]]   NAME is a bug of bugs.toml, or "none" for the core without a bug, which must pass.
                                Default: all bugs, each with the layers that bugs.toml names for it.
