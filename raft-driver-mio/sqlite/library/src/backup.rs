@@ -48,6 +48,8 @@ pub(crate) fn write<P: Procedure>(readers: &Readers<Guarded<P>>, file: &Path) ->
 
 fn copy_pages(from: &Connection, to: &mut Connection, file: &File) -> Result<(), Error> {
     let page_size: i32 = from.query_row("PRAGMA page_size", [], |row| row.get(0))?;
+    // A backup that succeeds must show that the file is intact, and the cache may have a page that the file has lost.
+    from.release_memory()?;
     let backup = Backup::new(from, to)?;
     loop {
         match backup.step(files::SYNC_STEP as i32 / page_size)? {

@@ -34,13 +34,17 @@ fn leaf(file: &Path, name: &str) -> usize {
     rows(&db, &sql).unwrap().parse().unwrap()
 }
 
-/// Another process writes, because closing the file would release SQLite's locks.
 fn zero(file: &Path, name: &str) {
+    zero_at(file, leaf(file, name));
+}
+
+/// Another process writes, because closing the file would release SQLite's locks.
+fn zero_at(file: &Path, offset: usize) {
     let mut dd = process::Command::new("dd");
     dd.args(["if=/dev/zero", "bs=4096", "count=1", "conv=notrunc"]);
     dd.args([
         format!("of={}", file.display()),
-        format!("seek={}", leaf(file, name) / 4096),
+        format!("seek={}", offset / 4096),
     ]);
     assert!(dd.output().unwrap().status.success());
 }
@@ -82,6 +86,18 @@ fn whatever_meets_damage_raises_a_condition_and_stops_nothing() {
         until(|| has(&db, DatabaseDamaged));
         db.execute("INSERT INTO other VALUES(1)", ()).unwrap();
     }
+}
+
+#[test]
+fn a_cached_page_hides_no_damage_from_a_backup() {
+    let cluster = Cluster::new();
+    let (db, file) = (open(cluster.alone("db")), cluster.path("db/db/0.sqlite"));
+    db.migrate(&[&schema()]).unwrap();
+    until(|| !db.engines().unwrap().is_empty());
+    let offset = leaf(&file, "t");
+    db.read(|it| rows(it, SCAN)).unwrap();
+    zero_at(&file, offset);
+    db.backup(cluster.path("backup")).unwrap_err();
 }
 
 #[test]
