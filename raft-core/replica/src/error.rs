@@ -81,6 +81,11 @@ pub enum Refusal {
         "the call could deadlock, because it comes from inside `apply`, `read` or `peek` of the same member: make it after that has returned"
     )]
     Nested,
+    /// A local read has come before this member has the cluster's state.
+    #[error(
+        "this member has no data yet, because it is new or has lost its files: try again later, or use another member"
+    )]
+    NoData,
 }
 
 // An error returned from `main` is printed with `Debug`, so `Debug` shows the message too.

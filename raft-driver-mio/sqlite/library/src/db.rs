@@ -232,7 +232,7 @@ impl<P: Procedure> Db<P> {
         self.read_on_thread(look).await
     }
 
-    /// Like [`read`](Db::read), but sees what this member has applied so far, which **may be stale** by any time. In return it works
+    /// Like [`read`](Db::read), but sees what this member has applied so far, which **may be arbitrarily stale**. In return it works
     /// during a long write, on a full disk and without a majority.
     ///
     /// It returns [`Error::NotRun`] on a member that is still waiting for its data, because that member is new or has lost its files.
@@ -254,7 +254,7 @@ impl<P: Procedure> Db<P> {
     }
 
     fn check_data(&self) -> Result<(), Refusal> {
-        (self.member().has_state().then_some(())).ok_or(Refusal::NoLeader)
+        (self.member().has_state().then_some(())).ok_or(Refusal::NoData)
     }
 
     async fn read_on_thread<T: Send + 'static>(

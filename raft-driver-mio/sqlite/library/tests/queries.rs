@@ -4,6 +4,7 @@ use std::sync::{Barrier, mpsc::channel};
 use std::{fs, thread};
 
 use futures_lite::future::{block_on, poll_once};
+use raft_driver_mio::Refusal;
 use raft_rusqlite::{At, Connection, Db, Error, Procedure};
 use rusqlite::ErrorCode::{AuthorizationForStatementDenied, OperationInterrupted};
 
@@ -136,7 +137,9 @@ fn a_peek_needs_the_data_but_no_majority() {
     let open = |id| Db::open(cluster.settings(id)).unwrap();
     let waits = |db: &Db| {
         let results = [db.peek(count), block_on(db.peek_async(count))];
-        results.iter().all(|it| matches!(it, Err(Error::NotRun(_))))
+        results
+            .iter()
+            .all(|it| matches!(it, Err(Error::NotRun(Refusal::NoData))))
     };
     let first = open(1);
     assert!(waits(&first));
