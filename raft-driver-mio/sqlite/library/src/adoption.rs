@@ -42,6 +42,11 @@ fn prepare<P: Procedure>(file: &Path, copy: &Path, checked: &Path) -> Result<(),
     copy_unchanged(file, copy)?;
     let db = Connection::open(copy)?;
     P::connect(&db)?;
+    // A shell that has failed to recover a database leaves such a file.
+    if !db.prepare("SELECT 1 FROM sqlite_schema")?.exists([])? {
+        let remedy = "if it should have data, stop all members, and start again with the right file and new directories";
+        tracing::warn!(event = "sqlite_file_empty", path = %file.display(), remedy);
+    }
     check::<P>(&db)?;
     for sql in [
         LEAVE_CLUSTER,

@@ -29,7 +29,10 @@ fn only_an_io_error_with_a_code_is_a_failure_of_the_host() {
     assert!(matches!(wrapped, Err(Error::Rejected(it)) if it.contains("UNIQUE")));
     let code = Some(Errno::ACCESS.raw_os_error());
     let result = member.db.apply(Command::call(App::Fail(code)), &at(3));
-    assert_eq!(result.unwrap_err().raw_os_error(), code);
+    assert!(result.unwrap_err().to_string().contains("a procedure"));
+    let full = App::Fail(Some(Errno::DQUOT.raw_os_error()));
+    let result = member.db.apply(Command::call(full), &at(3));
+    assert_eq!(result.unwrap_err().kind(), StorageFull);
 }
 
 #[test]

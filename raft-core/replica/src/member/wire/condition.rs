@@ -79,7 +79,7 @@ conditions! {
     CertificateExpiring, Advisory, "has a certificate that expires within 14 days", "renew it";
     ReloadFailed, Advisory, "could not reload its configuration", "see reload_failed in its log";
     DatabaseDamaged, Announced, "has a damaged database", "if another member is intact, stop this node, check its disk, move its database away, and start it again";
-    RebuildWouldNotFit, Advisory, "has too little free space to rebuild its largest table, or to rewrite it in one write", "enlarge the disk before such a migration, and update or delete rows in parts";
+    RebuildWouldNotFit, Advisory, "may have too little free space to rebuild a large table, or to rewrite it in one write", "enlarge the disk before such a migration, and update or delete rows in parts";
 }
 
 impl Condition {

@@ -162,7 +162,13 @@ impl<P: Procedure> Guarded<P> {
                     None => Err(failure(error)),
                 };
             }
-            Err(Error::Io(error)) if comes_from_host(&error) => return Err(classify(error)),
+            Err(Error::Io(error)) if comes_from_host(&error) => {
+                let error = classify(error);
+                let text = format!(
+                    "a procedure has returned an error of the operating system ({error}): remove its cause, and let procedures use no files or sockets"
+                );
+                return Err(io::Error::new(error.kind(), text));
+            }
             result => result,
         };
         let is_in_memory = self.state().temp_store.is_some();

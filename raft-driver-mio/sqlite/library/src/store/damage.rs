@@ -12,7 +12,7 @@ use rusqlite::{Connection, Error, ErrorCode::*, Result};
 use super::select;
 
 pub(crate) const REMEDY: &str = "if another member is intact, stop this one, check its disk, move its directory `db` away, and start it \
-    again; otherwise start a new cluster from a backup";
+    again; otherwise keep its files, and start a new cluster from a backup or from the rows that can be recovered";
 /// The check of the schema includes the list of free pages. A virtual table has no pages of its own.
 const TABLES: &str = r#"SELECT 'sqlite_schema'
     UNION ALL SELECT format('"%w"', name) FROM sqlite_schema WHERE type = 'table' AND rootpage > 0"#;
