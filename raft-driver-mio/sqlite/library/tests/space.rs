@@ -96,6 +96,37 @@ fn a_disk_that_a_long_read_has_filled_recovers_without_a_write() {
     until(|| db.execute(UPDATE, ()).is_ok());
 }
 
+/// A member passes deletions on however full it is, and cannot know how many pages a write will change.
+#[test]
+fn no_batch_takes_the_space_that_the_checkpoint_needs_after_a_long_read() {
+    let Some(root) = enter_container() else {
+        return;
+    };
+    let mut db = Sqlite::<App>::for_test(root.join("2/db"), &[SCHEMA]).unwrap();
+    fs::write(root.join("2/filler"), vec![1; 150 * MIB as usize]).unwrap();
+    let long_read = db.reader().unwrap();
+    (0..12).for_each(|_| write(&mut db, &insert()));
+    let mut updates = 0;
+    let mut fits = |sql: &str| {
+        let result =
+            (db.apply(statements(&[sql]), &at(2))).and_then(|_| db.commit(&BTreeMap::new()));
+        db.rollback().unwrap();
+        result.is_ok()
+    };
+    while fits(UPDATE) {
+        updates += 1;
+    }
+    assert!(!fits("INSERT INTO t(body) VALUES(zeroblob(4e7))"));
+    drop(long_read);
+    until(|| size(&root, "-wal") == 0);
+    assert!(fits(UPDATE));
+    let all = "SELECT count(*), max(n) - 3, (SELECT * FROM pragma_quick_check) FROM t";
+    assert_eq!(
+        db.read(|it| rows(it, all)).unwrap(),
+        format!("3072|{updates}|ok")
+    );
+}
+
 #[test]
 fn a_dropped_table_returns_its_space_in_steps_on_a_nearly_full_disk() {
     let Some(root) = enter_container() else {

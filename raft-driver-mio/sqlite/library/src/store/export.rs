@@ -10,11 +10,10 @@ use std::{collections::BTreeMap, fs::File, ops::Range, thread, time::Duration};
 
 use raft_driver_mio::WriteImage;
 
-use super::{Readers, Session, damage, number, pool::OpenFile, upkeep::checkpoint};
+use super::{
+    Readers, Session, damage, number, pool::FRAME_HEADER, pool::OpenFile, upkeep::checkpoint,
+};
 
-/// Sizes in [the file format](https://sqlite.org/fileformat2.html#the_write_ahead_log).
-const WAL_HEADER: u64 = 32;
-const FRAME_HEADER: u64 = 24;
 /// The page at this offset has no data, and Windows cannot read it because SQLite locks it.
 const LOCK_PAGE: u64 = 1 << 30;
 /// A multiple of every page size, and a divisor of [`LOCK_PAGE`].
@@ -65,7 +64,7 @@ fn write<S>(
     };
     // From the offset of a page in the file to that of its newest frame.
     let mut newer = BTreeMap::new();
-    for offset in frames.map(|it| WAL_HEADER + it * (FRAME_HEADER + page_size)) {
+    for offset in frames.map(|it| from.wal_size(it)) {
         let mut number = [0; 4];
         read(&from.wal, offset, &mut number)?;
         let index = u32::from_be_bytes(number)

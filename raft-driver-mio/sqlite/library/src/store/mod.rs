@@ -146,6 +146,7 @@ impl<S: Session> Store<S> {
         script(writer.db(), PROGRESS_TABLE)?;
         writer.set_up()?;
         let file = Arc::new(OpenFile::new(path, owner)?);
+        file.count_wal(writer.db())?;
         files::sync_dir(&file.path.with_file_name(""))?;
         Ok(Store {
             used: count_pages(writer.db())?.used * file.page_size,
@@ -231,9 +232,14 @@ impl<S: Session> Store<S> {
 
     fn commit_batch(&mut self, progress: &BTreeMap<u64, Option<Vec<u8>>>) -> io::Result<Pages> {
         self.file.turns.check()?;
+        let file = Arc::clone(&self.file);
         let db = self.begin()?.db();
         (progress.iter()).try_for_each(|(key, record)| store(db, *key, record.as_ref()))?;
         let pages = count_pages(db)?;
+        // `free_space` stops ordinary writes earlier, but not deletions, or one that changes many pages.
+        if file.sizes()?.blocks_checkpoint(pages.all * file.page_size) {
+            return Err(io::ErrorKind::StorageFull.into());
+        }
         script(db, "COMMIT").map(|()| pages)
     }
 
@@ -265,8 +271,8 @@ impl<S: Session> Database for Store<S> {
         file.size.store(pages.all * file.page_size, Relaxed);
         // The batch is committed, so the member must not retry it as it would for a full disk.
         writer.committed().map_err(io::Error::other)?;
-        let frames = upkeep::checkpoint(writer.db(), "NOOP").map_or(0, |it| it.frames);
-        file.turns.end_batch(Some(frames * file.page_size));
+        file.turns
+            .end_batch(Some(file.count_wal(writer.db()).unwrap_or(0)));
         Ok(())
     }
 

@@ -1,6 +1,7 @@
 //! The connections that read a database file.
 
-use std::sync::{Arc, Mutex, MutexGuard, OnceLock, RwLock, atomic::AtomicU64};
+use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
+use std::sync::{Arc, Mutex, MutexGuard, OnceLock, RwLock};
 use std::time::{Duration, Instant};
 use std::{fs::File, io, ops::Deref, path::PathBuf};
 
@@ -8,12 +9,16 @@ use rusqlite::Connection;
 
 use super::damage::{self, Damage};
 use super::{Session, errors::failure, files, health::SetCondition, number, script, turns::Turns};
+use super::{schedule::Sizes, upkeep};
 
 /// Each connection has two file descriptors and up to 2 MB of cache.
 pub(crate) const MAX_IDLE_READERS: usize = 16;
 /// Further ones stay for this long, because queries come in bursts, and a new connection parses the whole schema.
 const IDLE_TIME: Duration = Duration::from_secs(10);
 const BUSY_TIMEOUT: Duration = Duration::from_secs(5);
+/// Sizes in [the file format](https://sqlite.org/fileformat2.html#the_write_ahead_log).
+const WAL_HEADER: u64 = 32;
+pub(super) const FRAME_HEADER: u64 = 24;
 
 /// What outlasts an import.
 #[derive(Default)]
@@ -41,6 +46,8 @@ pub(super) struct OpenFile<S> {
     pub(super) page_size: u64,
     /// The size of the committed database, which the file has only after a checkpoint.
     pub(super) size: AtomicU64,
+    /// The size of the committed part of the WAL, when it was last counted.
+    wal_used: AtomicU64,
     pub(super) owner: Arc<Owner>,
 }
 
@@ -62,6 +69,7 @@ impl<S> OpenFile<S> {
             damage: Damage::default(),
             page_size,
             size: (pages * page_size).into(),
+            wal_used: 0.into(),
             path,
             owner,
         })
@@ -69,6 +77,30 @@ impl<S> OpenFile<S> {
 
     pub(super) fn spare(&self) -> MutexGuard<'_, Connection> {
         self.spare.lock().unwrap()
+    }
+
+    /// The length of a WAL with this many pages.
+    pub(super) fn wal_size(&self, frames: u64) -> u64 {
+        WAL_HEADER + frames * (FRAME_HEADER + self.page_size)
+    }
+
+    /// Updates the size of the WAL. The connection must not be in a transaction.
+    pub(super) fn count_wal(&self, db: &Connection) -> io::Result<u64> {
+        let size = self.wal_size(upkeep::checkpoint(db, "NOOP")?.frames);
+        self.wal_used.store(size, Relaxed);
+        Ok(size)
+    }
+
+    /// The sizes that need no connection.
+    pub(super) fn sizes(&self) -> io::Result<Sizes> {
+        Ok(Sizes {
+            wal: self.wal_used.load(Relaxed),
+            wal_file: self.wal.metadata()?.len(),
+            database: self.size.load(Relaxed),
+            file: self.database.metadata()?.len(),
+            free: files::free_space(&self.database).unwrap_or(u64::MAX),
+            ..Sizes::default()
+        })
     }
 
     /// Uses the spare connection, on which SQLite meanwhile waits for no lock.

@@ -9,6 +9,8 @@ use std::time::Duration;
 /// The size of the WAL at which writes wait for the running queries. It is at most a quarter of the space that the WAL could take.
 const MAX_LIMIT: u64 = 64 << 20;
 const MIN_LIMIT: u64 = 1 << 20;
+/// For the pages of a batch that are still in SQLite's cache of 2 MB, and for the entries that the log stores while the batch waits.
+const MARGIN: u64 = 4 << 20;
 /// Twice the time of the longest query for which the limit holds, and less than the time after which a leader counts as slow.
 const MAX_WAIT: Duration = Duration::from_secs(2);
 /// Most queries are short, so this is tried at each quarter of the limit.
@@ -46,9 +48,22 @@ impl Sizes {
         self.limit() / 16
     }
 
-    /// A checkpoint that does not fit would take the space of the member's log, and free nothing.
-    fn checkpoint_fits(&self) -> bool {
-        self.database.saturating_sub(self.file) <= self.free
+    /// What a checkpoint adds to the file.
+    pub(crate) fn growth(&self) -> u64 {
+        self.database.saturating_sub(self.file)
+    }
+
+    /// A checkpoint that does not fit would take the space of the member's log, and free nothing. It can have the end of the WAL's file,
+    /// which a batch that was rolled back may have filled.
+    pub(crate) fn checkpoint_fits(&self) -> bool {
+        self.growth() <= (self.free).saturating_add(self.wal_file.saturating_sub(self.wal))
+    }
+
+    /// Whether a batch must wait for a checkpoint, because that would never fit after its commit. Most of the batch is in the WAL's file,
+    /// and it gives the database this size. If no checkpoint could free space first, the batch commits, so that queries continue.
+    pub(crate) fn blocks_checkpoint(&self, database: u64) -> bool {
+        let growth = Sizes { database, ..*self }.growth();
+        growth > self.free.saturating_sub(MARGIN) && self.wal >= MIN_LIMIT && self.checkpoint_fits()
     }
 
     /// Under load the WAL's file is kept, because overwriting it is faster than extending it.

@@ -12,7 +12,7 @@ use super::errors::{failure, sqlite_error};
 use super::health::Monitor;
 use super::schedule::{Schedule, Sizes};
 use super::turns::Round;
-use super::{Session, files, number, pool::OpenFile, script};
+use super::{Session, number, pool::OpenFile, script};
 
 const INTERVAL: Duration = Duration::from_secs(1);
 /// While free pages are being returned.
@@ -133,22 +133,22 @@ impl<S: Session> Worker<S> {
             0 => 0,
             _ => number(&db, "PRAGMA freelist_count")?,
         };
+        file.count_wal(&db)?;
         Ok(Sizes {
-            wal: checkpoint(&db, "NOOP")?.frames * file.page_size,
-            wal_file: file.wal.metadata()?.len(),
-            database: file.size.load(Relaxed),
             unused: unused * file.page_size,
-            file: file.database.metadata()?.len(),
-            free: files::free_space(&file.database).unwrap_or(u64::MAX),
             has_overflowed: round.has_overflowed,
             is_idle: !self.is_vacuuming
                 && round.committed_at.is_none_or(|it| it.elapsed() >= INTERVAL),
+            ..file.sizes()?
         })
     }
 
     /// Returns whether the next commit starts the WAL over.
     fn checkpoint(&mut self, sizes: &Sizes) -> io::Result<bool> {
         for _ in 0..PASSES {
+            if !self.make_space()? {
+                return Ok(false);
+            }
             let pass = checkpoint(&self.file.spare(), "PASSIVE")?;
             (self.schedule).checkpointed(self.began.elapsed(), pass.moved, pass.frames);
         }
@@ -156,6 +156,9 @@ impl<S: Session> Worker<S> {
         let Some(wait) = wait.filter(|_| self.file.turns.pause_writer()) else {
             return Ok(false);
         };
+        if !self.make_space()? {
+            return Ok(false);
+        }
         let mode = match sizes.truncates() {
             true => "TRUNCATE",
             false => "RESTART",
@@ -177,6 +180,19 @@ impl<S: Session> Worker<S> {
             false => (self.schedule).waited_in_vain(self.began.elapsed(), sizes, wait),
         }
         Ok(is_done)
+    }
+
+    /// Returns whether a checkpoint fits now, because a large batch may have committed since the round began. If necessary, this cuts the
+    /// pages of a failed batch off the WAL, which SQLite would do only after a checkpoint.
+    fn make_space(&self) -> io::Result<bool> {
+        let fits = || self.file.sizes().map(|it| it.growth() <= it.free);
+        if !fits()? && self.file.turns.pause_writer() {
+            let committed = self.file.count_wal(&self.file.spare())?;
+            if committed < self.file.wal.metadata()?.len() {
+                self.file.wal.set_len(committed)?;
+            }
+        }
+        fits()
     }
 
     /// This moves no root page and changes no row, so it may happen at different times on different members.
