@@ -47,6 +47,7 @@ fn an_errno_that_the_application_leaves_changes_no_result() {
             "INSERT INTO t(v) VALUES(1)",
             &format!("INSERT INTO t(v) VALUES(random() + 0 * leave_errno({code}))"),
             &format!("INSERT INTO t(v) VALUES(1 + 0 * leave_errno({code}))"),
+            &format!("INSERT OR ROLLBACK INTO t(v) VALUES(1 + 0 * leave_errno({code}))"),
         ] {
             member.execute("INSERT INTO t(v) VALUES(random())").unwrap();
             results.push(member.apply(Command::call(App::Log(sql.into(), code))));
@@ -61,6 +62,12 @@ fn an_errno_that_the_application_leaves_changes_no_result() {
                 .is_err()
         );
         assert_refused(member.execute(exhausts), "AUTOINCREMENT");
+        member
+            .execute("UPDATE sqlite_sequence SET seq = 9223372036854775807")
+            .unwrap();
+        member.commit();
+        let logs = format!("INSERT INTO t(v) SELECT 2 WHERE leave_errno({code})");
+        assert_refused(member.execute(&logs), "AUTOINCREMENT");
         (format!("{results:?}"), member.fingerprint())
     };
     let quiet = run(Errno::NOENT.raw_os_error());
@@ -69,7 +76,8 @@ fn an_errno_that_the_application_leaves_changes_no_result() {
         Errno::DQUOT,
         Errno::MFILE,
         Errno::IO,
-        Errno::BADF,
+        Errno::ROFS,
+        Errno::ACCESS,
     ] {
         assert_eq!(run(errno.raw_os_error()), quiet, "{errno}");
     }

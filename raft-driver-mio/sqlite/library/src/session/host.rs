@@ -38,7 +38,7 @@ struct Seen {
     failure: Option<i32>,
     /// A shortage, or `EIO`.
     usual: Option<i32>,
-    /// One that is no shortage, at the moment when SQLite rolled the transaction back.
+    /// One that a read could give, at the moment when SQLite rolled the transaction back.
     at_rollback: Option<i32>,
     lacks_memory: bool,
 }
@@ -86,7 +86,14 @@ pub(super) fn note() {
 
 pub(super) fn note_rollback() {
     note();
-    let at_rollback = failed_call().filter(|it| os_error(*it).kind() != ErrorKind::StorageFull);
+    // SQLite reports `EIO` from a read as corruption. If it has lost its access to the file, undoing the command fails too.
+    use ErrorKind::{ConnectionRefused, FileTooLarge, PermissionDenied, ReadOnlyFilesystem};
+    let is_from_log = host_cause().is_some()
+        || matches!(
+            io::Error::last_os_error().kind(),
+            ConnectionRefused | FileTooLarge | PermissionDenied | ReadOnlyFilesystem
+        );
+    let at_rollback = failed_call().filter(|_| !is_from_log);
     let seen = SEEN.get();
     SEEN.set(Seen {
         at_rollback: seen.at_rollback.or(at_rollback),
@@ -150,10 +157,15 @@ impl<P: Procedure> Guarded<P> {
             return Err(classify(ErrorKind::OutOfMemory.into()));
         }
         let is_migration = matches!(work, Work::Migrate(..));
+        let is_in_memory = self.state().temp_store.is_some();
+        let is_full = (result.as_ref()).is_err_and(|it| it.code() == Some(ffi::SQLITE_FULL));
         let result = match result {
-            // All members would wait for ever. If an unrelated call has failed, this one only retries the batch.
-            Err(error) if error.code() == Some(ffi::SQLITE_FULL) && !seen.any => {
+            // SQLite reports that as a full disk, for which all members would wait for ever.
+            _ if is_full && (!seen.any || is_in_memory) => {
                 refuse("an AUTOINCREMENT counter is exhausted: lower it in sqlite_sequence")
+            }
+            _ if is_full && (seen.usual.is_none() || self.has_exhausted_counter()) => {
+                return Ok(Ending::Doubtful);
             }
             Err(Error::Sql(error)) if !is_shared(&error, &seen, is_migration) => {
                 return match seen.usual {
@@ -171,7 +183,6 @@ impl<P: Procedure> Guarded<P> {
             }
             result => result,
         };
-        let is_in_memory = self.state().temp_store.is_some();
         match (is_in_memory, seen.at_rollback) {
             (false, _) if seen.usual.is_some() || is_call && seen.failure.is_some() => {
                 Ok(Ending::Doubtful)
@@ -180,6 +191,11 @@ impl<P: Procedure> Guarded<P> {
             (true, Some(code)) if is_call => Err(os_error(code)),
             _ => Ok(Ending::Shared(result)),
         }
+    }
+
+    fn has_exhausted_counter(&self) -> bool {
+        let sql = "SELECT 1 FROM sqlite_sequence WHERE seq = ?";
+        self.db.query_row(sql, [i64::MAX], |_| Ok(())).is_ok()
     }
 
     /// On a disk that really is full, this returns that error, because a large write may not fit into the memory.
