@@ -144,6 +144,11 @@ fn a_damaged_export_is_rejected_and_replaces_nothing() {
     // The page is well-formed, but the header of a record claims a longer blob.
     let header = export.windows(4).position(|it| it == [4, 2, 0x81, 0x54]);
     all.push(changed(header.unwrap() + 2, &[0x85]));
+    // The same in the index, for the key 777 in the row 777.
+    let entry = export
+        .windows(7)
+        .rposition(|it| it == [3, 2, 2, 3, 9, 3, 9]);
+    all.push(changed(entry.unwrap() + 1, &[0x7e]));
     for (case, damaged) in all.iter().enumerate() {
         let error = receiver
             .db

@@ -17,9 +17,15 @@ pub(crate) const REMEDY: &str = "if another member is intact, stop this one, che
 const TABLES: &str = r#"SELECT 'sqlite_schema'
     UNION ALL SELECT format('"%w"', name) FROM sqlite_schema WHERE type = 'table' AND rootpage > 0"#;
 /// Reading the last stored column decodes the header of each record.
-const SCAN: &str = r#"SELECT format('SELECT max(typeof("%w")) FROM %s NOT INDEXED', c.name, ?1)
+const SCAN: &str = r#"SELECT format('SELECT count(typeof("%w")) FROM %s NOT INDEXED', c.name, ?1)
     FROM sqlite_schema t, pragma_table_xinfo(t.name) c
-    WHERE format('"%w"', t.name) = ?1 AND hidden != 2 ORDER BY pk > 0, cid DESC"#;
+    WHERE format('"%w"', t.name) = ?1 AND hidden != 2 ORDER BY pk > 0, cid DESC LIMIT 1"#;
+/// SQLite's check decodes no record of an index. These queries need nothing from the table, so a mismatch cannot fail them: SQLite
+/// tracks that only for the first 63 columns. No query can be made to scan a partial index.
+const INDEX_SCANS: &str = r#"SELECT format('SELECT count(typeof(%s)) FROM %s INDEXED BY "%w"', coalesce(
+        (SELECT format('"%w"', k.name) FROM pragma_index_xinfo(i.name) k JOIN pragma_table_xinfo(t.name) USING (cid)
+        WHERE hidden = 0 AND cid < 63 ORDER BY seqno DESC), 0), ?1, i.name)
+    FROM sqlite_schema t, pragma_index_list(t.name) i WHERE format('"%w"', t.name) = ?1 AND NOT partial"#;
 /// SQLite reports pages first, under this heading, and then constraints and the contents of indexes.
 const PAGES: &str = "*** in database main ***\n";
 /// SQLite forgets an interrupt that comes between two statements, so ending a check takes several.
@@ -84,12 +90,22 @@ pub(crate) fn in_table(db: &Connection, table: &str) -> Result<Option<String>> {
         }
         // A harmless finding has ended the check before it had read all records.
         if report.as_deref() != Some("ok") {
-            let scan = db.query_row(SCAN, [table], |row| row.get::<_, String>(0));
-            unless_sql_fails(scan.and_then(|sql| db.query_row(&sql, [], |_| Ok(()))))?;
+            scan(db, SCAN, table)?;
         }
+        scan(db, INDEX_SCANS, table)?;
         Ok(None)
     };
     Ok(or_corruption(check())?.map(|it| format!("the table {table} or one of its indexes: {it}")))
+}
+
+/// Runs the queries that `generator` returns for a table.
+fn scan(db: &Connection, generator: &str, table: &str) -> Result<()> {
+    let queries: Result<Vec<String>> = (db.prepare(generator))
+        .and_then(|mut it| it.query_map([table], |row| row.get(0))?.collect());
+    for sql in unless_sql_fails(queries)?.unwrap_or_default() {
+        unless_sql_fails(db.query_row(&sql, [], |_| Ok(())))?;
+    }
+    Ok(())
 }
 
 /// A generated column may fail for some row, or a migration may just have dropped the table.
