@@ -185,6 +185,15 @@ fn a_write_that_meets_damage_has_no_result_even_if_a_procedure_hides_it() {
 }
 
 #[test]
+fn damage_that_prevents_a_start_names_its_remedy() {
+    let member = Member::new(&schema());
+    drop(member.db);
+    zero(&member.dir.path().join("0.sqlite"), "f_config");
+    let error = Sqlite::<App>::open(member.dir.path()).err().unwrap();
+    assert!(error.to_string().contains("move its directory"), "{error}");
+}
+
+#[test]
 fn a_mismatched_index_and_a_violated_constraint_block_nothing() {
     let mut member = Member::new(MISMATCH);
     assert_eq!(

@@ -9,7 +9,7 @@ use std::{io, time::Duration};
 
 use rusqlite::{Connection, Error, ErrorCode::*, Result};
 
-use super::select;
+use super::{errors::sqlite_error, select};
 
 pub(crate) const REMEDY: &str = "if another member is intact, stop this one, check its disk, move its directory `db` away, and start it \
     again; otherwise keep its files, and start a new cluster from a backup or from the rows that can be recovered";
@@ -51,6 +51,13 @@ impl Damage {
 pub(crate) fn error(finding: &str) -> io::Error {
     let text = format!("the database of this member is damaged ({finding}): {REMEDY}");
     io::Error::new(io::ErrorKind::InvalidData, text)
+}
+
+pub(super) fn add_remedy(failure: io::Error) -> io::Error {
+    match sqlite_error(&failure).filter(|it| is_corruption(it)) {
+        Some(cause) => error(&cause.to_string()),
+        None => failure,
+    }
 }
 
 pub(crate) fn is_corruption(error: &Error) -> bool {

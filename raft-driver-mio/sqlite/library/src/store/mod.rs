@@ -131,7 +131,7 @@ impl<S: Session> Store<S> {
             _lock: lock,
             ..Owner::default()
         };
-        let store = Self::open_file(path, Arc::new(owner))?;
+        let store = Self::open_file(path, Arc::new(owner)).map_err(damage::add_remedy)?;
         files::remove_others(&store.file.path).map(|()| store)
     }
 
@@ -246,10 +246,7 @@ impl<S: Session> Store<S> {
     /// Tells the upkeep of a lack of space, and adds the remedy to corruption.
     fn explain(&self, error: io::Error) -> io::Error {
         self.file.turns.note_error(&error);
-        match errors::sqlite_error(&error).filter(|it| damage::is_corruption(it)) {
-            Some(cause) => damage::error(&cause.to_string()),
-            None => error,
-        }
+        damage::add_remedy(error)
     }
 }
 
