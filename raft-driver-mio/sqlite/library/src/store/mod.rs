@@ -237,7 +237,8 @@ impl<S: Session> Store<S> {
         (progress.iter()).try_for_each(|(key, record)| store(db, *key, record.as_ref()))?;
         let pages = count_pages(db)?;
         // `free_space` stops ordinary writes earlier, but not deletions, or one that changes many pages.
-        if file.sizes()?.blocks_checkpoint(pages.all * file.page_size) {
+        let size = pages.all * file.page_size;
+        if file.is_tight(size) && file.sizes()?.blocks_checkpoint(size) {
             return Err(io::ErrorKind::StorageFull.into());
         }
         script(db, "COMMIT").map(|()| pages)

@@ -9,7 +9,7 @@ use rusqlite::Connection;
 
 use super::damage::{self, Damage};
 use super::{Session, errors::failure, files, health::SetCondition, number, script, turns::Turns};
-use super::{schedule::Sizes, upkeep};
+use super::{schedule, schedule::Sizes, upkeep};
 
 /// Each connection has two file descriptors and up to 2 MB of cache.
 pub(crate) const MAX_IDLE_READERS: usize = 16;
@@ -61,7 +61,7 @@ impl<S> OpenFile<S> {
         Ok(OpenFile {
             idle: Mutex::default(),
             spare: Mutex::new(spare),
-            database: File::open(&path)?,
+            database: files::open(&path)?,
             wal: files::open(&files::with_suffix(&path, "-wal"))?,
             cursor: Mutex::default(),
             gate: RwLock::default(),
@@ -89,6 +89,11 @@ impl<S> OpenFile<S> {
         let size = self.wal_size(upkeep::checkpoint(db, "NOOP")?.frames);
         self.wal_used.store(size, Relaxed);
         Ok(size)
+    }
+
+    /// False if even a whole database of this size would fit. That spares most commits asking for the lengths of the files.
+    pub(super) fn is_tight(&self, database: u64) -> bool {
+        files::free_space(&self.database).is_some_and(|free| free < database + schedule::MARGIN)
     }
 
     /// The sizes that need no connection.

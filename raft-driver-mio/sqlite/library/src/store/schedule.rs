@@ -10,7 +10,7 @@ use std::time::Duration;
 const MAX_LIMIT: u64 = 64 << 20;
 const MIN_LIMIT: u64 = 1 << 20;
 /// For the pages of a batch that are still in SQLite's cache of 2 MB, and for the entries that the log stores while the batch waits.
-const MARGIN: u64 = 4 << 20;
+pub(crate) const MARGIN: u64 = 4 << 20;
 /// Twice the time of the longest query for which the limit holds, and less than the time after which a leader counts as slow.
 const MAX_WAIT: Duration = Duration::from_secs(2);
 /// Most queries are short, so this is tried at each quarter of the limit.

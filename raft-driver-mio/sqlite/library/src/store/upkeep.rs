@@ -145,12 +145,16 @@ impl<S: Session> Worker<S> {
 
     /// Returns whether the next commit starts the WAL over.
     fn checkpoint(&mut self, sizes: &Sizes) -> io::Result<bool> {
-        for _ in 0..PASSES {
+        for number in 1..=PASSES {
             if !self.make_space()? {
                 return Ok(false);
             }
             let pass = checkpoint(&self.file.spare(), "PASSIVE")?;
             (self.schedule).checkpointed(self.began.elapsed(), pass.moved, pass.frames);
+            // SQLite syncs the file only in the pass that moves the last page, for which the writer waits.
+            if number < PASSES {
+                (self.file.database.sync_data()).inspect_err(|it| self.file.turns.fail(it))?;
+            }
         }
         let wait = self.schedule.wait(self.began.elapsed(), sizes);
         let Some(wait) = wait.filter(|_| self.file.turns.pause_writer()) else {
