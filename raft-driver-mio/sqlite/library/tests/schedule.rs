@@ -6,7 +6,7 @@ mod source;
 
 use std::time::Duration;
 
-use source::{Schedule, Sizes};
+use source::{Load, Schedule, Sizes};
 
 const MIB: u64 = 1 << 20;
 const SECOND: Duration = Duration::from_secs(1);
@@ -52,7 +52,7 @@ fn a_series_of_long_reads_leaves_the_writes_most_of_the_time() {
 #[test]
 fn a_rare_write_causes_no_checkpoint_unless_space_is_short() {
     let idle = |wal| Sizes {
-        is_idle: true,
+        load: Load::Idle,
         ..with_wal(wal)
     };
     assert!(!idle(3 * MIB).is_checkpoint_due() && idle(4 * MIB).is_checkpoint_due());
@@ -70,6 +70,15 @@ fn a_rare_write_causes_no_checkpoint_unless_space_is_short() {
         }
         .is_checkpoint_due()
     );
+}
+
+#[test]
+fn heavy_writes_postpone_a_checkpoint_to_half_of_the_limit() {
+    let heavy = |wal| Sizes {
+        load: Load::Heavy,
+        ..with_wal(wal)
+    };
+    assert!(!heavy(31 * MIB).is_checkpoint_due() && heavy(32 * MIB).is_checkpoint_due());
 }
 
 #[test]

@@ -31,8 +31,17 @@ pub(crate) struct Sizes {
     pub(crate) free: u64,
     /// Whether a write has just found no space. `free` does not show a quota.
     pub(crate) has_overflowed: bool,
-    /// Whether the commits have stopped, as they do on a full disk.
-    pub(crate) is_idle: bool,
+    pub(crate) load: Load,
+}
+
+#[derive(Clone, Copy, Debug, Default, PartialEq)]
+pub(crate) enum Load {
+    /// The commits have stopped, as they do on a full disk.
+    Idle,
+    #[default]
+    Light,
+    /// The syncs of a checkpoint would delay many commits.
+    Heavy,
 }
 
 impl Sizes {
@@ -68,7 +77,7 @@ impl Sizes {
 
     /// Under load the WAL's file is kept, because overwriting it is faster than extending it.
     pub(crate) fn truncates(&self) -> bool {
-        self.is_idle || self.wal_file > self.limit()
+        self.load == Load::Idle || self.wal_file > self.limit()
     }
 
     pub(crate) fn is_checkpoint_due(&self) -> bool {
@@ -77,7 +86,11 @@ impl Sizes {
         } else {
             self.wal
         };
-        wal + self.file.saturating_sub(self.database) >= self.step() && self.checkpoint_fits()
+        let least = match self.load {
+            Load::Idle | Load::Light => self.step(),
+            Load::Heavy => self.limit() / 2,
+        };
+        wal + self.file.saturating_sub(self.database) >= least && self.checkpoint_fits()
     }
 
     /// A rebuild stores a table twice more: in the WAL, and then in the file. Only a scan could tell the size of the largest table, so
@@ -129,7 +142,7 @@ impl Schedule {
 
     /// For how long to try to start the WAL over. Without commits, the readers leave it by themselves.
     pub(crate) fn wait(&self, now: Duration, sizes: &Sizes) -> Option<Duration> {
-        let may_wait = !sizes.is_idle && !self.has_long_read();
+        let may_wait = sizes.load != Load::Idle && !self.has_long_read();
         if may_wait && sizes.wal >= sizes.limit() && now >= self.paused_until {
             Some(MAX_WAIT)
         } else if may_wait && sizes.wal >= self.waited_at + sizes.limit() / 4 {

@@ -10,11 +10,13 @@ use rusqlite::{Connection, ErrorCode};
 
 use super::errors::{failure, sqlite_error};
 use super::health::Monitor;
-use super::schedule::{Schedule, Sizes};
+use super::schedule::{Load, Schedule, Sizes};
 use super::turns::Round;
 use super::{Session, number, pool::OpenFile, script};
 
 const INTERVAL: Duration = Duration::from_secs(1);
+/// The load is heavy if the latest commit is more recent than this.
+const HEAVY_GAP: Duration = Duration::from_millis(100);
 /// While free pages are being returned.
 const VACUUM_INTERVAL: Duration = Duration::from_millis(250);
 /// SQLite searches the whole list of free pages for each page, so a step also has a limit on its time.
@@ -137,8 +139,12 @@ impl<S: Session> Worker<S> {
         Ok(Sizes {
             unused: unused * file.page_size,
             has_overflowed: round.has_overflowed,
-            is_idle: !self.is_vacuuming
-                && round.committed_at.is_none_or(|it| it.elapsed() >= INTERVAL),
+            load: match round.committed_at.map(|it| it.elapsed()) {
+                _ if self.is_vacuuming => Load::Light,
+                Some(gap) if gap < HEAVY_GAP => Load::Heavy,
+                Some(gap) if gap < INTERVAL => Load::Light,
+                _ => Load::Idle,
+            },
             ..file.sizes()?
         })
     }
