@@ -10,6 +10,7 @@ use core::time::Duration;
 
 use crate::action::{Action, Append, LogAction};
 use crate::driver::{Next, Payload, merge};
+use crate::message::{AppendResult, Message};
 use crate::types::LogIndex;
 
 /// The value of `stable` when all writes are durable.
@@ -20,7 +21,8 @@ const WHOLE_LOG: LogIndex = LogIndex(u64::MAX);
 /// Control actions (hard state, timers, leadership, heartbeats and votes) never wait here. The others keep their order, except that:
 /// - a write may overtake queued actions, but not the installation of a snapshot;
 /// - a leader's `AppendEntries` may overtake an unsynced write, if the commit index that it carries has already been executed;
-/// - a commit may overtake unsynced writes of later entries, unless they change the membership;
+/// - a commit may overtake unsynced writes of later entries, unless they change the membership, and the [acknowledgements](passes) of
+///   later entries;
 /// - everything else waits until the writes before it are durable.
 #[derive(Clone, Debug)]
 pub(super) struct Writes<I, E> {
@@ -88,7 +90,9 @@ impl<I: Copy + Ord + Add<Duration, Output = I>, E: Payload> Writes<I, E> {
             Some(commit) => {
                 self.waiting_writes > 0 || self.waiting_sends > 0 || commit > self.committed
             }
-            None => action.rests_on_log() && (self.has_queue() || !self.commits_stable(action)),
+            None => {
+                action.rests_on_log() && (!self.commits_stable(action) || self.place(action) > 0)
+            }
         }
     }
 
@@ -97,6 +101,13 @@ impl<I: Copy + Ord + Add<Duration, Output = I>, E: Payload> Writes<I, E> {
     #[inline]
     fn commits_stable(&self, action: &Action) -> bool {
         matches!(action, Action::Log(LogAction::Commit { through }) if through.index <= self.stable)
+    }
+
+    /// Where the action belongs in the queue.
+    fn place(&self, action: &Action) -> usize {
+        let mut waiting = self.waiting.iter();
+        let last = waiting.rposition(|(_, earlier)| !passes(action, earlier));
+        last.map_or(0, |it| it + 1)
     }
 
     /// Whether any action waits here.
@@ -120,7 +131,8 @@ impl<I: Copy + Ord + Add<Duration, Output = I>, E: Payload> Writes<I, E> {
 
     /// Queues an action, so that later ones can overtake it.
     pub(super) fn wait(&mut self, action: Action) {
-        self.waiting.push_back((self.requested, action));
+        let place = self.place(&action);
+        self.waiting.insert(place, (self.requested, action));
         self.requested += u64::from(appends(&action));
         self.waiting_writes += usize::from(appends(&action) || installs(&action));
         self.waiting_sends += usize::from(commit_sent_with(&action).is_some());
@@ -147,8 +159,8 @@ impl<I: Copy + Ord + Add<Duration, Output = I>, E: Payload> Writes<I, E> {
 
     fn has_waiting(&self) -> bool {
         self.waiting.front().is_some_and(|(writes, action)| {
-            let passes = commit_sent_with(action).is_some_and(|it| it <= self.committed);
-            self.synced >= *writes || passes || self.commits_stable(action)
+            let may_send = commit_sent_with(action).is_some_and(|it| it <= self.committed);
+            self.synced >= *writes || may_send || self.commits_stable(action)
         })
     }
 
@@ -157,14 +169,15 @@ impl<I: Copy + Ord + Add<Duration, Output = I>, E: Payload> Writes<I, E> {
     pub(super) fn is_idle(&self, pending: &[Action]) -> bool {
         let begins = self.sync_since.is_none() && self.written > self.synced;
         let (mut after_snapshot, complete) = (false, self.is_complete());
-        let passes = pending.iter().enumerate().any(|(offset, action)| {
+        let has_ready = pending.iter().enumerate().any(|(offset, action)| {
             let waits = (!complete && self.holds_back(action))
                 || (after_snapshot && action.rests_on_log())
-                || (offset > 0 && self.commits_stable(action));
+                || (self.commits_stable(action)
+                    && !pending[..offset].iter().all(|it| passes(action, it)));
             after_snapshot |= matches!(action, Action::Log(LogAction::InstallSnapshot { .. }));
             !waits
         });
-        !begins && !self.has_waiting() && !passes
+        !begins && !self.has_waiting() && !has_ready
     }
 
     /// Returns a write and its entries for the driver to execute.
@@ -211,6 +224,25 @@ impl<I: Copy + Ord + Add<Duration, Output = I>, E: Payload> Writes<I, E> {
             self.stable = self.next_stable;
         }
     }
+}
+
+/// Whether the action is a commit, and `earlier` acknowledges entries after it. A busy follower always has such an acknowledgement that waits
+/// for the next sync. If commits waited behind it, each of the follower's reads and writes would take that sync longer.
+///
+/// For other nodes, this is the same as a delay of that message. The commit itself still waits for everything that it depends on:
+/// - A truncation lowers `stable` to the last entry that it keeps, so no commit mistakes a replaced entry on the disk for the new one.
+/// - A membership change lowers `stable` to zero until it is durable.
+/// - The installation of a snapshot, the writes after it and earlier commits wait in the queue, where a commit passes none of them.
+fn passes(action: &Action, earlier: &Action) -> bool {
+    let (Action::Log(LogAction::Commit { through: commit }), Action::Send { message, .. }) =
+        (action, earlier)
+    else {
+        return false;
+    };
+    let Message::AppendEntriesResponse(response) = message else {
+        return false;
+    };
+    matches!(response.result, AppendResult::Matched { through } if through > commit.index)
 }
 
 fn appends(action: &Action) -> bool {

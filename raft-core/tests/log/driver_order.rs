@@ -4,8 +4,9 @@ use core::time::Duration;
 use std::collections::VecDeque;
 
 use raft_core::{
-    Action, AppendEntries, AppendEntriesResponse, Config, Event, HardState, LogAction, LogIndex,
-    Membership, Message, Next, Node, NodeId, Options, RequestVote, StoredLog, Term, Timer,
+    Action, AppendEntries, AppendEntriesResponse, AppendResult, Change, Config, Event, HardState,
+    LogAction, LogIndex, Membership, Message, Next, Node, NodeId, Options, RequestVote, StoredLog,
+    Term, Timer,
 };
 use rand_core::Rng;
 
@@ -192,7 +193,11 @@ impl Tracked {
             (Action::Log(Append(_)), Action::Log(Append(_))) => fate != Fate::Waits,
             (Action::Log(Append(_)), _) => true,
             (Action::Log(Commit { through }), Action::Log(Append(append))) => {
-                through.index <= append.after && fate != Fate::Waits
+                through.index <= append.after && append.change.is_none() && fate != Fate::Waits
+            }
+            (Action::Log(Commit { through: commit }), Action::Send { message, .. }) => {
+                matches!(message, Message::AppendEntriesResponse(it)
+                    if matches!(it.result, AppendResult::Matched { through } if through > commit.index))
             }
             (_, Action::Log(Append(_) | Commit { .. })) => {
                 let known = entries(action).is_some_and(|commit| commit <= self.committed);
@@ -365,6 +370,69 @@ fn entries_overtake_a_write_unless_they_carry_a_pending_commit_index() {
     let sent = sent_entries(&leader.drain().0);
     assert_eq!(sent, [(2, 3), (3, 3)]);
     assert_eq!(leader.committed, LogIndex(2));
+}
+
+/// A follower whose entries 1 and 2 are durable. Entry 3 is being synced, and its acknowledgement waits for that.
+fn busy_follower() -> Tracked {
+    let mut follower = Tracked::new(1, 3);
+    for request in [entries(1, at(0, 0), 1, 2), entries(1, at(1, 2), 1, 1)] {
+        follower.synced();
+        follower.receive(2, Message::AppendEntries(request));
+        follower.drain();
+    }
+    follower
+}
+
+/// The commit index that the node has executed at once, and after each of its next two syncs.
+fn commits_after(mut node: Tracked, requests: &[AppendEntries]) -> [u64; 3] {
+    for request in requests {
+        node.receive(request.term.0 + 1, Message::AppendEntries(*request));
+    }
+    [(); 3].map(|()| {
+        node.drain();
+        node.synced();
+        node.committed.0
+    })
+}
+
+// Without it: each read and write on a busy follower takes one more sync.
+#[test]
+fn a_commit_does_not_wait_for_the_acknowledgement_of_later_entries() {
+    // The second term has another leader.
+    for term in [1, 2] {
+        let commit = |index| committed(probe(term, at(term, 4)), index);
+        let requests = [
+            entries(term, at(1, 3), term, 1),
+            commit(2),
+            commit(3),
+            commit(4),
+        ];
+        assert_eq!(commits_after(busy_follower(), &requests), [2, 3, 4]);
+    }
+}
+
+// Without it: after a crash, the state has an entry whose place in the log still holds another one.
+#[test]
+fn a_commit_waits_for_a_truncation_although_it_passes_an_acknowledgement() {
+    let request = committed(entries(2, at(1, 1), 2, 1), 2);
+    assert_eq!(commits_after(busy_follower(), &[request]), [0, 0, 2]);
+}
+
+#[test]
+fn a_commit_waits_for_a_later_membership_change() {
+    let mut request = committed(entries(1, at(1, 3), 1, 1), 2);
+    request.change = Some(Change::AddLearner(NodeId(4)));
+    assert_eq!(commits_after(busy_follower(), &[request]), [0, 0, 2]);
+}
+
+#[test]
+fn a_commit_waits_for_a_snapshot_and_the_writes_after_it() {
+    let mut follower = busy_follower();
+    let members = Box::new(follower.node.raft().state().membership().clone());
+    let position = at(1, 5);
+    follower.step(Event::SnapshotReceived { position, members });
+    let requests = [entries(1, at(1, 5), 1, 2), committed(probe(1, at(1, 7)), 6)];
+    assert_eq!(commits_after(follower, &requests), [0, 0, 6]);
 }
 
 // Without it: a voter with a slow disk delays each election.
