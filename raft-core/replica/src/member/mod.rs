@@ -31,7 +31,7 @@ mod history;
 mod identity;
 mod inbox;
 mod inline;
-mod invariants;
+pub(crate) mod invariants;
 mod io;
 mod jobs;
 mod leadership;

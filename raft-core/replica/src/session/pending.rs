@@ -1,0 +1,242 @@
+//! The commands of a session that have no result yet, and the order in which they are sent.
+//!
+//! A command gets its number when it is first sent, so the numbers ascend in the order of sending. The members keep every result from the
+//! lowest unfinished number on. A command that waits here, which can take days if it needs a newer version, must not make them do that.
+
+use std::collections::BTreeSet;
+
+use crate::StateMachine;
+use crate::member::invariants::{Violation, ensure};
+use crate::numbered::Numbered;
+use crate::request::Prepared;
+
+#[derive(Clone, Debug)]
+pub(crate) struct Pending<S> {
+    /// All commands, by their tickets.
+    commands: Numbered<Waiting<S>>,
+    /// Their total size.
+    bytes: usize,
+    /// The tickets of those that have never been sent.
+    unsent: Numbered<()>,
+    /// The tickets of the others, by their numbers.
+    sent: Numbered<u64>,
+    /// The part of `sent` that must be sent again.
+    repeats: Numbered<u64>,
+    /// The numbers of the abandoned commands that a delayed request could still run.
+    abandoned: BTreeSet<u64>,
+    /// The highest number that was sent.
+    pub(crate) last_sent: u64,
+    /// The highest number whose outcome has arrived, even if nobody was waiting for it.
+    pub(crate) last_applied: u64,
+}
+
+#[derive(Clone, Debug)]
+pub(crate) struct Waiting<S> {
+    pub(crate) command: Prepared<S>,
+    /// `None` until the command is sent. From then on, it may have run.
+    pub(crate) number: Option<u64>,
+}
+
+/// Which commands join a request, after those that must be sent again.
+#[derive(Clone, Copy)]
+pub(crate) enum Choice {
+    OnlyRepeats,
+    Oldest,
+}
+
+/// The commands of a request.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct Sent {
+    /// In ascending order.
+    pub(crate) numbers: Vec<u64>,
+    /// None after this many of them is still pending.
+    awaited: usize,
+    /// Their total size.
+    pub(crate) bytes: usize,
+    /// Whether one of them must run before all commands that are sent later.
+    pub(crate) keeps_order: bool,
+    /// Whether decoding might silently skip a part of one of them, so that the leader must check the request.
+    pub(crate) needs_check: bool,
+}
+
+impl Sent {
+    pub(crate) fn last(&self) -> u64 {
+        self.numbers.last().copied().unwrap_or_default()
+    }
+
+    /// Whether one of the commands was pending at the latest [`Pending::has_ended`].
+    pub(crate) fn is_awaited(&self) -> bool {
+        self.awaited > 0
+    }
+}
+
+impl<S: StateMachine> Pending<S> {
+    pub(super) fn new() -> Self {
+        Pending {
+            commands: Numbered::new(),
+            bytes: 0,
+            unsent: Numbered::new(),
+            sent: Numbered::new(),
+            repeats: Numbered::new(),
+            abandoned: BTreeSet::new(),
+            last_sent: 0,
+            last_applied: 0,
+        }
+    }
+
+    pub(crate) fn check(&self) -> Result<(), Violation> {
+        ensure(
+            self.commands.len() == self.unsent.len() + self.sent.len(),
+            "each pending command either waits to be sent or has a number",
+        )?;
+        let next_repeat = self.repeats.first();
+        ensure(
+            next_repeat.is_none_or(|it| self.sent.get(it).is_some()),
+            "only a pending command is sent again",
+        )
+    }
+
+    pub(crate) fn get(&self, ticket: u64) -> Option<&Waiting<S>> {
+        self.commands.get(ticket)
+    }
+
+    /// The commands with their tickets, oldest first.
+    pub(super) fn iter(&self) -> impl Iterator<Item = (u64, &Waiting<S>)> {
+        self.commands.iter()
+    }
+
+    pub(super) fn ticket_of(&self, number: u64) -> Option<u64> {
+        self.sent.get(number).copied()
+    }
+
+    pub(super) fn bytes(&self) -> usize {
+        self.bytes
+    }
+
+    /// How many commands wait for a request.
+    pub(crate) fn queued(&self) -> usize {
+        self.unsent.len() + self.repeats.len()
+    }
+
+    pub(super) fn push(&mut self, ticket: u64, command: Prepared<S>) {
+        self.bytes += command.size();
+        self.unsent.insert(ticket, ());
+        let number = None;
+        self.commands.insert(ticket, Waiting { command, number });
+    }
+
+    pub(super) fn remove(&mut self, ticket: u64) -> Option<Waiting<S>> {
+        let waiting = self.commands.remove(ticket)?;
+        self.bytes -= waiting.command.size();
+        if let Some(number) = waiting.number {
+            self.sent.remove(number);
+            self.repeats.remove(number);
+        } else {
+            self.unsent.remove(ticket);
+        }
+        Some(waiting)
+    }
+
+    pub(super) fn abandon(&mut self, ticket: u64) {
+        let number = self.remove(ticket).and_then(|it| it.number);
+        self.abandoned.extend(number);
+    }
+
+    /// The command with this number has run. Returns its ticket, if it was pending.
+    pub(super) fn applied(&mut self, number: u64) -> Option<u64> {
+        self.last_applied = self.last_applied.max(number);
+        let Some(ticket) = self.ticket_of(number) else {
+            self.abandoned.remove(&number);
+            return None;
+        };
+        self.remove(ticket).map(|_| ticket)
+    }
+
+    /// Removes all commands that were sent, because no outcome of theirs will arrive. Returns their tickets.
+    pub(super) fn remove_sent(&mut self) -> Vec<u64> {
+        self.last_applied = self.last_sent;
+        let tickets = Vec::from_iter(self.sent.iter().map(|(_, ticket)| *ticket));
+        for ticket in &tickets {
+            self.remove(*ticket);
+        }
+        tickets
+    }
+
+    pub(super) fn repeat(&mut self) {
+        self.repeats = self.sent.clone();
+    }
+
+    /// The number below which the members may drop all results, and skip all commands.
+    pub(super) fn acknowledge(&mut self) -> u64 {
+        let lowest = self.sent.first().unwrap_or(self.last_sent + 1);
+        while self.abandoned.first().is_some_and(|it| *it < lowest) {
+            self.abandoned.pop_first();
+        }
+        lowest
+    }
+
+    /// The lowest number of an abandoned command that the next request cannot make the members skip, because an earlier one is pending.
+    pub(crate) fn first_unskipped(&self) -> Option<u64> {
+        self.abandoned.range(self.sent.first()?..).next().copied()
+    }
+
+    /// Whether nobody waits for a command of this request, and it or a later one has been applied.
+    pub(crate) fn has_ended(&self, sent: &mut Sent) -> bool {
+        let is_pending = |number: &u64| self.sent.get(*number).is_some();
+        let last = sent.numbers[..sent.awaited].iter().rposition(is_pending);
+        sent.awaited = last.map_or(0, |it| it + 1);
+        !sent.is_awaited() && sent.last() <= self.last_applied
+    }
+
+    /// Takes the commands of a request: at most `count`, of at most `bytes` unless it is a single one, and none that needs more than
+    /// `version`.
+    pub(super) fn take(
+        &mut self,
+        choice: Choice,
+        count: usize,
+        bytes: usize,
+        version: u32,
+    ) -> Sent {
+        let (mut tickets, mut size) = (Vec::new(), 0);
+        // Returns false once the request is full. Trying a smaller command then would let it overtake this one.
+        let mut add = |ticket| {
+            let Some(waiting) = self.get(ticket).filter(|it| it.command.needs <= version) else {
+                return true;
+            };
+            size += waiting.command.size();
+            let fits = tickets.len() < count && (size <= bytes || tickets.is_empty());
+            tickets.extend(fits.then_some(ticket));
+            fits
+        };
+        if self.repeats.iter().all(|(_, ticket)| add(*ticket)) {
+            match choice {
+                Choice::OnlyRepeats => {}
+                Choice::Oldest => _ = self.unsent.iter().all(|(ticket, _)| add(ticket)),
+            }
+        }
+        self.send(tickets)
+    }
+
+    fn send(&mut self, mut tickets: Vec<u64>) -> Sent {
+        let mut sent = Sent::default();
+        for slot in &mut tickets {
+            let ticket = *slot;
+            let waiting = self.commands.get_mut(ticket).expect("it is pending");
+            sent.bytes += waiting.command.size();
+            sent.keeps_order |= waiting.command.keeps_order;
+            sent.needs_check |= !waiting.command.written.is_exact;
+            if let Some(number) = waiting.number {
+                self.repeats.remove(number);
+                *slot = number;
+            } else {
+                self.last_sent += 1;
+                *slot = *waiting.number.insert(self.last_sent);
+                self.sent.insert(self.last_sent, ticket);
+                self.unsent.remove(ticket);
+            }
+        }
+        sent.awaited = tickets.len();
+        sent.numbers = tickets;
+        sent
+    }
+}
