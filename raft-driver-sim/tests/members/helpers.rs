@@ -4,9 +4,9 @@ use std::time::Duration;
 
 use raft_core::{NodeId, Term};
 use raft_driver_sim::cluster::{Cluster, Crash, Hosts, Ledger, Setup, Write};
-use raft_replica::Storage;
 use raft_replica::files::Dir;
-use raft_replica::member::{Admin, LogStatus, Settings, Stats, View};
+use raft_replica::member::{Admin, Input, LogStatus, Settings, Stats, View};
+use raft_replica::{Session, Storage};
 
 /// The default election timeout.
 pub(super) const T: Duration = Duration::from_millis(500);
@@ -137,4 +137,16 @@ pub(super) fn successor_of<S: Storage>(cluster: &mut Cluster<'_, S>, node: NodeI
     let find = |it: &Cluster<'_, S>| it.leader().filter(|id| *id != node);
     cluster.run_until(TIMEOUT, |it| find(it).is_some()).unwrap();
     find(cluster).expect("a successor")
+}
+
+/// Makes a leader append this many small entries, even if it cannot commit them. Its own caller would stop after a few requests.
+pub(super) fn append_entries(cluster: &mut Cluster<'_, Ledger>, leader: NodeId, count: u64) {
+    for nonce in 0..count {
+        let request = Session::<Ledger>::new(None, nonce).request().unwrap();
+        cluster
+            .member_mut(leader)
+            .unwrap()
+            .handle(Input::Request(request.into()));
+    }
+    cluster.run_for(T / 4).unwrap();
 }

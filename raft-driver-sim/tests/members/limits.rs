@@ -749,12 +749,7 @@ fn a_former_leader_with_a_long_uncommitted_tail_deletes_its_state_and_catches_up
         cluster.call(small, &Write::put(0, LEFT), WITHIN)??;
         cluster.run_for(3 * SECOND)?;
         cluster.partition(&[small]);
-        for _ in 0..300 {
-            if let Ok(ticket) = cluster.propose(small, &Write::pad(0)) {
-                cluster.run_for(SECOND / 1_500)?;
-                _ = cluster.member_mut(small).map(|it| it.abandon(ticket));
-            }
-        }
+        super::helpers::append_entries(&mut cluster, small, 300);
         cluster.run_for(3 * SECOND)?;
         cluster.disk(small).set_capacity(170_000);
         let leader = cluster.elect(WITHIN)?;

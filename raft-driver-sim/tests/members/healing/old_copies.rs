@@ -267,11 +267,7 @@ fn lost_writes_are_reported_if_entries_of_an_earlier_term_have_replaced_them() {
     let copy = copy_of(&hosts, C);
     // `A` is left with entries that nobody else has.
     hosts.partition(&[A]);
-    for _ in 0..16 {
-        let ticket = hosts.propose(A, &Write::put(0, 10)).unwrap();
-        hosts.run_for(T / 40).unwrap();
-        hosts.member_mut(A).unwrap().abandon(ticket).unwrap_err();
-    }
+    crate::members::helpers::append_entries(&mut hosts, A, 16);
     let last = member(&hosts, A).state().last_log();
     hosts.crash(A, Crash::PowerCut);
     hosts.admin(C, Admin::SetPaused(true));
