@@ -12,7 +12,7 @@ const RETAINED_CAPACITY: usize = 8192;
 /// Serializes exactly like a `BTreeMap<u64, T>`.
 #[derive(Clone, Debug)]
 pub(crate) struct Numbered<T> {
-    /// Sorted by number. A removal leaves an empty slot, but the first slot is never empty.
+    /// Sorted by number. A removal leaves an empty slot, but never at either end.
     slots: VecDeque<(u64, Option<T>)>,
     len: usize,
     /// No slot has a higher number.
@@ -125,6 +125,9 @@ impl<T> Numbered<T> {
         while self.slots.front().is_some_and(|slot| slot.1.is_none()) {
             self.slots.pop_front();
         }
+        while self.slots.back().is_some_and(|slot| slot.1.is_none()) {
+            self.slots.pop_back();
+        }
         if self.slots.is_empty() {
             self.slots.shrink_to(RETAINED_CAPACITY);
         } else if self.slots.len() > 2 * self.len {
@@ -132,7 +135,7 @@ impl<T> Numbered<T> {
         }
     }
 
-    pub(crate) fn iter(&self) -> impl Iterator<Item = (u64, &T)> {
+    pub(crate) fn iter(&self) -> impl DoubleEndedIterator<Item = (u64, &T)> {
         self.slots
             .iter()
             .filter_map(|(number, value)| Some((*number, value.as_ref()?)))

@@ -53,9 +53,13 @@ impl<S: StateMachine> Proposal<S> {
 
     /// Allows later commands from this member to overtake this one, so that they can be sent without waiting for its result. Call this
     /// before the first poll.
-    pub fn in_any_order(mut self) -> Self {
+    pub fn in_any_order(self) -> Self {
+        self.map_new(Prepared::in_any_order)
+    }
+
+    fn map_new(mut self, change: impl FnOnce(Prepared<S>) -> Prepared<S>) -> Self {
         self.stage = match self.take_stage() {
-            Stage::New(command) => Stage::New(command.in_any_order()),
+            Stage::New(command) => Stage::New(change(command)),
             stage => stage,
         };
         self
@@ -122,7 +126,7 @@ impl<S: StateMachine> Proposal<S> {
 
     /// Waits for the result. However that ends, the member no longer retries the command.
     pub(super) async fn finish_or_abandon(self, timeouts: Arc<Timeouts>) -> CommandResult<S> {
-        let mut guard = AbandonOnDrop(self);
+        let mut guard = AbandonOnDrop(self.map_new(Prepared::yielding));
         match timeouts.limit(&mut guard.0).await {
             None | Some(Err(CommandError::Unknown(Some(_)))) => {
                 match guard.0.end(Caller::abandon) {

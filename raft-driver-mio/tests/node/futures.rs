@@ -7,10 +7,10 @@ use std::sync::Arc;
 use std::sync::mpsc::{Receiver, Sender, channel};
 use std::task::{Context, Poll, Wake, Waker};
 use std::thread::{self, Thread};
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 use raft_driver_mio::raft_replica::{At, CommandError, Refusal, StateMachine};
-use raft_driver_mio::{Handle, Proposal, Replicated, Subscription};
+use raft_driver_mio::{Handle, Proposal, Replicated, Subscription, replicate};
 
 use super::replicated::{Visits, start, three};
 use crate::common::cluster::Cluster;
@@ -126,6 +126,40 @@ fn async_commands_keep_their_order_and_a_stop_leaves_no_ticket() {
     let sent = propose();
     member.abort();
     assert_eq!(sent.result(), Err(CommandError::Unknown(None)));
+}
+
+/// Whether more calls than fit into the window run in order, right after one that has waited for this long was dropped.
+fn run_in_order<F>(member: &Replicated<Visits>, wait: Duration, call: impl Fn(String) -> F) -> bool
+where
+    F: Future<Output = Result<u64, CommandError>> + Send,
+{
+    // The closure blocks the state machine.
+    let tasks = member.peek(|_| {
+        let impatient = Task::pending(member.propose_async("other".to_owned()));
+        thread::sleep(wait);
+        drop(impatient);
+        Vec::from_iter((0..100).map(|_| Task::pending(call("home".to_owned()))))
+    });
+    let counts = Vec::from_iter(tasks.into_iter().map(|it| it.result().expect("a result")));
+    counts.is_sorted()
+}
+
+#[test]
+fn only_async_commands_lose_their_order_and_only_with_newest_first() {
+    for newest_first in [false, true] {
+        let cluster = Cluster::bind(1, "127.0.0.1").expect("the loopback");
+        let mut settings = cluster.members[0].settings(true);
+        settings.newest_first |= newest_first;
+        let member = replicate(settings, Visits::default()).expect("a member");
+        member.propose("home".to_owned()).expect("a result");
+        let mut wait = Duration::from_millis(50);
+        assert!(run_in_order(&member, wait, |it| member.proposal(it)));
+        // On a slow machine, the calls outlast a short timeout, and then count as patient.
+        while run_in_order(&member, wait, |it| member.propose_async(it)) == newest_first {
+            assert!(newest_first && wait < PATIENCE);
+            wait *= 2;
+        }
+    }
 }
 
 #[test]

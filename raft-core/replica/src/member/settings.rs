@@ -57,6 +57,9 @@ pub struct Settings {
     /// The highest [version](crate::StateMachine::VERSION) of the state machine that this member lets the cluster activate. The limit
     /// holds once the [status](super::LogStatus::max_version) shows it. It cannot lower the active version.
     pub max_version: Option<u32>,
+    /// Whether the newest commands are sent first while clients are timing out, so that an overload ends when its cause does. Only a
+    /// command that [allows it](crate::Prepared::in_any_order) is overtaken. Default: false.
+    pub newest_first: bool,
     /// The sizes of the log and of all queues.
     pub limits: Limits,
     /// For the simulator: whether the member keeps to the protocol of the previous release. Not a stable interface.
@@ -129,6 +132,7 @@ impl Settings {
             trace: false,
             compare: CompareSchedule::Default,
             max_version: None,
+            newest_first: false,
             limits: Limits::default(),
             has_previous_level: false,
         }

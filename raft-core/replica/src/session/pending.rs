@@ -3,7 +3,8 @@
 //! A command gets its number when it is first sent, so the numbers ascend in the order of sending. The members keep every result from the
 //! lowest unfinished number on. A command that waits here, which can take days if it needs a newer version, must not make them do that.
 
-use std::collections::BTreeSet;
+use std::collections::BTreeMap;
+use std::time::Duration;
 
 use crate::StateMachine;
 use crate::member::invariants::{Violation, ensure};
@@ -16,14 +17,15 @@ pub(crate) struct Pending<S> {
     commands: Numbered<Waiting<S>>,
     /// Their total size.
     bytes: usize,
-    /// The tickets of those that have never been sent.
-    unsent: Numbered<()>,
+    /// The tickets of those that have never been sent, each with whether it yields to newer ones, and how many of them do not.
+    unsent: Numbered<bool>,
+    unyielding: usize,
     /// The tickets of the others, by their numbers.
     sent: Numbered<u64>,
     /// The part of `sent` that must be sent again.
     repeats: Numbered<u64>,
-    /// The numbers of the abandoned commands that a delayed request could still run.
-    abandoned: BTreeSet<u64>,
+    /// The numbers of the abandoned commands that a delayed request could still run, each with `last_sent` at that time.
+    abandoned: BTreeMap<u64, u64>,
     /// The highest number that was sent.
     pub(crate) last_sent: u64,
     /// The highest number whose outcome has arrived, even if nobody was waiting for it.
@@ -33,15 +35,28 @@ pub(crate) struct Pending<S> {
 #[derive(Clone, Debug)]
 pub(crate) struct Waiting<S> {
     pub(crate) command: Prepared<S>,
+    pub(crate) submitted: Duration,
     /// `None` until the command is sent. From then on, it may have run.
     pub(crate) number: Option<u64>,
 }
 
-/// Which commands join a request, after those that must be sent again.
+/// Which commands join a request. Those that must be sent again always come first.
 #[derive(Clone, Copy)]
 pub(crate) enum Choice {
-    OnlyRepeats,
+    /// Only those, and only up to this number.
+    RepeatsThrough(u64),
     Oldest,
+    Newest(NewestFirst),
+}
+
+/// The commands that go before the newest ones, beside those that do not yield.
+#[derive(Clone, Copy)]
+pub(crate) struct NewestFirst {
+    /// All that were submitted before this time.
+    pub(crate) patient_before: Duration,
+    /// This many of the oldest, if they were submitted before that time.
+    pub(crate) oldest: usize,
+    pub(crate) oldest_before: Duration,
 }
 
 /// The commands of a request.
@@ -76,9 +91,10 @@ impl<S: StateMachine> Pending<S> {
             commands: Numbered::new(),
             bytes: 0,
             unsent: Numbered::new(),
+            unyielding: 0,
             sent: Numbered::new(),
             repeats: Numbered::new(),
-            abandoned: BTreeSet::new(),
+            abandoned: BTreeMap::new(),
             last_sent: 0,
             last_applied: 0,
         }
@@ -86,7 +102,8 @@ impl<S: StateMachine> Pending<S> {
 
     pub(crate) fn check(&self) -> Result<(), Violation> {
         ensure(
-            self.commands.len() == self.unsent.len() + self.sent.len(),
+            self.commands.len() == self.unsent.len() + self.sent.len()
+                && self.unyielding <= self.unsent.len(),
             "each pending command either waits to be sent or has a number",
         )?;
         let next_repeat = self.repeats.first();
@@ -118,11 +135,20 @@ impl<S: StateMachine> Pending<S> {
         self.unsent.len() + self.repeats.len()
     }
 
-    pub(super) fn push(&mut self, ticket: u64, command: Prepared<S>) {
+    pub(super) fn push(&mut self, ticket: u64, command: Prepared<S>, now: Duration) {
         self.bytes += command.size();
-        self.unsent.insert(ticket, ());
-        let number = None;
-        self.commands.insert(ticket, Waiting { command, number });
+        self.unsent.insert(ticket, command.yields);
+        self.unyielding += usize::from(!command.yields);
+        let waiting = Waiting {
+            command,
+            submitted: now,
+            number: None,
+        };
+        self.commands.insert(ticket, waiting);
+    }
+
+    fn dequeue(&mut self, ticket: u64) {
+        self.unyielding -= usize::from(self.unsent.remove(ticket) == Some(false));
     }
 
     pub(super) fn remove(&mut self, ticket: u64) -> Option<Waiting<S>> {
@@ -132,14 +158,14 @@ impl<S: StateMachine> Pending<S> {
             self.sent.remove(number);
             self.repeats.remove(number);
         } else {
-            self.unsent.remove(ticket);
+            self.dequeue(ticket);
         }
         Some(waiting)
     }
 
     pub(super) fn abandon(&mut self, ticket: u64) {
         let number = self.remove(ticket).and_then(|it| it.number);
-        self.abandoned.extend(number);
+        self.abandoned.extend(number.map(|it| (it, self.last_sent)));
     }
 
     /// The command with this number has run. Returns its ticket, if it was pending.
@@ -169,15 +195,21 @@ impl<S: StateMachine> Pending<S> {
     /// The number below which the members may drop all results, and skip all commands.
     pub(super) fn acknowledge(&mut self) -> u64 {
         let lowest = self.sent.first().unwrap_or(self.last_sent + 1);
-        while self.abandoned.first().is_some_and(|it| *it < lowest) {
+        while self.abandoned.keys().next().is_some_and(|it| *it < lowest) {
             self.abandoned.pop_first();
         }
         lowest
     }
 
-    /// The lowest number of an abandoned command that the next request cannot make the members skip, because an earlier one is pending.
-    pub(crate) fn first_unskipped(&self) -> Option<u64> {
-        self.abandoned.range(self.sent.first()?..).next().copied()
+    /// The highest number that may be sent now, if there is a limit.
+    ///
+    /// A delayed copy of an abandoned command must not overwrite what its client has written since. Usually the next request makes the
+    /// members skip that command, but it cannot while an earlier one is pending. All that may have been submitted since must then wait,
+    /// unless the leader proposes it only after the abandoned command. That holds for the numbers above `chained_after`.
+    pub(crate) fn barrier(&self, chained_after: u64) -> Option<u64> {
+        let unskipped = self.abandoned.range(self.sent.first()?..);
+        let unchained = unskipped.take_while(|(number, _)| **number <= chained_after);
+        unchained.map(|(_, last_sent)| *last_sent).min()
     }
 
     /// Whether nobody waits for a command of this request, and it or a later one has been applied.
@@ -208,13 +240,51 @@ impl<S: StateMachine> Pending<S> {
             tickets.extend(fits.then_some(ticket));
             fits
         };
-        if self.repeats.iter().all(|(_, ticket)| add(*ticket)) {
+        let must_wait = |number| matches!(choice, Choice::RepeatsThrough(last) if number > last);
+        if self
+            .repeats
+            .iter()
+            .all(|(number, ticket)| !must_wait(number) && add(*ticket))
+        {
             match choice {
-                Choice::OnlyRepeats => {}
+                Choice::RepeatsThrough(_) => {}
                 Choice::Oldest => _ = self.unsent.iter().all(|(ticket, _)| add(ticket)),
+                Choice::Newest(rule) => {
+                    self.newest_first(rule, count, version).all(add);
+                    tickets[self.repeats.len()..].sort_unstable();
+                }
             }
         }
         self.send(tickets)
+    }
+
+    /// The unsent commands, the most urgent first. One that does not yield comes before all later ones, so none of them overtakes it.
+    fn newest_first(
+        &self,
+        rule: NewestFirst,
+        count: usize,
+        version: u32,
+    ) -> impl Iterator<Item = u64> {
+        let unsent = self
+            .unsent
+            .iter()
+            .filter_map(|(it, _)| Some((it, self.get(it)?)));
+        let allowed = unsent.filter(|(_, it)| it.command.needs <= version);
+        let due = (0..count).zip(allowed).map_while(|(place, (ticket, it))| {
+            let has_share = place < rule.oldest && it.submitted < rule.oldest_before;
+            (has_share || it.submitted < rule.patient_before).then_some(ticket)
+        });
+        let last_due = due.last();
+        let is_due = move |(ticket, _): &(u64, &bool)| Some(*ticket) <= last_due;
+        // The count saves a scan of the whole queue for each request.
+        let unyielding = self.unsent.iter().filter(|it| !it.1).take(self.unyielding);
+        let newest = self.unsent.iter().rev().filter(|it| *it.1);
+        let others = unyielding.chain(newest).filter(move |it| !is_due(it));
+        self.unsent
+            .iter()
+            .take_while(is_due)
+            .chain(others)
+            .map(|(ticket, _)| ticket)
     }
 
     fn send(&mut self, mut tickets: Vec<u64>) -> Sent {
@@ -232,7 +302,7 @@ impl<S: StateMachine> Pending<S> {
                 self.last_sent += 1;
                 *slot = *waiting.number.insert(self.last_sent);
                 self.sent.insert(self.last_sent, ticket);
-                self.unsent.remove(ticket);
+                self.dequeue(ticket);
             }
         }
         sent.awaited = tickets.len();

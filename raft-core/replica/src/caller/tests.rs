@@ -1,0 +1,256 @@
+//! A caller whose clients time out, with a leader that gets its requests in any order, twice or never.
+
+use std::collections::BTreeMap;
+
+use raft_core::{LogIndex, LogPosition, Term};
+
+use super::*;
+use crate::sequence::Proposed;
+use crate::{At, Stamp};
+
+const ID: NodeId = NodeId(1);
+const SECOND: Duration = Duration::from_secs(1);
+const RETRY_TIMEOUT: Duration = Duration::from_secs(2);
+
+#[derive(Clone, Default, serde::Serialize, serde::Deserialize)]
+struct Notes(Vec<usize>);
+
+impl StateMachine for Notes {
+    type Command = usize;
+    type Answer = ();
+
+    fn apply(&mut self, number: usize, _: &At) {
+        self.0.push(number);
+    }
+}
+
+type Order = fn(Prepared<Notes>) -> Prepared<Notes>;
+const KEPT: Order = |it| it;
+const YIELDS: Order = Prepared::yielding;
+const ANY: Order = Prepared::in_any_order;
+
+struct Cluster {
+    caller: Caller<Notes>,
+    replica: Replica<Notes>,
+    proposed: Proposed,
+    term: Term,
+    now: Duration,
+    /// Each command is its index here.
+    tickets: Vec<Ticket>,
+    requests: Vec<Submission>,
+}
+
+impl Cluster {
+    fn new(newest_first: bool) -> Cluster {
+        let (mut replica, now) = (Replica::open(Notes::default()).unwrap(), Duration::ZERO);
+        replica.found().unwrap();
+        Cluster {
+            caller: Caller::new(ID, &replica, 7, RETRY_TIMEOUT, now)
+                .with_newest_first(newest_first),
+            replica,
+            proposed: Proposed::default(),
+            term: Term(1),
+            now,
+            tickets: Vec::new(),
+            requests: Vec::new(),
+        }
+    }
+
+    fn with_session(mut self) -> Cluster {
+        self.wait(Duration::ZERO);
+        self.deliver(0);
+        self.requests.clear();
+        self
+    }
+
+    fn wait(&mut self, time: Duration) {
+        self.now += time;
+        while let Some(request) = self.caller.next_submission(self.now, true) {
+            self.requests.push(request);
+        }
+    }
+
+    fn submit(&mut self, order: Order) -> usize {
+        let number = self.tickets.len();
+        let command = order(Prepared::new(&number).unwrap());
+        self.tickets
+            .push(self.caller.submit(command, self.now).unwrap());
+        self.wait(Duration::ZERO);
+        number
+    }
+
+    fn abandon(&mut self, command: usize) {
+        let _ = self.caller.abandon(self.tickets[command]);
+        self.wait(Duration::ZERO);
+    }
+
+    fn change_leader(&mut self) {
+        self.term.0 += 1;
+        self.caller.repeat();
+        self.wait(Duration::ZERO);
+    }
+
+    fn deliver(&mut self, request: usize) {
+        let (request, term) = (&self.requests[request], self.term);
+        match request.sequence {
+            Some(it) if !self.proposed.allows(term, ID, it) => return,
+            Some(it) => self.proposed.record(term, ID, it),
+            None => {}
+        }
+        let stamp = Stamp {
+            time: self.now,
+            seed: 0,
+            version: 1,
+        };
+        let index = LogIndex(self.replica.applied().index.0 + 1);
+        let outcomes =
+            (self.replica).apply(LogPosition { term, index }, &stamp.entry(&request.bytes));
+        self.caller.receive(&outcomes.unwrap());
+        self.wait(Duration::ZERO);
+    }
+
+    fn deliver_from(&mut self, mut request: usize) {
+        while request < self.requests.len() {
+            self.deliver(request);
+            request += 1;
+        }
+    }
+
+    /// The commands of each request.
+    fn sent(&self) -> Vec<Vec<usize>> {
+        let read = |it: &Submission| crate::request::read_new::<Notes>(&it.bytes).unwrap();
+        let requests = self.requests.iter().map(read);
+        Vec::from_iter(requests.map(|it| it.commands.iter().map(|it| it.1).collect()))
+    }
+}
+
+#[test]
+fn whatever_happens_to_requests_each_command_keeps_the_order_that_it_was_guaranteed() {
+    fn holds(newest_first: bool, steps: Vec<(u8, usize)>) {
+        let mut it = Cluster::new(newest_first).with_session();
+        // For each abandoned command: the next command and the next request at that time.
+        let (mut abandoned, mut keeps_order) = (BTreeMap::new(), Vec::new());
+        for (step, which) in steps {
+            let recent = |count: usize| count.checked_sub(1 + which % 8);
+            match (
+                step % 16,
+                recent(it.tickets.len()),
+                recent(it.requests.len()),
+            ) {
+                (0, ..) => it.change_leader(),
+                (1..3, ..) => it.wait(SECOND / (1 << (which % 6))),
+                (3..7, Some(command), _) => {
+                    abandoned
+                        .entry(command)
+                        .or_insert((it.tickets.len(), it.requests.len()));
+                    it.abandon(command);
+                }
+                (7..10, _, Some(request)) => it.deliver(request),
+                _ => {
+                    it.submit([KEPT, YIELDS, ANY][which % 3]);
+                    keeps_order.push([true, !newest_first, false][which % 3]);
+                }
+            }
+        }
+        let retry = it.requests.len();
+        it.wait(RETRY_TIMEOUT * (1 << MAX_DOUBLINGS));
+        it.deliver_from(retry);
+        it.deliver_from(0);
+        let (log, sent) = (&it.replica.state().0, it.sent());
+        for (command, keeps_order) in keeps_order.into_iter().enumerate() {
+            let runs = log.iter().filter(|it| **it == command).count();
+            let highest_before = log.iter().copied().take_while(|it| *it != command).max();
+            if let Some(&(next, request)) = abandoned.get(&command) {
+                assert!(runs == 0 || runs == 1 && highest_before < Some(next));
+                assert!(!sent[request..].concat().contains(&command));
+            } else {
+                assert!(runs == 1 && (highest_before < Some(command) || !keeps_order));
+            }
+        }
+    }
+    crate::seeded::check(500, 100, holds as fn(_, _));
+}
+
+#[test]
+fn an_abandoned_request_keeps_its_place_until_it_is_applied_or_its_retry_is_due() {
+    let mut cluster = Cluster::new(false).with_session();
+    for _ in 0..10 {
+        let command = cluster.submit(KEPT);
+        cluster.abandon(command);
+    }
+    cluster.submit(KEPT);
+    assert_eq!(cluster.sent(), [[0], [1], [2], [3]]);
+    cluster.deliver(0);
+    cluster.submit(KEPT);
+    assert_eq!(cluster.sent()[4..], [[10]]);
+    cluster.wait(RETRY_TIMEOUT);
+    assert_eq!(cluster.sent()[5..], [[10, 11]]);
+}
+
+#[test]
+fn abandoning_neither_resends_a_command_nor_interrupts_the_pipeline() {
+    let mut cluster = Cluster::new(false).with_session();
+    let [_, second] = [KEPT; 2].map(|it| cluster.submit(it));
+    cluster.abandon(second);
+    cluster.submit(KEPT);
+    assert_eq!(cluster.sent(), [[0], [1], [2]]);
+}
+
+#[test]
+fn clients_that_keep_leaving_do_not_postpone_the_retry_of_a_lost_session() {
+    let mut cluster = Cluster::new(false);
+    for _ in 0..3 {
+        let command = cluster.submit(KEPT);
+        cluster.wait(RETRY_TIMEOUT / 2);
+        cluster.abandon(command);
+    }
+    assert_eq!(cluster.requests.len(), 2);
+}
+
+#[test]
+fn a_request_is_not_retried_while_the_members_work_off_those_before_it() {
+    let mut cluster = Cluster::new(false).with_session();
+    for command in [ANY; 4].map(|it| cluster.submit(it)) {
+        cluster.abandon(command);
+    }
+    cluster.submit(KEPT);
+    for request in 0..4 {
+        cluster.wait(RETRY_TIMEOUT * 3 / 2);
+        cluster.deliver(request);
+    }
+    assert_eq!(cluster.sent()[4..], [[4]]);
+}
+
+#[test]
+fn a_request_that_fits_nowhere_does_not_fail_the_last_command_that_still_waits_in_it() {
+    let mut cluster = Cluster::new(false);
+    let [kept, abandoned] = [KEPT; 2].map(|it| cluster.submit(it));
+    cluster.deliver(0);
+    cluster.abandon(abandoned);
+    let bytes = cluster.requests[1].bytes.len();
+    cluster.caller.request_is_too_large(bytes, cluster.now);
+    cluster.wait(Duration::ZERO);
+    assert_eq!(cluster.sent()[2..], [[kept]]);
+}
+
+/// The order in which the commands 4 to 9 run. The first is patient, and the four before it have filled the window and timed out.
+fn order_after_timeouts(newest_first: bool, pause: Duration) -> Vec<usize> {
+    let mut cluster = Cluster::new(newest_first).with_session();
+    let impatient = [ANY; 4].map(|it| cluster.submit(it));
+    cluster.submit(YIELDS);
+    cluster.wait(SECOND / 2);
+    impatient.into_iter().for_each(|it| cluster.abandon(it));
+    cluster.wait(pause);
+    for order in [YIELDS, KEPT, YIELDS, YIELDS, YIELDS] {
+        cluster.submit(order);
+    }
+    cluster.deliver_from(0);
+    cluster.replica.state().0[4..].to_vec()
+}
+
+#[test]
+fn while_calls_time_out_the_newest_commands_follow_the_patient_and_the_ordered_ones() {
+    assert_eq!(order_after_timeouts(true, SECOND / 4), [4, 6, 9, 5, 7, 8]);
+    assert!(order_after_timeouts(true, SECOND).is_sorted());
+    assert!(order_after_timeouts(false, SECOND / 4).is_sorted());
+}
