@@ -147,6 +147,12 @@ impl Hosts<'_> {
         self.host_mut(node).durations[lane as usize] = time;
     }
 
+    /// Limits the capacity of a node's state machine: each byte of an entry takes this long to apply. Not a stable interface.
+    #[doc(hidden)]
+    pub fn set_apply_time(&mut self, node: NodeId, per_byte: Duration) {
+        self.host_mut(node).apply_time = per_byte;
+    }
+
     /// Makes each sync of a node's disk take this long, until [`heal`](Self::heal) is called. A job may make several.
     pub fn set_sync_time(&mut self, node: NodeId, time: RangeInclusive<Duration>) {
         self.host_mut(node).sync_time = Some(time);

@@ -127,6 +127,8 @@ pub(super) struct Host {
     pub(super) durations: [RangeInclusive<Duration>; LANES.len()],
     /// The time that each sync adds to a job.
     pub(super) sync_time: Option<RangeInclusive<Duration>>,
+    /// The time that each byte of its entries adds to a job of the state machine.
+    pub(super) apply_time: Duration,
     pub(super) cpu_quota: Option<CpuQuota>,
     /// A larger packet to or from this machine breaks its connection.
     pub(super) largest_packet: usize,
@@ -165,6 +167,7 @@ impl Host {
             stalled: [false; LANES.len()],
             durations: LANES.map(|_| jobs.clone()),
             sync_time: None,
+            apply_time: Duration::ZERO,
             cpu_quota: None,
             largest_packet: usize::MAX,
             knows_damage: false,
@@ -237,17 +240,22 @@ impl Host {
         let duration = self
             .random
             .between(nanos(*range.start()), nanos(*range.end()));
-        self.ends[lane] = now + Duration::from_nanos(duration);
+        let bytes = match self.jobs[lane].front() {
+            Some(LaneItem::Job(job)) => job.applied_bytes(),
+            _ => 0,
+        };
+        self.ends[lane] = now + Duration::from_nanos(duration) + self.apply_time * bytes as u32;
     }
 
     /// Removes an item whose time has elapsed. The caller runs a job, so all its effects happen at this instant.
     pub(super) fn pop_job(&mut self, now: Time) -> Option<LaneItem> {
         let lane = (0..LANES.len()).find(|it| self.ends[*it] <= now && !self.stalled[*it])?;
         self.ends[lane] = NEVER;
-        if self.jobs[lane].len() > 1 {
+        let item = self.jobs[lane].pop_front();
+        if !self.jobs[lane].is_empty() {
             self.begin_job(lane, now);
         }
-        self.jobs[lane].pop_front()
+        item
     }
 
     /// Blocks a lane for the time of the syncs that its latest job has made. Returns the result if they take no time.

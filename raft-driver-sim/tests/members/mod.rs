@@ -12,6 +12,7 @@ mod large_states;
 mod limits;
 mod on_disk;
 mod outages;
+mod overload;
 mod packets;
 mod pipelining;
 mod quotas;

@@ -1,0 +1,257 @@
+//! An overload ends when its cause does, and clients that time out cause no extra work.
+
+mod clients;
+
+use std::time::Duration;
+
+use raft_replica::files::Dir;
+use raft_replica::member::Admin;
+
+use super::helpers::{Nodes, T, VOTERS, bootstrap_with, leader, others, write};
+use clients::{CAPACITY, COMMAND_BYTES, Clients, SECOND};
+
+/// The log grows by at most this multiple of the bytes that clients have submitted.
+const MAX_LOG_GROWTH: u64 = 2;
+/// The service has returned once no call fails for this many seconds. That is longer than any impatient client waits.
+const QUIET_SECONDS: u32 = 4;
+const USUAL_RATE: u32 = CAPACITY / 2;
+
+#[derive(Clone, Copy, Debug)]
+enum Trigger {
+    Failover,
+    SlowCommand,
+    SlowDisks,
+    SlowLink,
+    Burst,
+}
+
+#[derive(Clone, Copy, Debug)]
+enum Place {
+    Leader,
+    Follower,
+    AllMembers,
+}
+
+#[derive(Clone, Copy, Debug)]
+struct Policy {
+    newest_first: bool,
+    retries: u32,
+    /// For how many seconds after the end of the trigger calls may still fail.
+    recovery: Option<u32>,
+}
+
+/// The clients of a burst keep retrying for up to 9 s.
+const NEWEST_FIRST: Policy = Policy {
+    newest_first: true,
+    retries: 2,
+    recovery: Some(12),
+};
+const NO_RETRIES: Policy = Policy {
+    newest_first: false,
+    retries: 0,
+    recovery: Some(30),
+};
+const UNPROTECTED: Policy = Policy {
+    newest_first: false,
+    retries: 2,
+    recovery: None,
+};
+
+const TRIGGERS: [Trigger; 5] = [
+    Trigger::Failover,
+    Trigger::SlowCommand,
+    Trigger::SlowDisks,
+    Trigger::SlowLink,
+    Trigger::Burst,
+];
+const PLACES: [Place; 3] = [Place::Leader, Place::Follower, Place::AllMembers];
+const EQUAL: &[Duration] = &[SECOND];
+const MIXED: &[Duration] = &[
+    Duration::from_millis(300),
+    SECOND,
+    SECOND,
+    Duration::from_secs(3),
+];
+
+struct Service {
+    cluster: Nodes,
+    clients: Clients,
+}
+
+impl Service {
+    fn new(place: Place, timeouts: &'static [Duration], policy: Policy) -> Service {
+        let mut cluster = bootstrap_with(|it| it.newest_first = policy.newest_first);
+        for node in VOTERS {
+            write(&mut cluster, node);
+            cluster.set_apply_time(node, SECOND / CAPACITY / COMMAND_BYTES as u32);
+        }
+        let nodes = match (place, leader(&mut cluster).0) {
+            (Place::Leader, leader) => vec![leader],
+            (Place::Follower, leader) => vec![others(leader)[0]],
+            (Place::AllMembers, _) => VOTERS.to_vec(),
+        };
+        let clients = Clients::new(nodes, timeouts, policy.retries);
+        Service { cluster, clients }
+    }
+
+    fn offer(&mut self, rate: u32, seconds: u32) -> u32 {
+        self.clients.offer(&mut self.cluster, rate, seconds)
+    }
+
+    fn set_sync_time(&mut self, time: Duration) {
+        for node in VOTERS {
+            self.cluster.set_sync_time(node, time..=time);
+        }
+    }
+
+    /// Returns when the trigger has ended.
+    fn suffer(&mut self, trigger: Trigger) {
+        let leader = self.cluster.leader().unwrap();
+        let three_seconds_of_work = 3 * CAPACITY as usize * COMMAND_BYTES;
+        match trigger {
+            Trigger::Failover => {
+                // The election is delayed, so that it outlasts the timeouts.
+                let [a, b] = others(leader);
+                self.cluster.partition(&[leader]);
+                for is_cut in [true, false] {
+                    self.cluster.set_cut(a, b, is_cut);
+                    self.offer(USUAL_RATE, 2);
+                }
+                self.cluster.partition(&[]);
+            }
+            Trigger::SlowCommand => {
+                self.clients
+                    .call_patiently(&mut self.cluster, three_seconds_of_work);
+                self.offer(USUAL_RATE, 3);
+            }
+            Trigger::SlowDisks => {
+                self.set_sync_time(3 * T / 2);
+                self.offer(USUAL_RATE, 10);
+                self.set_sync_time(Duration::ZERO);
+            }
+            Trigger::SlowLink => {
+                self.cluster.set_bandwidth(leader, 40_000);
+                self.clients
+                    .call_patiently(&mut self.cluster, three_seconds_of_work / 3);
+                self.offer(USUAL_RATE, 10);
+                self.cluster.set_bandwidth(leader, 125_000_000);
+            }
+            Trigger::Burst => _ = self.offer(10 * CAPACITY, 10),
+        }
+    }
+
+    /// After how many seconds the last call has failed. `None` if that takes longer than `limit`.
+    fn recovery(&mut self, rate: u32, limit: u32) -> Option<u32> {
+        let mut last_failure = 0;
+        for second in 1..=limit + QUIET_SECONDS {
+            let before = self.clients.failures;
+            self.offer(rate, 1);
+            if self.clients.failures > before {
+                last_failure = second;
+            } else if second == last_failure + QUIET_SECONDS {
+                return Some(last_failure);
+            }
+        }
+        None
+    }
+
+    /// No run is long enough for a compaction. The files end with zeros that are written in advance.
+    fn log_bytes(&self) -> u64 {
+        let disk = self.cluster.disk(self.cluster.leader().unwrap());
+        let used = |(name, length): (String, u64)| {
+            let mut bytes = vec![0; length as usize];
+            disk.open(&name).unwrap().read_at(0, &mut bytes).unwrap();
+            bytes.iter().rposition(|it| *it != 0).unwrap_or(0) as u64
+        };
+        disk.files("log/").into_iter().map(used).sum()
+    }
+}
+
+fn check(trigger: Trigger, place: Place, timeouts: &'static [Duration], policy: Policy) {
+    let mut service = Service::new(place, timeouts, policy);
+    service.offer(USUAL_RATE, 1);
+    assert_eq!(service.clients.failures, 0);
+    service.suffer(trigger);
+    let recovery = service.recovery(USUAL_RATE, policy.recovery.unwrap_or(10));
+    let (logged, submitted) = (service.log_bytes(), service.clients.submitted_bytes);
+    let row = format!(
+        "{trigger:?}, {place:?}, {timeouts:?}, {policy:?}: {recovery:?} s, {logged} of {submitted} bytes"
+    );
+    println!("{row}");
+    assert!(logged <= MAX_LOG_GROWTH * submitted, "{row}");
+    assert!(recovery.is_some() || policy.recovery.is_none(), "{row}");
+}
+
+#[test]
+#[ignore = "slow: .ci/run runs it"]
+fn every_overload_ends_with_its_trigger_and_the_log_stays_in_proportion_in_ci() {
+    for policy in [NEWEST_FIRST, NO_RETRIES, UNPROTECTED] {
+        for (trigger, place) in TRIGGERS.into_iter().flat_map(|a| PLACES.map(|b| (a, b))) {
+            check(trigger, place, EQUAL, policy);
+            check(trigger, place, MIXED, policy);
+        }
+    }
+}
+
+#[test]
+fn retries_sustain_an_overload_unless_the_newest_commands_go_first() {
+    for policy in [NEWEST_FIRST, UNPROTECTED] {
+        let mut service = Service::new(Place::Follower, EQUAL, policy);
+        service.suffer(Trigger::SlowCommand);
+        let recovery = service.recovery(USUAL_RATE, 10);
+        assert_eq!(recovery.is_some(), policy.newest_first);
+    }
+}
+
+#[test]
+#[ignore = "slow: .ci/run runs it"]
+fn most_of_the_capacity_serves_clients_that_still_wait_and_all_patient_ones_in_ci() {
+    for (load, retries) in [(2, 2), (10, 0)] {
+        for (place, timeouts) in PLACES.into_iter().flat_map(|it| [(it, EQUAL), (it, MIXED)]) {
+            let mut service = Service::new(
+                place,
+                timeouts,
+                Policy {
+                    retries,
+                    ..NEWEST_FIRST
+                },
+            );
+            service.offer(load * CAPACITY, 10);
+            let served = service.offer(load * CAPACITY, 25);
+            let row =
+                format!("{load} times the capacity, {place:?}, {timeouts:?}: {served} per second");
+            println!("{row}");
+            assert!(served >= CAPACITY * 3 / 4, "{row}");
+            assert_eq!(service.clients.patient_failures, 0, "{row}");
+        }
+    }
+}
+
+/// Here a request takes a third of the timeout however small it is, and the load needs hundreds of commands in flight.
+#[test]
+fn the_window_opens_again_on_disks_that_stay_slow() {
+    let mut service = Service::new(Place::Follower, EQUAL, NEWEST_FIRST);
+    for node in VOTERS {
+        service.cluster.set_apply_time(node, Duration::ZERO);
+    }
+    service.set_sync_time(3 * T / 2);
+    service.offer(5 * CAPACITY, 5);
+    service.set_sync_time(SECOND * 3 / 20);
+    assert!(service.recovery(5 * CAPACITY, 10).is_some());
+    let leader = service.cluster.leader().unwrap();
+    service.cluster.admin(leader, Admin::Transfer(None));
+    assert!(service.recovery(5 * CAPACITY, 10).is_some());
+    assert_ne!(service.cluster.leader(), Some(leader));
+}
+
+#[test]
+fn patient_clients_that_have_timed_out_in_an_outage_are_served_in_the_overload_after_it() {
+    let mut service = Service::new(Place::Follower, EQUAL, NEWEST_FIRST);
+    service.cluster.partition(&service.clients.nodes);
+    service.offer(USUAL_RATE, 35);
+    service.cluster.partition(&[]);
+    service.offer(2 * CAPACITY, 10);
+    let failures = service.clients.patient_failures;
+    service.offer(2 * CAPACITY, 35);
+    assert!(failures > 0 && service.clients.patient_failures == failures);
+}
