@@ -8,10 +8,13 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 use raft_core::{LogIndex, NodeId};
 use raft_replica::member::Token;
-use raft_replica::{CommandError, Refusal, Storage, Ticket};
+use raft_replica::{CommandError, Prepared, Refusal, Storage, Ticket};
 
 use crate::cluster::exemptions::Exemption;
-use crate::cluster::{AppliedCommands, Cluster, Hosts, Promise, encode_result};
+use crate::cluster::{AppliedCommands, Cluster, Promise, encode_result};
+
+/// With `newest_first`, one command in this many keeps its order.
+const ORDERED_ONE_IN: usize = 5;
 
 type Broken = (Promise, String);
 
@@ -40,13 +43,16 @@ struct Client {
     commands: BTreeMap<Ticket, Command>,
     /// Each read, with the entry that it must see.
     reads: VecDeque<(Token, LogIndex)>,
+    /// The highest ticket that has got its result.
+    acknowledged: Option<Ticket>,
 }
 
 struct Command {
     number: usize,
     /// How many commands had been applied when it was submitted.
     applied_before: usize,
-    may_await_version: bool,
+    /// Why later commands may overtake it.
+    exemption: Option<Exemption>,
 }
 
 impl Clients {
@@ -73,11 +79,18 @@ impl Clients {
         node: NodeId,
         command: &S::Command,
     ) -> Result<(), Refusal> {
-        let ticket = cluster.propose(node, command)?;
+        let yields = cluster.setup.newest_first && !self.submitted.is_multiple_of(ORDERED_ONE_IN);
+        let now = cluster.local_time(node);
+        let member = cluster.member_mut(node).ok_or(Refusal::Stopped)?;
+        let ticket = match yields {
+            true => member.submit(Prepared::new(command)?.yielding(), now)?,
+            false => member.propose(command, now)?,
+        };
+        let awaits_version = (S::needs(command) > 1).then_some(Exemption::AwaitsVersion);
         let command = Command {
             number: self.submitted,
             applied_before: self.history.results().len(),
-            may_await_version: S::needs(command) > 1,
+            exemption: awaits_version.or(yields.then_some(Exemption::NewestFirst)),
         };
         let client = self.by_node.entry(node).or_default();
         client.commands.insert(ticket, command);
@@ -120,7 +133,21 @@ impl Clients {
             let twice = || (Promise::ExactlyOnce, "a command has two responses".into());
             let command = client.commands.remove(&ticket).ok_or_else(twice)?;
             match response {
-                Ok(result) => self.acknowledge(cluster, &command, &encode_result(&result)?)?,
+                Ok(result) => {
+                    client.acknowledged = client.acknowledged.max(Some(ticket));
+                    if client.acknowledged > Some(ticket)
+                        && !command
+                            .exemption
+                            .is_some_and(|it| cluster.exempts(it, true))
+                    {
+                        let text = format!(
+                            "command {} has its result after a later one",
+                            command.number
+                        );
+                        return Err((Promise::Ordered, text));
+                    }
+                    self.acknowledge(&command, &encode_result(&result)?)?;
+                }
                 Err(error) => {
                     self.refused += usize::from(matches!(error, CommandError::Refused(_)));
                     self.error = Some(error);
@@ -162,25 +189,18 @@ impl Clients {
         Ok(())
     }
 
-    /// Matches a response to the earliest unmatched command with this result, which leaves the most choice for later responses. Only a
-    /// command that may wait for a version can be one that was overtaken, so it takes those first.
-    fn acknowledge(
-        &mut self,
-        hosts: &Hosts<'_>,
-        command: &Command,
-        result: &[u8],
-    ) -> Result<(), Broken> {
+    /// Matches a response to the earliest unmatched command with this result, which leaves the most choice for later responses. Commands are
+    /// numbered as they are sent, so only one that was abandoned can have run after a higher number.
+    fn acknowledge(&mut self, command: &Command, result: &[u8]) -> Result<(), Broken> {
         let (results, overtaken) = (self.history.results(), &self.history.overtaken);
         let candidates = (command.applied_before..results.len())
             .filter(|it| !self.matched.contains(it) && results[*it] == result);
-        let best = candidates.min_by_key(|it| overtaken.contains(it) != command.may_await_version);
+        let best = candidates.min_by_key(|it| overtaken.contains(it));
         let Some(position) = best else {
             let text = format!("command {} has the result of another one", command.number);
             return Err((Promise::Linearizable, text));
         };
-        if overtaken.contains(&position)
-            && !hosts.exempts(Exemption::AwaitsVersion, command.may_await_version)
-        {
+        if overtaken.contains(&position) {
             let text = format!("command {position} has run after a later one of its session");
             return Err((Promise::Ordered, text));
         }

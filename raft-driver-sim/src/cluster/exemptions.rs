@@ -53,6 +53,8 @@ exemptions! {
     MissingDatabase,
     /// `Ordered`: this command waits for a version, which lets later ones pass.
     AwaitsVersion,
+    /// `Ordered`: this command yields to newer ones, and a client of its member has timed out with `newest_first`.
+    NewestFirst,
     /// `ExactlyOnce`: the state machine submits commands of its own, so more may run than clients have sent.
     AlarmCommands,
     /// `ToleratesFailures`: a fault that nothing had touched has struck just before the verdict or after it, so that a member has exited, given

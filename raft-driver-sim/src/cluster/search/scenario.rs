@@ -2,7 +2,7 @@
 
 use core::time::Duration;
 
-use super::step::Step::{self, ScaleUp};
+use super::step::Step::{self, ScaleUp, TimeOut};
 use crate::cluster::any_ledger::Kind;
 use crate::cluster::setup::{Carriers, Setup, Uplinks};
 
@@ -45,6 +45,7 @@ impl Scenario {
             ..Setup::default()
         };
         let scales = self.steps.iter().any(|it| matches!(it, ScaleUp(_)));
+        setup.newest_first = self.steps.iter().any(|it| matches!(it, TimeOut(_)));
         setup.auto_scale = scales.then_some(10 * T);
         setup.options.election_timeout = T;
         setup.options.heartbeat_interval = T / 4;

@@ -13,8 +13,8 @@ use super::scenario::Scenario;
 use super::step::Step::{
     self, Add, AddLearner, AttachRehearsal, Begin, Burst, CloneHost, Compact, CompactNow,
     CopyDirectory, DeleteDatabase, End, Install, Lead, Promote, Recover, RecoverBesideSite,
-    Rehearse, Remove, RestoreCopy, ReturnDirectory, ScaleDown, ScaleUp, Settle, Shrink,
-    SiteReturns, Stop, Submit, Wait, Wipe, WipeDirectory, Write,
+    Rehearse, Remove, RestoreCopy, ReturnDirectory, Rush, ScaleDown, ScaleUp, Settle, Shrink,
+    SiteReturns, Stop, Submit, TimeOut, Wait, Wipe, WipeDirectory, Write,
 };
 use crate::cluster::database::ExportError::{Damage, UnnoticedDamage};
 use crate::cluster::database::Origin;
@@ -128,6 +128,21 @@ pub(super) const SCENARIOS: &[Scenario] = &[
             Settle,
         ],
         after: &[Install(C, New), Write(C, SMALL)],
+        ..RUNNING
+    },
+    // The timeouts shrink the window of `B`, so that newer commands overtake older ones, also during a change of the leader.
+    Scenario {
+        name: "overload",
+        steps: &[
+            Begin(Stalled(B, Lane::Apply)),
+            Rush(B, 5),
+            Wait(1),
+            TimeOut(B),
+            Rush(B, 4),
+            End(Stalled(B, Lane::Apply)),
+            Lead(C),
+            Settle,
+        ],
         ..RUNNING
     },
     Scenario {

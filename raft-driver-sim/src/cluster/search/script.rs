@@ -7,8 +7,10 @@ use core::time::Duration;
 use std::sync::Arc;
 
 use raft_core::{LogIndex, LogPosition, NodeId};
-use raft_replica::Storage;
-use raft_replica::member::{self, Admin, MemberChange, OpenError, Reply, Token, Work, recover};
+use raft_replica::member::{
+    self, Admin, Input, MemberChange, OpenError, Reply, Token, Work, recover,
+};
+use raft_replica::{Session, Storage};
 
 use super::outages::{Outage, Until};
 use super::run::{Run, TICK};
@@ -20,7 +22,7 @@ use crate::cluster::{Crash, Failure, Promise, address};
 use crate::random::{Random, Stream};
 use crate::time::Time;
 
-/// The size of each command of a burst.
+/// The average size of the entries of a burst.
 const BURST_BYTES: usize = 400;
 /// Enough for a leader to append a command, but not to commit it.
 const APPEND_TIME: Duration = Duration::from_micros(100);
@@ -134,10 +136,9 @@ impl<S: Storage> Run<'_, S> {
             Step::WipeDirectory(node, origin) => self.wipe_directory(node, origin),
             Step::CopyDirectory(node) => self.copy = Some(self.cluster.disk(node).copy()),
             Step::RestoreCopy(node) => self.restore_copy(node),
-            Step::Submit(node, bytes) => {
-                self.submit(node, bytes);
-                self.pass(APPEND_TIME)?;
-            }
+            Step::Submit(node, bytes) => self.send(node, bytes)?,
+            Step::Rush(node, count) => (0..count).try_for_each(|_| self.send(node, 0))?,
+            Step::TimeOut(node) => self.clients.abandon(&mut self.cluster, node),
             Step::Burst(node, count) => self.burst(node, count)?,
             Step::Shrink(node, bytes) => self.cluster.disk(node).set_capacity(bytes),
             Step::Recover | Step::RecoverBesideSite => self.recover(step)?,
@@ -267,11 +268,20 @@ impl<S: Storage> Run<'_, S> {
         let _ = self.clients.submit(&mut self.cluster, node, &command);
     }
 
+    fn send(&mut self, node: NodeId, bytes: usize) -> Result<(), Failure> {
+        self.submit(node, bytes);
+        self.pass(APPEND_TIME)
+    }
+
+    /// A caller has only a few requests in flight, so one command has all the bytes, and the other entries open sessions.
     fn burst(&mut self, node: NodeId, count: usize) -> Result<(), Failure> {
-        for _ in 0..count {
-            self.submit(node, BURST_BYTES);
+        self.send(node, count * BURST_BYTES)?;
+        self.clients.abandon(&mut self.cluster, node);
+        for request in (1..count as u64).filter_map(|it| Session::<S>::new(None, it).request()) {
+            if let Some(member) = self.cluster.member_mut(node) {
+                member.handle(Input::Request(request.into()));
+            }
             self.pass(APPEND_TIME)?;
-            self.clients.abandon(&mut self.cluster, node);
         }
         Ok(())
     }

@@ -13,7 +13,11 @@ pub(super) enum Step {
     Write(NodeId, usize),
     /// Sends a command of about this size, and waits only until the node has accepted it.
     Submit(NodeId, usize),
-    /// Sends this many commands to a node, each in its own entry, and abandons them.
+    /// Sends this many small commands, one after the other, without waiting for their results.
+    Rush(NodeId, usize),
+    /// Abandons the commands that wait on a node. A scenario with this step has `newest_first`.
+    TimeOut(NodeId),
+    /// Makes a leader append this many entries, for which nobody waits.
     Burst(NodeId, usize),
     /// Writes commands of this size until the leader has deleted an entry that was committed during this step.
     Compact(usize),

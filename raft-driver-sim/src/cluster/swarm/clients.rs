@@ -13,11 +13,27 @@ use super::plan::MAX_PENDING_COMMANDS;
 use super::stops::Stop;
 use super::time::Lead;
 use crate::cluster::any_ledger::AnyLedger;
-use crate::cluster::{Cluster, Failure, Promise, Receipt, Write};
+use crate::cluster::exemptions::Exemption;
+use crate::cluster::{Cluster, Failure, Hosts, Promise, Receipt, Write};
 use crate::time::Time;
 
-/// One command in this many allows later ones to overtake it.
-const ANY_ORDER_ONE_IN: u64 = 5;
+/// When later commands may overtake a command.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Order {
+    Kept,
+    /// As for `propose_async`.
+    Yields,
+    Any,
+}
+
+/// The commands take turns among these.
+const ORDERS: [Order; 5] = [
+    Order::Kept,
+    Order::Kept,
+    Order::Yields,
+    Order::Yields,
+    Order::Any,
+];
 
 #[derive(Default)]
 pub(super) struct Clients {
@@ -43,12 +59,16 @@ struct Client {
     /// Each read, with the number of applied commands when it began.
     reads: VecDeque<(Token, u64)>,
     stop: Option<Stop>,
+    /// Whether it has `newest_first`, and a command was abandoned.
+    may_reorder: bool,
 }
 
 struct Command {
     /// The node, and how often it had been started.
     process: (NodeId, u32),
-    keeps_order: bool,
+    order: Order,
+    /// If it was abandoned, the id of the next command at that time.
+    abandoned_before: Option<u64>,
     submitted: Time,
     began_after: u64,
     ran_as: Option<u64>,
@@ -116,18 +136,21 @@ impl Clients {
         if client.commands.len() >= MAX_PENDING_COMMANDS {
             return;
         }
-        let keeps_order = !(write.0 + 1).is_multiple_of(ANY_ORDER_ONE_IN);
-        let mut prepared = Prepared::new(&write).expect("a write can be serialized");
-        if !keeps_order {
-            prepared = prepared.in_any_order();
-        }
+        let order = ORDERS[write.0 as usize % ORDERS.len()];
+        let prepared = Prepared::new(&write).expect("a write can be serialized");
+        let prepared = match order {
+            Order::Kept => prepared,
+            Order::Yields => prepared.yielding(),
+            Order::Any => prepared.in_any_order(),
+        };
         let now = cluster.local_time(node);
         if let Some(Ok(ticket)) = cluster.member_mut(node).map(|it| it.submit(prepared, now)) {
             client.commands.insert(ticket, write.0);
             let process = (node, client.starts);
             self.commands.push(Command {
                 process,
-                keeps_order,
+                order,
+                abandoned_before: None,
                 submitted: cluster.now(),
                 began_after: self.count,
                 ran_as: None,
@@ -160,13 +183,32 @@ impl Clients {
         cluster: &mut Cluster<'_, AnyLedger>,
         node: NodeId,
     ) -> Result<(), Failure> {
-        for (ticket, id) in std::mem::take(&mut self.client(cluster, node).commands) {
-            if let Some(result) = cluster.member_mut(node).map(|it| it.abandon(ticket)) {
-                self.completed(node, id, result)
-                    .map_err(|(invariant, text)| cluster.broken(invariant, text))?;
-            }
+        while !self.is_idle(cluster, node) {
+            self.abandon_one(cluster, node, 0)?;
         }
         Ok(())
+    }
+
+    /// The same for the command at this place among them, if there is one.
+    pub(super) fn abandon_one(
+        &mut self,
+        cluster: &mut Cluster<'_, AnyLedger>,
+        node: NodeId,
+        place: usize,
+    ) -> Result<(), Failure> {
+        let client = self.client(cluster, node);
+        let Some((&ticket, &id)) = client.commands.iter().nth(place) else {
+            return Ok(());
+        };
+        client.commands.remove(&ticket);
+        let Some(member) = cluster.member_mut(node) else {
+            return Ok(());
+        };
+        client.may_reorder = member.member().settings().newest_first;
+        let result = member.abandon(ticket);
+        self.commands[id as usize].abandoned_before = Some(self.submitted());
+        self.completed(cluster, node, id, result)
+            .map_err(|(invariant, text)| cluster.broken(invariant, text))
     }
 
     /// Checks what a member has applied and returned in its turn.
@@ -191,7 +233,7 @@ impl Clients {
         while let Some((ticket, result)) = cluster.next_answer(node) {
             if let Some(id) = self.client(cluster, node).commands.remove(&ticket) {
                 self.check_stop(cluster, node, id, &result)?;
-                self.completed(node, id, result)?;
+                self.completed(cluster, node, id, result)?;
             }
         }
         while let Some(&(token, began_after)) = self.client(cluster, node).reads.front()
@@ -248,28 +290,50 @@ impl Clients {
                 Promise::Linearizable,
                 format!("command {id} was ordered before a command that had already been applied"),
             ))
+        } else if let Some(later) = command
+            .abandoned_before
+            .and_then(|first| self.overtaker(id, first))
+        {
+            let text = format!(
+                "command {id} was abandoned before command {later} began, and has run after it"
+            );
+            Err((Promise::Ordered, text))
         } else {
             Ok(())
         }
     }
 
-    /// A command that ends without a result may run late, so only the others are checked.
-    fn check_order(&self, Receipt { id, count, .. }: Receipt) -> Result<(), Broken> {
+    /// A command of the same process that has run before this one, among those from `first` on.
+    fn overtaker(&self, id: u64, first: u64) -> Option<u64> {
         let command = &self.commands[id as usize];
-        let has_overtaken = |it: &Command| {
-            it.process == command.process && it.ran_as.is_some_and(|theirs| theirs < count)
-        };
-        match self.commands[id as usize..].iter().position(has_overtaken) {
-            Some(later) if command.keeps_order => Err((
-                Promise::Ordered,
-                format!("command {} has overtaken command {id}", id + later as u64),
-            )),
+        (first..self.submitted()).find(|other| {
+            let other = &self.commands[*other as usize];
+            other.process == command.process
+                && other.ran_as.is_some()
+                && other.ran_as < command.ran_as
+        })
+    }
+
+    /// A command that ends without a result may run late, so only the others are checked.
+    fn check_order(&self, hosts: &Hosts<'_>, Receipt { id, .. }: Receipt) -> Result<(), Broken> {
+        let Command { order, process, .. } = self.commands[id as usize];
+        let yields = order == Order::Yields && self.by_node[&process.0].may_reorder;
+        match self.overtaker(id, id) {
+            Some(later)
+                if order != Order::Any && !hosts.exempts(Exemption::NewestFirst, yields) =>
+            {
+                Err((
+                    Promise::Ordered,
+                    format!("command {later} has overtaken command {id}"),
+                ))
+            }
             _ => Ok(()),
         }
     }
 
     fn completed(
         &mut self,
+        hosts: &Hosts<'_>,
         node: NodeId,
         id: u64,
         result: Result<Receipt, CommandError>,
@@ -283,7 +347,7 @@ impl Clients {
             Ok(receipt) => {
                 self.have_responded.insert(node);
                 self.ran(receipt)?;
-                self.check_order(receipt)
+                self.check_order(hosts, receipt)
             }
             Err(CommandError::Refused(_)) => {
                 command.is_refused = true;

@@ -14,6 +14,8 @@ use crate::cluster::{Crash, Failure, Moment, Write};
 use crate::random::Chance;
 use crate::world::ClockRate;
 
+const TIMEOUTS_PER_FAULT: u32 = 8;
+
 fn large_write(plan: &Plan) -> Write {
     Write::pad(plan.large_write() as usize)
 }
@@ -118,6 +120,7 @@ impl Run<'_> {
             Fault::Diverge => self.clients.write(cluster, node, Write::diverge(node)),
             Fault::PacketLimit(bytes) => cluster.limit_packets(node, bytes as usize),
             Fault::ClientsLeave => self.clients.abandon(cluster, node)?,
+            Fault::ClientsTimeOut => self.time_out_clients(node)?,
             Fault::Pipeline(is_mixed) => self.pipeline(node, is_mixed)?,
         }
         Ok(())
@@ -142,6 +145,16 @@ impl Run<'_> {
         for write in writes {
             self.clients.write(&mut self.cluster, node, write);
             self.pass(Duration::ZERO)?;
+        }
+        Ok(())
+    }
+
+    fn time_out_clients(&mut self, node: NodeId) -> Result<(), Failure> {
+        for _ in 0..TIMEOUTS_PER_FAULT {
+            self.pipeline(node, false)?;
+            self.pass(self.plan.timeout() / TIMEOUTS_PER_FAULT)?;
+            let place = self.dice.below(MAX_PENDING_COMMANDS as u64) as usize;
+            self.clients.abandon_one(&mut self.cluster, node, place)?;
         }
         Ok(())
     }

@@ -57,6 +57,7 @@ pub(super) struct Plan {
     pub(super) unequal_settings: bool,
     /// Whether the operator upgrades the application and rolls it back.
     pub(super) upgrades: bool,
+    pub(super) newest_first: bool,
     /// The next seven settings need this one.
     pub(super) real_transport: bool,
     /// Whether the nodes know each other by host names.
@@ -135,6 +136,7 @@ impl Default for Plan {
             prefers_node_0: false,
             unequal_settings: false,
             upgrades: false,
+            newest_first: false,
             real_transport: false,
             has_names: false,
             carriers: Carriers::Udp,
@@ -186,6 +188,7 @@ impl Plan {
             prefers_node_0: dice.one_in(10),
             unequal_settings: false,
             upgrades: false,
+            newest_first: false,
             real_transport: false,
             has_names: false,
             carriers: Carriers::Udp,
@@ -319,6 +322,7 @@ impl Plan {
             bandwidth: self.bandwidth(),
             window: limits.packet * self.window_in_packets as usize,
             jobs: job / 20..=job,
+            newest_first: self.newest_first,
             has_unequal_settings: self.unequal_settings,
             has_names: self.has_names,
             has_key: self.has_key,

@@ -226,6 +226,8 @@ pub(super) enum Fault {
     LargeResults,
     DeleteAll,
     ClientsLeave,
+    /// For an election timeout, some clients abandon their commands and send new ones, while the others keep waiting.
+    ClientsTimeOut,
     /// The application asks the member to compact its log.
     Compact,
     /// The operator asks for a comparison.

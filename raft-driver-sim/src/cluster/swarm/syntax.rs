@@ -203,6 +203,7 @@ syntax! {
         (Fault::LargeResults) = ["large-results"],
         (Fault::DeleteAll) = ["delete-all"],
         (Fault::ClientsLeave) = ["clients-leave"],
+        (Fault::ClientsTimeOut) = ["clients-time-out"],
         (Fault::PacketLimit(bytes)) = ["packet-limit" bytes],
         (Fault::Compact) = ["compact"],
         (Fault::Compare) = ["compare"],

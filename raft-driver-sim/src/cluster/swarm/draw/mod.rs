@@ -328,6 +328,7 @@ impl<'r, 'a> Draw<'r, 'a> {
             }
             1 => Fault::LargeResults,
             2..7 => Fault::Compare,
+            7..15 => Fault::ClientsTimeOut,
             _ => return Ok(()),
         };
         self.run.perform(Step::Fault(Target::Node(node), fault))
