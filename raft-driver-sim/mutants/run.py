@@ -64,7 +64,7 @@ LAYERS = {
     "replica": (REPLICA, "all", ["replica::"]),
     "simulated-replica": (SIM, "all", ["replicated::"]),
     "lab-4": (SIM, "all", ["lab_4"]),
-    "member": (REPLICA, "unit", ["member::", "files::", "sequence::"]),
+    "member": (REPLICA, "unit", ["member::", "files::", "sequence::", "caller::"]),
     "store": (REPLICA, "all", ["kv::"]),
     "store-units": (REPLICA, "unit", ["kv::"]),
     "simulated-store": (SIM, "all", ["kv::"]),
