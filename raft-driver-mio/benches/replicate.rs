@@ -6,8 +6,10 @@
 //! ```
 //!
 //! For comparison, it first measures a bare 4 KiB append and sync. Finally, it restarts a member that lags by 1 GB. `ROW_MS` sets the
-//! duration of each row, and `PARTS` selects from `callers,futures,reads,catch-up,types`.
+//! duration of each row, and `PARTS` selects from `callers,futures,reads,catch-up,types,overload`. `NEWEST_FIRST=1` turns that setting on.
 
+#[path = "replicate/overload.rs"]
+mod overload;
 #[cfg(target_os = "linux")]
 #[path = "replicate/types.rs"]
 mod types;
@@ -58,6 +60,9 @@ fn main() {
     #[cfg(target_os = "linux")]
     if is_chosen("types") {
         types::measure(&directory.path().join("types"));
+    }
+    if is_chosen("overload") {
+        overload::measure(&directory.path().join("overload"));
     }
     let sockets = [(); 3].map(|()| UdpSocket::bind("127.0.0.1:0").expect("a port"));
     let addresses = sockets
@@ -165,6 +170,7 @@ where
     if first_start {
         settings = settings.with_start(Start::Found);
     }
+    settings.newest_first = std::env::var("NEWEST_FIRST").is_ok_and(|it| it == "1");
     // Large enough that no snapshot truncates the log.
     settings.max_log = 4 << 30;
     replicate(settings, S::default()).expect("a member")
