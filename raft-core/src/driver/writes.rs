@@ -173,7 +173,7 @@ impl<I: Copy + Ord + Add<Duration, Output = I>, E: Payload> Writes<I, E> {
             let waits = (!complete && self.holds_back(action))
                 || (after_snapshot && action.rests_on_log())
                 || (self.commits_stable(action)
-                    && !pending[..offset].iter().all(|it| passes(action, it)));
+                    && !pending.iter().take(offset).all(|it| passes(action, it)));
             after_snapshot |= matches!(action, Action::Log(LogAction::InstallSnapshot { .. }));
             !waits
         });
