@@ -4,6 +4,7 @@
 //! lowest unfinished number on. A command that waits here, which can take days if it needs a newer version, must not make them do that.
 
 use std::collections::BTreeMap;
+use std::ops::Range;
 use std::time::Duration;
 
 use crate::StateMachine;
@@ -17,9 +18,8 @@ pub(crate) struct Pending<S> {
     commands: Numbered<Waiting<S>>,
     /// Their total size.
     bytes: usize,
-    /// The tickets of those that have never been sent, each with whether it yields to newer ones, and how many of them do not.
-    unsent: Numbered<bool>,
-    unyielding: usize,
+    /// The tickets of those that have never been sent, each with its time of submission if it yields to newer ones.
+    unsent: Numbered<Option<Duration>>,
     /// The tickets of the others, by their numbers.
     sent: Numbered<u64>,
     /// The part of `sent` that must be sent again.
@@ -49,14 +49,15 @@ pub(crate) enum Choice {
     Newest(NewestFirst),
 }
 
-/// The commands that go before the newest ones, beside those that do not yield.
+/// Divides the unsent commands into three groups, by their times of submission.
 #[derive(Clone, Copy)]
 pub(crate) struct NewestFirst {
-    /// All that were submitted before this time.
+    /// These go first and in their order, together with those that do not yield. So none of the latter is overtaken.
+    pub(crate) overdue_before: Duration,
+    /// These follow, newest first.
     pub(crate) patient_before: Duration,
-    /// This many of the oldest, if they were submitted before that time.
-    pub(crate) oldest: usize,
-    pub(crate) oldest_before: Duration,
+    /// The others, again newest first, only fill the request up to this many commands.
+    pub(crate) places: usize,
 }
 
 /// The commands of a request.
@@ -91,7 +92,6 @@ impl<S: StateMachine> Pending<S> {
             commands: Numbered::new(),
             bytes: 0,
             unsent: Numbered::new(),
-            unyielding: 0,
             sent: Numbered::new(),
             repeats: Numbered::new(),
             abandoned: BTreeMap::new(),
@@ -102,8 +102,7 @@ impl<S: StateMachine> Pending<S> {
 
     pub(crate) fn check(&self) -> Result<(), Violation> {
         ensure(
-            self.commands.len() == self.unsent.len() + self.sent.len()
-                && self.unyielding <= self.unsent.len(),
+            self.commands.len() == self.unsent.len() + self.sent.len(),
             "each pending command either waits to be sent or has a number",
         )?;
         let next_repeat = self.repeats.first();
@@ -135,10 +134,24 @@ impl<S: StateMachine> Pending<S> {
         self.unsent.len() + self.repeats.len()
     }
 
+    /// When the oldest command was submitted that waits for a request, and that this version allows.
+    pub(super) fn queued_since(&self, version: u32) -> Option<Duration> {
+        let repeats = self.repeats.iter().map(|(_, ticket)| *ticket).take(1);
+        let mut unsent = self
+            .unsent
+            .iter()
+            .filter_map(|(ticket, _)| self.get(ticket));
+        let oldest = unsent.find(|it| it.command.needs <= version);
+        repeats
+            .filter_map(|it| self.get(it))
+            .chain(oldest)
+            .map(|it| it.submitted)
+            .min()
+    }
+
     pub(super) fn push(&mut self, ticket: u64, command: Prepared<S>, now: Duration) {
         self.bytes += command.size();
-        self.unsent.insert(ticket, command.yields);
-        self.unyielding += usize::from(!command.yields);
+        self.unsent.insert(ticket, command.yields.then_some(now));
         let waiting = Waiting {
             command,
             submitted: now,
@@ -147,25 +160,23 @@ impl<S: StateMachine> Pending<S> {
         self.commands.insert(ticket, waiting);
     }
 
-    fn dequeue(&mut self, ticket: u64) {
-        self.unyielding -= usize::from(self.unsent.remove(ticket) == Some(false));
-    }
-
-    pub(super) fn remove(&mut self, ticket: u64) -> Option<Waiting<S>> {
+    fn remove(&mut self, ticket: u64) -> Option<Waiting<S>> {
         let waiting = self.commands.remove(ticket)?;
         self.bytes -= waiting.command.size();
         if let Some(number) = waiting.number {
             self.sent.remove(number);
             self.repeats.remove(number);
         } else {
-            self.dequeue(ticket);
+            self.unsent.remove(ticket);
         }
         Some(waiting)
     }
 
-    pub(super) fn abandon(&mut self, ticket: u64) {
+    /// Removes a command without its result. Returns whether it may have run.
+    pub(super) fn abandon(&mut self, ticket: u64) -> bool {
         let number = self.remove(ticket).and_then(|it| it.number);
         self.abandoned.extend(number.map(|it| (it, self.last_sent)));
+        number.is_some()
     }
 
     /// The command with this number has run. Returns its ticket, if it was pending.
@@ -231,7 +242,7 @@ impl<S: StateMachine> Pending<S> {
     ) -> Sent {
         let (mut tickets, mut size) = (Vec::new(), 0);
         // Returns false once the request is full. Trying a smaller command then would let it overtake this one.
-        let mut add = |ticket| {
+        let mut add = |ticket, count| {
             let Some(waiting) = self.get(ticket).filter(|it| it.command.needs <= version) else {
                 return true;
             };
@@ -241,16 +252,18 @@ impl<S: StateMachine> Pending<S> {
             fits
         };
         let must_wait = |number| matches!(choice, Choice::RepeatsThrough(last) if number > last);
-        if self
-            .repeats
-            .iter()
-            .all(|(number, ticket)| !must_wait(number) && add(*ticket))
+        if count > 0
+            && self
+                .repeats
+                .iter()
+                .all(|(number, ticket)| !must_wait(number) && add(*ticket, count))
         {
             match choice {
                 Choice::RepeatsThrough(_) => {}
-                Choice::Oldest => _ = self.unsent.iter().all(|(ticket, _)| add(ticket)),
+                Choice::Oldest => _ = self.unsent.iter().all(|(ticket, _)| add(ticket, count)),
                 Choice::Newest(rule) => {
-                    self.newest_first(rule, count, version).all(add);
+                    self.newest_first(rule, count)
+                        .all(|(ticket, count)| add(ticket, count));
                     tickets[self.repeats.len()..].sort_unstable();
                 }
             }
@@ -258,33 +271,19 @@ impl<S: StateMachine> Pending<S> {
         self.send(tickets)
     }
 
-    /// The unsent commands, the most urgent first. One that does not yield comes before all later ones, so none of them overtakes it.
-    fn newest_first(
-        &self,
-        rule: NewestFirst,
-        count: usize,
-        version: u32,
-    ) -> impl Iterator<Item = u64> {
-        let unsent = self
-            .unsent
-            .iter()
-            .filter_map(|(it, _)| Some((it, self.get(it)?)));
-        let allowed = unsent.filter(|(_, it)| it.command.needs <= version);
-        let due = (0..count).zip(allowed).map_while(|(place, (ticket, it))| {
-            let has_share = place < rule.oldest && it.submitted < rule.oldest_before;
-            (has_share || it.submitted < rule.patient_before).then_some(ticket)
-        });
-        let last_due = due.last();
-        let is_due = move |(ticket, _): &(u64, &bool)| Some(*ticket) <= last_due;
-        // The count saves a scan of the whole queue for each request.
-        let unyielding = self.unsent.iter().filter(|it| !it.1).take(self.unyielding);
-        let newest = self.unsent.iter().rev().filter(|it| *it.1);
-        let others = unyielding.chain(newest).filter(move |it| !is_due(it));
-        self.unsent
-            .iter()
-            .take_while(is_due)
-            .chain(others)
-            .map(|(ticket, _)| ticket)
+    /// The tickets of the unsent commands, the most urgent first, each with the number of commands that its request may have.
+    fn newest_first(&self, rule: NewestFirst, count: usize) -> impl Iterator<Item = (u64, usize)> {
+        let group = |times: Range<Option<Duration>>, count| {
+            let unsent = self
+                .unsent
+                .iter()
+                .filter(move |(_, time)| times.contains(time));
+            unsent.map(move |(ticket, _)| (ticket, count))
+        };
+        let (overdue, patient) = (Some(rule.overdue_before), Some(rule.patient_before));
+        group(None..overdue, count)
+            .chain(group(overdue..patient, count).rev())
+            .chain(group(patient..Some(Duration::MAX), count.min(rule.places)).rev())
     }
 
     fn send(&mut self, mut tickets: Vec<u64>) -> Sent {
@@ -302,7 +301,7 @@ impl<S: StateMachine> Pending<S> {
                 self.last_sent += 1;
                 *slot = *waiting.number.insert(self.last_sent);
                 self.sent.insert(self.last_sent, ticket);
-                self.dequeue(ticket);
+                self.unsent.remove(ticket);
             }
         }
         sent.awaited = tickets.len();

@@ -17,7 +17,7 @@ pub(super) const COMMAND_BYTES: usize = 1_000;
 const OVERHEAD: usize = 20;
 const TICKS_PER_SECOND: u32 = 50;
 /// As for `propose_async`.
-const LONGEST_TIMEOUT: Duration = Duration::from_secs(30);
+pub(super) const LONGEST_TIMEOUT: Duration = Duration::from_secs(30);
 
 #[derive(Clone, Copy)]
 struct Call {
@@ -38,9 +38,8 @@ pub(super) struct Clients {
     arrivals: usize,
     attempts: usize,
     pub(super) submitted_bytes: u64,
-    /// The attempts that have failed, and those among them that had the longest timeout.
-    pub(super) failures: u32,
-    pub(super) patient_failures: u32,
+    /// The timeouts of the attempts that have failed.
+    pub(super) failures: Vec<Duration>,
 }
 
 impl Clients {
@@ -125,8 +124,7 @@ impl Clients {
                 .unwrap()
                 .abandon(ticket)
                 .unwrap_err();
-            self.failures += 1;
-            self.patient_failures += u32::from(call.timeout == LONGEST_TIMEOUT);
+            self.failures.push(call.timeout);
             if let Some(retries) = call.retries.checked_sub(1) {
                 self.attempt(cluster, Call { retries, ..call });
             }

@@ -8,7 +8,7 @@ use raft_replica::files::Dir;
 use raft_replica::member::Admin;
 
 use super::helpers::{Nodes, T, VOTERS, bootstrap_with, leader, others, write};
-use clients::{CAPACITY, COMMAND_BYTES, Clients, SECOND};
+use clients::{CAPACITY, COMMAND_BYTES, Clients, LONGEST_TIMEOUT, SECOND};
 
 /// The log grows by at most this multiple of the bytes that clients have submitted.
 const MAX_LOG_GROWTH: u64 = 2;
@@ -44,7 +44,7 @@ struct Policy {
 const NEWEST_FIRST: Policy = Policy {
     newest_first: true,
     retries: 2,
-    recovery: Some(12),
+    recovery: Some(15),
 };
 const NO_RETRIES: Policy = Policy {
     newest_first: false,
@@ -104,6 +104,17 @@ impl Service {
         }
     }
 
+    /// Cuts the clients' member off, and then returns the longest timeout that still expires after another 10 s.
+    fn failures_after_outage(&mut self, rate: u32, seconds: u32) -> Option<Duration> {
+        self.cluster.partition(&self.clients.nodes);
+        self.offer(rate, seconds);
+        self.cluster.partition(&[]);
+        self.offer(rate, 10);
+        self.clients.failures.clear();
+        self.offer(rate, 10);
+        self.clients.failures.iter().copied().max()
+    }
+
     /// Returns when the trigger has ended.
     fn suffer(&mut self, trigger: Trigger) {
         let leader = self.cluster.leader().unwrap();
@@ -144,9 +155,9 @@ impl Service {
     fn recovery(&mut self, rate: u32, limit: u32) -> Option<u32> {
         let mut last_failure = 0;
         for second in 1..=limit + QUIET_SECONDS {
-            let before = self.clients.failures;
+            self.clients.failures.clear();
             self.offer(rate, 1);
-            if self.clients.failures > before {
+            if !self.clients.failures.is_empty() {
                 last_failure = second;
             } else if second == last_failure + QUIET_SECONDS {
                 return Some(last_failure);
@@ -170,7 +181,7 @@ impl Service {
 fn check(trigger: Trigger, place: Place, timeouts: &'static [Duration], policy: Policy) {
     let mut service = Service::new(place, timeouts, policy);
     service.offer(USUAL_RATE, 1);
-    assert_eq!(service.clients.failures, 0);
+    assert_eq!(service.clients.failures, []);
     service.suffer(trigger);
     let recovery = service.recovery(USUAL_RATE, policy.recovery.unwrap_or(10));
     let (logged, submitted) = (service.log_bytes(), service.clients.submitted_bytes);
@@ -222,7 +233,10 @@ fn most_of_the_capacity_serves_clients_that_still_wait_and_all_patient_ones_in_c
                 format!("{load} times the capacity, {place:?}, {timeouts:?}: {served} per second");
             println!("{row}");
             assert!(served >= CAPACITY * 3 / 4, "{row}");
-            assert_eq!(service.clients.patient_failures, 0, "{row}");
+            assert!(
+                !service.clients.failures.contains(&LONGEST_TIMEOUT),
+                "{row}"
+            );
         }
     }
 }
@@ -246,12 +260,27 @@ fn the_window_opens_again_on_disks_that_stay_slow() {
 
 #[test]
 fn patient_clients_that_have_timed_out_in_an_outage_are_served_in_the_overload_after_it() {
-    let mut service = Service::new(Place::Follower, EQUAL, NEWEST_FIRST);
-    service.cluster.partition(&service.clients.nodes);
-    service.offer(USUAL_RATE, 35);
-    service.cluster.partition(&[]);
-    service.offer(2 * CAPACITY, 10);
-    let failures = service.clients.patient_failures;
-    service.offer(2 * CAPACITY, 35);
-    assert!(failures > 0 && service.clients.patient_failures == failures);
+    const TIMEOUTS: &[Duration] = &[SECOND, SECOND, SECOND, Duration::from_secs(5)];
+    let mut service = Service::new(
+        Place::Follower,
+        TIMEOUTS,
+        Policy {
+            retries: 0,
+            ..NEWEST_FIRST
+        },
+    );
+    assert_eq!(service.failures_after_outage(2 * CAPACITY, 7), Some(SECOND));
+}
+
+#[test]
+fn clients_that_leave_before_any_result_can_arrive_make_no_others_fail() {
+    const HOPELESS: Duration = Duration::from_millis(100);
+    let mut service = Service::new(Place::Follower, &[HOPELESS, SECOND, SECOND], NEWEST_FIRST);
+    for node in VOTERS {
+        service.cluster.set_apply_time(node, Duration::ZERO);
+    }
+    service.set_sync_time(HOPELESS);
+    service.offer(CAPACITY, 10);
+    assert_eq!(service.clients.failures.iter().max(), Some(&HOPELESS));
+    assert_eq!(service.failures_after_outage(CAPACITY, 3), Some(HOPELESS));
 }
