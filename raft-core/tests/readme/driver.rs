@@ -15,7 +15,7 @@ fn run(
     id: NodeId, voters: &[NodeId], rng: impl rand_core::Rng,
     inbox: Receiver<Input>, send: impl Fn(NodeId, Input), mut apply: impl FnMut(&str),
 ) -> Result<(), Box<dyn Error>> {
-    // First start only. On a restart, load the state and replay each `log.write`.
+    // First start only. On a restart, sync the files, load the state and replay each `log.write`.
     let (state, mut log) = (HardState::first_boot(), MemoryLog::new(Membership::new(voters)?));
     let mut node = Node::restore_with_log(Config::new(id, Options::default())?, state, log.stored()?, rng)?;
     let mut applied = LogIndex(0);
