@@ -7,6 +7,8 @@ use crate::{At, Error};
 
 /// Transactions in Rust, which every member runs. Usually this is an enum with a variant for each. `()` stands for none.
 ///
+/// A field that serde skips when it serializes reaches [`run`](Procedure::run) as its default, without an error.
+///
 /// ```
 /// use raft_rusqlite::{At, Connection, Error, Procedure};
 ///
