@@ -17,14 +17,21 @@ use raft_driver_mio::{At, NodeId, Settings, Start, StateMachine, replicate};
 use serde::{Deserialize, Serialize};
 
 #[derive(Clone, Default, Serialize, Deserialize)]
-struct Visits(BTreeMap<String, u64>);
+struct Visits {
+    pages: BTreeMap<String, u64>,
+}
+
+#[derive(Clone, Serialize, Deserialize)]
+enum Command {
+    Visit { page: String },
+}
 
 impl StateMachine for Visits {
-    type Command = String;
+    type Command = Command;
     type Answer = u64;
 
-    fn apply(&mut self, page: String, _: &At) -> u64 {
-        let visits = self.0.entry(page).or_default();
+    fn apply(&mut self, Command::Visit { page }: Command, _: &At) -> u64 {
+        let visits = self.pages.entry(page).or_default();
         *visits += 1;
         *visits
     }
@@ -50,8 +57,8 @@ pub(crate) fn run(id: u64, base_port: u16) -> Result<(), Box<dyn Error>> {
     println!("type the name of a page");
     for page in std::io::stdin().lines() {
         let page = page?;
-        let count = visits.propose(page.clone())?;
-        let pages = visits.read(|visits| visits.0.len())?;
+        let count = visits.propose(Command::Visit { page: page.clone() })?;
+        let pages = visits.read(|visits| visits.pages.len())?;
         println!("{page} has {count} visits. There are {pages} pages");
     }
     Ok(())

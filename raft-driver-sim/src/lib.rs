@@ -18,21 +18,28 @@
 //!
 //! /// Counts the visits to each page.
 //! #[derive(Clone, Default, Serialize, Deserialize)]
-//! struct Visits(BTreeMap<String, u64>);
+//! struct Visits {
+//!     pages: BTreeMap<String, u64>,
+//! }
+//!
+//! #[derive(Clone, Serialize, Deserialize)]
+//! enum Command {
+//!     Visit { page: String },
+//! }
 //!
 //! impl StateMachine for Visits {
-//!     type Command = String;
+//!     type Command = Command;
 //!     type Answer = u64;
 //!
-//!     fn apply(&mut self, page: String, _: &At) -> u64 {
-//!         let count = self.0.entry(page).or_default();
+//!     fn apply(&mut self, Command::Visit { page }: Command, _: &At) -> u64 {
+//!         let count = self.pages.entry(page).or_default();
 //!         *count += 1;
 //!         *count
 //!     }
 //! }
 //!
-//! let random_page = |random: &mut Random| format!("page {}", random.below(5));
-//! check(Visits::default(), random_page, 0..3).unwrap();
+//! let visit = |random: &mut Random| Command::Visit { page: format!("page {}", random.below(5)) };
+//! check(Visits::default(), visit, 0..3).unwrap();
 //! ```
 //!
 //! With [`Check`], the generator also sees the state, so it can use the ids that your state machine hands out. It checks your own

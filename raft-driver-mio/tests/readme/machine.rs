@@ -1,12 +1,19 @@
 #[derive(Clone, Default, serde::Serialize, serde::Deserialize)]
-struct Visits(BTreeMap<String, u64>);
+struct Visits {
+    pages: BTreeMap<String, u64>,
+}
+
+#[derive(Clone, serde::Serialize, serde::Deserialize)]
+enum Command {
+    Visit { page: String },
+}
 
 impl StateMachine for Visits {
-    type Command = String;
+    type Command = Command;
     type Answer = u64;
 
-    fn apply(&mut self, page: String, _: &At) -> u64 {
-        let count = self.0.entry(page).or_default();
+    fn apply(&mut self, Command::Visit { page }: Command, _: &At) -> u64 {
+        let count = self.pages.entry(page).or_default();
         *count += 1;
         *count
     }

@@ -18,10 +18,12 @@ fn main() -> Result<(), Box<dyn std::error::Error>> {
     let show_cause = || eprintln!("{}", visits.diagnosis());
 
     for page in std::io::stdin().lines() {
+        let visit = Command::Visit { page: page? };
         // Applied exactly once, after a majority has it on disk.
-        let count = visits.propose(page?).inspect_err(|_| show_cause())?;
+        let count = visits.propose(visit).inspect_err(|_| show_cause())?;
         // Reads are linearizable.
-        let pages = visits.read(|it| it.0.len()).inspect_err(|_| show_cause())?;
+        let pages = visits.read(|it| it.pages.len());
+        let pages = pages.inspect_err(|_| show_cause())?;
         println!("visit {count}, {pages} pages");
     }
     Ok(())
