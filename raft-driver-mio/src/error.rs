@@ -58,7 +58,8 @@ pub enum StartError {
     Log(raft_core::LogError),
     /// The state machine cannot be opened, or its snapshot cannot be read.
     #[error(
-        "the state cannot be opened: {0}; if its type has a new field, mark the field with #[serde(default)]"
+        "the state cannot be opened: {0}; if its type has a new field, mark the field with #[serde(default)]; but a default \
+         loses the data of a renamed or moved field, so keep its stored name with #[serde(rename)], and its place"
     )]
     State(io::Error),
     /// A system call failed. The text names it, and what the node needs it for.
@@ -149,6 +150,9 @@ pub enum SettingsError {
     /// The settings contradict the data directory.
     #[error("{0}")]
     Conflict(Conflict),
+    /// This [environment variable](crate::Settings::from_env) is missing or wrong. The second field has the cause and the remedy.
+    #[error("{0}: {1}")]
+    Variable(String, String),
 }
 
 impl From<ConfigError> for SettingsError {

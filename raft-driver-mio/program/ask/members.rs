@@ -10,13 +10,13 @@ use raft_core::NodeId;
 use raft_driver_mio::control::Request;
 use raft_driver_mio::control::client::{self, AskError};
 use raft_driver_mio::duration;
+use raft_driver_mio::input::parse_id;
+use raft_driver_mio::input::peers::{Peer, parse_peer};
 use raft_driver_mio::raft_replica::member::{Admin, ChangePlan};
 use raft_driver_mio::{ChangeError, MemberChange, Step};
 
 use super::survey::Survey;
 use super::{Failure, NO, TIMED_OUT, Target, overview};
-use crate::member::options::parse_id;
-use crate::member::peers::{Peer, parse_peer};
 
 /// The interval at which a change request is repeated.
 const POLL_INTERVAL: Duration = Duration::from_millis(50);

@@ -8,11 +8,11 @@ use raft_core::{NodeId, RoleKind, Term};
 use raft_driver_mio::control::Request;
 use raft_driver_mio::control::client::{self, AskError};
 use raft_driver_mio::duration;
+use raft_driver_mio::input::parse_id;
 use serde_json::Value;
 
 use super::changes::Changes;
 use super::{Failure, NO, TIMED_OUT, Target};
-use crate::member::options::parse_id;
 
 /// Transfer leadership from this node to another
 ///

@@ -5,26 +5,7 @@ pub(crate) mod encoding;
 pub(crate) mod file;
 pub(crate) mod path;
 
-/// Parses a boolean from an environment variable or the configuration file.
-pub(crate) fn switch(text: &str) -> Result<bool, String> {
-    match &*text.trim().to_ascii_lowercase() {
-        "true" | "1" | "yes" | "on" => Ok(true),
-        "false" | "0" | "no" | "off" => Ok(false),
-        _ => Err("expected true or false (or 1, yes, on; 0, no, off)".to_owned()),
-    }
-}
-
-/// Parses a value, ignoring surrounding whitespace. An environment file with CRLF line endings leaves a CR in each value.
-pub(crate) fn trimmed<T: std::str::FromStr>(text: &str) -> Result<T, T::Err> {
-    text.trim().parse()
-}
-
-/// Parses a list separated by commas or spaces. Spaces around `=` are not separators.
-pub(crate) fn list<T>(text: &str, item: fn(&str) -> Result<T, String>) -> Result<Box<[T]>, String> {
-    let text = text.split('=').map(str::trim).collect::<Vec<_>>().join("=");
-    let items = text.split(|c: char| c == ',' || c.is_whitespace());
-    items.filter(|text| !text.is_empty()).map(item).collect()
-}
+pub(crate) use raft_driver_mio::input::{list, switch, trimmed};
 
 /// Parses a positive number of bytes, with an optional unit.
 pub(crate) fn size(text: &str) -> Result<usize, String> {

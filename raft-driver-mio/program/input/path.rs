@@ -1,19 +1,18 @@
-//! Expands `~` and `$NAME` in paths, because no shell does so in a configuration file or in `--state-dir=~/raft`.
+//! Paths in options, in which `~` and `$NAME` are expanded.
 
-use std::ffi::OsString;
-use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
 
 use clap::builder::{PathBufValueParser, TypedValueParser};
+use raft_driver_mio::input::path::{self, variable};
 
 /// A value parser that expands the path while the options are parsed.
 pub(crate) fn parser() -> impl TypedValueParser<Value = PathBuf> {
-    PathBufValueParser::new().try_map(|path| expand_with(&path, &variable))
+    PathBufValueParser::new().try_map(|path| path::expand(&path))
 }
 
 /// Expands the path that was given for `option`.
 pub(crate) fn expand(option: &str, path: &Path) -> Result<PathBuf, String> {
-    expand_with(path, &variable).map_err(|error| format!("{option}: {}: {error}", path.display()))
+    path::expand(path).map_err(|error| format!("{option}: {}: {error}", path.display()))
 }
 
 /// Whether the path starts with a variable that systemd sets for services, and that is not set in this process.
@@ -25,116 +24,4 @@ pub(crate) fn requires_systemd(path: &Path) -> bool {
             (path.starts_with(format!("${name}")) || path.starts_with(format!("${{{name}}}")))
                 && variable(&name).is_none()
         })
-}
-
-/// Treats an empty variable as unset, so that `$NAME/raft` does not become `/raft`.
-fn variable(name: &str) -> Option<OsString> {
-    std::env::var_os(name).filter(|value| !value.is_empty())
-}
-
-type Variables<'a> = &'a dyn Fn(&str) -> Option<OsString>;
-
-fn expand_with(path: &Path, variable: Variables) -> Result<PathBuf, String> {
-    let Some(text) = path.to_str() else {
-        return Ok(path.to_owned());
-    };
-    let mut expanded = OsString::new();
-    for (index, part) in text.split('/').enumerate() {
-        if index > 0 {
-            expanded.push("/");
-        }
-        let mut literal = expanded.clone();
-        literal.push(part);
-        // Prefer an existing file or directory with this literal name, because it may hold a node's state.
-        let found = Path::new(&literal).symlink_metadata();
-        let is_hidden =
-            |error: std::io::Error| index > 0 && error.kind() == ErrorKind::PermissionDenied;
-        if found.map_or_else(is_hidden, |_| true) {
-            expanded = literal;
-            continue;
-        }
-        match part.trim_end_matches('\r') {
-            "~" if index == 0 => expanded.push(variable("HOME").ok_or_else(|| unset("HOME"))?),
-            part if index == 0 && part.starts_with('~') && text.contains('/') => {
-                return Err(format!(
-                    "`{part}` cannot be expanded: use the full path of that home directory"
-                ));
-            }
-            part => expanded.push(substitute(part, variable)?),
-        }
-    }
-    Ok(expanded.into())
-}
-
-/// Replaces the variables in one path component.
-fn substitute(part: &str, variable: Variables) -> Result<OsString, String> {
-    let mut pieces = part.split('$');
-    let mut result = OsString::from(pieces.next().unwrap_or_default());
-    for piece in pieces {
-        let braced = piece
-            .strip_prefix('{')
-            .and_then(|rest| rest.split_once('}'));
-        let end = piece.find(|c: char| !c.is_ascii_alphanumeric() && c != '_');
-        let (name, rest) = braced.unwrap_or(piece.split_at(end.unwrap_or(piece.len())));
-        let is_name = name.starts_with(|c: char| c.is_ascii_alphabetic() || c == '_');
-        match is_name.then(|| variable(name)) {
-            Some(Some(value)) => result.extend([value, rest.into()]),
-            Some(None) if braced.is_some() || result.is_empty() => return Err(unset(name)),
-            // In `cost$5` or `a$b`, the dollar sign is literal.
-            _ => result.push(format!("${piece}")),
-        }
-    }
-    Ok(result)
-}
-
-fn unset(name: &str) -> String {
-    let remedy = match name {
-        "CREDENTIALS_DIRECTORY" => "let systemd set it with LoadCredential=",
-        _ => "set it",
-    };
-    format!("{name} is not set: {remedy}, or use the full path")
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    fn expanded(text: &str) -> Result<OsString, String> {
-        let variable = |name: &str| match name {
-            "HOME" => Some("/home/a b".into()),
-            "ID" => Some("7".into()),
-            "ODD" => Some("$ID".into()),
-            _ => None,
-        };
-        expand_with(Path::new(text), &variable).map(PathBuf::into_os_string)
-    }
-
-    #[test]
-    fn the_home_directory_and_variables_are_expanded_once() {
-        for (text, path) in [
-            ("~", "/home/a b"),
-            ("~/raft\r", "/home/a b/raft"),
-            ("$HOME/raft-$ID.d/", "/home/a b/raft-7.d/"),
-            ("/none/${ID}th", "/none/7th"),
-            ("$ODD", "$ID"),
-        ] {
-            assert_eq!(expanded(text), Ok(path.into()));
-        }
-    }
-
-    #[test]
-    fn other_text_stays_text() {
-        for text in [
-            "a/~/b", "~old", "old~", "cost$5", "a$b", "a$$", "${", "./é//x",
-        ] {
-            assert_eq!(expanded(text), Ok(text.into()));
-        }
-    }
-
-    #[test]
-    fn an_unknown_variable_or_user_is_refused() {
-        for text in ["$NONE/raft", "/none/$NONE", "raft-${NONE}", "~NONE/raft"] {
-            assert!(expanded(text).expect_err(text).contains("NONE"));
-        }
-    }
 }

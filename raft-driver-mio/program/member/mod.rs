@@ -12,7 +12,6 @@ mod log;
 mod members;
 mod memory;
 pub(crate) mod options;
-pub(crate) mod peers;
 mod reload;
 mod restores;
 pub(crate) mod store;
@@ -24,11 +23,11 @@ use std::io;
 use std::sync::Arc;
 use std::time::Duration;
 
-use raft_core::{Config, ConfigError};
+use raft_core::Config;
+use raft_driver_mio::input::{self, peers};
 use raft_driver_mio::kv::{self, Store};
 use raft_driver_mio::{
-    Handle, Listen, NodeError, Settings, SettingsError, StartError, StoreError, kill_budget,
-    replicate,
+    Handle, Listen, NodeError, Settings, StartError, StoreError, kill_budget, replicate,
 };
 use tracing::info;
 
@@ -233,35 +232,18 @@ pub(crate) fn time_to_kill(
 
 /// Formats the error for the command line. An invalid setting begins with the name of its option.
 pub(crate) fn explain(error: &StartError) -> String {
-    use SettingsError as Invalid;
     let StartError::Settings(invalid) = error else {
         return error.to_string();
     };
-    let option = match invalid {
-        Invalid::Core(
-            ConfigError::HeartbeatInterval { .. } | ConfigError::ElectionTimeout { .. },
-        ) => {
-            return format!("{error}: adjust --heartbeat and --election-timeout")
-                .replace("heartbeat_interval", "heartbeat")
-                .replace("election_timeout", "election timeout");
-        }
-        Invalid::ClusterName(_) => "cluster",
-        Invalid::NoKey(_) => "listen",
-        Invalid::AloneWithPeers => "alone",
-        Invalid::NoPeers
-        | Invalid::ListedTwice(_)
-        | Invalid::PeerIpVersion(..)
-        | Invalid::PeerWildcard(..)
-        | Invalid::PeerHasOwnAddress(..) => "peer",
-        Invalid::Preference(_) => "prefer",
-        Invalid::TakeBackWithoutPreference => "take-back",
-        Invalid::KillDelay(_) => "kill-delay",
-        Invalid::ScalingWithoutAuto
-        | Invalid::ScalingTooFast(..)
-        | Invalid::ScalingWithoutAddress(_) => "auto-scale",
-        _ => return error.to_string(),
-    };
-    format!("{option}: {error}")
+    if input::is_about_timing(invalid) {
+        return format!("{error}: adjust --heartbeat and --election-timeout")
+            .replace("heartbeat_interval", "heartbeat")
+            .replace("election_timeout", "election timeout");
+    }
+    match input::option_of(invalid) {
+        Some(option) => format!("{option}: {error}"),
+        None => error.to_string(),
+    }
 }
 
 /// The exit status for the error. It is [`EX_CONFIG`] if the configuration or state is wrong, so that a restart would not help.

@@ -1,10 +1,10 @@
 //! The options of a member, on the command line, in the environment and in the file of `--config`.
 
-use std::collections::BTreeMap;
 use std::path::PathBuf;
 use std::time::Duration;
 
 use raft_core::{NodeId, Options as CoreOptions};
+use raft_driver_mio::input::parse_id;
 use raft_driver_mio::{Settings, Start, duration};
 
 use super::keys;
@@ -146,13 +146,11 @@ impl Options {
     /// The settings of the node. Reads the key file.
     pub(crate) fn settings(&self) -> Result<Settings, String> {
         let mut peers = self.peer.concat();
-        if self.auto_scale.is_some() {
-            let next = peers::next_in_series(&peers, &peers::this_host());
-            peers.extend(next.filter(|(id, _)| self.id.is_none_or(|own| own == id.0)));
-        }
-        let id = match self.id {
-            Some(id) => NodeId(id),
-            None => peers::own_id(&peers, &peers::this_host())?,
+        let Some(id) = peers::identify(&mut peers, self.id, self.auto_scale.is_some()) else {
+            let host = peers::this_host();
+            return Err(format!(
+                "id: missing: pass --id, set `id` in the --config file, or list exactly one --peer with this host's name, {host}"
+            ));
         };
         let listen = self.listen(id, &peers)?.socket_address();
         let state_dir = path::expand("state-dir", required(self.state_dir.as_ref(), "state-dir")?)?;
@@ -205,8 +203,7 @@ impl Options {
 
     /// The listen address of node `id`, which is this one.
     pub(super) fn listen(&self, id: NodeId, peers: &[Peer]) -> Result<Listen, String> {
-        let mut own = peers.iter().filter(|(it, _)| *it == id);
-        let listed = own.find_map(|(_, address)| Listen::of_peer(address));
+        let listed = peers::listed_address(peers, id);
         required(self.listen.clone().or(listed), "listen")
     }
 
@@ -225,17 +222,7 @@ impl Options {
                  it with --http-public"
             ));
         }
-        let mut seen = BTreeMap::new();
-        for (id, address) in self.peer.iter().flatten() {
-            if let Some(other) = seen.insert(address.to_string(), id)
-                && other != id
-            {
-                return Err(format!(
-                    "peer: nodes {other} and {id} have the same address, {address}"
-                ));
-            }
-        }
-        Ok(())
+        peers::check_distinct(&self.peer.concat()).map_err(|error| format!("peer: {error}"))
     }
 }
 
@@ -254,9 +241,4 @@ fn parse_level(text: &str) -> Result<tracing::Level, &'static str> {
 
 fn parse_format(text: &str) -> Result<Format, &'static str> {
     clap::ValueEnum::from_str(text.trim(), true).map_err(|_| "expected logfmt or json")
-}
-
-pub(crate) fn parse_id(text: &str) -> Result<u64, String> {
-    let error = |_| format!("`{text}` is not a valid node id: use a number, such as 2");
-    text.trim().parse().map_err(error)
 }

@@ -122,3 +122,11 @@ pub(crate) fn check_private(
     }
     Ok(())
 }
+
+#[cfg(feature = "replication")]
+pub(crate) fn host_name() -> String {
+    rustix::system::uname()
+        .nodename()
+        .to_string_lossy()
+        .into_owned()
+}

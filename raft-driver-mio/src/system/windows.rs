@@ -121,3 +121,8 @@ fn warn_unprotected(path: &Path) {
     let remedy = "on Windows, access to a key file is neither restricted nor checked: keep it in a folder that only this user can read";
     warn!(event = "key_file_unprotected", path = %path.display(), remedy);
 }
+
+#[cfg(feature = "replication")]
+pub(crate) fn host_name() -> String {
+    std::env::var("COMPUTERNAME").unwrap_or_default()
+}

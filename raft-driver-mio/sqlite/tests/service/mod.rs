@@ -15,7 +15,7 @@ use crate::cluster::{Client, NODES, until};
 #[cfg(any())]
 mod program;
 
-/// Set in the processes that run the service.
+/// Set in the processes that run the service, to its arguments.
 const RUN_SERVICE: &str = "TEST_MANUAL_SERVICE";
 
 mod printed {
@@ -24,31 +24,30 @@ mod printed {
     #[test]
     #[ignore = "another test runs it as a process"]
     fn process() -> Result<(), Box<dyn Error>> {
-        std::env::var_os(super::RUN_SERVICE).map_or(Ok(()), |_| main())
-    }
-
-    pub(super) fn visits_in(backup: &std::path::Path) -> u64 {
-        let dir = tempfile::tempdir().unwrap();
-        let socket = super::UdpSocket::bind("127.0.0.1:0").unwrap();
-        let mut settings = Settings::new("restored", NodeId(1), socket, dir.path());
-        settings.alone = true;
-        let node = raft_driver_mio::restore(settings, Visits::default(), backup).unwrap();
-        node.read(|it| it.0.values().sum()).unwrap()
+        // `main` would see the arguments of the test harness.
+        let _ = main;
+        let words = |it: String| Vec::from_iter(it.lines().map(str::to_owned));
+        std::env::var(super::RUN_SERVICE).map_or(Ok(()), |it| serve(&words(it)))
     }
 }
 
 struct Process(Child);
 
 impl Process {
-    fn start(root: &Path, host: Ipv4Addr, id: u16) -> Process {
+    fn start(root: &Path, host: Ipv4Addr, id: u16, changes: &[(&str, &str)]) -> Process {
         let address = |id: u16| format!("{host}:{}", 7500 + id);
         let peers = NODES.map(|id| format!("{id}={}", address(id)));
         let child = Command::new(env::current_exe().unwrap())
             .args(["--ignored", "--exact", "service::printed::process"])
-            .envs([(RUN_SERVICE, ""), ("KEY_FILE", "key"), ("BACKUP_DIR", ".")])
-            .envs(["NODE_ID", "DATA_DIR"].map(|name| (name, id.to_string())))
-            .envs(["LISTEN", "HTTP"].map(|name| (name, address(id))))
-            .env("PEERS", peers.join(","))
+            .envs([
+                (RUN_SERVICE, ""),
+                ("RAFT_KEY_FILE", "key"),
+                ("BACKUP_DIR", "."),
+            ])
+            .envs(["RAFT_ID", "RAFT_STATE_DIR"].map(|name| (name, id.to_string())))
+            .envs(["RAFT_LISTEN", "HTTP"].map(|name| (name, address(id))))
+            .env("RAFT_PEER", peers.join(","))
+            .envs(changes.iter().copied())
             .current_dir(root)
             .stdout(Stdio::null())
             .spawn();
@@ -92,7 +91,7 @@ fn the_service_becomes_ready_serves_takes_backups_and_stops_in_order() {
     let client = Client(Ipv4Addr::new(127, high, low, 1));
     let root = tempfile::tempdir().unwrap();
     Keyring::write_new(&root.path().join("key")).unwrap();
-    let start = |id| Process::start(root.path(), client.0, id);
+    let start = |id| Process::start(root.path(), client.0, id, &[]);
     let get = |id, path| until(|| client.call(id, path, "").ok());
     let await_readiness = |id, code| until(|| (get(id, "/readyz").0 == code).then_some(()));
     let visit = |id| client.call(id, "/visits/home", "{}").unwrap();
@@ -113,7 +112,17 @@ fn the_service_becomes_ready_serves_takes_backups_and_stops_in_order() {
     until(|| (clock() > taken).then_some(()));
     let first = start(1);
     let [_, latest] = backups(root.path());
-    assert_eq!([empty, latest].map(|it| printed::visits_in(&it)), [0, 2]);
+    for (id, backup, count) in [(4, empty, "0"), (5, latest, "2")] {
+        let args = format!("restore\n{}", backup.display());
+        let alone = [
+            (RUN_SERVICE, &*args),
+            ("RAFT_CLUSTER", "restored"),
+            ("RAFT_PEER", ""),
+            ("RAFT_ALONE", "true"),
+        ];
+        let _restored = Process::start(root.path(), client.0, id, &alone);
+        assert_eq!(get(id, "/visits/home"), (200, count.into()));
+    }
 
     second.stop(Signal::INT);
     third.stop(Signal::TERM);

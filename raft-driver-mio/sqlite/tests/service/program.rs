@@ -1,6 +1,5 @@
 use std::collections::BTreeMap;
 use std::error::Error;
-use std::net::SocketAddr;
 use std::path::PathBuf;
 use std::time::{Duration, SystemTime};
 
@@ -8,7 +7,7 @@ use axum::extract::{Path, State};
 use axum::http::StatusCode;
 use axum::{Router, routing::get};
 use raft_driver_mio::{
-    At, CommandError, Keyring, NodeId, Replicated, Settings, Start, StateMachine, Work, replicate,
+    At, CommandError, Replicated, Settings, Start, StateMachine, Work, replicate, restore,
 };
 use tokio::signal::unix::{SignalKind, signal};
 
@@ -18,14 +17,21 @@ const BACKUP_RETRY: Duration = Duration::from_secs(60);
 const DRAIN_TIMEOUT: Duration = Duration::from_secs(10);
 
 #[derive(Clone, Default, serde::Serialize, serde::Deserialize)]
-struct Visits(BTreeMap<String, u64>);
+struct Visits {
+    pages: BTreeMap<String, u64>,
+}
+
+#[derive(Clone, serde::Serialize, serde::Deserialize)]
+enum Command {
+    Visit { page: String },
+}
 
 impl StateMachine for Visits {
-    type Command = String;
+    type Command = Command;
     type Answer = u64;
 
-    fn apply(&mut self, page: String, _: &At) -> u64 {
-        let count = self.0.entry(page).or_default();
+    fn apply(&mut self, Command::Visit { page }: Command, _: &At) -> u64 {
+        let count = self.pages.entry(page).or_default();
         *count += 1;
         *count
     }
@@ -44,12 +50,12 @@ fn failure(node: &Node, error: CommandError) -> (StatusCode, String) {
 }
 
 async fn visit(State(node): State<Node>, Path(page): Path<String>) -> Response {
-    let count = node.propose_async(page).await;
+    let count = node.propose_async(Command::Visit { page }).await;
     Ok(count.map_err(|it| failure(&node, it))?.to_string())
 }
 
 async fn count(State(node): State<Node>, Path(page): Path<String>) -> Response {
-    let count = node.read_async(|it| it.0.get(&page).copied()).await;
+    let count = node.read_async(|it| it.pages.get(&page).copied()).await;
     let count = count.map_err(|it| failure(&node, CommandError::Refused(it)))?;
     Ok(count.unwrap_or(0).to_string())
 }
@@ -86,26 +92,33 @@ fn variable(name: &str) -> Result<String, String> {
 }
 
 fn settings() -> Result<Settings, Box<dyn Error>> {
-    let id = NodeId(variable("NODE_ID")?.parse()?);
-    let listen: SocketAddr = variable("LISTEN")?.parse()?;
-    let mut settings = Settings::new("visits", id, listen, variable("DATA_DIR")?);
-    for peer in variable("PEERS")?.split(',') {
-        let (id, address) = peer.split_once('=').ok_or("PEERS: expected ID=ADDRESS")?;
-        settings.peers.push((NodeId(id.parse()?), address.parse()?));
-    }
-    settings.keys = Some(Keyring::read(variable("KEY_FILE")?.as_ref())?);
+    let mut settings = Settings::from_env()?;
     settings.control_socket = true;
+    settings.newest_first = true;
     Ok(settings.with_start(Start::Auto))
 }
 
+fn start(args: &[String]) -> Result<Node, Box<dyn Error>> {
+    let state = Visits::default();
+    match args {
+        [] => Ok(replicate(settings()?, state)?),
+        [word, backup] if word == "restore" => Ok(restore(settings()?, state, backup)?),
+        _ => Err("usage: visits [restore BACKUP]".into()),
+    }
+}
+
+fn main() -> Result<(), Box<dyn Error>> {
+    serve(&Vec::from_iter(std::env::args().skip(1)))
+}
+
 #[tokio::main]
-async fn main() -> Result<(), Box<dyn Error>> {
+async fn serve(args: &[String]) -> Result<(), Box<dyn Error>> {
     tracing_subscriber::fmt().init();
     let mut terminate = signal(SignalKind::terminate())?;
     let mut interrupt = signal(SignalKind::interrupt())?;
     let backups = PathBuf::from(variable("BACKUP_DIR")?);
     let listener = tokio::net::TcpListener::bind(variable("HTTP")?).await?;
-    let node = replicate(settings()?, Visits::default())?;
+    let node = start(args)?;
 
     let routes = Router::new()
         .route("/visits/{page}", get(count).post(visit))

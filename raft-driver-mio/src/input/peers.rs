@@ -1,42 +1,69 @@
 //! The list of peers, and how a host finds itself in it.
 
+use std::collections::BTreeMap;
 use std::net::IpAddr;
 
 use raft_core::NodeId;
-use raft_driver_mio::PeerAddress;
 
-pub(crate) type Peer = (NodeId, PeerAddress);
+use super::address::Listen;
+use crate::PeerAddress;
 
-pub(super) fn this_host() -> String {
-    rustix::system::uname()
-        .nodename()
-        .to_string_lossy()
-        .into_owned()
+pub type Peer = (NodeId, PeerAddress);
+
+pub fn this_host() -> String {
+    crate::system::host_name()
+}
+
+/// The id of this node: the given one, or else that of its host. With automatic scaling, an unlisted host is added to the peers.
+pub fn identify(peers: &mut Vec<Peer>, given: Option<u64>, scales: bool) -> Option<NodeId> {
+    if scales {
+        let next = next_in_series(peers, &this_host());
+        peers.extend(next.filter(|(id, _)| given.is_none_or(|own| own == id.0)));
+    }
+    given.map(NodeId).or_else(|| own_id(peers, &this_host()))
+}
+
+/// The address that the peers list for a node, unless it is a host name.
+pub fn listed_address(peers: &[Peer], id: NodeId) -> Option<Listen> {
+    let mut own = peers.iter().filter(|(it, _)| *it == id);
+    own.find_map(|(_, address)| Listen::of_peer(address))
+}
+
+pub fn check_distinct(peers: &[Peer]) -> Result<(), String> {
+    let mut seen = BTreeMap::new();
+    for (id, address) in peers {
+        if let Some(other) = seen.insert(address.to_string(), id)
+            && other != id
+        {
+            return Err(format!(
+                "nodes {other} and {id} have the same address, {address}: give each its own"
+            ));
+        }
+    }
+    Ok(())
 }
 
 /// Whether `HOST:PORT` refers to this host. Either name may have additional labels, so the pod `raft-0` matches `raft-0.raft:7400`.
-pub(super) fn is_at(address: &str, host: &str) -> bool {
+pub fn is_at(address: &str, host: &str) -> bool {
     let name = address.rsplit_once(':').map_or(address, |(name, _)| name);
     let mut labels = name.split('.').zip(host.split('.'));
     name.parse::<IpAddr>().is_err() && labels.all(|(one, other)| one.eq_ignore_ascii_case(other))
 }
 
 /// The id of the only peer that has the name of this host.
-pub(super) fn own_id(peers: &[Peer], host: &str) -> Result<NodeId, String> {
+fn own_id(peers: &[Peer], host: &str) -> Option<NodeId> {
     let mut here = peers
         .iter()
         .filter(|(_, address)| is_at(&address.to_string(), host));
     match (here.next(), here.next()) {
-        (Some((id, _)), None) => Ok(*id),
-        _ => Err(format!(
-            "id: missing: pass --id, set `id` in the --config file, or list exactly one --peer with this host's name, {host}"
-        )),
+        (Some((id, _)), None) => Some(*id),
+        _ => None,
     }
 }
 
 /// The entry of an unlisted host whose name continues those of the peers. If each peer `N` is at `raft-N.raft:7400`, the host `raft-3` is
 /// node 3 at `raft-3.raft:7400`. So all replicas of a service can share their options.
-pub(super) fn next_in_series(peers: &[Peer], host: &str) -> Option<Peer> {
+fn next_in_series(peers: &[Peer], host: &str) -> Option<Peer> {
     let label = host.split('.').next()?.to_ascii_lowercase();
     let stem = label.trim_end_matches(|c: char| c.is_ascii_digit());
     let id: u64 = label.strip_prefix(stem)?.parse().ok()?;
@@ -51,7 +78,7 @@ pub(super) fn next_in_series(peers: &[Peer], host: &str) -> Option<Peer> {
     is_series.then_some((NodeId(id), address))
 }
 
-pub(crate) fn parse_peer(text: &str) -> Result<Peer, String> {
+pub fn parse_peer(text: &str) -> Result<Peer, String> {
     let peer = text.split_once('=');
     let Some((id, address)) =
         peer.and_then(|(id, address)| Some((id.trim().parse().ok()?, address)))
@@ -75,7 +102,7 @@ mod tests {
     fn a_host_finds_itself_by_its_name() {
         let list = "0=raft-1.raft:1 1=raft-10.raft:1 2=db.east:1 3=db.west:1 4=10.0.0.1:1 5=b:1";
         let peers = crate::input::list(list, parse_peer).expect("a list");
-        let find = |host| own_id(&peers, host).ok().map(|id| id.0);
+        let find = |host| own_id(&peers, host).map(|id| id.0);
         assert_eq!(
             ["raft-1", "RAFT-10", "db.west", "b.example"].map(find),
             [0, 1, 3, 5].map(Some)

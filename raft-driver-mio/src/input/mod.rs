@@ -1,0 +1,79 @@
+//! Parsers that the `raft` binary shares with [`Settings::from_env`](crate::Settings::from_env). They tolerate the variations that people
+//! and editors produce. Not a stable interface.
+
+pub mod address;
+pub mod path;
+pub mod peers;
+
+use std::path::Path;
+
+use raft_core::ConfigError;
+
+use crate::{Keyring, SettingsError as Invalid};
+
+/// Parses a boolean from an environment variable or the configuration file.
+pub fn switch(text: &str) -> Result<bool, String> {
+    match &*text.trim().to_ascii_lowercase() {
+        "true" | "1" | "yes" | "on" => Ok(true),
+        "false" | "0" | "no" | "off" => Ok(false),
+        _ => Err("expected true or false (or 1, yes, on; 0, no, off)".to_owned()),
+    }
+}
+
+/// Parses a value, ignoring surrounding whitespace. An environment file with CRLF line endings leaves a CR in each value.
+pub fn trimmed<T: std::str::FromStr>(text: &str) -> Result<T, T::Err> {
+    text.trim().parse()
+}
+
+/// Parses a list separated by commas or spaces. Spaces around `=` are not separators.
+pub fn list<T>(text: &str, item: fn(&str) -> Result<T, String>) -> Result<Box<[T]>, String> {
+    let text = text.split('=').map(str::trim).collect::<Vec<_>>().join("=");
+    let items = text.split(|c: char| c == ',' || c.is_whitespace());
+    items.filter(|text| !text.is_empty()).map(item).collect()
+}
+
+pub fn parse_id(text: &str) -> Result<u64, String> {
+    let error = |_| format!("`{text}` is not a valid node id: use a number, such as 2");
+    text.trim().parse().map_err(error)
+}
+
+/// Reads a key file, which may be a systemd credential.
+pub fn read_keys(path: &Path) -> Result<Keyring, String> {
+    let directory = std::env::var_os("CREDENTIALS_DIRECTORY");
+    let is_credential = directory.is_some_and(|directory| path.starts_with(directory));
+    let keys = if is_credential {
+        Keyring::read_credential(path)
+    } else {
+        Keyring::read(path)
+    };
+    keys.map_err(|error| error.to_string())
+}
+
+/// Whether the heartbeat interval or the election timeout must change.
+pub fn is_about_timing(error: &Invalid) -> bool {
+    matches!(
+        error,
+        Invalid::Core(ConfigError::HeartbeatInterval { .. } | ConfigError::ElectionTimeout { .. })
+    )
+}
+
+/// The binary's name for the setting that must change.
+pub fn option_of(error: &Invalid) -> Option<&'static str> {
+    Some(match error {
+        Invalid::ClusterName(_) => "cluster",
+        Invalid::NoKey(_) => "listen",
+        Invalid::AloneWithPeers => "alone",
+        Invalid::NoPeers
+        | Invalid::ListedTwice(_)
+        | Invalid::PeerIpVersion(..)
+        | Invalid::PeerWildcard(..)
+        | Invalid::PeerHasOwnAddress(..) => "peer",
+        Invalid::Preference(_) => "prefer",
+        Invalid::TakeBackWithoutPreference => "take-back",
+        Invalid::KillDelay(_) => "kill-delay",
+        Invalid::ScalingWithoutAuto
+        | Invalid::ScalingTooFast(..)
+        | Invalid::ScalingWithoutAddress(_) => "auto-scale",
+        _ => return None,
+    })
+}
