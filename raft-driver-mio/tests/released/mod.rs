@@ -4,6 +4,7 @@ mod archive;
 mod bytes;
 mod database;
 mod directories;
+mod first_program;
 mod marks;
 mod moved;
 mod names;
