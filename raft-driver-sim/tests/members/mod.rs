@@ -107,6 +107,7 @@ scripts! {
     a_follower_whose_disk_a_snapshot_has_filled_asks_for_a_smaller_one: "full-after-snapshot" reaches StuckFollower,
     an_export_that_a_full_member_asks_for_makes_way_for_a_newer_one: "export-for-a-full-disk" reaches ExportDeleted,
     a_comparison_during_a_replay_skips_no_entry: "comparison-during-replay" reaches ComparisonSplitsReplay,
+    a_rejected_export_of_the_initial_state_is_replaced: "rejected-initial-export" reaches ExportRejected,
     large_results_fit_into_the_records_of_a_database: "large-results" reaches LargeResults,
     #[ignore = "slow: .ci/run runs it"]
     deletions_from_a_slow_log_do_not_hold_up_its_writes_in_ci: "deletions-on-slow-disks" reaches SlowSyncTolerated,

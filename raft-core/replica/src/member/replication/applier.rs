@@ -182,9 +182,11 @@ impl Applier {
             self.rejection = applied.rejection.take();
         }
         self.backlog = self.backlog.saturating_sub(applied.bytes);
-        self.loading
-            .retain(|position| position.index > applied.through);
         self.applied = applied;
+        // The initial state has no entry, so the applied index cannot show that it was loaded.
+        let may_fail = self.queued_loads > 0 || self.rejection.is_some() || self.awaits_space();
+        let through = Some(self.applied.through).filter(|it| it.0 > 0 || !may_fail);
+        self.loading.retain(|it| Some(it.index) > through);
     }
 
     pub(crate) fn poll(&mut self, cx: &mut Context) {
