@@ -9,7 +9,7 @@ use raft_replica::{
     Transactions, WriteImage,
 };
 
-use super::database::SimDatabase;
+use super::database::{GARBAGE, SimDatabase};
 use super::dir::SimDir;
 use super::ledger::{Ledger, Receipt, Write};
 use super::members::{Cluster, hash};
@@ -137,7 +137,13 @@ impl Storage for AnyLedger {
     }
 
     fn check(image: &mut dyn Read) -> io::Result<()> {
-        Ledger::check(image)
+        let mut bytes = Vec::new();
+        image.read_to_end(&mut bytes)?;
+        // A member cannot read the export of a real database, so it would not notice this either.
+        if bytes == GARBAGE {
+            return Ok(());
+        }
+        Ledger::check(&mut &bytes[..])
     }
 
     fn fingerprint(&self) -> io::Result<Option<u64>> {

@@ -16,7 +16,7 @@ use crate::random::Random;
 
 const FILE: &str = "database";
 /// The export of a database that does not know of its damage.
-const GARBAGE: &[u8] = b"damaged pages";
+pub(super) const GARBAGE: &[u8] = b"damaged pages";
 /// The error of an attempt to write to the database of another cluster.
 pub(super) const OVERWRITTEN: &str = "a database of another origin is overwritten";
 

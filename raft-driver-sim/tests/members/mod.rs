@@ -108,6 +108,7 @@ scripts! {
     an_export_that_a_full_member_asks_for_makes_way_for_a_newer_one: "export-for-a-full-disk" reaches ExportDeleted,
     a_comparison_during_a_replay_skips_no_entry: "comparison-during-replay" reaches ComparisonSplitsReplay,
     a_rejected_export_of_the_initial_state_is_replaced: "rejected-initial-export" reaches ExportRejected,
+    an_export_with_unnoticed_damage_is_replaced_by_that_of_a_follower: "unnoticed-damage" reaches ExportRejected,
     large_results_fit_into_the_records_of_a_database: "large-results" reaches LargeResults,
     #[ignore = "slow: .ci/run runs it"]
     deletions_from_a_slow_log_do_not_hold_up_its_writes_in_ci: "deletions-on-slow-disks" reaches SlowSyncTolerated,
