@@ -51,6 +51,8 @@ exemptions! {
     NoClusterId,
     /// `BoundedMemory`, `BoundedDisk`: this member has lost its database, and has not compacted its log with a new one yet.
     MissingDatabase,
+    /// `BoundedDisk`: the snapshots of this member hang, or have hung since it was last within the bound, so it cannot compact its log.
+    HangingSnapshot,
     /// `Ordered`: this command waits for a version, which lets later ones pass.
     AwaitsVersion,
     /// `Ordered`: this command yields to newer ones, and a client of its member has timed out with `newest_first`.

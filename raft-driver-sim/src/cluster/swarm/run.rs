@@ -1,11 +1,11 @@
 //! A running cluster with its load. Safety and bounds are checked whenever time passes.
 
 use core::time::Duration;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::panic::{AssertUnwindSafe, catch_unwind};
 
 use raft_core::NodeId;
-use raft_replica::member::{Admin, CompareSchedule};
+use raft_replica::member::{Admin, CompareSchedule, Lane};
 
 use super::aim::Aim;
 use super::clients::Clients;
@@ -83,6 +83,8 @@ pub(super) struct Run<'a> {
     pub(super) large_results: u64,
     /// The size of the pending write that fits on no disk, or 0.
     pub(super) oversized_write: u64,
+    /// The nodes with [`Exemption::HangingSnapshot`].
+    hanging_snapshots: BTreeSet<NodeId>,
     /// The leader that must keep its lease for now.
     pub(super) lease_holder: Option<NodeId>,
     /// The names of the member's rare branches.
@@ -155,6 +157,7 @@ impl<'a> Run<'a> {
             healed: 0,
             large_results: 0,
             oversized_write: 0,
+            hanging_snapshots: BTreeSet::new(),
             lease_holder: None,
             markers: &[],
             aim: Aim::default(),
@@ -365,6 +368,14 @@ impl<'a> Run<'a> {
             let member = self.cluster.member(node);
             let memory = member.map_or(0, |it| it.member().memory() as u64);
             let disk = self.cluster.disk(node).used();
+            // A database takes its checkpoints in another lane.
+            if self.cluster.host(node).stalled[Lane::Image as usize]
+                && !self.plan.has_database(node)
+            {
+                self.hanging_snapshots.insert(node);
+            } else if disk <= disk_bound {
+                self.hanging_snapshots.remove(&node);
+            }
             let uses = [
                 (Promise::BoundedMemory, memory, memory_bound),
                 (Promise::BoundedDisk, disk, disk_bound),
@@ -376,7 +387,11 @@ impl<'a> Run<'a> {
                 continue;
             };
             let cannot_compact = self.databases.cannot_compact.contains(&node);
-            if !(self.cluster).exempts(Exemption::MissingDatabase, cannot_compact) {
+            let has_hung =
+                invariant == Promise::BoundedDisk && self.hanging_snapshots.contains(&node);
+            if !(self.cluster).exempts(Exemption::MissingDatabase, cannot_compact)
+                && !(self.cluster).exempts(Exemption::HangingSnapshot, has_hung)
+            {
                 let text = format!("node {node} holds {used} bytes, and the bound is {bound}");
                 return Err(self.cluster.broken(invariant, text));
             }
