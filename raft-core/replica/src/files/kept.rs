@@ -21,7 +21,8 @@ const TEMPORARY: &str = "state.tmp";
 const SUBFOLDERS: [&str; 2] = [snapshots::FOLDER, segments::FOLDER];
 
 const ADVICE: &str = "If this folder has a file `state`, it holds the snapshot and the log with that data. Otherwise they were not kept.
-The chapter \"Upgrade your application\" of the manual says how to get the data back. Delete this folder to end the report.";
+The chapter \"Upgrade your application\" of the manual says how to get the data back.
+This may be the only copy. Delete the folder only when you no longer need the data, which ends the report.";
 
 /// How much of the log a copy includes. The log keeps growing meanwhile.
 #[derive(Clone, Copy)]

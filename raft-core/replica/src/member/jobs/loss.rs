@@ -51,17 +51,18 @@ impl Source {
     fn texts(self) -> (&'static str, &'static str) {
         match self {
             Source::Snapshot => (
-                "this release drops or changes the stored values of",
-                "stop the rollout, and restart with the previous release, or keep the stored name with #[serde(rename)]",
+                "a release has dropped or changed the stored values of",
+                "stop the rollout; unless a data directory has kept/, restart with the previous release, or keep the stored name with \
+                 #[serde(rename)]",
             ),
             Source::Backup => (
-                "this release drops or changes the backup's values of",
+                "a release has dropped or changed the backup's values of",
                 "keep the backup, and restore it again with the release that wrote it, or keep the stored name with #[serde(rename)]",
             ),
             Source::Replay => (
                 "replaying the log gives other values than before the restart for",
-                "stop the rollout, and restart with the previous release: `apply` must be deterministic, and may change \
-                 only with a new version",
+                "stop the rollout; unless a data directory has kept/, restart with the previous release: `apply` must be \
+                 deterministic, and may change only with a new version",
             ),
         }
     }

@@ -207,7 +207,7 @@ impl Snapshots {
             _ => {}
         }
         if own.kept.is_some() && !std::mem::replace(&mut own.has_logged, true) {
-            let remedy = "read the file `reason` there, follow \"Get lost data back\" in the manual, and then delete the folder";
+            let remedy = "read each file `reason` below this path, follow \"Get lost data back\" in the manual, and then delete the folder";
             warn!(event = "lost_data_on_record", node, path, remedy);
         }
     }
