@@ -10,7 +10,6 @@ pub mod frame;
 pub mod image;
 pub mod kv;
 pub mod log;
-pub mod loss;
 pub mod member;
 mod message;
 pub mod node;
@@ -38,7 +37,7 @@ pub struct Target {
 }
 
 /// All targets.
-pub const TARGETS: [Target; 14] = [
+pub const TARGETS: [Target; 13] = [
     scene::<node::Run>("node"),
     scene::<cluster::Run>("cluster"),
     scene::<figure2::Run>("figure2"),
@@ -51,7 +50,6 @@ pub const TARGETS: [Target; 14] = [
     other("scripts", kv::scripts::check),
     other("backup", backup::check),
     other("image", image::check),
-    other("loss", loss::check),
     other("member", member::check),
 ];
 

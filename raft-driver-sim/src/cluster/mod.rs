@@ -53,7 +53,6 @@ mod members;
 mod names;
 mod packets;
 mod placement;
-mod releases;
 mod replays;
 mod rollout;
 mod safety;

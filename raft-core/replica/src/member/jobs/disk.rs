@@ -144,10 +144,7 @@ impl Disk {
             }
             (Task::Image(task) | Task::BesideExport(task), _) => self.change_snapshots(task),
             (Task::Transfer(attempt, task), _) => self.transfer(attempt, task),
-            (
-                Task::Persist(..) | Task::Apply(_) | Task::MeasureDatabase | Task::RecordLastState,
-                _,
-            ) => {
+            (Task::Persist(..) | Task::Apply(_) | Task::MeasureDatabase, _) => {
                 return Done::wrong_lane();
             }
         })
@@ -260,7 +257,6 @@ impl Disk {
             task,
             is_done,
             bytes: log.bytes() + log.files().zeros(),
-            end: log.end(),
             read,
             removed,
             remaining,
@@ -315,7 +311,6 @@ impl Disk {
             ImageTask::Fingerprint(round, hash) => {
                 return Finished::Comparison(ComparisonResult::Hashed(round, hash()));
             }
-            ImageTask::Keep(task) => return Finished::Kept(Box::new(self.keep(task))),
             ImageTask::Free(entries) => drop(entries),
             ImageTask::Close(files) => drop(files),
         }

@@ -25,8 +25,6 @@ pub(super) enum Drain {
     },
     /// The member may stop.
     Finished,
-    /// The member must stop at once.
-    Aborted,
 }
 
 impl Drain {
@@ -49,7 +47,7 @@ impl Drain {
     pub(super) fn deadline(self) -> Option<Duration> {
         match self {
             Drain::Waiting { deadline } => Some(deadline),
-            Drain::NotStarted | Drain::Finished | Drain::Aborted => None,
+            Drain::NotStarted | Drain::Finished => None,
         }
     }
 
