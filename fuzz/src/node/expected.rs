@@ -5,8 +5,9 @@ use core::time::Duration;
 use std::collections::{BTreeMap, VecDeque};
 
 use raft_core::{
-    Action, Actions, Append, AppendEntries, Config, Event, Fact, Leadership, LogAction, LogIndex,
-    Membership, Message, NodeId, Protocol, Raft, RestoreError, Round, Term, Timer, TimerAction,
+    Action, Actions, Append, AppendEntries, AppendResult, Config, Event, Fact, Leadership,
+    LogAction, LogIndex, Membership, Message, NodeId, Protocol, Raft, RestoreError, Round, Term,
+    Timer, TimerAction,
 };
 use raft_driver_sim::Random;
 
@@ -186,9 +187,9 @@ impl Expected {
         let installs = |it: &Action| matches!(it, Action::Log(LogAction::InstallSnapshot { .. }));
         let appends = |it: &Action| matches!(it, Action::Log(LogAction::Append(_)));
         // A leader's message may have become a part of a later one.
-        let is_first = !passes(|it| it.rests_on_log() && request_of(it).is_none());
+        let obstacles = || earlier().filter(|it| it.rests_on_log() && request_of(it).is_none());
         let (_, writes) = self.actions[place];
-        let its_turn = self.writes.synced >= writes && is_first;
+        let its_turn = self.writes.synced >= writes && obstacles().next().is_none();
         let allowed = match action {
             _ if !action.rests_on_log() => true,
             Action::Log(LogAction::Append(_)) => !passes(installs) && !passes(appends),
@@ -201,7 +202,9 @@ impl Expected {
                 its_turn || (told && ahead)
             }
             // The caller checks that the entries are on the disk.
-            Action::Log(LogAction::Commit { .. }) => is_first,
+            Action::Log(LogAction::Commit { through }) => {
+                obstacles().all(|it| acknowledged_by(it) > Some(through.index))
+            }
             _ => its_turn,
         };
         assert!(allowed, "{action:?} does not wait its turn");
@@ -296,4 +299,16 @@ fn request_of(action: &Action) -> Option<(NodeId, AppendEntries)> {
         } => Some((to, request)),
         _ => None,
     }
+}
+
+fn acknowledged_by(action: &Action) -> Option<LogIndex> {
+    if let Action::Send {
+        message: Message::AppendEntriesResponse(response),
+        ..
+    } = action
+        && let AppendResult::Matched { through } = response.result
+    {
+        return Some(through);
+    }
+    None
 }
