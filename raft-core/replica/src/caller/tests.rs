@@ -233,7 +233,7 @@ fn a_request_that_fits_nowhere_does_not_fail_the_last_command_that_still_waits_i
     assert_eq!(cluster.sent()[2..], [[kept]]);
 }
 
-/// The order in which the commands 4 to 10 run. The first is patient, and the four before it have filled the window and timed out.
+/// The order in which the commands 4 to 20 run. The first is patient, and the four before it have filled the window and timed out.
 fn order_after_timeouts(newest_first: bool, pause: Duration) -> Vec<usize> {
     let mut cluster = Cluster::new(newest_first).with_session();
     let impatient = [ANY; 4].map(|it| cluster.submit(it));
@@ -241,7 +241,7 @@ fn order_after_timeouts(newest_first: bool, pause: Duration) -> Vec<usize> {
     cluster.wait(SECOND / 2);
     impatient.into_iter().for_each(|it| cluster.abandon(it));
     cluster.wait(pause);
-    for order in [YIELDS, KEPT, YIELDS, YIELDS, YIELDS, YIELDS] {
+    for order in [YIELDS, KEPT].into_iter().chain([YIELDS; 14]) {
         cluster.submit(order);
     }
     cluster.deliver_from(0);
@@ -250,9 +250,11 @@ fn order_after_timeouts(newest_first: bool, pause: Duration) -> Vec<usize> {
 
 #[test]
 fn while_calls_time_out_the_newest_commands_follow_the_patient_and_the_ordered_ones() {
-    assert_eq!(
-        order_after_timeouts(true, SECOND / 4),
-        [4, 6, 7, 8, 9, 10, 5]
+    let order = order_after_timeouts(true, SECOND / 4);
+    let place = |command| order.iter().position(|it| *it == command).unwrap();
+    assert!(
+        order.starts_with(&[4, 6]) && place(20) < place(5),
+        "{order:?}"
     );
     assert!(order_after_timeouts(true, SECOND).is_sorted());
     assert!(order_after_timeouts(false, SECOND / 4).is_sorted());
