@@ -10,6 +10,7 @@ pub mod frame;
 pub mod image;
 pub mod kv;
 pub mod log;
+pub mod loss;
 pub mod member;
 mod message;
 pub mod node;
@@ -37,7 +38,7 @@ pub struct Target {
 }
 
 /// All targets.
-pub const TARGETS: [Target; 13] = [
+pub const TARGETS: [Target; 14] = [
     scene::<node::Run>("node"),
     scene::<cluster::Run>("cluster"),
     scene::<figure2::Run>("figure2"),
@@ -50,6 +51,7 @@ pub const TARGETS: [Target; 13] = [
     other("scripts", kv::scripts::check),
     other("backup", backup::check),
     other("image", image::check),
+    other("loss", loss::check),
     other("member", member::check),
 ];
 

@@ -59,7 +59,8 @@ pub enum StartError {
     /// The state machine cannot be opened, or its snapshot cannot be read.
     #[error(
         "the state cannot be opened: {0}; if its type has a new field, mark the field with #[serde(default)]; but a default \
-         loses the data of a renamed or moved field, so keep its stored name with #[serde(rename)], and its place"
+         loses the data of a renamed or moved field, so keep its stored name with #[serde(rename)], and its place; if the data \
+         directory has a folder kept/, add no default, and follow \"Get lost data back\" in the manual"
     )]
     State(io::Error),
     /// A system call failed. The text names it, and what the node needs it for.

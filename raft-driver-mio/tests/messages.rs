@@ -19,10 +19,11 @@ const LIBRARIES: [&str; 5] = [
 ];
 
 /// Names in messages that are meant for the author of a program, and that the binary leaves alone.
-const LIBRARY_ONLY: [&str; 7] = [
+const LIBRARY_ONLY: [&str; 8] = [
     "Handle::diagnosis",
     "Limits::largest_packet",
     "Start::ReplaceVoters",
+    "StateMachine::DROPPED",
     "Storage::save",
     "raft_driver_mio::replicate",
     "raft_driver_sim::check",

@@ -83,7 +83,8 @@ pub(super) fn open(path: &Path, check: Check) -> io::Result<BufReader<File>> {
     file.rewind()?;
     check(&mut file).map_err(|error| match error.kind() {
         ErrorKind::InvalidData => invalid(&format!(
-            "it holds a state of another type ({error}): use the application that wrote it, or mark new fields with #[serde(default)]"
+            "it holds a state of another type ({error}): use the application that wrote it, or mark new fields with #[serde(default)]; \
+             but a default loses the data of a renamed or moved field"
         )),
         _ => error,
     })?;

@@ -3,6 +3,7 @@
 
 use crate::common::{directory, wait_until};
 
+mod lost_data;
 mod recipes;
 mod replay;
 mod testing;
@@ -23,6 +24,8 @@ mod grow;
 mod hotfix;
 #[cfg(any())]
 mod idempotency;
+#[cfg(any())]
+mod kept_data;
 #[cfg(any())]
 mod logging;
 #[cfg(any())]

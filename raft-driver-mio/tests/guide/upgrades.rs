@@ -15,6 +15,8 @@ include!("version_1.rs");
 include!("version_2.rs");
 include!("check_upgrade.rs");
 
+pub(super) use v1::{Command as Visit, Visits as Original};
+
 #[test]
 fn the_guide_shows_the_tested_code() {
     let guide = include_str!("../../docs/manual/upgrades.md");

@@ -5,14 +5,15 @@ use std::io::{self, Read};
 
 use raft_core::{ConfigError, NodeId};
 use raft_replica::{
-    At, Fingerprinter, Hashing, OnDisk, Replica, StateMachine, Storage, StoreImage, Transactions,
-    WriteImage,
+    At, Fingerprinter, Hashing, InMemory, OnDisk, Replica, StateMachine, Storage, StoreImage,
+    Transactions, WriteImage,
 };
 
 use super::database::{GARBAGE, SimDatabase};
 use super::dir::SimDir;
 use super::ledger::{Ledger, Receipt, Write};
 use super::members::{Cluster, hash};
+use super::releases::{Annotated, Release};
 use super::setup::Setup;
 use crate::world::Observer;
 
@@ -21,13 +22,13 @@ const RECORD_OVERHEAD: usize = 256;
 
 #[derive(Debug)]
 pub(super) enum AnyLedger {
-    InMemory(Ledger, NodeId),
+    InMemory(Annotated, NodeId, Release),
     Database(Box<OnDisk<SimDatabase>>),
 }
 
 #[derive(Clone, Copy)]
 pub(super) enum Kind {
-    InMemory,
+    InMemory(Release),
     Database { has_size_hint: bool },
 }
 
@@ -43,7 +44,7 @@ pub(super) fn digest(replica: &Replica<AnyLedger>) -> u64 {
 impl AnyLedger {
     pub(super) fn open(dir: &SimDir, node: NodeId, kind: Kind) -> AnyLedger {
         match kind {
-            Kind::InMemory => AnyLedger::InMemory(Ledger::default(), node),
+            Kind::InMemory(release) => AnyLedger::InMemory(Annotated::default(), node, release),
             Kind::Database { has_size_hint } => {
                 let database = SimDatabase::open(dir, node, has_size_hint);
                 AnyLedger::Database(Box::new(OnDisk::new(database)))
@@ -60,7 +61,7 @@ impl AnyLedger {
         let max_record = setup.limits.packet + RECORD_OVERHEAD;
         let open = move |_, id, dir: &SimDir| {
             let Kind::Database { has_size_hint } = kind(id) else {
-                return AnyLedger::open(dir, id, Kind::InMemory);
+                return AnyLedger::open(dir, id, kind(id));
             };
             let mut database = SimDatabase::open(dir, id, has_size_hint);
             database.max_record = max_record;
@@ -79,7 +80,7 @@ impl AnyLedger {
     /// What a reader sees.
     pub(super) fn ledger(&self) -> &Ledger {
         match self {
-            AnyLedger::InMemory(ledger, _) => ledger,
+            AnyLedger::InMemory(state, ..) => &state.ledger,
             AnyLedger::Database(database) => database.ledger(),
         }
     }
@@ -93,7 +94,10 @@ impl StateMachine for AnyLedger {
 
     fn apply(&mut self, command: Write, at: &At) -> Receipt {
         match self {
-            AnyLedger::InMemory(ledger, node) => ledger.apply(command.on(*node), at),
+            AnyLedger::InMemory(state, node, release) => {
+                state.field = *release;
+                state.apply(command.on(*node), at)
+            }
             AnyLedger::Database(database) => database.apply(command, at),
         }
     }
@@ -104,7 +108,7 @@ impl StateMachine for AnyLedger {
 
     fn size_hint(&self) -> Option<u64> {
         match self {
-            AnyLedger::InMemory(ledger, _) => ledger.size_hint(),
+            AnyLedger::InMemory(state, ..) => state.ledger.size_hint(),
             AnyLedger::Database(database) => database.size_hint(),
         }
     }
@@ -113,21 +117,21 @@ impl StateMachine for AnyLedger {
 impl Storage for AnyLedger {
     fn image(&self) -> io::Result<WriteImage> {
         match self {
-            AnyLedger::InMemory(ledger, _) => ledger.image(),
+            AnyLedger::InMemory(state, ..) => state.image(),
             AnyLedger::Database(database) => database.image(),
         }
     }
 
     fn verified_image(&self) -> Option<StoreImage> {
         match self {
-            AnyLedger::InMemory(ledger, _) => ledger.verified_image(),
+            AnyLedger::InMemory(state, ..) => state.verified_image(),
             AnyLedger::Database(_) => None,
         }
     }
 
     fn restore(&mut self, image: &mut dyn Read) -> io::Result<()> {
         match self {
-            AnyLedger::InMemory(ledger, _) => ledger.restore(image),
+            AnyLedger::InMemory(state, ..) => state.restore(image),
             AnyLedger::Database(database) => database.restore(image),
         }
     }
@@ -144,7 +148,7 @@ impl Storage for AnyLedger {
 
     fn fingerprint(&self) -> io::Result<Option<u64>> {
         match self {
-            AnyLedger::InMemory(ledger, _) => ledger.fingerprint(),
+            AnyLedger::InMemory(state, ..) => state.ledger.fingerprint(),
             AnyLedger::Database(database) => Storage::fingerprint(&**database),
         }
     }
@@ -155,6 +159,13 @@ impl Storage for AnyLedger {
 
     fn pin_fingerprint_with(&self, hashing: Hashing) -> io::Result<Option<Fingerprinter>> {
         super::divergence::pin_fingerprint(self.ledger(), hashing)
+    }
+
+    fn in_memory(&self) -> Option<InMemory<'_>> {
+        match self {
+            AnyLedger::InMemory(.., Release::Unchecked) | AnyLedger::Database(_) => None,
+            AnyLedger::InMemory(state, ..) => state.in_memory(),
+        }
     }
 
     fn holds_data(&self) -> io::Result<Option<bool>> {

@@ -16,9 +16,9 @@ const DIVERGENT_KEY: u64 = u64::MAX;
 /// A map of values, with a count and a hash of all applied commands.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Ledger {
-    count: u64,
-    chain: u64,
-    values: BTreeMap<u64, String>,
+    pub(super) count: u64,
+    pub(super) chain: u64,
+    pub(super) values: BTreeMap<u64, String>,
 }
 
 /// A command of a [`Ledger`].

@@ -53,6 +53,7 @@ mod members;
 mod names;
 mod packets;
 mod placement;
+mod releases;
 mod replays;
 mod rollout;
 mod safety;

@@ -30,7 +30,7 @@ pub(super) fn check_replay(
     }
     copy.set_capacity(u64::MAX);
     let kind = match started {
-        AnyLedger::InMemory(..) => Kind::InMemory,
+        AnyLedger::InMemory(.., release) => Kind::InMemory(*release),
         AnyLedger::Database(_) => Kind::Database {
             has_size_hint: true,
         },
@@ -109,7 +109,10 @@ mod tests {
         let end = Some(LogIndex(history.last().index.0 + 1));
         let replay = |disk: &SimDir| history.replay(AnyLedger::open(disk, node, kind), end);
 
-        let in_memory = history.replay(AnyLedger::open(&disk, node, Kind::InMemory), end);
+        let in_memory = history.replay(
+            AnyLedger::open(&disk, node, Kind::InMemory(Default::default())),
+            end,
+        );
         assert!(matches!(in_memory, Err(ReplayError::NoSnapshot)));
         for wrong in [
             cluster.disk(other).copy(),

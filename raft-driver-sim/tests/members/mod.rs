@@ -10,6 +10,7 @@ mod helpers;
 mod history;
 mod large_states;
 mod limits;
+mod lost_data;
 mod on_disk;
 mod outages;
 mod overload;

@@ -5,7 +5,7 @@
 
 use std::io::{self, ErrorKind};
 
-use super::dir::{Dir, Reader, Writer, length, read_part};
+use super::dir::{Dir, Reader, Writer, length, read_part, remove_durably};
 use super::{disk_record, founding, log_end, own, segments, snapshots, state_file};
 
 const ASIDE: &str = "aside";
@@ -163,8 +163,7 @@ pub(crate) fn delete_obsolete(dir: &dyn Dir, cluster_id: u64) -> io::Result<usiz
     let names = obsolete(dir, cluster_id)?;
     // One by one, so that a crash leaves no file without the proof of its origin.
     for name in &names {
-        dir.remove(name)?;
-        dir.sync(name.rsplit_once('/').map_or("", |(folder, _)| folder))?;
+        remove_durably(dir, name)?;
     }
     Ok(names.len())
 }

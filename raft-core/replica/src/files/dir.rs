@@ -32,6 +32,11 @@ pub trait Dir: Debug + Send + Sync {
     /// Renames a file, and replaces `to` atomically. It may move to another folder, whose own name must be durable. After a power
     /// cut the file has either name, until both folders are synced.
     fn rename(&self, from: &str, to: &str) -> io::Result<()>;
+    /// Gives a file a second name that does not exist yet, as a hard link does. After any error, the member copies the file instead.
+    #[doc(hidden)]
+    fn hard_link_file(&self, _from: &str, _to: &str) -> io::Result<()> {
+        Err(ErrorKind::Unsupported.into())
+    }
     /// Removes a file.
     fn remove(&self, name: &str) -> io::Result<()>;
     /// The names of the files and folders in a folder, in any order and without the folder's name. A missing folder has none.
@@ -80,6 +85,12 @@ pub(super) fn replace(dir: &dyn Dir, temporary: &str, name: &str, bytes: &[u8]) 
         dir.sync("")
     };
     replace().inspect_err(|_| drop(dir.remove(temporary)))
+}
+
+/// Removes a file, and syncs its folder.
+pub(super) fn remove_durably(dir: &dyn Dir, name: &str) -> io::Result<()> {
+    dir.remove(name)?;
+    dir.sync(name.rsplit_once('/').map_or("", |(folder, _)| folder))
 }
 
 /// The names in a folder, with the folder's name.

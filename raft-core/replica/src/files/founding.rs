@@ -24,9 +24,7 @@ pub(crate) fn write(dir: &dyn Dir, image: StoreImage) -> io::Result<()> {
 /// The image, if there is one: older releases wrote none.
 pub(crate) fn read(dir: &dyn Dir) -> Result<Option<impl Read + use<>>, StoreError> {
     // A damaged file has another remedy than a state of another type.
-    let checked = open(dir, NAME)
-        .and_then(check_image)
-        .and_then(|()| open(dir, NAME));
+    let checked = open(dir).and_then(check_image).and_then(|()| open(dir));
     checked.map(Some).or_else(|error| match error.kind() {
         ErrorKind::NotFound => Ok(None),
         ErrorKind::InvalidData => Err(StoreError::SnapshotDamaged(
@@ -37,9 +35,10 @@ pub(crate) fn read(dir: &dyn Dir) -> Result<Option<impl Read + use<>>, StoreErro
     })
 }
 
-fn open(dir: &dyn Dir, name: &str) -> io::Result<BufReader<Reader>> {
+/// The image, without a check of its checksums.
+pub(crate) fn open(dir: &dyn Dir) -> io::Result<impl Read + use<>> {
     Ok(BufReader::new(Reader {
-        file: dir.open(name)?,
+        file: dir.open(NAME)?,
         offset: 0,
     }))
 }

@@ -20,7 +20,7 @@ pub(super) struct LogEnd(Option<Box<dyn File>>);
 /// A segment, and its length.
 type End = (u64, u64);
 
-fn encode((segment, length): End, commit: LogPosition) -> Vec<u8> {
+pub(super) fn encode((segment, length): End, commit: LogPosition) -> Vec<u8> {
     let mut bytes = [segment, length, commit.term.0, commit.index.0]
         .map(u64::to_le_bytes)
         .concat();

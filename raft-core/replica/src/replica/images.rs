@@ -1,5 +1,6 @@
 //! Captures and verifies the images of a replica. An image holds the progress, followed by the state.
 
+use std::borrow::Cow;
 use std::io::{self, Read};
 
 use raft_core::LogIndex;
@@ -87,11 +88,29 @@ impl<S: Storage> Replica<S> {
         let Some(state) = self.call(Method::Image, S::verified_image) else {
             return self.image_with(progress).map(Self::checked);
         };
-        let progress = progress.write();
+        let progress = self.with_writer(progress).write();
         Ok(Box::new(move |medium| {
             let progress = &progress?;
             state(&mut AfterProgress { medium, progress })
         }))
+    }
+
+    /// Names this binary's version while an older one may still load the image.
+    fn with_writer<'a>(
+        &self,
+        progress: &'a AppliedState<S::Answer>,
+    ) -> Cow<'a, AppliedState<S::Answer>> {
+        let mut progress = Cow::Borrowed(progress);
+        if S::VERSION > progress.version
+            && self
+                .state
+                .0
+                .as_ref()
+                .is_some_and(|it| it.in_memory().is_some())
+        {
+            progress.to_mut().writer = Some(S::VERSION);
+        }
+        progress
     }
 
     /// Takes a backup from the files of an on-disk state machine alone, for a cluster that has lost all its data directories. Returns the
@@ -111,6 +130,6 @@ impl<S: Storage> Replica<S> {
 
     /// A new cluster has no use for the sessions, and a result that cannot be serialized would prevent the image.
     pub(crate) fn image_without_sessions(&self) -> io::Result<WriteImage> {
-        self.image_with(&self.progress.without_sessions())
+        self.image_with(&self.with_writer(&self.progress.without_sessions()))
     }
 }

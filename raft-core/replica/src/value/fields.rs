@@ -19,8 +19,8 @@ use super::{Written, fingerprint_in};
 use crate::encoding::{encode, encode_compact_to, encode_to};
 
 /// Encoded replacement values that no real command is expected to contain.
-const SENTINEL_NUMBER: &[u8] = b"\xcb\x41\x23\x45\x67\x89\xab\xcd\xef";
-const SENTINEL_TEXT: &[u8] = b"\xa3\0?\0";
+pub(super) const SENTINEL_NUMBER: &[u8] = b"\xcb\x41\x23\x45\x67\x89\xab\xcd\xef";
+pub(super) const SENTINEL_TEXT: &[u8] = b"\xa3\0?\0";
 
 /// How many occurrences of an empty field are tested. Each test decodes the whole command.
 const MAX_TRIALS_PER_FIELD: usize = 16;
@@ -36,6 +36,55 @@ struct Token<'a> {
     text: Option<&'a [u8]>,
 }
 
+/// A [`Token`] without its surroundings.
+pub(super) struct Head<'a> {
+    pub(super) marker: Marker,
+    /// The bits of a number, or the length of anything else.
+    pub(super) number: u64,
+    pub(super) content: &'a [u8],
+    /// The length of its encoding.
+    pub(super) length: usize,
+}
+
+/// The first token, unless it is incomplete or malformed.
+#[inline(always)]
+pub(super) fn head(bytes: &[u8]) -> Option<Head<'_>> {
+    use Marker::*;
+    let marker = Marker::from_u8(*bytes.first()?);
+    // A number or length is stored either in the marker or in the `width` bytes after it.
+    let (number, width) = match marker {
+        FixPos(number) | FixStr(number) | FixArray(number) | FixMap(number) => (number, 0),
+        Null | False => (0, 0),
+        True | FixNeg(_) | FixExt1 => (1, 0),
+        FixExt2 => (2, 0),
+        FixExt4 => (4, 0),
+        FixExt8 => (8, 0),
+        FixExt16 => (16, 0),
+        U8 | I8 | Str8 | Bin8 | Ext8 => (0, 1),
+        U16 | I16 | Str16 | Bin16 | Ext16 | Array16 | Map16 => (0, 2),
+        U32 | I32 | F32 | Str32 | Bin32 | Ext32 | Array32 | Map32 => (0, 4),
+        U64 | I64 | F64 => (0, 8),
+        Reserved => return None,
+    };
+    let head = bytes.get(1..1 + width)?.iter();
+    let number = head.fold(number.into(), |number: u64, byte| {
+        number << 8 | u64::from(*byte)
+    });
+    let content = match marker {
+        FixStr(_) | Str8 | Str16 | Str32 | Bin8 | Bin16 | Bin32 => number,
+        FixExt1 | FixExt2 | FixExt4 | FixExt8 | FixExt16 | Ext8 | Ext16 | Ext32 => number + 1,
+        _ => 0,
+    };
+    let content = bytes[1 + width..].get(..content.try_into().ok()?)?;
+    let length = 1 + width + content.len();
+    Some(Head {
+        marker,
+        number,
+        content,
+        length,
+    })
+}
+
 /// Reads tokens without recursion, up to the end of the bytes or the first malformed token.
 fn tokens(bytes: &[u8]) -> impl Iterator<Item = Token<'_>> {
     use Marker::*;
@@ -46,45 +95,23 @@ fn tokens(bytes: &[u8]) -> impl Iterator<Item = Token<'_>> {
         while open.pop_if(|(left, _)| *left == 0).is_some() {}
         let start = at;
         let depth = open.len();
-        let marker = Marker::from_u8(*bytes.get(at)?);
+        let Head {
+            marker,
+            number,
+            content,
+            length,
+        } = head(&bytes[at..])?;
+        at += length;
         let is_key = open.last_mut().is_some_and(|(left, is_map)| {
             *left -= 1;
             *is_map && *left % 2 == 1
         });
-        // A number or length is stored either in the marker or in the `width` bytes after it.
-        let (number, width) = match marker {
-            FixPos(number) | FixStr(number) | FixArray(number) | FixMap(number) => (number, 0),
-            Null | False => (0, 0),
-            True | FixNeg(_) | FixExt1 => (1, 0),
-            FixExt2 => (2, 0),
-            FixExt4 => (4, 0),
-            FixExt8 => (8, 0),
-            FixExt16 => (16, 0),
-            U8 | I8 | Str8 | Bin8 | Ext8 => (0, 1),
-            U16 | I16 | Str16 | Bin16 | Ext16 | Array16 | Map16 => (0, 2),
-            U32 | I32 | F32 | Str32 | Bin32 | Ext32 | Array32 | Map32 => (0, 4),
-            U64 | I64 | F64 => (0, 8),
-            Reserved => return None,
-        };
-        let head = bytes.get(at + 1..)?.get(..width)?.iter();
-        let number = head.fold(number.into(), |number: u64, byte| {
-            number << 8 | u64::from(*byte)
-        });
         let is_text = matches!(marker, FixStr(_) | Str8 | Str16 | Str32);
-        let mut length = 0;
         match marker {
             FixArray(_) | Array16 | Array32 => open.push((number, false)),
             FixMap(_) | Map16 | Map32 => open.push((2 * number, true)),
-            FixStr(_) | Str8 | Str16 | Str32 | Bin8 | Bin16 | Bin32 => length = number,
-            FixExt1 | FixExt2 | FixExt4 | FixExt8 | FixExt16 | Ext8 | Ext16 | Ext32 => {
-                length = number + 1
-            }
             _ => {}
         }
-        let content = bytes
-            .get(at + 1 + width..)?
-            .get(..length.try_into().ok()?)?;
-        at += 1 + width + content.len();
         Some(Token {
             range: start..at,
             depth,

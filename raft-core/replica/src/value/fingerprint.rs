@@ -27,7 +27,7 @@ pub enum Hashing {
 pub(super) struct Fingerprint(pub(super) u64);
 
 #[inline]
-fn mix(hash: u64, word: u64) -> u64 {
+pub(super) fn mix(hash: u64, word: u64) -> u64 {
     let spread = |word: u64| {
         let product = u128::from(word ^ 0x2545_f491_4f6c_dd1d) * 0x9e37_79b9_7f4a_7c15;
         product as u64 ^ (product >> 64) as u64

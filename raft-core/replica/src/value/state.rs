@@ -175,19 +175,19 @@ fn read_by<'a, T: DeserializeOwned>(
     tree::read(from)
 }
 
+/// A reader that also passes its bytes to a writer.
+pub(crate) struct Tee<'a, W>(pub(crate) &'a mut dyn Read, pub(crate) W);
+
+impl<W: Write> Read for Tee<'_, W> {
+    fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
+        let length = self.0.read(buffer)?;
+        self.1.write_all(&buffer[..length]).map(|()| length)
+    }
+}
+
 /// Reads the bytes of one value in either form, and leaves the bytes after it unread.
 pub(crate) fn read_bytes(from: &mut dyn Read) -> io::Result<Vec<u8>> {
-    struct Copying<R>(R, Vec<u8>);
-
-    impl<R: Read> Read for Copying<R> {
-        fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
-            let length = self.0.read(buffer)?;
-            self.1.extend_from_slice(&buffer[..length]);
-            Ok(length)
-        }
-    }
-
-    let mut copying = Copying(from, Vec::new());
+    let mut copying = Tee(from, Vec::new());
     read_untyped::<IgnoredAny>(&mut copying)?;
     Ok(copying.1)
 }

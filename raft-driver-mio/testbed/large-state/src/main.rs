@@ -1,8 +1,10 @@
 //! Pauses and memory of a large state in memory, with three members in separate processes. Linux only.
 //!
 //! The arguments are `btree` or `imbl`, and the number of objects. Two million need up to 6 GB. Set `LOG=1` to see the logs of the members.
+//! With `load`, it measures the checks for lost data instead.
 
 mod cluster;
+mod load;
 mod member;
 #[cfg(test)]
 mod recipe;
@@ -28,10 +30,11 @@ fn main() -> ExitCode {
         [map @ ("btree" | "imbl"), objects] => {
             measure(map, objects.parse().expect("a number of objects"))
         }
+        ["load"] => load::run(),
         ["member", "btree", ..] => member::run::<BTreeMap<String, Object>>(&args[2..]),
         ["member", "imbl", ..] => member::run::<imbl::OrdMap<String, Object>>(&args[2..]),
         _ => {
-            eprintln!("usage: large-state [btree OBJECTS | imbl OBJECTS]");
+            eprintln!("usage: large-state [btree OBJECTS | imbl OBJECTS | load]");
             return ExitCode::from(2);
         }
     }

@@ -25,7 +25,7 @@ fn scramble(number: u64) -> u64 {
 }
 
 /// Consecutive numbers have unrelated keys.
-fn object(number: u64, revision: u64) -> (String, Object) {
+pub(crate) fn object(number: u64, revision: u64) -> (String, Object) {
     let (name, owner) = (
         format!("object number {number}"),
         format!("user-{}@example.com", number % 5_000),

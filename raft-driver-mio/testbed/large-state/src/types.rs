@@ -205,8 +205,15 @@ fn restart(replica: &Replica<Holder>) -> Option<Replica<Holder>> {
         return None;
     }
     let mut restored = Replica::open(Holder::default()).unwrap();
-    let loaded = measure(|| restored.restore(&*file).unwrap());
+    let loaded = measure(|| {
+        restored.restore(&*file).unwrap();
+        assert_eq!(restored.lost_fields(&|| Ok(Box::new(&*file))), [""; 0]);
+    });
     assert!(loaded.bytes_max <= SIZE + BUFFERS, "{loaded:?}");
+    assert_eq!(
+        restored.changed_fields(&replica.summary().unwrap()),
+        [""; 0]
+    );
     Some(restored)
 }
 

@@ -284,11 +284,21 @@ impl SimDir {
         self.volume().free()
     }
 
-    /// The total size of all files, including removed ones that are still open. Files in `aside/` take space on the disk, but are not
+    /// The total size of all files, including removed ones that are still open. Files in `aside/` and `kept/` take space, but are not
     /// counted here, because they stay until that space is needed.
     pub fn used(&self) -> u64 {
         let aside: u64 = self.files("aside/").iter().map(|(_, length)| length).sum();
-        self.volume().used().saturating_sub(aside)
+        let volume = self.volume();
+        // A kept file may be a second name of one that is still in use.
+        let (kept, others): (Vec<_>, Vec<_>) = volume
+            .names
+            .iter()
+            .partition(|it| it.0.starts_with("kept/"));
+        let only_kept = kept
+            .iter()
+            .filter(|it| others.iter().all(|other| other.1 != it.1));
+        let kept: u64 = only_kept.map(|it| volume.contents[it.1].length()).sum();
+        volume.used().saturating_sub(aside + kept)
     }
 
     /// The name and the length of each file whose name begins with `prefix`.

@@ -4,6 +4,7 @@ use core::time::Duration;
 
 use super::step::Step::{self, ScaleUp, TimeOut};
 use crate::cluster::any_ledger::Kind;
+use crate::cluster::releases::Release;
 use crate::cluster::setup::{Carriers, Setup, Uplinks};
 
 /// The election timeout of all scenarios.
@@ -17,6 +18,7 @@ pub(super) struct Scenario {
     /// How many bytes of entries cause a snapshot.
     pub(super) log_limit: u64,
     pub(super) has_database: bool,
+    pub(super) release: Release,
     /// Whether it uses the real transport with host names, and has two machines for strays.
     pub(super) has_addresses: bool,
     pub(super) carriers: Carriers,
@@ -33,7 +35,7 @@ impl Scenario {
             true => Kind::Database {
                 has_size_hint: true,
             },
-            false => Kind::InMemory,
+            false => Kind::InMemory(self.release),
         }
     }
 

@@ -18,6 +18,7 @@ use super::step::Step::{
 };
 use crate::cluster::database::ExportError::{Damage, UnnoticedDamage};
 use crate::cluster::database::Origin;
+use crate::cluster::releases::Release;
 use crate::cluster::setup::{Carriers, Uplinks};
 use crate::cluster::versions::Binary::{Limited, New, Old};
 
@@ -48,6 +49,7 @@ const RUNNING: Scenario = Scenario {
     nodes: (3, 0),
     log_limit: 8_000,
     has_database: false,
+    release: Release::Unchecked,
     has_addresses: false,
     carriers: Carriers::Udp,
     uplinks: Uplinks::Separate,
@@ -141,6 +143,30 @@ pub(super) const SCENARIOS: &[Scenario] = &[
             Rush(B, 4),
             End(Stalled(B, Lane::Apply)),
             Lead(C),
+            Settle,
+        ],
+        ..RUNNING
+    },
+    // `B` preserves its files before its own snapshot, and `C` before the leader's.
+    Scenario {
+        name: "lost-field",
+        log_limit: SHORT_LOG,
+        release: Release::Careless,
+        before: &[
+            Lead(A),
+            Write(A, LARGE),
+            Settle,
+            Install(B, New),
+            Install(C, New),
+            Settle,
+        ],
+        steps: &[
+            Begin(Down(C)),
+            Write(A, LARGE),
+            Wait(3),
+            Write(A, LARGE),
+            CompactNow(A),
+            End(Down(C)),
             Settle,
         ],
         ..RUNNING

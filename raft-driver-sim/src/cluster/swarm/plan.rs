@@ -9,6 +9,7 @@ use serde::{Deserialize, Serialize};
 use super::dice::Dice;
 use crate::cluster::SimDir;
 use crate::cluster::any_ledger::Kind;
+use crate::cluster::releases::Release;
 use crate::cluster::rollout::smaller_log;
 use crate::cluster::setup::{Carriers, Setup, Uplinks};
 use crate::settings::Conditions;
@@ -58,6 +59,7 @@ pub(super) struct Plan {
     /// Whether the operator upgrades the application and rolls it back.
     pub(super) upgrades: bool,
     pub(super) newest_first: bool,
+    pub(super) release: Release,
     /// The next seven settings need this one.
     pub(super) real_transport: bool,
     /// Whether the nodes know each other by host names.
@@ -137,6 +139,7 @@ impl Default for Plan {
             unequal_settings: false,
             upgrades: false,
             newest_first: false,
+            release: Release::Unchecked,
             real_transport: false,
             has_names: false,
             carriers: Carriers::Udp,
@@ -189,6 +192,7 @@ impl Plan {
             unequal_settings: false,
             upgrades: false,
             newest_first: false,
+            release: Release::Unchecked,
             real_transport: false,
             has_names: false,
             carriers: Carriers::Udp,
@@ -227,6 +231,15 @@ impl Plan {
             self.scales = true;
             self.spares = 4;
         }
+    }
+
+    /// The bounds for small disks leave no space for kept files.
+    pub(super) fn draw_release(&mut self, dice: &mut Dice) {
+        self.release = match (self.upgrades, dice.below(4)) {
+            (true, 2) if self.disks == Disks::Ample => Release::Careless,
+            (true, 1..) | (false, 3) => Release::Correct,
+            _ => Release::Unchecked,
+        };
     }
 
     pub(super) fn draw_real_transport(&mut self, dice: &mut Dice) {
@@ -374,7 +387,7 @@ impl Plan {
         let has_size_hint = !self.hides_size;
         match self.has_database(node) {
             true => Kind::Database { has_size_hint },
-            false => Kind::InMemory,
+            false => Kind::InMemory(self.release),
         }
     }
 

@@ -144,7 +144,10 @@ impl Disk {
             }
             (Task::Image(task) | Task::BesideExport(task), _) => self.change_snapshots(task),
             (Task::Transfer(attempt, task), _) => self.transfer(attempt, task),
-            (Task::Persist(..) | Task::Apply(_) | Task::MeasureDatabase, _) => {
+            (
+                Task::Persist(..) | Task::Apply(_) | Task::MeasureDatabase | Task::RecordLastState,
+                _,
+            ) => {
                 return Done::wrong_lane();
             }
         })
@@ -257,6 +260,7 @@ impl Disk {
             task,
             is_done,
             bytes: log.bytes() + log.files().zeros(),
+            end: log.end(),
             read,
             removed,
             remaining,
@@ -311,6 +315,7 @@ impl Disk {
             ImageTask::Fingerprint(round, hash) => {
                 return Finished::Comparison(ComparisonResult::Hashed(round, hash()));
             }
+            ImageTask::Keep(task) => return Finished::Kept(Box::new(self.keep(task))),
             ImageTask::Free(entries) => drop(entries),
             ImageTask::Close(files) => drop(files),
         }

@@ -8,6 +8,7 @@ use std::time::Duration;
 use raft_core::{Append, LogIndex, LogPosition, Membership, NodeId};
 
 use super::recent::{Chunk, Recent};
+use crate::files::kept::Extent;
 use crate::files::snapshots::Snapshot;
 use crate::log::Batch;
 use crate::member::context::Context;
@@ -57,6 +58,8 @@ pub(crate) struct Log {
     pub(crate) commit: LogPosition,
     /// The length of the log's files.
     bytes: u64,
+    /// The last segment and its durable length, once a job has ended.
+    end: Option<(u64, u64)>,
     free: u64,
     /// When the free space was measured, and how much was written since.
     measured_at: Duration,
@@ -100,6 +103,7 @@ impl Log {
             end_changed_at: Some(Duration::ZERO),
             commit,
             bytes: 0,
+            end: None,
             free,
             measured_at: Duration::ZERO,
             written_since: 0,
@@ -163,6 +167,12 @@ impl Log {
 
     pub(crate) fn bytes(&self) -> u64 {
         self.bytes
+    }
+
+    /// The part of the files that no later job changes.
+    pub(crate) fn extent(&self) -> Option<Extent> {
+        let commit = self.commit;
+        self.end.map(|end| Extent { end, commit })
     }
 
     pub(crate) fn syncs(&self) -> Timings {
@@ -408,6 +418,7 @@ impl Log {
         }
         self.written_since += result.bytes.saturating_sub(self.bytes);
         self.bytes = result.bytes;
+        self.end = Some(result.end);
         if let Some(free) = result.free {
             self.free = free;
             self.measured_at = cx.now;

@@ -149,6 +149,20 @@ impl Usage {
         self.capacity.saturating_sub(2 * self.snapshot)
     }
 
+    /// Whether this many more bytes would let a full member accept writes, or at least write the snapshot that it has failed to. They
+    /// do not if the state is too large anyway, or if another program has taken all space.
+    pub(crate) fn would_recover_with(&self, bytes: u64) -> bool {
+        let (free, capacity) = (
+            self.free.saturating_add(bytes),
+            self.capacity.saturating_add(bytes),
+        );
+        match self.cleanup {
+            // After a loss, the next snapshot may be much smaller than the newest.
+            Cleanup::Failed => free > self.reserve.votes(),
+            _ => free > self.snapshot && capacity >= 2 * self.snapshot + self.reserve.whole(),
+        }
+    }
+
     /// Whether the member could work with a snapshot of this size if it deleted its own files.
     pub(crate) fn could_hold(&self, snapshot: u64) -> bool {
         self.reserve.could_hold(self.capacity, snapshot)

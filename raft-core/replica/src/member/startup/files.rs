@@ -14,7 +14,7 @@ use crate::files::disk_record::{self, DiskRecord};
 use crate::files::quota::QuotaDir;
 use crate::files::segments::{self, SegmentFiles};
 use crate::files::snapshots::Snapshots;
-use crate::files::{Dir, Identity, StateFile, StoreError, founding, is_full, log_end};
+use crate::files::{Dir, Identity, StateFile, StoreError, founding, is_full, kept, log_end};
 use crate::log::Outline;
 use crate::medium::StoreImage;
 use crate::member::conflict::Conflict;
@@ -37,6 +37,8 @@ pub struct Opening {
     pub(crate) initial_state: Option<StoreImage>,
     /// The disk record, if it has yet to be stored.
     pub(crate) new_record: Option<DiskRecord>,
+    /// What the initial state lacks of its backup, if that has yet to be put on record.
+    pub(super) backup_loss: Option<String>,
 }
 
 /// This member and the peers of its settings, without the read replicas.
@@ -104,6 +106,7 @@ impl Opening {
             mode: StartMode::Restart,
             initial_state: None,
             new_record: None,
+            backup_loss: None,
         })
     }
 
@@ -157,6 +160,7 @@ impl Opening {
                 mode,
                 initial_state: None,
                 new_record: None,
+                backup_loss: None,
             },
             entries,
         ))
@@ -179,6 +183,7 @@ impl Opening {
             log: None,
             initial_state: None,
             new_record: None,
+            backup_loss: None,
         })
     }
 
@@ -230,6 +235,11 @@ impl Opening {
         // After a crash, the same start must work again: a first start needs its state before its log, and a migration needs the
         // old state until there is a log.
         let is_first = self.mode.may_bootstrap() || self.mode == StartMode::Join;
+        // Once the initial state is stored, no start reads the backup again.
+        if let Some(reason) = &self.backup_loss {
+            kept::record(&*self.dir, reason)
+                .map_err(StoreError::io("write", &self.dir.path(kept::FOLDER)))?;
+        }
         self.store_initial_state()?;
         if is_first {
             self.state.accept()?;

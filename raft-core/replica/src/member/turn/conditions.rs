@@ -52,6 +52,13 @@ impl Member {
         }
     }
 
+    /// Call this at a start that finds or puts a loss on record in `kept/`.
+    pub(crate) fn report_kept_data(&mut self) {
+        if let Some(log) = &mut self.log {
+            log.components.snapshots.preservation.kept = Some(0);
+        }
+    }
+
     pub(super) fn set_health(&mut self, health: DriverHealth) {
         if health.program != self.driver.health.program {
             self.driver.program_changed_at = self.cx.now;
@@ -129,6 +136,10 @@ impl Member {
             conditions.extend(present([
                 (DiskFull, components.space.is_full()),
                 (SnapshotFailed, compaction.has_failed()),
+                (
+                    DataLeftBehind,
+                    components.snapshots.preservation.is_reported(),
+                ),
                 (CannotExport, compaction.reports_no_exports()),
                 (
                     CommandsUnanswered,

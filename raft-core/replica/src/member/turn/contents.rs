@@ -59,6 +59,7 @@ impl LogContents {
             applied: Applied {
                 through: LogIndex(0),
                 database_free: None,
+                loss: None,
                 ..self.applied.clone()
             },
             ..*self

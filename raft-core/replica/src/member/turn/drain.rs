@@ -25,6 +25,8 @@ pub(super) enum Drain {
     },
     /// The member may stop.
     Finished,
+    /// The member must stop at once.
+    Aborted,
 }
 
 impl Drain {
@@ -47,7 +49,7 @@ impl Drain {
     pub(super) fn deadline(self) -> Option<Duration> {
         match self {
             Drain::Waiting { deadline } => Some(deadline),
-            Drain::NotStarted | Drain::Finished => None,
+            Drain::NotStarted | Drain::Finished | Drain::Aborted => None,
         }
     }
 

@@ -411,6 +411,10 @@ impl Member {
                 log.admission
                     .announce_stop(&mut self.cx, &log.components.book);
             }
+            // This comes last, so that neither the successor nor the peers wait for it.
+            if result.is_ok() && self.drain == Drain::Finished {
+                log.components.record_last_state(&mut self.cx);
+            }
         }
         if result.is_ok() {
             self.cx.trace(|| What::Stopped {});

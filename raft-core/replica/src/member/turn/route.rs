@@ -295,7 +295,7 @@ impl Member {
             Admin::Drained => self.drain = Drain::Finished,
             Admin::Abort => {
                 leadership.end_now();
-                self.drain = Drain::Finished;
+                self.drain = Drain::Aborted;
             }
         }
     }
@@ -337,7 +337,7 @@ impl Member {
                 self.cx.step(Event::Pause);
             }
             (Drain::NotStarted, None) => self.drain = Drain::Finished,
-            (Drain::Waiting { .. } | Drain::Finished, _) => {}
+            (Drain::Waiting { .. } | Drain::Finished | Drain::Aborted, _) => {}
         }
     }
 

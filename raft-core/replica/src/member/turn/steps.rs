@@ -31,7 +31,9 @@ impl Member {
             self.cx.notify(Notice::Reply(token, reply));
         }
         self.drain.expire(&self.cx);
-        if self.drain == Drain::Finished && self.leadership.has_ended(&self.cx) {
+        if matches!(self.drain, Drain::Finished | Drain::Aborted)
+            && self.leadership.has_ended(&self.cx)
+        {
             self.stop(Ok(()));
         }
         self.has_stopped

@@ -80,6 +80,7 @@ conditions! {
     ReloadFailed, Advisory, "could not reload its configuration", "see reload_failed in its log";
     DatabaseDamaged, Announced, "has a damaged database", "if another member is intact, stop this node, check its disk, move its database away, and start it again";
     RebuildWouldNotFit, Advisory, "may have too little free space to rebuild a large table, or to rewrite it in one write", "enlarge the disk before such a migration, and update or delete rows in parts";
+    DataLeftBehind, Announced, "has stored data that a release of the application has dropped or changed", "stop the rollout, and see data_left_behind in its log, or kept/ in its data directory";
 }
 
 impl Condition {

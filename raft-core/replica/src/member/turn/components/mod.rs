@@ -94,7 +94,8 @@ impl Components {
         let applying = snapshot.map_or(stored.entries.base(), |it| it.position);
         let initial_members = cx.state().members_at(LogIndex(0));
         let book = AddressBook::of_log(&stored.entries, snapshot, initial_members);
-        let size = stored.applied.size;
+        let mut snapshots = Snapshots::new(cx, stored.snapshot.clone(), stored.applied.size);
+        snapshots.set_loss(cx, stored.applied.loss.as_ref());
         let mut applier = Applier::new(applying, stored.applied, terms);
         if let Some(snapshot) = snapshot.filter(|_| stored.needs_import) {
             applier.load(cx, snapshot);
@@ -111,7 +112,7 @@ impl Components {
             unanswered: Unanswered::default(),
             links: Links::default(),
             reads: Reads::new(seed >> 1),
-            snapshots: Snapshots::new(cx, stored.snapshot, size),
+            snapshots,
             space: Space::default(),
             book,
             changes: Changes::default(),
@@ -133,6 +134,7 @@ impl Components {
         self.snapshots
             .compaction
             .keep_report_of(&former.snapshots.compaction);
+        self.snapshots.preservation.kept = former.snapshots.preservation.kept;
         self.comparisons.succeed(cx, former.comparisons);
         if let Some(token) = former.reads.latest() {
             self.reads.add(token);
@@ -427,6 +429,12 @@ impl Components {
         self.comparisons.stop(cx);
         self.log.stop(cx);
         cx.run(Task::Apply(ApplyTask::Save));
+    }
+
+    pub(crate) fn record_last_state(&self, cx: &mut Context) {
+        if self.applier.applied().is_checked {
+            cx.run(Task::RecordLastState);
+        }
     }
 
     /// Moves to the term that a restored backup requires. Returns whether the term has risen.

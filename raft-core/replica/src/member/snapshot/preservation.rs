@@ -1,0 +1,225 @@
+//! Keeps the files whose data the state has [lost](crate::member::jobs::loss).
+//!
+//! The invariant is that no snapshot is written or downloaded until those files are in [`kept/`](crate::files::kept). If they do not fit,
+//! the snapshot fails like any other, and the log grows. They are given up only when the cluster refuses writes for lack of their space.
+
+use std::io;
+use std::sync::Arc;
+use std::time::Duration;
+
+use tracing::{error, warn};
+
+use super::Snapshots;
+use crate::files::is_full;
+use crate::medium::StoreImage;
+use crate::member::context::Context;
+use crate::member::invariants::{Violation, ensure};
+use crate::member::jobs::ImageTask;
+use crate::member::jobs::loss::{KeepResult, KeepTask, Loss};
+use crate::member::markers::Marker;
+use crate::member::peers::Peer;
+use crate::member::replication::applier::Applier;
+use crate::member::replication::log::Log;
+use crate::member::space::Space;
+use crate::member::times;
+use crate::member::wire::condition::Condition;
+
+#[derive(Default)]
+pub(crate) struct Preservation {
+    /// The loss in the present state.
+    loss: Option<(Arc<Loss>, Stage)>,
+    /// The size of the copies, or `None` if no loss is on record.
+    pub(crate) kept: Option<u64>,
+    /// The image of a snapshot that waits for the copy. It is taken first, so that the copy has all entries that the snapshot replaces.
+    image: Option<StoreImage>,
+    is_running: bool,
+    next_measurement: Duration,
+    in_the_way_since: Option<Duration>,
+    has_logged: bool,
+}
+
+#[derive(Clone, Copy, PartialEq)]
+enum Stage {
+    Found,
+    /// The copy has failed.
+    Postponed,
+    /// The files were preserved, or given up.
+    Settled,
+}
+
+impl Preservation {
+    /// The loss whose files must not be replaced yet.
+    pub(super) fn pending(&self) -> Option<&Arc<Loss>> {
+        self.loss
+            .as_ref()
+            .filter(|it| it.1 != Stage::Settled)
+            .map(|it| &it.0)
+    }
+
+    pub(crate) fn is_reported(&self) -> bool {
+        self.pending().is_some() || self.kept.is_some()
+    }
+
+    /// Returns the image if it can be written at once.
+    pub(super) fn hold(&mut self, image: StoreImage) -> Option<StoreImage> {
+        self.image = Some(image);
+        self.release()
+    }
+
+    fn release(&mut self) -> Option<StoreImage> {
+        let may_write = self.pending().is_none();
+        self.image.take_if(|_| may_write)
+    }
+
+    fn advance(&mut self, loss: &Loss, stage: Stage) {
+        if let Some(own) = self.loss.as_mut().filter(|it| *it.0 == *loss) {
+            own.1 = stage;
+        }
+    }
+
+    /// The job that gives files up, if that is due.
+    fn sacrifice(&mut self, cx: &Context, space: &Space) -> Option<KeepTask> {
+        let task = match (self.kept, &self.loss) {
+            (Some(1..), _) => Some(KeepTask::DeleteCopies),
+            (_, Some((loss, Stage::Postponed))) => Some(KeepTask::Record(Arc::clone(loss))),
+            _ => None,
+        };
+        let is_in_the_way = task.is_some()
+            && space.is_full()
+            && space.usage().would_recover_with(self.kept.unwrap_or(0))
+            && blocks_writes(cx);
+        self.in_the_way_since = is_in_the_way.then(|| self.in_the_way_since.unwrap_or(cx.now));
+        // The voters take turns, so that the last ones keep their files once a majority has space.
+        let turn = cx.voters().filter(|it| it.id <= cx.id).count().max(1) as u32;
+        let patience =
+            turn * times::MAX_DISK_RETRY.max(times::LASTING_TIMEOUTS * cx.election_timeout());
+        self.in_the_way_since
+            .take_if(|it| cx.since(*it) >= patience)
+            .and(task)
+    }
+}
+
+/// Whether the cluster refuses writes, and could accept them if its full disks had space. This member's disk is one of them.
+fn blocks_writes(cx: &Context) -> bool {
+    let runs =
+        |it: &Peer<'_>| it.id == cx.id || it.recent_handshake().is_some() && !it.is_excluded();
+    let has_space =
+        |it: &Peer<'_>| !it.is_full() && !it.conditions().contains(&Condition::DiskFull);
+    let (running, majority) = (
+        || cx.voters().filter(runs),
+        cx.state().membership().majority(),
+    );
+    // A full leader transfers leadership if it can.
+    cx.leads()
+        || cx.votes(cx.id) == Some(true)
+            && running().count() >= majority
+            && running().filter(has_space).count() < majority
+}
+
+impl Snapshots {
+    pub(super) fn check_preservation(&self) -> Result<(), Violation> {
+        ensure(
+            self.preservation.image.is_none() || self.compaction.is_writing(),
+            "an image waits for a copy only while its snapshot is due",
+        )?;
+        ensure(
+            self.preservation.pending().is_none() || !self.receiver.is_incomplete(),
+            "no snapshot is downloaded before the files with lost data are preserved",
+        )
+    }
+
+    /// Follows the reports of the state machine. The files of a member that joins are gone, or in `aside/`.
+    pub(crate) fn set_loss(&mut self, cx: &Context, loss: Option<&Arc<Loss>>) {
+        let loss = loss.filter(|_| !cx.is_joining());
+        if self.preservation.loss.as_ref().map(|it| &it.0) != loss {
+            self.preservation.loss = loss.map(|it| (Arc::clone(it), Stage::Found));
+            if loss.is_some() {
+                self.receiver.abandon();
+            }
+        }
+    }
+
+    pub(super) fn poll_preservation(
+        &mut self,
+        cx: &mut Context,
+        log: &Log,
+        space: &Space,
+        applier: &Applier,
+    ) {
+        let own = &mut self.preservation;
+        if let Some(image) = own.release() {
+            self.compaction.image_taken(cx, image);
+        }
+        if own.is_running {
+            return;
+        }
+        // While a snapshot is being loaded, the files no longer belong to the state that has the loss.
+        let is_due = (own.image.is_some() || self.receiver.offer().is_some())
+            && applier.loading().is_empty();
+        let task = if let Some(task) = own.sacrifice(cx, space) {
+            task
+        } else if let Some((loss, extent)) = own.pending().filter(|_| is_due).zip(log.extent()) {
+            KeepTask::Preserve(Arc::clone(loss), extent)
+        } else if own.kept.is_some() && own.next_measurement <= cx.now {
+            KeepTask::Measure
+        } else {
+            return;
+        };
+        own.is_running = true;
+        cx.change_files(ImageTask::Keep(task));
+    }
+
+    pub(super) fn keep_finished(&mut self, cx: &mut Context, log: &mut Log, finished: KeepResult) {
+        let KeepResult {
+            task,
+            result,
+            path,
+            bytes,
+        } = finished;
+        let (own, node) = (&mut self.preservation, cx.id.0);
+        own.is_running = false;
+        own.next_measurement = cx.now + times::SPECULATIVE_PAUSE;
+        // The next measurement corrects this.
+        own.kept = bytes.unwrap_or(own.kept.or(result.is_ok().then_some(0)));
+        if !matches!(task, KeepTask::Measure) {
+            log.measure_again();
+        }
+        match (task, result) {
+            (KeepTask::Preserve(loss, _), Ok(())) => {
+                cx.mark(Marker::LostDataPreserved);
+                own.advance(&loss, Stage::Settled);
+                own.has_logged = false;
+            }
+            (KeepTask::Preserve(loss, _), Err(error)) => {
+                own.advance(&loss, Stage::Postponed);
+                let text =
+                    format!("the files with lost data must first be copied to {path}: {error}");
+                return self.postpone(cx, io::Error::new(error.kind(), text));
+            }
+            (task @ (KeepTask::Record(_) | KeepTask::DeleteCopies), Ok(())) => {
+                if let KeepTask::Record(loss) = task {
+                    own.advance(&loss, Stage::Settled);
+                }
+                let remedy = "the cluster refused writes for lack of space: get the lost data from kept/ on another member, \
+                              or from a backup";
+                return error!(event = "kept_data_given_up", node, path, remedy);
+            }
+            _ => {}
+        }
+        if own.kept.is_some() && !std::mem::replace(&mut own.has_logged, true) {
+            let remedy = "read each file `reason` below this path, follow \"Get lost data back\" in the manual, and then delete the folder";
+            warn!(event = "lost_data_on_record", node, path, remedy);
+        }
+    }
+
+    /// Fails the snapshot and the download that wait for the copy. Both are retried.
+    fn postpone(&mut self, cx: &mut Context, error: io::Error) {
+        if let Some(offer) = self.receiver.offer() {
+            self.receiver
+                .failed(cx, is_full(&error).then_some(offer.position), &error);
+        }
+        if self.preservation.image.take().is_some() {
+            self.compaction.written(cx, Err(error));
+        }
+    }
+}

@@ -1,0 +1,205 @@
+//! Compares a state with the image from which it was just loaded.
+//!
+//! A field that the type writes but never reads is a cache, and may come back with any value. So a field that still exists counts only if
+//! it has changed in a way that is typical of a loss.
+
+use std::io::{self, Read};
+use std::ops::Range;
+
+use super::census::{ANY_KEY, Census, Counts, Histogram, ROOT};
+use super::{InMemory, Reopen, Tally, undeclared};
+use crate::value::fields::{SENTINEL_NUMBER, SENTINEL_TEXT};
+use crate::value::names::Names;
+use crate::value::state::Form;
+
+/// How many fields with an unknown variant are tested. Each test decodes the whole image, once or twice.
+const MAX_TRIALS: usize = 4;
+
+impl InMemory<'_> {
+    /// The fields whose stored values this state lacks. An image that `is_newer` than this binary may have additional fields.
+    pub(crate) fn lost_fields(
+        self,
+        (image, tally): (Reopen<'_>, Tally),
+        is_newer: bool,
+        dropped: &[&str],
+    ) -> io::Result<Vec<String>> {
+        let form = if tally.is_tree {
+            Form::Tree
+        } else {
+            Form::Plain
+        };
+        if self.tally(form)? == tally {
+            return Ok(Vec::new());
+        }
+        let names = self.0.names()?;
+        let loaded = Census::of(self, &names, form)?;
+        let stored = loaded.of_image(&mut image()?, &names, form)?;
+        let both = Comparison::new(&stored, &loaded);
+        let (fields, mut lost) = (0..stored.0.len(), Vec::new());
+        for index in fields.clone() {
+            let parent = stored.0[index].parent;
+            if both.is_ignored(index, &names) && (!is_newer || both.new_fields(parent) > 0) {
+                lost.push(if both.may_be_map(parent) {
+                    parent
+                } else {
+                    index
+                });
+            } else if both.is_rounded(index) || both.lacks_duplicates(index) {
+                lost.push(index);
+            }
+        }
+        for (index, place) in fields
+            .filter_map(|it| Some((it, both.unknown_variant(it)?)))
+            .take(MAX_TRIALS)
+        {
+            // With an alias, the type refuses any other name. A cache accepts any value.
+            if self.accepts(image, &place, SENTINEL_TEXT)?
+                && !self.accepts(image, &place, SENTINEL_NUMBER)?
+            {
+                lost.push(index);
+            }
+        }
+        Ok(undeclared(
+            lost.into_iter().map(|it| stored.path(it)).collect(),
+            dropped,
+        ))
+    }
+
+    /// Whether the image still decodes with another value in this place.
+    fn accepts(self, image: Reopen<'_>, place: &Range<u64>, value: &[u8]) -> io::Result<bool> {
+        let mut rest = image()?;
+        io::copy(&mut rest.by_ref().take(place.end), &mut io::sink())?;
+        Ok(self
+            .0
+            .read(&mut image()?.take(place.start).chain(value).chain(rest))
+            .is_ok())
+    }
+}
+
+struct Comparison<'a> {
+    stored: &'a Census,
+    loaded: &'a Census,
+    nothing: Counts,
+    /// For each field, with those inside it.
+    shortfalls: Vec<Shortfall>,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+enum Shortfall {
+    /// The state has all bytes of the stored values. An alias or a conversion may have moved them to another field.
+    None,
+    /// Some occur less often.
+    Repetitions,
+    /// Some no longer occur in their field.
+    Values,
+}
+
+impl<'a> Comparison<'a> {
+    fn new(stored: &'a Census, loaded: &'a Census) -> Self {
+        let mut both = Comparison {
+            stored,
+            loaded,
+            nothing: Counts::default(),
+            shortfalls: vec![Shortfall::None; stored.0.len()],
+        };
+        let mut gained = Histogram::default();
+        for index in 0..stored.0.len() {
+            for ((before, after), gained) in both.bytes(index).zip(&mut gained.0) {
+                *gained += after.saturating_sub(before);
+            }
+        }
+        for (index, field) in stored.0.iter().enumerate().rev() {
+            let of_byte = |((before, after), gained)| match after {
+                _ if before <= after + gained => Shortfall::None,
+                0 => Shortfall::Values,
+                _ => Shortfall::Repetitions,
+            };
+            let shortfall = both
+                .bytes(index)
+                .zip(gained.0)
+                .map(of_byte)
+                .fold(both.shortfalls[index], Ord::max);
+            both.shortfalls[index] = shortfall;
+            both.shortfalls[field.parent] = shortfall.max(both.shortfalls[field.parent]);
+        }
+        both
+    }
+
+    /// Those of the image, and those of the state.
+    fn counts(&self, index: usize) -> (&Counts, &Counts) {
+        (
+            &self.stored.0[index].counts,
+            self.loaded
+                .0
+                .get(index)
+                .map_or(&self.nothing, |it| &it.counts),
+        )
+    }
+
+    fn bytes(&self, index: usize) -> impl Iterator<Item = (u64, u64)> {
+        let (before, after) = self.counts(index);
+        before.bytes.0.into_iter().zip(after.bytes.0)
+    }
+
+    /// Whether the structs around a field were loaded without it, as after a rename.
+    fn is_ignored(&self, index: usize, names: &Names) -> bool {
+        let (field, (before, after)) = (&self.stored.0[index], self.counts(index));
+        before.occurrences > after.occurrences
+            && self.shortfalls[index] > Shortfall::None
+            && !names.omitted.0.contains(&field.key)
+            && self.has_same_structs(field.parent)
+    }
+
+    /// False for a cache that was emptied, or whose default is another variant.
+    fn has_same_structs(&self, index: usize) -> bool {
+        let (field, (before, after)) = (&self.stored.0[index], self.counts(index));
+        let around = self.counts(field.parent);
+        let has_other_key = index != ROOT && field.key == ANY_KEY && around.0.keys != around.1.keys;
+        let has_other_tag = index != ROOT
+            && field
+                .children
+                .values()
+                .any(|it| self.unknown_variant(*it).is_some());
+        self.loaded.is_struct(index)
+            && before.maps <= after.maps
+            && !has_other_key
+            && !has_other_tag
+    }
+
+    /// How many fields of this struct the image does not have.
+    fn new_fields(&self, index: usize) -> usize {
+        let children = self.loaded.0[index].children.values();
+        children
+            .filter(|it| self.counts(**it).0.occurrences == 0)
+            .count()
+    }
+
+    /// Whether the image has more keys than this struct has fields, and none of their names. They may be data, which must not be logged.
+    fn may_be_map(&self, index: usize) -> bool {
+        let known = self.loaded.0[index].children.len();
+        self.new_fields(index) == known
+            && self.stored.0[index].children.len() - known > known.max(1)
+    }
+
+    fn is_rounded(&self, index: usize) -> bool {
+        let (before, after) = self.counts(index);
+        before.floats != after.floats && before.floats_as_f32 == after.floats
+    }
+
+    /// Whether a list has become a set.
+    fn lacks_duplicates(&self, index: usize) -> bool {
+        let (before, after) = self.counts(index);
+        before.lists == after.lists
+            && before.items > after.items
+            && self.shortfalls[index] == Shortfall::Repetitions
+    }
+
+    /// Where the image has a variant of this enum that the state does not have.
+    fn unknown_variant(&self, index: usize) -> Option<Range<u64>> {
+        let (before, after) = self.counts(index);
+        before
+            .free_text
+            .clone()
+            .filter(|_| after.texts != 0 && after.free_text.is_none())
+    }
+}

@@ -1,0 +1,34 @@
+//! The names that the type of a value has supplied. Its encoding does not tell them from its data.
+
+use std::collections::BTreeSet;
+
+use twox_hash::XxHash64;
+
+/// Bounds the memory for a type that presents its data as names.
+const MAX_NAMES: usize = 10_000;
+
+#[derive(Default)]
+pub(super) struct Names {
+    pub(super) fields: Hashes,
+    /// The fields that `skip_serializing_if` has left out.
+    pub(super) omitted: Hashes,
+    pub(super) variants: Hashes,
+}
+
+#[derive(Default)]
+pub(super) struct Hashes(pub(super) BTreeSet<u64>);
+
+pub(super) fn hash(text: &[u8]) -> u64 {
+    XxHash64::oneshot(0, text)
+}
+
+impl Hashes {
+    #[cold]
+    pub(super) fn add(&mut self, name: &str) {
+        self.0.insert(hash(name.as_bytes()));
+        // Which ones stay must not depend on the order of a hash map.
+        if self.0.len() > MAX_NAMES {
+            self.0.pop_last();
+        }
+    }
+}

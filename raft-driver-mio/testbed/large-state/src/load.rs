@@ -1,0 +1,70 @@
+//! The CPU time of the checks for lost data.
+
+use std::collections::BTreeMap;
+
+use raft_driver_mio::raft_replica::{At, Replica, StateMachine};
+use serde::de::DeserializeOwned;
+use serde::{Deserialize, Serialize};
+
+const RUNS: usize = 5;
+
+#[derive(Clone, Default, Serialize, Deserialize)]
+struct State<T> {
+    data: T,
+    /// `Some(None)` needs the tree form.
+    form: Option<Option<u8>>,
+}
+
+impl<T> StateMachine for State<T> {
+    type Command = ();
+    type Answer = ();
+
+    fn apply(&mut self, (): (), _: &At) {}
+}
+
+pub(crate) fn run() {
+    let objects = |count| BTreeMap::from_iter((0..count).map(|it| crate::member::object(it, it)));
+    measure("objects", objects(200_000), None);
+    measure("objects in the tree form", objects(200_000), Some(None));
+    measure("long strings", vec!["a".repeat(1_000); 100_000], None);
+    measure("numbers", Vec::from_iter(0..5_000_000_u64), None);
+    measure("objects with a summary", objects(38_000), None);
+}
+
+/// The least CPU time in milliseconds, without that for dropping the result.
+fn cpu<T>(work: impl Fn() -> T) -> f64 {
+    let now = || {
+        // This updates the counter.
+        std::thread::yield_now();
+        let times = std::fs::read_to_string("/proc/thread-self/schedstat").unwrap();
+        times.split(' ').next().unwrap().parse::<f64>().unwrap() / 1e6
+    };
+    let once = |_| {
+        let (start, _result) = (now(), work());
+        now() - start
+    };
+    (0..RUNS).map(once).fold(f64::MAX, f64::min)
+}
+
+fn measure<T>(name: &str, data: T, form: Option<Option<u8>>)
+where
+    T: Clone + Default + Serialize + DeserializeOwned + Send + Sync + 'static,
+{
+    let (original, mut image) = (Replica::open(State { data, form }).unwrap(), Vec::new());
+    original.backup(None).unwrap()(&mut image).unwrap();
+    let load = || {
+        let mut replica = Replica::open(State::<T>::default()).unwrap();
+        replica.restore(&*image).unwrap();
+        replica
+    };
+    let (replica, unchecked) = (load(), cpu(load));
+    let check = cpu(|| assert!(replica.lost_fields(&|| Ok(Box::new(&*image))).is_empty()));
+    let (size, ratio) = (image.len() as f64 / 1e6, 1.0 + check / unchecked);
+    let stop = cpu(|| replica.summary());
+    let replay = replica
+        .summary()
+        .map_or(0.0, |it| cpu(|| replica.changed_fields(&it)));
+    println!(
+        "{name}, {size:.1} MB: load {unchecked:.0} ms, with the check {ratio:.2} times that; stop {stop:.0} ms; replay {replay:.0} ms"
+    );
+}

@@ -1,0 +1,114 @@
+//! Ships a renamed field, and follows "Get lost data back".
+
+use std::collections::BTreeMap;
+use std::net::UdpSocket;
+
+use raft_driver_mio::{
+    At, Condition, Handle, NodeId, Settings, Start, StateMachine, Work, replicate, restore,
+};
+
+use super::upgrades::{Original, Visit};
+use crate::common::{directory, wait_until};
+
+include!("kept_data.rs");
+
+#[derive(Clone, Default, serde::Serialize, serde::Deserialize)]
+struct Renamed {
+    #[serde(default)]
+    counts: BTreeMap<String, u64>,
+}
+
+impl StateMachine for Renamed {
+    type Command = Visit;
+    type Answer = u64;
+
+    fn apply(&mut self, Visit::Visit { page }: Visit, _: &At) -> u64 {
+        *self
+            .counts
+            .entry(page)
+            .and_modify(|it| *it += 1)
+            .or_insert(1)
+    }
+}
+
+fn settings(dir: &Path) -> Settings {
+    let mut settings = Settings::new(
+        "visits",
+        NodeId(1),
+        UdpSocket::bind("127.0.0.1:0").unwrap(),
+        dir,
+    );
+    settings.alone = true;
+    settings.with_start(Start::Auto)
+}
+
+fn visit() -> Visit {
+    let page = "home".to_owned();
+    Visit::Visit { page }
+}
+
+fn reports(node: &Handle) -> bool {
+    node.status()
+        .unwrap()
+        .conditions
+        .contains(&Condition::DataLeftBehind)
+}
+
+#[track_caller]
+fn stop(node: &Handle, is_reported: bool) {
+    wait_until("the node is ready", || node.latest().is_ready());
+    assert_eq!(reports(node), is_reported);
+    node.shutdown(Work::Ended);
+    node.join().unwrap();
+}
+
+#[test]
+fn the_guide_shows_the_tested_code() {
+    super::assert_shows(
+        include_str!("../../docs/manual/upgrades.md"),
+        &[include_str!("kept_data.rs")],
+    );
+}
+
+#[test]
+fn a_rollback_or_the_kept_files_bring_a_renamed_field_back() {
+    let root = directory();
+    let [dir, copy, backup, good, bad] =
+        ["dir", "copy", "backup", "good", "bad"].map(|it| root.path().join(it));
+    // The second round begins with a rollback.
+    for count in [1, 3] {
+        let old = replicate(settings(&dir), Original::default()).unwrap();
+        assert_eq!(old.propose(visit()), Ok(count));
+        old.compact().unwrap();
+        stop(&old, false);
+        let new = replicate(settings(&dir), Renamed::default()).unwrap();
+        assert_eq!(new.propose(visit()), Ok(1));
+        if count == 3 {
+            new.compact().unwrap();
+        }
+        stop(&new, true);
+    }
+    let new = replicate(settings(&dir), Renamed::default()).unwrap();
+    assert!(reports(&new));
+    let kept = std::fs::read_dir(dir.join("kept")).unwrap().next().unwrap();
+    std::fs::rename(kept.unwrap().path(), &copy).unwrap();
+    wait_until("the report has ended", || !reports(&new));
+    assert!(
+        std::fs::read_to_string(copy.join("reason"))
+            .unwrap()
+            .contains("`pages`")
+    );
+
+    back_up_kept(&copy, Original::default(), &backup).unwrap();
+    let restored = restore(settings(&good), Original::default(), &backup).unwrap();
+    assert_eq!(restored.propose(visit()), Ok(5));
+    stop(&restored, false);
+    stop(
+        &restore(settings(&bad), Renamed::default(), &backup).unwrap(),
+        true,
+    );
+    stop(
+        &replicate(settings(&bad), Renamed::default()).unwrap(),
+        true,
+    );
+}

@@ -1,0 +1,286 @@
+//! A member whose release has lost data says so, and keeps the files that still have it.
+
+use std::cell::Cell;
+use std::sync::Arc;
+
+use raft_core::{LogIndex, NodeId};
+use raft_driver_sim::cluster::{Cluster, Crash, Moment, Setup};
+use raft_replica::files::Dir;
+use raft_replica::member::{Admin, Condition, History, Lane, Stats, Work};
+use raft_replica::{At, StateMachine};
+use serde::ser::SerializeStruct;
+use serde::{Deserialize, Serialize, Serializer};
+
+use super::helpers::{T, TIMEOUT, VOTERS, lead};
+
+const A: NodeId = VOTERS[0];
+const B: NodeId = VOTERS[1];
+const C: NodeId = VOTERS[2];
+const LOG_LIMIT: u64 = 64 << 10;
+/// The length of the text in the first snapshot.
+const STORED: usize = 150_000;
+
+#[derive(Clone, Copy, PartialEq)]
+enum Release {
+    Original,
+    RenamedField,
+    EditedApply,
+}
+
+thread_local! {
+    static RELEASE: Cell<Release> = const { Cell::new(Release::Original) };
+}
+
+/// Each release stores only one of the fields.
+#[derive(Clone, Default, Deserialize)]
+#[serde(default)]
+struct Text {
+    old: String,
+    new: String,
+}
+
+impl Serialize for Text {
+    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        let mut fields = serializer.serialize_struct("Text", 1)?;
+        match RELEASE.get() {
+            Release::RenamedField => fields.serialize_field("new", &self.new)?,
+            _ => fields.serialize_field("old", &self.old)?,
+        }
+        fields.end()
+    }
+}
+
+impl StateMachine for Text {
+    /// How much to append, and a padding for the log.
+    type Command = (usize, String);
+    type Answer = ();
+
+    fn apply(&mut self, (length, _): Self::Command, _: &At) {
+        match RELEASE.get() {
+            Release::Original => self.old += &"a".repeat(length),
+            Release::RenamedField => self.new += &"a".repeat(length),
+            Release::EditedApply => self.old += &"b".repeat(length),
+        }
+    }
+}
+
+struct Site(Cluster<'static, Text>);
+
+impl Site {
+    /// The original release has left a snapshot of this length, and one more letter in the log.
+    fn after(release: Release, length: usize) -> Site {
+        RELEASE.set(Release::Original);
+        let mut setup = Setup::default();
+        setup.limits.log = LOG_LIMIT;
+        let mut site = Site(Cluster::new(&setup, 1, |_| Text::default(), None).unwrap());
+        site.0.compare_by(|_| Ok(0));
+        assert!(site.append(length, 0));
+        site.compact(&VOTERS);
+        assert!(site.append(1, 0));
+        site.ship(release);
+        site
+    }
+
+    fn ship(&mut self, release: Release) {
+        self.0.run_for(2 * T).unwrap();
+        for node in VOTERS {
+            self.0.admin(node, Admin::ShutDown(Work::Ended));
+        }
+        self.0.run_for(TIMEOUT).unwrap();
+        RELEASE.set(release);
+        VOTERS.into_iter().for_each(|node| self.0.start(node));
+        lead(&mut self.0, A);
+    }
+
+    fn append(&mut self, length: usize, padding: usize) -> bool {
+        let result = self
+            .0
+            .call(A, &(length, "p".repeat(padding)), TIMEOUT)
+            .unwrap();
+        self.0.run_for(T).unwrap();
+        result.is_ok()
+    }
+
+    fn compact(&mut self, nodes: &[NodeId]) {
+        for node in nodes {
+            self.0.admin(*node, Admin::Compact);
+        }
+        self.0.run_for(4 * T).unwrap();
+    }
+
+    fn stats(&self, node: NodeId) -> Stats {
+        self.0.member(node).unwrap().member().stats()
+    }
+
+    fn snapshot(&self, node: NodeId) -> LogIndex {
+        self.stats(node).log.unwrap().snapshot
+    }
+
+    fn reports(&self) -> [bool; 3] {
+        VOTERS.map(|node| {
+            self.stats(node)
+                .conditions
+                .contains(&Condition::DataLeftBehind)
+        })
+    }
+
+    fn copies(&self) -> [usize; 3] {
+        VOTERS.map(|node| {
+            self.0
+                .disk(node)
+                .files("kept/")
+                .iter()
+                .filter(|it| it.0.ends_with("/state"))
+                .count()
+        })
+    }
+
+    fn leave_free(&self, node: NodeId, bytes: u64) {
+        let disk = self.0.disk(node);
+        disk.set_capacity(disk.files("").iter().map(|it| it.1).sum::<u64>() + bytes);
+    }
+
+    /// Replaces the files of a node with those that it has kept, and replays them with the original release.
+    fn recover(mut self, node: NodeId) -> String {
+        self.0.crash(node, Crash::PowerCut);
+        RELEASE.set(Release::Original);
+        let disk = self.0.disk(node).clone();
+        for (name, _) in disk
+            .files("")
+            .iter()
+            .filter(|it| !it.0.starts_with("kept/"))
+        {
+            disk.remove(name).unwrap();
+        }
+        for (name, _) in disk.files("kept/") {
+            disk.rename(&name, name.splitn(3, '/').last().unwrap())
+                .unwrap();
+        }
+        let history = History::open(Arc::new(disk)).unwrap();
+        let end = LogIndex(history.last().index.0 + 1);
+        history
+            .replay(Text::default(), Some(end))
+            .unwrap()
+            .replica()
+            .state()
+            .old
+            .clone()
+    }
+}
+
+#[test]
+fn a_loss_is_reported_at_every_start_until_a_rollback() {
+    for release in [Release::RenamedField, Release::EditedApply] {
+        let mut site = Site::after(release, 1);
+        assert!(site.append(1, 0));
+        site.ship(release);
+        assert_eq!(site.reports(), [true; 3]);
+        site.ship(Release::Original);
+        site.compact(&VOTERS);
+        assert_eq!((site.reports(), site.copies()), ([false; 3], [0; 3]));
+        assert_eq!(site.0.read(B, TIMEOUT).unwrap().old, "aaa");
+    }
+}
+
+#[test]
+fn the_files_are_kept_once_across_leaders_and_restarts_until_they_are_deleted() {
+    for release in [Release::RenamedField, Release::EditedApply] {
+        let mut site = Site::after(release, 1);
+        for leader in [B, C] {
+            assert!(site.append(1, 0));
+            lead(&mut site.0, leader);
+            site.compact(&VOTERS);
+            site.ship(release);
+            assert_eq!((site.reports(), site.copies()), ([true; 3], [1; 3]));
+        }
+        for (name, _) in site.0.disk(C).files("kept/") {
+            site.0.disk(C).remove(&name).unwrap();
+        }
+        site.0.run_for(TIMEOUT).unwrap();
+        assert_eq!(site.reports(), [true, true, false]);
+        assert_eq!(site.recover(B), "aaa");
+    }
+}
+
+#[test]
+fn the_files_are_kept_before_a_snapshot_is_installed() {
+    let mut site = Site::after(Release::RenamedField, 1);
+    site.0.crash(C, Crash::Kill);
+    site.0.run_for(TIMEOUT).unwrap();
+    // This is more than the leader keeps for a follower.
+    (0..20).for_each(|_| assert!(site.append(0, 20_000)));
+    assert!(site.append(1, 0));
+    site.compact(&[A, B]);
+    site.0.start(C);
+    assert_eq!(site.0.read(C, TIMEOUT).unwrap().new, "aa");
+    assert_eq!((site.0.counts(C).snapshots, site.reports()), (1, [true; 3]));
+    assert_eq!(site.recover(C), "aa");
+}
+
+#[test]
+#[ignore = "slow: .ci/run runs it"]
+fn a_crash_at_any_step_loses_neither_the_copy_nor_the_report_in_ci() {
+    const MAX_STEPS: u64 = 40;
+    for crash in [Crash::Kill, Crash::TornPowerCut] {
+        for step in 0..=MAX_STEPS {
+            let mut site = Site::after(Release::RenamedField, 1);
+            site.0.crash_at(B, Moment::InJob(Lane::Image, step), crash);
+            site.compact(&[B]);
+            assert!(site.0.view(B).is_none());
+            assert!(
+                step < MAX_STEPS || site.copies() == [0, 1, 0],
+                "the copy has more steps"
+            );
+            site.0.start(B);
+            assert!(site.append(1, 0));
+            assert_eq!(site.reports(), [true; 3], "{crash:?} at {step}");
+            site.compact(&[B]);
+            assert!(site.recover(B).starts_with("aa"), "{crash:?} at {step}");
+        }
+    }
+}
+
+/// The disks of these nodes have space for the next snapshot, but not for a copy of the log.
+fn without_space_for_a_copy(nodes: &[NodeId]) -> Site {
+    let mut site = Site::after(Release::RenamedField, STORED);
+    (0..6).for_each(|_| assert!(site.append(0, 5_000)));
+    nodes.iter().for_each(|node| site.leave_free(*node, 20_000));
+    site
+}
+
+#[test]
+fn a_copy_that_does_not_fit_postpones_the_snapshot_while_the_cluster_accepts_writes() {
+    let mut site = without_space_for_a_copy(&[C]);
+    let before = site.snapshot(C);
+    for _ in 0..20 {
+        site.compact(&[C]);
+        assert!(site.append(0, 0));
+    }
+    assert_eq!(site.snapshot(C), before);
+    site.0.disk(C).set_capacity(u64::MAX);
+    site.0.run_for(TIMEOUT).unwrap();
+    site.compact(&[C]);
+    assert!(site.snapshot(C) > before);
+    assert_eq!(site.recover(C).len(), STORED + 1);
+}
+
+#[test]
+fn files_are_given_up_when_the_cluster_refuses_writes_and_the_report_stays() {
+    for has_copies in [false, true] {
+        let mut site = without_space_for_a_copy(if has_copies { &[] } else { &VOTERS });
+        site.compact(&VOTERS);
+        VOTERS
+            .into_iter()
+            .for_each(|node| site.leave_free(node, 10_000));
+        let before = site.snapshot(C);
+        assert!((0..20).any(|_| !site.append(0, 2_000)));
+        assert!((0..60).any(|_| site.append(0, 2_000)), "{has_copies}");
+        site.0.run_for(TIMEOUT).unwrap();
+        assert_eq!(site.reports(), [true; 3]);
+        // A majority is enough, so the last voter still has the data.
+        match has_copies {
+            true => assert_eq!(site.copies(), [0, 0, 1]),
+            false => assert_eq!(site.snapshot(C), before),
+        }
+    }
+}
