@@ -19,6 +19,8 @@ const C: NodeId = VOTERS[2];
 const LOG_LIMIT: u64 = 64 << 10;
 /// The length of the text in the first snapshot.
 const STORED: usize = 150_000;
+/// Appending this much empties the text instead.
+const CLEAR: usize = usize::MAX;
 
 #[derive(Clone, Copy, PartialEq)]
 enum Release {
@@ -57,6 +59,7 @@ impl StateMachine for Text {
 
     fn apply(&mut self, (length, _): Self::Command, _: &At) {
         match RELEASE.get() {
+            _ if length == CLEAR => *self = Text::default(),
             Release::Original => self.old += &"a".repeat(length),
             Release::RenamedField => self.new += &"a".repeat(length),
             Release::EditedApply => self.old += &"b".repeat(length),
@@ -282,5 +285,21 @@ fn files_are_given_up_when_the_cluster_refuses_writes_and_the_report_stays() {
             true => assert_eq!(site.copies(), [0, 0, 1]),
             false => assert_eq!(site.snapshot(C), before),
         }
+    }
+}
+
+#[test]
+fn a_later_loss_of_the_same_field_gets_its_own_copy_up_to_a_limit() {
+    let mut site = Site::after(Release::RenamedField, 1);
+    for copies in [1, 2, 3, 3] {
+        site.compact(&VOTERS);
+        assert_eq!(site.copies(), [copies; 3]);
+        // This keeps the rollback from being a loss too.
+        assert!(site.append(CLEAR, 0));
+        site.compact(&VOTERS);
+        site.ship(Release::Original);
+        assert!(site.append(1, 0));
+        site.compact(&VOTERS);
+        site.ship(Release::RenamedField);
     }
 }

@@ -9,7 +9,7 @@
 use std::io::{self, BufReader, ErrorKind, Read};
 use std::sync::Arc;
 
-use raft_core::LogPosition;
+use raft_core::{LogIndex, LogPosition};
 
 use super::dir::{Dir, Reader, Writer, length, remove_durably};
 use super::{disk_record, founding, log_end, own, segments, snapshots, state_file};
@@ -19,6 +19,8 @@ pub(crate) const FOLDER: &str = "kept";
 const REASON: &str = "reason";
 const TEMPORARY: &str = "state.tmp";
 const SUBFOLDERS: [&str; 2] = [snapshots::FOLDER, segments::FOLDER];
+/// A loss that recurs after every snapshot would otherwise fill the disk.
+const MAX_COPIES_PER_REASON: usize = 3;
 
 const ADVICE: &str = "If this folder has a file `state`, it holds the snapshot and the log with that data. Otherwise they were not kept.
 The chapter \"Upgrade your application\" of the manual says how to get the data back.
@@ -32,9 +34,23 @@ pub(crate) struct Extent {
     pub(crate) commit: LogPosition,
 }
 
-/// The name depends only on the reason, so that a loss which recurs at every start cannot fill the disk.
-pub(crate) fn folder_for(reason: &str) -> String {
-    format!("{FOLDER}/{:08x}", crc32fast::hash(reason.as_bytes()))
+/// Data that the files hold, but the state does not.
+#[derive(Debug, PartialEq)]
+pub(crate) struct Loss {
+    pub(crate) reason: String,
+    /// A snapshot of any later entry hides the loss from the next start.
+    pub(crate) snapshot: LogIndex,
+}
+
+impl Loss {
+    /// What the folders of all losses with this reason begin with.
+    fn prefix(&self) -> String {
+        format!("{FOLDER}/{:08x}-", crc32fast::hash(self.reason.as_bytes()))
+    }
+
+    fn folder(&self) -> String {
+        format!("{}{}", self.prefix(), self.snapshot.0)
+    }
 }
 
 fn has(dir: &dyn Dir, folder: &str, file: &str) -> io::Result<bool> {
@@ -46,7 +62,10 @@ fn folders(dir: &dyn Dir) -> io::Result<Vec<String>> {
     let mut folders = Vec::new();
     for name in dir.list(FOLDER)? {
         let folder = format!("{FOLDER}/{name}");
-        if name.len() == 8 && u32::from_str_radix(&name, 16).is_ok() && has(dir, &folder, REASON)? {
+        let is_own = name.split_once('-').is_some_and(|(hash, index)| {
+            u32::from_str_radix(hash, 16).is_ok() && index.parse::<u64>().is_ok()
+        });
+        if is_own && has(dir, &folder, REASON)? {
             folders.push(folder);
         }
     }
@@ -84,8 +103,8 @@ pub(crate) fn measure(dir: &dyn Dir) -> io::Result<Option<u64>> {
 }
 
 /// Puts a loss on record.
-pub(crate) fn record(dir: &dyn Dir, reason: &str) -> io::Result<()> {
-    let folder = folder_for(reason);
+pub(crate) fn record(dir: &dyn Dir, loss: &Loss) -> io::Result<()> {
+    let (folder, reason) = (loss.folder(), &loss.reason);
     for (around, inner) in [("", FOLDER), (FOLDER, &folder)] {
         dir.create_folder(inner)?;
         dir.sync(around)?;
@@ -104,15 +123,22 @@ pub(crate) fn record(dir: &dyn Dir, reason: &str) -> io::Result<()> {
 /// Puts a loss on record, and preserves the snapshots and the log unless it already has a copy. `floor` bytes stay free.
 pub(crate) fn preserve(
     dir: &Arc<dyn Dir>,
-    reason: &str,
+    loss: &Loss,
     extent: Extent,
     floor: u64,
 ) -> io::Result<()> {
-    let folder = &folder_for(reason);
-    record(&**dir, reason)?;
-    if has(&**dir, folder, state_file::NAME)? {
+    let (folder, mut copies) = (&loss.folder(), Vec::new());
+    for other in folders(&**dir)? {
+        if other.starts_with(&loss.prefix()) && has(&**dir, &other, state_file::NAME)? {
+            // A crash may have come just before its last sync.
+            dir.sync(&other)?;
+            copies.push(other);
+        }
+    }
+    if copies.contains(folder) || copies.len() >= MAX_COPIES_PER_REASON {
         return Ok(());
     }
+    record(&**dir, loss)?;
     delete_copy(&**dir, folder)?;
     Copier { dir, folder, floor }
         .copy_all(extent)

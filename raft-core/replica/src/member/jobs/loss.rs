@@ -13,21 +13,13 @@ use tracing::error;
 use super::disk::Disk;
 use super::machine::Machine;
 use crate::Storage;
-use crate::files::kept::{self, Extent};
+use crate::files::kept::{self, Extent, Loss};
 use crate::files::last_state::{LastState, Moment};
 use crate::replica::MAX_SUMMARIZED;
 use crate::value::loss::Reopen;
 
 /// How many fields a report names.
 const MAX_NAMED_FIELDS: usize = 20;
-
-/// Data that the files hold, but the state does not.
-#[derive(Debug, PartialEq)]
-pub(crate) struct Loss {
-    pub(crate) reason: String,
-    /// A snapshot of any later entry hides the loss from the next start.
-    pub(crate) snapshot: LogIndex,
-}
 
 #[derive(Default)]
 pub(crate) struct Checks {
@@ -167,7 +159,7 @@ pub(crate) enum KeepTask {
 pub(crate) struct KeepResult {
     pub(crate) task: KeepTask,
     pub(crate) result: io::Result<()>,
-    /// The path of the folder that the task was about.
+    /// The path of `kept/`.
     pub(crate) path: String,
     /// See [`kept::measure`].
     pub(crate) bytes: io::Result<Option<u64>>,
@@ -176,20 +168,18 @@ pub(crate) struct KeepResult {
 impl Disk {
     pub(super) fn keep(&self, task: KeepTask) -> KeepResult {
         let dir = &self.snapshots.0;
-        let (result, loss) = match &task {
-            KeepTask::Preserve(loss, extent) => (
-                kept::preserve(dir, &loss.reason, *extent, self.reserve.compact()),
-                Some(loss),
-            ),
-            KeepTask::Record(loss) => (kept::record(&**dir, &loss.reason), Some(loss)),
-            KeepTask::DeleteCopies => (kept::delete_copies(&**dir), None),
-            KeepTask::Measure => (Ok(()), None),
+        let result = match &task {
+            KeepTask::Preserve(loss, extent) => {
+                kept::preserve(dir, loss, *extent, self.reserve.compact())
+            }
+            KeepTask::Record(loss) => kept::record(&**dir, loss),
+            KeepTask::DeleteCopies => kept::delete_copies(&**dir),
+            KeepTask::Measure => Ok(()),
         };
-        let folder = loss.map_or(kept::FOLDER.to_owned(), |it| kept::folder_for(&it.reason));
         KeepResult {
             task,
             result,
-            path: dir.path(&folder).display().to_string(),
+            path: dir.path(kept::FOLDER).display().to_string(),
             bytes: kept::measure(&**dir),
         }
     }

@@ -11,11 +11,12 @@ use tracing::{error, warn};
 
 use super::Snapshots;
 use crate::files::is_full;
+use crate::files::kept::Loss;
 use crate::medium::StoreImage;
 use crate::member::context::Context;
 use crate::member::invariants::{Violation, ensure};
 use crate::member::jobs::ImageTask;
-use crate::member::jobs::loss::{KeepResult, KeepTask, Loss};
+use crate::member::jobs::loss::{KeepResult, KeepTask};
 use crate::member::markers::Marker;
 use crate::member::peers::Peer;
 use crate::member::replication::applier::Applier;

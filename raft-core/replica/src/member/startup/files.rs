@@ -236,8 +236,9 @@ impl Opening {
         // old state until there is a log.
         let is_first = self.mode.may_bootstrap() || self.mode == StartMode::Join;
         // Once the initial state is stored, no start reads the backup again.
-        if let Some(reason) = &self.backup_loss {
-            kept::record(&*self.dir, reason)
+        if let Some(reason) = self.backup_loss.take() {
+            let snapshot = raft_core::LogIndex(0);
+            kept::record(&*self.dir, &kept::Loss { reason, snapshot })
                 .map_err(StoreError::io("write", &self.dir.path(kept::FOLDER)))?;
         }
         self.store_initial_state()?;
