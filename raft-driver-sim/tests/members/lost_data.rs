@@ -303,3 +303,19 @@ fn a_later_loss_of_the_same_field_gets_its_own_copy_up_to_a_limit() {
         site.ship(Release::RenamedField);
     }
 }
+
+#[test]
+fn a_snapshot_waits_if_the_kept_files_would_fill_the_disk() {
+    let mut site = Site::after(Release::EditedApply, STORED);
+    VOTERS
+        .into_iter()
+        .for_each(|node| site.leave_free(node, 2 * STORED as u64 - 10_000));
+    for leader in [B, C, A] {
+        lead(&mut site.0, leader);
+        site.compact(&VOTERS);
+        (0..10).for_each(|_| assert!(site.append(0, 0)));
+    }
+    site.ship(Release::Original);
+    assert_eq!(site.reports(), [false; 3]);
+    assert!(site.0.read(B, TIMEOUT).unwrap().old == "a".repeat(STORED + 1));
+}

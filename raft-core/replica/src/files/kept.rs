@@ -138,8 +138,16 @@ pub(crate) fn preserve(
     if copies.contains(folder) || copies.len() >= MAX_COPIES_PER_REASON {
         return Ok(());
     }
-    record(&**dir, loss)?;
     delete_copy(&**dir, folder)?;
+    // Until the loss is on record, a rollback ends the report.
+    let needed = floor + extent.end.1;
+    if dir.free()? < needed {
+        return Err(io::Error::new(
+            ErrorKind::StorageFull,
+            format!("that needs {needed} bytes of free space"),
+        ));
+    }
+    record(&**dir, loss)?;
     Copier { dir, folder, floor }
         .copy_all(extent)
         .inspect_err(|_| drop(delete_copy(&**dir, folder)))

@@ -149,7 +149,8 @@ impl<S: Storage> Machine<S> {
 
 /// A job on the folder `kept/`.
 pub(crate) enum KeepTask {
-    Preserve(Arc<Loss>, Extent),
+    /// The number is the space that must stay free, in addition to a part of the reserve.
+    Preserve(Arc<Loss>, Extent, u64),
     /// Puts a loss on record without its files.
     Record(Arc<Loss>),
     DeleteCopies,
@@ -169,8 +170,8 @@ impl Disk {
     pub(super) fn keep(&self, task: KeepTask) -> KeepResult {
         let dir = &self.snapshots.0;
         let result = match &task {
-            KeepTask::Preserve(loss, extent) => {
-                kept::preserve(dir, loss, *extent, self.reserve.compact())
+            KeepTask::Preserve(loss, extent, margin) => {
+                kept::preserve(dir, loss, *extent, self.reserve.compact() + margin)
             }
             KeepTask::Record(loss) => kept::record(&**dir, loss),
             KeepTask::DeleteCopies => kept::delete_copies(&**dir),

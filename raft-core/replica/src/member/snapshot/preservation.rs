@@ -42,7 +42,7 @@ pub(crate) struct Preservation {
 #[derive(Clone, Copy, PartialEq)]
 enum Stage {
     Found,
-    /// The copy has failed.
+    /// The copy has failed, although it was allowed to fill the disk.
     Postponed,
     /// The files were preserved, or given up.
     Settled,
@@ -160,7 +160,14 @@ impl Snapshots {
         let task = if let Some(task) = own.sacrifice(cx, space) {
             task
         } else if let Some((loss, extent)) = own.pending().filter(|_| is_due).zip(log.extent()) {
-            KeepTask::Preserve(Arc::clone(loss), extent)
+            // A hard link takes no space now, but keeps the snapshot from freeing any. If that filled the disk, the copy would soon be
+            // given up. So a snapshot that can wait does.
+            let usage = space.usage();
+            let margin = match space.is_full() || self.receiver.offer().is_some() {
+                true => 0,
+                false => 2 * (usage.snapshot + usage.growth) + usage.reserve.compact(),
+            };
+            KeepTask::Preserve(Arc::clone(loss), extent, margin)
         } else if own.kept.is_some() && own.next_measurement <= cx.now {
             KeepTask::Measure
         } else {
@@ -186,13 +193,15 @@ impl Snapshots {
             log.measure_again();
         }
         match (task, result) {
-            (KeepTask::Preserve(loss, _), Ok(())) => {
+            (KeepTask::Preserve(loss, ..), Ok(())) => {
                 cx.mark(Marker::LostDataPreserved);
                 own.advance(&loss, Stage::Settled);
                 own.has_logged = false;
             }
-            (KeepTask::Preserve(loss, _), Err(error)) => {
-                own.advance(&loss, Stage::Postponed);
+            (KeepTask::Preserve(loss, _, margin), Err(error)) => {
+                if margin == 0 {
+                    own.advance(&loss, Stage::Postponed);
+                }
                 let text =
                     format!("the files with lost data must first be copied to {path}: {error}");
                 return self.postpone(cx, io::Error::new(error.kind(), text));
