@@ -319,3 +319,22 @@ fn a_snapshot_waits_if_the_kept_files_would_fill_the_disk() {
     assert_eq!(site.reports(), [false; 3]);
     assert!(site.0.read(B, TIMEOUT).unwrap().old == "a".repeat(STORED + 1));
 }
+
+#[test]
+fn a_lagging_follower_gives_its_files_up_only_when_the_majority_needs_it() {
+    let mut site = without_space_for_a_copy(&[]);
+    let before = site.snapshot(C);
+    site.0.crash(C, Crash::Kill);
+    site.0.run_for(TIMEOUT).unwrap();
+    (0..20).for_each(|_| assert!(site.append(0, 20_000)));
+    site.compact(&[A, B]);
+    site.leave_free(C, 20_000);
+    site.0.start(C);
+    lead(&mut site.0, B);
+    (0..60).for_each(|_| assert!(site.append(0, 0)));
+    assert_eq!(site.snapshot(C), before);
+    site.0.crash(B, Crash::Kill);
+    assert!((0..60).any(|_| site.append(0, 0)));
+    site.0.start(B);
+    assert_eq!((site.reports(), site.copies()), ([true; 3], [1, 1, 0]));
+}

@@ -10,7 +10,6 @@ use std::time::Duration;
 use tracing::{error, warn};
 
 use super::Snapshots;
-use crate::files::is_full;
 use crate::files::kept::Loss;
 use crate::medium::StoreImage;
 use crate::member::context::Context;
@@ -78,8 +77,8 @@ impl Preservation {
         }
     }
 
-    /// The job that gives files up, if that is due.
-    fn sacrifice(&mut self, cx: &Context, space: &Space) -> Option<KeepTask> {
+    /// The job that gives files up, if that is due. `offered` is the size of a snapshot that this member could not receive.
+    fn sacrifice(&mut self, cx: &Context, space: &Space, offered: Option<u64>) -> Option<KeepTask> {
         let task = match (self.kept, &self.loss) {
             (Some(1..), _) => Some(KeepTask::DeleteCopies),
             (_, Some((loss, Stage::Postponed))) => Some(KeepTask::Record(Arc::clone(loss))),
@@ -87,7 +86,9 @@ impl Preservation {
         };
         let is_in_the_way = task.is_some()
             && space.is_full()
-            && space.usage().would_recover_with(self.kept.unwrap_or(0))
+            && space
+                .usage()
+                .would_recover_with(self.kept.unwrap_or(0), offered)
             && blocks_writes(cx);
         self.in_the_way_since = is_in_the_way.then(|| self.in_the_way_since.unwrap_or(cx.now));
         // The voters take turns, so that the last ones keep their files once a majority has space.
@@ -157,7 +158,7 @@ impl Snapshots {
         // While a snapshot is being loaded, the files no longer belong to the state that has the loss.
         let is_due = (own.image.is_some() || self.receiver.offer().is_some())
             && applier.loading().is_empty();
-        let task = if let Some(task) = own.sacrifice(cx, space) {
+        let task = if let Some(task) = own.sacrifice(cx, space, self.receiver.missing_space()) {
             task
         } else if let Some((loss, extent)) = own.pending().filter(|_| is_due).zip(log.extent()) {
             // A hard link takes no space now, but keeps the snapshot from freeing any. If that filled the disk, the copy would soon be
@@ -225,8 +226,8 @@ impl Snapshots {
     /// Fails the snapshot and the download that wait for the copy. Both are retried.
     fn postpone(&mut self, cx: &mut Context, error: io::Error) {
         if let Some(offer) = self.receiver.offer() {
-            self.receiver
-                .failed(cx, is_full(&error).then_some(offer.position), &error);
+            // Whatever the cause, this member can store nothing new. Its peers must know that to tell whether a majority can.
+            self.receiver.failed(cx, Some(offer.position), &error);
         }
         if self.preservation.image.take().is_some() {
             self.compaction.written(cx, Err(error));
