@@ -338,3 +338,26 @@ fn a_lagging_follower_gives_its_files_up_only_when_the_majority_needs_it() {
     site.0.start(B);
     assert_eq!((site.reports(), site.copies()), ([true; 3], [1, 1, 0]));
 }
+
+#[test]
+fn a_folder_that_cannot_be_created_ends_neither_the_writes_nor_the_report() {
+    let mut site = Site::after(Release::RenamedField, STORED);
+    for node in VOTERS {
+        site.0
+            .disk(node)
+            .create("kept")
+            .unwrap()
+            .write_at(0, b"a file")
+            .unwrap();
+        site.leave_free(node, 2 * STORED as u64);
+    }
+    assert!((0..100).any(|_| !site.append(0, 2_000)));
+    assert!((0..60).any(|_| site.append(0, 2_000)));
+    assert_eq!(site.reports(), [true; 3]);
+    VOTERS
+        .into_iter()
+        .for_each(|node| site.0.disk(node).remove("kept").unwrap());
+    site.0.run_for(TIMEOUT).unwrap();
+    site.ship(Release::RenamedField);
+    assert_eq!(site.reports(), [true; 3]);
+}

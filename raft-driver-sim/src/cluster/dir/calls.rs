@@ -65,10 +65,12 @@ impl Dir for SimDir {
 
     fn create_folder(&self, folder: &str) -> io::Result<()> {
         let mut volume = self.volume();
-        volume
-            .find(folder)
-            .or_else(|_| volume.create(folder))
-            .map(drop)
+        let number = volume.find(folder).or_else(|_| volume.create(folder))?;
+        // A folder is modelled as an empty file.
+        match volume.content(number).length() {
+            0 => Ok(()),
+            _ => Err(io::ErrorKind::NotADirectory.into()),
+        }
     }
 
     fn sync(&self, folder: &str) -> io::Result<()> {

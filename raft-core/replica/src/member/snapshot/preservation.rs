@@ -28,6 +28,8 @@ use crate::member::wire::condition::Condition;
 pub(crate) struct Preservation {
     /// The loss in the present state.
     loss: Option<(Arc<Loss>, Stage)>,
+    /// A loss whose files were given up, and that could not be put on record yet.
+    unrecorded: Option<Arc<Loss>>,
     /// The size of the copies, or `None` if no loss is on record.
     pub(crate) kept: Option<u64>,
     /// The image of a snapshot that waits for the copy. It is taken first, so that the copy has all entries that the snapshot replaces.
@@ -57,7 +59,7 @@ impl Preservation {
     }
 
     pub(crate) fn is_reported(&self) -> bool {
-        self.pending().is_some() || self.kept.is_some()
+        self.pending().is_some() || self.kept.is_some() || self.unrecorded.is_some()
     }
 
     /// Returns the image if it can be written at once.
@@ -118,6 +120,11 @@ fn blocks_writes(cx: &Context) -> bool {
             && running().filter(has_space).count() < majority
 }
 
+fn log_given_up(cx: &Context, path: &str) {
+    let remedy = "the cluster refused writes for lack of space: get the lost data from kept/ on another member, or from a backup";
+    error!(event = "kept_data_given_up", node = cx.id.0, path, remedy);
+}
+
 impl Snapshots {
     pub(super) fn check_preservation(&self) -> Result<(), Violation> {
         ensure(
@@ -169,8 +176,11 @@ impl Snapshots {
                 false => 2 * (usage.snapshot + usage.growth) + usage.reserve.compact(),
             };
             KeepTask::Preserve(Arc::clone(loss), extent, margin)
-        } else if own.kept.is_some() && own.next_measurement <= cx.now {
-            KeepTask::Measure
+        } else if (own.kept.is_some() || own.unrecorded.is_some()) && own.next_measurement <= cx.now
+        {
+            own.unrecorded
+                .clone()
+                .map_or(KeepTask::Measure, KeepTask::Record)
         } else {
             return;
         };
@@ -207,15 +217,20 @@ impl Snapshots {
                     format!("the files with lost data must first be copied to {path}: {error}");
                 return self.postpone(cx, io::Error::new(error.kind(), text));
             }
-            (task @ (KeepTask::Record(_) | KeepTask::DeleteCopies), Ok(())) => {
-                if let KeepTask::Record(loss) = task {
-                    own.advance(&loss, Stage::Settled);
+            // Writes must not wait for a folder that cannot be created, so the record is retried after the snapshot.
+            (KeepTask::Record(loss), result) => {
+                if own.pending() == Some(&loss) {
+                    log_given_up(cx, &path);
                 }
-                let remedy = "the cluster refused writes for lack of space: get the lost data from kept/ on another member, \
-                              or from a backup";
-                return error!(event = "kept_data_given_up", node, path, remedy);
+                own.advance(&loss, Stage::Settled);
+                own.unrecorded = result.is_err().then_some(loss);
             }
-            _ => {}
+            (KeepTask::DeleteCopies, Ok(())) => log_given_up(cx, &path),
+            (KeepTask::DeleteCopies, Err(error)) => {
+                let remedy = "the cluster refuses writes for lack of space: enlarge the disk, or move this folder to another one";
+                warn!(event = "lost_data_on_record", node, path, %error, remedy);
+            }
+            (KeepTask::Measure, _) => {}
         }
         if own.kept.is_some() && !std::mem::replace(&mut own.has_logged, true) {
             let remedy = "read each file `reason` below this path, follow \"Get lost data back\" in the manual, and then delete the folder";
