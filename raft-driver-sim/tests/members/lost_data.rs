@@ -8,8 +8,9 @@ use raft_driver_sim::cluster::{Cluster, Crash, Moment, Setup};
 use raft_replica::files::Dir;
 use raft_replica::member::{Admin, Condition, History, Lane, Stats, Work};
 use raft_replica::{At, StateMachine};
+use serde::de::IgnoredAny;
 use serde::ser::SerializeStruct;
-use serde::{Deserialize, Serialize, Serializer};
+use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
 use super::helpers::{T, TIMEOUT, VOTERS, lead};
 
@@ -37,8 +38,16 @@ thread_local! {
 #[derive(Clone, Default, Deserialize)]
 #[serde(default)]
 struct Text {
+    #[serde(deserialize_with = "unless_renamed")]
     old: String,
     new: String,
+}
+
+fn unless_renamed<'a, D: Deserializer<'a>>(from: D) -> Result<String, D::Error> {
+    match RELEASE.get() {
+        Release::RenamedField => IgnoredAny::deserialize(from).map(|_| String::new()),
+        _ => String::deserialize(from),
+    }
 }
 
 impl Serialize for Text {

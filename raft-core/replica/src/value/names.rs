@@ -12,6 +12,8 @@ pub(super) struct Names {
     pub(super) fields: Hashes,
     /// The fields that `skip_serializing_if` has left out.
     pub(super) omitted: Hashes,
+    /// The fields of structs with `flatten`, which do not say what they leave out.
+    pub(super) flattened: Hashes,
     pub(super) variants: Hashes,
 }
 

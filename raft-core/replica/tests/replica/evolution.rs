@@ -97,6 +97,9 @@ types! {
     struct Newtype(BTreeMap<String, u64>);
     #[serde(default)] struct Pages { pages: BTreeMap<String, u64> }
     struct Cached { id: u64, #[serde(skip_deserializing)] cache: (User, Vec<User>, HashMap<String, User>, Plan, f64) }
+    struct FlatCache { #[serde(flatten)] id: Id, #[serde(skip_deserializing, skip_serializing_if = "String::is_empty")] cache: String }
+    struct Owner<T> { owner: T }
+    struct Holder<T> { #[serde(alias = "owner")] holder: T }
     enum Plan { #[default] Free, Paid }
     enum Reversed { Paid, #[default] Free }
     enum AliasedPlan { #[default] Free, #[serde(alias = "Paid")] Premium }
@@ -139,6 +142,7 @@ changes! {
     bytes_instead_of_a_list: vec![1_u8, 200] => CString, Quiet;
     an_alias: user() => Aliased, Quiet;
     an_alias_of_a_variant: Plan::Paid => AliasedPlan, Quiet;
+    an_alias_around_that: Owner { owner: Plan::Paid } => Holder<AliasedPlan>, Quiet;
     fields_in_a_flattened_struct: user() => Flat, Quiet;
     another_initial_state: user() => User, Quiet;
     skip_deserializing: user() => Unread, Quiet;
@@ -162,6 +166,7 @@ changes! {
     a_removed_field: user() => Id, Found("it.full_name");
     a_skipped_field: user() => Skipped, Found("it.full_name");
     a_newtype_that_becomes_a_struct: Newtype(map(1)) => Pages, Found("it");
+    a_single_key_is_not_logged: Newtype([("a@example.com".to_owned(), 1)].into()) => Pages, Found("it");
     a_variant_that_other_catches: Plan::Paid => CatchAll, Found("it");
     a_shorter_untagged_variant: user() => ShortFirst, Found("it.full_name");
     a_narrower_float: 0.1_f64 => f32, Found("it");
@@ -178,7 +183,15 @@ fn a_cache_may_be_dropped() {
         id: 7,
         cache: (user(), vec![user()], map(user()), Plan::Paid, 0.1),
     };
+    let owner = it.clone();
     load::<Cached, 1>(State { it, form: None }, Quiet);
+    let it = Owner { owner };
+    load::<Holder<Cached>, 1>(State { it, form: None }, Quiet);
+    let it = FlatCache {
+        id: Id { id: 7 },
+        cache: "text".to_owned(),
+    };
+    load::<FlatCache, 1>(State { it, form: None }, Quiet);
 }
 
 #[test]

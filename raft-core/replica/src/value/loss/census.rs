@@ -31,7 +31,7 @@ pub(super) struct Census(pub(super) Vec<Field>);
 pub(super) struct Field {
     /// The hash of its name.
     pub(super) key: u64,
-    name: String,
+    pub(super) name: String,
     pub(super) parent: usize,
     pub(super) children: BTreeMap<u64, usize>,
     pub(super) counts: Counts,
@@ -55,6 +55,8 @@ pub(super) struct Counts {
     pub(super) floats_as_f32: u64,
     /// The place of the first text that is not the name of a variant.
     pub(super) free_text: Option<Range<u64>>,
+    /// The place of the first scalar or key, or in the tree form of the first text. Replacing it shows whether the type reads the field.
+    pub(super) sample: Option<Range<u64>>,
 }
 
 /// How often each byte other than zero occurs in values. Neither a wider number nor `serde_bytes` changes that.
@@ -227,8 +229,7 @@ impl<'a> Counter<'a> {
         child
     }
 
-    /// Counts a token that ends at the offset `end`.
-    fn count(&mut self, token: Token<'_>, end: u64) {
+    fn count(&mut self, token: Token<'_>, Range { start, end }: Range<u64>) {
         while self.open.pop_if(|it| it.left == 0).is_some() {}
         let Some(mut around) = self.open.pop() else {
             return;
@@ -244,6 +245,16 @@ impl<'a> Counter<'a> {
             around.entry = Some(self.count_key(around.field, text));
         }
         let (field, is_item) = (around.entry.unwrap_or(around.field), around.entry.is_none());
+        let sample = &mut self.census.0[if is_key { around.field } else { field }]
+            .counts
+            .sample;
+        if sample.is_none() {
+            *sample = match (token, self.form) {
+                (Token::Text(_, length), _) => Some(end - length as u64..end),
+                (Token::List(1..) | Token::Map(1..), _) | (_, Form::Tree) => None,
+                (_, Form::Plain) => Some(start..end),
+            };
+        }
         self.open.push(around);
         let counts = &mut self.census.0[field].counts;
         match token {
@@ -289,9 +300,10 @@ impl Write for Counter<'_> {
             Form::Plain => tokens::plain(rest),
             Form::Tree => tokens::tree(rest),
         } {
+            let [start, end] = [rest, after].map(|it| self.written - it.len() as u64);
             rest = after;
             if !matches!(token, Token::Filler) {
-                self.count(token, self.written - rest.len() as u64);
+                self.count(token, start..end);
             }
             if self.census.0.len() > MAX_FIELDS {
                 return Err(invalid("the state has too many fields"));

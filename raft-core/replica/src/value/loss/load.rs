@@ -7,7 +7,7 @@ use std::io::{self, Read};
 use std::ops::Range;
 
 use super::census::{ANY_KEY, Census, Counts, Histogram, ROOT};
-use super::{InMemory, Reopen, Tally, undeclared};
+use super::{InMemory, Reopen, Tally, is_declared, undeclared};
 use crate::value::fields::{SENTINEL_NUMBER, SENTINEL_TEXT};
 use crate::value::names::Names;
 use crate::value::state::Form;
@@ -35,10 +35,24 @@ impl InMemory<'_> {
         let loaded = Census::of(self, &names, form)?;
         let stored = loaded.of_image(&mut image()?, &names, form)?;
         let both = Comparison::new(&stored, &loaded);
-        let (fields, mut lost) = (0..stored.0.len(), Vec::new());
+        let fields = (0..stored.0.len()).filter(|it| !is_declared(&stored.path(*it), dropped));
+        let mut lost = Vec::new();
+        let wrong_value = if tally.is_tree {
+            SENTINEL_TEXT
+        } else {
+            SENTINEL_NUMBER
+        };
         for index in fields.clone() {
             let parent = stored.0[index].parent;
-            if both.is_ignored(index, &names) && (!is_newer || both.new_fields(parent) > 0) {
+            let may_lack_fields = || is_newer || both.is_flattened(parent, &names);
+            if both.is_ignored(index, &names) && (both.new_fields(parent) > 0 || !may_lack_fields())
+            {
+                // An alias refuses a wrong value. After the first loss, the alarm is right anyway.
+                if let Some(place) = both.possible_alias(index).filter(|_| lost.is_empty())
+                    && !self.accepts(image, &place, wrong_value)?
+                {
+                    continue;
+                }
                 lost.push(if both.may_be_map(parent) {
                     parent
                 } else {
@@ -166,6 +180,19 @@ impl<'a> Comparison<'a> {
             && !has_other_tag
     }
 
+    /// Such a struct leaves out an empty cache without a trace, which looks like a removed field.
+    fn is_flattened(&self, index: usize, names: &Names) -> bool {
+        let keys = || self.loaded.0[index].children.keys();
+        keys().len() > 0 && keys().all(|it| names.flattened.0.contains(it))
+    }
+
+    /// Where the image has a value of this field, if the state may have the field under another name.
+    fn possible_alias(&self, index: usize) -> Option<Range<u64>> {
+        let (before, after) = self.counts(index);
+        let is_renamed = after.occurrences == 0 && self.new_fields(self.stored.0[index].parent) > 0;
+        before.sample.clone().filter(|_| is_renamed)
+    }
+
     /// How many fields of this struct the image does not have.
     fn new_fields(&self, index: usize) -> usize {
         let children = self.loaded.0[index].children.values();
@@ -174,11 +201,20 @@ impl<'a> Comparison<'a> {
             .count()
     }
 
-    /// Whether the image has more keys than this struct has fields, and none of their names. They may be data, which must not be logged.
+    /// Whether the image has none of this struct's fields, and its keys do not look like their former names. They may be data, which must
+    /// not be logged.
     fn may_be_map(&self, index: usize) -> bool {
-        let known = self.loaded.0[index].children.len();
+        let (known, keys) = (
+            self.loaded.0[index].children.len(),
+            &self.stored.0[index].children,
+        );
+        let is_name = |it: &str| {
+            it.starts_with(char::is_alphabetic)
+                && it.chars().all(|it| it.is_alphanumeric() || it == '_')
+        };
         self.new_fields(index) == known
-            && self.stored.0[index].children.len() - known > known.max(1)
+            && (keys.len() - known > known.max(1)
+                || !keys.values().all(|it| is_name(&self.stored.0[*it].name)))
     }
 
     fn is_rounded(&self, index: usize) -> bool {

@@ -93,13 +93,16 @@ impl Write for Tally {
     }
 }
 
-/// Sorts the paths of fields, and removes those that lead through one that is [dropped on purpose](crate::StateMachine::DROPPED).
+/// Whether this path leads through a field that is [dropped on purpose](crate::StateMachine::DROPPED).
+fn is_declared(path: &str, dropped: &[&str]) -> bool {
+    dropped
+        .iter()
+        .any(|it| format!(".{path}.").contains(&format!(".{it}.")))
+}
+
+/// Sorts the paths of fields, and removes the declared ones.
 fn undeclared(mut paths: Vec<String>, dropped: &[&str]) -> Vec<String> {
-    paths.retain(|path| {
-        !dropped
-            .iter()
-            .any(|it| format!(".{path}.").contains(&format!(".{it}.")))
-    });
+    paths.retain(|path| !is_declared(path, dropped));
     paths.sort();
     paths.dedup();
     paths
