@@ -82,8 +82,7 @@ impl<S: Storage> Replica<S> {
     #[doc(hidden)]
     pub fn changed_fields(&self, summary: &[u8]) -> Vec<String> {
         let changed = self.examine(Method::Image, |it| {
-            Ok(decode::<Summary>(summary)?
-                .changed_fields(&Summary::of(it, MAX_COMPARED)?, S::DROPPED))
+            decode::<Summary>(summary)?.changed_fields(it, MAX_COMPARED, S::DROPPED)
         });
         changed.unwrap_or_default()
     }

@@ -15,6 +15,8 @@ pub(super) struct Names {
     /// The fields of structs with `flatten`, which do not say what they leave out.
     pub(super) flattened: Hashes,
     pub(super) variants: Hashes,
+    /// The name with the length of each tuple struct and tuple variant.
+    pub(super) tuples: Hashes,
 }
 
 #[derive(Default)]
@@ -27,7 +29,11 @@ pub(super) fn hash(text: &[u8]) -> u64 {
 impl Hashes {
     #[cold]
     pub(super) fn add(&mut self, name: &str) {
-        self.0.insert(hash(name.as_bytes()));
+        self.insert(hash(name.as_bytes()));
+    }
+
+    pub(super) fn insert(&mut self, hash: u64) {
+        self.0.insert(hash);
         // Which ones stay must not depend on the order of a hash map.
         if self.0.len() > MAX_NAMES {
             self.0.pop_last();

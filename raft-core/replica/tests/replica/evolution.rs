@@ -100,6 +100,10 @@ types! {
     struct FlatCache { #[serde(flatten)] id: Id, #[serde(skip_deserializing, skip_serializing_if = "String::is_empty")] cache: String }
     struct Owner<T> { owner: T }
     struct Holder<T> { #[serde(alias = "owner")] holder: T }
+    struct Pair(u64, u64);
+    struct Triple(u64, u64, #[serde(default = "limit")] u64);
+    struct Process { #[serde(skip_deserializing, default = "limit")] id: u64 }
+    struct Chain { next: Option<Box<Chain>> }
     enum Plan { #[default] Free, Paid }
     enum Reversed { Paid, #[default] Free }
     enum AliasedPlan { #[default] Free, #[serde(alias = "Paid")] Premium }
@@ -135,6 +139,8 @@ fn map<T: Clone, M: FromIterator<(String, T)>>(value: T) -> M {
 
 changes! {
     a_new_field_with_a_default: user() => Grown, Quiet;
+    a_new_element_with_a_default: Pair(1, 2) => Triple, Quiet;
+    a_cache_whose_default_depends_on_the_process: Id { id: 7 } => Process, Quiet;
     reordered_fields: user() => Reordered, Quiet;
     reordered_variants: Plan::Paid => Reversed, Quiet;
     wider_numbers: (200_u8, -300_i16, 0.1_f32) => (u64, i64, f64), Quiet;
@@ -246,4 +252,17 @@ fn a_large_state_gets_no_summary() {
             .summary(),
         None
     );
+}
+
+#[test]
+fn a_state_that_would_overflow_the_stack_gets_no_summary() {
+    let summarize = || {
+        let it = (0..1_000_000).fold(Chain::default(), |next, _| Chain {
+            next: Some(Box::new(next)),
+        });
+        // Dropping it would overflow the stack too.
+        std::mem::ManuallyDrop::new(Replica::open(State::<_> { it, form: None }).unwrap()).summary()
+    };
+    let thread = std::thread::Builder::new().stack_size(64 << 20);
+    assert_eq!(thread.spawn(summarize).unwrap().join().unwrap(), None);
 }

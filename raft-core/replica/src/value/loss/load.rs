@@ -31,7 +31,7 @@ impl InMemory<'_> {
         if self.tally(form)? == tally {
             return Ok(Vec::new());
         }
-        let names = self.0.names()?;
+        let names = self.0.names(u64::MAX)?;
         let loaded = Census::of(self, &names, form)?;
         let stored = loaded.of_image(&mut image()?, &names, form)?;
         let both = Comparison::new(&stored, &loaded);

@@ -34,7 +34,8 @@ pub struct InMemory<'a>(&'a dyn State);
 
 trait State {
     fn write(&self, form: Form, to: &mut dyn Write) -> io::Result<()>;
-    fn names(&self) -> io::Result<Names>;
+    /// Fails if the state has more than `max_parts`, or is too deep to be encoded.
+    fn names(&self, max_parts: u64) -> io::Result<Names>;
     /// Decodes another state of this type.
     fn read(&self, from: &mut dyn Read) -> io::Result<Box<dyn State>>;
 }
@@ -44,8 +45,9 @@ impl<T: Serialize + DeserializeOwned + 'static> State for T {
         form.write(to, self)
     }
 
-    fn names(&self) -> io::Result<Names> {
+    fn names(&self, max_parts: u64) -> io::Result<Names> {
         let mut walk = Walk::new(MAX_STATE_DEPTH);
+        walk.budget = max_parts;
         walk.names = Some(Box::default());
         walk.fold::<Fingerprint>(self)?;
         Ok(*walk.names.unwrap_or_default())

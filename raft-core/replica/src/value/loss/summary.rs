@@ -3,12 +3,14 @@
 //! The type may have changed in between. So a field is compared only if both states have it, with the same structure.
 
 use std::collections::BTreeMap;
-use std::io::{self, Write};
+use std::io::{self, Read, Write};
+use std::ops::Range;
 
 use serde::{Deserialize, Serialize};
 
 use super::census::{ANY_KEY, Census};
-use super::{InMemory, undeclared};
+use super::{InMemory, State, is_declared, undeclared};
+use crate::value::fields::SENTINEL_NUMBER;
 use crate::value::fingerprint::mix;
 use crate::value::state::Form;
 
@@ -21,13 +23,15 @@ pub(crate) struct Summary {
     fields: BTreeMap<u64, Sums>,
 }
 
-#[derive(PartialEq, Serialize, Deserialize)]
+#[derive(Serialize, Deserialize)]
 struct Sums {
     path: String,
     structure: u64,
     is_empty: bool,
     numbers: u64,
     texts: u64,
+    #[serde(skip)]
+    sample: Option<Range<u64>>,
 }
 
 /// A buffer that refuses to grow beyond a length.
@@ -37,7 +41,7 @@ impl Write for Bounded {
     fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
         match (self.0.len() + bytes.len()) as u64 > self.1 {
             true => Err(io::ErrorKind::FileTooLarge.into()),
-            false => self.0.write(bytes),
+            false => Write::write(&mut self.0, bytes),
         }
     }
 
@@ -46,31 +50,19 @@ impl Write for Bounded {
     }
 }
 
-impl Summary {
-    /// Leaves out the fields that do not read back, because the content of a cache depends on when its process has started. Fails early if
-    /// the state's encoding is longer than `limit`.
-    pub(crate) fn of(state: InMemory<'_>, limit: u64) -> io::Result<Summary> {
-        let read_back = |form| {
-            let mut image = Bounded(Vec::new(), limit);
-            state
-                .0
-                .write(form, &mut image)
-                .map(|()| state.0.read(&mut &*image.0))
-        };
-        let copy = read_back(Form::Plain)?.or_else(|_| read_back(Form::Tree)?)?;
-        let copy = InMemory(&*copy);
-        let mut summary = Summary::with_caches(copy)?;
-        if copy.tally(Form::Plain)? != state.tally(Form::Plain)? {
-            let original = Summary::with_caches(state)?;
-            summary
-                .fields
-                .retain(|way, it| original.fields.get(way) == Some(it));
-        }
-        Ok(summary)
-    }
+fn encode(state: InMemory<'_>, form: Form, limit: u64) -> io::Result<Vec<u8>> {
+    let mut image = Bounded(Vec::new(), limit);
+    state.0.write(form, &mut image).map(|()| image.0)
+}
 
-    fn with_caches(state: InMemory<'_>) -> io::Result<Summary> {
-        let names = state.0.names()?;
+impl Summary {
+    /// Fails early if the state's encoding is longer than `limit`. A stop waits for this, so it decodes nothing: `Deserialize` may be slow.
+    pub(crate) fn of(state: InMemory<'_>, limit: u64) -> io::Result<Summary> {
+        // Only this pass has a limit on its recursion.
+        let names = state.0.names(limit)?;
+        encode(state, Form::Plain, limit)?;
+        // A tuple struct may have gained an element with a default.
+        let tuples = names.tuples.0.iter().copied().fold(0, mix);
         let census = Census::of(state, &names, Form::Plain)?;
         let (mut ways, mut fields) = (Vec::new(), BTreeMap::new());
         for (index, field) in census.0.iter().enumerate() {
@@ -91,9 +83,13 @@ impl Summary {
                 mix(way, children)
             });
             let kinds = u64::from(counts.texts != 0);
+            let lists = if counts.lists > 0 { tuples } else { 0 };
             let sums = Sums {
+                sample: counts.sample.clone(),
                 path: census.path(index),
-                structure: [counts.occurrences, kinds].into_iter().fold(children, mix),
+                structure: [counts.occurrences, kinds, lists]
+                    .into_iter()
+                    .fold(children, mix),
                 is_empty: [counts.numbers, counts.texts] == [0; 2] && field.children.is_empty(),
                 numbers: mix(counts.numbers, counts.maps),
                 texts: mix(counts.texts, counts.keys),
@@ -104,8 +100,18 @@ impl Summary {
         Ok(Summary { variants, fields })
     }
 
-    /// The fields that have other values `now`.
-    pub(crate) fn changed_fields(&self, now: &Summary, dropped: &[&str]) -> Vec<String> {
+    fn values(&self, way: u64) -> Option<[u64; 2]> {
+        self.fields.get(&way).map(|it| [it.numbers, it.texts])
+    }
+
+    /// The fields that have other values in this state.
+    pub(crate) fn changed_fields(
+        &self,
+        state: InMemory<'_>,
+        limit: u64,
+        dropped: &[&str],
+    ) -> io::Result<Vec<String>> {
+        let now = Summary::of(state, limit)?;
         // An alias may have renamed a variant.
         let compares_texts = self.variants == now.variants;
         // A field that is empty now may have become a cache.
@@ -115,11 +121,43 @@ impl Summary {
                 && (before.numbers != after.numbers
                     || compares_texts && before.texts != after.texts)
         };
-        let changed = self.fields.iter().filter(|(way, before)| {
-            now.fields
+        let mut changed = Vec::from_iter(now.fields.iter().filter(|(way, after)| {
+            self.fields
                 .get(way)
-                .is_some_and(|it| has_changed(before, it))
+                .is_some_and(|before| has_changed(before, after))
+                && !is_declared(&after.path, dropped)
+        }));
+        if changed.is_empty() {
+            return Ok(Vec::new());
+        }
+        // The content of a cache depends on its process. So a field counts only if it reads back, and depends on the stored value.
+        let image = encode(state, Form::Plain, limit)?;
+        let summarize = |copy: Box<dyn State>| Summary::of(InMemory(&*copy), limit);
+        let as_tree = |_| state.0.read(&mut &*encode(state, Form::Tree, 4 * limit)?);
+        let copy = summarize(state.0.read(&mut &*image).or_else(as_tree)?)?;
+        changed.retain(|(way, _)| copy.values(**way) == now.values(**way));
+        let values_after_trial = |way, place: Range<u64>| {
+            let (head, tail) = (
+                image.get(..place.start as usize)?,
+                image.get(place.end as usize..)?,
+            );
+            state
+                .0
+                .read(&mut head.chain(SENTINEL_NUMBER).chain(tail))
+                .and_then(summarize)
+                .ok()?
+                .values(way)
+        };
+        // After the first loss, the alarm is right anyway.
+        let lost = changed.into_iter().skip_while(|(way, it)| {
+            it.sample
+                .clone()
+                .and_then(|place| values_after_trial(**way, place))
+                == now.values(**way)
         });
-        undeclared(changed.map(|(_, it)| it.path.clone()).collect(), dropped)
+        Ok(undeclared(
+            lost.map(|(_, it)| it.path.clone()).collect(),
+            dropped,
+        ))
     }
 }
