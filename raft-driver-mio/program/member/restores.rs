@@ -11,8 +11,8 @@ use std::time::Duration;
 use std::{io, thread};
 
 use raft_core::{LogIndex, NodeId, Term};
-use raft_driver_mio::Replicated;
 use raft_driver_mio::kv::Store;
+use raft_driver_mio::{Instant, Replicated};
 use raft_replica::Refusal;
 use raft_replica::kv::restore::ProgramGate;
 
@@ -70,8 +70,10 @@ impl Restores {
                 store.set_restoring(is_closed);
                 self.on_change.get().inspect(|notify| notify());
             }
-            let is_active = store.active().is_some();
-            let response = term.and_then(|_| self.gate().response(is_active));
+            let took_over = store
+                .leadership()
+                .filter(|it| it.may_start <= Instant::now());
+            let response = term.and_then(|_| self.gate().response(took_over.map(|it| it.term)));
             if let Some(response) = response {
                 let command = response.command(|| doubtful_voters(state_dir));
                 let _ = store.proposal(command).wait(RESPONSE_TIMEOUT);

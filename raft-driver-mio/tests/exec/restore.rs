@@ -132,3 +132,15 @@ fn the_backup_of_a_full_store_fits_beside_the_mark() {
         assert_eq!(client.ask("FLUSHALL"), "+OK");
     }
 }
+
+#[test]
+fn a_restore_needs_no_lease() {
+    let hosts = Hosts::steady(1);
+    let _node = start(&hosts, 1, "--restart");
+    wait_for_line(&hosts, "found ");
+    assert_eq!(hosts.ask(1, &["pause"]).0, Some(0));
+    let (code, _, error) = run(&hosts, 1, &["restore", &backup(&hosts, 1)]);
+    assert_eq!(code, Some(0), "{error}");
+    assert_eq!(hosts.ask(1, &["resume"]).0, Some(0));
+    wait_for_line(&hosts, "found 50000");
+}

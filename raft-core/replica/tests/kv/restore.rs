@@ -19,16 +19,16 @@ fn advance(member: &mut Member<'_>, request: &mut Request, count: usize) -> Opti
     })
 }
 
-fn response(member: &Member<'_>, is_active: bool, doubtful: &[NodeId]) -> Command {
+fn response(member: &Member<'_>, took_over: bool, doubtful: &[NodeId]) -> Command {
     let mut gate = ProgramGate::default();
     gate.observe(member.replica.state(), None);
-    gate.response(is_active)
+    gate.response(took_over.then_some(Term(1)))
         .unwrap()
         .command(|| doubtful.to_vec())
 }
 
 #[test]
-fn only_an_active_leader_confirms_and_only_the_request_that_it_has_seen() {
+fn only_a_leader_that_has_taken_over_confirms_and_only_the_request_that_it_has_seen() {
     let (mut member, mut request) = (Member::new(), Request::permanent(1));
     assert_eq!(advance(&mut member, &mut request, 10), None);
     let late = response(&member, true, &[]);
@@ -72,4 +72,13 @@ fn a_leader_that_cannot_commit_starts_its_program_only_if_there_was_never_a_rest
     gate.observe(Member::new().replica.state(), Some(Term(1)));
     assert!(!gate.start(Term(2), false) && !gate.start(raised, true));
     assert!(gate.start(Term(2), true));
+}
+
+#[test]
+fn a_deposed_leader_does_not_confirm_a_request_of_a_later_term() {
+    let (mut member, mut request) = (Member::new(), Request::permanent(1));
+    member.term = Term(2);
+    assert_eq!(advance(&mut member, &mut request, 10), None);
+    member.propose(response(&member, true, &[]));
+    assert_eq!(advance(&mut member, &mut request, 10), None);
 }

@@ -12,6 +12,8 @@ use crate::kv::store::Store;
 #[derive(Debug, Default)]
 pub struct ProgramGate {
     mark: Option<Bytes>,
+    /// No leader of a later term has written `mark`.
+    written_by: Term,
     /// The term of this member's leadership in which `mark` was last known to reflect the entries of all earlier leaders.
     current_in: Option<Term>,
     /// Whether any process of the program may be alive on this member.
@@ -24,6 +26,7 @@ impl ProgramGate {
     pub fn observe(&mut self, store: &Store, current_in: Option<Term>) -> bool {
         let before = (self.is_closed(), self.current_in);
         self.mark = store.value(&key()).cloned();
+        self.written_by = store.term();
         self.current_in = current_in;
         before != (self.is_closed(), self.current_in)
     }
@@ -49,13 +52,16 @@ impl ProgramGate {
         self.runs = false;
     }
 
-    /// What a leader must respond, if a restore waits for that. Find out whether it [is active](crate::member::View::active_at) after the
-    /// latest call of [`observe`](Self::observe).
-    pub fn response(&self, is_active: bool) -> Option<Response> {
+    /// What a leader must respond, if a restore waits for that. `took_over` is its term, once the
+    /// [work of earlier leaders has ended](crate::member::Tenure::may_start). Find that out after the latest call of
+    /// [`observe`](Self::observe).
+    pub fn response(&self, took_over: Option<Term>) -> Option<Response> {
+        // A deposed leader must not confirm what its successor has committed beside a running program.
+        let is_alone = took_over >= Some(self.written_by);
         let id = self.mark.as_ref()?.strip_prefix(b"requested ")?;
         Some(Response {
             id: str::from_utf8(id).ok()?.to_owned(),
-            has_stopped: is_active && !self.runs,
+            has_stopped: is_alone && !self.runs,
         })
     }
 }

@@ -12,9 +12,10 @@
 //! | `stopped ID NODES` | the leader | No instance runs. The listed voters may ignore the mark. |
 //! | `restoring ID` | the restore | Keys are being written. The key is permanent, so it outlasts an interruption. |
 //!
-//! The invariant is that no instance runs from `stopped` until the key is gone. The instances of earlier leaders are dead, because only an
-//! active leader confirms. That leader has seen the mark, and each later one applies its predecessors' entries before it starts the
-//! program. A response replaces only the request that it belongs to, so a late one has no effect.
+//! The invariant is that no instance runs from `stopped` until the key is gone. The instances of earlier leaders are dead, because a leader
+//! confirms only when it could start its own. That leader has seen the mark, and each later one applies its predecessors' entries before it
+//! starts the program. So this needs no lease, which a paused leader would not have. A response replaces only the request that it belongs
+//! to, so a late one has no effect.
 
 mod gate;
 mod request;

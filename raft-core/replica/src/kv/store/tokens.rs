@@ -19,7 +19,7 @@ pub(crate) const LAST_TERM: u64 = 9_000_000_000_000;
 pub(super) struct Tokens {
     offset: u64,
     /// The term of the last entry.
-    term: u64,
+    pub(super) term: u64,
     /// The highest term that `RAFT RAISE` has requested.
     least_term: u64,
 }

@@ -221,6 +221,9 @@ impl<'a> Run<'a> {
             self.inject(fault);
             self.work(pause / 2)?;
             self.heal();
+            if let Some(restores) = &mut self.restores {
+                restores.draw_pause(&mut self.cluster);
+            }
         }
         Ok(())
     }
@@ -235,12 +238,16 @@ impl<'a> Run<'a> {
         self.await_replies()
     }
 
-    /// One more restore finishes, and the program then runs.
+    /// One more restore finishes, even if all nodes are paused, and the program then runs.
     fn finish_restores(&mut self) -> Result<(), Failure> {
         let before = self.restores.as_ref().map(|it| it.finished);
         let end = self.age.now + FAULT_PHASE;
         while let Some(restores) = &mut self.restores {
-            if Some(restores.finished) > before && restores.program().is_some() {
+            let has_finished = Some(restores.finished) > before;
+            if has_finished {
+                restores.set_paused(&mut self.cluster, false);
+            }
+            if has_finished && restores.program().is_some() {
                 self.totals
                     .faults
                     .insert("Restore".to_owned(), restores.finished);

@@ -7,6 +7,7 @@ use std::collections::BTreeMap;
 use raft_core::{NodeId, Term};
 use raft_replica::kv::restore::{Outcome, ProgramGate, Request};
 use raft_replica::kv::{Host, Store};
+use raft_replica::member::Admin;
 use raft_replica::{Refusal, Ticket};
 
 use super::super::dice::Dice;
@@ -68,7 +69,11 @@ impl Supervisor {
         {
             self.next_poll = now + POLL_INTERVAL;
             self.gate.observe(store, self.current_in);
-            if let Some(response) = view.tenure.and(self.gate.response(active.is_some()))
+            let took_over = view
+                .tenure
+                .filter(|it| it.may_start <= local)
+                .map(|it| it.term);
+            if let Some(response) = view.tenure.and(self.gate.response(took_over))
                 && let Some(member) = cluster.member_mut(node)
             {
                 self.response.take_if(|it| member.answer(it).is_some());
@@ -109,6 +114,8 @@ pub(super) struct Restores {
     next_start: Option<Time>,
     /// Whether the store holds only a part of a backup.
     is_partial: bool,
+    /// Whether the operator has paused all nodes, so that a new leader takes no lease.
+    has_paused: bool,
     /// How many restores have finished.
     pub(super) finished: u64,
 }
@@ -122,8 +129,23 @@ impl Restores {
             running: None,
             next_start: Some(Time::default()),
             is_partial: false,
+            has_paused: false,
             finished: 0,
         })
+    }
+
+    pub(super) fn set_paused(&mut self, cluster: &mut Cluster<'_, Store>, is_paused: bool) {
+        if std::mem::replace(&mut self.has_paused, is_paused) || is_paused {
+            for node in cluster.node_ids() {
+                cluster.admin(node, Admin::SetPaused(is_paused));
+            }
+        }
+    }
+
+    /// Call this when the nodes have been started after a fault. Those that have restarted are paused before they can elect a leader.
+    pub(super) fn draw_pause(&mut self, cluster: &mut Cluster<'_, Store>) {
+        let is_paused = self.dice.one_in(2);
+        self.set_paused(cluster, is_paused);
     }
 
     pub(super) fn end(&mut self) {
