@@ -171,6 +171,7 @@ fn supervise() -> Result<u8, Refusal> {
             FAILED
         },
     })?;
+    member.restores.gate().allow_for(args.program.stop_timeout);
     let plan = supervisor::Plan {
         command: args.command,
         options: args.program,

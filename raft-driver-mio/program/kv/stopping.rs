@@ -36,7 +36,7 @@ impl Mark {
             Outcome::StoppedExcept(ids) => {
                 format!("some voters do not respond, or run a release before 0.1.6 (ids: {ids})")
             }
-            Outcome::Stopped | Outcome::Displaced => return Ok(Mark(request)),
+            Outcome::Stopped | Outcome::Displaced | Outcome::TimedOut => return Ok(Mark(request)),
         };
         print_error(
             "restore",
@@ -69,6 +69,7 @@ fn finish(client: &mut Client, request: &mut Request) -> Result<Outcome, Failure
         client.send(&command);
         match request.replied(client.text()?.as_deref()) {
             Some(Outcome::Displaced) => return Err(displaced()),
+            Some(Outcome::TimedOut) => return Err(timed_out(client)),
             Some(outcome) => return Ok(outcome),
             None => {}
         }
@@ -79,6 +80,20 @@ fn finish(client: &mut Client, request: &mut Request) -> Result<Outcome, Failure
             );
         }
     }
+}
+
+fn timed_out(client: &mut Client) -> Failure {
+    let earlier = match client.ask(&["GET", MARK]) {
+        Ok(mark) if !mark.is_empty() => {
+            "; an earlier restore is unfinished, so no new instance starts"
+        }
+        _ => "",
+    };
+    let error = format!(
+        "timed out waiting for the leader to confirm that no program runs{earlier}: kill a program that raft status --all still \
+         shows; a leader of 0.1.6 also needs a lease, so run raft resume, or start it without its hooks"
+    );
+    Failure::new(error, UNREACHABLE)
 }
 
 pub(super) fn displaced() -> Failure {

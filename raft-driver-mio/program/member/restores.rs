@@ -38,8 +38,13 @@ pub(crate) struct Restores {
 type Read = Pin<Box<dyn Future<Output = Result<LogIndex, Refusal>>>>;
 
 impl Restores {
-    pub(super) fn start(store: Replicated<Store>, state_dir: PathBuf) -> io::Result<Arc<Restores>> {
+    pub(super) fn start(
+        store: Replicated<Store>,
+        state_dir: PathBuf,
+        kill_delay: Duration,
+    ) -> io::Result<Arc<Restores>> {
         let restores = Arc::<Restores>::default();
+        restores.gate().allow_for(kill_delay);
         let shared = Arc::clone(&restores);
         let thread = thread::Builder::new().name("raft-restores".to_owned());
         thread.spawn(move || shared.watch(&store, &state_dir))?;

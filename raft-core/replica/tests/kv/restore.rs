@@ -1,5 +1,7 @@
 //! The rules of a restore that the store's swarm does not reach, because all its members respond promptly and know the mark.
 
+use std::time::Duration;
+
 use raft_core::{NodeId, Term};
 use raft_replica::kv::Command;
 use raft_replica::kv::restore::{MARK, Outcome, ProgramGate, Request};
@@ -81,4 +83,42 @@ fn a_deposed_leader_does_not_confirm_a_request_of_a_later_term() {
     assert_eq!(advance(&mut member, &mut request, 10), None);
     member.propose(response(&member, true, &[]));
     assert_eq!(advance(&mut member, &mut request, 10), None);
+}
+
+#[test]
+fn a_request_times_out_after_the_stop_time_and_leaves_only_the_mark_of_an_unfinished_restore() {
+    for (stop_time, is_unfinished) in [(0, false), (5, true)] {
+        let (mut member, mut request, mut gate) =
+            (Member::new(), Request::permanent(1), ProgramGate::default());
+        if is_unfinished {
+            run(&mut member, &format!("SET {MARK} 'restoring 2-0'"));
+        }
+        gate.allow_for(Duration::from_secs(stop_time));
+        let mut waited = Duration::ZERO;
+        let outcome = (0..10_000).find_map(|_| {
+            gate.observe(member.replica.state(), None);
+            if let Some(response) = gate.response(None) {
+                member.propose(response.command(Vec::new));
+            }
+            waited += request.command().0;
+            advance(&mut member, &mut request, 1)
+        });
+        assert_eq!(
+            (outcome, waited.as_secs()),
+            (Some(Outcome::TimedOut), stop_time + 30)
+        );
+        let lifetime = if is_unfinished { ":-1\r\n" } else { ":-2\r\n" };
+        assert_eq!(run(&mut member, &format!("TTL {MARK}")), lifetime);
+    }
+}
+
+#[test]
+fn a_restore_of_0_1_6_gets_the_response_that_it_knows() {
+    let mut member = Member::new();
+    run(&mut member, &format!("SET {MARK} 'requested 2-0'"));
+    member.propose(response(&member, false, &[]));
+    assert_eq!(
+        run(&mut member, &format!("GET {MARK}")),
+        "$12\r\nstopping 2-0\r\n"
+    );
 }

@@ -1,8 +1,10 @@
 //! A member's side of a restore.
 
+use std::time::Duration;
+
 use raft_core::{NodeId, Term};
 
-use super::key;
+use super::{ACCEPTS_SECONDS, key};
 use crate::fencing::LEAP;
 use crate::kv::bytes::Bytes;
 use crate::kv::command::{Command, Expiry, Set, When, Write};
@@ -18,9 +20,15 @@ pub struct ProgramGate {
     current_in: Option<Term>,
     /// Whether any process of the program may be alive on this member.
     runs: bool,
+    stop_time: Duration,
 }
 
 impl ProgramGate {
+    /// Adds to the time for which a restore must wait until an instance is dead.
+    pub fn allow_for(&mut self, time: Duration) {
+        self.stop_time = self.stop_time.saturating_add(time);
+    }
+
     /// Reads the mark. `current_in` is the term of this member's leadership, once a linearizable read has completed in it. Returns whether
     /// the program may now have to start or stop.
     pub fn observe(&mut self, store: &Store, current_in: Option<Term>) -> bool {
@@ -61,6 +69,7 @@ impl ProgramGate {
         let id = self.mark.as_ref()?.strip_prefix(b"requested ")?;
         Some(Response {
             id: str::from_utf8(id).ok()?.to_owned(),
+            stop_time: self.stop_time,
             has_stopped: is_alone && !self.runs,
         })
     }
@@ -70,6 +79,7 @@ impl ProgramGate {
 #[derive(Debug)]
 pub struct Response {
     id: String,
+    stop_time: Duration,
     has_stopped: bool,
 }
 
@@ -81,6 +91,9 @@ impl Response {
             true => {
                 let nodes = Vec::from_iter(doubtful().iter().map(NodeId::to_string));
                 format!("stopped {id} {}", nodes.join(", "))
+            }
+            false if id.ends_with(ACCEPTS_SECONDS) => {
+                format!("stopping {id} {}", self.stop_time.as_secs())
             }
             false => format!("stopping {id}"),
         };

@@ -8,7 +8,7 @@
 //! | value | written by | meaning |
 //! |---|---|---|
 //! | `requested ID` | the restore | Stop the program. The key expires unless it is renewed, or was permanent before. |
-//! | `stopping ID` | the leader | An instance may still run. Ask again. |
+//! | `stopping ID SECONDS` | the leader | An instance may still run, normally for at most this long. Ask again. |
 //! | `stopped ID NODES` | the leader | No instance runs. The listed voters may ignore the mark. |
 //! | `restoring ID` | the restore | Keys are being written. The key is permanent, so it outlasts an interruption. |
 //!
@@ -32,6 +32,9 @@ pub const MARK: &str = "__raft_restore__";
 
 /// How many bytes of the mark do not count towards the store's memory limit.
 pub const MAX_MARK_BYTES: u64 = 256;
+
+/// Ends the id of a request whose response may have `SECONDS`. A restore of 0.1.6 would take that for the mark of another one.
+const ACCEPTS_SECONDS: char = '+';
 
 fn key() -> Key {
     Bytes::from(MARK).into()

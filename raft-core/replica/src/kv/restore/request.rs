@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use super::MARK;
+use super::{ACCEPTS_SECONDS, MARK};
 
 /// For how many milliseconds the program stays stopped if a restore is interrupted before its first key.
 const LIFETIME_MILLIS: &str = "15000";
@@ -10,6 +10,10 @@ const POLL_INTERVAL: Duration = Duration::from_millis(50);
 /// After this many polls without a response, the leader does not know the mark. Each poll commits an entry, as a response would, so neither
 /// an election nor a slow disk uses them up.
 const MAX_UNANSWERED_POLLS: u32 = 100;
+/// How much longer than the leader's stop time a request waits.
+const PATIENCE: Duration = Duration::from_secs(30);
+/// Stands for the stop time of a leader of 0.1.6, which does not say it.
+const UNKNOWN_STOP_TIME: Duration = Duration::from_secs(600);
 
 /// Has the program stopped. Send each [command](Request::command), and pass on its [reply](Request::replied) until there is an outcome.
 #[derive(Debug)]
@@ -17,6 +21,9 @@ pub struct Request {
     random: u64,
     attempt: u64,
     unanswered_polls: u32,
+    /// The sum of the pauses between polls, and the longest stop time of any leader.
+    waited: Duration,
+    stop_time: Duration,
     is_permanent: bool,
     step: Step,
 }
@@ -30,6 +37,8 @@ enum Step {
     Read,
     /// Make the mark permanent, if it still has this value.
     Persist(String, Outcome),
+    /// Delete the mark, unless it is the permanent one of an unfinished restore.
+    Withdraw,
 }
 
 /// How a [`Request`] has ended.
@@ -43,6 +52,8 @@ pub enum Outcome {
     Ignored,
     /// Another restore has taken over.
     Displaced,
+    /// An instance may still run.
+    TimedOut,
 }
 
 impl Request {
@@ -52,6 +63,8 @@ impl Request {
             random,
             attempt: 0,
             unanswered_polls: 0,
+            waited: Duration::ZERO,
+            stop_time: Duration::ZERO,
             is_permanent: false,
             step: Step::Replace,
         }
@@ -66,7 +79,10 @@ impl Request {
     }
 
     fn value(&self, phase: &str) -> String {
-        format!("{phase} {:x}-{}", self.random, self.attempt)
+        format!(
+            "{phase} {:x}-{}{ACCEPTS_SECONDS}",
+            self.random, self.attempt
+        )
     }
 
     /// The value of the mark while the keys are written.
@@ -91,6 +107,7 @@ impl Request {
                     words(&["PEXPIRE", MARK, LIFETIME_MILLIS, "XX"]),
                 );
             }
+            Step::Withdraw => words(&["PEXPIRE", MARK, "0", "XX"]),
             Step::Read => words(&["GET", MARK]),
             Step::Persist(value, _) => words(&["SET", MARK, &self.mark(), "IFEQ", value]),
         };
@@ -99,19 +116,27 @@ impl Request {
 
     /// Takes the text of a reply that is no error, or `None` for nil.
     pub fn replied(&mut self, reply: Option<&str>) -> Option<Outcome> {
+        let stop_time = reply.and_then(|it| self.stop_time_in(it));
+        self.stop_time = self.stop_time.max(stop_time.unwrap_or_default());
         self.step = match (&self.step, reply) {
+            (Step::Withdraw, _) => return Some(Outcome::TimedOut),
             (Step::Replace, None) => Step::Create,
             (Step::Replace | Step::Create, Some(_)) => Step::Renew,
-            (Step::Renew, _) | (Step::Persist(..), None) => Step::Read,
+            (Step::Renew, _) => {
+                self.waited += POLL_INTERVAL;
+                Step::Read
+            }
+            (Step::Persist(..), None) => Step::Read,
             (Step::Persist(_, outcome), Some(_)) => return Some(outcome.clone()),
-            (Step::Read, Some(value)) if value != self.value("stopping") => {
-                match self.outcome(value) {
-                    None => Step::Renew,
-                    Some(outcome) if self.is_permanent && outcome != Outcome::Displaced => {
-                        Step::Persist(value.to_owned(), outcome)
-                    }
-                    outcome => return outcome,
+            (Step::Read, Some(value)) if stop_time.is_none() => match self.outcome(value) {
+                None => Step::Renew,
+                Some(outcome) if self.is_permanent && outcome != Outcome::Displaced => {
+                    Step::Persist(value.to_owned(), outcome)
                 }
+                outcome => return outcome,
+            },
+            (Step::Read, _) if self.waited > self.stop_time.saturating_add(PATIENCE) => {
+                Step::Withdraw
             }
             // The next leader may be one that ignores the mark, and only a new request shows that.
             (Step::Read, _) | (Step::Create, None) => {
@@ -121,6 +146,16 @@ impl Request {
             }
         };
         None
+    }
+
+    /// `None` unless this value says that an instance may still run.
+    fn stop_time_in(&self, value: &str) -> Option<Duration> {
+        let seconds = value.strip_prefix(&self.value("stopping"))?.trim();
+        Some(
+            seconds
+                .parse()
+                .map_or(UNKNOWN_STOP_TIME, Duration::from_secs),
+        )
     }
 
     fn outcome(&mut self, value: &str) -> Option<Outcome> {
