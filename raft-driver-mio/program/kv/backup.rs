@@ -41,7 +41,8 @@ the term of the latest write with its own CRC-32.
 
 Exit status:
   0   success
-  1   the file or standard output cannot be written
+  1   the file or standard output cannot be written, or the file exists while a
+      restore is unfinished
   3   the store did not respond, or returned an error
   78  --kv is missing, or the configuration file is invalid
 
@@ -226,6 +227,11 @@ fn save(client: &mut Client, path: &Path) -> Result<Dumped, Failure> {
     let mut file = partial(path).map_err(failed)?;
     let cluster_id = cluster_id(client)?;
     let dumped = dump(client, cluster_id, &mut file, failed)?;
+    if dumped.is_partial && path.exists() {
+        let error = "not replaced, because a restore is running or was interrupted, so the store may have only some of the keys: finish \
+            the restore, or specify a new file";
+        return Err(Failure::new(format!("{}: {error}", path.display()), NO));
+    }
     let finish = || {
         file.as_file().sync_all()?;
         let length = file.as_file().metadata()?.len();

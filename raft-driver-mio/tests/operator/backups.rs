@@ -221,3 +221,21 @@ fn a_restore_that_has_lost_its_mark_writes_nothing() {
     );
     assert_eq!(run(&["kv", "get", "cursor", &at]), done("new\n"));
 }
+
+#[test]
+fn a_backup_during_an_unfinished_restore_replaces_no_file() {
+    let (hosts, _node, at) = one();
+    let file = hosts.path("backup");
+    assert_eq!(run(&["kv", "set", "cursor", "17", &at]), done(""));
+    assert_eq!(run(&["backup", &file, &at]).0, 0);
+    let complete = fs::read(&file).expect("a file");
+    assert_eq!(run(&["kv", "del", "cursor", &at]), done(""));
+    assert_eq!(
+        run(&["kv", "set", "__raft_restore__", "restoring 1-0", &at]),
+        done("")
+    );
+    let (status, text) = run(&["backup", &file, &at]);
+    assert!(status == 1 && text.contains("finish the restore"), "{text}");
+    assert_eq!(fs::read(&file).expect("a file"), complete);
+    assert_eq!(run(&["backup", &hosts.path("new"), &at]).0, 0);
+}
