@@ -12,7 +12,7 @@ pub(crate) struct ChildOptions {
     /// Time between --stop-signal and SIGKILL during a leadership transfer or shutdown, or after failed health checks
     #[arg(long, value_name = "DURATION", value_parser = duration::parse, env = "RAFT_STOP_TIMEOUT", default_value = "10s")]
     pub(crate) stop_timeout: Duration,
-    /// Signal that asks CMD to exit
+    /// Signal that asks CMD to exit. One of TERM, INT, HUP, QUIT, USR1, USR2 and WINCH
     #[arg(long, value_name = "SIGNAL", value_parser = signals::parse, env = "RAFT_STOP_SIGNAL", default_value = "TERM")]
     pub(crate) stop_signal: i32,
     /// Which processes get --stop-signal, and the SIGTERM of --grace

@@ -1,6 +1,6 @@
 //! Parses signal names.
 
-use signal_hook::consts::{SIGHUP, SIGINT, SIGQUIT, SIGTERM, SIGUSR1, SIGUSR2};
+use signal_hook::consts::{SIGHUP, SIGINT, SIGQUIT, SIGTERM, SIGUSR1, SIGUSR2, SIGWINCH};
 
 /// The signals that the supervisor handles.
 pub(crate) const HANDLED: [i32; 6] = [SIGTERM, SIGINT, SIGHUP, SIGQUIT, SIGUSR1, SIGUSR2];
@@ -13,7 +13,7 @@ const FORWARDABLE: [(&str, i32); 4] = [
     ("USR2", SIGUSR2),
 ];
 
-const STOPPING: [(&str, i32); 2] = [("TERM", SIGTERM), ("INT", SIGINT)];
+const STOPPING: [(&str, i32); 3] = [("TERM", SIGTERM), ("INT", SIGINT), ("WINCH", SIGWINCH)];
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct List(Vec<i32>);
@@ -37,7 +37,7 @@ pub(crate) fn parse(text: &str) -> Result<i32, String> {
         .or_else(|| named(text, &FORWARDABLE))
         .ok_or_else(|| {
             format!(
-                "`{text}` is not a supported stop signal: use TERM, INT, HUP, QUIT, USR1 or USR2"
+                "`{text}` is not a supported stop signal: use TERM, INT, HUP, QUIT, USR1, USR2 or WINCH"
             )
         })
 }
@@ -64,6 +64,7 @@ mod tests {
     #[test]
     fn signals_have_names() {
         assert_eq!(parse("TERM"), Ok(SIGTERM));
+        assert_eq!(parse("WINCH"), Ok(SIGWINCH));
         assert_eq!(parse("sigquit"), Ok(SIGQUIT));
         let error = parse("KILL").expect_err("not a signal that asks");
         assert!(error.contains("KILL") && error.contains("TERM"), "{error}");
