@@ -5,8 +5,8 @@ use std::sync::OnceLock;
 
 use clap::{Arg, ArgAction, Command};
 
-use crate::input;
 use crate::notification::VARIABLES;
+use crate::{help, input};
 
 static SUBCOMMANDS: OnceLock<fn() -> Command> = OnceLock::new();
 
@@ -24,7 +24,9 @@ pub(crate) fn command() -> Command {
     #[cfg(test)]
     set(<crate::Cli as clap::CommandFactory>::command);
     let subcommands = SUBCOMMANDS.get().expect("main defines them first");
-    crate::help::grouped(subcommands().mut_subcommands(|command| command.mut_args(adjust)))
+    help::grouped(
+        subcommands().mut_subcommands(|command| help::shortened(command.mut_args(adjust))),
+    )
 }
 
 /// The command line definition, ignoring environment variables that are empty, as they are in an unfilled template.

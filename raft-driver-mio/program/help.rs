@@ -1,6 +1,6 @@
-//! The output of `raft --help`. It groups the commands by task, which clap cannot do.
+//! Adapts the help that clap generates: `raft --help` groups the commands by task, and `-h` of each command fits about one screen.
 
-use clap::Command;
+use clap::{Arg, Command};
 
 /// The headings, each with its commands. A command that this platform lacks is skipped.
 const GROUPS: [(&str, &str); 7] = [
@@ -47,6 +47,54 @@ pub(crate) fn grouped(cli: Command) -> Command {
     cli.help_template(template).after_help(EXAMPLES)
 }
 
+/// Longer notes appear only in `--help`.
+const MAX_SHORT_NOTES: usize = 15;
+/// A command with more options than this shows only the common ones in `-h`.
+const MAX_SHORT_OPTIONS: usize = 15;
+const COMMON_OPTIONS: &str = "id listen peer state-dir auto key-file config kv on-leader on-follower stop-timeout stop-signal health-cmd";
+
+/// Leaves the details of a large command to `--help`.
+pub(crate) fn shortened(mut command: Command) -> Command {
+    let notes = command
+        .get_after_help()
+        .map(ToString::to_string)
+        .unwrap_or_default();
+    let omitted = if command.get_arguments().count() > MAX_SHORT_OPTIONS {
+        command = command.mut_args(shortened_option);
+        "all options,"
+    } else if notes.lines().count() > MAX_SHORT_NOTES {
+        "details,"
+    } else {
+        return command;
+    };
+    let hint = format!(
+        "Run raft help {} for {omitted} exit statuses and examples.",
+        command.get_name()
+    );
+    command.after_long_help(notes).after_help(hint)
+}
+
+fn shortened_option(option: Arg) -> Arg {
+    let Some((name, help)) = option.get_long().zip(option.get_help()) else {
+        return option;
+    };
+    let is_common = COMMON_OPTIONS.split(' ').any(|it| it == name);
+    let (long, mut short) = (
+        option.get_long_help().unwrap_or(help).clone(),
+        help.to_string(),
+    );
+    short.truncate(
+        short
+            .find(". ")
+            .or(short.find(" [default"))
+            .unwrap_or(short.len()),
+    );
+    option
+        .help(short)
+        .long_help(long)
+        .hide_short_help(!is_common)
+}
+
 #[cfg(test)]
 mod tests {
     use crate::definition::command;
@@ -64,10 +112,31 @@ mod tests {
     }
 
     #[test]
+    fn each_short_help_fits_a_screen_and_the_long_one_has_every_option() {
+        let mut cli = command().term_width(100);
+        cli.build();
+        for command in cli
+            .get_subcommands_mut()
+            .filter(|it| it.get_name() != "help")
+        {
+            let [short, long] =
+                [command.render_help(), command.render_long_help()].map(|it| it.to_string());
+            assert!(short.lines().count() <= 36, "{short}");
+            let shown = command.get_arguments().filter(|it| !it.is_hide_set());
+            for name in shown.filter_map(|it| it.get_long()) {
+                assert!(long.contains(&format!(" --{name}")), "{name}");
+            }
+        }
+    }
+
+    #[test]
     fn every_example_that_starts_a_node_uses_auto() {
         let (cli, mut checked) = (command(), 0);
         for command in cli.get_subcommands().chain([&cli]) {
-            let notes = command.get_after_help().map(ToString::to_string);
+            let notes = command
+                .get_after_long_help()
+                .or(command.get_after_help())
+                .map(ToString::to_string);
             for line in notes.unwrap_or_default().replace("\\\n", "").lines() {
                 if line.starts_with("  raft node ") || line.starts_with("  raft exec ") {
                     assert!(line.contains(" --auto"), "{line}");

@@ -192,7 +192,10 @@ mod tests {
     fn the_notes_in_the_help_fit_into_80_columns() {
         let cli = command();
         for command in cli.get_subcommands().chain([&cli]) {
-            let notes = command.get_after_help().map(ToString::to_string);
+            let notes = command
+                .get_after_long_help()
+                .or(command.get_after_help())
+                .map(ToString::to_string);
             for line in notes.unwrap_or_default().lines() {
                 assert!(line.chars().count() <= 80, "{}: {line}", command.get_name());
             }
