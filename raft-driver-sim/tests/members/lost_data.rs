@@ -286,7 +286,7 @@ fn files_are_given_up_when_the_cluster_refuses_writes_and_the_report_stays() {
             .for_each(|node| site.leave_free(node, 10_000));
         let before = site.snapshot(C);
         assert!((0..20).any(|_| !site.append(0, 2_000)));
-        assert!((0..60).any(|_| site.append(0, 2_000)), "{has_copies}");
+        assert!((0..120).any(|_| site.append(0, 2_000)), "{has_copies}");
         site.0.run_for(TIMEOUT).unwrap();
         assert_eq!(site.reports(), [true; 3]);
         // A majority is enough, so the last voter still has the data.
@@ -340,10 +340,10 @@ fn a_lagging_follower_gives_its_files_up_only_when_the_majority_needs_it() {
     site.leave_free(C, 20_000);
     site.0.start(C);
     lead(&mut site.0, B);
-    (0..60).for_each(|_| assert!(site.append(0, 0)));
+    (0..120).for_each(|_| assert!(site.append(0, 0)));
     assert_eq!(site.snapshot(C), before);
     site.0.crash(B, Crash::Kill);
-    assert!((0..60).any(|_| site.append(0, 0)));
+    assert!((0..120).any(|_| site.append(0, 0)));
     site.0.start(B);
     assert_eq!((site.reports(), site.copies()), ([true; 3], [1, 1, 0]));
 }
@@ -361,7 +361,7 @@ fn a_folder_that_cannot_be_created_ends_neither_the_writes_nor_the_report() {
         site.leave_free(node, 2 * STORED as u64);
     }
     assert!((0..100).any(|_| !site.append(0, 2_000)));
-    assert!((0..60).any(|_| site.append(0, 2_000)));
+    assert!((0..120).any(|_| site.append(0, 2_000)));
     assert_eq!(site.reports(), [true; 3]);
     VOTERS
         .into_iter()
@@ -369,4 +369,25 @@ fn a_folder_that_cannot_be_created_ends_neither_the_writes_nor_the_report() {
     site.0.run_for(TIMEOUT).unwrap();
     site.ship(Release::RenamedField);
     assert_eq!(site.reports(), [true; 3]);
+}
+
+#[test]
+fn nothing_is_given_up_while_another_program_fills_the_disks() {
+    // The copy does not fit, or only the copy does.
+    for free in [5_000, 60_000] {
+        let mut site = Site::after(Release::EditedApply, STORED);
+        VOTERS
+            .into_iter()
+            .for_each(|node| site.leave_free(node, free));
+        site.compact(&VOTERS);
+        site.0.run_for(200 * T).unwrap();
+        assert!(!site.append(0, 0));
+        VOTERS
+            .into_iter()
+            .for_each(|node| site.0.disk(node).set_capacity(u64::MAX));
+        site.0.run_for(TIMEOUT).unwrap();
+        site.compact(&VOTERS);
+        assert_eq!(site.copies(), [1; 3], "{free}");
+        assert!(site.recover(A) == "a".repeat(STORED + 1));
+    }
 }

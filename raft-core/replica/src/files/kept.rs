@@ -140,7 +140,7 @@ pub(crate) fn preserve(
     }
     delete_copy(&**dir, folder)?;
     // Until the loss is on record, a rollback ends the report.
-    let needed = floor + extent.end.1;
+    let needed = floor.saturating_add(extent.end.1);
     if dir.free()? < needed {
         return Err(io::Error::new(
             ErrorKind::StorageFull,
@@ -151,6 +151,12 @@ pub(crate) fn preserve(
     Copier { dir, folder, floor }
         .copy_all(extent)
         .inspect_err(|_| drop(delete_copy(&**dir, folder)))
+}
+
+/// Puts a loss on record without its files.
+pub(crate) fn give_up(dir: &dyn Dir, loss: &Loss) -> io::Result<()> {
+    delete_copy(dir, &loss.folder())?;
+    record(dir, loss)
 }
 
 /// Deletes all copies. Their losses stay on record.

@@ -151,8 +151,9 @@ impl<S: Storage> Machine<S> {
 pub(crate) enum KeepTask {
     /// The number is the space that must stay free, in addition to a part of the reserve.
     Preserve(Arc<Loss>, Extent, u64),
-    /// Puts a loss on record without its files.
-    Record(Arc<Loss>),
+    /// The same, but it becomes a `GiveUp` if it fails, or if an earlier copy has taken that space.
+    PreserveOrGiveUp(Arc<Loss>, Extent, u64),
+    GiveUp(Arc<Loss>),
     DeleteCopies,
     Measure,
 }
@@ -173,7 +174,16 @@ impl Disk {
             KeepTask::Preserve(loss, extent, margin) => {
                 kept::preserve(dir, loss, *extent, self.reserve.compact() + margin)
             }
-            KeepTask::Record(loss) => kept::record(&**dir, loss),
+            KeepTask::PreserveOrGiveUp(loss, extent, margin) => {
+                let floor = self.reserve.compact().saturating_add(*margin);
+                if dir.free().is_ok_and(|it| it < floor)
+                    || kept::preserve(dir, loss, *extent, floor).is_err()
+                {
+                    return self.keep(KeepTask::GiveUp(Arc::clone(loss)));
+                }
+                Ok(())
+            }
+            KeepTask::GiveUp(loss) => kept::give_up(&**dir, loss),
             KeepTask::DeleteCopies => kept::delete_copies(&**dir),
             KeepTask::Measure => Ok(()),
         };

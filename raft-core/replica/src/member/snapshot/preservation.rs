@@ -2,6 +2,9 @@
 //!
 //! The invariant is that no snapshot is written or downloaded until those files are in [`kept/`](crate::files::kept). If they do not fit,
 //! the snapshot fails like any other, and the log grows. They are given up only when the cluster refuses writes for lack of their space.
+//!
+//! Each attempt to replace the files is decided anew. So if a snapshot fails even without the copy, because another program has filled the
+//! disk, nothing is lost, and the files are preserved once there is space.
 
 use std::io;
 use std::sync::Arc;
@@ -36,17 +39,23 @@ pub(crate) struct Preservation {
     image: Option<StoreImage>,
     is_running: bool,
     next_measurement: Duration,
-    in_the_way_since: Option<Duration>,
+    /// Since when the cluster refuses writes beside the files of the present loss, and for lack of the space of the copies.
+    originals_block_since: Option<Duration>,
+    copies_block_since: Option<Duration>,
     has_logged: bool,
 }
 
 #[derive(Clone, Copy, PartialEq)]
 enum Stage {
-    Found,
-    /// The copy has failed, although it was allowed to fill the disk.
-    Postponed,
-    /// The files were preserved, or given up.
-    Settled,
+    /// The files are in their place.
+    Found {
+        has_copy: bool,
+    },
+    /// One snapshot or download may replace them.
+    Released {
+        has_copy: bool,
+    },
+    Replaced,
 }
 
 impl Preservation {
@@ -54,7 +63,7 @@ impl Preservation {
     pub(super) fn pending(&self) -> Option<&Arc<Loss>> {
         self.loss
             .as_ref()
-            .filter(|it| it.1 != Stage::Settled)
+            .filter(|it| matches!(it.1, Stage::Found { .. }))
             .map(|it| &it.0)
     }
 
@@ -73,34 +82,48 @@ impl Preservation {
         self.image.take_if(|_| may_write)
     }
 
-    fn advance(&mut self, loss: &Loss, stage: Stage) {
-        if let Some(own) = self.loss.as_mut().filter(|it| *it.0 == *loss) {
-            own.1 = stage;
+    fn stage(&self) -> Stage {
+        self.loss.as_ref().map_or(Stage::Replaced, |it| it.1)
+    }
+
+    fn enter(&mut self, stage: Stage) {
+        self.loss.iter_mut().for_each(|it| it.1 = stage);
+    }
+
+    /// Call this when a snapshot has been written or received.
+    pub(super) fn files_replaced(&mut self, cx: &Context) {
+        if let Stage::Released { has_copy } = self.stage() {
+            self.enter(Stage::Replaced);
+            if !has_copy {
+                log_given_up(cx);
+            }
         }
     }
 
-    /// The job that gives files up, if that is due. `offered` is the size of a snapshot that this member could not receive.
-    fn sacrifice(&mut self, cx: &Context, space: &Space, offered: Option<u64>) -> Option<KeepTask> {
-        let task = match (self.kept, &self.loss) {
-            (Some(1..), _) => Some(KeepTask::DeleteCopies),
-            (_, Some((loss, Stage::Postponed))) => Some(KeepTask::Record(Arc::clone(loss))),
-            _ => None,
+    /// `offered` is the size of a snapshot that this member could not receive.
+    fn watch_space(&mut self, cx: &Context, space: &Space, offered: Option<u64>) {
+        let blocks = self.is_reported() && space.is_full() && blocks_writes(cx);
+        let would_help = match self.stage() {
+            // Deleting the links to files that are still in use frees nothing.
+            Stage::Found { has_copy: true } | Stage::Released { has_copy: true } => false,
+            _ => self
+                .kept
+                .is_some_and(|it| it > 0 && space.usage().would_recover_with(it, offered)),
         };
-        let is_in_the_way = task.is_some()
-            && space.is_full()
-            && space
-                .usage()
-                .would_recover_with(self.kept.unwrap_or(0), offered)
-            && blocks_writes(cx);
-        self.in_the_way_since = is_in_the_way.then(|| self.in_the_way_since.unwrap_or(cx.now));
-        // The voters take turns, so that the last ones keep their files once a majority has space.
-        let turn = cx.voters().filter(|it| it.id <= cx.id).count().max(1) as u32;
-        let patience =
-            turn * times::MAX_DISK_RETRY.max(times::LASTING_TIMEOUTS * cx.election_timeout());
-        self.in_the_way_since
-            .take_if(|it| cx.since(*it) >= patience)
-            .and(task)
+        let since = |earlier: Option<Duration>, holds: bool| {
+            (blocks && holds).then(|| earlier.unwrap_or(cx.now))
+        };
+        self.originals_block_since =
+            since(self.originals_block_since, self.stage() != Stage::Replaced);
+        self.copies_block_since = since(self.copies_block_since, would_help);
     }
+}
+
+/// The voters take turns, so that the last ones keep their files once a majority has space. A turn outlasts the retry of a snapshot.
+fn has_turn_come(cx: &Context, since: Duration) -> bool {
+    let turn = cx.voters().filter(|it| it.id <= cx.id).count().max(1) as u32;
+    cx.since(since)
+        >= turn * (2 * times::MAX_DISK_RETRY).max(times::LASTING_TIMEOUTS * cx.election_timeout())
 }
 
 /// Whether the cluster refuses writes, and could accept them if its full disks had space. This member's disk is one of them.
@@ -120,9 +143,9 @@ fn blocks_writes(cx: &Context) -> bool {
             && running().filter(has_space).count() < majority
 }
 
-fn log_given_up(cx: &Context, path: &str) {
+fn log_given_up(cx: &Context) {
     let remedy = "the cluster refused writes for lack of space: get the lost data from kept/ on another member, or from a backup";
-    error!(event = "kept_data_given_up", node = cx.id.0, path, remedy);
+    error!(event = "kept_data_given_up", node = cx.id.0, remedy);
 }
 
 impl Snapshots {
@@ -141,7 +164,8 @@ impl Snapshots {
     pub(crate) fn set_loss(&mut self, cx: &Context, loss: Option<&Arc<Loss>>) {
         let loss = loss.filter(|_| !cx.is_joining());
         if self.preservation.loss.as_ref().map(|it| &it.0) != loss {
-            self.preservation.loss = loss.map(|it| (Arc::clone(it), Stage::Found));
+            self.preservation.loss =
+                loss.map(|it| (Arc::clone(it), Stage::Found { has_copy: false }));
             if loss.is_some() {
                 self.receiver.abandon();
             }
@@ -155,7 +179,16 @@ impl Snapshots {
         space: &Space,
         applier: &Applier,
     ) {
+        let (has_state, offered) = (self.has_state(), self.receiver.missing_space());
+        let is_idle = !self.compaction.is_writing() && self.receiver.is_idle();
         let own = &mut self.preservation;
+        if let Stage::Released { has_copy } = own.stage()
+            && is_idle
+            && has_state
+        {
+            own.enter(Stage::Found { has_copy });
+        }
+        own.watch_space(cx, space, offered);
         if let Some(image) = own.release() {
             self.compaction.image_taken(cx, image);
         }
@@ -165,22 +198,36 @@ impl Snapshots {
         // While a snapshot is being loaded, the files no longer belong to the state that has the loss.
         let is_due = (own.image.is_some() || self.receiver.offer().is_some())
             && applier.loading().is_empty();
-        let task = if let Some(task) = own.sacrifice(cx, space, self.receiver.missing_space()) {
-            task
-        } else if let Some((loss, extent)) = own.pending().filter(|_| is_due).zip(log.extent()) {
-            // A hard link takes no space now, but keeps the snapshot from freeing any. If that filled the disk, the copy would soon be
-            // given up. So a snapshot that can wait does.
+        let task = if is_idle
+            && own
+                .copies_block_since
+                .take_if(|it| has_turn_come(cx, *it))
+                .is_some()
+        {
+            KeepTask::DeleteCopies
+        } else if let Some((loss, extent)) =
+            own.pending().filter(|_| is_due).cloned().zip(log.extent())
+        {
             let usage = space.usage();
-            let margin = match space.is_full() || self.receiver.offer().is_some() {
-                true => 0,
-                false => 2 * (usage.snapshot + usage.growth) + usage.reserve.compact(),
-            };
-            KeepTask::Preserve(Arc::clone(loss), extent, margin)
+            let next_snapshot = usage.snapshot + usage.growth;
+            if own
+                .originals_block_since
+                .is_some_and(|it| has_turn_come(cx, it))
+            {
+                KeepTask::PreserveOrGiveUp(loss, extent, offered.unwrap_or(next_snapshot))
+            } else if space.is_full() || self.receiver.offer().is_some() {
+                KeepTask::Preserve(loss, extent, 0)
+            } else {
+                // A hard link takes no space now, but keeps the snapshot from freeing any. If that filled the disk, the copy would soon
+                // be given up. So a snapshot that can wait does.
+                KeepTask::Preserve(loss, extent, 2 * next_snapshot + usage.reserve.compact())
+            }
         } else if (own.kept.is_some() || own.unrecorded.is_some()) && own.next_measurement <= cx.now
         {
             own.unrecorded
                 .clone()
-                .map_or(KeepTask::Measure, KeepTask::Record)
+                .filter(|it| own.pending() != Some(it))
+                .map_or(KeepTask::Measure, KeepTask::GiveUp)
         } else {
             return;
         };
@@ -204,28 +251,27 @@ impl Snapshots {
             log.measure_again();
         }
         match (task, result) {
-            (KeepTask::Preserve(loss, ..), Ok(())) => {
+            (KeepTask::Preserve(loss, ..) | KeepTask::PreserveOrGiveUp(loss, ..), Ok(())) => {
                 cx.mark(Marker::LostDataPreserved);
-                own.advance(&loss, Stage::Settled);
-                own.has_logged = false;
-            }
-            (KeepTask::Preserve(loss, _, margin), Err(error)) => {
-                if margin == 0 {
-                    own.advance(&loss, Stage::Postponed);
+                own.has_logged &= own.stage() == Stage::Found { has_copy: true };
+                own.unrecorded.take_if(|it| *it == loss);
+                if own.pending() == Some(&loss) {
+                    own.enter(Stage::Released { has_copy: true });
                 }
+            }
+            (KeepTask::Preserve(..) | KeepTask::PreserveOrGiveUp(..), Err(error)) => {
                 let text =
                     format!("the files with lost data must first be copied to {path}: {error}");
                 return self.postpone(cx, io::Error::new(error.kind(), text));
             }
             // Writes must not wait for a folder that cannot be created, so the record is retried after the snapshot.
-            (KeepTask::Record(loss), result) => {
+            (KeepTask::GiveUp(loss), result) => {
                 if own.pending() == Some(&loss) {
-                    log_given_up(cx, &path);
+                    own.enter(Stage::Released { has_copy: false });
                 }
-                own.advance(&loss, Stage::Settled);
                 own.unrecorded = result.is_err().then_some(loss);
             }
-            (KeepTask::DeleteCopies, Ok(())) => log_given_up(cx, &path),
+            (KeepTask::DeleteCopies, Ok(())) => log_given_up(cx),
             (KeepTask::DeleteCopies, Err(error)) => {
                 let remedy = "the cluster refuses writes for lack of space: enlarge the disk, or move this folder to another one";
                 warn!(event = "lost_data_on_record", node, path, %error, remedy);

@@ -149,18 +149,16 @@ impl Usage {
         self.capacity.saturating_sub(2 * self.snapshot)
     }
 
-    /// Whether this many more bytes would let a full member accept writes, receive a snapshot of the `offered` size, or write the one that
-    /// it has failed to. They do not if the state is too large anyway, or if another program has taken all space.
+    /// Whether this many more bytes would let a full member accept writes, or receive a snapshot of the `offered` size. They do not if
+    /// the state is too large anyway, or if another program has taken too much space.
     pub(crate) fn would_recover_with(&self, bytes: u64, offered: Option<u64>) -> bool {
         let (free, capacity) = (
             self.free.saturating_add(bytes),
             self.capacity.saturating_add(bytes),
         );
-        match self.cleanup {
-            _ if offered.is_some_and(|it| self.reserve.could_hold(capacity, it)) => true,
-            // After a loss, the next snapshot may be much smaller than the newest.
-            Cleanup::Failed => free > self.reserve.votes(),
-            _ => free > self.snapshot && capacity >= 2 * self.snapshot + self.reserve.whole(),
+        match offered {
+            Some(snapshot) => self.reserve.could_hold(capacity, snapshot),
+            None => free > self.snapshot && capacity >= 2 * self.snapshot + self.reserve.whole(),
         }
     }
 
