@@ -5,6 +5,7 @@ use std::process::ExitCode;
 use std::thread;
 
 use raft_driver_mio::{Handle, Work};
+use raft_replica::member::Supervision;
 use signal_hook::consts::{SIGHUP, SIGINT, SIGQUIT, SIGTERM, SIGUSR1, SIGUSR2};
 use signal_hook::iterator::Signals;
 use tracing::info;
@@ -186,6 +187,7 @@ fn handle_signals(
                         log_status(&handle);
                     }
                     systemd::stopping();
+                    handle.supervise(Supervision::WillShutDown);
                     stop();
                 }
             }

@@ -8,7 +8,7 @@ use std::sync::mpsc::{Receiver, SyncSender, sync_channel};
 use std::time::Duration;
 
 use raft_core::{Config, LogPosition, NodeId, Term};
-use raft_replica::member::{Admin, Reply, TransferError, Work};
+use raft_replica::member::{Admin, Permit, Reply, Supervision, TransferError, Work};
 
 use crate::address::PeerAddress;
 use crate::clock::Instant;
@@ -118,6 +118,20 @@ impl Handle {
     pub fn condition_setter(&self) -> impl Fn(crate::Condition, bool) + Send + Sync + use<> {
         let shared = Arc::clone(&self.inner.shared);
         move |condition, holds| shared.set_condition(condition, holds)
+    }
+
+    /// For the `raft` binary, whose voters stay until the leader's program has stopped. Never blocks.
+    #[doc(hidden)]
+    pub fn supervise(&self, news: Supervision) {
+        // Nobody waits for a node that has stopped.
+        let _ = self.send(Admin::Supervise(news).into());
+    }
+
+    /// For `raft exec`. A change wakes the [subscribers](Handle::subscribe).
+    #[doc(hidden)]
+    #[must_use]
+    pub fn permit(&self) -> Permit {
+        self.inner.shared.with_view(|view, _| view.permit)
     }
 
     /// For the `raft` binary: sets [`Status::restoring`].

@@ -116,6 +116,9 @@ impl Shared {
         if before.lease != view.lease && self.is_lease_watched.load(Ordering::SeqCst) {
             self.lease_changed.notify_all();
         }
+        if before.permit != view.permit {
+            self.announce(lock(&self.watched));
+        }
         let watched_fields = |view: View| {
             (
                 view.role,

@@ -28,6 +28,8 @@ pub(super) enum Stop {
     Requested,
     /// For a [hold](crate::hold). This node stays the leader.
     Held,
+    /// Voters that the lease needs are stopping, and wait for the child. No other node could run it either.
+    MajorityLeaves,
     Unhealthy,
 }
 
@@ -49,7 +51,7 @@ impl Run {
         match end {
             End::Status(status) => {
                 info!(event = "program_ended", node, term, status);
-                match matches!(self.stop, Some(Stop::Requested | Stop::Held)) || self.lost {
+                match self.stop.is_some_and(|it| it != Stop::Unhealthy) || self.lost {
                     true => (ProgramEnd::Stopped, Some(status)),
                     false => (ProgramEnd::Exited, Some(status)),
                 }

@@ -7,6 +7,7 @@ use std::time::{Duration, Instant as StdInstant};
 
 use raft_core::{NodeId, Term};
 use raft_driver_mio::{Condition, Handle, Instant, ProgramEnd, ProgramStatus, Work};
+use raft_replica::member::{Permit, Supervision};
 use rustix::process::Pid;
 use signal_hook::consts::{SIGHUP, SIGINT, SIGKILL, SIGTERM};
 use signal_hook::iterator::Signals;
@@ -101,6 +102,8 @@ pub(crate) fn run(member: Member, signals: Signals, plan: Plan) -> Result<u8, Re
     let keepers = Keepers::new(plan.command, plan.options.grace, plan.descendants, sender);
     extend_lease(&handle, keepers.link());
     handle.set_program(ProgramStatus::default());
+    let stop_time = plan.options.stop_timeout.saturating_add(KEEPER_TIMEOUT);
+    handle.supervise(Supervision::HasProgram { stop_time });
     let mut supervisor = Supervisor {
         node: handle.id(),
         handle,
@@ -176,6 +179,10 @@ impl Supervisor {
         if status.stopped {
             return Some(self.finish());
         }
+        let permit = self.handle.permit();
+        if permit == Permit::Stop {
+            self.handle.supervise(Supervision::ProgramStopped);
+        }
         if self.awaits_transfer {
             // The next step depends on the node's response.
             return None;
@@ -208,6 +215,7 @@ impl Supervisor {
             && leadership.confirmed
             && !self.backoff.waiting()
             && self.hold.is_none()
+            && permit == Permit::Start
         {
             self.start_program(leadership.term);
         }
@@ -246,16 +254,22 @@ impl Supervisor {
         }
     }
 
-    /// Stops the child if the lease is lost, if it is unhealthy or held, or if a shutdown or leadership transfer was requested.
+    /// Stops the child if the lease is lost, if it is unhealthy or held, or if the node asks for that before a shutdown or a transfer.
     fn stop_if_needed(&mut self) {
         let Some(run) = &mut self.run else {
             return;
         };
         let now = StdInstant::now();
-        let asked = self.exit.is_some() || self.handle.latest().handing_over;
+        let must_stop = self.handle.permit() == Permit::Stop;
+        let exits = self
+            .exit
+            .as_ref()
+            .is_some_and(|it| must_stop || it.status != 0);
+        let asked = exits || self.handle.latest().handing_over;
         let stop = match self.health.as_ref().is_some_and(Health::has_failed) {
             true => Some(Stop::Unhealthy),
             false if asked => Some(Stop::Requested),
+            false if must_stop => Some(Stop::MajorityLeaves),
             false => self.hold.map(|_| Stop::Held),
         };
         let leased = |(term, _)| term == run.term;
@@ -268,6 +282,9 @@ impl Supervisor {
             self.health.iter_mut().for_each(Health::end);
         } else if stop.is_some() && run.stop.is_none() && !run.lost {
             run.stop = stop;
+            if stop == Some(Stop::MajorityLeaves) {
+                info!(event = "majority_leaving", node = self.node.0);
+            }
             self.health.iter_mut().for_each(Health::end);
             // From here on, load balancers and jobs must not rely on the child.
             self.handle.set_idle(true);
@@ -307,9 +324,9 @@ impl Supervisor {
         let (reason, status) = run.conclude(self.node, end);
         let lost = run.lost || reason == ProgramEnd::LeaseLost;
         let has_failed = match run.stop {
-            None => !lost,
+            None => !lost && self.exit.is_none(),
             Some(Stop::Unhealthy) => self.exit.is_none(),
-            Some(Stop::Requested | Stop::Held) => false,
+            Some(Stop::Requested | Stop::Held | Stop::MajorityLeaves) => false,
         };
         let restart = has_failed && !self.options.once;
         self.program = ProgramStatus {
@@ -341,7 +358,7 @@ impl Supervisor {
         } else if has_failed {
             let least = run.stop.map_or(0, |_| UNHEALTHY);
             self.exit_with(status.unwrap_or(FAILED).max(least), None);
-        } else if self.exit.is_none() && run.stop != Some(Stop::Held) {
+        } else if self.exit.is_none() && run.stop == Some(Stop::Requested) {
             self.request_transfer();
             self.exit_if_once();
         }
@@ -372,6 +389,7 @@ impl Supervisor {
     fn exit_with(&mut self, status: u8, signal: Option<i32>) {
         // The node keeps working until the child has stopped, but nobody may count on it.
         self.handle.set_condition(Condition::Stopping, true);
+        self.handle.supervise(Supervision::WillShutDown);
         self.exit.get_or_insert(Exit {
             status,
             signal,

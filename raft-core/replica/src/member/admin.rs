@@ -73,6 +73,23 @@ pub enum Admin {
     /// Replace what the driver knows about this node's health.
     #[doc(hidden)]
     SetHealth(DriverHealth),
+    /// Take part in stopping the program of `raft exec` before its leader loses the majority.
+    #[doc(hidden)]
+    Supervise(Supervision),
+}
+
+/// What the `raft` binary tells its member about stops. Not a stable interface.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Supervision {
+    /// The node runs a program while it leads, and obeys the [`Permit`](super::Permit).
+    HasProgram {
+        /// The longest time that the program takes to stop.
+        stop_time: Duration,
+    },
+    /// The permit says to stop, and no process of the program is left.
+    ProgramStopped,
+    /// [`Admin::ShutDown`] will follow. The member then stays for as long as the leader's program needs it.
+    WillShutDown,
 }
 
 /// What only the driver knows about a node's health. Not a stable interface.

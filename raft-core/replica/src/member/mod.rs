@@ -60,7 +60,7 @@ mod wire;
 
 pub use admin::{Admin, CompactError, MemberChange, Reply, Token, TransferError, Work};
 #[doc(hidden)]
-pub use admin::{DriverHealth, ProgramState};
+pub use admin::{DriverHealth, ProgramState, Supervision};
 pub use change_error::ChangeError;
 #[doc(hidden)]
 pub use change_plan::ChangePlan;
@@ -88,6 +88,8 @@ pub use report::names::snake_case;
 pub use report::stats::RehearsalHold;
 pub use report::stats::{Elections, LogStatus, MemberStatus, Stats};
 pub use report::timings::{TIMING_BOUNDS, Timings};
+#[doc(hidden)]
+pub use report::view::Permit;
 pub use report::view::{Tenure, View};
 pub use settings::{CompareSchedule, Limits, Settings, Start};
 pub use startup::files::Opening;

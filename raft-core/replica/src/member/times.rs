@@ -129,6 +129,8 @@ pub(crate) const QUORUM_RTT_PERIODS: u32 = 3;
 pub(crate) const CLOSER_PERIODS: u32 = 2;
 /// How long a member that stops waits for its commands. It leaves time to replace a leader that fails meanwhile.
 pub(crate) const DRAIN_TIMEOUTS: u32 = 10;
+/// How far apart the signals may arrive when a tool stops all nodes together.
+pub(crate) const SIGNAL_SPREAD: Duration = Duration::from_millis(500);
 
 // Snapshots.
 

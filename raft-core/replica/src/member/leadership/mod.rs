@@ -9,9 +9,11 @@
 //! Otherwise it waits for the time that [`takeover`] computes.
 //!
 //! [`succession`] decides when leadership moves without an operator. [`preferred`] and [`slow`] report reasons for that, and [`quorum_rtt`]
-//! and [`slow_link`] tell whether a link is the cause. [`candidacy`] gives slow voters time to respond.
+//! and [`slow_link`] tell whether a link is the cause. [`candidacy`] gives slow voters time to respond. [`departure`] lets a program
+//! stop before its leader loses the majority.
 
 pub(super) mod candidacy;
+pub(super) mod departure;
 mod preferred;
 pub(super) mod quorum_rtt;
 pub(super) mod slow;
@@ -34,6 +36,7 @@ use super::report::view::Tenure;
 use super::settings::Settings;
 use super::wire::condition::Condition;
 use candidacy::Candidacy;
+use departure::Departures;
 use preferred::PreferredLeaders;
 use quorum_rtt::QuorumRtts;
 use slow::{Fitness, SlowLeader};
@@ -52,6 +55,7 @@ pub(crate) struct LeadershipState {
     pub(crate) is_fit: bool,
     pub(crate) quorum_rtts: QuorumRtts,
     pub(crate) candidacy: Candidacy,
+    pub(crate) departures: Departures,
     preferred: PreferredLeaders,
     slow: SlowLeader,
     attempts: Attempts,
@@ -102,6 +106,7 @@ impl LeadershipState {
             quorum_rtts: QuorumRtts::new(&settings.config),
             preferred: PreferredLeaders::default(),
             candidacy: Candidacy::default(),
+            departures: Departures::default(),
             slow: SlowLeader::default(),
             attempts: Attempts::default(),
             requested: None,
@@ -113,6 +118,7 @@ impl LeadershipState {
 
     pub(crate) fn check(&self, cx: &Context, is_polled: bool) -> Result<(), Violation> {
         if is_polled {
+            self.departures.check(cx)?;
             let waits = |it: RequestedTransfer| self.tenure.is_some() && cx.now < it.deadline;
             ensure(
                 self.requested.is_none_or(waits),

@@ -47,6 +47,12 @@ impl Peer<'_> {
         self.conditions().contains(&Condition::Stopping)
     }
 
+    /// Whether it waits only for the leader's release before it exits, or has exited in order.
+    pub(crate) fn is_leaving(self) -> bool {
+        let process = self.recent_handshake().and_then(|it| it.process.as_ref());
+        process.is_some_and(|it| it.is_stopping || it.health.departure.is_leaving)
+    }
+
     /// This holds while it is down, because the cluster still needs the program then.
     pub(crate) fn has_program(self) -> bool {
         let process = (self.handshakes.get(&self.id)).and_then(|(it, _)| it.process.as_ref());
@@ -151,7 +157,7 @@ impl Peer<'_> {
         })
     }
 
-    fn bit(self) -> u64 {
+    pub(crate) fn bit(self) -> u64 {
         (self.state.membership().slot_of(self.id)).map_or(0, |slot| 1 << slot)
     }
 

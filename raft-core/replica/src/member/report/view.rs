@@ -26,8 +26,22 @@ pub struct View {
     pub handing_over: bool,
     /// Whether this node was removed from its cluster.
     pub removed: bool,
+    /// What `raft exec` may do with its program.
+    #[doc(hidden)]
+    pub permit: Permit,
     /// The latest entry that this member has committed in its own term as a leader.
     pub(crate) committed: Option<(Term, LogIndex)>,
+}
+
+/// What the stops of voters allow a leader's program to do. It needs the lease in any case. Not a stable interface.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Permit {
+    /// It may start.
+    Start,
+    /// It may keep running, but not start, until the leader knows whether a majority stays.
+    Continue,
+    /// It must be stopped in order, because this node or its majority is leaving.
+    Stop,
 }
 
 /// A member's time as the leader of one term.
@@ -77,6 +91,7 @@ impl Default for View {
             lease: None,
             handing_over: false,
             removed: false,
+            permit: Permit::Start,
             committed: None,
         }
     }

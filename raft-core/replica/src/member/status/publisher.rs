@@ -51,6 +51,7 @@ impl Publisher {
             lease: cx.node.lease().term_and_end(),
             handing_over: leadership.is_under_way(),
             removed: is_removed,
+            permit: leadership.departures.permit(cx),
             ..self.view
         };
         let state = cx.state();

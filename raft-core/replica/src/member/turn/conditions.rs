@@ -79,6 +79,7 @@ impl Member {
         let mut health = SelfReport {
             conditions: self.own_conditions(),
             has_program: self.driver.health.program.is_some(),
+            departure: self.leadership.departures.report(),
         };
         (health.conditions).retain(|it| it.scope() == Scope::Announced);
         if let Some(log) = &mut self.log

@@ -319,13 +319,19 @@ impl Member {
 
     fn next_deadline(&self, phase: Phase) -> Duration {
         let handshakes = self.log.as_ref().map(|log| log.admission.due());
+        let stay = self.leadership.departures.stays_until(&self.cx);
         let deadlines = match phase {
-            Phase::NotAdmitted => [handshakes, None, None, None],
+            Phase::NotAdmitted => [handshakes, None, None, None, None, None],
             Phase::Running => [
                 handshakes,
                 self.cx.node.deadlines().earliest(),
-                // The deadline of a transfer may have passed while the member still waits for its commands.
-                self.drain.deadline().or(self.leadership.deadline()),
+                // The deadline of a transfer may have passed while the member still waits for its commands, or for its release.
+                self.drain
+                    .deadline()
+                    .or(stay)
+                    .or(self.leadership.deadline()),
+                stay,
+                self.leadership.departures.deadline(&self.cx),
                 self.components().and_then(Components::deadline),
             ],
             // Only an input ends the other phases.

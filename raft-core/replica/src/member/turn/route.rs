@@ -264,6 +264,7 @@ impl Member {
             Admin::SetPaused(is_paused) => self.set_candidacy(is_paused, self.leadership.is_fit),
             Admin::SetFit(is_fit) => self.set_candidacy(self.is_paused, is_fit),
             Admin::SetHealth(health) => self.set_health(health),
+            Admin::Supervise(news) => leadership.departures.supervise(cx, news),
             Admin::SetAddresses(peers) => {
                 cx.settings.peers = peers;
                 if let Some(log) = &mut self.log {
@@ -295,6 +296,7 @@ impl Member {
             Admin::Drained => self.drain = Drain::Finished,
             Admin::Abort => {
                 leadership.end_now();
+                leadership.departures = Default::default();
                 self.drain = Drain::Aborted;
             }
         }

@@ -26,6 +26,7 @@ impl Member {
 
     /// Publishes the view and the pending replies. Counts as a step only if it completes a shutdown.
     pub(super) fn poll_driver(&mut self) -> bool {
+        self.poll_departures();
         self.publish();
         for (token, reply) in self.leadership.take_replies() {
             self.cx.notify(Notice::Reply(token, reply));
@@ -33,10 +34,23 @@ impl Member {
         self.drain.expire(&self.cx);
         if matches!(self.drain, Drain::Finished | Drain::Aborted)
             && self.leadership.has_ended(&self.cx)
+            && self.leadership.departures.stays_until(&self.cx).is_none()
         {
             self.stop(Ok(()));
         }
         self.has_stopped
+    }
+
+    fn poll_departures(&mut self) {
+        let Some(log) = &mut self.log else {
+            return;
+        };
+        if let Some(leader) = self.leadership.departures.poll(&self.cx) {
+            log.admission.request_handshake(leader);
+        }
+        if self.leadership.departures.report() != self.cx.peers().own.health.departure {
+            self.announce_conditions();
+        }
     }
 
     /// Moves to the term that a restored backup requires. This precedes all timers, so that no leader is elected in a term whose

@@ -80,5 +80,6 @@ pub(super) fn shut_down(
         info!(event = "stopping", node = cx.id.0);
         let begun = begin(cx, leadership, to, work);
         leadership.shut_down(cx, begun);
+        leadership.departures.shut_down(cx);
     }
 }

@@ -5,6 +5,7 @@
 
 use std::collections::BTreeSet;
 use std::fmt;
+use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
@@ -101,11 +102,71 @@ impl fmt::Display for Condition {
 pub(crate) struct SelfReport {
     pub(crate) conditions: BTreeSet<Condition>,
     pub(crate) has_program: bool,
+    /// It follows the other fields, where 0.1.6 ignores it, and is left out if it is the default.
+    #[serde(skip)]
+    pub(crate) departure: DepartureReport,
+}
+
+/// A node's part in the [departure](crate::member::leadership::departure) of voters.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct DepartureReport {
+    /// Whether it exits once the leader has released it.
+    pub(crate) is_leaving: bool,
+    /// The longest time that its program takes to stop. No voter waits for a leader that states none.
+    pub(crate) stop_time: Option<Duration>,
+    /// If it leads, the voters that it knows to be leaving, with a bit for each slot.
+    pub(crate) leaving: u64,
+    /// Whether those voters may exit.
+    pub(crate) are_released: bool,
+}
+
+impl SelfReport {
+    pub(crate) fn append_to(&self, bytes: Vec<u8>) -> postcard::Result<Vec<u8>> {
+        match self.departure == DepartureReport::default() {
+            true => postcard::to_extend(self, bytes),
+            false => postcard::to_extend(&(self, self.departure), bytes),
+        }
+    }
+
+    pub(crate) fn decode(bytes: &[u8]) -> SelfReport {
+        let (report, rest) = postcard::take_from_bytes(bytes).unwrap_or_default();
+        let departure = postcard::from_bytes(rest).unwrap_or_default();
+        SelfReport {
+            departure,
+            ..report
+        }
+    }
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn the_departure_follows_the_fields_of_0_1_6() {
+        let earlier = SelfReport {
+            has_program: true,
+            ..SelfReport::default()
+        };
+        let departure = DepartureReport {
+            is_leaving: false,
+            stop_time: Some(Duration::new(11, 5)),
+            leaving: 6,
+            are_released: true,
+        };
+        let later = SelfReport {
+            departure,
+            ..earlier.clone()
+        };
+        for (report, bytes) in [
+            (&earlier, &[0, 1][..]),
+            (&later, &[0, 1, 0, 1, 11, 5, 6, 1]),
+        ] {
+            assert_eq!(report.append_to(Vec::new()).unwrap(), bytes);
+            assert_eq!(SelfReport::decode(bytes), *report);
+            assert_eq!(postcard::from_bytes::<SelfReport>(bytes).unwrap(), earlier);
+        }
+    }
 
     /// 0.1.6 has this decoder with 30 rows, so the conditions after those are unknown to it.
     #[test]
