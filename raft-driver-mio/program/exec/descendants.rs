@@ -3,7 +3,7 @@
 use std::collections::HashMap;
 use std::fs::{self, File};
 use std::io::{self, ErrorKind, Read, Seek};
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use rustix::io::Errno;
 use rustix::process::{
@@ -15,6 +15,9 @@ use crate::system_call::failed;
 
 /// The delay before retrying a failed read of /proc.
 const PROC_RETRY_DELAY: Duration = Duration::from_millis(10);
+
+/// How often a kill with a deadline looks whether its processes have died.
+const REAP_INTERVAL: Duration = Duration::from_millis(1);
 
 /// The descendants of this process, which adopts their orphans.
 pub(crate) struct Descendants {
@@ -57,7 +60,17 @@ impl Descendants {
     /// Kills `group` and every descendant that is not spared, and returns once all of them are dead. Calls `ended` for each reaped child.
     ///
     /// A descendant that left the group becomes a child of this process when its parent dies, and is killed then.
-    pub(crate) fn kill(&mut self, group: Option<Pid>, mut ended: impl FnMut(Pid, WaitStatus)) {
+    pub(crate) fn kill(&mut self, group: Option<Pid>, ended: impl FnMut(Pid, WaitStatus)) {
+        self.kill_until(None, group, ended);
+    }
+
+    /// The same, but it gives up at the deadline. Returns whether all are dead.
+    pub(super) fn kill_until(
+        &mut self,
+        deadline: Option<Instant>,
+        group: Option<Pid>,
+        mut ended: impl FnMut(Pid, WaitStatus),
+    ) -> bool {
         if let Some(group) = group {
             // This fails if the group no longer exists.
             let _ = kill_process_group(group, Signal::KILL);
@@ -74,18 +87,24 @@ impl Descendants {
                 }
                 Ok(None) | Err(Errno::INTR) => {}
                 // No child is left, and so no descendant.
-                Err(_) => return,
+                Err(_) => return true,
             }
             match self.children() {
                 Ok(children) if !children.is_empty() => {
                     for child in children {
                         let _ = kill_process(child, Signal::KILL);
                     }
-                    options = WaitOptions::empty();
+                    match deadline {
+                        Some(_) => std::thread::sleep(REAP_INTERVAL),
+                        None => options = WaitOptions::empty(),
+                    }
                 }
-                Ok(_) if !self.spared.is_empty() => return,
+                Ok(_) if !self.spared.is_empty() => return true,
                 // There are children, but they cannot be listed right now, for example because too many files are open.
                 Ok(_) | Err(_) => std::thread::sleep(PROC_RETRY_DELAY),
+            }
+            if deadline.is_some_and(|at| at <= Instant::now()) {
+                return false;
             }
         }
     }
@@ -124,6 +143,7 @@ pub(super) struct Process {
     pub(super) group: Option<Pid>,
     /// Whether a signal such as SIGSTOP has suspended it.
     pub(super) is_suspended: bool,
+    pub(super) is_zombie: bool,
 }
 
 fn all_processes() -> io::Result<Vec<Process>> {
@@ -142,13 +162,13 @@ fn children_among_all() -> io::Result<Vec<Pid>> {
     Ok(all.filter(|it| it.parent == me).map(|it| it.pid).collect())
 }
 
-/// All descendants of this process.
-pub(super) fn all() -> io::Result<Vec<Process>> {
+/// All descendants of a process.
+pub(super) fn of(ancestor: Pid) -> io::Result<Vec<Process>> {
     let mut children = HashMap::<Pid, Vec<Process>>::new();
     for process in all_processes()? {
         children.entry(process.parent).or_default().push(process);
     }
-    let (mut parents, mut found) = (vec![getpid()], Vec::new());
+    let (mut parents, mut found) = (vec![ancestor], Vec::new());
     while let Some(parent) = parents.pop() {
         for child in children.remove(&parent).unwrap_or_default() {
             parents.push(child.pid);
@@ -179,6 +199,7 @@ fn process(pid: Pid) -> io::Result<Option<Process>> {
         parent,
         group,
         is_suspended,
+        is_zombie: after_name.trim_start().starts_with('Z'),
     }))
 }
 

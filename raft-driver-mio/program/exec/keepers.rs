@@ -6,7 +6,9 @@ use std::process::Stdio;
 use std::sync::mpsc::Sender;
 use std::time::{Duration, Instant};
 
+use raft_core::NodeId;
 use rustix::process::Pid;
+use tracing::error;
 
 use super::descendants::Descendants;
 use super::events::{Event, SharedLink, lock};
@@ -15,6 +17,9 @@ use super::protocol::Order;
 
 /// The minimum time between two keeper starts.
 const MIN_RESTART_INTERVAL: Duration = Duration::from_secs(1);
+
+/// A process that is still there this long after SIGKILL is reported. The kill is then repeated at the same interval.
+pub(super) const KILL_TIME: Duration = Duration::from_secs(1);
 
 pub(super) struct Keepers {
     command: Vec<OsString>,
@@ -26,6 +31,8 @@ pub(super) struct Keepers {
     /// The number of keepers started so far, which identifies the current one.
     number: u64,
     last_start: Option<Instant>,
+    /// Whether processes of a lost keeper have outlived their kill. No other keeper may start until they are gone.
+    pub(super) has_survivors: bool,
 }
 
 impl Keepers {
@@ -44,6 +51,7 @@ impl Keepers {
             current: None,
             number: 0,
             last_start: None,
+            has_survivors: false,
         }
     }
 
@@ -72,6 +80,10 @@ impl Keepers {
         Ok(())
     }
 
+    pub(super) fn pid(&self) -> Option<Pid> {
+        self.current.as_ref().map(Keeper::pid)
+    }
+
     /// Whether the keeper with this number is the current one.
     pub(super) fn is_current(&self, number: u64) -> bool {
         number == self.number
@@ -89,14 +101,25 @@ impl Keepers {
     }
 
     /// Cleans up after a keeper whose connection has closed. The kernel kills the child of a dead keeper, but the child's descendants are
-    /// reparented to this process, and must be killed here.
-    pub(super) fn clean_up(&mut self, program: Option<Pid>) {
+    /// reparented to this process, and must be killed here. Repeat this while there are survivors.
+    pub(super) fn clean_up(&mut self, node: NodeId, program: Option<Pid>) {
         *lock(&self.link) = None;
         if let Some(mut keeper) = self.current.take() {
             // A keeper that was stopped for a long time has lost its connection, but is still alive.
             keeper.kill();
             keeper.wait();
         }
-        self.descendants.kill(program, |_, _| {});
+        let is_first = !self.has_survivors;
+        let deadline = Instant::now() + if is_first { KILL_TIME } else { Duration::ZERO };
+        self.has_survivors = !self
+            .descendants
+            .kill_until(Some(deadline), program, |_, _| {});
+        if is_first && self.has_survivors {
+            let pids = self.descendants.children().unwrap_or_default();
+            let pids = Vec::from_iter(pids.iter().map(Pid::to_string)).join(",");
+            let remedy = "two instances may run: kill these processes and their descendants; then run raft exec as their user, or give \
+                          it CAP_KILL, unless they were blocked on a device";
+            error!(event = "program_survived", node = node.0, pids, remedy);
+        }
     }
 }

@@ -12,6 +12,7 @@ use std::thread;
 use std::time::{Duration, Instant};
 
 use rustix::net::{SendFlags, send};
+use rustix::process::Pid;
 
 use super::protocol::{Notice, Order, line, next_line};
 use crate::system_call::failed;
@@ -69,6 +70,10 @@ impl Keeper {
             })
             .map_err(failed("clone", "start a thread"))?;
         Ok(keeper)
+    }
+
+    pub(crate) fn pid(&self) -> Pid {
+        Pid::from_child(&self.process)
     }
 
     pub(crate) fn link(&self) -> Link {

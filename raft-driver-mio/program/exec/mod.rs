@@ -15,6 +15,7 @@ mod keeper;
 mod keepers;
 mod link;
 pub(crate) mod options;
+mod permissions;
 mod protocol;
 mod run;
 mod shim;

@@ -1,5 +1,6 @@
 //! One run of the child as the supervisor sees it, and what its end means.
 
+use std::sync::mpsc::Sender;
 use std::time::Instant;
 
 use raft_core::{NodeId, Term};
@@ -7,6 +8,7 @@ use raft_driver_mio::ProgramEnd;
 use rustix::process::Pid;
 use tracing::{error, info};
 
+use super::permissions;
 use super::protocol::End;
 
 pub(super) struct Run {
@@ -20,6 +22,8 @@ pub(super) struct Run {
     pub(super) lost: bool,
     /// When to kill the keeper, because the child should have exited by then.
     pub(super) deadline: Option<Instant>,
+    /// Keeps the check of [permissions](super::permissions) running.
+    _watch: Option<Sender<()>>,
 }
 
 #[derive(Clone, Copy, PartialEq)]
@@ -34,7 +38,7 @@ pub(super) enum Stop {
 }
 
 impl Run {
-    pub(super) fn new(term: Term) -> Run {
+    pub(super) fn new(node: NodeId, term: Term, keeper: Option<Pid>) -> Run {
         Run {
             term,
             began: Instant::now(),
@@ -42,6 +46,7 @@ impl Run {
             stop: None,
             lost: false,
             deadline: None,
+            _watch: keeper.and_then(|it| permissions::watch(node, it)),
         }
     }
 

@@ -9,7 +9,7 @@ use std::thread;
 use std::time::Duration;
 
 use raft_driver_mio::Instant;
-use rustix::process::{Pid, Signal, getpgid, kill_process, kill_process_group};
+use rustix::process::{Pid, Signal, getpgid, getpid, kill_process, kill_process_group};
 
 use super::descendants::{self, Descendants};
 use super::options::Recipients;
@@ -51,7 +51,7 @@ impl Stopping {
         let stop = Arc::downgrade(&stopping.is_current);
         // Reading all of /proc can take long, and must not delay the kill at the end of the lease.
         let search = thread::Builder::new().spawn(move || {
-            let all = descendants::all().unwrap_or_default().into_iter();
+            let all = descendants::of(getpid()).unwrap_or_default().into_iter();
             match (stop.upgrade(), recipients) {
                 (None, _) => {}
                 (Some(_), Recipients::All) => {

@@ -21,7 +21,7 @@ use super::events::{
 };
 use super::exit::{FAILED, LEADERSHIP_LOST, UNHEALTHY};
 use super::health::Health;
-use super::keepers::Keepers;
+use super::keepers::{KILL_TIME, Keepers};
 use super::options::ChildOptions;
 use super::protocol::{End, Notice, Order};
 use super::run::{Run, Stop};
@@ -169,6 +169,9 @@ impl Supervisor {
 
     /// Performs the actions that are due. Returns the exit status once the member has stopped.
     fn advance(&mut self) -> Option<Result<u8, Refusal>> {
+        if self.keepers.has_survivors && !self.clean_up() {
+            return None;
+        }
         let status = self.handle.latest();
         hold::update(&mut self.hold, Hold::of_program(&status), &status);
         if self.run.is_some() {
@@ -245,7 +248,7 @@ impl Supervisor {
             recipients: self.options.stop_signal_to,
         };
         if self.keepers.send(&order) {
-            self.run = Some(Run::new(term));
+            self.run = Some(Run::new(self.node, term, self.keepers.pid()));
             if let Some(health) = &mut self.health {
                 health.begin(notification.variables());
             }
@@ -297,7 +300,7 @@ impl Supervisor {
         }
         if run.deadline.is_some_and(|at| at <= now) {
             run.deadline = None;
-            let remedy = "if the host was busy, increase --kill-delay on all members";
+            let remedy = "unless program_survived follows, the host was probably busy: increase --kill-delay on all members";
             error!(event = "keeper_overdue", node = self.node.0, remedy);
             self.keepers.kill();
         }
@@ -439,20 +442,34 @@ impl Supervisor {
     }
 
     fn keeper_lost(&mut self) {
-        let program = self.run.as_ref().and_then(|run| run.group);
         // The cleanup kills and reaps every child of this process, so no handle to one may outlive it.
         if let Some(health) = &mut self.health {
             health.end();
             health.drop_keeper();
         }
-        self.keepers.clean_up(program);
-        error!(event = "keeper_lost", node = self.node.0);
-        // If this member is still leader, the next keeper restarts the child.
-        self.ended(End::LeaseOver);
+        self.clean_up();
+    }
+
+    /// Kills what a lost keeper has left behind, and returns whether all of it is dead. The run lasts until then.
+    fn clean_up(&mut self) -> bool {
+        let program = self.run.as_mut().and_then(|run| run.group.take());
+        self.keepers.clean_up(self.node, program);
+        let has_survivors = self.keepers.has_survivors;
+        self.handle
+            .set_condition(Condition::ProgramSurvived, has_survivors);
+        if !has_survivors {
+            error!(event = "keeper_lost", node = self.node.0);
+            // If this member is still leader, the next keeper restarts the child.
+            self.ended(End::LeaseOver);
+        }
+        !has_survivors
     }
 
     /// The time until the next deadline.
     fn timeout(&self) -> Duration {
+        if self.keepers.has_survivors {
+            return KILL_TIME;
+        }
         let now = StdInstant::now();
         let until = |at: StdInstant| at.saturating_duration_since(now);
         if let Some(run) = &self.run {

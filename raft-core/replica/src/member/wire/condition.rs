@@ -82,6 +82,7 @@ conditions! {
     DatabaseDamaged, Announced, "has a damaged database", "if another member is intact, stop this node, check its disk, move its database away, and start it again";
     RebuildWouldNotFit, Advisory, "may have too little free space to rebuild a large table, or to rewrite it in one write", "enlarge the disk before such a migration, and update or delete rows in parts";
     DataLeftBehind, Announced, "has stored data that a release of the application has dropped or changed", "stop the rollout, and see data_left_behind in its log, or kept/ in its data directory";
+    ProgramSurvived, Announced, "could not kill its program, so two instances may run", "kill the processes that program_survived in its log names; then run raft exec as the program's user, or give it CAP_KILL, unless they were blocked on a device";
 }
 
 impl Condition {
