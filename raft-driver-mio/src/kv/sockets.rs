@@ -181,7 +181,7 @@ impl Sockets {
             if may_accept {
                 next_refresh = Instant::now() + REFRESH_INTERVAL;
                 self.tls.report_failures();
-                self.refresh_statistics();
+                self.refresh_statistics(started.elapsed());
             }
             if may_accept || self.has_new_leader() {
                 self.refresh_members();
@@ -218,10 +218,16 @@ impl Sockets {
                 wait = wait.min(STATUS_DELAY);
             }
         }
-        self.member.store.set_condition(Condition::StoreFull, false);
+        for condition in [Condition::StoreFull, Condition::ClientsRefused] {
+            self.member.store.set_condition(condition, false);
+        }
     }
 
-    fn refresh_statistics(&mut self) {
+    fn refresh_statistics(&mut self, now: Duration) {
+        let refuses = self.service.keeps_refusing(now);
+        self.member
+            .store
+            .set_condition(Condition::ClientsRefused, refuses);
         let statistics = self.service.statistics(&self.member);
         let is_used_up = |used, limit| {
             let memory = statistics.get(used).zip(statistics.get(limit));
@@ -305,6 +311,7 @@ impl Sockets {
             if let Err(error) = self.accept(listeners[turn]) {
                 listeners.remove(turn);
                 if error.kind() != ErrorKind::WouldBlock {
+                    self.service.count_refusal();
                     warn!(event = "kv_refused", %error);
                 }
             }

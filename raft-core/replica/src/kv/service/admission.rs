@@ -14,6 +14,31 @@ use crate::kv::connection::{Connection, Port};
 /// How long a client has for its TLS handshake and `AUTH` while others wait for its place.
 const LOGIN_TIME: Duration = Duration::from_millis(500);
 
+/// Refusals are reported once they have gone on for this long, and until there has been none for as long. A burst of clients after a
+/// failover is shorter.
+const REFUSAL_TIME: Duration = Duration::from_secs(10);
+
+/// The recent connections that were refused.
+#[derive(Default)]
+pub(super) struct Refusals {
+    has_new: bool,
+    /// When the first and the latest one were noticed.
+    period: Option<(Duration, Duration)>,
+}
+
+impl Refusals {
+    fn have_lasted(&mut self, now: Duration, is_at_limit: bool) -> bool {
+        if std::mem::take(&mut self.has_new) {
+            self.period.get_or_insert((now, now)).1 = now;
+        }
+        // At the limit, a pause only means that no client has tried.
+        self.period
+            .take_if(|(_, latest)| !is_at_limit && now >= *latest + REFUSAL_TIME);
+        self.period
+            .is_some_and(|(first, latest)| latest >= first + REFUSAL_TIME)
+    }
+}
+
 impl<H: Host, S: Read + Write> Service<H, S> {
     /// Adds a client, or rejects it if the connection limit is reached. `id` must not have been used before. If this member listens on all
     /// addresses, `reached` is the local address that the client connected to.
@@ -24,6 +49,7 @@ impl<H: Host, S: Read + Write> Service<H, S> {
         let most = self.load.max_connections;
         if self.clients.len() >= most && !self.evict_unauthenticated() {
             self.load.rejected += 1;
+            self.count_refusal();
             warn!(event = "kv_refused", reason = "too many clients", most);
             let error = format!(
                 "-ERR {most} clients are connected to this member, the limit `connections`\r\n"
@@ -66,6 +92,19 @@ impl<H: Host, S: Read + Write> Service<H, S> {
                 .is_some_and(|(_, it)| is_recent(it))
     }
 
+    /// Notes a connection that could not be accepted, for example because the driver has no file descriptor left.
+    #[doc(hidden)]
+    pub fn count_refusal(&mut self) {
+        self.refusals.has_new = true;
+    }
+
+    /// Whether new connections have been refused for a while. Call this about once a second.
+    #[doc(hidden)]
+    pub fn keeps_refusing(&mut self, now: Duration) -> bool {
+        let is_at_limit = self.clients.len() >= self.load.max_connections;
+        self.refusals.have_lasted(now, is_at_limit)
+    }
+
     fn first_unauthenticated(&self) -> Option<(&usize, &Client<S>)> {
         self.clients
             .iter()
@@ -82,5 +121,28 @@ impl<H: Host, S: Read + Write> Service<H, S> {
         self.load.rejected += 1;
         self.remove(id);
         true
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// The seconds in which refusals are reported.
+    fn reported(refused_at: &[u64], at_limit_until: u64) -> Vec<u64> {
+        let mut refusals = Refusals::default();
+        let is_reported = |second: &u64| {
+            refusals.has_new |= refused_at.contains(second);
+            refusals.have_lasted(Duration::from_secs(*second), *second < at_limit_until)
+        };
+        (0..200).filter(is_reported).collect()
+    }
+
+    #[test]
+    fn only_lasting_refusals_are_reported_and_only_until_clients_get_in_again() {
+        assert!(reported(&[0, 1, 9], 200).is_empty());
+        assert!(reported(&[0, 60, 120], 0).is_empty());
+        assert_eq!(reported(&[0, 5, 10, 15], 0), Vec::from_iter(10..25));
+        assert_eq!(reported(&[0, 60], 150), Vec::from_iter(60..150));
     }
 }

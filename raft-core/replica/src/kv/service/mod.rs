@@ -25,6 +25,7 @@ use super::now::{Members, Now};
 use super::shared::{Load, Shared};
 use super::store::Store;
 use crate::{CommandError, Refusal};
+use admission::Refusals;
 use batches::{Reads, Writes};
 use client::{Client, Served, Serving};
 pub use host::Host;
@@ -49,6 +50,7 @@ pub struct Service<H: Host, S> {
     shared: Arc<Shared>,
     members: Option<Arc<Members>>,
     load: Load,
+    refusals: Refusals,
     clients: BTreeMap<usize, Client<S>>,
     /// The clients whose sockets have become ready.
     ready: Vec<usize>,
@@ -86,6 +88,7 @@ impl<H: Host, S: Read + Write> Service<H, S> {
                 max_connections: connections,
                 ..Load::default()
             },
+            refusals: Refusals::default(),
             clients: BTreeMap::new(),
             ready: Vec::new(),
             queue: VecDeque::new(),

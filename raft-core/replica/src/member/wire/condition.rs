@@ -83,6 +83,7 @@ conditions! {
     RebuildWouldNotFit, Advisory, "may have too little free space to rebuild a large table, or to rewrite it in one write", "enlarge the disk before such a migration, and update or delete rows in parts";
     DataLeftBehind, Announced, "has stored data that a release of the application has dropped or changed", "stop the rollout, and see data_left_behind in its log, or kept/ in its data directory";
     ProgramSurvived, Announced, "could not kill its program, so two instances may run", "kill the processes that program_survived in its log names; then run raft exec as the program's user, or give it CAP_KILL, unless they were blocked on a device";
+    ClientsRefused, Announced, "keeps refusing new connections to the store", "find the client that leaks connections, or raise the limit that kv_refused in its log names";
 }
 
 impl Condition {
