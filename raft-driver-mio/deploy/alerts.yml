@@ -47,6 +47,22 @@ groups:
         for: 10m
         labels: {severity: warning}
         annotations: {summary: A node has a lasting problem. `raft status` on that node names the remedy.}
+      - alert: RaftConditionMoves
+        # A condition that follows the leadership or the clients, such as program_down, may never last on one node. So this looks for one
+        # that lasts in the cluster, although it has recently ended on a node. A slow rollout moves the excluded ones.
+        expr: |
+          max by (cluster, condition) (
+            raft_condition{condition!~"stopping|waiting|cannot_commit|member_impaired|voters_unreachable"}
+              unless on (cluster, node) raft_condition{condition="removed"} == 1
+          ) == 1 and on (cluster, condition) resets(raft_condition[30m]) > 0
+        for: 10m
+        labels: {severity: warning}
+        annotations: {summary: A lasting problem moves from node to node. `raft members` names the remedy.}
+      - alert: RaftProgramSurvived
+        expr: max by (cluster, node) (raft_condition{condition="program_survived"}) == 1
+        for: 1m
+        labels: {severity: critical}
+        annotations: {summary: 'A node could not kill its program, so two instances may run. Its log names the processes.'}
       - alert: RaftVoterMissing
         # Healing removes the voter first, so RaftVoterDown does not count it. Only the leader's view is certain to be current.
         expr: max by (cluster) (raft_missing_voters and raft_is_leader == 1) > 0

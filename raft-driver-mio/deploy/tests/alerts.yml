@@ -237,6 +237,24 @@ tests:
         eval_time: 12m
         exp_samples: [{labels: '{node="1",condition="memory_short"}', value: 1}]
 
+  - name: a condition that moves, unless a rollout explains it, and a program that has survived
+    interval: 1m
+    input_series:
+      - {series: 'raft_condition{cluster="a",node="1",condition="program_down"}', values: 1x3 0x3 1x3 0x3}
+      - {series: 'raft_condition{cluster="a",node="2",condition="program_down"}', values: 0x3 1x3 0x3 1x3}
+      - {series: 'raft_condition{cluster="a",node="1",condition="clients_refused"}', values: 1x3 0x3 1x3 0x3}
+      - {series: 'raft_condition{cluster="a",node="2",condition="clients_refused"}', values: 0x3 1x3 0x3 1x3}
+      - {series: 'raft_condition{cluster="a",node="1",condition="stopping"}', values: 1x3 0x3 1x3 0x3}
+      - {series: 'raft_condition{cluster="a",node="2",condition="stopping"}', values: 0x3 1x3 0x3 1x3}
+      - {series: 'raft_condition{cluster="a",node="1",condition="program_survived"}', values: 1x15}
+    promql_expr_test:
+      - expr: 'group by (alertname) (ALERTS{alertname=~"RaftCondition.*|RaftProgramSurvived",alertstate="firing"})'
+        eval_time: 2m
+        exp_samples: [{labels: '{alertname="RaftProgramSurvived"}', value: 1}]
+      - expr: 'group by (condition) (ALERTS{alertname="RaftConditionMoves",alertstate="firing"})'
+        eval_time: 15m
+        exp_samples: [{labels: '{condition="program_down"}', value: 1}, {labels: '{condition="clients_refused"}', value: 1}]
+
   - name: all other alerts
     interval: 1m
     input_series:
