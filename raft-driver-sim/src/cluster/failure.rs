@@ -9,7 +9,7 @@ use crate::time::Time;
 #[non_exhaustive]
 #[doc(alias = "Invariant")]
 pub enum Promise {
-    /// No term has two leaders, and no two members hold a lease at once.
+    /// No term has two leaders, and no two members hold a lease or run the program of `raft exec` at once.
     OneLeader,
     /// A restarted member still has its term, its vote and the entries that it acknowledged. Only a leader commits entries.
     Durable,
@@ -59,7 +59,7 @@ pub enum Promise {
     /// The members of a cluster exit soon after they can reach the cluster that was recovered from it.
     StopsPredecessor,
     /// On steady links without foreign traffic, the cluster's own traffic never costs the leader its lease. Neither does a TCP
-    /// proxy that is down for less than a quarter of the lease.
+    /// proxy that is down for less than a quarter of the lease, nor the orderly stop of voters while the program of `raft exec` runs.
     KeepsLease,
     /// Members report states that differ, until they are equal again, and never report equal ones.
     ReportsDivergence,

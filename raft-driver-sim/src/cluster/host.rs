@@ -10,6 +10,7 @@ use raft_replica::member::{Done, Input, Job, Lane, LinkEvent, Packet, Settings, 
 use super::claims::Counter;
 use super::dir::SimDir;
 use super::placement::Placement;
+use super::programs::Supervisor;
 use crate::random::{Random, Stream};
 use crate::time::{LocalTime, Time, nanos};
 use crate::world::Clock;
@@ -134,6 +135,8 @@ pub(super) struct Host {
     pub(super) largest_packet: usize,
     /// Whether the current process was told that its database is damaged.
     pub(super) knows_damage: bool,
+    /// `None` unless the current process acts as the `raft` binary.
+    pub(super) supervisor: Option<Supervisor>,
     jobs: [VecDeque<LaneItem>; LANES.len()],
     /// When the first job of each lane ends.
     ends: [Time; LANES.len()],
@@ -171,6 +174,7 @@ impl Host {
             cpu_quota: None,
             largest_packet: usize::MAX,
             knows_damage: false,
+            supervisor: None,
             jobs: Default::default(),
             ends: [NEVER; LANES.len()],
             random,
@@ -294,6 +298,7 @@ impl Host {
 
     pub(super) fn end_process(&mut self) {
         self.view = None;
+        self.supervisor = None;
         self.scheduled_crash = None;
         self.is_paused = false;
         self.is_stopping = false;

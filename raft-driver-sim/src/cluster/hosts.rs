@@ -19,6 +19,7 @@ use super::health::Health;
 use super::host::{Counts, Crash, Host, LaneItem, Moment, NEVER};
 use super::names::Names;
 use super::packets::Packets;
+use super::programs::Instances;
 use super::safety::Safety;
 use super::setup::Setup;
 use super::shelf::Kept;
@@ -48,6 +49,7 @@ pub struct Hosts<'a> {
     pub(super) agreement: Agreement,
     pub(super) health: Health,
     pub(super) versions: Versions,
+    pub(super) instances: Instances,
     /// `None` unless the run attaches former directories.
     pub(super) shelf: Option<Vec<Kept>>,
     admitted_disks: BTreeSet<u64>,
@@ -106,6 +108,7 @@ impl<'a> Hosts<'a> {
             agreement: Agreement::default(),
             health: Health::default(),
             versions: Versions::default(),
+            instances: Instances::default(),
             shelf: None,
             admitted_disks: BTreeSet::new(),
             observer,
@@ -336,14 +339,16 @@ impl<'a> Hosts<'a> {
                 Output::Notice(notice) => self.notice(node, notice),
                 Output::Stop(result) => {
                     self.hosts[index].is_stopping = true;
-                    if let Err(failure) = result {
-                        self.exited(node, Exit::Stop(failure));
+                    match result {
+                        Ok(()) => self.check_departure(node, process.member()),
+                        Err(failure) => self.exited(node, Exit::Stop(failure)),
                     }
                 }
                 Output::Wait(_) if self.hosts[index].has_finished() => {
                     self.crash(node, Crash::Kill)
                 }
                 Output::Wait(_) if self.deliver(index, process) => {}
+                Output::Wait(_) if self.supervise(node, now, process) => {}
                 Output::Wait(wait) => {
                     // Campaigns run in release builds, where the member does not check itself.
                     if let Err(violation) = process.member().check() {
@@ -356,6 +361,7 @@ impl<'a> Hosts<'a> {
                     }
                     self.check_health(node, process.member());
                     let host = &mut self.hosts[index];
+                    let wait = (host.supervisor.as_ref()).map_or(wait, |it| it.wait(now).min(wait));
                     host.wake = host
                         .clock
                         .when_it_shows(host.clock.read(self.wires.now) + wait)

@@ -53,6 +53,7 @@ mod members;
 mod names;
 mod packets;
 mod placement;
+mod programs;
 mod releases;
 mod replays;
 mod rollout;
@@ -74,6 +75,8 @@ pub use host::{Counts, Crash, Moment};
 pub use hosts::Hosts;
 pub use ledger::{Ledger, Receipt, Write};
 pub use members::Cluster;
+#[doc(hidden)]
+pub use programs::Instances;
 pub use setup::Setup;
 pub use transport::address;
 

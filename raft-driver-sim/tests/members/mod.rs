@@ -16,6 +16,7 @@ mod outages;
 mod overload;
 mod packets;
 mod pipelining;
+mod programs;
 mod quotas;
 mod readiness;
 mod restored;

@@ -19,6 +19,7 @@ mod scenario;
 mod scenarios;
 mod script;
 mod step;
+mod stops;
 
 use std::collections::BTreeMap;
 use std::panic::{AssertUnwindSafe, catch_unwind};

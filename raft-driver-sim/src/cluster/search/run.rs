@@ -200,6 +200,9 @@ impl<'a, S: Storage> Run<'a, S> {
     }
 
     pub(super) fn restart_members(&mut self) {
+        if self.await_exits().is_some() {
+            return;
+        }
         for &node in &self.members {
             if self.cluster.view(node).is_none() && !self.outages.contains(Outage::Down(node)) {
                 self.clients.forget(node);

@@ -11,10 +11,11 @@ use super::outages::Outage::{
 };
 use super::scenario::Scenario;
 use super::step::Step::{
-    self, Add, AddLearner, AttachRehearsal, Begin, Burst, CloneHost, Compact, CompactNow,
-    CopyDirectory, DeleteDatabase, End, Install, Lead, Promote, Recover, RecoverBesideSite,
-    Rehearse, Remove, RestoreCopy, ReturnDirectory, Rush, ScaleDown, ScaleUp, Settle, Shrink,
-    SiteReturns, Stop, Submit, TimeOut, Wait, Wipe, WipeDirectory, Write,
+    self, Add, AddLearner, AttachRehearsal, AwaitExits, Begin, Burst, CloneHost, Compact,
+    CompactNow, CopyDirectory, DeleteDatabase, End, Install, Lead, Promote, Recover,
+    RecoverBesideSite, Rehearse, Remove, RestoreCopy, ReturnDirectory, RunPrograms, Rush,
+    ScaleDown, ScaleUp, Settle, Shrink, SiteReturns, Stop, Submit, Terminate, TimeOut, Wait, Wipe,
+    WipeDirectory, Write,
 };
 use crate::cluster::database::ExportError::{Damage, UnnoticedDamage};
 use crate::cluster::database::Origin;
@@ -64,6 +65,9 @@ const ON_DATABASES: Scenario = Scenario {
     has_database: true,
     ..RUNNING
 };
+
+/// `A` runs the program of `raft exec`.
+const PROGRAM: &[Step] = &[Lead(A), Write(A, SMALL), RunPrograms, Wait(1)];
 
 const DAMAGE_A: Step = Begin(BadExports(A, UnnoticedDamage));
 
@@ -329,6 +333,27 @@ pub(super) const SCENARIOS: &[Scenario] = &[
     Scenario {
         name: "stop",
         steps: &[Submit(A, SMALL), Stop(A), End(Down(A)), Write(B, SMALL)],
+        ..RUNNING
+    },
+    Scenario {
+        name: "stop-all",
+        before: PROGRAM,
+        steps: &[Terminate(B), Terminate(C), Terminate(A), AwaitExits],
+        ..RUNNING
+    },
+    Scenario {
+        name: "stop-majority",
+        before: PROGRAM,
+        steps: &[
+            Terminate(A),
+            AwaitExits,
+            Begin(Down(A)),
+            Wait(1),
+            Terminate(B),
+            Wait(1),
+            Terminate(C),
+            AwaitExits,
+        ],
         ..RUNNING
     },
     Scenario {

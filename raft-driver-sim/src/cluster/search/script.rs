@@ -7,9 +7,7 @@ use core::time::Duration;
 use std::sync::Arc;
 
 use raft_core::{LogIndex, LogPosition, NodeId};
-use raft_replica::member::{
-    self, Admin, Input, MemberChange, OpenError, Reply, Token, Work, recover,
-};
+use raft_replica::member::{self, Admin, Input, MemberChange, OpenError, Reply, Token, recover};
 use raft_replica::{Session, Storage};
 
 use super::outages::{Outage, Until};
@@ -31,7 +29,7 @@ const APPEND_TIME: Duration = Duration::from_micros(100);
 const REHEARSAL_TIMEOUTS: u32 = 8;
 
 /// What a step still waits for. `None` if it is done.
-type Missing = Option<String>;
+pub(super) type Missing = Option<String>;
 
 /// The progress of the current step.
 pub(super) struct Progress {
@@ -86,7 +84,7 @@ impl Step {
             Step::Wipe(_) | Step::DeleteDatabase(_) | Step::WipeDirectory(..) => Promise::Heals,
             Step::CompactNow(_) => Promise::FreesSpace,
             Step::Settle => Promise::CatchesUp,
-            Step::Stop(_) => Promise::Runs,
+            Step::Stop(_) | Step::AwaitExits => Promise::Runs,
             Step::SiteReturns => Promise::StopsPredecessor,
             _ => Promise::Answers,
         }
@@ -115,13 +113,10 @@ impl<S: Storage> Run<'_, S> {
             Step::ScaleUp(node) => return Ok(self.scale_up(node)),
             Step::ScaleDown(node) => return Ok(self.scale_down(node)),
             Step::Settle => return Ok(self.unsettled()),
-            Step::Stop(node) if self.cluster.view(node).is_some() => {
-                if is_first_attempt {
-                    self.cluster.admin(node, Admin::ShutDown(Work::Ended));
-                }
-                return Ok(Some(format!("node {node} has not stopped")));
-            }
-            Step::Stop(node) => self.begin(Outage::Down(node)),
+            Step::Stop(node) => return Ok(self.stop(node, is_first_attempt)),
+            Step::RunPrograms => self.run_programs(),
+            Step::Terminate(node) => self.cluster.terminate(node),
+            Step::AwaitExits => return Ok(self.await_exits()),
             Step::Wait(timeouts) if self.cluster.now() < progress.began + timeouts * T => {
                 return Ok(Some("the wait is not over".to_owned()));
             }
@@ -169,7 +164,7 @@ impl<S: Storage> Run<'_, S> {
         Ok(None)
     }
 
-    fn begin(&mut self, outage: Outage) {
+    pub(super) fn begin(&mut self, outage: Outage) {
         self.outages.begin(&mut self.cluster, outage, Until::Step);
     }
 

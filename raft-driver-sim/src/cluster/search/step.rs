@@ -39,6 +39,12 @@ pub(super) enum Step {
     ScaleDown(NodeId),
     /// Shuts a node down gracefully. It stays [`Down`](Outage::Down).
     Stop(NodeId),
+    /// Makes the running processes act as `raft exec`.
+    RunPrograms,
+    /// Sends SIGTERM to such a process, without waiting for its exit.
+    Terminate(NodeId),
+    /// Waits until those processes have exited. No node restarts before that.
+    AwaitExits,
     /// Restarts a node with an empty disk, as soon as the cluster can survive that.
     Wipe(NodeId),
     /// Takes a copy of a node's data directory.

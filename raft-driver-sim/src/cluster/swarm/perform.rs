@@ -77,6 +77,7 @@ impl Run<'_> {
             Step::ScaleDown(node, crash) => self.scale_down(node, crash)?,
             Step::RequestChange(node) => self.request_change(node),
             Step::Verdict(trial) => self.try_verdict(trial)?,
+            Step::StopAll(pause) => self.stop_all(pause)?,
             Step::EndFaults => self.end_faults()?,
             Step::Lasting(node, fault) => self.inject_lasting(node, fault)?,
             Step::Expect(check) => self.check(check)?,
@@ -172,7 +173,7 @@ impl Run<'_> {
             }
             Step::Expect(check) => is_live && self.may_check(check),
             Step::Verdict(trial) => self.may_try_verdict(trial),
-            Step::EndFaults => is_live,
+            Step::EndFaults | Step::StopAll(_) => is_live,
             Step::Salvage(node, _) => self.phase == Phase::Recovered && self.may_salvage(node),
             // Nothing heals before all members have recorded each other's disks.
             Step::Recover(..) => !self.plan.heals() || !self.disks.is_empty(),
@@ -285,6 +286,7 @@ impl Run<'_> {
             | Step::ReplaceMember(_)
             | Step::Recover(..)
             | Step::Salvage(..)
+            | Step::StopAll(_)
             | Step::ScaleUp(_)
             | Step::ScaleUpElsewhere(_)
             | Step::ScaleDown(..) => &step,

@@ -73,6 +73,8 @@ pub(super) enum Step {
     RequestChange(NodeId),
     /// Stops as many voters as any member's verdict allows, expects the rest to commit, and starts them again.
     Verdict(Trial),
+    /// Runs the program of `raft exec`, stops all members in a random order and at most this far apart, and starts them again.
+    StopAll(Duration),
     /// Begins the recovery phase.
     EndFaults,
     /// A fault that a minority keeps throughout the recovery phase.

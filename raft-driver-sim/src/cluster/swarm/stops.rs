@@ -6,13 +6,19 @@ use raft_core::NodeId;
 use raft_replica::Storage;
 use raft_replica::member::{Admin, Work};
 
-use super::run::Run;
+use super::run::{Phase, Run};
+use super::step::Check;
 use crate::cluster::{Cluster, Failure, Promise};
 
 /// How many election timeouts a member waits for its commands.
 const DRAIN_TIMEOUTS: u32 = 10;
 /// How many election timeouts the whole stop may take, including slow jobs that have already begun.
 const EXIT_TIMEOUTS: u32 = 6 * DRAIN_TIMEOUTS;
+
+/// In this many election timeouts, handshakes tell all voters of the leader's program, even if some are lost.
+const ANNOUNCE_TIMEOUTS: u32 = 12;
+/// How many election timeouts a program takes to stop at most.
+const PROGRAM_TIMEOUTS: u32 = 6;
 
 /// A request to stop one process.
 #[derive(Clone, Copy)]
@@ -31,6 +37,15 @@ impl Stop {
         work: Option<Work>,
     ) {
         cluster.admin(node, work.map_or(Admin::Abort, Admin::ShutDown));
+        Stop::record(latest, cluster, node, work);
+    }
+
+    fn record<S: Storage>(
+        latest: &mut Option<Stop>,
+        cluster: &Cluster<'_, S>,
+        node: NodeId,
+        work: Option<Work>,
+    ) {
         let is_first = !latest.is_some_and(|it| it.is_under_way(cluster, node));
         if cluster.host(node).runs() && (is_first || work.is_none()) {
             let limit = cluster.host(node).settings.config.election_timeout() * DRAIN_TIMEOUTS;
@@ -54,6 +69,38 @@ impl Stop {
 }
 
 impl Run<'_> {
+    /// The [model of the supervisor](crate::cluster::programs) checks the invariants.
+    pub(super) fn stop_all(&mut self, pause: Duration) -> Result<(), Failure> {
+        self.check(Check::Responses)?;
+        let mut members = self.operator.members();
+        // A release without handshakes does not wait.
+        if members
+            .iter()
+            .all(|id| !self.cluster.host(*id).drops_handshakes)
+        {
+            for node in &members {
+                let stop_time = self.dice.up_to(self.plan.timeout() * PROGRAM_TIMEOUTS);
+                self.cluster.run_program(*node, stop_time);
+            }
+        }
+        self.pass(self.plan.timeout() * ANNOUNCE_TIMEOUTS)?;
+        self.phase = Phase::Faults;
+        while !members.is_empty() {
+            let node = members.remove(self.dice.below(members.len() as u64) as usize);
+            self.sites.stopped.insert(node);
+            self.cluster.terminate(node);
+            Stop::record(
+                self.clients.stop(&self.cluster, node),
+                &self.cluster,
+                node,
+                Some(Work::Ended),
+            );
+            let pause = self.dice.up_to(pause);
+            self.pass(pause)?;
+        }
+        self.check(Check::Responses)
+    }
+
     /// Waits for the members that are stopping, so that none exits during a later check.
     pub(super) fn await_stops(&mut self) -> Result<(), Failure> {
         for node in self.cluster.node_ids() {

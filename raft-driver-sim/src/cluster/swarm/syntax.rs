@@ -107,6 +107,7 @@ syntax! {
         (Step::Verdict(Trial::BesideFailingSnapshots(node))) = ["test-verdict" "with-failing-snapshots-of" node],
         (Step::Verdict(Trial::BesideMemoryShortage(node))) = ["test-verdict" "with-memory-shortage-of" node],
         (Step::Verdict(Trial::UnderEarlierLeader(node))) = ["test-verdict" "under-earlier-leader" "with-hung-disk-of" node],
+        (Step::StopAll(pause)) = ["stop-all" "at-most" pause "apart"],
         (Step::EndFaults) = ["end-faults"],
         (Step::Lasting(node, fault)) = ["node" node "stays" fault],
         (Step::Expect(check)) = ["expect" check],

@@ -91,6 +91,8 @@ impl<'r, 'a> Draw<'r, 'a> {
                 return Ok(());
             }
         }
+        let pause = self.run.plan.timeout() * self.dice.pick(&[0, 1, 8]);
+        self.run.perform(Step::StopAll(pause))?;
         if heals && self.dice.one_in(3) {
             self.run.perform(Step::EndFaults)?;
             self.run.perform(Step::Expect(Check::Responses))?;
