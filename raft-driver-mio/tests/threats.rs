@@ -7,11 +7,12 @@ use std::path::Path;
 const TESTS: &str = include_str!("../../raft-core/docs/internals/guarantee-tests.md");
 
 /// The folders in which the module paths of the named tests begin, relative to this crate.
-const ROOTS: [&str; 4] = [
+const ROOTS: [&str; 5] = [
     "tests",
     "../raft-core/tests",
     "../raft-core/net/tests",
     "../raft-core/net/src",
+    "../raft-driver-sim/tests",
 ];
 
 fn read(path: &Path) -> String {

@@ -1,6 +1,8 @@
 #!/usr/bin/env python3
 """Stops and moves real servers under load, and compares their logs with those of stops without raft: stops.py RAFT [SERVER...]
 
+It stops the leader, transfers the leadership, stops all nodes together, and stops them in turn.
+
 The servers are postgres, supervisord, gunicorn and dumb-init. POSTGRES names the prefix of PostgreSQL 18 or later, which
 `.ci/install services` provides. Everything runs in new namespaces. Exit status 77: root or a program is missing.
 """
@@ -13,6 +15,7 @@ import subprocess
 import sys
 from collections.abc import Callable
 from dataclasses import dataclass
+from enum import Enum, auto
 from functools import partial
 from pathlib import Path
 
@@ -97,6 +100,13 @@ SERVERS = {
 }
 
 
+class Stop(Enum):
+    LEADER = auto()
+    TRANSFER = auto()
+    ALL_TOGETHER = auto()
+    ALL_IN_TURN = auto()
+
+
 class Trial:
     """Each run of the server has a log of its own."""
 
@@ -131,7 +141,7 @@ class Trial:
         with open("log", "a") as log:
             self.members[host] = subprocess.Popen(command, stderr=log)
 
-    def stop_with_raft(self, stops_node: bool) -> set[str]:
+    def stop_with_raft(self, how: Stop) -> set[str]:
         for host in HOSTS:
             if host not in self.members:
                 self.start(host)
@@ -140,9 +150,23 @@ class Trial:
         leader = int(run("raft", "leader", "--state-dir=1").split()[0])
         run("raft", "wait", "--leader", f"--state-dir={leader}")
         term = run("raft", "is-leader", f"--state-dir={leader}").split()[-1]
-        if stops_node:
+        if how is Stop.LEADER:
             return self.stop_under_load(term, partial(terminate, self.members.pop(leader), signal.SIGTERM))
-        return self.stop_under_load(term, partial(run, "raft", "transfer", f"--state-dir={leader}"))
+        if how is Stop.TRANSFER:
+            return self.stop_under_load(term, partial(run, "raft", "transfer", f"--state-dir={leader}"))
+        return self.stop_under_load(term, partial(self.stop_all, how, leader))
+
+    def stop_all(self, how: Stop, leader: int) -> None:
+        runs = set(Path().glob("run-*"))
+        if how is Stop.ALL_IN_TURN:
+            for host in set(HOSTS) - {leader}:
+                terminate(self.members.pop(host), signal.SIGTERM)
+            assert not succeeds("raft", "is-leader", f"--state-dir={leader}"), "the server has outlasted its majority"
+        for member in self.members.values():
+            member.terminate()
+        while self.members:
+            assert self.members.popitem()[1].wait(PATIENCE) == 0
+        assert set(Path().glob("run-*")) == runs, "the server has started on another node"
 
 
 def terminate(process: subprocess.Popen[bytes], by: signal.Signals) -> None:
@@ -161,17 +185,14 @@ def exercise(name: str) -> bool:
     plain = [trial.stop_without_raft(number) for number in range(ROUNDS)]
     always, ever = set.intersection(*plain), set.union(*plain)
     assert always, "the server logs nothing when it stops"
-    logs = [trial.stop_with_raft(stops_node) for stops_node in (True, False) * ROUNDS]
-    for member in trial.members.values():
-        member.kill()
-        member.wait()
+    logs = [trial.stop_with_raft(how) for how in list(Stop) * ROUNDS]
     wait_until("the server is dead", lambda: not succeeds("pgrep", "--uid=65534"))
     equal = sum(always <= it <= ever for it in logs)
     print(f"{name}: {equal} of {len(logs)} stops and moves log the same as a stop without raft", flush=True)
     for label, lines in ("only with raft", set.union(*logs) - ever), ("missing", always - set.intersection(*logs)):
         for line in sorted(lines):
             print(f"  {label}: {line}")
-    return equal == len(logs) and "stop_cut_short" not in Path("log").read_text()
+    return equal == len(logs) and not re.search("stop_cut_short|program_killed", Path("log").read_text())
 
 
 def main(raft: str = "", *names: str) -> int:

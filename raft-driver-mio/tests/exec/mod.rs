@@ -9,6 +9,7 @@ mod hung;
 mod ledger;
 mod members;
 mod orderly;
+mod outages;
 mod rehearsal;
 mod restore;
 mod sandbox;

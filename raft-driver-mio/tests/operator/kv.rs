@@ -406,3 +406,22 @@ fn a_stopping_member_closes_its_port_before_its_connections() {
     {}
     assert!(std::net::TcpStream::connect(hosts.address(old.id)).is_err());
 }
+
+#[test]
+#[ignore = "slow: .ci/run runs it"]
+fn a_store_that_keeps_refusing_connections_has_a_condition_and_stays_ready_in_ci() {
+    let (hosts, refused) = (Hosts::steady(1), raft_driver_mio::Condition::ClientsRefused);
+    let at = at(&hosts, 1);
+    let node = hosts.start(1, &[&at, QUICK, "--kv-max-connections=2"]);
+    node.line(&["kv_ready"]);
+    let connect = || std::net::TcpStream::connect(hosts.address(1)).expect("a connection");
+    let leaked = [connect(), connect()];
+    wait_until("the condition", || {
+        drop(connect());
+        node.status()
+            .is_some_and(|it| it.conditions.contains(&refused) && it.is_ready())
+    });
+    assert!(hosts.ask(1, &["members"]).1.contains("keeps refusing"));
+    drop(leaked);
+    node.wait_for_condition(refused, false);
+}
