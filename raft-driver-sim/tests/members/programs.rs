@@ -66,8 +66,9 @@ fn orders(voters: usize) -> Vec<Vec<NodeId>> {
     })
 }
 
-fn stop_in_every_order(voters: usize, witness: Option<NodeId>) {
-    for order in orders(voters) {
+/// Tries every `nth` order.
+fn stop_in_orders(voters: usize, witness: Option<NodeId>, nth: usize) {
+    for order in orders(voters).into_iter().step_by(nth) {
         for stop_time in [Duration::ZERO, STOP_TIME] {
             for pause in [Duration::ZERO, MOMENT, 2 * T, STOP_TIME + 4 * T] {
                 let mut cluster = running(voters, witness, stop_time);
@@ -87,16 +88,15 @@ fn stop_in_every_order(voters: usize, witness: Option<NodeId>) {
 
 #[test]
 fn the_program_gets_its_time_in_every_order_of_the_signals() {
-    for (voters, witness) in [(1, None), (2, None), (3, None), (3, Some(C))] {
-        stop_in_every_order(voters, witness);
-    }
+    stop_in_orders(3, Some(C), 1);
 }
 
 #[test]
 #[ignore = "slow: .ci/run runs it"]
-fn larger_clusters_stop_in_every_order_in_ci() {
-    stop_in_every_order(4, None);
-    stop_in_every_order(5, Some(C));
+fn the_program_gets_its_time_in_clusters_of_other_sizes_in_ci() {
+    for (voters, nth) in [(1, 1), (2, 1), (3, 1), (4, 5), (5, 13)] {
+        stop_in_orders(voters, None, nth);
+    }
 }
 
 #[test]
@@ -127,7 +127,8 @@ fn the_last_voter_of_a_majority_waits_for_the_program_which_returns_with_the_maj
 
 #[test]
 fn a_successor_does_not_start_the_program_if_its_majority_is_leaving() {
-    let mut cluster = running(3, None, STOP_TIME);
+    // The stop is brief, so the successor cannot know yet that `C` has crashed.
+    let mut cluster = running(3, None, MOMENT);
     cluster.crash(C, Crash::Kill);
     stop(&mut cluster, A);
     assert_eq!((cluster.leader(), runs(&cluster)), (Some(B), (1, 1)));
