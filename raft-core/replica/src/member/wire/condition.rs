@@ -81,6 +81,8 @@ conditions! {
     ReloadFailed, Advisory, "could not reload its configuration", "see reload_failed in its log";
     DatabaseDamaged, Announced, "has a damaged database", "if another member is intact, stop this node, check its disk, move its database away, and start it again";
     RebuildWouldNotFit, Advisory, "may have too little free space to rebuild a large table, or to rewrite it in one write", "enlarge the disk before such a migration, and update or delete rows in parts";
+    SqliteEnginesDiffer, Advisory, "knows of members with different builds of SQLite", "finish the upgrade, or roll it back; Db::engines lists the builds";
+    SqliteOutdated, Advisory, "has an SQLite before 3.51.3, which can corrupt its database", "build it with the bundled SQLite, or with a newer one";
     DataLeftBehind, Announced, "has stored data that a release of the application has dropped or changed", "stop the rollout, and see data_left_behind in its log, or kept/ in its data directory";
     ProgramSurvived, Announced, "could not kill its program, so two instances may run", "kill the processes that program_survived in its log names; then run raft exec as the program's user, or give it CAP_KILL, unless they were blocked on a device";
     ClientsRefused, Announced, "keeps refusing new connections to the store", "find the client that leaks connections, or raise the limit that kv_refused in its log names";
