@@ -46,10 +46,10 @@ SIM = "raft-driver-sim/tests"
 DRIVER = "raft-driver-mio"
 DRIVER_FILES = "raft-driver-mio/files"
 THREADS = "raft-driver-mio/testbed/threads"
-SQLITE = "raft-driver-mio/sqlite/library"
+SQLITE = "raft-driver-mio/rusqlite"
 FUZZ = "fuzz"
 # The arguments of `cargo test` for the packages outside the workspace.
-SEPARATE = {THREADS: ("--tests",), SQLITE: ("--workspace", "--test=library"), FUZZ: ("--no-default-features", "--test=replay")}
+SEPARATE = {THREADS: ("--tests",), FUZZ: ("--no-default-features", "--test=replay")}
 # The tests of these packages have deadlines in real time, so a busy machine can make them fail.
 REAL_TIME = (DRIVER, DRIVER_FILES, SQLITE)
 # The folder of the package, the name of the test binary (None for all), and the arguments that select the tests.

@@ -19,7 +19,6 @@ from members import PATIENCE, require, wait_until
 from processes import ROOT, TARGET, Cluster
 
 NODES = (1, 2, 3)
-LIBRARY = "raft-driver-mio/sqlite/library"
 MANIFEST = """
 package = {{ name = "{name}", edition = "2024" }}
 bin = [{{ name = "{name}", path = "{program}" }}]
@@ -37,10 +36,14 @@ tracing-subscriber = {{ version = "0.3", default-features = false, features = ["
 def cargo(source: Path, *arguments: str) -> str:
     """Generates a package with the lock file of that source, so that a release runs with its own dependencies. Returns its name."""
     name = "sqlite-service" if source == ROOT else f"sqlite-service-{source.name.replace('.', '-')}"
-    package, library = TARGET / name, source / LIBRARY
+    package, library, workspace = TARGET / name, source / "raft-driver-mio/rusqlite", source
+    if not library.exists():
+        # In 0.1.6, the crate belongs to the workspace of its example.
+        workspace = source / "raft-driver-mio/sqlite"
+        library = workspace / "library"
     package.mkdir(parents=True, exist_ok=True)
     (package / "Cargo.toml").write_text(MANIFEST.format(name=name, program=HERE / "service.rs", library=library))
-    shutil.copy(library.parent / "Cargo.lock", package)
+    shutil.copy(workspace / "Cargo.lock", package)
     environment = os.environ | {"CARGO_TARGET_DIR": str(TARGET), "LIBSQLITE3_FLAGS": ""}
     subprocess.run(["cargo", *arguments], cwd=package, env=environment, check=True)
     return name

@@ -8,12 +8,12 @@ use raft_driver_mio::Condition;
 use raft_rusqlite::{Db, NodeId, Procedure, Settings, Start};
 use tempfile::TempDir;
 
-pub const NODES: [u64; 3] = [1, 2, 3];
+pub(crate) const NODES: [u64; 3] = [1, 2, 3];
 /// Only a test that has already failed waits this long.
 const PATIENCE: Duration = Duration::from_secs(300);
 
 #[track_caller]
-pub fn until(mut condition: impl FnMut() -> bool) {
+pub(crate) fn until(mut condition: impl FnMut() -> bool) {
     let began = Instant::now();
     while !condition() {
         assert!(began.elapsed() < PATIENCE, "the condition never held");
@@ -21,29 +21,32 @@ pub fn until(mut condition: impl FnMut() -> bool) {
     }
 }
 
-pub struct Cluster {
+pub(crate) struct Cluster {
     dir: TempDir,
-    /// Its port makes the loopback address of this cluster unique.
-    claim: UdpSocket,
+    /// They keep the ports while a member is down. Other loopback addresses do not exist on macOS.
+    sockets: [UdpSocket; 3],
 }
 
 impl Cluster {
-    pub fn new() -> Cluster {
+    pub(crate) fn new() -> Cluster {
         Cluster {
             dir: TempDir::new().unwrap(),
-            claim: UdpSocket::bind("127.0.0.1:0").unwrap(),
+            sockets: NODES.map(|_| UdpSocket::bind("127.0.0.1:0").unwrap()),
         }
     }
 
-    pub fn path(&self, name: &str) -> PathBuf {
+    pub(crate) fn path(&self, name: &str) -> PathBuf {
         self.dir.path().join(name)
     }
 
-    pub fn settings(&self, id: u64) -> Settings {
-        settings(self.dir.path(), self.claim.local_addr().unwrap().port(), id)
+    pub(crate) fn settings(&self, id: u64) -> Settings {
+        let socket = |id: u64| &self.sockets[id as usize - 1];
+        let mut settings = settings(self.dir.path(), id, |id| socket(id).local_addr().unwrap());
+        settings.listen = socket(id).try_clone().unwrap().into();
+        settings
     }
 
-    pub fn alone(&self, name: &str) -> Settings {
+    pub(crate) fn alone(&self, name: &str) -> Settings {
         let mut settings = Settings::new(
             "test",
             NodeId(1),
@@ -60,20 +63,18 @@ impl Cluster {
     }
 }
 
-pub fn settings(dir: &Path, claim: u16, id: u64) -> Settings {
-    let [high, low] = claim.to_be_bytes();
-    let address = |id| SocketAddr::from(([127, high, low, 1], 7500 + id as u16));
+pub(crate) fn settings(dir: &Path, id: u64, address: impl Fn(u64) -> SocketAddr) -> Settings {
     let mut settings = Settings::new("test", NodeId(id), address(id), dir.join(id.to_string()));
     settings.peers = NODES.map(|id| (NodeId(id), address(id).into())).into();
     settings.max_log = 1 << 20;
     settings.with_start(Start::Auto)
 }
 
-pub fn has<P: Procedure>(db: &Db<P>, condition: Condition) -> bool {
+pub(crate) fn has<P: Procedure>(db: &Db<P>, condition: Condition) -> bool {
     db.member().latest().conditions.contains(&condition)
 }
 
-pub fn stop<P: Procedure>(db: Db<P>) {
+pub(crate) fn stop<P: Procedure>(db: Db<P>) {
     db.member().shutdown(raft_driver_mio::Work::Ended);
     db.member().join().unwrap();
 }

@@ -1,4 +1,5 @@
-//! All tests form one binary, which saves build time.
+//! All tests form one binary, which saves build time. On Windows, `.ci/visits` runs the example instead.
+#![cfg(unix)]
 
 mod analyze;
 mod calls;

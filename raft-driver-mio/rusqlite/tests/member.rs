@@ -11,7 +11,7 @@ use serde::{Deserialize, Serialize};
 use tempfile::TempDir;
 
 #[derive(Clone, Debug, Serialize, Deserialize)]
-pub enum App {
+pub(crate) enum App {
     /// Returns the rows of each statement, and the counters of the connection.
     Run(Vec<String>),
     /// Ignores all errors.
@@ -78,7 +78,7 @@ impl Procedure for App {
     }
 }
 
-pub fn show(row: &Row) -> rusqlite::Result<String> {
+pub(crate) fn show(row: &Row) -> rusqlite::Result<String> {
     let value = |column| match row.get_ref_unwrap(column) {
         ValueRef::Null => "NULL".into(),
         ValueRef::Integer(it) => it.to_string(),
@@ -89,39 +89,39 @@ pub fn show(row: &Row) -> rusqlite::Result<String> {
     Ok(Vec::from_iter((0..row.as_ref().column_count()).map(value)).join("|"))
 }
 
-pub fn rows(db: &Connection, sql: &str) -> rusqlite::Result<String> {
+pub(crate) fn rows(db: &Connection, sql: &str) -> rusqlite::Result<String> {
     let rows: rusqlite::Result<Vec<_>> = db.prepare_cached(sql)?.query_map([], show)?.collect();
     Ok(rows?.join(" "))
 }
 
-pub fn statements(all: &[impl AsRef<str>]) -> Command<App> {
+pub(crate) fn statements(all: &[impl AsRef<str>]) -> Command<App> {
     Command::transaction(
         all.iter()
             .map(|it| Statement::new(it.as_ref(), ()).unwrap()),
     )
 }
 
-pub fn owned(all: &[&str]) -> Vec<String> {
+pub(crate) fn owned(all: &[&str]) -> Vec<String> {
     all.iter().map(|it| it.to_string()).collect()
 }
 
 /// A table `s` with the numbers from 1 in its column `i`.
-pub fn series(length: u64) -> String {
+pub(crate) fn series(length: u64) -> String {
     format!("WITH RECURSIVE s(i) AS (SELECT 1 UNION ALL SELECT i + 1 FROM s WHERE i < {length})")
 }
 
-pub fn at(index: u64) -> At {
+pub(crate) fn at(index: u64) -> At {
     At::new(index, Duration::from_secs(index))
 }
 
-pub struct Member {
-    pub db: Sqlite<App>,
-    pub dir: TempDir,
+pub(crate) struct Member {
+    pub(crate) db: Sqlite<App>,
+    pub(crate) dir: TempDir,
     index: u64,
 }
 
 impl Member {
-    pub fn new(schema: &str) -> Member {
+    pub(crate) fn new(schema: &str) -> Member {
         let dir = TempDir::new().unwrap();
         Member {
             db: Sqlite::for_test(&dir, &[schema]).unwrap(),
@@ -131,7 +131,7 @@ impl Member {
     }
 
     #[track_caller]
-    pub fn apply_at(&mut self, command: Command<App>, at: &At) -> Result<String, Error> {
+    pub(crate) fn apply_at(&mut self, command: Command<App>, at: &At) -> Result<String, Error> {
         let result = self.db.apply(command.clone(), at);
         Ok(
             match result.unwrap_or_else(|error| panic!("{command:?} stops the member: {error}"))? {
@@ -146,36 +146,36 @@ impl Member {
         )
     }
 
-    pub fn apply(&mut self, command: Command<App>) -> Result<String, Error> {
+    pub(crate) fn apply(&mut self, command: Command<App>) -> Result<String, Error> {
         self.index += 1;
         self.apply_at(command, &at(self.index))
     }
 
-    pub fn execute(&mut self, sql: &str) -> Result<String, Error> {
+    pub(crate) fn execute(&mut self, sql: &str) -> Result<String, Error> {
         self.apply(statements(&[sql]))
     }
 
-    pub fn migrate(&mut self, script: &str) -> Result<String, Error> {
+    pub(crate) fn migrate(&mut self, script: &str) -> Result<String, Error> {
         self.apply(Command::migration(self.index as u32 + 1, script))
     }
 
-    pub fn commit(&mut self) {
+    pub(crate) fn commit(&mut self) {
         self.db
             .commit(&BTreeMap::from([(1, Some(vec![1]))]))
             .unwrap();
     }
 
-    pub fn query(&mut self, sql: &str) -> Result<String, Error> {
+    pub(crate) fn query(&mut self, sql: &str) -> Result<String, Error> {
         self.commit();
         self.db.read(|db| rows(db, sql))
     }
 
-    pub fn fingerprint(&mut self) -> u64 {
+    pub(crate) fn fingerprint(&mut self) -> u64 {
         self.commit();
         self.db.fingerprint().unwrap().unwrap()
     }
 
-    pub fn restart(self) -> Member {
+    pub(crate) fn restart(self) -> Member {
         drop(self.db);
         Member {
             db: Sqlite::open(self.dir.path()).unwrap(),
@@ -183,7 +183,7 @@ impl Member {
         }
     }
 
-    pub fn import_own_export(&mut self) {
+    pub(crate) fn import_own_export(&mut self) {
         let mut export = Vec::new();
         self.db.export().unwrap()(&mut export).unwrap();
         self.db.import(&mut &export[..], &BTreeMap::new()).unwrap();
@@ -191,7 +191,7 @@ impl Member {
 }
 
 #[track_caller]
-pub fn assert_refused<T: std::fmt::Debug>(result: Result<T, Error>, reason: &str) {
+pub(crate) fn assert_refused<T: std::fmt::Debug>(result: Result<T, Error>, reason: &str) {
     assert!(
         matches!(&result, Err(Error::Refused(it)) if it.contains(reason)),
         "{result:?} is no refusal with {reason:?}"

@@ -1,7 +1,7 @@
 //! A cluster and a backup that 0.1.6 has written (`testbed/sqlite/freeze.py`). Member 3 has yet to apply the end of its log. If one of
 //! those entries had another result now, an upgrade would make the members differ.
 
-#[path = "../../../tests/released/archive.rs"]
+#[path = "../../tests/released/archive.rs"]
 mod archive;
 
 use std::fs;

@@ -80,7 +80,6 @@ fn an_existing_file_and_then_a_backup_start_a_cluster() {
         .unwrap(),
         "delete|ok"
     );
-    #[cfg(unix)]
     assert_eq!(
         std::os::unix::fs::MetadataExt::mode(&backup.metadata().unwrap()) & 0o777,
         0o600

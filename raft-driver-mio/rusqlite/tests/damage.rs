@@ -1,5 +1,4 @@
 //! A damaged page stays on its member, and what SQL can cause on all members blocks nothing.
-#![cfg(unix)]
 
 use std::{collections::BTreeMap, fs, path::Path, process};
 

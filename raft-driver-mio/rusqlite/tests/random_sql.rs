@@ -96,14 +96,14 @@ const MIGRATIONS: &[&str] = &[
     "DROP TABLE search; CREATE TABLE x(a); wrong",
 ];
 
-pub struct Dice(ChaCha20Rng);
+pub(crate) struct Dice(ChaCha20Rng);
 
 impl Dice {
-    pub fn new(seed: u64) -> Dice {
+    pub(crate) fn new(seed: u64) -> Dice {
         Dice(ChaCha20Rng::seed_from_u64(seed))
     }
 
-    pub fn below(&mut self, bound: u64) -> u64 {
+    pub(crate) fn below(&mut self, bound: u64) -> u64 {
         self.0.next_u64() % bound
     }
 

@@ -113,8 +113,8 @@ fn the_documents_show_this_code() {
             .unwrap()
     };
     for text in [
-        section(include_str!("../../../docs/manual/database.md"), "SQLite"),
-        section(include_str!("../../../../README.md"), "Replicate SQLite"),
+        section(include_str!("../../docs/manual/database.md"), "SQLite"),
+        section(include_str!("../../../README.md"), "Replicate SQLite"),
         include_str!("../README.md"),
     ] {
         let blocks = Vec::from_iter(text.split("```").filter(|it| it.starts_with("rust")));

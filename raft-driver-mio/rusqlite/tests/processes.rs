@@ -3,6 +3,7 @@
 #![cfg(target_os = "linux")]
 
 use std::io::{self, Read, Write};
+use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 use std::process::{self, Child};
 use std::{collections::BTreeSet, env, fs, fs::File, thread, time::Duration};
@@ -27,7 +28,7 @@ const MIGRATION: &str =
     "UPDATE ballast SET n = n + 1; DROP INDEX IF EXISTS i; CREATE INDEX i ON keys(key)";
 
 /// Runs the current test again with its own mounts, network and processes, and there returns its directory.
-pub fn enter_container() -> Option<PathBuf> {
+pub(crate) fn enter_container() -> Option<PathBuf> {
     if let Some(root) = env::var_os(ROOT) {
         return Some(root.into());
     }
@@ -63,7 +64,12 @@ pub fn enter_container() -> Option<PathBuf> {
     None
 }
 
-pub fn fill(file: &Path) {
+/// A container has all ports to itself.
+pub(crate) fn fixed_address(id: u64) -> SocketAddr {
+    SocketAddr::from(([127, 0, 0, 1], 7500 + id as u16))
+}
+
+pub(crate) fn fill(file: &Path) {
     let mut file = File::options()
         .create(true)
         .append(true)
@@ -99,7 +105,7 @@ fn node() {
     tracing_subscriber::fmt().init();
     let root = PathBuf::from(env::var_os(ROOT).unwrap());
     let db = Db::with_procedures(
-        settings(&root, 0, id.parse().unwrap()),
+        settings(&root, id.parse().unwrap(), fixed_address),
         Some(&root.join("app.db")),
     )
     .unwrap();

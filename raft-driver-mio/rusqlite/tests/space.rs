@@ -9,7 +9,7 @@ use raft_rusqlite::{Db, Error, Sqlite};
 
 use crate::cluster::{has, settings, until};
 use crate::member::{App, at, rows, series, statements};
-use crate::processes::{enter_container, fill};
+use crate::processes::{enter_container, fill, fixed_address};
 
 const MIB: u64 = 1 << 20;
 const SCHEMA: &str = "CREATE TABLE t(id INTEGER PRIMARY KEY, n, body)";
@@ -37,7 +37,7 @@ fn write(db: &mut Sqlite<App>, sql: &str) {
 }
 
 fn start(root: &Path, mebibytes: u64) -> Db {
-    let mut settings = settings(root, 0, 2);
+    let mut settings = settings(root, 2, fixed_address);
     settings.peers.clear();
     settings.alone = true;
     settings.max_log = 16 * MIB;
