@@ -157,6 +157,18 @@ fn damaged(at: u64) -> io::Error {
     io::Error::new(io::ErrorKind::InvalidData, text)
 }
 
+/// For raft-rusqlite: the part of an image that the state machine has written, or `None` if this is no image. Reading it to its end
+/// verifies the whole image.
+#[doc(hidden)]
+pub fn state_in_image(mut image: impl io::BufRead) -> io::Result<Option<impl Read>> {
+    if !image.fill_buf()?.starts_with(MAGIC) {
+        return Ok(None);
+    }
+    let mut chunks = ChunkReader::new(image)?;
+    let _progress = crate::value::read_bytes(&mut chunks)?;
+    Ok(Some(chunks))
+}
+
 /// Verifies that an image is complete and that its checksums match.
 ///
 /// # Errors

@@ -3,10 +3,11 @@
 //! That file was not written under our rules, so it may contain something that would later stop the members or make them differ. Its
 //! schema is therefore accepted only if a migration could have created it.
 
-use std::io::{self, ErrorKind::NotFound};
+use std::io::{self, BufReader, ErrorKind::InvalidData, ErrorKind::NotFound, Read};
 use std::path::{Path, PathBuf};
 use std::{fs, fs::File};
 
+use raft_driver_mio::raft_replica::state_in_image;
 use rusqlite::{Connection, OptionalExtension, Row};
 
 use crate::session::{self, Guarded, migration, schema};
@@ -19,6 +20,7 @@ const OBJECTS: &str = r"SELECT type, name, sql FROM sqlite_schema WHERE sql NOTN
     ORDER BY type != 'table', type = 'trigger', rowid";
 /// A file is incomplete without these, if its writer has crashed.
 const SUFFIXES: [&str; 3] = ["", "-wal", "-journal"];
+const SQLITE_MAGIC: &[u8] = b"SQLite format 3\0";
 
 /// Until the member has applied an entry, each start copies the file again, because its application may have run in between.
 pub(crate) fn adopt<P: Procedure>(file: &Path, dir: &Path) -> Result<(), Error> {
@@ -71,6 +73,13 @@ fn copy_unchanged(file: &Path, copy: &Path) -> Result<(), Error> {
         ),
         _ => error,
     })?;
+    match unpack_member_backup(&file, copy) {
+        Ok(false) => {}
+        Err(Error::Io(error)) if error.kind() == InvalidData => {
+            return refuse("this backup is incomplete or damaged: use another copy");
+        }
+        result => return result.map(drop),
+    }
     let parts = SUFFIXES.map(|it| files::with_suffix(&file, it));
     let stamp = |part: &PathBuf| {
         part.metadata()
@@ -90,6 +99,22 @@ fn copy_unchanged(file: &Path, copy: &Path) -> Result<(), Error> {
             refuse("the file has changed while it was copied: stop the program that writes to it")
         }
     }
+}
+
+/// `Replicated::backup` and `Replay::backup` wrap the database in checksummed chunks. Returns false for any other file.
+fn unpack_member_backup(file: &Path, copy: &Path) -> Result<bool, Error> {
+    let Some(mut state) = state_in_image(BufReader::new(File::open(file)?))? else {
+        return Ok(false);
+    };
+    let mut magic = Vec::new();
+    (state.by_ref().take(SQLITE_MAGIC.len() as u64)).read_to_end(&mut magic)?;
+    if magic != SQLITE_MAGIC {
+        return refuse(
+            "this is a backup of another state machine than SQLite: restore it with the program that wrote it",
+        );
+    }
+    io::copy(&mut SQLITE_MAGIC.chain(state), &mut File::create(copy)?)?;
+    Ok(true)
 }
 
 fn check<P: Procedure>(db: &Connection) -> Result<(), Error> {

@@ -93,6 +93,37 @@ fn an_existing_file_and_then_a_backup_start_a_cluster() {
 }
 
 #[test]
+fn a_backup_of_the_member_starts_a_cluster_unless_it_is_damaged() {
+    const MIGRATIONS: &[&str] = &["CREATE TABLE t(v); INSERT INTO t VALUES(zeroblob(200000))"];
+    let cluster = Cluster::new();
+    let (old, file) = (
+        Db::open(cluster.alone("old")).unwrap(),
+        cluster.path("backup"),
+    );
+    old.migrate(MIGRATIONS).unwrap();
+    old.member().backup(&file).unwrap();
+    stop(old);
+    let start = |bytes: &[u8]| {
+        fs::write(&file, bytes).unwrap();
+        Db::open_from(cluster.alone("new"), &file)
+    };
+    let intact = fs::read(&file).unwrap();
+    for offset in [8, 30, intact.len() / 2, intact.len() - 1] {
+        let mut changed = intact.clone();
+        changed[offset] ^= 1;
+        assert_refused(start(&changed), "use another copy");
+        assert_refused(start(&intact[..offset]), "use another copy");
+    }
+    let new = start(&intact).unwrap();
+    new.migrate(MIGRATIONS).unwrap();
+    new.execute("INSERT INTO t VALUES('new')", ()).unwrap();
+    assert_eq!(
+        new.read(|it| rows(it, "SELECT length(v) FROM t")).unwrap(),
+        "200000 3"
+    );
+}
+
+#[test]
 fn a_start_that_has_failed_leaves_no_outdated_copy() {
     let cluster = Cluster::new();
     let file = cluster.path("app.db");
