@@ -104,12 +104,28 @@ impl<P: Procedure> Db<P> {
             }
             // A migration is idempotent, so it can be repeated whether it has run or not.
             while let Err(error) = self.propose_migration(number, script).await {
-                if !matches!(error, Error::MayHaveRun | Error::NotRun(Refusal::NoLeader)) {
-                    return Err(error);
+                match error {
+                    Error::MayHaveRun | Error::NotRun(Refusal::NoLeader) => {}
+                    Error::Refused(reason) => {
+                        return Err(self.show_edit(reason, number, script).await);
+                    }
+                    error => return Err(error),
                 }
             }
         }
         Ok(())
+    }
+
+    /// Members of all releases must store the same refusal, so only the caller adds the line.
+    async fn show_edit(&self, reason: String, number: u32, script: &str) -> Error {
+        let applied = self
+            .read_async(migration::applied)
+            .await
+            .unwrap_or_default();
+        match (applied.get(&number)).and_then(|it| migration::first_difference(it, script)) {
+            Some(difference) => Error::Refused(format!("{reason}. {difference}")),
+            None => Error::Refused(reason),
+        }
     }
 
     async fn propose_migration(&self, number: u32, script: &str) -> Result<(), Error> {

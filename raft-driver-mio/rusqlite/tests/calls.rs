@@ -228,3 +228,37 @@ fn a_directory_has_one_member_until_that_is_dropped() {
     drop(waiting);
     crate::cluster::until(|| Db::open(cluster.settings(1)).is_ok());
 }
+
+#[test]
+fn the_refusal_of_an_edited_migration_shows_the_first_line_that_differs() {
+    const SCRIPT: &str = "-- notes\nCREATE TABLE t(a);";
+    let cluster = Cluster::new();
+    let db = Db::open(cluster.alone("db")).unwrap();
+    let long = |middle| format!("SELECT '{0}{middle}{0}'", "é".repeat(5000));
+    db.migrate(&[SCRIPT, &long("old")]).unwrap();
+    db.migrate(&["\u{feff} \r\n  -- notes \r\n\tCREATE TABLE t(a);\n\n"])
+        .unwrap();
+    for (script, expected) in [
+        (
+            "\n-- Notes\nSELECT 1",
+            r#"Line 2 was "-- notes", and is now "-- Notes""#,
+        ),
+        (
+            "-- notes\n\nCREATE TABLE t(a);",
+            r#"Line 2 was "CREATE TABLE t(a);", and is now """#,
+        ),
+        (
+            "-- notes\nCREATE TABLE t(a);\nSELECT 1",
+            r#"Line 3 is new: "SELECT 1""#,
+        ),
+        ("-- notes", r#"ends before the line "CREATE TABLE t(a);""#),
+        ("", r#"ends before the line "-- notes""#),
+    ] {
+        assert_refused(db.migrate(&[script]), expected);
+    }
+    let text = db.migrate(&[SCRIPT, &long("new")]).unwrap_err().to_string();
+    assert!(
+        text.contains("éoldé") && text.contains("énewé") && text.len() < 1000,
+        "{text}"
+    );
+}

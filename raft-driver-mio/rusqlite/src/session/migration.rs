@@ -11,6 +11,8 @@ use super::{Guarded, foreign_keys, rules, statements::SAME_NAME, text};
 use crate::{Error, Procedure, error::refuse, store::Session, store::select};
 
 const MAX_SCRIPT: usize = 256 << 10;
+/// How many characters of an edited line are shown. A whole script may be one line.
+const EXCERPT: usize = 160;
 /// These names mean something else without such a column. Adding or removing one would change the condition of an index, and a later write
 /// would find that index corrupt on every member. The table is identified by its row in the schema, which a new name does not change.
 const AMBIGUOUS_COLUMNS: &str =
@@ -35,16 +37,49 @@ pub(crate) fn applied(db: &Connection) -> rusqlite::Result<BTreeMap<u32, String>
     .map(BTreeMap::from_iter)
 }
 
-/// A checkout on Windows or an editor may have changed the ends of lines, and a formatter their indentation.
+/// The lines that count, with their numbers. A checkout on Windows or an editor may have changed the ends of lines, and a formatter their
+/// indentation.
+fn lines(script: &str) -> impl Iterator<Item = (usize, &str)> {
+    let all = script.trim_start_matches('\u{feff}').trim_end().lines();
+    (1..)
+        .zip(all.map(str::trim))
+        .skip_while(|it| it.1.is_empty())
+}
+
 pub(crate) fn is_same(applied: &str, script: &str) -> bool {
-    fn lines(script: &str) -> impl Iterator<Item = &str> {
-        script
-            .trim_start_matches('\u{feff}')
-            .trim()
-            .lines()
-            .map(str::trim)
+    lines(applied)
+        .map(|it| it.1)
+        .eq(lines(script).map(|it| it.1))
+}
+
+/// Describes the first line of `script` that was edited.
+pub(crate) fn first_difference(applied: &str, script: &str) -> Option<String> {
+    let mut old_lines = lines(applied).map(|it| it.1);
+    for (number, new) in lines(script) {
+        match old_lines.next() {
+            Some(old) if old == new => {}
+            Some(old) => {
+                let common = old
+                    .chars()
+                    .zip(new.chars())
+                    .take_while(|(a, b)| a == b)
+                    .count();
+                let [old, new] = [old, new].map(|it| excerpt(it, common));
+                return Some(format!("Line {number} was {old:?}, and is now {new:?}"));
+            }
+            None => return Some(format!("Line {number} is new: {:?}", excerpt(new, 0))),
+        }
     }
-    lines(applied).eq(lines(script))
+    let missing = excerpt(old_lines.find(|it| !it.is_empty())?, 0);
+    Some(format!("It now ends before the line {missing:?}"))
+}
+
+fn excerpt(line: &str, column: usize) -> String {
+    let skipped = column.saturating_sub(EXCERPT / 2);
+    let mut rest = line.chars().skip(skipped);
+    let shown = String::from_iter(rest.by_ref().take(EXCERPT));
+    let dots = |is_cut| if is_cut { "..." } else { "" };
+    [dots(skipped > 0), &shown, dots(rest.next().is_some())].concat()
 }
 
 pub(crate) fn check_virtual_tables(db: &Connection) -> Result<(), Error> {
