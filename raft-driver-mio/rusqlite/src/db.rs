@@ -13,7 +13,7 @@ use crate::session::{Guarded, migration, query::CancelOnDrop};
 use crate::store::{MAX_IDLE_READERS, Readers, files};
 use crate::{
     Command, Connection, Error, NodeId, Outcome, Params, Procedure, Row, Settings, Sqlite,
-    Statement, adoption, backup,
+    Statement, adoption, backup, temporary::Cleanup,
 };
 
 /// A comparison reads all the data, but nothing else finds a member that differs.
@@ -26,7 +26,19 @@ const COMPARE_INTERVAL: Duration = Duration::from_secs(24 * 3600);
 /// although one that was already sent may still run. If your clients time out and retry, set [`Settings::newest_first`].
 ///
 /// The member stops when all clones have been dropped. For an orderly stop, call `shutdown` and `join` on [`member`](Db::member).
-pub struct Db<P: Procedure = ()>(pub(crate) Arc<Shared<P>>);
+pub struct Db<P: Procedure = ()>(
+    pub(crate) Arc<Shared<P>>,
+    /// Our own threads do not share this, because the process could exit while one of them is deleting the directory.
+    pub(crate) Option<Arc<Cleanup>>,
+);
+
+/// Where SQLite keeps the temporary files of the whole process.
+#[derive(PartialEq)]
+pub(crate) enum TemporaryFiles {
+    BesideDatabase,
+    /// For a directory that is deleted while other databases are still in use.
+    Unchanged,
+}
 
 pub(crate) struct Shared<P: Procedure> {
     member: Replicated<OnDisk<Sqlite<P>>>,
@@ -55,12 +67,22 @@ impl Db {
 
 impl<P: Procedure> Db<P> {
     /// [`open`](Db::open) for an application with procedures, functions or collations. With a file, it is [`open_from`](Db::open_from).
-    pub fn with_procedures(mut settings: Settings, file: Option<&Path>) -> Result<Self, Error> {
+    pub fn with_procedures(settings: Settings, file: Option<&Path>) -> Result<Self, Error> {
+        Db::start(settings, file, TemporaryFiles::BesideDatabase)
+    }
+
+    pub(crate) fn start(
+        mut settings: Settings,
+        file: Option<&Path>,
+        temporary_files: TemporaryFiles,
+    ) -> Result<Self, Error> {
         let dir = settings.state_dir.join("db");
         let in_dir = |error| Error::Io(error).within(dir.display());
         settings.state_dir.push("raft");
         let lock = files::lock(&dir).map_err(in_dir)?;
-        files::keep_temporary_files_in(&dir).map_err(in_dir)?;
+        if temporary_files == TemporaryFiles::BesideDatabase {
+            files::keep_temporary_files_in(&dir).map_err(in_dir)?;
+        }
         // A member that has lost only its database imports another, so it does not need the file.
         if let Some(file) = file.filter(|it| it.exists() || !settings.state_dir.exists()) {
             adoption::adopt::<P>(file, &dir).map_err(|it| it.within(file.display()))?;
@@ -69,13 +91,14 @@ impl<P: Procedure> Db<P> {
         if settings.compare == CompareSchedule::Default {
             settings.compare = CompareSchedule::Every(COMPARE_INTERVAL);
         }
-        let db = Db(Arc::new(Shared {
+        let shared = Shared {
             engine: Engine::of::<P>()?,
             permits: Arc::new(Semaphore::new(MAX_IDLE_READERS)),
             readers: database.readers(),
             member: replicate(settings, OnDisk::new(database))
                 .map_err(|it| Error::Start(it.into()))?,
-        }));
+        };
+        let db = Db(Arc::new(shared), None);
         (db.0.readers).report_to(Box::new(db.member().condition_setter()));
         engine::announce(&db)?;
         Ok(db)
@@ -363,7 +386,7 @@ fn rows<T>(
 
 impl<P: Procedure> Clone for Db<P> {
     fn clone(&self) -> Self {
-        Db(Arc::clone(&self.0))
+        Db(Arc::clone(&self.0), self.1.clone())
     }
 }
 

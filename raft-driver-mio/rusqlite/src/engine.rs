@@ -174,7 +174,7 @@ pub(crate) fn announce<P: Procedure>(db: &Db<P>) -> io::Result<()> {
 
 /// While this waits for the cluster it holds no `Db`, so dropping the last one still stops the member.
 fn announce_and_compare<P: Procedure>(shared: &Weak<Shared<P>>) -> Option<()> {
-    let db = || shared.upgrade().map(Db);
+    let db = || shared.upgrade().map(|it| Db(it, None));
     let own = db()?.0.engine.description.clone();
     let command = Command::new(Work::Announce {
         node: db()?.member().id().0,

@@ -20,6 +20,7 @@
 //! | query | [`Db::query`], or [`Db::read`] for a [`Connection`] |
 //! | query without waiting for the cluster, and accept stale rows | [`Db::peek`] |
 //! | change the membership, or get the status and metrics | [`Db::member`] |
+//! | give each unit test a database | [`Db::temporary`] |
 //! | test your procedures in simulated clusters | [`Sqlite`] and [`Command`] |
 //!
 //! Every member runs every write, so SQL whose result would depend on the host is [refused](Error::Refused). The README links to the
@@ -37,6 +38,7 @@ mod procedure;
 mod session;
 mod sqlite;
 mod store;
+mod temporary;
 
 pub use raft_driver_mio::{self, At, NodeId, Settings, Start, Work};
 pub use rusqlite::{self, Connection, OptionalExtension, Row, named_params, params};

@@ -18,3 +18,4 @@ mod released;
 mod rules;
 mod schedule;
 mod space;
+mod temporary;

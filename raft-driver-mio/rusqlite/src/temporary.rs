@@ -1,0 +1,61 @@
+//! A database for the tests of an application. It is a real member, so that a test meets the same rules as production.
+
+use std::{net::SocketAddr, sync::Arc, time::Duration};
+
+use raft_driver_mio::Handle;
+use tempfile::TempDir;
+
+use crate::{Db, Error, NodeId, Procedure, Settings, Start, db::TemporaryFiles};
+
+/// Even a lone node waits for one or two election timeouts before it leads. It has no rival, so a short one does no harm.
+const ELECTION_TIMEOUT: Duration = Duration::from_millis(21);
+const HEARTBEAT_INTERVAL: Duration = Duration::from_millis(7);
+
+/// Stops the member before its directory is deleted.
+pub(crate) struct Cleanup {
+    member: Handle,
+    _dir: TempDir,
+}
+
+impl Drop for Cleanup {
+    fn drop(&mut self) {
+        self.member.abort();
+        let _ = self.member.join();
+    }
+}
+
+impl Db {
+    /// Starts an empty database for a test: a cluster of one member, with a temporary directory and a free port on the loopback interface.
+    ///
+    /// Dropping the last clone waits for the write that is running, stops the member, and **deletes the data**.
+    ///
+    /// ```
+    /// let db = raft_rusqlite::Db::temporary()?;
+    /// db.migrate(&["CREATE TABLE notes(body TEXT)"])?;
+    /// assert_eq!(db.execute("INSERT INTO notes VALUES('hello')", ())?.changes(), 1);
+    /// # Ok::<(), raft_rusqlite::Error>(())
+    /// ```
+    #[doc(alias = "open_in_memory")]
+    pub fn temporary() -> Result<Db, Error> {
+        Db::temporary_with_procedures()
+    }
+}
+
+impl<P: Procedure> Db<P> {
+    /// [`temporary`](Db::temporary) for an application with procedures, functions or collations.
+    pub fn temporary_with_procedures() -> Result<Self, Error> {
+        let dir = TempDir::with_prefix("raft-rusqlite-")?;
+        let address = SocketAddr::from(([127, 0, 0, 1], 0));
+        let mut settings = Settings::new("temporary", NodeId(1), address, dir.path());
+        settings.alone = true;
+        settings.options.election_timeout = ELECTION_TIMEOUT;
+        settings.options.heartbeat_interval = HEARTBEAT_INTERVAL;
+        let db = Db::start(
+            settings.with_start(Start::Found),
+            None,
+            TemporaryFiles::Unchanged,
+        )?;
+        let member = Handle::clone(db.member());
+        Ok(Db(db.0, Some(Arc::new(Cleanup { member, _dir: dir }))))
+    }
+}
