@@ -100,7 +100,7 @@ impl<P: Procedure> Db<P> {
         };
         let db = Db(Arc::new(shared), None);
         (db.0.readers).report_to(Box::new(db.member().condition_setter()));
-        engine::announce(&db)?;
+        engine::announce_and_watch(&db)?;
         Ok(db)
     }
 

@@ -1,14 +1,14 @@
-//! Notices members whose SQLite differs.
+//! Notices members whose SQLite differs, or is too old.
 //!
 //! The same SQL can give other rows in another version of SQLite, or with other compile options. So each member announces its engine
-//! through the log when it starts. A difference is logged, and has the data compared.
+//! through the log when it starts. A difference is logged, has the data compared, and is a condition for as long as it lasts.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Weak};
 use std::{fmt, io, thread, time::Duration};
 
 use futures_lite::future::block_on;
-use raft_driver_mio::{CommandError, CompareError, Refusal};
+use raft_driver_mio::{CommandError, CompareError, Condition, Refusal};
 use rusqlite::{Connection, Result};
 use twox_hash::XxHash64;
 
@@ -23,6 +23,9 @@ const HARMLESS_OPTIONS: &str = "ATOMIC_INTRINSICS COMPILER DEFAULT_MEMSTATUS ENA
     MUTEX_ SYSTEM_MALLOC TEMP_STORE";
 const EXTENSIONS: &str = "SELECT lower(name), narg FROM pragma_function_list WHERE NOT builtin
     UNION SELECT lower(name), NULL FROM pragma_collation_list";
+/// Earlier versions can corrupt a database when one connection checkpoints while another writes, as ours do.
+const OLDEST_SAFE_VERSION: [u32; 3] = [3, 51, 3];
+const WATCH_INTERVAL: Duration = Duration::from_secs(1);
 const RETRY_DELAY: Duration = Duration::from_secs(1);
 /// A member announces its revision a moment after its start, so a write that needs it waits this many times before it is refused.
 const REVISION_ATTEMPTS: u32 = 50;
@@ -32,6 +35,7 @@ pub(crate) struct Engine {
     /// Its parts are separated by commas. Members of different releases read each other's.
     pub(crate) description: String,
     extensions: BTreeSet<Extension>,
+    is_outdated: bool,
 }
 
 /// What an application has registered.
@@ -53,7 +57,9 @@ impl Engine {
         let options = XxHash64::oneshot(0, options.join(" ").as_bytes()) as u32;
         let mut description = format!("SQLite {version}, options {options:08x}");
         description.extend(extensions.iter().map(|it| format!(", {it}")));
+        let numbers = version.split('.').map(|it| it.parse::<u32>().unwrap_or(0));
         Ok(Engine {
+            is_outdated: numbers.lt(OLDEST_SAFE_VERSION),
             description,
             extensions,
         })
@@ -163,13 +169,50 @@ pub(crate) fn warn_if_different(own: &str, peer: u64, engine: &str) {
     }
 }
 
-/// Announces this member's engine in the background, because the cluster may not be up yet.
-pub(crate) fn announce<P: Procedure>(db: &Db<P>) -> io::Result<()> {
-    let shared = Arc::downgrade(&db.0);
-    let thread = thread::Builder::new().name("raft-engine".into());
-    thread
-        .spawn(move || announce_and_compare(&shared))
-        .map(drop)
+/// Announces this member's engine and watches those of the others, in the background, because the cluster may not be up yet.
+pub(crate) fn announce_and_watch<P: Procedure>(db: &Db<P>) -> io::Result<()> {
+    if db.0.engine.is_outdated {
+        let remedy = "build the program with the bundled SQLite, or with a newer one";
+        tracing::warn!(
+            event = "sqlite_outdated",
+            engine = db.0.engine.description,
+            remedy
+        );
+        db.member().set_condition(Condition::SqliteOutdated, true);
+    }
+    for work in [announce_and_compare::<P>, watch::<P>] {
+        let shared = Arc::downgrade(&db.0);
+        let thread = thread::Builder::new().name("raft-engine".into());
+        thread.spawn(move || work(&shared))?;
+    }
+    Ok(())
+}
+
+/// Besides an announcement, an import or a change of the membership can begin or end a difference, so this polls. It reads the local
+/// copy, because the condition must also show without a majority.
+fn watch<P: Procedure>(shared: &Weak<Shared<P>>) -> Option<()> {
+    let (mut engines, mut read_at) = (BTreeMap::new(), None);
+    loop {
+        thread::sleep(WATCH_INTERVAL);
+        let db = Db(shared.upgrade()?, None);
+        let (member, own) = (db.member(), &db.0.engine.description);
+        let (status, applied) = (member.latest(), Some(member.applied()));
+        if status.stopped {
+            return None;
+        }
+        if read_at != applied
+            && let Ok(latest) = db.peek(announced)
+        {
+            (engines, read_at) = (latest, applied);
+            // This may be from before the restart.
+            engines.remove(&member.id());
+        }
+        let members = status.log.iter().flat_map(|it| &it.members);
+        let differ = members
+            .filter_map(|it| engines.get(&it.id))
+            .any(|it| it != own);
+        member.set_condition(Condition::SqliteEnginesDiffer, differ);
+    }
 }
 
 /// While this waits for the cluster it holds no `Db`, so dropping the last one still stops the member.

@@ -1,16 +1,23 @@
 //! Upgrades to another engine. Only one SQLite can be linked, so the new one is the same with two functions replaced.
+//! `testbed/sqlite/engines.py` uses two real versions.
 
-use std::collections::BTreeSet;
+use std::{cell::Cell, collections::BTreeSet};
 
+use raft_driver_mio::Condition::{SqliteEnginesDiffer, SqliteOutdated};
 use raft_driver_mio::{CompareSchedule, Settings};
 use raft_rusqlite::{At, Connection, Db, Error, NodeId, Procedure};
 use rusqlite::functions::FunctionFlags;
 
-use crate::cluster::{Cluster, NODES, stop, until};
+use crate::cluster::{Cluster, NODES, PATIENCE, has, stop, until};
 use crate::member::{assert_refused, rows};
 
 const SCHEMA: &str = "CREATE TABLE t(price, label AS (quote(price)) STORED, slug); CREATE INDEX i ON t(quote(price))";
 const INSERT: &str = "INSERT INTO t(price, slug) VALUES(1.19, '')";
+
+thread_local! {
+    /// What [`New`] reports to a member that this thread starts.
+    static VERSION: Cell<&'static str> = const { Cell::new("3.99.0") };
+}
 
 #[derive(Clone, serde::Serialize, serde::Deserialize)]
 struct New;
@@ -24,7 +31,7 @@ impl Procedure for New {
 
     fn connect(db: &Connection) -> rusqlite::Result<()> {
         let flags = FunctionFlags::SQLITE_DETERMINISTIC;
-        db.create_scalar_function("sqlite_version", 0, flags, |_| Ok("3.99.0"))?;
+        db.create_scalar_function("sqlite_version", 0, flags, |_| Ok(VERSION.get()))?;
         db.create_scalar_function("quote", 1, flags, |it| {
             Ok(format!("{:.17}", it.get::<f64>(0)?))
         })?;
@@ -58,6 +65,50 @@ fn start_new(cluster: &Cluster, id: u64) -> Db<New> {
 fn the_engine_is_the_one_that_the_manifest_pins() {
     assert_eq!(rusqlite::version(), "3.53.2");
     assert!(include_str!("../Cargo.toml").contains(r#"libsqlite3-sys = "="#));
+    // With options from the environment, these tests would not see the SQLite that a user gets.
+    assert_eq!(option_env!("LIBSQLITE3_FLAGS").unwrap_or(""), "");
+}
+
+#[test]
+fn an_engine_before_3_51_3_is_an_advisory_condition() {
+    for (version, is_outdated) in [
+        ("3.9.10", true),
+        ("3.51.2", true),
+        ("3.51.3", false),
+        ("3.100.0", false),
+    ] {
+        VERSION.set(version);
+        let db = Db::<New>::temporary_with_procedures().unwrap();
+        db.migrate(&[SCHEMA]).unwrap();
+        until(|| db.member().latest().is_ready() && has(&db, SqliteOutdated) == is_outdated);
+    }
+}
+
+#[test]
+fn engines_differ_until_the_other_member_goes_back_or_is_removed() {
+    let cluster = Cluster::new();
+    let [first, second, third] = start_old(&cluster);
+    let both =
+        |holds| until(|| [&first, &second].map(|it| has(it, SqliteEnginesDiffer)) == [holds; 2]);
+    stop(third);
+    let third = start_new(&cluster, 3);
+    both(true);
+    until(|| has(&third, SqliteEnginesDiffer) && third.member().latest().is_ready());
+
+    stop(third);
+    let third = Db::open(settings(&cluster, 3)).unwrap();
+    both(false);
+    assert!(!has(&third, SqliteEnginesDiffer));
+
+    stop(third);
+    stop(start_new(&cluster, 3));
+    both(true);
+    first
+        .member()
+        .remove_member(NodeId(3))
+        .wait(PATIENCE)
+        .unwrap();
+    both(false);
 }
 
 #[test]
