@@ -7,7 +7,6 @@ mod foreign_keys;
 mod kills;
 mod ordinary;
 mod replay;
-mod service;
 mod shortages;
 mod sql;
 mod upgrade;

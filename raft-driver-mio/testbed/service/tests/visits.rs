@@ -1,0 +1,80 @@
+//! The chapter "A complete service".
+
+use std::fs;
+use std::path::{Path, PathBuf};
+
+use rustix::process::Signal;
+
+use crate::processes::{NODES, RUN_SERVICE, Service, until};
+
+mod printed {
+    include!("printed/visits.rs");
+
+    #[test]
+    #[ignore = "another test runs it as a process"]
+    fn process() -> Result<(), Box<dyn Error>> {
+        // `main` would see the arguments of the test harness.
+        let _ = main;
+        let words = |it: String| Vec::from_iter(it.lines().map(str::to_owned));
+        std::env::var(super::RUN_SERVICE).map_or(Ok(()), |it| serve(&words(it)))
+    }
+}
+
+/// Waits for `N` backups of node 1, and returns them by date.
+fn backups<const N: usize>(folder: &Path) -> [PathBuf; N] {
+    until(|| {
+        let mut paths = Vec::from_iter(fs::read_dir(folder).unwrap().map(|it| it.unwrap().path()));
+        paths.retain(|it| it.to_string_lossy().ends_with("Z-1.backup"));
+        paths.sort();
+        paths.try_into().ok()
+    })
+}
+
+#[test]
+fn the_manual_shows_the_tested_code() {
+    let chapter = include_str!("../../../docs/manual/service.md");
+    let code = include_str!("printed/visits.rs");
+    assert!(chapter.contains(&format!("```rust,ignore\n{code}```")));
+}
+
+#[test]
+fn the_service_becomes_ready_serves_takes_backups_and_stops_in_order() {
+    let service = Service::new("visits::printed::process");
+    let start = |id| service.start(id, &[]);
+    let get = |id, path| until(|| service.call(id, path, "").ok());
+    let await_readiness = |id, code| until(|| (get(id, "/readyz").0 == code).then_some(()));
+    let visit = |id| service.call(id, "/visits/home", "{}").unwrap();
+
+    let first = start(1);
+    assert_eq!(get(1, "/readyz").0, 503);
+    let [second, third] = [2, 3].map(start);
+    NODES.into_iter().for_each(|id| await_readiness(id, 200));
+    let [empty] = backups(service.root.path());
+    let clock = || std::time::UNIX_EPOCH.elapsed().unwrap().as_secs();
+    let taken = clock();
+    assert_eq!(visit(1), (200, "1".into()));
+    assert_eq!(get(2, "/visits/home"), (200, "1".into()));
+    assert!(get(3, "/metrics").1.contains("raft_term"));
+
+    first.stop(Signal::TERM);
+    assert_eq!(visit(2), (200, "2".into()));
+    until(|| (clock() > taken).then_some(()));
+    let first = start(1);
+    let [_, latest] = backups(service.root.path());
+    for (id, backup, count) in [(4, empty, "0"), (5, latest, "2")] {
+        let args = format!("restore\n{}", backup.display());
+        let alone = [
+            (RUN_SERVICE, &*args),
+            ("RAFT_CLUSTER", "restored"),
+            ("RAFT_PEER", ""),
+            ("RAFT_ALONE", "true"),
+        ];
+        let _restored = service.start(id, &alone);
+        assert_eq!(get(id, "/visits/home"), (200, count.into()));
+    }
+
+    second.stop(Signal::INT);
+    third.stop(Signal::TERM);
+    await_readiness(1, 503);
+    first.stop(Signal::TERM);
+}
