@@ -1,16 +1,19 @@
 //! Runs the code of the manual's chapter and of the READMEs.
 
+use std::{sync::mpsc, thread, time::Duration};
+
 use raft_driver_sim::{Check, Random};
 use raft_rusqlite::{
-    At, Command, Connection, Db, Error, Procedure, Settings, Sqlite, Start, Statement,
+    At, Command, Connection, Db, Error, OptionalExtension, Procedure, Settings, Sqlite, Start,
+    Statement,
 };
 use tempfile::TempDir;
 
-use crate::cluster::{Cluster, stop};
+use crate::cluster::{Cluster, NODES, PATIENCE, stop};
 
 const MIGRATIONS: &[&str] = &[
     "CREATE TABLE stock(item TEXT PRIMARY KEY, n INTEGER NOT NULL);
-     CREATE TABLE orders(id INTEGER PRIMARY KEY, item REFERENCES stock, at DEFAULT CURRENT_TIMESTAMP)",
+     CREATE TABLE orders(id INTEGER PRIMARY KEY AUTOINCREMENT, item REFERENCES stock, at DEFAULT CURRENT_TIMESTAMP)",
     "CREATE INDEX orders_by_item ON orders(item)",
 ];
 
@@ -37,8 +40,7 @@ impl Procedure for Shop {
 #[test]
 fn the_calls_work() -> Result<(), Error> {
     let cluster = Cluster::new();
-    let settings = cluster.alone("shop");
-    let db = Db::<Shop>::with_procedures(settings, None)?;
+    let db = Db::<Shop>::temporary_with_procedures()?;
     db.migrate(MIGRATIONS)?;
 
     db.execute("INSERT INTO stock VALUES(?, ?)", ("tea", 2))?;
@@ -50,10 +52,11 @@ fn the_calls_work() -> Result<(), Error> {
     let id: i64 = outcomes[1].row(|row| row.get("id"))?;
 
     let stock: Vec<(String, i64)> = db.query("SELECT * FROM stock", (), |row| row.try_into())?;
-    let at: String = db.read(|connection| {
-        connection.query_row("SELECT at FROM orders WHERE id = ?", [id], |row| row.get(0))
+    let at: Option<String> = db.read(|connection| {
+        let sql = "SELECT at FROM orders WHERE id = ?";
+        connection.query_row(sql, [id], |row| row.get(0)).optional()
     })?;
-    assert!(stock == [("tea".into(), 1)] && at.starts_with("20"));
+    assert!(stock == [("tea".into(), 1)] && at.unwrap().starts_with("20"));
 
     let order = |item: &str| db.call(Shop::Order { item: item.into() });
     assert_eq!(order("tea")?, 2);
@@ -66,6 +69,101 @@ fn the_calls_work() -> Result<(), Error> {
     // The README's settings still have the default, which cannot bootstrap.
     let settings = cluster.alone("notes").with_start(Start::Restart);
     assert_eq!(readme(settings)?, ["hello"]);
+    Ok(())
+}
+
+const MUST: &str = "CREATE VIEW must(holds) AS SELECT 1;
+    CREATE TRIGGER must INSTEAD OF INSERT ON must WHEN new.holds IS NOT TRUE
+    BEGIN SELECT RAISE(ABORT, 'a condition has failed'); END";
+
+/// Returns false if the item is sold out.
+fn order(db: &Db, item: &str) -> Result<bool, Error> {
+    use raft_rusqlite::rusqlite::ffi::SQLITE_CONSTRAINT_TRIGGER;
+
+    let take = "UPDATE stock SET n = n - 1 WHERE item = ? AND n > 0";
+    let result = db.transaction([
+        Statement::new(take, [item])?,
+        Statement::new("INSERT INTO must VALUES(changes() = 1)", ())?,
+        Statement::new("INSERT INTO orders(item) VALUES(?)", [item])?,
+    ]);
+    match result {
+        Err(error) if error.code() == Some(SQLITE_CONSTRAINT_TRIGGER) => Ok(false),
+        result => result.map(|_| true),
+    }
+}
+
+#[test]
+fn a_condition_undoes_its_list() -> Result<(), Error> {
+    let db = Db::temporary()?;
+    db.migrate(&[MIGRATIONS, &[MUST]].concat())?;
+    db.execute("INSERT INTO stock VALUES('tea', 1)", ())?;
+    assert!(order(&db, "tea")? && !order(&db, "tea")? && !order(&db, "rum")?);
+    let clear = |item| {
+        let check = "INSERT INTO must VALUES((SELECT n = 0 FROM stock WHERE item = ?))";
+        db.transaction([
+            Statement::new("DELETE FROM orders", ())?,
+            Statement::new(check, [item])?,
+        ])
+    };
+    clear("rum").unwrap_err();
+    assert_eq!(clear("tea")?[0].changes(), 1);
+    Ok(())
+}
+
+const SECRETS: &str = "CREATE TABLE secrets(name TEXT PRIMARY KEY, value BLOB);
+    INSERT INTO secrets VALUES('cookies', randomblob(64))";
+
+fn cookie_key(db: &Db) -> Result<Vec<u8>, Error> {
+    let sql = "SELECT value FROM secrets WHERE name = 'cookies'";
+    db.read(|connection| connection.query_row(sql, [], |row| row.get(0)))
+}
+
+fn follow(db: &Db, last: &mut i64, mut deliver: impl FnMut(String)) -> Result<(), Error> {
+    let sql = "SELECT id, item FROM orders WHERE id > ? ORDER BY id LIMIT 100";
+    loop {
+        // This comes before the query, so that a write between the two ends the wait.
+        let seen = db.member().applied();
+        let rows: Vec<(i64, String)> = db.query(sql, [*last], |row| row.try_into())?;
+        if rows.is_empty() {
+            db.member().try_wait(seen, Duration::from_secs(60))?;
+        }
+        for (id, item) in rows {
+            deliver(item);
+            *last = id;
+        }
+    }
+}
+
+#[test]
+fn members_share_a_key_and_follow_the_rows_of_each_other() -> Result<(), Error> {
+    let cluster = Cluster::new();
+    let [first, second, third] = NODES.map(|id| Db::open(cluster.settings(id)).unwrap());
+    first.migrate(&[MIGRATIONS, &[SECRETS]].concat())?;
+    assert_eq!(cookie_key(&second)?, cookie_key(&third)?[..64]);
+
+    let ((sender, items), db) = (mpsc::channel(), third.clone());
+    let follower = thread::spawn(move || follow(&db, &mut 0, |it| sender.send(it).unwrap()));
+    for (db, item, count) in [
+        (&first, "tea", 1),
+        (&second, "rum", 250),
+        (&first, "gin", 1),
+    ] {
+        db.execute("INSERT INTO stock VALUES(?, 0)", [item])?;
+        db.transaction(vec![
+            Statement::new(
+                "INSERT INTO orders(item) VALUES(?)",
+                [item]
+            )?;
+            count
+        ])?;
+        let next = |_| items.recv_timeout(PATIENCE).unwrap();
+        assert_eq!(Vec::from_iter((0..count).map(next)), vec![item; count]);
+        // Without AUTOINCREMENT, the next rows would get the same ids.
+        db.execute("DELETE FROM orders", ())?;
+    }
+    stop(third);
+    assert!(matches!(follower.join().unwrap(), Err(Error::NotRun(_))));
+    assert_eq!(items.iter().count(), 0);
     Ok(())
 }
 
@@ -105,7 +203,8 @@ fn the_documents_show_this_code() {
     let words = |text: &str| Vec::from_iter(text.split_whitespace()).join(" ");
     let code = words(concat!(
         include_str!("manual.rs"),
-        include_str!("../examples/notes.rs")
+        include_str!("../examples/notes.rs"),
+        include_str!("../../testbed/service/tests/printed/notes.rs")
     ));
     let section = |text: &'static str, title| {
         text.split("\n## ")
@@ -113,7 +212,7 @@ fn the_documents_show_this_code() {
             .unwrap()
     };
     for text in [
-        section(include_str!("../../docs/manual/database.md"), "SQLite"),
+        include_str!("../../docs/manual/sqlite.md"),
         section(include_str!("../../../README.md"), "Replicate SQLite"),
         include_str!("../README.md"),
     ] {
