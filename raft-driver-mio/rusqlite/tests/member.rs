@@ -23,6 +23,8 @@ pub(crate) enum App {
     Log(String, i32),
     /// Deletes all rows of `t`, and returns an `io::Error` with this code.
     Fail(Option<i32>),
+    /// Inserts this text into `t`, and then panics, aborts or hangs if the text says so.
+    Buggy(String),
 }
 
 impl Procedure for App {
@@ -56,6 +58,11 @@ impl Procedure for App {
                     .collect();
                 log();
                 rows?.join(" ")
+            }
+            App::Buggy(text) => {
+                db.execute("INSERT INTO t VALUES(?)", [text])?;
+                crate::replay::fail_on(text);
+                String::new()
             }
             App::Fail(code) => {
                 db.execute("DELETE FROM t", [])?;

@@ -56,7 +56,7 @@ pub(crate) fn enter_container() -> Option<PathBuf> {
     command
         .args(["sh", "-ec", MOUNTS, "sh"])
         .arg(env::current_exe().unwrap())
-        .args(["--exact", "--nocapture", &test]);
+        .args(["--exact", "--include-ignored", "--nocapture", &test]);
     let output = command.env(ROOT, root.path()).output().unwrap();
     let text = String::from_utf8_lossy(&[output.stdout, output.stderr].concat()).into_owned();
     println!("{text}");

@@ -25,7 +25,10 @@ fn migrations() -> Option<Vec<String>> {
     let installed = concat!(env!("CARGO_TARGET_TMPDIR"), "/../tools/python/bin/python");
     let is_installed = Path::new(installed).exists();
     let python = if is_installed { installed } else { "python3" };
-    let script = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/sqlmigrate.py");
+    let script = concat!(
+        env!("CARGO_MANIFEST_DIR"),
+        "/../rusqlite/tests/sqlmigrate.py"
+    );
     let output = process::Command::new(python).arg(script).output().ok()?;
     let errors = String::from_utf8_lossy(&output.stderr);
     (output.status.code() != Some(MISSING))

@@ -33,7 +33,10 @@ fn cluster(command: Command) -> Cluster {
 fn a_node_waits_while_its_disk_or_its_quota_is_full() {
     let (dir, mut command) = (TempDir::new().unwrap(), Command::new(PROGRAM));
     let library = dir.path().join("failing_writes.so");
-    let source = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/failing_writes.c");
+    let source = concat!(
+        env!("CARGO_MANIFEST_DIR"),
+        "/../rusqlite/tests/failing_writes.c"
+    );
     let mut cc = Command::new("cc");
     cc.args(["-shared", "-fPIC", source, "-o"]).arg(&library);
     assert!(cc.status().unwrap().success());

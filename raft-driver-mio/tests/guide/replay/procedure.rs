@@ -1,4 +1,4 @@
-//! Follows the procedure for a command that stops every member, on real processes. The tests of the SQLite example use this file too.
+//! Follows the procedure for a command that stops every member, on real processes. The tests of SQLite use this file too.
 
 use std::collections::BTreeSet;
 use std::io::{BufRead, BufReader, Write};
@@ -29,6 +29,8 @@ pub(crate) trait Texts:
     fn open(dir: &Path) -> Self;
     fn add(text: String) -> Self::Command;
     fn texts(&self) -> Vec<String>;
+    /// For a state that has another way than `restore` to start from a backup.
+    fn check_backup(_backup: &Path, _texts: &[String]) {}
 }
 
 pub(crate) fn fail_on(text: &str) {
@@ -237,4 +239,5 @@ pub(crate) fn assert_nothing_is_lost<S: Texts>(bad: &str) {
         .filter(|it| !distinct.contains(it.as_str()))
         .collect();
     assert!(lost.is_empty(), "{lost:?}");
+    S::check_backup(&path("backup"), &texts[..texts.len() - 1]);
 }

@@ -1,0 +1,51 @@
+//! Recovers a cluster from a procedure that stops every member.
+
+#[path = "../../tests/guide/replay/procedure.rs"]
+mod procedure;
+
+use std::path::Path;
+
+use raft_driver_mio::OnDisk;
+use raft_rusqlite::{Command, Db, Sqlite};
+
+use crate::cluster::Cluster;
+use crate::member::{App, rows};
+pub(crate) use procedure::fail_on;
+use procedure::{Texts, assert_nothing_is_lost};
+
+impl Texts for OnDisk<Sqlite<App>> {
+    const PROCESS: &str = "replay::process";
+
+    fn open(dir: &Path) -> Self {
+        OnDisk::new(Sqlite::for_test(dir, &["CREATE TABLE t(text)"]).unwrap())
+    }
+
+    fn add(text: String) -> Command<App> {
+        Command::call(App::Buggy(text))
+    }
+
+    fn texts(&self) -> Vec<String> {
+        let all = self.read(|it| rows(it, "SELECT text FROM t")).unwrap();
+        all.split(' ').map(String::from).collect()
+    }
+
+    fn check_backup(backup: &Path, texts: &[String]) {
+        let cluster = Cluster::new();
+        let db = Db::<App>::with_procedures(cluster.alone("new"), Some(backup)).unwrap();
+        assert_eq!(db.member().read(Self::texts).unwrap(), texts);
+    }
+}
+
+#[test]
+#[ignore = "other tests run it as a process"]
+fn process() {
+    procedure::process::<OnDisk<Sqlite<App>>>();
+}
+
+#[test]
+#[ignore = "slow: .ci/run runs it"]
+fn nothing_is_lost_after_a_panic_an_abort_or_an_endless_loop_in_ci() {
+    for bug in ["panic", "abort", "loop"] {
+        assert_nothing_is_lost::<OnDisk<Sqlite<App>>>(bug);
+    }
+}
