@@ -1,4 +1,4 @@
-//! Three processes of the example, and an HTTP client for them. The benchmark uses this too.
+//! Three processes of the example, and an HTTP client for them.
 
 use std::fs::{self, File};
 use std::io::{self, Read, Write};

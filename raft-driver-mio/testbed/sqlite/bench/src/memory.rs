@@ -2,14 +2,11 @@
 
 use std::fs;
 
-use raft_rusqlite::{Db, Statement};
+use raft_rusqlite::Db;
 use tempfile::TempDir;
 
 use crate::cluster::until;
-use crate::systems::{self, CREATE, INSERT};
-
-const ROW: usize = 20_000;
-const ROWS_PER_MB: usize = 1_000_000 / ROW;
+use crate::systems::{self, CREATE, megabyte};
 
 fn report(after: &str) {
     let status = fs::read_to_string("/proc/self/status").unwrap();
@@ -22,10 +19,8 @@ pub fn measure(megabytes: usize) {
     let settings = systems::settings(dir.path());
     let [db, _second, third] = [1, 2, 3].map(|id| Db::open(settings(id)).unwrap());
     db.migrate(&[CREATE]).unwrap();
-    for first in (0..megabytes).map(|it| it * ROWS_PER_MB) {
-        let row = |id: usize| Statement::new(INSERT, (id as i64, "x".repeat(ROW))).unwrap();
-        db.transaction((first..first + ROWS_PER_MB).map(row))
-            .unwrap();
+    for number in 0..megabytes {
+        db.transaction(megabyte(number)).unwrap();
     }
     report("loading");
     until(|| db.backup(dir.path().join("backup")).ok());

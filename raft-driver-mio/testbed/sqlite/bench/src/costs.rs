@@ -5,34 +5,34 @@ use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use std::thread;
 use std::time::{Duration, Instant};
 
-use crate::cluster::{Cluster, NODES, size, until};
+use crate::cluster::{Cluster, MIN_DATA, NODES, size, until};
 use crate::median;
 
 const RESTARTS: usize = 7;
 
 pub fn measure(sizes: impl Iterator<Item = usize>) {
-    let mut cluster = Cluster::new(
-        std::env::current_exe()
-            .unwrap()
-            .with_file_name("raft-sqlite"),
-    );
+    let (mut cluster, mut loaded) = (Cluster::new(), 0);
     NODES.into_iter().for_each(|id| cluster.start(id));
     for megabytes in sizes {
-        cluster.client.fill(megabytes);
+        let leader = cluster.healthy_leader();
+        while loaded < megabytes {
+            cluster.ask(leader, &loaded.to_string());
+            loaded += 1;
+        }
         println!("{megabytes} MB:");
         disk_usage(&cluster, "after loading");
         restart(&mut cluster);
         heal(&mut cluster);
-        let has_export = |id| size(&cluster.path(id, "raft/snapshots")) > 100_000;
+        let has_export = |id| size(&cluster.path(id, "raft/snapshots")) > MIN_DATA;
         until(|| (!NODES.into_iter().any(has_export)).then_some(()));
         disk_usage(&cluster, "after healing");
     }
 }
 
 fn disk_usage(cluster: &Cluster, when: &str) {
-    cluster.client.healthy_leader();
+    cluster.healthy_leader();
     let ratio = |id| {
-        let database = size(&cluster.file(id, "db", "sqlite").unwrap());
+        let database = size(&until(|| cluster.file(id, "db", "sqlite")));
         size(&cluster.path(id, "")) as f64 / database as f64
     };
     println!(
@@ -43,13 +43,12 @@ fn disk_usage(cluster: &Cluster, when: &str) {
 
 /// From the start of a killed follower to its first linearizable read.
 fn restart(cluster: &mut Cluster) {
-    let client = cluster.client;
     let mut restart = || {
-        let follower = client.healthy_leader() % 3 + 1;
+        let follower = cluster.healthy_leader() % 3 + 1;
         cluster.kill(follower);
         let began = Instant::now();
         cluster.start(follower);
-        client.sql(follower, "/query", "SELECT max(id) FROM ballast");
+        cluster.ask(follower, "read");
         began.elapsed().as_secs_f64()
     };
     let times: Vec<_> = (0..RESTARTS).map(|_| restart()).collect();
@@ -61,9 +60,8 @@ fn restart(cluster: &mut Cluster) {
 
 /// Wipes a follower, while one client writes to the leader.
 fn heal(cluster: &mut Cluster) {
-    let (client, leader) = (cluster.client, cluster.client.healthy_leader());
+    let leader = cluster.healthy_leader();
     let (follower, is_healed) = (leader % 3 + 1, AtomicBool::new(false));
-    client.sql(leader, "/execute", "CREATE TABLE IF NOT EXISTS writes(a)");
     cluster.kill(follower);
     fs::remove_dir_all(cluster.path(follower, "")).unwrap();
 
@@ -77,7 +75,7 @@ fn heal(cluster: &mut Cluster) {
     cluster.start(follower);
     thread::scope(|scope| {
         scope.spawn(|| {
-            client.sql(follower, "/query", "SELECT max(id) FROM ballast");
+            cluster.ask(follower, "read");
             println!("  wiped node to first read: {:.1?}", began.elapsed());
             is_healed.store(true, Relaxed);
         });
@@ -85,7 +83,7 @@ fn heal(cluster: &mut Cluster) {
         let (mut in_export, mut overall) = (Duration::ZERO, Duration::ZERO);
         while !is_healed.load(Relaxed) {
             let (was_exporting, sent) = (is_exporting(), Instant::now());
-            client.sql(leader, "/execute", "INSERT INTO writes VALUES(1)");
+            cluster.ask(leader, "write");
             let took = sent.elapsed();
             overall = overall.max(took);
             if was_exporting || is_exporting() {

@@ -6,8 +6,6 @@
 //! - `raft-sqlite-bench costs MB...` measures disk usage, restarts and healing at each size.
 //! - `raft-sqlite-bench memory MB` measures the peak memory at one size.
 
-#[allow(dead_code, reason = "the tests use the rest")]
-#[path = "../../tests/cluster.rs"]
 mod cluster;
 mod costs;
 mod memory;
@@ -25,6 +23,7 @@ fn main() {
         ["service", seconds @ ..] => service::measure(seconds.first().map_or(30, number)),
         ["costs", sizes @ ..] => costs::measure(sizes.iter().map(number)),
         ["memory", size] => memory::measure(number(size)),
+        ["node", id, dir, host] => cluster::serve(number(id), dir.as_ref(), host.parse().unwrap()),
         ["system", name, dir] => rates::measure(name, dir.as_ref()),
         _ => {
             eprintln!(

@@ -7,7 +7,7 @@ use std::sync::mpsc;
 
 #[cfg(feature = "hiqlite")]
 use hiqlite::{LogSync, NodeConfig};
-use raft_rusqlite::{Db, NodeId, Settings, Start};
+use raft_rusqlite::{Db, NodeId, Settings, Start, Statement};
 use tokio::sync::oneshot;
 
 pub const CREATE: &str = "CREATE TABLE t(id INTEGER PRIMARY KEY, body TEXT)";
@@ -62,6 +62,14 @@ impl System {
         };
         assert_eq!(changes, 1);
     }
+}
+
+/// The inserts for the megabyte of the table that has this number.
+pub fn megabyte(number: usize) -> impl Iterator<Item = Statement> {
+    const ROW: usize = 20_000;
+    const ROWS: usize = 1_000_000 / ROW;
+    let row = |id: usize| Statement::new(INSERT, (id as i64, "x".repeat(ROW))).unwrap();
+    (number * ROWS..(number + 1) * ROWS).map(row)
 }
 
 pub fn settings(dir: &Path) -> impl Fn(usize) -> Settings {
