@@ -13,10 +13,13 @@ use std::{io, path::Path, time::Duration};
 
 use raft_rusqlite::internal::{self, Pass, Pooled, Store, Written, failure, select};
 use raft_rusqlite::{At, Error};
+use rusqlite::ffi::{SQLITE_CORRUPT, SQLITE_CORRUPT_INDEX};
 use rusqlite::{Connection, Row};
 
 use crate::{errors::answer, sql::Session, values::to_json};
 pub use crate::{listener::Listener, sql::Command, sql::Output};
+
+const MISMATCH: &str = "the request makes an index mismatch its table: drop that index";
 
 /// The result of a command, or why SQLite has rejected it.
 pub type Answer = Result<Output, String>;
@@ -73,11 +76,28 @@ impl internal::Session for Session {
         &self.db
     }
 
-    fn write(&mut self, command: &Command, at: &At, _: Pass) -> io::Result<Written<Self>> {
+    fn write(&mut self, command: &Command, at: &At, pass: Pass) -> io::Result<Written<Self>> {
+        if pass == Pass::Reindex {
+            let remedy = "check the disk, unless all nodes log this";
+            tracing::warn!(event = "sqlite_reindex", index = at.index.0, remedy);
+            self.db.execute_batch("REINDEX").map_err(failure)?;
+        }
         internal::reset_cause();
         let run = || self.run(command, Some(at));
-        let run = || legacy::run(self, command, at).unwrap_or_else(run);
-        Ok(answer(run())?.map_or_else(Written::Failed, Written::Done))
+        let result = legacy::run(self, command, at).unwrap_or_else(run);
+        // Some SQL makes an index mismatch its table on every node. Earlier releases stop at that
+        // entry, so it has no result that would have to stay the same.
+        let error = result.as_ref().err();
+        Ok(
+            match (error.and_then(|it| it.sqlite_extended_error_code()), pass) {
+                (Some(SQLITE_CORRUPT_INDEX), Pass::Reindex) => Written::Failed(MISMATCH.into()),
+                (Some(SQLITE_CORRUPT_INDEX), _) => Written::Undecided(Pass::Reindex),
+                (Some(SQLITE_CORRUPT), Pass::First) if is_intact(&self.db).map_err(failure)? => {
+                    Written::Undecided(Pass::Reindex)
+                }
+                _ => answer(result)?.map_or_else(Written::Failed, Written::Done),
+            },
+        )
     }
 
     fn rolled_back(&mut self, _: bool) -> rusqlite::Result<()> {
@@ -112,6 +132,15 @@ impl internal::Session for Session {
     fn shrinks(command: &Command) -> bool {
         command.sql.iter().all(|it| internal::only_deletes(&it.0))
     }
+}
+
+/// Tells a mismatched index from a damaged page. This ends the transaction, in which SQLite would
+/// refuse any further write.
+fn is_intact(db: &Connection) -> rusqlite::Result<bool> {
+    if !db.is_autocommit() {
+        db.execute_batch("ROLLBACK")?;
+    }
+    Ok(internal::find_damage(db)?.is_none())
 }
 
 /// Accepts only a database that clients could have created.

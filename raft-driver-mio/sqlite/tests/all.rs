@@ -4,6 +4,7 @@ mod cluster;
 mod django;
 mod existing;
 mod foreign_keys;
+mod indexes;
 mod kills;
 mod ordinary;
 mod replay;

@@ -77,7 +77,7 @@ pub(crate) fn or_corruption(result: Result<Option<String>>) -> Result<Option<Str
 
 /// Reads all tables and indexes, and describes the first damage. It takes one table at a time, because SQLite's check of the whole
 /// database would also compute every search index again, and would end at the first expression that fails.
-pub(crate) fn find(db: &Connection) -> Result<Option<String>> {
+pub fn find(db: &Connection) -> Result<Option<String>> {
     // The cache may still have a page that the file has lost.
     db.release_memory()?;
     let first = |tables: Option<Vec<String>>| match tables {
