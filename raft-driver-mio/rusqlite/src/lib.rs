@@ -51,7 +51,7 @@ pub use params::Params;
 pub use procedure::Procedure;
 pub use sqlite::Sqlite;
 
-/// For the HTTP example, which has commands and rules of its own, and for tests. Not a stable interface.
+/// For the deprecated HTTP example, which has commands and rules of its own, and for tests. Not a stable interface.
 #[doc(hidden)]
 pub mod internal {
     pub use crate::adoption::{check_rowids, check_schema};

@@ -1,3 +1,5 @@
+//! **Deprecated:** use `raft_rusqlite::Db`. The README shows how to move the data.
+//!
 //! SQL and JSON from HTTP clients, on the storage of `raft_rusqlite`. The commands, the rules and the
 //! hash are the example's own, because its clusters may include earlier releases.
 

@@ -76,6 +76,7 @@ async fn serve(id: u16) -> Result<(), Box<dyn Error + Send + Sync>> {
 #[tokio::main]
 async fn main() {
     tracing_subscriber::fmt().init();
+    eprintln!("this example is deprecated: its README shows how to move to raft-rusqlite");
     let argument = env::args().nth(1);
     let ids = (1..=3).filter(|id: &u16| argument.as_ref().is_none_or(|it| *it == id.to_string()));
     let mut nodes: JoinSet<_> = ids.map(serve).collect();

@@ -6,6 +6,7 @@ mod existing;
 mod foreign_keys;
 mod indexes;
 mod kills;
+mod leaving;
 mod ordinary;
 mod replay;
 mod shortages;
