@@ -33,24 +33,30 @@ tracing-subscriber = {{ version = "0.3", default-features = false, features = ["
 """
 
 
-def cargo(source: Path, *arguments: str) -> str:
-    """Generates a package with the lock file of that source, so that a release runs with its own dependencies. Returns its name."""
-    name = "sqlite-service" if source == ROOT else f"sqlite-service-{source.name.replace('.', '-')}"
+def generate(source: Path, name: str) -> Path:
+    """Generates a package with the lock file of that source, so that a release runs with its own dependencies."""
     package, library, workspace = TARGET / name, source / "raft-driver-mio/rusqlite", source
     if not library.exists():
         # In 0.1.6, the crate belongs to the workspace of its example.
         workspace = source / "raft-driver-mio/sqlite"
         library = workspace / "library"
-    package.mkdir(parents=True, exist_ok=True)
+    shutil.rmtree(package, ignore_errors=True)
+    package.mkdir(parents=True)
     (package / "Cargo.toml").write_text(MANIFEST.format(name=name, program=HERE / "service.rs", library=library))
     shutil.copy(workspace / "Cargo.lock", package)
+    return package
+
+
+def cargo(package: Path, *arguments: str) -> str:
+    """Returns the path at which a build leaves the program."""
     environment = os.environ | {"CARGO_TARGET_DIR": str(TARGET), "LIBSQLITE3_FLAGS": ""}
     subprocess.run(["cargo", *arguments], cwd=package, env=environment, check=True)
-    return name
+    return str(TARGET / "debug" / package.name)
 
 
 def build(source: Path = ROOT) -> str:
-    return str(TARGET / "debug" / cargo(source, "build"))
+    name = "sqlite-service" if source == ROOT else f"sqlite-service-{source.name.replace('.', '-')}"
+    return cargo(generate(source, name), "build")
 
 
 class Unavailable(Exception):
@@ -166,4 +172,4 @@ class Service(Cluster):
 
 
 if __name__ == "__main__":
-    cargo(ROOT, "clippy", "--", "-Dwarnings")
+    cargo(generate(ROOT, "sqlite-service"), "clippy", "--", "-Dwarnings")

@@ -60,13 +60,17 @@ enum Request {
     Write(Vec<(String, Vec<String>)>),
     Call(App),
     Query(String, Vec<String>),
+    /// Returns the first row of each query, in one read.
+    Read(Vec<String>),
     /// Runs a query twice in one read, this many seconds apart. That pins a state like a slow query, but needs no CPU.
     Hold(String, f64),
     /// Drops a query while it runs, and returns whether it has then ended.
     Cancel(String),
     Backup(PathBuf),
     Transfer(u64),
+    Compact,
     Compare,
+    Engines,
     Status,
     Stop,
 }
@@ -110,6 +114,9 @@ fn respond(db: &Db<App>, request: Request) -> Result<Value, Error> {
         }
         Request::Call(procedure) => db.call(procedure)?.into(),
         Request::Query(sql, params) => db.query(&sql, params, values)?.into(),
+        Request::Read(all) => {
+            db.read(|db| all.iter().map(|it| db.query_row(it, [], values)).collect())?
+        }
         Request::Hold(sql, seconds) => db.read(|db| {
             let first = db.query_row(&sql, [], values)?;
             thread::sleep(Duration::from_secs_f64(seconds));
@@ -118,10 +125,12 @@ fn respond(db: &Db<App>, request: Request) -> Result<Value, Error> {
         Request::Cancel(sql) => cancel(db, sql)?.into(),
         Request::Backup(file) => db.backup(file)?.into(),
         Request::Transfer(to) => member.transfer(Some(NodeId(to))).is_ok().into(),
+        Request::Compact => json!(member.compact().map_err(io::Error::other)?.0),
+        Request::Engines => db.engines()?.into_values().collect(),
         Request::Compare => json!(member.compare().map(|it| it.members).unwrap_or_default()),
         Request::Status => {
             let status = member.status().map_err(io::Error::other)?;
-            json!({"ready": status.is_ready(), "leader": status.leader, "log": status.log})
+            json!({"ready": status.is_ready(), "leader": status.leader, "log": status.log, "conditions": status.conditions})
         }
         Request::Stop => {
             member.shutdown(Work::Ended);
