@@ -7,10 +7,11 @@ use std::path::Path;
 use raft_driver_mio::Condition;
 
 /// The code that runs in a node, relative to this crate.
-const SOURCES: [&str; 6] = [
+const SOURCES: [&str; 7] = [
     "src",
     "program",
     "files/src",
+    "rusqlite/src",
     "../raft-core/src",
     "../raft-core/net/src",
     "../raft-core/replica/src",
