@@ -6,9 +6,11 @@ use std::time::{Duration, Instant};
 
 use raft_driver_mio::Condition;
 use raft_rusqlite::{Db, NodeId, Procedure, Settings, Start};
+use rustix::process::{Resource, getrlimit, setrlimit};
 use tempfile::TempDir;
 
 pub(crate) const NODES: [u64; 3] = [1, 2, 3];
+const OPEN_FILES: u64 = 4096;
 /// Only a test that has already failed waits this long.
 pub(crate) const PATIENCE: Duration = Duration::from_secs(300);
 
@@ -29,6 +31,10 @@ pub(crate) struct Cluster {
 
 impl Cluster {
     pub(crate) fn new() -> Cluster {
+        // The members of all tests share this process, and macOS begins with a limit of 256 files.
+        let mut limit = getrlimit(Resource::Nofile);
+        limit.current = limit.current.map(|it| it.max(OPEN_FILES));
+        let _ = setrlimit(Resource::Nofile, limit);
         Cluster {
             dir: TempDir::new().unwrap(),
             sockets: NODES.map(|_| UdpSocket::bind("127.0.0.1:0").unwrap()),

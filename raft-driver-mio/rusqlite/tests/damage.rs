@@ -229,7 +229,8 @@ fn a_mismatched_index_and_a_violated_constraint_block_nothing() {
 
 /// Nobody knows of the damage until the leader exports its database.
 #[test]
-fn a_member_heals_from_an_intact_one_and_then_the_damaged_leader_does() {
+#[ignore = "slow: .ci/run runs it"]
+fn a_member_heals_from_an_intact_one_and_then_the_damaged_leader_does_in_ci() {
     let cluster = Cluster::new();
     let mut all = NODES.map(|id| open(cluster.settings(id)));
     all[0].migrate(&[&schema()]).unwrap();

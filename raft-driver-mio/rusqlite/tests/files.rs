@@ -225,7 +225,8 @@ fn a_start_and_an_import_delete_only_their_own_files() {
 }
 
 #[test]
-fn an_export_keeps_its_state_while_writes_and_checkpoints_continue() {
+#[ignore = "slow: .ci/run runs it"]
+fn an_export_keeps_its_state_while_writes_and_checkpoints_continue_in_ci() {
     let (mut member, mut receiver) = (
         Member::new("CREATE TABLE t(id INTEGER PRIMARY KEY, v)"),
         Member::new(""),

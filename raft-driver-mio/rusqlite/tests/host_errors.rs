@@ -84,7 +84,8 @@ fn an_errno_that_the_application_leaves_changes_no_result() {
 }
 
 #[test]
-fn a_failure_that_a_procedure_hides_is_never_its_result() {
+#[ignore = "slow: .ci/run runs it"]
+fn a_failure_that_a_procedure_hides_is_never_its_result_in_ci() {
     let Some(root) = enter_container() else {
         return;
     };

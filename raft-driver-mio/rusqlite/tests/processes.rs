@@ -232,7 +232,8 @@ impl Drop for Nodes {
 }
 
 #[test]
-fn every_acknowledged_row_exists_once_on_every_node() {
+#[ignore = "slow: .ci/run runs it"]
+fn every_acknowledged_row_exists_once_on_every_node_in_ci() {
     let Some(root) = enter_container() else {
         return;
     };
@@ -273,7 +274,8 @@ fn every_acknowledged_row_exists_once_on_every_node() {
 }
 
 #[test]
-fn a_full_disk_fails_the_batch_even_if_a_procedure_ignores_it() {
+#[ignore = "slow: .ci/run runs it"]
+fn a_full_disk_fails_the_batch_even_if_a_procedure_ignores_it_in_ci() {
     let Some(root) = enter_container() else {
         return;
     };

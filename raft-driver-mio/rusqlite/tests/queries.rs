@@ -132,7 +132,8 @@ fn a_peek_sees_the_committed_state_during_a_write() {
 }
 
 #[test]
-fn a_peek_needs_the_data_but_no_majority() {
+#[ignore = "slow: .ci/run runs it"]
+fn a_peek_needs_the_data_but_no_majority_in_ci() {
     let cluster = Cluster::new();
     let open = |id| Db::open(cluster.settings(id)).unwrap();
     let waits = |db: &Db| {

@@ -275,7 +275,8 @@ fn assert_same_tables(
 }
 
 #[test]
-fn members_agree_with_each_other_and_with_a_plain_sqlite() {
+#[ignore = "slow: .ci/run runs it"]
+fn members_agree_with_each_other_and_with_a_plain_sqlite_in_ci() {
     for seed in 0..env::var("SQLITE_TEST_SEEDS").map_or(3, |it| it.parse().unwrap()) {
         let mut dice = Dice::new(seed);
         let writes = Vec::from_iter((0..COMMANDS).map(|_| dice.write()));

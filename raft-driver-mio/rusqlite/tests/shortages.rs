@@ -86,8 +86,8 @@ fn a_member_writes_and_compacts_while_its_application_holds_all_descriptors() {
     if !enter_process(|_, _| ()) {
         return;
     }
-    limit_descriptors(128);
     let cluster = Cluster::new();
+    limit_descriptors(128);
     let db = Db::open(cluster.alone("db")).unwrap();
     db.migrate(&[SCHEMA]).unwrap();
     let held = Vec::from_iter(iter::from_fn(|| File::open("/dev/null").ok()));
@@ -101,7 +101,8 @@ fn a_member_writes_and_compacts_while_its_application_holds_all_descriptors() {
 }
 
 #[test]
-fn the_database_commits_and_checkpoints_without_file_descriptors() {
+#[ignore = "slow: .ci/run runs it"]
+fn the_database_commits_and_checkpoints_without_file_descriptors_in_ci() {
     if !enter_process(|_, _| ()) {
         return;
     }

@@ -48,7 +48,8 @@ fn start(root: &Path, mebibytes: u64) -> Db {
 }
 
 #[test]
-fn the_wal_is_bounded_beside_overlapping_queries() {
+#[ignore = "slow: .ci/run runs it"]
+fn the_wal_is_bounded_beside_overlapping_queries_in_ci() {
     let Some(root) = enter_container() else {
         return;
     };
@@ -76,7 +77,8 @@ fn the_wal_is_bounded_beside_overlapping_queries() {
 }
 
 #[test]
-fn a_disk_that_a_long_read_has_filled_recovers_without_a_write() {
+#[ignore = "slow: .ci/run runs it"]
+fn a_disk_that_a_long_read_has_filled_recovers_without_a_write_in_ci() {
     let Some(root) = enter_container() else {
         return;
     };
@@ -98,7 +100,8 @@ fn a_disk_that_a_long_read_has_filled_recovers_without_a_write() {
 
 /// A member passes deletions on however full it is, and cannot know how many pages a write will change.
 #[test]
-fn no_batch_takes_the_space_that_the_checkpoint_needs_after_a_long_read() {
+#[ignore = "slow: .ci/run runs it"]
+fn no_batch_takes_the_space_that_the_checkpoint_needs_after_a_long_read_in_ci() {
     let Some(root) = enter_container() else {
         return;
     };
@@ -128,7 +131,8 @@ fn no_batch_takes_the_space_that_the_checkpoint_needs_after_a_long_read() {
 }
 
 #[test]
-fn a_dropped_table_returns_its_space_in_steps_on_a_nearly_full_disk() {
+#[ignore = "slow: .ci/run runs it"]
+fn a_dropped_table_returns_its_space_in_steps_on_a_nearly_full_disk_in_ci() {
     let Some(root) = enter_container() else {
         return;
     };
@@ -159,7 +163,8 @@ fn a_dropped_table_returns_its_space_in_steps_on_a_nearly_full_disk() {
 }
 
 #[test]
-fn a_quarter_of_the_disk_can_be_rebuilt_and_more_gets_a_warning() {
+#[ignore = "slow: .ci/run runs it"]
+fn a_quarter_of_the_disk_can_be_rebuilt_and_more_gets_a_warning_in_ci() {
     let Some(root) = enter_container() else {
         return;
     };
@@ -175,7 +180,8 @@ fn a_quarter_of_the_disk_can_be_rebuilt_and_more_gets_a_warning() {
 }
 
 #[test]
-fn a_peek_works_on_a_full_disk() {
+#[ignore = "slow: .ci/run runs it"]
+fn a_peek_works_on_a_full_disk_in_ci() {
     let Some(root) = enter_container() else {
         return;
     };
@@ -194,7 +200,8 @@ fn a_peek_works_on_a_full_disk() {
 }
 
 #[test]
-fn the_connections_of_a_burst_are_kept_and_later_closed() {
+#[ignore = "slow: .ci/run runs it"]
+fn the_connections_of_a_burst_are_kept_and_later_closed_in_ci() {
     let Some(root) = enter_container() else {
         return;
     };
