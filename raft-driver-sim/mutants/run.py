@@ -86,7 +86,7 @@ LAYERS = {
     "memory": (DRIVER, "all", ["operator::memory::"]),
     "health-schedule": (DRIVER, "raft", ["exec::health::"]),
     "sockets": (DRIVER, "raft_driver_mio", ["node::"]),
-    "sqlite": (SQLITE, "library", ["durability::", "analyze::", "damage::", "host_errors::", "queries::", "space::"]),
+    "sqlite": (SQLITE, "library", []),
     "figure2": (FUZZ, "replay", ["figure2"]),
     "fuzz": (FUZZ, "replay", ["--skip", "figure2"]),
 }

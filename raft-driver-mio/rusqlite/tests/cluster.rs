@@ -12,7 +12,7 @@ use tempfile::TempDir;
 pub(crate) const NODES: [u64; 3] = [1, 2, 3];
 const OPEN_FILES: u64 = 4096;
 /// Only a test that has already failed waits this long.
-pub(crate) const PATIENCE: Duration = Duration::from_secs(300);
+pub(crate) const PATIENCE: Duration = Duration::from_secs(120);
 
 #[track_caller]
 pub(crate) fn until(mut condition: impl FnMut() -> bool) {
