@@ -119,7 +119,7 @@ impl Components {
         self.requests.check(cx)?;
         self.reads.check(cx, is_polled)?;
         self.book.check(last.index)?;
-        let is_disk_served = is_polled && self.upkeep.0.waits_until(self.served_at).is_none();
+        let is_disk_served = is_polled && self.disk_pause.waits_until(self.served_at).is_none();
         self.snapshots
             .check(cx, is_disk_served.then_some(self.served_at))?;
         self.space.check()?;

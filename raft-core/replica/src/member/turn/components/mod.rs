@@ -75,7 +75,8 @@ pub(crate) struct Components {
     leader: Option<(Term, NodeId)>,
     served_at: Duration,
     /// The pause of [`poll_disk`](Self::poll_disk), and the last entry when it began.
-    upkeep: (BatchDelay, LogIndex),
+    disk_pause: BatchDelay,
+    disk_polled_through: LogIndex,
 }
 
 impl Components {
@@ -120,7 +121,8 @@ impl Components {
             comparisons: Comparisons::new(seed, stored.differences),
             leader: None,
             served_at: Duration::ZERO,
-            upkeep: Default::default(),
+            disk_pause: BatchDelay::default(),
+            disk_polled_through: LogIndex(0),
         }
     }
 
@@ -263,7 +265,7 @@ impl Components {
         let deadlines = [
             self.batching.deadline(self.served_at),
             self.applier.deadline(self.served_at),
-            self.upkeep.0.waits_until(self.served_at),
+            self.disk_pause.waits_until(self.served_at),
             self.alarm.deadline(),
             self.requests.deadline(),
         ];
@@ -319,7 +321,7 @@ impl Components {
     /// Follows the free space, and takes and deletes snapshots. Each write causes several turns, so while the log grows and free
     /// space is ample, this happens once in each batch delay.
     fn poll_disk(&mut self, cx: &mut Stepper) {
-        let is_due = self.upkeep.0.waits_until(cx.now).is_none()
+        let is_due = self.disk_pause.waits_until(cx.now).is_none()
             || self.space.level() > policy::Level::Normal;
         if is_due {
             self.snapshots.prune(cx, &self.applier, &self.space);
@@ -345,8 +347,8 @@ impl Components {
                 .compact(cx, &self.space, &self.book, self.applier.applying());
         }
         let last = cx.state().last_log().index;
-        if std::mem::replace(&mut self.upkeep.1, last) < last {
-            self.upkeep.0.start(cx);
+        if std::mem::replace(&mut self.disk_polled_through, last) < last {
+            self.disk_pause.start(cx);
         }
     }
 
