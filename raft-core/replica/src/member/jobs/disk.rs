@@ -241,6 +241,7 @@ impl Disk {
             LogTask::Close { commit: None } => log.files_mut().trim(),
             LogTask::Measure | LogTask::Remove(_) => Ok(()),
         };
+        // Files go only after the deletion is on record. Otherwise the start after a crash would take the gap for damage.
         let changed = changed.and_then(|()| remove_some(log, &task));
         let remaining = changed.as_ref().ok().copied().flatten();
         let removed = files_to_close(log, task.removal(), remaining.is_some());

@@ -299,6 +299,8 @@ impl Member {
             }
             Phase::Running => {
                 self.start_log_job();
+                // The core's actions come first, because until then its state is ahead of the log and the state file. The term and the
+                // pause precede the timers, or an election could begin in a used term, or on a member without its state.
                 // Timers come before inputs, so that a flood of packets cannot delay a heartbeat or an election. The components come
                 // after them, so that all requests of a turn share one proposal.
                 self.poll_core()
@@ -368,6 +370,7 @@ impl Member {
         cx.peers_mut().start_over();
         log.components
             .start_over(cx, empty, log.admission.random.next());
+        // A new core is not paused. This must happen before its first timer, or a paused or unfit member would campaign.
         if !may_campaign {
             cx.step(Event::Pause);
         }
@@ -407,6 +410,7 @@ impl Member {
     fn stop(&mut self, result: Result<(), Failure>) {
         self.has_stopped = true;
         self.stop_signal.raise();
+        // The lease is withdrawn first, so that no thread still works under it when the peers hear of the stop.
         self.publisher.stop(&mut self.cx);
         if self.is_admitted()
             && let Some(log) = &mut self.log

@@ -27,6 +27,7 @@ impl Member {
     /// Publishes the view and the pending replies. Counts as a step only if it completes a shutdown.
     pub(super) fn poll_driver(&mut self) -> bool {
         self.poll_departures();
+        // A caller that gets the reply to a transfer must not find the old lease in the view.
         self.publish();
         for (token, reply) in self.leadership.take_replies() {
             self.cx.notify(Notice::Reply(token, reply));

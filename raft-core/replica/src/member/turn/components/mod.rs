@@ -275,14 +275,20 @@ impl Components {
     /// Continues all pending work. It runs after the inputs of a turn, so that their requests share one proposal.
     pub(crate) fn poll(&mut self, cx: &mut Stepper) {
         self.served_at = cx.now;
+        // A rejected import ends a leadership. Any later step would still act as a leader that has no database.
         if self.poll_import(cx).is_break() {
             return;
         }
         self.book.on_membership(cx);
+        // The caller must learn what a new leader supports before it repeats its requests. Otherwise it would pipeline them for a leader
+        // that cannot keep their order, and they would be dropped.
         self.requests.announce_pipelining(cx);
         self.on_leader(cx);
+        // An import replaces the database, so entries that were applied just before it would be applied in vain.
         self.restore_database(cx);
         self.apply(cx);
+        // A comparison can take the state only at its own entry. It precedes the snapshot, which would make this member report that it is
+        // busy.
         self.poll_comparisons(cx);
         self.requests.clock.poll(cx, &self.applier);
         let time = self.requests.clock.time(cx, &self.applier);
@@ -298,8 +304,11 @@ impl Components {
         self.send_queues.poll(cx, &mut self.links, &mut self.log);
         self.snapshots.sender.poll(cx, &mut self.links);
         self.applier.poll(cx);
+        // This precedes the proposal. Judged by an older usage, a request could take the space that the next snapshot needs.
         self.poll_disk(cx);
 
+        // The proposal comes after all steps that read the log, because until its actions are carried out, the core has entries that the
+        // log lacks. The empty request must be in it, since nothing else wakes an idle leader.
         self.requests
             .add_empty_request(cx, &self.book, &self.applier);
         match cx.leads() {
@@ -323,6 +332,7 @@ impl Components {
     fn poll_disk(&mut self, cx: &mut Stepper) {
         let is_due = self.disk_pause.waits_until(cx.now).is_none()
             || self.space.level() > policy::Level::Normal;
+        // Pruning starts before the measurement. Otherwise a snapshot that is about to be deleted would make the disk count as full.
         if is_due {
             self.snapshots.prune(cx, &self.applier, &self.space);
         }
@@ -341,6 +351,7 @@ impl Components {
         if let Some(through) = self.snapshots.poll(cx, log, space, applier, &self.book) {
             cx.step(Event::Compacted { through });
         }
+        // On a tight disk, a download waits while a snapshot is written. If the snapshot began first, each retry could starve the download.
         self.snapshots.respond_to_offer(cx, log, space, applier);
         if !self.replay.is_under_way() && !self.holds_copy_for_comparison(cx) {
             self.snapshots
