@@ -15,14 +15,14 @@ use crate::troubleshooting::sources;
 
 /// Each release adds a list, and appends its log events to `events.txt`.
 const LISTS: [&str; 9] = [
-    include_str!("interface/first.txt"),
-    include_str!("interface/second.txt"),
-    include_str!("interface/third.txt"),
-    include_str!("interface/fourth.txt"),
-    include_str!("interface/fifth.txt"),
-    include_str!("interface/sixth.txt"),
-    include_str!("interface/seventh.txt"),
-    include_str!("interface/eighth.txt"),
+    include_str!("interface/election-only.txt"),
+    include_str!("interface/0.1.0.txt"),
+    include_str!("interface/0.1.1.txt"),
+    include_str!("interface/0.1.2.txt"),
+    include_str!("interface/0.1.3.txt"),
+    include_str!("interface/0.1.4.txt"),
+    include_str!("interface/0.1.5.txt"),
+    include_str!("interface/0.1.6.txt"),
     include_str!("interface/events.txt"),
 ];
 
