@@ -90,8 +90,8 @@ fn timed_out(client: &mut Client) -> Failure {
         _ => "",
     };
     let error = format!(
-        "timed out waiting for the leader to confirm that no program runs{earlier}: kill a program that raft status --all still \
-         shows; a leader of 0.1.6 also needs a lease, so run raft resume, or start it without its hooks"
+        "timed out waiting for the leader to confirm that no program runs{earlier}: kill the program on the node for which raft members \
+         reports it; a leader of 0.1.6 also needs a lease, so run raft resume, or start it without its hooks"
     );
     Failure::new(error, UNREACHABLE)
 }

@@ -12,7 +12,7 @@ use std::{io, thread};
 
 use raft_core::{LogIndex, NodeId, Term};
 use raft_driver_mio::kv::Store;
-use raft_driver_mio::{Instant, Replicated};
+use raft_driver_mio::{Condition, Instant, Replicated};
 use raft_replica::Refusal;
 use raft_replica::kv::restore::ProgramGate;
 
@@ -77,7 +77,7 @@ impl Restores {
             }
             let took_over = store
                 .leadership()
-                .filter(|it| it.may_start <= Instant::now());
+                .filter(|it| it.may_start <= Instant::now() && !knows_of_survivor(store));
             let response = term.and_then(|_| self.gate().response(took_over.map(|it| it.term)));
             if let Some(response) = response {
                 let command = response.command(|| doubtful_voters(state_dir));
@@ -89,6 +89,12 @@ impl Restores {
             }
         }
     }
+}
+
+/// Whether a member reports an instance that has outlived its kill. No wait proves that this one is dead.
+fn knows_of_survivor(store: &Replicated<Store>) -> bool {
+    let mut members = store.latest().log.into_iter().flat_map(|log| log.members);
+    members.any(|it| it.conditions.contains(&Condition::ProgramSurvived))
 }
 
 /// The voters that could lead, and may ignore the mark. One that does not report its version counts if this cluster has a program.

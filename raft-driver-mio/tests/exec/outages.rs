@@ -5,7 +5,7 @@ use std::process::Command;
 use raft_driver_mio::Condition;
 use rustix::process::{Signal, kill_process};
 
-use crate::common::hosts::{Hosts, Node, leader};
+use crate::common::hosts::{Hosts, Node, leader, raft, said, stderr};
 use crate::common::skip::skip;
 use crate::common::wait_until;
 
@@ -62,27 +62,38 @@ fn a_second_signal_ends_the_wait_and_the_lease_ends_as_usual() {
     leader.wait_for_log("event=program_killed");
 }
 
-#[test]
-fn a_program_that_cannot_be_killed_is_reported_before_and_after_the_kill() {
+/// Starts a node that may not signal the first instance of the cluster's program. `None` without root.
+fn without_kill(hosts: &Hosts, id: u64) -> Option<Node> {
     let other_user = "setpriv --reuid=65532 --regid=65532 --clear-groups";
-    let without_kill = || {
+    let restricted = || {
         let mut command = Command::new("setpriv");
         command.args(["--bounding-set=-kill", "--inh-caps=-kill"]);
         command
     };
-    let trial = without_kill()
+    restricted()
         .args(other_user.split(' '))
         .arg("true")
-        .status();
-    if !trial.is_ok_and(|it| it.success()) {
-        return skip("root");
-    }
-    let hosts = Hosts::steady(1);
-    let (exec, mut command) = (hosts.exec(1, &["--stop-timeout=10ms"]), without_kill());
-    let script = format!("echo $$ > \"$0\"; exec {other_user} sleep 300 >&- 2>&-");
+        .status()
+        .ok()
+        .filter(|it| it.success())?;
+    let (exec, mut command) = (
+        hosts.exec(id, &["--stop-timeout=10ms", "--kv", &hosts.address(id)]),
+        restricted(),
+    );
+    let script = format!(
+        "[ -e \"$0\" ] && exec sleep 300; echo $$ > \"$0\"; exec {other_user} sleep 300 >&- 2>&-"
+    );
     command.arg(exec.get_program()).args(exec.get_args());
     command.args(["--", "sh", "-c", &script, &hosts.path("pid")]);
-    let mut member = Node::spawn(command, 1, hosts.state_dir(1));
+    Some(Node::spawn(command, id, hosts.state_dir(id)))
+}
+
+#[test]
+fn a_program_that_cannot_be_killed_is_reported_before_and_after_the_kill() {
+    let hosts = Hosts::steady(1);
+    let Some(mut member) = without_kill(&hosts, 1) else {
+        return skip("root");
+    };
     let program = hosts.pids("pid", 1)[0];
     member.line(&["event=program_unkillable", &program.to_string(), "CAP_KILL"]);
     member.signal(Signal::TERM);
@@ -90,4 +101,44 @@ fn a_program_that_cannot_be_killed_is_reported_before_and_after_the_kill() {
     member.wait_for_condition(Condition::ProgramSurvived, true);
     kill_process(program, Signal::KILL).expect("a process");
     assert_eq!(member.wait(), Some(0));
+}
+
+#[test]
+#[ignore = "slow: .ci/run runs it"]
+fn a_restore_waits_for_the_surviving_program_of_an_earlier_leader_in_ci() {
+    let hosts = Hosts::steady(3);
+    let Some(mut nodes) = (1..=3)
+        .map(|id| without_kill(&hosts, id))
+        .collect::<Option<Vec<_>>>()
+    else {
+        return skip("root");
+    };
+    let program = hosts.pids("pid", 1)[0];
+    wait_until("the program has changed its user", || {
+        nodes
+            .iter()
+            .any(|it| it.log().contains("event=program_unkillable"))
+    });
+    nodes.sort_by_key(|it| it.log().contains("event=program_unkillable"));
+    let old = nodes.pop().expect("a node");
+    old.signal(Signal::STOP);
+    let new = leader(&nodes);
+    old.signal(Signal::CONT);
+    wait_until("the new leader knows", || {
+        hosts
+            .ask(new, &["status", "--json"])
+            .1
+            .contains("program_survived")
+    });
+    let (store, file) = (format!("--kv={}", hosts.address(new)), hosts.path("backup"));
+    assert_eq!(said(&mut raft(["backup", &file, &store])).0, Some(0));
+    let restore = raft(["restore", &file, &store])
+        .output()
+        .expect("a process");
+    kill_process(program, Signal::KILL).expect("a process");
+    assert!(
+        stderr(&restore).contains("timed out waiting"),
+        "{restore:?}"
+    );
+    assert_eq!(said(&mut raft(["restore", &file, &store])).0, Some(0));
 }
