@@ -62,13 +62,13 @@ def skip(reason: str) -> NoReturn:
     sys.exit(77)
 
 
-def enter(*tools: str) -> None:
+def enter() -> None:
     """Runs this script again as the first process of new namespaces, so that no process, mount or device outlives it."""
     if INSIDE in os.environ:
         # The first process has no default action for signals.
         signal.signal(signal.SIGTERM, lambda number, _: os._exit(128 + number))
         return
-    for tool in ("ip", "unshare", "mount", "rustc", *tools):
+    for tool in ("ip", "unshare", "mount", "rustc"):
         if not shutil.which(tool):
             skip(f"{tool} is missing")
     unshare = ["unshare", "--mount", "--net", "--pid", "--fork", "--kill-child", "--mount-proc"]

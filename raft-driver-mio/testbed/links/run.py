@@ -1,7 +1,7 @@
 #!/usr/bin/env python3
 """Measures replication on emulated links against one kernel TCP connection with CUBIC, and prints a Markdown table.
 
-  speed     bulk writes and a follower's catch-up, for `raft` and etcd
+  speed     bulk writes and a follower's catch-up
   fairness  how `raft` shares its leader's uplink with a TCP connection
 
 RAFT names the binary, which is otherwise built. Needs Linux, iproute2, and root or user namespaces.
@@ -24,7 +24,7 @@ from typing import NamedTuple
 sys.dont_write_bytecode = True
 
 from network import HOSTS, LINK_SYNTAX, UNLIMITED, Link, Network, address, enter, on
-from systems import PATIENCE, Etcd, Raft, System, binary, wait_until
+from systems import PATIENCE, Raft, RedisClient, binary, wait_until
 
 LINKS = {
     "lan": Link(1, 200, 10),
@@ -102,17 +102,17 @@ def reference(network: Network, link: Link, seconds: float) -> Tcp:
             sleep(seconds)
         runs.append(tcp)
         sleep(link.buffer / 1e3)
-        # CUBIC sometimes leaves slow start far too early, which would flatter both systems.
+        # CUBIC sometimes leaves slow start far too early, which would flatter `raft`.
         if link.loss or tcp.rate() > link.bytes_per_second / 4:
             break
     return max(runs, key=Tcp.rate)
 
 
-def write(cluster: System, host: int, key: bytes, value: bytes, pause: float, latencies: list[float], stop: Event) -> None:
+def write(host: int, key: bytes, value: bytes, pause: float, latencies: list[float], stop: Event) -> None:
     """Repeats a write. Its latency includes the attempts that failed."""
     start = monotonic()
     while not stop.is_set():
-        with suppress(OSError), closing(cluster.client(host)) as client:
+        with suppress(OSError), closing(RedisClient(host)) as client:
             while not stop.is_set():
                 client.put(key, value)
                 latencies.append(monotonic() - start)
@@ -122,14 +122,14 @@ def write(cluster: System, host: int, key: bytes, value: bytes, pause: float, la
 
 
 @contextmanager
-def bulk_writes(cluster: System, leader: int, link: Link, delay_ms: float) -> Iterator[list[float]]:
+def bulk_writes(leader: int, link: Link, delay_ms: float) -> Iterator[list[float]]:
     """Keeps twice as much in flight as the link carries in a round trip plus the delay."""
     clients = max(4, round(2 * link.bytes_per_second * (link.rtt + delay_ms) / 1e3 / len(VALUE)))
     latencies: list[float] = []
 
     def start(stop: Event) -> None:
         for n in range(clients):
-            Thread(target=write, args=[cluster, leader, b"%d" % n, VALUE, 0, latencies, stop], daemon=True).start()
+            Thread(target=write, args=[leader, b"%d" % n, VALUE, 0, latencies, stop], daemon=True).start()
 
     with background(start):
         yield latencies
@@ -143,7 +143,7 @@ class Stability:
         self.leases: list[bool] = []
 
     @contextmanager
-    def watch(self, cluster: System, leader: int) -> Iterator[None]:
+    def watch(self, cluster: Raft, leader: int) -> Iterator[None]:
         def sample(stop: Event) -> None:
             while not stop.wait(0.1):
                 has_lease = False
@@ -160,7 +160,7 @@ class Stability:
         return 100 * self.leases.count(False) / max(1, len(self.leases))
 
 
-def bulk(network: Network, cluster: System, link: Link, seconds: float, stability: Stability) -> float:
+def bulk(network: Network, cluster: Raft, link: Link, seconds: float, stability: Stability) -> float:
     """Committed bytes per second, times two, because the uplink carries each value to two followers."""
     network.set(link)
     with cluster.running():
@@ -170,14 +170,14 @@ def bulk(network: Network, cluster: System, link: Link, seconds: float, stabilit
             return sum(network.delivered(host, source=leader) for host in HOSTS)
 
         before, start = received(), monotonic()
-        with stability.watch(cluster, leader), bulk_writes(cluster, leader, link, 20) as writes:
+        with stability.watch(cluster, leader), bulk_writes(leader, link, 20) as writes:
             sleep(seconds)
             # A commit needs only one follower, so a leader that starves the other must not count double.
             return min(2 * len(writes) * len(VALUE), received() - before) / (monotonic() - start)
 
 
 def catch_up(
-    network: Network, cluster: System, link: Link, seconds: float, stability: Stability, values: int
+    network: Network, cluster: Raft, link: Link, seconds: float, stability: Stability, values: int
 ) -> tuple[float, float, float]:
     """Returns the follower's bytes per second, the bytes received per byte stored, and the median small write in ms."""
     network.set(UNLIMITED)
@@ -186,7 +186,7 @@ def catch_up(
         follower = leader % 3 + 1
         network.set(UNLIMITED, isolated=follower)
         first, reconnect_at = cluster.last_index(follower), monotonic() + 2
-        with closing(cluster.client(leader)) as client:
+        with closing(RedisClient(leader)) as client:
             for n in range(values):
                 client.put(b"%d" % n, VALUE)
         # The status may be a moment older than the last reply.
@@ -199,7 +199,7 @@ def catch_up(
         wait_until("the follower receives a packet", lambda: network.delivered(follower) > before)
         start = monotonic()
         latencies: list[float] = []
-        small_writes = partial(write, cluster, leader, b"small", b"1", 0.05, latencies)
+        small_writes = partial(write, leader, b"small", b"1", 0.05, latencies)
         with stability.watch(cluster, leader), background(small_writes):
             while (index := cluster.last_index(follower)) < last and monotonic() < start + 1.5 * seconds:
                 sleep(0.03)
@@ -220,10 +220,10 @@ def mbit(rate: float) -> str:
     return f"{rate * 8 / 1e6:.1f}"
 
 
-def speed(network: Network, links: list[Link], seconds: float, systems: list[Callable[[], System]]) -> Iterator[str]:
+def speed(network: Network, links: list[Link], seconds: float, system: Callable[[], Raft]) -> Iterator[str]:
     """Prints the table, and yields the requirements that `raft` misses."""
-    row("link", "TCP, Mbit/s", "system", "bulk writes", "catch-up", "bytes received", "small write, ms", "elections", "no lease")
-    print("|---|--:|---|--:|--:|--:|--:|--:|--:|")
+    row("link", "TCP, Mbit/s", "bulk writes", "catch-up", "bytes received", "small write, ms", "elections", "no lease")
+    print("|---|--:|--:|--:|--:|--:|--:|--:|")
     for link in links:
         runs = range(RUNS_WITH_LOSS if link.loss else 1)
         references = [reference(network, link, seconds) for _ in runs]
@@ -232,27 +232,23 @@ def speed(network: Network, links: list[Link], seconds: float, systems: list[Cal
         values = max(5, round(min(MAX_BACKLOG, 0.6 * seconds * tcp_rate) / len(VALUE)))
         # For transfers of one size, the harmonic mean is the total size over the total time.
         tcp_catch_up = statistics.harmonic_mean([tcp.rate(values * len(VALUE)) for tcp in references])
-        for system in systems:
-            clusters, stability = [system() for _ in runs], Stability()
-            writes = statistics.mean(bulk(network, it, link, seconds, stability) for it in clusters) / tcp_rate
-            rates, all_copies, latencies = zip(*(catch_up(network, system(), link, seconds, stability, values) for _ in runs))
-            rate = statistics.harmonic_mean(rates) / tcp_catch_up
-            cluster, copies, latency = clusters[0], max(all_copies), max(latencies) - link.rtt
-            figures = (f"{writes:.2f}", f"{rate:.2f}", f"{copies:.2f}", f"{latency:.0f}", stability.elections)
-            if not isinstance(cluster, Raft):
-                row("", "", cluster.name, *figures, "")
-                continue
-            row(link, mbit(tcp_rate), cluster.name, *figures, f"{stability.percent_without_lease():.0f} %")
-            least = 0.8 if "--tcp" in cluster.options else 0.7
-            required = {
-                f"bulk writes reach {least} of TCP's rate": writes >= least,
-                "a catch-up reaches 0.5 of TCP's rate": rate >= 0.5,
-                "a follower receives at most 1.1 bytes per byte of backlog": copies <= 1.1,
-                "a small write takes at most 80 ms above the round trip": latency <= 80,
-                "there is no election": stability.elections == 0,
-                "the leader keeps its lease": all(stability.leases),
-            }
-            yield from (f"{link}: {text}" for text, is_met in required.items() if not is_met)
+        clusters, stability = [system() for _ in runs], Stability()
+        writes = statistics.mean(bulk(network, it, link, seconds, stability) for it in clusters) / tcp_rate
+        rates, all_copies, latencies = zip(*(catch_up(network, system(), link, seconds, stability, values) for _ in runs))
+        rate = statistics.harmonic_mean(rates) / tcp_catch_up
+        cluster, copies, latency = clusters[0], max(all_copies), max(latencies) - link.rtt
+        figures = (f"{writes:.2f}", f"{rate:.2f}", f"{copies:.2f}", f"{latency:.0f}", stability.elections)
+        row(link, mbit(tcp_rate), *figures, f"{stability.percent_without_lease():.0f} %")
+        least = 0.8 if "--tcp" in cluster.options else 0.7
+        required = {
+            f"bulk writes reach {least} of TCP's rate": writes >= least,
+            "a catch-up reaches 0.5 of TCP's rate": rate >= 0.5,
+            "a follower receives at most 1.1 bytes per byte of backlog": copies <= 1.1,
+            "a small write takes at most 80 ms above the round trip": latency <= 80,
+            "there is no election": stability.elections == 0,
+            "the leader keeps its lease": all(stability.leases),
+        }
+        yield from (f"{link}: {text}" for text, is_met in required.items() if not is_met)
 
 
 def fairness(network: Network, links: list[Link], seconds: float, program: str) -> Iterator[str]:
@@ -270,7 +266,7 @@ def fairness(network: Network, links: list[Link], seconds: float, program: str) 
             with stability.watch(cluster, leader), tcp_transfer(leader, followers[0]):
                 # TCP fills the buffer first. Then the rates get some time to converge.
                 sleep(seconds / 8)
-                with bulk_writes(cluster, leader, link, 20 + link.buffer):
+                with bulk_writes(leader, link, 20 + link.buffer):
                     sleep(seconds / 4)
                     before = [network.delivered(*flow) for flow in flows]
                     sleep(seconds)
@@ -292,7 +288,6 @@ def main() -> None:
     parser.add_argument("table", choices=["speed", "fairness"])
     parser.add_argument("links", nargs="*", type=link, metavar="LINK", help=f"{', '.join(LINKS)}, or {LINK_SYNTAX} with times in ms")
     parser.add_argument("--seconds", type=float, help="of each measurement (default: 8 for speed, 20 for fairness)")
-    parser.add_argument("--no-etcd", action="store_true", help="measure only the speed of raft")
     parser.add_argument("--tcp", action="store_true", help="measure the speed of raft --tcp, with its UDP blocked")
     parser.add_argument("--check", action="store_true", help="fail if raft misses a required figure")
     options = parser.parse_intermixed_args()
@@ -301,14 +296,12 @@ def main() -> None:
     if options.tcp and options.table != "speed":
         parser.error("--tcp applies only to speed")
     program = binary("RAFT", "release")
-    etcd = ["etcd"] if options.table == "speed" and not options.no_etcd else []
-    enter(*etcd)
+    enter()
     network, raft_options = Network(), ["--tcp"] if options.tcp else []
     if options.tcp:
         network.block_udp()
     if options.table == "speed":
-        systems: list[Callable[[], System]] = [partial(Raft, program, *raft_options), *(partial(Etcd, name) for name in etcd)]
-        missed = list(speed(network, options.links or list(LINKS.values()), options.seconds or 8, systems))
+        missed = list(speed(network, options.links or list(LINKS.values()), options.seconds or 8, partial(Raft, program, *raft_options)))
     else:
         missed = list(fairness(network, options.links or SHARED_LINKS, options.seconds or 20, program))
     if options.check and missed:
