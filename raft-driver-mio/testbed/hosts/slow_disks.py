@@ -28,9 +28,9 @@ from pathlib import Path
 from typing import Any, NamedTuple, Self
 
 sys.dont_write_bytecode = True
-sys.path.append(str(Path(__file__).resolve().parents[3] / ".ci"))
+sys.path.append(str(Path(__file__).resolve().parents[1]))
 
-from processes import ROOT, Cluster, etcd_arguments
+from harness.processes import ROOT, Cluster, etcd_arguments
 
 NODES = (1, 2, 3)
 HOST = "127.0.0.1"

@@ -12,10 +12,10 @@ from contextlib import AbstractContextManager, closing, suppress
 from pathlib import Path
 from typing import Any
 
-sys.path.append(str(Path(__file__).resolve().parents[3] / ".ci"))
+sys.path.append(str(Path(__file__).resolve().parents[1]))
 
+from harness.processes import ROOT, Cluster, build
 from network import HOSTS, SCRATCH, address, on
-from processes import ROOT, Cluster, build
 
 PEER_PORT, CLIENT_PORT, HTTP_PORT = 7400, 7401, 7402
 # In seconds.

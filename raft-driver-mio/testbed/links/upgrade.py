@@ -17,10 +17,10 @@ from pathlib import Path
 from threading import Event
 
 sys.dont_write_bytecode = True
-sys.path.append(str(Path(__file__).resolve().parents[3] / ".ci"))
+sys.path.append(str(Path(__file__).resolve().parents[1]))
 
+from harness.processes import ENVIRONMENT, released
 from network import HOSTS, LINK_SYNTAX, Link, Network, enter
-from processes import ENVIRONMENT, released
 from systems import PATIENCE, Raft, RedisClient, binary, wait_until
 
 # The rounds of writes that a stopped node misses.

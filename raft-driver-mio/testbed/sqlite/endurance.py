@@ -27,7 +27,7 @@ from service import NODES, Service, build
 from shop import SERIES, Shop
 
 # isort: split
-from members import require
+from harness.members import require
 
 MIB = 1 << 20
 DISK = 256 * MIB

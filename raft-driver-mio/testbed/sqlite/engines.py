@@ -17,8 +17,8 @@ from service import NODES, Service, build, cargo, generate
 from shop import Shop, check_rows
 
 # isort: split
-from members import require, wait_until
-from processes import ROOT
+from harness.members import require, wait_until
+from harness.processes import ROOT
 
 # This release of libsqlite3-sys contains the amalgamation of SQLite 3.55.0.
 NEWER = "0.41.0"

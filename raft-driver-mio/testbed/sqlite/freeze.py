@@ -17,8 +17,8 @@ sys.dont_write_bytecode = True
 from service import NODES, Failed, Service, build
 
 # isort: split
-from members import require, wait_until
-from processes import ROOT, released
+from harness.members import require, wait_until
+from harness.processes import ROOT, released
 
 FREEZE = runpy.run_path(str(ROOT / ".ci/freeze"))
 SCHEMA = """CREATE TABLE notes(name TEXT UNIQUE, value); CREATE VIRTUAL TABLE search USING fts5(body);

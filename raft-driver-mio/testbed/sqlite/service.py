@@ -13,10 +13,10 @@ from typing import Any
 
 HERE = Path(__file__).resolve().parent
 sys.dont_write_bytecode = True
-sys.path.append(str(HERE.parents[2] / ".ci"))
+sys.path.append(str(HERE.parent))
 
-from members import PATIENCE, require, wait_until
-from processes import ROOT, TARGET, Cluster
+from harness.members import PATIENCE, require, wait_until
+from harness.processes import ROOT, TARGET, Cluster
 
 NODES = (1, 2, 3)
 MANIFEST = """

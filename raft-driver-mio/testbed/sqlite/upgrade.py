@@ -16,8 +16,8 @@ from service import NODES, Service, build
 from shop import Shop
 
 # isort: split
-from members import require
-from processes import released
+from harness.members import require
+from harness.processes import released
 
 
 @contextmanager

@@ -8,7 +8,7 @@ import subprocess
 import time
 from collections.abc import Callable
 
-from processes import Cluster
+from .processes import Cluster
 
 # In seconds. No machine that works takes so long.
 PATIENCE = 120
