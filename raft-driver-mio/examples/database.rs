@@ -61,11 +61,18 @@ impl Visits {
     }
 }
 
+#[derive(Clone, Debug, serde::Serialize, serde::Deserialize)]
+pub(crate) enum Command {
+    /// An earlier version of this program stored only the page. Omit the attribute in a new program.
+    #[serde(untagged)]
+    Visit(String),
+}
+
 impl Database for Visits {
-    type Command = String;
+    type Command = Command;
     type Answer = u64;
 
-    fn apply(&mut self, page: String, _: &At) -> io::Result<u64> {
+    fn apply(&mut self, Command::Visit(page): Command, _: &At) -> io::Result<u64> {
         attempt(|| {
             let batch = self.take_batch()?;
             let mut visits = self.batch.insert(batch).open_table(VISITS)?;
@@ -212,7 +219,7 @@ pub(crate) fn run(id: u64, base_port: u16) -> Result<(), Box<dyn Error>> {
     println!("type the name of a page");
     for page in std::io::stdin().lines() {
         let page = page?;
-        match visits.propose(page.clone()) {
+        match visits.propose(Command::Visit(page.clone())) {
             // This says why, for example that the database belongs to another cluster.
             Err(CommandError::Refused(Refusal::Stopped)) => return Ok(visits.join()?),
             count => println!("{page} has {} visits", count?),

@@ -18,16 +18,23 @@ type Network = VecDeque<(NodeId, Input)>;
 
 const IDS: [NodeId; 3] = [NodeId(1), NodeId(2), NodeId(3)];
 
+#[derive(Clone, Default, serde::Serialize, serde::Deserialize)]
+struct Sum {
+    total: u64,
+}
+
 #[derive(Clone, serde::Serialize, serde::Deserialize)]
-struct Sum(u64);
+enum Command {
+    Add(u64),
+}
 
 impl StateMachine for Sum {
-    type Command = u64;
+    type Command = Command;
     type Answer = u64;
 
-    fn apply(&mut self, number: u64, _: &At) -> u64 {
-        self.0 += number;
-        self.0
+    fn apply(&mut self, Command::Add(number): Command, _: &At) -> u64 {
+        self.total += number;
+        self.total
     }
 }
 
@@ -39,7 +46,7 @@ fn open(folder: &Path, id: NodeId, now: Duration) -> Result<Inline<Sum>> {
     settings.peers = IDS.map(|id| (id, id.to_string())).into();
     let dir = StateDir::create(&folder.join(id.to_string()))?;
     let rng = Box::new(rand_core::UnwrapErr(getrandom::SysRng));
-    Ok(Inline::open(settings, dir, Sum(0), rng, now)?)
+    Ok(Inline::open(settings, dir, Sum::default(), rng, now)?)
 }
 
 /// Executes the member's outputs, and returns how long it may sleep. Call it after each input.
@@ -144,9 +151,9 @@ fn main() -> Result {
     }
     let leader = cluster.until(IDS[0], |it| it.member().view().leader)?;
     let (follower, now) = (NodeId(leader.0 % 3 + 1), cluster.now);
-    cluster.member(follower)?.propose(&5, now)?;
+    cluster.member(follower)?.propose(&Command::Add(5), now)?;
     cluster.until(leader, |it| {
-        (it.machine().state().ok()?.0 == 5).then_some(())
+        (it.machine().state().ok()?.total == 5).then_some(())
     })?;
     cluster.crash(leader);
     println!("the leader has added 5, and crashes before it responds to the follower");
@@ -155,14 +162,14 @@ fn main() -> Result {
     let (_, result) = cluster.until(follower, Inline::next_answer)?;
     println!("the follower gets the result {}", result?);
     let now = cluster.now;
-    cluster.member(follower)?.propose(&2, now)?;
+    cluster.member(follower)?.propose(&Command::Add(2), now)?;
     let (_, result) = cluster.until(follower, Inline::next_answer)?;
     println!("it adds 2, and gets {}", result?);
 
     cluster.start(folder.path(), leader)?;
     let now = cluster.now;
     cluster.member(leader)?.begin_read(now);
-    let sum = cluster.until(leader, |it| Some(it.next_read()?.1.map(|sum| sum.0)))?;
+    let sum = cluster.until(leader, |it| Some(it.next_read()?.1.map(|sum| sum.total)))?;
     println!("the old leader restarts, and reads {}", sum?);
     Ok(())
 }

@@ -20,6 +20,7 @@ use raft_driver_mio::{Settings, Start, replicate};
 use tempfile::TempDir;
 
 use crate::common::Ports;
+use database::Command::Visit;
 
 /// Passes the example's name and the node id to a member process.
 const MEMBER: &str = "TEST_MEMBER";
@@ -165,8 +166,8 @@ fn open(place: &mut Place) -> database::Visits {
 #[test]
 #[ignore = "slow: .ci/run runs it"]
 fn the_example_keeps_the_rules_of_a_database_in_ci() {
-    let page = |random: &mut raft_driver_sim::Random| format!("page {}", random.below(5));
-    raft_driver_sim::check_database(open, page, 0..1).expect("no broken rule");
+    let visit = |it: &mut raft_driver_sim::Random| Visit(format!("page {}", it.below(5)));
+    raft_driver_sim::check_database(open, visit, 0..1).expect("no broken rule");
 }
 
 #[test]
@@ -190,7 +191,9 @@ fn a_member_keeps_no_copy_of_its_database() {
         version: 1,
     };
     let mut initial = open(&mut place);
-    initial.apply("x".repeat(10 * PAGE), &at).expect("a disk");
+    initial
+        .apply(Visit("x".repeat(10 * PAGE)), &at)
+        .expect("a disk");
     initial.commit(&BTreeMap::new()).expect("a disk");
     let visits = replicate(settings, OnDisk::new(initial)).expect("a member");
     let sizes = |folder| {
@@ -199,7 +202,7 @@ fn a_member_keeps_no_copy_of_its_database() {
             .filter_map(|it| Some(it.metadata().ok()?.len()))
             .collect::<Vec<_>>()
     };
-    let mut pages = (0..).map(|page| format!("{page:0PAGE$}"));
+    let mut pages = (0..).map(|page| Visit(format!("{page:0PAGE$}")));
     while sizes("snapshots").iter().all(|size| *size == 0) {
         visits
             .propose(pages.next().expect("a page"))
