@@ -14,6 +14,8 @@ use crate::input::{self, address, path};
 use crate::{NodeId, Settings, SettingsError, Start, duration};
 
 const DEFAULT_CLUSTER: &str = "raft";
+const NO_PEERS: &str =
+    "missing: list the members as ID=HOST:PORT, or set RAFT_ALONE=true and RAFT_LISTEN";
 
 /// The names in the remedies of [`SettingsError`], and the variables that set them.
 const NAMES: [(&str, &str); 9] = [
@@ -117,7 +119,10 @@ impl Variables {
         let missing = format!(
             "missing: set it to ADDRESS:PORT, or list node {id} with an IP address in RAFT_PEER"
         );
-        let listen = listen.ok_or_else(|| invalid(name, missing))?;
+        let listen = listen.ok_or_else(|| match peers {
+            [] => invalid("RAFT_PEER", NO_PEERS),
+            _ => invalid(name, missing),
+        })?;
         let unknown = format!("the interface of {listen} does not exist: name one of this host");
         listen.resolve().ok_or_else(|| invalid(name, unknown))
     }
@@ -278,6 +283,7 @@ mod tests {
             ("LISTEN= ID=3", "list node 3"),
             ("LISTEN=7400", "use ADDRESS:PORT"),
             ("LISTEN=0.0.0.0:1", "RAFT_KEY_FILE"),
+            ("PEER=", "list the members"),
             ("PEER=host", "use ID=HOST:PORT"),
             ("PEER=2=a:1,3=a:1", "give each its own"),
             ("PEER=1=127.0.0.1:1", "RAFT_ALONE"),
