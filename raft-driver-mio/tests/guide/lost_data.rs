@@ -4,7 +4,8 @@ use std::collections::BTreeMap;
 use std::net::UdpSocket;
 
 use raft_driver_mio::{
-    At, Condition, Handle, NodeId, Settings, Start, StateMachine, Work, replicate, restore,
+    At, Condition, Handle, NodeId, Replicated, Settings, Start, StateMachine, Work, replicate,
+    restore,
 };
 
 use super::upgrades::{Original, Visit};
@@ -54,10 +55,21 @@ fn reports(node: &Handle) -> bool {
         .contains(&Condition::DataLeftBehind)
 }
 
+fn backup_warns(node: &Replicated<impl Storage>) -> bool {
+    let dir = directory();
+    let path = dir.path().join("log");
+    let log = tracing_subscriber::fmt().with_writer(std::fs::File::create(&path).unwrap());
+    let backup = || node.backup(dir.path().join("backup"));
+    tracing::subscriber::with_default(log.finish(), backup).unwrap();
+    let log = std::fs::read_to_string(path).unwrap();
+    log.contains("backup_lacks_data")
+}
+
 #[track_caller]
-fn stop(node: &Handle, is_reported: bool) {
+fn stop(node: &Replicated<impl Storage>, is_reported: bool) {
     wait_until("the node is ready", || node.latest().is_ready());
     assert_eq!(reports(node), is_reported);
+    assert_eq!(backup_warns(node), is_reported);
     node.shutdown(Work::Ended);
     node.join().unwrap();
 }
