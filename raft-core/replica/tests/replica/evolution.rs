@@ -104,6 +104,14 @@ types! {
     struct Triple(u64, u64, #[serde(default = "limit")] u64);
     struct Process { #[serde(skip_deserializing, default = "limit")] id: u64 }
     struct Chain { next: Option<Box<Chain>> }
+    #[serde(tag = "type")] enum Tagged { #[default] Free, Paid { seats: u64 } }
+    struct TaggedCache { all: Vec<Tagged>, #[serde(skip_deserializing)] latest: Tagged }
+    #[serde(untagged)] enum Memo { #[default] None, Hit { sum: u64 }, Miss { is_stale: bool } }
+    struct UntaggedCache { #[serde(skip_deserializing, default = "miss")] memo: Memo }
+    struct ListCache { #[serde(skip_deserializing, default = "ones")] recent: Vec<u64> }
+    #[serde(tag = "type")] enum Peer { #[default] None, Host { ip: std::net::IpAddr } }
+    struct Started { peer: Peer, #[serde(skip_deserializing, default = "limit")] pid: u64 }
+    struct Retiring { id: u64, #[serde(default)] retired: u64 }
     enum Plan { #[default] Free, Paid }
     enum Reversed { Paid, #[default] Free }
     enum AliasedPlan { #[default] Free, #[serde(alias = "Paid")] Premium }
@@ -114,6 +122,14 @@ types! {
 
 fn limit() -> u64 {
     100
+}
+
+fn miss() -> Memo {
+    Memo::Miss { is_stale: true }
+}
+
+fn ones() -> Vec<u64> {
+    vec![1]
 }
 
 fn user() -> User {
@@ -201,10 +217,46 @@ fn a_cache_may_be_dropped() {
 }
 
 #[test]
-fn a_newer_binary_may_add_a_field_but_not_rename_one() {
+fn the_default_of_a_cache_may_look_like_a_loss() {
+    let latest = Tagged::Paid { seats: 3 };
+    let all = vec![latest.clone()];
+    let caches = (
+        TaggedCache { all, latest },
+        UntaggedCache {
+            memo: Memo::Hit { sum: 5 },
+        },
+        ListCache { recent: vec![1; 3] },
+    );
+    load::<(TaggedCache, UntaggedCache, ListCache), 1>(
+        State {
+            it: caches,
+            form: None,
+        },
+        Quiet,
+    );
+}
+
+/// Each pair stands for one state in two processes.
+#[test]
+fn the_summary_ignores_what_depends_on_the_process() {
+    fn assert_equal(states: [impl Value; 2]) {
+        let [old, new] = states.map(|it| Replica::open(State::<_> { it, form: None }).unwrap());
+        assert_eq!(new.changed_fields(&old.summary().unwrap()), [""; 0]);
+    }
+    // Serde reads this only in the tree form.
+    let peer = || Peer::Host {
+        ip: [10, 0, 0, 1].into(),
+    };
+    assert_equal([7, limit()].map(|pid| Started { peer: peer(), pid }));
+    // These are the items of a hash set.
+    assert_equal(["read,write", "write,read"].map(String::from));
+}
+
+#[test]
+fn a_newer_binary_may_add_a_field_and_drop_another() {
     for form in FORMS {
         load::<Id, 2>(State { it: user(), form }, Quiet);
-        load::<Renamed, 2>(State { it: user(), form }, Found("it.full_name"));
+        load::<Retiring, 2>(State { it: user(), form }, Quiet);
     }
 }
 

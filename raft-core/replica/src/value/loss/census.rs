@@ -57,6 +57,8 @@ pub(super) struct Counts {
     pub(super) free_text: Option<Range<u64>>,
     /// The place of the first scalar or key, or in the tree form of the first text. Replacing it shows whether the type reads the field.
     pub(super) sample: Option<Range<u64>>,
+    /// Where the first value begins.
+    pub(super) start: Option<u64>,
 }
 
 /// How often each byte other than zero occurs in values. Neither a wider number nor `serde_bytes` changes that.
@@ -257,6 +259,9 @@ impl<'a> Counter<'a> {
         }
         self.open.push(around);
         let counts = &mut self.census.0[field].counts;
+        if !is_key {
+            counts.start.get_or_insert(start);
+        }
         match token {
             Token::Integer(number) => counts.add_number(&number.to_le_bytes()),
             Token::Bytes(bytes) => counts.add_number(bytes),

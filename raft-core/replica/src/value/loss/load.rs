@@ -14,9 +14,12 @@ use crate::value::state::Form;
 
 /// How many fields with an unknown variant are tested. Each test decodes the whole image, once or twice.
 const MAX_TRIALS: usize = 4;
+/// In the plain form, this wraps the value after it in so many lists that a type refuses it, unless it does not read that value.
+const WRAPPER: &[u8] = &[0x91; 8];
 
 impl InMemory<'_> {
-    /// The fields whose stored values this state lacks. An image that `is_newer` than this binary may have additional fields.
+    /// The fields whose stored values this state lacks. An image that `is_newer` than this binary may have other fields: its writer may
+    /// have added one and dropped another, which looks like a rename.
     pub(crate) fn lost_fields(
         self,
         (image, tally): (Reopen<'_>, Tally),
@@ -42,25 +45,34 @@ impl InMemory<'_> {
         } else {
             SENTINEL_NUMBER
         };
+        // The tree form is written only for a state that reads back completely, which has no cache.
+        let is_in_cache = |index: usize| match stored.0[index].counts.start {
+            Some(at) if index != ROOT && !tally.is_tree => self.accepts(image, &(at..at), WRAPPER),
+            _ => Ok(false),
+        };
         for index in fields.clone() {
             let parent = stored.0[index].parent;
-            let may_lack_fields = || is_newer || both.is_flattened(parent, &names);
-            if both.is_ignored(index, &names) && (both.new_fields(parent) > 0 || !may_lack_fields())
-            {
-                // An alias refuses a wrong value. After the first loss, the alarm is right anyway.
-                if let Some(place) = both.possible_alias(index).filter(|_| lost.is_empty())
-                    && !self.accepts(image, &place, wrong_value)?
-                {
+            let is_missing = !is_newer
+                && both.is_ignored(index, &names)
+                && (both.new_fields(parent) > 0 || !both.is_flattened(parent, &names));
+            if !is_missing && !both.is_rounded(index) && !both.lacks_duplicates(index) {
+                continue;
+            }
+            // After the first loss, the alarm is right anyway.
+            if lost.is_empty() {
+                let is_alias = match both.possible_alias(index).filter(|_| is_missing) {
+                    // An alias refuses a wrong value.
+                    Some(place) => !self.accepts(image, &place, wrong_value)?,
+                    None => false,
+                };
+                if is_alias || is_in_cache(if is_missing { parent } else { index })? {
                     continue;
                 }
-                lost.push(if both.may_be_map(parent) {
-                    parent
-                } else {
-                    index
-                });
-            } else if both.is_rounded(index) || both.lacks_duplicates(index) {
-                lost.push(index);
             }
+            lost.push(match is_missing && both.may_be_map(parent) {
+                true => parent,
+                false => index,
+            });
         }
         for (index, place) in fields
             .filter_map(|it| Some((it, both.unknown_variant(it)?)))

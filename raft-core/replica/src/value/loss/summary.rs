@@ -50,9 +50,9 @@ impl Write for Bounded {
     }
 }
 
-fn encode(state: InMemory<'_>, form: Form, limit: u64) -> io::Result<Vec<u8>> {
+fn encode(state: InMemory<'_>, limit: u64) -> io::Result<Vec<u8>> {
     let mut image = Bounded(Vec::new(), limit);
-    state.0.write(form, &mut image).map(|()| image.0)
+    state.0.write(Form::Plain, &mut image).map(|()| image.0)
 }
 
 impl Summary {
@@ -60,7 +60,7 @@ impl Summary {
     pub(crate) fn of(state: InMemory<'_>, limit: u64) -> io::Result<Summary> {
         // Only this pass has a limit on its recursion.
         let names = state.0.names(limit)?;
-        encode(state, Form::Plain, limit)?;
+        encode(state, limit)?;
         // A tuple struct may have gained an element with a default.
         let tuples = names.tuples.0.iter().copied().fold(0, mix);
         let census = Census::of(state, &names, Form::Plain)?;
@@ -92,7 +92,8 @@ impl Summary {
                     .fold(children, mix),
                 is_empty: [counts.numbers, counts.texts] == [0; 2] && field.children.is_empty(),
                 numbers: mix(counts.numbers, counts.maps),
-                texts: mix(counts.texts, counts.keys),
+                // The order of the bytes does not count, because a text may list the items of a hash set.
+                texts: counts.bytes.0.into_iter().fold(counts.keys, mix),
             };
             fields.insert(way, sums);
         }
@@ -130,11 +131,11 @@ impl Summary {
         if changed.is_empty() {
             return Ok(Vec::new());
         }
-        // The content of a cache depends on its process. So a field counts only if it reads back, and depends on the stored value.
-        let image = encode(state, Form::Plain, limit)?;
+        // The content of a cache depends on its process. So a field counts only if it reads back, and depends on the stored value. No
+        // trial can show that for a state that reads back only in the tree form, so this fails then.
+        let image = encode(state, limit)?;
         let summarize = |copy: Box<dyn State>| Summary::of(InMemory(&*copy), limit);
-        let as_tree = |_| state.0.read(&mut &*encode(state, Form::Tree, 4 * limit)?);
-        let copy = summarize(state.0.read(&mut &*image).or_else(as_tree)?)?;
+        let copy = summarize(state.0.read(&mut &*image)?)?;
         changed.retain(|(way, _)| copy.values(**way) == now.values(**way));
         let values_after_trial = |way, place: Range<u64>| {
             let (head, tail) = (
