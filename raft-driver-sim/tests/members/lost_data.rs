@@ -22,6 +22,8 @@ const LOG_LIMIT: u64 = 64 << 10;
 const STORED: usize = 150_000;
 /// Appending this much empties the text instead.
 const CLEAR: usize = usize::MAX;
+/// Preserving the files takes fewer calls of the file system.
+const MAX_COPY_STEPS: u64 = 40;
 
 #[derive(Clone, Copy, PartialEq)]
 enum Release {
@@ -230,17 +232,52 @@ fn the_files_are_kept_before_a_snapshot_is_installed() {
 }
 
 #[test]
+fn a_download_waits_for_the_check_of_the_replay_across_a_leader_change() {
+    let mut site = Site::after(Release::Original, 1);
+    site.0.admin(C, Admin::ShutDown(Work::Ended));
+    site.0.run_for(TIMEOUT).unwrap();
+    (0..20).for_each(|_| assert!(site.append(0, 20_000)));
+    site.compact(&[A, B]);
+    RELEASE.set(Release::EditedApply);
+    site.0.start(C);
+    site.0.set_stalled(C, Lane::Apply, true);
+    site.0.run_for(TIMEOUT).unwrap();
+    lead(&mut site.0, B);
+    site.0.run_for(TIMEOUT).unwrap();
+    site.0.set_stalled(C, Lane::Apply, false);
+    assert_eq!(site.0.read(C, TIMEOUT).unwrap().old, "aa");
+    assert_eq!((site.reports()[2], site.copies()), (true, [0, 0, 1]));
+    assert_eq!(site.recover(C), "aa");
+}
+
+#[test]
+fn the_copy_of_a_failed_snapshot_is_renewed_after_a_rollback_has_stored_more() {
+    let mut site = Site::after(Release::RenamedField, 1);
+    let before = site.snapshot(C);
+    let after_copy = Moment::InJob(Lane::Image, MAX_COPY_STEPS);
+    site.0.crash_at(C, after_copy, Crash::Kill);
+    site.compact(&[C]);
+    site.0.start(C);
+    assert_eq!((site.copies()[2], site.snapshot(C)), (1, before));
+    site.ship(Release::Original);
+    assert!(site.append(5, 0));
+    site.ship(Release::RenamedField);
+    site.compact(&[C]);
+    assert!(site.snapshot(C) > before);
+    assert_eq!(site.recover(C).len(), 7);
+}
+
+#[test]
 #[ignore = "slow: .ci/run runs it"]
 fn a_crash_at_any_step_loses_neither_the_copy_nor_the_report_in_ci() {
-    const MAX_STEPS: u64 = 40;
     for crash in [Crash::Kill, Crash::TornPowerCut] {
-        for step in 0..=MAX_STEPS {
+        for step in 0..=MAX_COPY_STEPS {
             let mut site = Site::after(Release::RenamedField, 1);
             site.0.crash_at(B, Moment::InJob(Lane::Image, step), crash);
             site.compact(&[B]);
             assert!(site.0.view(B).is_none());
             assert!(
-                step < MAX_STEPS || site.copies() == [0, 1, 0],
+                step < MAX_COPY_STEPS || site.copies() == [0, 1, 0],
                 "the copy has more steps"
             );
             site.0.start(B);

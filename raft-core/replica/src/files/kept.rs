@@ -121,6 +121,9 @@ pub(crate) fn record(dir: &dyn Dir, loss: &Loss) -> io::Result<()> {
 }
 
 /// Puts a loss on record, and preserves the snapshots and the log unless it already has a copy. `floor` bytes stay free.
+///
+/// If an earlier snapshot has failed after its copy was made, the log has grown since, perhaps under a rollback that stored more of the
+/// data. The originals are still in place then, so that copy is replaced.
 pub(crate) fn preserve(
     dir: &Arc<dyn Dir>,
     loss: &Loss,
@@ -135,10 +138,16 @@ pub(crate) fn preserve(
             copies.push(other);
         }
     }
-    if copies.contains(folder) || copies.len() >= MAX_COPIES_PER_REASON {
-        return Ok(());
+    let copied = || log_end::read_in(&**dir, &format!("{folder}/{}", log_end::NAME));
+    match copies.contains(folder) {
+        true if copied().is_ok_and(|it| it.is_some_and(|(end, _)| end >= extent.end)) => {
+            return Ok(());
+        }
+        false if copies.len() >= MAX_COPIES_PER_REASON => return Ok(()),
+        // This frees the space of an interrupted attempt.
+        false => delete_copy(&**dir, folder)?,
+        true => {}
     }
-    delete_copy(&**dir, folder)?;
     // Until the loss is on record, a rollback ends the report.
     let needed = floor.saturating_add(extent.end.1);
     if dir.free()? < needed {
@@ -147,10 +156,14 @@ pub(crate) fn preserve(
             format!("that needs {needed} bytes of free space"),
         ));
     }
-    record(&**dir, loss)?;
+    give_up(&**dir, loss)?;
     Copier { dir, folder, floor }
         .copy_all(extent)
         .inspect_err(|_| drop(delete_copy(&**dir, folder)))
+}
+
+pub(crate) fn has_copy(dir: &dyn Dir, loss: &Loss) -> bool {
+    has(dir, &loss.folder(), state_file::NAME).unwrap_or(false)
 }
 
 /// Puts a loss on record without its files.

@@ -29,9 +29,13 @@ pub(super) fn encode((segment, length): End, commit: LogPosition) -> Vec<u8> {
 }
 
 pub(crate) fn read(dir: &dyn Dir) -> Result<Option<(End, LogPosition)>, StoreError> {
-    let bytes = match dir.open(NAME).and_then(|file| read_part(file, 0, 36)) {
+    read_in(dir, NAME)
+}
+
+pub(super) fn read_in(dir: &dyn Dir, name: &str) -> Result<Option<(End, LogPosition)>, StoreError> {
+    let bytes = match dir.open(name).and_then(|file| read_part(file, 0, 36)) {
         Err(error) if error.kind() == ErrorKind::NotFound => return Ok(None),
-        read => read.map_err(StoreError::io("read", &dir.path(NAME)))?,
+        read => read.map_err(StoreError::io("read", &dir.path(name)))?,
     };
     let number = |at| Some(u64::from_le_bytes(*bytes.get(at..)?.first_chunk()?));
     let commit = number(16).map(Term).zip(number(24).map(LogIndex));

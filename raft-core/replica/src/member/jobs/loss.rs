@@ -86,7 +86,8 @@ impl<S: Storage> Machine<S> {
     }
 
     /// Call this at a start, when the state has been loaded. The replay on a state that has already lost data would show nothing new.
-    pub(crate) fn expect_last_state(&mut self) {
+    /// Returns the entry at which the replay will be checked.
+    pub(crate) fn expect_last_state(&mut self) -> Option<LogIndex> {
         if self.checks.loss.is_none() && self.replica.state().in_memory().is_some() {
             let is_ahead = |it: &LastState| {
                 it.moment.position.index > self.replica.applied().index
@@ -94,6 +95,7 @@ impl<S: Storage> Machine<S> {
             };
             self.checks.last_state = LastState::read(&*self.snapshots.0).filter(is_ahead);
         }
+        Some(self.checks.last_state.as_ref()?.moment.position.index)
     }
 
     fn moment(&self) -> Moment {
@@ -176,8 +178,10 @@ impl Disk {
             }
             KeepTask::PreserveOrGiveUp(loss, extent, margin) => {
                 let floor = self.reserve.compact().saturating_add(*margin);
+                // An earlier copy that cannot be renewed is better than none.
                 if dir.free().is_ok_and(|it| it < floor)
                     || kept::preserve(dir, loss, *extent, floor).is_err()
+                        && !kept::has_copy(&**dir, loss)
                 {
                     return self.keep(KeepTask::GiveUp(Arc::clone(loss)));
                 }

@@ -120,7 +120,7 @@ impl Snapshots {
         let Some(offer) = self.receiver.offer() else {
             return;
         };
-        if self.preservation.pending().is_some() {
+        if !self.preservation.allows_download() {
             return;
         }
         // An import without space never ends, but a later export may be smaller.

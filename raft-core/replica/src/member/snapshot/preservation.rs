@@ -10,6 +10,7 @@ use std::io;
 use std::sync::Arc;
 use std::time::Duration;
 
+use raft_core::LogIndex;
 use tracing::{error, warn};
 
 use super::Snapshots;
@@ -31,6 +32,9 @@ use crate::member::wire::condition::Condition;
 pub(crate) struct Preservation {
     /// The loss in the present state.
     loss: Option<(Arc<Loss>, Stage)>,
+    /// The entry at which the replay will be compared with the state before the restart. An installed snapshot would end that replay, and
+    /// replace the files before a loss is known.
+    pub(crate) checked_at: Option<LogIndex>,
     /// A loss whose files were given up, and that could not be put on record yet.
     unrecorded: Option<Arc<Loss>>,
     /// The size of the copies, or `None` if no loss is on record.
@@ -65,6 +69,10 @@ impl Preservation {
             .as_ref()
             .filter(|it| matches!(it.1, Stage::Found { .. }))
             .map(|it| &it.0)
+    }
+
+    pub(super) fn allows_download(&self) -> bool {
+        self.pending().is_none() && self.checked_at.is_none()
     }
 
     pub(crate) fn is_reported(&self) -> bool {
@@ -155,8 +163,8 @@ impl Snapshots {
             "an image waits for a copy only while its snapshot is due",
         )?;
         ensure(
-            self.preservation.pending().is_none() || !self.receiver.is_incomplete(),
-            "no snapshot is downloaded before the files with lost data are preserved",
+            self.preservation.allows_download() || !self.receiver.is_incomplete(),
+            "no snapshot is downloaded before the files are checked, and those with lost data are preserved",
         )
     }
 
@@ -182,6 +190,8 @@ impl Snapshots {
         let (has_state, offered) = (self.has_state(), self.receiver.missing_space());
         let is_idle = !self.compaction.is_writing() && self.receiver.is_idle();
         let own = &mut self.preservation;
+        own.checked_at
+            .take_if(|it| *it <= applier.applied().through || !has_state);
         if let Stage::Released { has_copy } = own.stage()
             && is_idle
             && has_state

@@ -13,7 +13,9 @@ impl<S: Storage> Parts<S> {
             self.member.report_kept_data();
         }
         self.machine.checks.floor = self.member.settings().limits.reserve().compact();
-        self.machine.expect_last_state();
+        if let Some(index) = self.machine.expect_last_state() {
+            self.member.await_replay_check(index);
+        }
         self
     }
 

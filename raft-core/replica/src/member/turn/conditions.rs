@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
+use raft_core::LogIndex;
 use tracing::error;
 
 use super::Member;
@@ -56,6 +57,15 @@ impl Member {
     pub(crate) fn report_kept_data(&mut self) {
         if let Some(log) = &mut self.log {
             log.components.snapshots.preservation.kept = Some(0);
+        }
+    }
+
+    /// Call this at a start whose replay will be checked at this entry. Unless it is known to be committed, the replay may never reach it.
+    pub(crate) fn await_replay_check(&mut self, index: LogIndex) {
+        if let Some(log) = &mut self.log
+            && index <= self.cx.state().commit()
+        {
+            log.components.snapshots.preservation.checked_at = Some(index);
         }
     }
 
