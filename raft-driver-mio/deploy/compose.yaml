@@ -16,6 +16,8 @@ x-member: &member
     RAFT_HTTP: 0.0.0.0:7401
     RAFT_HTTP_PUBLIC: "true"
   restart: unless-stopped
+  # With `raft exec`, this must exceed --stop-timeout by 5 s on every voter.
+  stop_grace_period: 15s
   read_only: true
   cap_drop: [ALL]
 
