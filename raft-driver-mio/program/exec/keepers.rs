@@ -117,8 +117,8 @@ impl Keepers {
         if is_first && self.has_survivors {
             let pids = self.descendants.children().unwrap_or_default();
             let pids = Vec::from_iter(pids.iter().map(Pid::to_string)).join(",");
-            let remedy = "two instances may run: kill these processes and their descendants; then run raft exec as their user, or give \
-                          it CAP_KILL, unless they were blocked on a device";
+            let remedy = "two instances may run: kill these processes and their descendants before you restart this node, whose stop \
+                          waits for them; unless they were blocked on a device, then run raft exec as their user, or give it CAP_KILL";
             error!(event = "program_survived", node = node.0, pids, remedy);
         }
     }

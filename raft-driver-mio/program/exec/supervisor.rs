@@ -453,12 +453,15 @@ impl Supervisor {
     /// Kills what a lost keeper has left behind, and returns whether all of it is dead. The run lasts until then.
     fn clean_up(&mut self) -> bool {
         let program = self.run.as_mut().and_then(|run| run.group.take());
+        let had_survivors = self.keepers.has_survivors;
         self.keepers.clean_up(self.node, program);
         let has_survivors = self.keepers.has_survivors;
         self.handle
             .set_condition(Condition::ProgramSurvived, has_survivors);
         if !has_survivors {
-            error!(event = "keeper_lost", node = self.node.0);
+            if !had_survivors {
+                error!(event = "keeper_lost", node = self.node.0);
+            }
             // If this member is still leader, the next keeper restarts the child.
             self.ended(End::LeaseOver);
         }

@@ -60,7 +60,7 @@ conditions! {
     StoreFull, Announced, "refuses new keys or ids of RAFT ONCE, because the store is at a memory limit", "raise the store's memory limit, or delete keys; the results of RAFT ONCE expire after ten minutes";
     StoreFailed, Announced, "has stopped serving the store", "restart it";
     CertificateExpired, Announced, "serves the store with an expired certificate", "renew it";
-    ProgramDown, Announced, "has a program or a hook that has failed, does not start, or is still starting after a failure on any node", "the log of the node on which it failed says why";
+    ProgramDown, Announced, "has a program or a hook that has failed, does not start, or is still starting after a failure on any node", "the log of the node on which it failed says why; a paused leader starts none until Handle::unpause";
     NoProgram, Announced, "may lead, but has no program, while another voter has one", "give it the program, or make it a witness; if it leads, the program runs nowhere until it steps down";
     Restoring, Announced, "runs no program until a restore has finished", "repeat the restore if it was interrupted";
     MisplacedRehearsal, Announced, "belongs to a rehearsal, and has heard another cluster", "put its own data directory back, or give the rehearsal another key";
@@ -81,11 +81,11 @@ conditions! {
     ReloadFailed, Advisory, "could not reload its configuration", "see reload_failed in its log";
     DatabaseDamaged, Announced, "has a damaged database", "if another member is intact, stop this node, check its disk, move its database away, and start it again";
     RebuildWouldNotFit, Advisory, "may have too little free space to rebuild a large table, or to rewrite it in one write", "enlarge the disk before such a migration, and update or delete rows in parts";
-    SqliteEnginesDiffer, Advisory, "knows of members with different builds of SQLite", "finish the upgrade, or roll it back; Db::engines lists the builds";
+    SqliteEnginesDiffer, Advisory, "knows of members with different builds of SQLite", "finish the upgrade, or roll it back; sqlite_engines_differ in its log names the builds";
     SqliteOutdated, Advisory, "has an SQLite before 3.51.3, which can corrupt its database", "build it with the bundled SQLite, or with a newer one";
     DataLeftBehind, Announced, "has stored data that a release of the application has dropped or changed", "stop the rollout, and see data_left_behind in its log, or kept/ in its data directory";
-    ProgramSurvived, Announced, "could not kill its program, so two instances may run", "kill the processes that program_survived in its log names; then run raft exec as the program's user, or give it CAP_KILL, unless they were blocked on a device";
-    ClientsRefused, Announced, "keeps refusing new connections to the store", "find the client that leaks connections, or raise the limit that kv_refused in its log names";
+    ProgramSurvived, Announced, "could not kill its program, so two instances may run", "before you restart the node, kill the processes that program_survived in its log names; unless they were blocked on a device, then run the node as the program's user, or give it CAP_KILL";
+    ClientsRefused, Announced, "keeps refusing new connections to the store", "find the client that leaks connections, or raise the limit on connections or on open files, as kv_refused in its log says";
 }
 
 impl Condition {
