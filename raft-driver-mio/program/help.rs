@@ -47,11 +47,11 @@ pub(crate) fn grouped(cli: Command) -> Command {
     cli.help_template(template).after_help(EXAMPLES)
 }
 
-/// Longer notes appear only in `--help`.
+/// The notes appear only in `--help` if they have more lines than this, together with the introduction.
 const MAX_SHORT_NOTES: usize = 15;
 /// A command with more options than this shows only the common ones in `-h`.
 const MAX_SHORT_OPTIONS: usize = 15;
-const COMMON_OPTIONS: &str = "id listen peer state-dir auto key-file config kv on-leader on-follower stop-timeout stop-signal health-cmd";
+const COMMON_OPTIONS: &str = "cluster id listen peer state-dir auto key-file config kv on-leader on-follower stop-timeout stop-signal health-cmd";
 
 /// Leaves the details of a large command to `--help`.
 pub(crate) fn shortened(mut command: Command) -> Command {
@@ -59,10 +59,15 @@ pub(crate) fn shortened(mut command: Command) -> Command {
         .get_after_help()
         .map(ToString::to_string)
         .unwrap_or_default();
+    // An example without the warnings of the introduction would look complete.
+    let introduction = command
+        .get_long_about()
+        .map(ToString::to_string)
+        .unwrap_or_default();
     let omitted = if command.get_arguments().count() > MAX_SHORT_OPTIONS {
         command = command.mut_args(shortened_option);
         "all options,"
-    } else if notes.lines().count() > MAX_SHORT_NOTES {
+    } else if notes.lines().count() + introduction.lines().count() > MAX_SHORT_NOTES {
         "details,"
     } else {
         return command;

@@ -22,7 +22,9 @@ use crate::notification::Notifier;
 #[derive(Debug, clap::Args)]
 #[command(after_help = "\
 Signals:
-  TERM, INT  transfer leadership and exit with 0; a second signal exits at once
+  TERM, INT  transfer leadership and exit with 0; a second signal exits at once.
+             A voter that the leader of raft exec needs for its lease waits
+             until the command has stopped there
   HUP        reload the secrets and peer addresses, like raft reload
   USR1       log the node's status
   USR2       give up leadership, like raft step-down

@@ -98,7 +98,8 @@ CMD and --health-cmd inherit the environment of this process, plus:
 
 Signals:
   TERM, INT         stop CMD, transfer leadership and exit with 0; a second
-                    signal kills CMD and exits with 128+N
+                    signal kills CMD and exits with 128+N. A voter that the
+                    leader needs for its lease waits until CMD has stopped there
   HUP               reload the keys, password, certificate and peer addresses
   QUIT, USR1, USR2  forward to CMD's process group (see --forward)
 
