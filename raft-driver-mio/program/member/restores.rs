@@ -80,8 +80,17 @@ impl Restores {
                 .filter(|it| it.may_start <= Instant::now() && !knows_of_survivor(store));
             let response = term.and_then(|_| self.gate().response(took_over.map(|it| it.term)));
             if let Some(response) = response {
-                let command = response.command(|| doubtful_voters(state_dir));
-                let _ = store.proposal(command).wait(RESPONSE_TIMEOUT);
+                let mut survey = None;
+                let command = response.command(|| {
+                    survey = Survey::take(state_dir, None).ok();
+                    survey.iter().flat_map(doubtful_voters).collect()
+                });
+                // The survey waits for silent nodes, so one may have returned meanwhile with an instance that it could not kill.
+                let command = match survey.as_ref().is_some_and(shows_instance) {
+                    true => self.gate().response(None).map(|it| it.command(Vec::new)),
+                    false => Some(command),
+                };
+                let _ = command.map(|it| store.proposal(it).wait(RESPONSE_TIMEOUT));
             }
             match read {
                 Some(_) => _ = store.wait(applied, READ_INTERVAL),
@@ -97,16 +106,22 @@ fn knows_of_survivor(store: &Replicated<Store>) -> bool {
     members.any(|it| it.conditions.contains(&Condition::ProgramSurvived))
 }
 
+/// Whether a peer has not yet seen its instance exit. That includes one that has outlived its kill.
+fn shows_instance(survey: &Survey) -> bool {
+    let reports = survey.status.peers.iter().flat_map(|it| &it.reported);
+    reports
+        .flat_map(|it| &it.program)
+        .any(|it| it.pid.is_some())
+}
+
 /// The voters that could lead, and may ignore the mark. One that does not report its version counts if this cluster has a program.
-fn doubtful_voters(state_dir: &Path) -> Vec<NodeId> {
-    let Ok(survey) = Survey::take(state_dir, None) else {
-        return Vec::new();
-    };
+fn doubtful_voters(survey: &Survey) -> Vec<NodeId> {
+    let own = &survey.status;
     let is_doubtful = |id: &NodeId| match survey.response(*id) {
         Some(it) => !it.witness && EARLIER_VERSIONS.contains(&it.version.as_str()),
-        None => survey.status.program.is_some(),
+        None => own.program.is_some() || own.conditions.contains(&Condition::NoProgram),
     };
-    let members = survey.status.log.iter().flat_map(|log| &log.members);
+    let members = own.log.iter().flat_map(|log| &log.members);
     members
         .filter(|it| !it.learner)
         .map(|it| it.id)
