@@ -430,8 +430,8 @@ impl Supervisor {
                 self.exit_with(0, Some(signal));
             }
             Some(exit) if exit.signal.is_none() => exit.signal = Some(signal),
-            // The second signal kills the child. The third terminates this process, even if the node hangs.
-            Some(exit) if self.run.is_some() && exit.status == 0 => {
+            // The second signal kills the child, unless that has already failed. The third terminates this process, even if the node hangs.
+            Some(exit) if self.run.is_some() && exit.status == 0 && !self.keepers.has_survivors => {
                 exit.status = killed;
                 let (signal, timeout) = (SIGKILL, 0);
                 self.keepers.send(&Order::Stop { signal, timeout });
@@ -458,6 +458,12 @@ impl Supervisor {
         let has_survivors = self.keepers.has_survivors;
         self.handle
             .set_condition(Condition::ProgramSurvived, has_survivors);
+        // With a survivor, this node could neither start the child as a later leader, nor give that leadership up.
+        if has_survivors != had_survivors {
+            let _ = self
+                .handle
+                .set_fit(!has_survivors && !self.backoff.waiting());
+        }
         if !has_survivors {
             if !had_survivors {
                 error!(event = "keeper_lost", node = self.node.0);

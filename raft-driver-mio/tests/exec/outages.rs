@@ -90,17 +90,26 @@ fn without_kill(hosts: &Hosts, id: u64) -> Option<Node> {
 
 #[test]
 fn a_program_that_cannot_be_killed_is_reported_before_and_after_the_kill() {
-    let hosts = Hosts::steady(1);
-    let Some(mut member) = without_kill(&hosts, 1) else {
-        return skip("root");
-    };
-    let program = hosts.pids("pid", 1)[0];
-    member.line(&["event=program_unkillable", &program.to_string(), "CAP_KILL"]);
-    member.signal(Signal::TERM);
-    member.line(&["event=program_survived", &program.to_string(), "CAP_KILL"]);
-    member.wait_for_condition(Condition::ProgramSurvived, true);
-    kill_process(program, Signal::KILL).expect("a process");
-    assert_eq!(member.wait(), Some(0));
+    for has_second_signal in [false, true] {
+        let hosts = Hosts::steady(1);
+        let Some(mut member) = without_kill(&hosts, 1) else {
+            return skip("root");
+        };
+        let program = hosts.pids("pid", 1)[0];
+        member.line(&["event=program_unkillable", &program.to_string(), "CAP_KILL"]);
+        member.signal(Signal::TERM);
+        member.line(&["event=program_survived", &program.to_string(), "CAP_KILL"]);
+        member.wait_for_condition(Condition::ProgramSurvived, true);
+        member.wait_for_condition(Condition::Unfit, true);
+        if has_second_signal {
+            member.signal(Signal::TERM);
+            assert_eq!(member.wait(), Some(143));
+        }
+        kill_process(program, Signal::KILL).expect("a process");
+        if !has_second_signal {
+            assert_eq!(member.wait(), Some(0));
+        }
+    }
 }
 
 #[test]
@@ -122,16 +131,13 @@ fn a_restore_waits_for_the_surviving_program_of_an_earlier_leader_in_ci() {
     nodes.sort_by_key(|it| it.log().contains("event=program_unkillable"));
     let old = nodes.pop().expect("a node");
     old.signal(Signal::STOP);
-    let new = leader(&nodes);
-    old.signal(Signal::CONT);
-    wait_until("the new leader knows", || {
-        hosts
-            .ask(new, &["status", "--json"])
-            .1
-            .contains("program_survived")
-    });
+    let active = || nodes.iter().filter_map(Node::status).find(|it| it.active);
+    wait_until("another node leads", || active().is_some());
+    let new = active().expect("a leader").node_id.0;
     let (store, file) = (format!("--kv={}", hosts.address(new)), hosts.path("backup"));
     assert_eq!(said(&mut raft(["backup", &file, &store])).0, Some(0));
+    // The restore begins before this node has noticed that its program survives.
+    old.signal(Signal::CONT);
     let restore = raft(["restore", &file, &store])
         .output()
         .expect("a process");
@@ -141,4 +147,5 @@ fn a_restore_waits_for_the_surviving_program_of_an_earlier_leader_in_ci() {
         "{restore:?}"
     );
     assert_eq!(said(&mut raft(["restore", &file, &store])).0, Some(0));
+    old.wait_for_condition(Condition::Unfit, false);
 }
