@@ -12,7 +12,7 @@ use rusqlite::{Connection, OptionalExtension, Row};
 
 use crate::session::{self, Guarded, migration, schema};
 use crate::store::{self, Session, damage, files, has_progress, select};
-use crate::{Error, Procedure, backup::LEAVE_CLUSTER, error::refuse};
+use crate::{Error, Procedure, backup::LEAVE_CLUSTER, error::refuse, error::sql_error};
 
 /// SQLite creates its own tables and those of a virtual table by itself. Tables come first, because the rest depends on them.
 const OBJECTS: &str = r"SELECT type, name, sql FROM sqlite_schema WHERE sql NOTNULL AND name NOT LIKE 'sqlite\_%' ESCAPE '\'
@@ -37,13 +37,37 @@ pub(crate) fn adopt<P: Procedure>(file: &Path, dir: &Path) -> Result<(), Error> 
     let result = prepare::<P>(file, &current.with_file_name("0.import"), &checked);
     let result = result.and_then(|()| Ok(files::install(&checked, &current)?));
     files::remove_others(&current)?;
-    result
+    match result {
+        Err(Error::Sql(error)) if damage::is_corruption(&error) => {
+            let error = Error::Sql(error);
+            let remedy = "use another copy of the SQLite database or of the backup";
+            Err(sql_error(
+                error.code().unwrap_or_default(),
+                format!("{}: {remedy}", error.message()),
+            )
+            .into())
+        }
+        result => result,
+    }
+}
+
+/// SQLite takes a single byte for an empty database, and fills an incomplete last page with zeros. No check would notice either.
+fn check_length(db: &Connection, copy: &Path) -> Result<(), Error> {
+    // The file lacks the pages in its write-ahead log until then.
+    db.query_row("PRAGMA wal_checkpoint", [], |_| Ok(()))?;
+    let sql = "SELECT max(page_count, 1) * page_size FROM pragma_page_count, pragma_page_size";
+    let expected: i64 = db.query_row(sql, [], |row| row.get(0))?;
+    match (1..expected as u64).contains(&copy.metadata()?.len()) {
+        true => refuse("this file is incomplete: use another copy"),
+        false => Ok(()),
+    }
 }
 
 fn prepare<P: Procedure>(file: &Path, copy: &Path, checked: &Path) -> Result<(), Error> {
     copy_unchanged(file, copy)?;
     let db = Connection::open(copy)?;
     P::connect(&db)?;
+    check_length(&db, copy)?;
     // A shell that has failed to recover a database leaves such a file.
     if !db.prepare("SELECT 1 FROM sqlite_schema")?.exists([])? {
         let remedy = "if it should have data, stop all members, and start again with the right file and new directories";

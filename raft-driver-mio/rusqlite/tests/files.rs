@@ -124,6 +124,35 @@ fn a_backup_of_the_member_starts_a_cluster_unless_it_is_damaged() {
 }
 
 #[test]
+fn a_truncated_file_is_refused_with_a_remedy() {
+    let cluster = Cluster::new();
+    let file = cluster.path("app.db");
+    write(
+        &file,
+        "CREATE TABLE t(v); INSERT INTO t VALUES('the last bytes')",
+    );
+    let checkpoint = Connection::open(&file).unwrap();
+    checkpoint
+        .execute_batch("PRAGMA journal_mode = DELETE")
+        .unwrap();
+    let intact = fs::read(&file).unwrap();
+    for length in [1, 7, intact.len() / 2, intact.len() - 1] {
+        fs::write(&file, &intact[..length]).unwrap();
+        let error = Db::open_from(cluster.alone("db"), &file).unwrap_err();
+        assert!(
+            error.to_string().contains("use another copy"),
+            "{length}: {error}"
+        );
+    }
+    fs::write(&file, intact).unwrap();
+    let db = Db::open_from(cluster.alone("db"), &file).unwrap();
+    assert_eq!(
+        db.read(|it| rows(it, "SELECT * FROM t")).unwrap(),
+        "the last bytes"
+    );
+}
+
+#[test]
 fn a_start_that_has_failed_leaves_no_outdated_copy() {
     let cluster = Cluster::new();
     let file = cluster.path("app.db");
