@@ -10,6 +10,8 @@ use crate::{Db, Error, NodeId, Procedure, Settings, Start, db::TemporaryFiles};
 /// Even a lone node waits for one or two election timeouts before it leads. It has no rival, so a short one does no harm.
 const ELECTION_TIMEOUT: Duration = Duration::from_millis(21);
 const HEARTBEAT_INTERVAL: Duration = Duration::from_millis(7);
+/// A member reserves disk space in proportion to this, and on some file systems it has to write all of that at its start.
+const MAX_LOG: u64 = 1 << 20;
 
 /// Stops the member before its directory is deleted.
 pub(crate) struct Cleanup {
@@ -48,6 +50,7 @@ impl<P: Procedure> Db<P> {
         let address = SocketAddr::from(([127, 0, 0, 1], 0));
         let mut settings = Settings::new("temporary", NodeId(1), address, dir.path());
         settings.alone = true;
+        settings.max_log = MAX_LOG;
         settings.options.election_timeout = ELECTION_TIMEOUT;
         settings.options.heartbeat_interval = HEARTBEAT_INTERVAL;
         let db = Db::start(
