@@ -208,9 +208,8 @@ fn watch<P: Procedure>(shared: &Weak<Shared<P>>) -> Option<()> {
             engines.remove(&member.id());
         }
         let members = status.log.iter().flat_map(|it| &it.members);
-        let differ = members
-            .filter_map(|it| engines.get(&it.id))
-            .any(|it| it != own);
+        let mut others = members.filter_map(|it| engines.get(&it.id));
+        let differ = !status.conditions.contains(&Condition::Removed) && others.any(|it| it != own);
         member.set_condition(Condition::SqliteEnginesDiffer, differ);
     }
 }
