@@ -80,10 +80,10 @@ const MUST: &str = "CREATE VIEW must(holds) AS SELECT 1;
 fn order(db: &Db, item: &str) -> Result<bool, Error> {
     use raft_rusqlite::rusqlite::ffi::SQLITE_CONSTRAINT_TRIGGER;
 
-    let take = "UPDATE stock SET n = n - 1 WHERE item = ? AND n > 0";
+    let in_stock = "INSERT INTO must VALUES((SELECT n > 0 FROM stock WHERE item = ?))";
     let result = db.transaction([
-        Statement::new(take, [item])?,
-        Statement::new("INSERT INTO must VALUES(changes() = 1)", ())?,
+        Statement::new(in_stock, [item])?,
+        Statement::new("UPDATE stock SET n = n - 1 WHERE item = ?", [item])?,
         Statement::new("INSERT INTO orders(item) VALUES(?)", [item])?,
     ]);
     match result {
@@ -98,10 +98,18 @@ fn a_condition_undoes_its_list() -> Result<(), Error> {
     db.migrate(&[MIGRATIONS, &[MUST]].concat())?;
     db.execute("INSERT INTO stock VALUES('tea', 1)", ())?;
     assert!(order(&db, "tea")? && !order(&db, "tea")? && !order(&db, "rum")?);
+    db.migrate(
+        &[
+            MIGRATIONS,
+            &[MUST, "CREATE VIRTUAL TABLE search USING fts5(body)"],
+        ]
+        .concat(),
+    )?;
     let clear = |item| {
         let check = "INSERT INTO must VALUES((SELECT n = 0 FROM stock WHERE item = ?))";
         db.transaction([
             Statement::new("DELETE FROM orders", ())?,
+            Statement::new("INSERT INTO search VALUES(?)", [item])?,
             Statement::new(check, [item])?,
         ])
     };
