@@ -12,6 +12,10 @@ use crate::{Result, usage};
 /// A figure is the median of so many turns.
 const TURNS: usize = 3;
 
+/// A restart replays the log, which holds between nothing and twice the state. Half of the keys are written before each one, so these
+/// cover a whole cycle of compaction.
+const RESTARTS: usize = 6;
+
 /// The lengths change, so that not every value fits into the memory of the one before.
 const VALUES: [usize; TURNS] = [256, 240, 256];
 
@@ -63,25 +67,18 @@ pub(crate) fn measure(
             );
         }
     }
-    let restarts = (0..TURNS)
-        .map(|_| servers.restart(follower))
-        .collect::<Result<Vec<_>>>()?;
-    let seconds = median(restarts.iter().map(Duration::as_secs_f64));
+    let load = Load::new(Operation::Set, 50, 16, VALUES[1]);
+    let mut restarts = Vec::new();
+    for _ in 0..RESTARTS {
+        load.run::<Client>(servers.for_clients(leader), keys, Until::Sent(keys / 2))?;
+        restarts.push(servers.restart(follower)?);
+    }
+    restarts.sort();
+    let [least, most] = [0, RESTARTS - 1].map(|it| restarts[it].as_secs_f64());
     cell(
         "from `kill -9` of a follower to its first read, s",
-        format!("{seconds:.2}"),
+        format!("{least:.2} to {most:.2}"),
     );
-    // The log after the snapshot holds between nothing and twice the state.
-    let files = usage::disk(&servers.folder(follower)) / 1_000_000;
-    cell(
-        "its files, MB (ms for each)",
-        format!(
-            "{} ({:.1})",
-            with_commas(files),
-            seconds * 1e3 / files as f64
-        ),
-    );
-    let load = Load::new(Operation::Set, 50, 16, VALUES[1]);
     load.run::<Client>(servers.for_clients(leader), keys, Until::Sent(keys))?;
     cell(
         "its peak memory, with each key written again",
