@@ -22,7 +22,7 @@ pub(super) struct Run {
     pub(super) lost: bool,
     /// When to kill the keeper, because the child should have exited by then.
     pub(super) deadline: Option<Instant>,
-    /// Keeps the check of [permissions](super::permissions) running.
+    /// Keeps the check of [permissions] running.
     _watch: Option<Sender<()>>,
 }
 
