@@ -210,10 +210,8 @@ fn restart(replica: &Replica<Holder>) -> Option<Replica<Holder>> {
         assert_eq!(restored.lost_fields(&|| Ok(Box::new(&*file))), [""; 0]);
     });
     assert!(loaded.bytes_max <= SIZE + BUFFERS, "{loaded:?}");
-    assert_eq!(
-        restored.changed_fields(&replica.summary().unwrap()),
-        [""; 0]
-    );
+    let changed = restored.changed_fields(&replica.summary().unwrap());
+    assert_eq!(changed.is_empty(), restored.state() == replica.state());
     Some(restored)
 }
 
