@@ -42,16 +42,17 @@ jobs:
           # The checks of compatibility build earlier releases.
           fetch-depth: 0
       - run: rustup default 1.95.0
-      # Without micromamba, the steps that need zig or PostgreSQL 18 are skipped.
+      # The steps that need zig, PostgreSQL 18 or Jedis get them from conda-forge.
       - uses: mamba-org/setup-micromamba@v2
         with:
           init-shell: none
           post-cleanup: none
       # Tests start the binary as other users and in user namespaces, where even root cannot enter a private home directory.
       - run: chmod o+x "$HOME"
-      - run: sudo env "PATH=$PATH" "RUSTUP_HOME=$HOME/.rustup" "CARGO_HOME=$HOME/.cargo" "MEMBER_SEEDS=$MEMBER_SEEDS" .ci/full ${{ matrix.part }}
+      # A runner has no Kubernetes cluster.
+      - run: sudo env "PATH=$PATH" "RUSTUP_HOME=$HOME/.rustup" "CARGO_HOME=$HOME/.cargo" "MEMBER_SEEDS=$MEMBER_SEEDS" ALLOW_SKIPS=kubernetes .ci/full ${{ matrix.part }}
         env:
           MEMBER_SEEDS: ${{ inputs.member-seeds }}
-      # A job also succeeds if it has skipped a step, and this shows the difference.
+      # A job also succeeds after a skip that is allowed, and this shows the difference.
       - if: always()
         run: cat target/full/${{ matrix.part }} >>"$GITHUB_STEP_SUMMARY"
