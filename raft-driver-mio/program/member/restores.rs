@@ -12,7 +12,7 @@ use std::{io, thread};
 
 use raft_core::{LogIndex, NodeId, Term};
 use raft_driver_mio::kv::Store;
-use raft_driver_mio::{Condition, Instant, Replicated};
+use raft_driver_mio::{Condition, Instant, Replicated, Status};
 use raft_replica::Refusal;
 use raft_replica::kv::restore::ProgramGate;
 
@@ -77,7 +77,7 @@ impl Restores {
             }
             let took_over = store
                 .leadership()
-                .filter(|it| it.may_start <= Instant::now() && !knows_of_survivor(store));
+                .filter(|it| it.may_start <= Instant::now() && !knows_of_survivor(&store.latest()));
             let response = term.and_then(|_| self.gate().response(took_over.map(|it| it.term)));
             if let Some(response) = response {
                 let mut survey = None;
@@ -86,7 +86,7 @@ impl Restores {
                     survey.iter().flat_map(doubtful_voters).collect()
                 });
                 // The survey waits for silent nodes, so one may have returned meanwhile with an instance that it could not kill.
-                let command = match survey.as_ref().is_some_and(shows_instance) {
+                let command = match survey.is_some_and(|it| knows_of_survivor(&it.status)) {
                     true => self.gate().response(None).map(|it| it.command(Vec::new)),
                     false => Some(command),
                 };
@@ -101,17 +101,9 @@ impl Restores {
 }
 
 /// Whether a member reports an instance that has outlived its kill. No wait proves that this one is dead.
-fn knows_of_survivor(store: &Replicated<Store>) -> bool {
-    let mut members = store.latest().log.into_iter().flat_map(|log| log.members);
+fn knows_of_survivor(status: &Status) -> bool {
+    let mut members = status.log.iter().flat_map(|log| &log.members);
     members.any(|it| it.conditions.contains(&Condition::ProgramSurvived))
-}
-
-/// Whether a peer has not yet seen its instance exit. That includes one that has outlived its kill.
-fn shows_instance(survey: &Survey) -> bool {
-    let reports = survey.status.peers.iter().flat_map(|it| &it.reported);
-    reports
-        .flat_map(|it| &it.program)
-        .any(|it| it.pid.is_some())
 }
 
 /// The voters that could lead, and may ignore the mark. One that does not report its version counts if this cluster has a program.

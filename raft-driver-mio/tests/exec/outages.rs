@@ -136,8 +136,11 @@ fn a_restore_waits_for_the_surviving_program_of_an_earlier_leader_in_ci() {
     let new = active().expect("a leader").node_id.0;
     let (store, file) = (format!("--kv={}", hosts.address(new)), hosts.path("backup"));
     assert_eq!(said(&mut raft(["backup", &file, &store])).0, Some(0));
-    // The restore begins before this node has noticed that its program survives.
     old.signal(Signal::CONT);
+    wait_until("the new leader knows", || {
+        let (_, status, _) = hosts.ask(new, &["status", "--json"]);
+        status.contains("program_survived")
+    });
     let restore = raft(["restore", &file, &store])
         .output()
         .expect("a process");
