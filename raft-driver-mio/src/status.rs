@@ -328,6 +328,9 @@ pub struct PeerStatus {
 
 impl From<&Status> for PeerReport {
     fn from(status: &Status) -> PeerReport {
+        // A node that has just resumed responds before it has noticed that it cannot kill its program, and a restore must not trust it.
+        let has_overdue_program =
+            !status.active && status.program.as_ref().is_some_and(|it| it.pid.is_some());
         PeerReport {
             role: status.role,
             term: status.term,
@@ -338,7 +341,7 @@ impl From<&Status> for PeerReport {
                 false => 0.0,
             },
             paused: status.paused,
-            fit: status.fit,
+            fit: status.fit && !has_overdue_program,
             witness: status.witness,
             uptime_seconds: status.uptime_seconds,
             voters_reachable: u8::try_from(status.voters_reachable).unwrap_or(u8::MAX),

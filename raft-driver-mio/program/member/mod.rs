@@ -124,6 +124,7 @@ pub(crate) fn start(
     let (peers, keys) = (settings.peers.clone(), settings.keys.clone());
     let replacement_steps = replacement_steps(&settings);
     let (state_dir, kill_delay) = (settings.state_dir.clone(), settings.kill_delay);
+    let election_timeout = settings.options.election_timeout;
     let started = replicate(settings, Store::default());
     let store = started.map_err(|error| not_started(&error, &replacement_steps))?;
     if !sizes.is_tight() {
@@ -131,7 +132,8 @@ pub(crate) fn start(
     }
     let handle = store.node().clone();
     capacity::announce(store.clone(), &sizes).map_err(thread)?;
-    let restores = Restores::start(store.clone(), state_dir, kill_delay).map_err(thread)?;
+    let restores =
+        Restores::start(store.clone(), state_dir, kill_delay, election_timeout).map_err(thread)?;
     let (limits, most) = (sizes.store, sizes.connections);
     let serve = |listener| {
         let server = kv::serve_with(listener, store, limits, most, access.clone())?;

@@ -42,12 +42,13 @@ impl Restores {
         store: Replicated<Store>,
         state_dir: PathBuf,
         kill_delay: Duration,
+        election_timeout: Duration,
     ) -> io::Result<Arc<Restores>> {
         let restores = Arc::<Restores>::default();
         restores.gate().allow_for(kill_delay);
         let shared = Arc::clone(&restores);
         let thread = thread::Builder::new().name("raft-restores".to_owned());
-        thread.spawn(move || shared.watch(&store, &state_dir))?;
+        thread.spawn(move || shared.watch(&store, &state_dir, election_timeout))?;
         Ok(restores)
     }
 
@@ -55,7 +56,7 @@ impl Restores {
         self.gate.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    fn watch(&self, store: &Replicated<Store>, state_dir: &Path) {
+    fn watch(&self, store: &Replicated<Store>, state_dir: &Path, election_timeout: Duration) {
         let mut changes = store.subscribe();
         let (mut read, mut current_in): (Option<(Term, Read)>, _) = (None, None);
         while !store.latest().stopped {
@@ -86,7 +87,12 @@ impl Restores {
                     survey.iter().flat_map(doubtful_voters).collect()
                 });
                 // The survey waits for silent nodes, so one may have returned meanwhile with an instance that it could not kill.
-                let command = match survey.is_some_and(|it| knows_of_survivor(&it.status)) {
+                let may_have_survivor = survey.is_some_and(|it| {
+                    let (unfit, now) = (unfit_peers(&it.status), Instant::now().since_start());
+                    self.gate().awaits_conditions(unfit, now, election_timeout)
+                        || knows_of_survivor(&it.status)
+                });
+                let command = match may_have_survivor {
                     true => self.gate().response(None).map(|it| it.command(Vec::new)),
                     false => Some(command),
                 };
@@ -104,6 +110,11 @@ impl Restores {
 fn knows_of_survivor(status: &Status) -> bool {
     let mut members = status.log.iter().flat_map(|log| &log.members);
     members.any(|it| it.conditions.contains(&Condition::ProgramSurvived))
+}
+
+fn unfit_peers(status: &Status) -> impl Iterator<Item = NodeId> {
+    let peers = status.peers.iter();
+    peers.filter_map(|it| (!it.reported.as_ref()?.fit).then_some(it.id))
 }
 
 /// The voters that could lead, and may ignore the mark. One that does not report its version counts if this cluster has a program.

@@ -52,7 +52,7 @@ mod state_writer;
 mod status;
 #[cfg(test)]
 mod tests;
-mod times;
+pub(crate) mod times;
 mod turn;
 #[doc(hidden)]
 pub mod verdict;

@@ -48,6 +48,42 @@ fn only_a_leader_that_has_taken_over_confirms_and_only_the_request_that_it_has_s
 }
 
 #[test]
+fn a_leader_waits_for_the_conditions_of_each_unfit_node_and_again_after_its_absence() {
+    let mut gate = ProgramGate::default();
+    let mut waits = |unfit: &[u64], seconds| {
+        let (now, timeout) = (Duration::from_secs(seconds), Duration::from_secs(1));
+        gate.awaits_conditions(unfit.iter().copied().map(NodeId), now, timeout)
+    };
+    assert!(!waits(&[], 0));
+    assert!(waits(&[2], 1) && waits(&[2], 11) && !waits(&[2], 12));
+    assert!(waits(&[2, 3], 13) && waits(&[2, 3], 23) && !waits(&[2, 3], 24));
+    assert!(!waits(&[], 30) && waits(&[2], 35));
+}
+
+#[test]
+fn a_restore_outlasts_the_wait_for_conditions() {
+    let (mut member, mut request) = (Member::new(), Request::temporary(1));
+    let (mut gate, timeout) = (ProgramGate::default(), Duration::from_secs(10));
+    let mut now = Duration::ZERO;
+    let outcome = loop {
+        now += request.command().0;
+        if let Some(outcome) = advance(&mut member, &mut request, 1) {
+            break outcome;
+        }
+        gate.observe(member.replica.state(), None);
+        let waits = gate.awaits_conditions([NodeId(2)], now, timeout);
+        let is_polling = !request.command().0.is_zero();
+        if let Some(response) = gate
+            .response((!waits).then_some(Term(1)))
+            .filter(|_| is_polling)
+        {
+            member.propose(response.command(Vec::new));
+        }
+    };
+    assert_eq!((outcome, now.as_secs()), (Outcome::Stopped, 83));
+}
+
+#[test]
 fn the_mark_expires_until_keys_may_have_been_written_and_never_afterwards() {
     let (mut member, mut first) = (Member::new(), Request::permanent(1));
     let is_permanent = |it: &mut Member<'_>| run(it, &format!("TTL {MARK}")) == ":-1\r\n";

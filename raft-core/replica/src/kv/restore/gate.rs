@@ -1,5 +1,6 @@
 //! A member's side of a restore.
 
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 use raft_core::{NodeId, Term};
@@ -9,6 +10,10 @@ use crate::fencing::LEAP;
 use crate::kv::bytes::Bytes;
 use crate::kv::command::{Command, Expiry, Set, When, Write};
 use crate::kv::store::Store;
+use crate::member::times::HANDSHAKE_TIMEOUTS;
+
+/// How long a node needs to conclude that its program has outlived the kill.
+const DETECTION_TIME: Duration = Duration::from_secs(3);
 
 /// Decides whether a member may start its program, and what it responds to a restore.
 #[derive(Debug, Default)]
@@ -21,6 +26,10 @@ pub struct ProgramGate {
     /// Whether any process of the program may be alive on this member.
     runs: bool,
     stop_time: Duration,
+    /// For each node that has recently reported being unfit, the time of its first and of its latest such report.
+    unfit: BTreeMap<NodeId, (Duration, Duration)>,
+    /// How long the conditions of an unfit node may take to arrive. Zero until there has been one.
+    condition_delay: Duration,
 }
 
 impl ProgramGate {
@@ -60,6 +69,27 @@ impl ProgramGate {
         self.runs = false;
     }
 
+    /// Records the nodes that have just reported being unfit, and returns whether the confirmation must wait for their conditions.
+    ///
+    /// A node that returns from a partition responds to a survey at once, but only its next handshake says whether it is unfit because its
+    /// program has outlived the kill. The wait allows for one lost handshake.
+    pub fn awaits_conditions(
+        &mut self,
+        unfit: impl IntoIterator<Item = NodeId>,
+        now: Duration,
+        election_timeout: Duration,
+    ) -> bool {
+        let delay = DETECTION_TIME + election_timeout * 2 * HANDSHAKE_TIMEOUTS;
+        self.unfit.retain(|_, (_, latest)| now < *latest + delay);
+        let mut waits = false;
+        for id in unfit {
+            let (first, latest) = self.unfit.entry(id).or_insert((now, now));
+            (*latest, self.condition_delay) = (now, delay);
+            waits |= now < *first + delay;
+        }
+        waits
+    }
+
     /// What a leader must respond, if a restore waits for that. `took_over` is its term, once the
     /// [work of earlier leaders has ended](crate::member::Tenure::may_start). Find that out after the latest call of
     /// [`observe`](Self::observe).
@@ -69,7 +99,7 @@ impl ProgramGate {
         let id = self.mark.as_ref()?.strip_prefix(b"requested ")?;
         Some(Response {
             id: str::from_utf8(id).ok()?.to_owned(),
-            stop_time: self.stop_time,
+            stop_time: self.stop_time.saturating_add(self.condition_delay),
             has_stopped: is_alone && !self.runs,
         })
     }
