@@ -7,6 +7,8 @@ use raft_core::NodeId;
 use crate::member::context::Context;
 use crate::member::invariants::{Violation, ensure};
 use crate::member::io::Output;
+use crate::member::markers::Marker;
+use crate::member::times::UNUSED_LINK_TIMEOUTS;
 use crate::member::wire::frames::{ControlMessage, Frame};
 use crate::member::wire::header::Header;
 use crate::member::wire::packet::{Channel, LinkOrder, Packet};
@@ -22,6 +24,10 @@ struct Link {
     ordered: Window,
     bulk: Window,
     controls: VecDeque<ControlMessage>,
+    /// For how many consecutive election timeouts the link has been optional and unused.
+    unused: u32,
+    /// The end of a snapshot may be in transit long after it was sent, so such a link never counts as unused.
+    has_sent_snapshot: bool,
 }
 
 #[derive(Default)]
@@ -38,11 +44,17 @@ impl Links {
                     && (it.controls.is_empty() || it.ordered.credit == 0)
             }),
             "control messages wait only for send credit, and only a few of them",
+        )?;
+        ensure(
+            self.0.values().all(|it| it.unused < UNUSED_LINK_TIMEOUTS),
+            "an optional link is closed once it is unused",
         )
     }
 
     fn window(&mut self, peer: NodeId, channel: Channel) -> &mut Window {
         let link = self.0.entry(peer).or_default();
+        link.unused = 0;
+        link.has_sent_snapshot |= channel == Channel::Bulk;
         match channel {
             Channel::Bulk => &mut link.bulk,
             Channel::Ordered | Channel::Datagram => &mut link.ordered,
@@ -114,6 +126,29 @@ impl Links {
     pub(crate) fn reset(&mut self, cx: &mut Context, peer: NodeId) {
         self.broken(peer);
         cx.outputs.push_back(Output::Link(LinkOrder::Reset(peer)));
+    }
+
+    /// Closes the optional links that are no longer used. Called once per election timeout.
+    ///
+    /// A single request for addresses connects a member to all others. With many read replicas, keeping those connections alive would
+    /// be most of the work of an idle cluster.
+    pub(crate) fn close_unused(
+        &mut self,
+        cx: &mut Context,
+        is_optional: impl Fn(&Context, NodeId) -> bool,
+    ) {
+        self.0.retain(|peer, link| {
+            link.unused = match !link.has_sent_snapshot && is_optional(cx, *peer) {
+                true => link.unused + 1,
+                false => 0,
+            };
+            let stays = link.unused < UNUSED_LINK_TIMEOUTS;
+            if !stays {
+                cx.mark(Marker::UnusedLinkClosed);
+                cx.outputs.push_back(Output::Link(LinkOrder::Reset(*peer)));
+            }
+            stays
+        });
     }
 
     /// Lets requests for credit be repeated, and forgets former peers.

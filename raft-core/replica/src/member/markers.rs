@@ -92,6 +92,7 @@ markers! {
     // Addresses.
     DetourUsed,
     DetourRefused,
+    UnusedLinkClosed,
     // Old copies.
     OldCopyRefused,
     PeerSuspected,

@@ -26,6 +26,8 @@ pub(crate) const RECENT_HANDSHAKE_TIMEOUTS: u32 = 12;
 /// For how long a member remembers what is not in its log: a node of another cluster, or an address. Such a node is heard only when it
 /// calls.
 pub(crate) const STRANGER_TIMEOUTS: u32 = 20;
+/// How long an unused connection of a read replica stays open, unless it leads to the leader. Any request on it has been repeated by then.
+pub(crate) const UNUSED_LINK_TIMEOUTS: u32 = 8;
 /// How long empty nodes listen for one with data before they bootstrap, and a rehearsal for its former cluster. A transport calls a peer
 /// after at most six election timeouts.
 pub(crate) const LISTEN_TIMEOUTS: u32 = 8;

@@ -9,6 +9,7 @@ mod corruption;
 mod deletions;
 mod foreign_files;
 mod health;
+mod links;
 mod log;
 mod order;
 mod preconditions;
@@ -58,6 +59,8 @@ struct Host {
     member: Inline<Text>,
     memory: Memory,
     peers: Vec<Peer>,
+    /// The peers to which it has a connection.
+    connected: BTreeSet<NodeId>,
     /// The lane whose jobs wait, and these jobs.
     held: Option<Lane>,
     jobs: Vec<Job>,
@@ -121,6 +124,7 @@ impl Hosts {
                 member,
                 memory,
                 peers: Vec::new(),
+                connected: BTreeSet::new(),
                 held: None,
                 jobs: Vec::new(),
                 outputs: Vec::new(),
@@ -222,7 +226,12 @@ impl Hosts {
                 Output::Run(job) => host.jobs.push(job),
                 Output::Stop(end) => host.end = Some(end),
                 Output::Link(LinkOrder::Peers(peers)) => host.peers = peers,
+                output @ Output::Link(LinkOrder::Reset(peer)) => {
+                    host.connected.remove(&peer);
+                    host.outputs.push(output);
+                }
                 Output::Link(LinkOrder::Connect(peer, channel)) => {
+                    host.connected.insert(peer);
                     host.member.handle(Input::Link {
                         peer,
                         event: LinkEvent::Room(channel, 1),

@@ -410,6 +410,12 @@ impl Components {
     pub(crate) fn tick(&mut self, cx: &mut Stepper) {
         let is_peer = |id| self.book.of_peer(id).is_some();
         self.links.tick(is_peer);
+        // Only the links of the leader carry entries and requests, whose senders would have to learn of the loss.
+        self.links.close_unused(cx, |cx, peer| {
+            let ends = [cx.id, peer];
+            cx.known_leader().is_some_and(|it| !ends.contains(&it))
+                && ends.iter().any(|id| self.book.is_read_replica(cx, *id))
+        });
         self.send_queues.retain(is_peer);
         self.reads.tick();
         self.tick_records(cx);
