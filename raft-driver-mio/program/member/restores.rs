@@ -12,7 +12,7 @@ use std::{io, thread};
 
 use raft_core::{LogIndex, NodeId, Term};
 use raft_driver_mio::kv::Store;
-use raft_driver_mio::{Condition, Instant, Replicated, Status};
+use raft_driver_mio::{Condition, Instant, Member, Replicated, Status};
 use raft_replica::Refusal;
 use raft_replica::kv::restore::ProgramGate;
 
@@ -84,7 +84,10 @@ impl Restores {
                 let mut survey = None;
                 let command = response.command(|| {
                     survey = Survey::take(state_dir, None).ok();
-                    survey.iter().flat_map(doubtful_voters).collect()
+                    survey
+                        .iter()
+                        .flat_map(|it| doubtful_voters(&it.status))
+                        .collect()
                 });
                 // The survey waits for silent nodes, so one may have returned meanwhile with an instance that it could not kill.
                 let may_have_survivor = survey.is_some_and(|it| {
@@ -117,17 +120,66 @@ fn unfit_peers(status: &Status) -> impl Iterator<Item = NodeId> {
     peers.filter_map(|it| (!it.reported.as_ref()?.fit).then_some(it.id))
 }
 
-/// The voters that could lead, and may ignore the mark. One that does not report its version counts if this cluster has a program.
-fn doubtful_voters(survey: &Survey) -> Vec<NodeId> {
-    let own = &survey.status;
-    let is_doubtful = |id: &NodeId| match survey.response(*id) {
-        Some(it) => !it.witness && EARLIER_VERSIONS.contains(&it.version.as_str()),
-        None => own.program.is_some() || own.conditions.contains(&Condition::NoProgram),
+/// The voters that may run the program during a restore, judging by the status that a survey has returned.
+fn doubtful_voters(own: &Status) -> Vec<NodeId> {
+    let has_program = own.program.is_some() || own.conditions.contains(&Condition::NoProgram);
+    let is_doubtful = |member: &&Member| {
+        let peer = own.peers.iter().find(|it| it.id == member.id);
+        match peer.and_then(|it| it.reported.as_ref()) {
+            Some(it) if it.witness => false,
+            // An unfit node has a condition that says why. Without one, its handshakes are being lost.
+            Some(it) => {
+                EARLIER_VERSIONS.contains(&it.version.as_str())
+                    || !it.fit && member.conditions.is_empty()
+            }
+            // A node that this one has never heard may be the only one with a program.
+            None => has_program || peer.is_none_or(|it| it.last_received_seconds.is_none()),
+        }
     };
     let members = own.log.iter().flat_map(|log| &log.members);
     members
-        .filter(|it| !it.learner)
-        .map(|it| it.id)
+        .filter(|it| !it.learner && it.id != own.node_id)
         .filter(is_doubtful)
+        .map(|it| it.id)
         .collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use raft_driver_mio::{LogStatus, PeerStatus};
+    use serde_json::{from_value, json};
+
+    use super::*;
+
+    /// Whether a leader without a program doubts node 2, which is a healthy voter before the change.
+    fn doubts(change: impl FnOnce(&mut PeerStatus, &mut Member)) -> bool {
+        let mut report = Status::default();
+        report.fit = true;
+        let mut peer: PeerStatus = from_value(json!({"id": 2, "name": "two"})).unwrap();
+        (peer.last_received_seconds, peer.reported) = (Some(1.0), Some(report));
+        let mut member = from_value(json!({"id": 2, "votes": true})).unwrap();
+        change(&mut peer, &mut member);
+        let (mut own, mut log) = (Status::default(), LogStatus::default());
+        log.members = vec![member];
+        (own.peers, own.log) = (vec![peer], Some(log));
+        doubtful_voters(&own) == [NodeId(2)]
+    }
+
+    #[test]
+    fn a_silent_voter_is_doubtful_unless_it_is_known_to_have_no_program() {
+        assert!(!doubts(|_, _| {}));
+        assert!(!doubts(|peer, _| peer.reported = None));
+        assert!(doubts(|peer, _| {
+            (peer.reported, peer.last_received_seconds) = (None, None);
+        }));
+    }
+
+    #[test]
+    fn an_unfit_voter_is_doubtful_until_its_conditions_are_known() {
+        assert!(doubts(|peer, _| peer.reported.as_mut().unwrap().fit = false));
+        assert!(!doubts(|peer, member| {
+            peer.reported.as_mut().unwrap().fit = false;
+            member.conditions.insert(Condition::ProgramDown);
+        }));
+    }
 }
