@@ -24,8 +24,10 @@ pub(super) fn of(member: &Member, network: &Network, started: Instant, turns: Ti
         own.address
             .get_or_insert_with(|| network.listen.to_string());
     }
-    let peers = network.endpoint.peers();
-    let peers = peers.filter(|it| !member.is_former_member(it.id));
+    // The entries are large, so growing the list step by step would cost as much as filling it.
+    let mut peers = Vec::with_capacity(network.endpoint.peers().count());
+    let current = (network.endpoint.peers()).filter(|it| !member.is_former_member(it.id));
+    peers.extend(current.map(|it| of_peer(member, it, now)));
     // Even an idle peer sends a datagram at least every three election timeouts.
     let is_heard = |id| {
         let within = config.election_timeout() * 4;
@@ -68,7 +70,7 @@ pub(super) fn of(member: &Member, network: &Network, started: Instant, turns: Ti
         bytes_sent: socket.sent.bytes + tcp.map_or(0, |it| it.bytes_sent),
         bytes_received: socket.received.bytes + tcp.map_or(0, |it| it.bytes_received),
         dropped: network.endpoint.drops().counts(),
-        peers: peers.map(|it| of_peer(member, it, now)).collect(),
+        peers,
         sync_seconds: stats.sync_seconds,
         loop_seconds: turns,
         voters: state.membership().voters().count(),
