@@ -172,7 +172,13 @@ fn a_quarter_of_the_disk_can_be_rebuilt_and_more_gets_a_warning_in_ci() {
     assert!(!has(&db, Condition::RebuildWouldNotFit));
     db.migrate(&[SCHEMA, REBUILD]).unwrap();
     until(|| size(&root, "") < 55);
-    (0..12).for_each(|_| _ = db.execute(&insert(), ()).unwrap());
+    for _ in 0..12 {
+        // The rebuild has nearly filled the disk, and the member notices only later that the space is back.
+        until(|| match db.execute(&insert(), ()) {
+            Err(Error::NotRun(Refusal::Full)) => false,
+            result => result.map(|_| true).unwrap(),
+        });
+    }
     until(|| has(&db, Condition::RebuildWouldNotFit) && db.member().latest().is_ready());
     db.execute("DELETE FROM t WHERE id <= 15 * 256", ())
         .unwrap();
