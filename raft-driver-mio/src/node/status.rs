@@ -24,10 +24,6 @@ pub(super) fn of(member: &Member, network: &Network, started: Instant, turns: Ti
         own.address
             .get_or_insert_with(|| network.listen.to_string());
     }
-    // The entries are large, so growing the list step by step would cost as much as filling it.
-    let mut peers = Vec::with_capacity(network.endpoint.peers().count());
-    let current = (network.endpoint.peers()).filter(|it| !member.is_former_member(it.id));
-    peers.extend(current.map(|it| of_peer(member, it, now)));
     // Even an idle peer sends a datagram at least every three election timeouts.
     let is_heard = |id| {
         let within = config.election_timeout() * 4;
@@ -70,7 +66,7 @@ pub(super) fn of(member: &Member, network: &Network, started: Instant, turns: Ti
         bytes_sent: socket.sent.bytes + tcp.map_or(0, |it| it.bytes_sent),
         bytes_received: socket.received.bytes + tcp.map_or(0, |it| it.bytes_received),
         dropped: network.endpoint.drops().counts(),
-        peers,
+        peers: of_peers(member, network, now),
         sync_seconds: stats.sync_seconds,
         loop_seconds: turns,
         voters: state.membership().voters().count(),
@@ -82,6 +78,14 @@ pub(super) fn of(member: &Member, network: &Network, started: Instant, turns: Ti
         log: stats.log,
         ..Status::default()
     }
+}
+
+fn of_peers(member: &Member, network: &Network, now: Instant) -> Vec<PeerStatus> {
+    // The entries are large, so growing the list step by step would cost as much as filling it.
+    let mut peers = Vec::with_capacity(network.endpoint.peers().count());
+    let current = (network.endpoint.peers()).filter(|it| !member.is_former_member(it.id));
+    peers.extend(current.map(|it| of_peer(member, it, now)));
+    peers
 }
 
 fn of_peer(member: &Member, peer: &Peer, now: Instant) -> PeerStatus {
