@@ -62,6 +62,8 @@ exemptions! {
     /// `ToleratesFailures`: a fault that nothing had touched has struck just before the verdict or after it, so that a member has exited, given
     /// up its disk, or run out of space.
     LateFault,
+    /// `ToleratesFailures`: the leader's state machine hangs, and the operator has told it to keep the leadership when it is slow.
+    KeptSlowLeader,
 
     // `SurvivesMistakes`: each of these directories is not started, because nothing tells it from a real one.
     /// It is the survivor's own directory from a recovery that was not declared a rehearsal.

@@ -122,6 +122,7 @@ scripts! {
     overload_starves_the_clients_of_no_member: "overload" reaches RetryBackoff,
     a_failed_export_is_repeated_as_soon_as_it_fits: "export-after-deletion" reaches ExportFailed,
     a_later_lack_of_inodes_excuses_a_verdict: "inodes-after-a-verdict" reaches LateFault,
+    a_hung_leader_that_the_operator_keeps_excuses_a_verdict: "kept-slow-leader" reaches KeptSlowLeader,
     #[ignore = "slow: .ci/run runs it"]
     a_removed_node_without_a_database_makes_no_member_keep_an_export_in_ci: "export-for-a-removed-node" reaches CompactedOnDemand,
     the_warning_about_exports_ends_when_a_quota_is_gone: "warning-after-a-quota" reaches QuotaFound,

@@ -292,7 +292,14 @@ impl Run<'_> {
         let (before, began) = (self.signs(), self.cluster.now());
         let commits = self.rest_commits(&before)?;
         self.was_checked(Promise::ToleratesFailures, began);
-        if !commits && !(self.cluster).exempts(Exemption::LateFault, self.is_struck_since(&before))
+        let is_blocking = |leader| {
+            self.keeps_slow_leader(leader)
+                && self.cluster.host(leader).stalled[Lane::Apply as usize]
+        };
+        let is_blocked = self.cluster.leader().is_some_and(is_blocking);
+        if !commits
+            && !(self.cluster).exempts(Exemption::LateFault, self.is_struck_since(&before))
+            && !self.cluster.exempts(Exemption::KeptSlowLeader, is_blocked)
         {
             let text = format!("{text}, but no majority of the voters applies a new command");
             return Err(self.cluster.broken(Promise::ToleratesFailures, text));
