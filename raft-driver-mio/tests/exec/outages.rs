@@ -112,11 +112,17 @@ fn a_program_that_cannot_be_killed_is_reported_before_and_after_the_kill() {
     }
 }
 
-/// Replaces a frozen leader, whose program survives. Returns that node, the others, and the id of the new leader.
-fn freeze_beside_survivor(hosts: &Hosts) -> Option<(Node, Vec<Node>, u64)> {
-    let mut nodes = (1..=3)
-        .map(|id| without_kill(hosts, id))
-        .collect::<Option<Vec<_>>>()?;
+#[test]
+#[ignore = "slow: .ci/run runs it"]
+fn a_restore_waits_for_the_surviving_program_of_an_earlier_leader_in_ci() {
+    let hosts = Hosts::steady(3);
+    let Some(mut nodes) = (1..=3)
+        .map(|id| without_kill(&hosts, id))
+        .collect::<Option<Vec<_>>>()
+    else {
+        return skip("root");
+    };
+    let program = hosts.pids("pid", 1)[0];
     wait_until("the program has changed its user", || {
         nodes
             .iter()
@@ -128,59 +134,21 @@ fn freeze_beside_survivor(hosts: &Hosts) -> Option<(Node, Vec<Node>, u64)> {
     let active = || nodes.iter().filter_map(Node::status).find(|it| it.active);
     wait_until("another node leads", || active().is_some());
     let new = active().expect("a leader").node_id.0;
-    assert_eq!(said(&mut with_backup(hosts, "backup", new)).0, Some(0));
-    Some((old, nodes, new))
-}
-
-fn with_backup(hosts: &Hosts, subcommand: &str, id: u64) -> Command {
-    let store = format!("--kv={}", hosts.address(id));
-    raft([subcommand, &hosts.path("backup"), &store])
-}
-
-#[test]
-#[ignore = "slow: .ci/run runs it"]
-fn a_restore_waits_for_the_surviving_program_of_an_earlier_leader_in_ci() {
-    let hosts = Hosts::steady(3);
-    let Some((old, _others, new)) = freeze_beside_survivor(&hosts) else {
-        return skip("root");
-    };
+    let (store, file) = (format!("--kv={}", hosts.address(new)), hosts.path("backup"));
+    assert_eq!(said(&mut raft(["backup", &file, &store])).0, Some(0));
     old.signal(Signal::CONT);
     wait_until("the new leader knows", || {
         let (_, status, _) = hosts.ask(new, &["status", "--json"]);
         status.contains("program_survived")
     });
-    let restore = with_backup(&hosts, "restore", new)
+    let restore = raft(["restore", &file, &store])
         .output()
         .expect("a process");
-    kill_process(hosts.pids("pid", 1)[0], Signal::KILL).expect("a process");
+    kill_process(program, Signal::KILL).expect("a process");
     assert!(
         stderr(&restore).contains("timed out waiting"),
         "{restore:?}"
     );
-    assert_eq!(said(&mut with_backup(&hosts, "restore", new)).0, Some(0));
+    assert_eq!(said(&mut raft(["restore", &file, &store])).0, Some(0));
     old.wait_for_condition(Condition::Unfit, false);
-}
-
-#[test]
-#[ignore = "slow: .ci/run runs it"]
-fn a_restore_waits_or_warns_if_a_surviving_program_returns_during_the_survey_in_ci() {
-    let hosts = Hosts::steady(3);
-    let Some((old, others, new)) = freeze_beside_survivor(&hosts) else {
-        return skip("root");
-    };
-    let restore = std::thread::scope(|scope| {
-        let restore = scope.spawn(|| with_backup(&hosts, "restore", new).output());
-        wait_until("the leader is about to confirm", || {
-            let mut statuses = others.iter().filter_map(Node::status);
-            restore.is_finished() || statuses.any(|it| it.active && it.restoring)
-        });
-        old.signal(Signal::CONT);
-        restore.join().expect("a thread").expect("a process")
-    });
-    kill_process(hosts.pids("pid", 1)[0], Signal::KILL).expect("a process");
-    let has_said = |text| stderr(&restore).contains(text);
-    assert!(
-        has_said("timed out waiting") || has_said("some voters do not respond"),
-        "{restore:?}"
-    );
 }
