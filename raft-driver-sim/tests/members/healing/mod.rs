@@ -191,3 +191,33 @@ fn compact(hosts: &mut Hosts, node: NodeId) {
             .unwrap();
     }
 }
+
+/// `D` joins three voters, but reaches only their leader, who changes meanwhile. After its promotion, the others could not replace that
+/// leader, so no verdict may allow a failure from the moment that it is a learner.
+fn assert_verdicts_foresee_the_promotion(hosts: &mut Hosts) {
+    let voters = [A, B, C];
+    let all_tolerate = |hosts: &Hosts, failures| {
+        (voters.iter()).all(|id| hosts.verdict(*id).unwrap().tolerates == failures)
+    };
+    until(hosts, 20, |it| votes(it, A, D) == Some(false));
+    hosts.set_stalled(D, Lane::Log, true);
+    for leader in [A, B] {
+        hosts.admin(A, Admin::Transfer(Some(leader)));
+        for node in voters {
+            hosts.set_cut(node, D, node != leader);
+        }
+        pass(hosts, 4);
+        assert_eq!(hosts.leader(), Some(leader));
+        assert_eq!(votes(hosts, leader, D), Some(false));
+        assert!(all_tolerate(hosts, 0));
+        let text = hosts.verdict(leader).unwrap().text;
+        assert!(text.ends_with("about to enlarge the majority"), "{text}");
+    }
+    hosts.set_stalled(D, Lane::Log, false);
+    until(hosts, 20, |it| {
+        assert!(all_tolerate(it, 0));
+        votes(it, C, D) == Some(true)
+    });
+    hosts.heal(D);
+    until(hosts, 20, |it| all_tolerate(it, 1));
+}

@@ -21,6 +21,13 @@ fn each_disk_is_wiped_as_soon_as_the_one_before_is_ready() {
 }
 
 #[test]
+fn a_verdict_allows_for_the_promotion_of_a_replacement() {
+    let mut hosts = bootstrapped(4, Start::Auto);
+    wipe(&mut hosts, D, Start::Auto);
+    assert_verdicts_foresee_the_promotion(&mut hosts);
+}
+
+#[test]
 fn a_member_that_missed_two_healings_cannot_win_and_follows_a_healed_leader() {
     let mut hosts = bootstrapped(5, Start::Auto);
     hosts.crash(E, Crash::Kill);

@@ -82,6 +82,13 @@ fn refused_joins(hosts: &Hosts, node: NodeId) -> String {
 }
 
 #[test]
+fn a_verdict_allows_for_the_promotion_of_an_extra_node() {
+    let mut hosts = scaling();
+    hosts.start(D);
+    assert_verdicts_foresee_the_promotion(&mut hosts);
+}
+
+#[test]
 fn a_cluster_follows_its_replicas_up_and_down_and_no_write_waits() {
     let mut hosts = scaling();
     let mut count = write(&mut hosts, A);

@@ -82,6 +82,10 @@ impl Voters<'_> {
         self.voters.len() / 2 + 1
     }
 
+    fn majority_after_promotions(&self) -> usize {
+        (self.voters.len() + self.survey.pending_promotions()) / 2 + 1
+    }
+
     fn count(&self, counts: impl Fn(Option<HealthProblem>) -> bool) -> usize {
         let problems = self.voters.iter().map(|id| self.survey.problem(*id));
         problems.filter(|problem| counts(*problem)).count()
@@ -242,6 +246,12 @@ impl Voters<'_> {
                 problems.join("; ")
             ));
         }
+        // A promotion can take effect before the operator acts on this verdict, and nobody knows yet whether the new voter hears the others.
+        let growth = self.majority_after_promotions() - self.majority();
+        if spare > 0 && growth > 0 {
+            problems.push("a joining node is about to enlarge the majority".to_owned());
+        }
+        let spare = spare.saturating_sub(growth);
         if successors < spare {
             problems.push("too few of the other voters may become the leader".to_owned());
         }

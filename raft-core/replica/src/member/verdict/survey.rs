@@ -67,6 +67,13 @@ impl<'a> Survey<'a> {
         self.ids().filter(|id| self.votes(*id))
     }
 
+    /// How many members the leader will promote by itself once they have caught up: replacement disks and extra nodes.
+    pub(super) fn pending_promotions(&self) -> usize {
+        let is_healing = |id| self.log.is_some_and(|log| log.missing.contains(&id));
+        let learners = self.members().filter(|it| !it.votes);
+        learners.filter(|it| it.extra || is_healing(it.id)).count()
+    }
+
     /// What a member says about itself, if it has responded. An excluded disk does not speak for the member: it may even lead another
     /// cluster.
     pub fn report(&self, id: NodeId) -> Option<Report> {
