@@ -24,6 +24,7 @@ fn a_transaction_that_reaches_any_limit_leaves_no_trace() {
             "`work`",
         ),
         ("APPEND a v\n".repeat(14_000), "`work`"),
+        (stars.replace("KEYS", "CONFIG GET").repeat(450), "`work`"),
         ("EVALSHA abc 1 a me\n".into(), "NOSCRIPT"),
     ] {
         let mut member = Member::new();

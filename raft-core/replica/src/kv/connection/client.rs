@@ -3,6 +3,7 @@
 use std::fmt;
 use std::sync::Arc;
 
+use crate::kv::budget::Budget;
 use crate::kv::bytes::Bytes;
 use crate::kv::call::Call;
 use crate::kv::command::Write;
@@ -100,7 +101,9 @@ impl Client {
             .take()
             .ok_or(Reply::error("ERR EXEC without MULTI"))?;
         let watched = std::mem::take(&mut self.watched);
-        queue.execute(watched, call, |spec, call| self.parse(spec, call, shared))
+        queue.execute(watched, call, |spec, call, budget| {
+            self.parse(spec, call, shared, budget)
+        })
     }
 
     /// Rejects a command before it runs. This also aborts the enclosing transaction.
@@ -118,7 +121,14 @@ impl Client {
         self.watched.is_broken |= command.eq_ignore_ascii_case(b"watch");
     }
 
-    pub(super) fn parse(&mut self, spec: &Spec, call: &Call, shared: &Shared) -> Work {
+    /// A command that does not need the store runs at once, and its work is charged to `budget`.
+    pub(super) fn parse(
+        &mut self,
+        spec: &Spec,
+        call: &Call,
+        shared: &Shared,
+        budget: &mut Budget,
+    ) -> Work {
         let work = match spec.kind {
             Kind::Write(parse) => parse(call).map(|write| match write {
                 Write::Read(read) => Work::Read(read),
@@ -130,17 +140,17 @@ impl Client {
                 Ok(Work::Done(sentinel::info()))
             }
             Kind::Read(parse) => parse(call).map(Work::Read),
-            Kind::Own(own) => Ok(Work::Done(self.run_own(own, call, shared))),
+            Kind::Own(own) => Ok(Work::Done(self.run_own(own, call, shared, budget))),
         };
         work.unwrap_or_else(Work::Done)
     }
 
-    fn run_own(&mut self, own: Own, call: &Call, shared: &Shared) -> Reply {
+    fn run_own(&mut self, own: Own, call: &Call, shared: &Shared, budget: &mut Budget) -> Reply {
         match own {
             Own::Auth => self.authenticate(call),
             Own::Client => self.describe(call),
             Own::Command => commands(call),
-            Own::Config => configuration(call, self.limits()),
+            Own::Config => configuration(call, self.limits(), budget),
             Own::Discard => match self.queue.take() {
                 Some(_) => {
                     self.watched.clear();

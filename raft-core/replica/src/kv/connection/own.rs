@@ -11,8 +11,8 @@ use crate::kv::table::{COMMANDS, Kind, Spec, find};
 /// The maximum size of a `CONFIG GET`, in bytes. It bounds the work, because every pattern is matched against every option.
 const MAX_CONFIG_GET_BYTES: usize = 8 * 1024;
 
-/// `CONFIG`
-pub(super) fn configuration(call: &Call, limits: &Limits) -> Reply {
+/// `CONFIG`. Only a transaction can exhaust the budget, and it is then discarded.
+pub(super) fn configuration(call: &Call, limits: &Limits, budget: &mut Budget) -> Reply {
     match (call.word(1).as_str(), call.word(2).as_str()) {
         ("GET", _) => {}
         // All events are always enabled, and some frameworks refuse to start if this command fails.
@@ -37,9 +37,9 @@ pub(super) fn configuration(call: &Call, limits: &Limits) -> Reply {
     }
     let patterns = call.arguments.iter().skip(2);
     let patterns: Vec<_> = patterns.map(<[u8]>::to_ascii_lowercase).collect();
-    let is_wanted = |name: &str| {
+    let mut is_wanted = |name: &str| {
         let mut patterns = patterns.iter();
-        patterns.any(|it| matches(it, name.as_bytes(), &mut Budget::default()) == Ok(true))
+        patterns.any(|it| matches(it, name.as_bytes(), budget) == Ok(true))
     };
     let wanted = options.into_iter().filter(|(name, _)| is_wanted(name));
     Reply::Map(

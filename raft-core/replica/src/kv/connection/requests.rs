@@ -1,5 +1,6 @@
 //! Parses and validates a client's input, and turns it into steps.
 
+use crate::kv::budget::Budget;
 use crate::kv::bytes::Bytes;
 use crate::kv::call::Call;
 use crate::kv::limits::limit_exceeded;
@@ -145,7 +146,7 @@ fn step(
             Scan::parse(call).map_or_else(Work::Done, Work::Scan)
         }
         (Kind::Own(Own::Multi | Own::Discard | Own::Watch | Own::Quit | Own::Reset), _)
-        | (_, None) => client.parse(spec, call, shared),
+        | (_, None) => client.parse(spec, call, shared, &mut Budget::default()),
         (_, Some(queue)) => return Step::done(queue.add(spec, arguments.clone(), max_size)),
     };
     Step::new(work, arguments.parsed_size())

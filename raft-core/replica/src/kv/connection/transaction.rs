@@ -86,7 +86,7 @@ impl Queue {
         self,
         watched: Watched,
         call: &Call,
-        mut parse: impl FnMut(&Spec, &Call) -> Work,
+        mut parse: impl FnMut(&Spec, &Call, &mut Budget) -> Work,
     ) -> Result<Step, Reply> {
         if self.is_broken {
             return Err(Reply::error(
@@ -100,7 +100,11 @@ impl Queue {
         let mut size = watched.memory();
         for (position, (spec, arguments)) in self.commands.iter().enumerate() {
             size += arguments.parsed_size() + size_of::<Write>();
-            match parse(spec, &Call { arguments, ..*call }) {
+            let work = parse(spec, &Call { arguments, ..*call }, &mut budget);
+            if let Some(refusal) = &budget.refusal {
+                return Err(discarded(refusal));
+            }
+            match work {
                 // Abort the whole transaction, because its other commands may rely on the lock that the script checks.
                 Work::Done(error) if spec.name.starts_with("eval") => {
                     return Err(discarded(&error));
