@@ -24,7 +24,7 @@ use crate::member::times;
 use crate::member::wire::frames::{Contents, ControlMessage, Frame};
 use crate::member::wire::handshake::Level;
 use crate::member::wire::packet::Channel;
-use crate::request::{Request, Submission, opens_session};
+use crate::request::{Request, Submission, only_releases, opens_session};
 use crate::sequence::Proposed;
 use crate::stamp::Stamp;
 use crate::{Replica, Storage};
@@ -86,15 +86,16 @@ fn checks_order(cx: &Context, leader: NodeId) -> bool {
 
 /// Whether a request may join a full queue. The client retries a request that is dropped, and backs off. Under overload the others would
 /// then keep the queue full, and it would starve. So each member always has a place for one request. One that follows a dropped request is
-/// useless, so it does not keep the retry out.
+/// useless, and one that only releases results serves no client, so neither keeps the retry out.
 fn has_own_place(
     waiting: &VecDeque<(NodeId, Submission)>,
     from: NodeId,
     request: &Submission,
 ) -> bool {
-    let follows = |it: &Submission| it.sequence.is_some_and(|it| it.follows);
+    let is_expendable =
+        |it: &Submission| it.sequence.is_some_and(|it| it.follows) || only_releases(&it.bytes);
     let mut own = waiting.iter().filter(|(other, _)| *other == from);
-    own.all(|(_, earlier)| follows(earlier) && !follows(request))
+    own.all(|(_, earlier)| is_expendable(earlier) && !is_expendable(request))
 }
 
 fn report_too_large(cx: &mut Context, links: &mut Links, from: NodeId, bytes: usize) {
@@ -392,5 +393,18 @@ mod tests {
             has_place
         });
         assert_eq!(taken, [true, false, true, false, true, false]);
+    }
+
+    #[test]
+    fn a_release_of_results_keeps_no_command_out_of_a_full_queue() {
+        let mut waiting = VecDeque::new();
+        let (release, command) = (Request::empty(), b"a".to_vec());
+        let taken = [&release, &release, &command, &command, &release].map(|bytes| {
+            let request = Submission::unchecked(bytes.clone().into(), None);
+            let has_place = has_own_place(&waiting, NodeId(1), &request);
+            waiting.extend(has_place.then_some((NodeId(1), request)));
+            has_place
+        });
+        assert_eq!(taken, [true, false, true, false, false]);
     }
 }
