@@ -119,6 +119,8 @@ scripts! {
     a_replaced_node_notices_that_its_quota_is_gone: "replacement-after-a-quota" reaches QuotaFound,
     a_database_without_a_hint_is_exported_again_for_a_full_follower: "full-follower-without-hint" reaches DownloadFailed,
     a_read_replica_stays_one_whatever_its_settings: "rollout" reaches PowerCutOfAll,
+    #[cfg(feature = "wire")]
+    a_recovered_read_replica_takes_part_in_a_bootstrap: "rebuild-with-a-former-replica" reaches Rebuild,
     overload_starves_the_clients_of_no_member: "overload" reaches RetryBackoff,
     a_failed_export_is_repeated_as_soon_as_it_fits: "export-after-deletion" reaches ExportFailed,
     a_later_lack_of_inodes_excuses_a_verdict: "inodes-after-a-verdict" reaches LateFault,

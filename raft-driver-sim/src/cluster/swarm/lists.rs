@@ -171,6 +171,10 @@ impl Run<'_> {
                 self.wipe(node);
             }
         }
+        // A recovery may have made a read replica a voter. It takes part in no bootstrap until the operator has corrected its settings.
+        for node in &listed {
+            self.cluster.settings_mut(*node).learners.remove(node);
+        }
         self.cluster.safety = Default::default();
         if listens {
             self.damage_survivors(&survivors, first);
