@@ -259,3 +259,19 @@ fn while_calls_time_out_the_newest_commands_follow_the_patient_and_the_ordered_o
     assert!(order_after_timeouts(true, SECOND).is_sorted());
     assert!(order_after_timeouts(false, SECOND / 4).is_sorted());
 }
+
+#[test]
+fn the_timeouts_of_other_clients_do_not_limit_patient_commands() {
+    let mut cluster = Cluster::new(true).with_session();
+    let impatient = [ANY; 4].map(|it| cluster.submit(it));
+    let patient = [ANY; 8].map(|it| cluster.submit(it));
+    cluster.wait(SECOND / 2);
+    impatient.into_iter().for_each(|it| cluster.abandon(it));
+    cluster.wait(SECOND / 4);
+    // These requests were so slow that only one command of a new client may be in flight.
+    (0..impatient.len()).for_each(|request| cluster.deliver(request));
+    cluster.submit(ANY);
+    let mut in_flight = cluster.sent()[impatient.len()..].concat();
+    in_flight.sort_unstable();
+    assert_eq!(in_flight, patient);
+}
