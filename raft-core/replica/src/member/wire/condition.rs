@@ -21,16 +21,17 @@ pub(crate) enum Scope {
 }
 
 macro_rules! conditions {
-    ($($name:ident, $scope:ident, $problem:literal, $remedy:literal;)*) => {
+    ($($name:ident $(= $discriminant:literal)?, $scope:ident, $problem:literal, $remedy:literal;)*) => {
         /// A lasting problem of a node. It is displayed with its remedy, as the rest of a sentence that begins with the node.
         #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
         #[serde(rename_all = "snake_case")]
         #[non_exhaustive]
         pub enum Condition {
-            $(#[doc = concat!("The node ", $problem, ".")] $name,)*
+            $(#[doc = concat!("The node ", $problem, ".")] $name $(= $discriminant)?,)*
             /// A problem that only a later release knows.
             #[serde(other)]
-            Other,
+            // A program may cast it to a number, so it keeps the discriminant that it has in 0.1.6. Serde uses the position instead.
+            Other = 30,
         }
 
         impl Condition {
@@ -79,7 +80,7 @@ conditions! {
     NoClusterKey, Advisory, "is reached through a proxy, but has no cluster key", "set Settings::keys on all nodes";
     CertificateExpiring, Advisory, "has a certificate that expires within 14 days", "renew it";
     ReloadFailed, Advisory, "could not reload its configuration", "see reload_failed in its log";
-    DatabaseDamaged, Announced, "has a damaged database", "if another member is intact, stop this node, check its disk, move its database away, and start it again";
+    DatabaseDamaged = 31, Announced, "has a damaged database", "if another member is intact, stop this node, check its disk, move its database away, and start it again";
     RebuildWouldNotFit, Advisory, "may have too little free space to rebuild a large table, or to rewrite it in one write", "enlarge the disk before such a migration, and update or delete rows in parts";
     SqliteEnginesDiffer, Advisory, "knows of members with different builds of SQLite", "finish the upgrade, or roll it back; sqlite_engines_differ in its log names the builds";
     SqliteOutdated, Advisory, "has an SQLite before 3.51.3, which can corrupt its database", "build it with the bundled SQLite, or with a newer one";
@@ -170,6 +171,12 @@ mod tests {
             assert_eq!(SelfReport::decode(bytes), *report);
             assert_eq!(postcard::from_bytes::<SelfReport>(bytes).unwrap(), earlier);
         }
+    }
+
+    #[test]
+    fn the_discriminants_of_0_1_6_are_kept() {
+        assert_eq!(Condition::ReloadFailed as u8, 29);
+        assert_eq!(Condition::Other as u8, 30);
     }
 
     /// 0.1.6 has this decoder with 30 rows, so the conditions after those are unknown to it.
