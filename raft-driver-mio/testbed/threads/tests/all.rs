@@ -42,7 +42,7 @@ fn no_request_waits_for_a_timer() {
 
 #[test]
 fn a_leader_reads_all_that_it_has_committed() {
-    check(300, || {
+    check(1_000, || {
         let cluster = Cluster::new(1);
         let nodes = cluster.start(true);
         let (writes, reads) = (Operation::WRITES, Operation::READS);
