@@ -1,6 +1,8 @@
 //! Queries that are dropped, and those that accept stale rows.
 
-use std::sync::{Barrier, mpsc::channel};
+use std::sync::mpsc::{Sender, channel};
+use std::sync::{Arc, Barrier};
+use std::task::{Context, Wake, Waker};
 use std::{fs, thread};
 
 use futures_lite::future::{block_on, poll_once};
@@ -71,24 +73,37 @@ fn dropping_a_query_interrupts_only_its_own_sql() {
         let _ = released.recv();
         rows(it, marked)
     })));
-    assert!(block_on(poll_once(future.as_mut().unwrap())).is_none());
+    let (finished, has_finished) = channel();
+    let waker = Waker::from(Arc::new(SendOnWake(finished)));
+    let context = &mut Context::from_waker(&waker);
+    assert!(future.as_mut().unwrap().as_mut().poll(context).is_pending());
     drop(release);
+    // A connection that returned during the search could end up below all those that the search holds, and never be reached.
+    has_finished.recv().unwrap();
+    let mut look = |it: &Connection| {
+        let runs = it
+            .prepare_cached(marked)?
+            .get_status(rusqlite::StatementStatus::Run);
+        let mut statement = it.prepare("VALUES(1), (2), (3)")?;
+        let rows = statement.query_map([], |_| Ok(future.take_if(|_| runs > 0).is_some()))?;
+        rows.collect::<Result<Vec<_>, _>>()
+    };
+    // The pool may have other connections on top of it, and the member may be using it.
     until(|| {
-        let mut look = |it: &Connection| {
-            let runs = it
-                .prepare_cached(marked)?
-                .get_status(rusqlite::StatementStatus::Run);
-            let mut statement = it.prepare("VALUES(1), (2), (3)")?;
-            let rows = statement.query_map([], |_| Ok(future.take_if(|_| runs > 0).is_some()))?;
-            rows.collect::<Result<Vec<_>, _>>()
-        };
-        // The pool may have other connections on top of it.
         let mut found = false;
         nested(&db, 16, &mut |it| {
             found |= look(it).unwrap().contains(&true)
         });
         found
     });
+}
+
+struct SendOnWake(Sender<()>);
+
+impl Wake for SendOnWake {
+    fn wake(self: Arc<Self>) {
+        let _ = self.0.send(());
+    }
 }
 
 fn nested(db: &Db, depth: u32, look: &mut dyn FnMut(&Connection)) {
