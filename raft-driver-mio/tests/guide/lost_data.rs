@@ -8,6 +8,7 @@ use raft_driver_mio::{
     restore,
 };
 
+use super::replay::procedure::copy_folder;
 use super::upgrades::{Original, Visit};
 use crate::common::{directory, wait_until};
 
@@ -123,4 +124,44 @@ fn a_rollback_or_the_kept_files_bring_a_renamed_field_back() {
         &replicate(settings(&bad), Renamed::default()).unwrap(),
         true,
     );
+}
+
+/// Replays a copy to its end, as `back_up_kept` does.
+fn last_state<S: Storage + Clone>(copy: &Path, initial: S) -> S {
+    let history = History::open(copy).unwrap();
+    let end = LogIndex(history.last().index.0 + 1);
+    history.replay(initial, end).unwrap().state().clone()
+}
+
+#[test]
+fn a_repair_in_place_counts_every_visit_once() {
+    let root = directory();
+    let [dir, copy] = ["dir", "copy"].map(|it| root.path().join(it));
+    let [before, until_snapshot, after_snapshot] = [1, 2, 4];
+    let old = replicate(settings(&dir), Original::default()).unwrap();
+    (0..before).for_each(|_| _ = old.propose(visit()).unwrap());
+    old.compact().unwrap();
+    stop(&old, false);
+    let new = replicate(settings(&dir), Renamed::default()).unwrap();
+    (0..until_snapshot).for_each(|_| _ = new.propose(visit()).unwrap());
+    new.compact().unwrap();
+    (0..after_snapshot).for_each(|_| _ = new.propose(visit()).unwrap());
+    stop(&new, true);
+
+    let kept = std::fs::read_dir(dir.join("kept")).unwrap().next().unwrap();
+    copy_folder(&kept.unwrap().path(), &copy);
+    let new = replicate(settings(&dir), Renamed::default()).unwrap();
+    let whole = last_state(&copy, Original::default()).pages["home"];
+    let partial = last_state(&copy, Renamed::default()).counts["home"];
+    assert_eq!((whole, partial), (before + until_snapshot, until_snapshot));
+    (partial..whole).for_each(|_| _ = new.propose(visit()).unwrap());
+    assert!(reports(&new));
+    std::fs::remove_dir_all(dir.join("kept")).unwrap();
+    wait_until("the report has ended", || !reports(&new));
+    stop(&new, false);
+
+    let repaired = replicate(settings(&dir), Renamed::default()).unwrap();
+    let total = before + until_snapshot + after_snapshot;
+    assert_eq!(repaired.read(|it| it.counts["home"]), Ok(total));
+    stop(&repaired, false);
 }

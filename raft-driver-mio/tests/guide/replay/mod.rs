@@ -1,7 +1,7 @@
 //! Runs the code of the guide to replay.
 
 mod migration;
-mod procedure;
+pub(super) mod procedure;
 
 // These are never compiled as modules. Declaring them makes `cargo fmt` check the guide's code.
 #[cfg(any())]
