@@ -79,6 +79,14 @@ fn an_operator_reads_and_changes_keys() {
     assert!(error.contains("a member is running there"), "{error}");
 }
 
+/// Splits a line of a backup at its expiry, if it has one.
+fn split_date(line: &str) -> (&str, Option<u64>) {
+    match line.rsplit_once(",\"expires\":") {
+        Some((entry, date)) => (entry, Some(date.trim_end_matches('}').parse().unwrap())),
+        None => (line, None),
+    }
+}
+
 #[test]
 fn a_restored_store_is_the_one_of_the_backup() {
     let (hosts, _node, at) = one();
@@ -116,9 +124,15 @@ fn a_restored_store_is_the_one_of_the_backup() {
     );
     assert_eq!(run(&["backup", &second, &at]), done("5005 keys\n"));
     let [first, second] = [first, second].map(|path| fs::read_to_string(path).expect("a file"));
-    // The last line has the term, which can change between the two backups.
-    let [before, after] = [&first, &second].map(|text| text.lines().rev().skip(1));
-    assert!(before.eq(after), "the keys of the backups differ");
+    // The last line has a checksum of the others, and the term, which can change between the two backups.
+    let [before, after] = [&first, &second].map(|text| text.lines().rev().skip(1).map(split_date));
+    assert_eq!(first.lines().count(), second.lines().count());
+    for ((entry, date), (restored, restored_date)) in before.zip(after) {
+        assert!(entry == restored, "{entry:.80} became {restored:.80}");
+        assert_eq!(date.is_some(), restored_date.is_some(), "{entry:.80}");
+        // A lifetime counts from its log entry, so a restore that waits for the CPU postpones the expiry.
+        assert!(date <= restored_date, "{entry:.80} expires earlier");
+    }
     assert!(first.contains("{\"key\":[255],\"value\":[254]}\n"));
     let files = fs::read_dir(hosts.dir.path()).expect("a directory");
     let names = files.map(|file| file.expect("a file").file_name());
