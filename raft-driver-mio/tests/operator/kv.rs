@@ -4,6 +4,7 @@ use std::fs;
 use std::io::{BufRead, BufReader, Write};
 use std::net::TcpListener;
 use std::process::{Command, Stdio};
+use std::time::Instant;
 
 use raft_driver_mio::control::Request;
 
@@ -80,7 +81,7 @@ fn an_operator_reads_and_changes_keys() {
 }
 
 /// Splits a line of a backup at its expiry, if it has one.
-fn split_date(line: &str) -> (&str, Option<u64>) {
+fn split_date(line: &str) -> (&str, Option<i64>) {
     match line.rsplit_once(",\"expires\":") {
         Some((entry, date)) => (entry, Some(date.trim_end_matches('}').parse().unwrap())),
         None => (line, None),
@@ -118,11 +119,14 @@ fn a_restored_store_is_the_one_of_the_backup() {
 
     send("FLUSHALL\r\n");
     send("SET text other\r\n");
+    let began = Instant::now();
     assert_eq!(
         run(&["restore", "--same-cluster", &first, &at]),
         done("5005 keys\n")
     );
     assert_eq!(run(&["backup", &second, &at]), done("5005 keys\n"));
+    // A lifetime counts from its log entry, so a write that waits postpones the expiry. A backup ignores up to a second of that.
+    let possible_delays = 1_000..=began.elapsed().as_millis() as i64;
     let [first, second] = [first, second].map(|path| fs::read_to_string(path).expect("a file"));
     // The last line has a checksum of the others, and the term, which can change between the two backups.
     let [before, after] = [&first, &second].map(|text| text.lines().rev().skip(1).map(split_date));
@@ -130,8 +134,9 @@ fn a_restored_store_is_the_one_of_the_backup() {
     for ((entry, date), (restored, restored_date)) in before.zip(after) {
         assert!(entry == restored, "{entry:.80} became {restored:.80}");
         assert_eq!(date.is_some(), restored_date.is_some(), "{entry:.80}");
-        // A lifetime counts from its log entry, so a restore that waits for the CPU postpones the expiry.
-        assert!(date <= restored_date, "{entry:.80} expires earlier");
+        let delay = restored_date.unwrap_or(0) - date.unwrap_or(0);
+        let is_possible = delay == 0 || possible_delays.contains(&delay);
+        assert!(is_possible, "{entry:.80} has moved by {delay} ms");
     }
     assert!(first.contains("{\"key\":[255],\"value\":[254]}\n"));
     let files = fs::read_dir(hosts.dir.path()).expect("a directory");
