@@ -187,7 +187,6 @@ def list_tests(*command: str) -> list[str]:
 @cache
 def tests_of(layer: str) -> list[Test]:
     folder, wanted, filters = LAYERS[layer]
-    # Each selection of packages has other features, and would compile the member and the simulator again.
     arguments = (f"--manifest-path={folder}/Cargo.toml", *SEPARATE[folder]) if folder in SEPARATE else ("--workspace", "--tests")
     tests = []
     for package, target, binary in build(*arguments):
