@@ -1,5 +1,6 @@
 //! Adapts the help that clap generates: `raft --help` groups the commands by task, and `-h` of each command fits about one screen.
 
+use clap::builder::StyledStr;
 use clap::{Arg, Command};
 
 /// The headings, each with its commands. A command that this platform lacks is skipped.
@@ -28,6 +29,11 @@ Examples:
 
 Run raft help COMMAND for the options, exit statuses and examples of a command.";
 
+/// Our texts have no styles. `to_string` would search them for some, which takes longer than all the rest of a short command.
+fn text(styled: &StyledStr) -> String {
+    styled.ansi().to_string()
+}
+
 /// Replaces the flat list of commands in the help of `cli`.
 pub(crate) fn grouped(cli: Command) -> Command {
     let names = cli.get_subcommands().map(|it| it.get_name().len());
@@ -39,7 +45,7 @@ pub(crate) fn grouped(cli: Command) -> Command {
         template += &format!("\n{header}{heading}:{header:#}\n");
         for command in names.split(' ').filter_map(|it| cli.find_subcommand(it)) {
             let (name, about) = (command.get_name(), command.get_about());
-            let about = about.map(ToString::to_string).unwrap_or_default();
+            let about = about.map(text).unwrap_or_default();
             template += &format!("  {literal}{name:width$}{literal:#}  {about}\n");
         }
     }
@@ -55,15 +61,9 @@ const COMMON_OPTIONS: &str = "cluster id listen peer state-dir auto key-file con
 
 /// Leaves the details of a large command to `--help`.
 pub(crate) fn shortened(mut command: Command) -> Command {
-    let notes = command
-        .get_after_help()
-        .map(ToString::to_string)
-        .unwrap_or_default();
+    let notes = command.get_after_help().map(text).unwrap_or_default();
     // An example without the warnings of the introduction would look complete.
-    let introduction = command
-        .get_long_about()
-        .map(ToString::to_string)
-        .unwrap_or_default();
+    let introduction = command.get_long_about().map(text).unwrap_or_default();
     let omitted = if command.get_arguments().count() > MAX_SHORT_OPTIONS {
         command = command.mut_args(shortened_option);
         "all options,"
@@ -84,10 +84,7 @@ fn shortened_option(option: Arg) -> Arg {
         return option;
     };
     let is_common = COMMON_OPTIONS.split(' ').any(|it| it == name);
-    let (long, mut short) = (
-        option.get_long_help().unwrap_or(help).clone(),
-        help.to_string(),
-    );
+    let (long, mut short) = (option.get_long_help().unwrap_or(help).clone(), text(help));
     short.truncate(
         short
             .find(". ")
