@@ -14,6 +14,8 @@ use std::io::{self, ErrorKind};
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
+use twox_hash::XxHash64;
+
 use super::dir::{Dir, File, length};
 
 const FOLDER: &str = "reserve";
@@ -48,10 +50,10 @@ pub(super) struct Stock<'a> {
 fn fill(file: &dyn File, length: u64) -> io::Result<()> {
     let mut offset = file.length()?;
     while offset < length {
-        let word = |at: u64| crc32fast::hash(&at.to_le_bytes()).to_le_bytes();
         let count = CHUNK.min(length - offset);
-        let words = (offset..offset + count).step_by(4).flat_map(word);
-        file.write_at(offset, &words.take(count as usize).collect::<Vec<_>>())?;
+        let word = |number| XxHash64::oneshot(number, &[]).to_le_bytes();
+        let words = Vec::from_iter((offset..offset + count.div_ceil(8)).map(word));
+        file.write_at(offset, &words.as_flattened()[..count as usize])?;
         offset += count;
     }
     file.sync()
