@@ -22,6 +22,11 @@ pub(super) struct Content {
     flipped: Option<(usize, u8)>,
 }
 
+/// Appends zeros up to this length. In the profile of the tests, `resize` would write them one at a time.
+fn extend(bytes: &mut Vec<u8>, length: usize) {
+    bytes.extend_from_slice(&vec![0; length.saturating_sub(bytes.len())]);
+}
+
 impl Content {
     pub(super) fn length(&self) -> u64 {
         self.allocated.max(self.cached.len() as u64)
@@ -37,7 +42,7 @@ impl Content {
 
     pub(super) fn write(&mut self, offset: usize, bytes: &[u8]) {
         let end = offset + bytes.len();
-        self.cached.resize(self.cached.len().max(end), 0);
+        extend(&mut self.cached, end);
         self.cached[offset..end].copy_from_slice(bytes);
         self.dirty = match self.dirty.is_empty() {
             true => offset..end,
@@ -54,7 +59,8 @@ impl Content {
             self.allocated = length as u64;
             return;
         }
-        self.cached.resize(length, 0);
+        self.cached.truncate(length);
+        extend(&mut self.cached, length);
         self.cut = Some(self.cut.map_or(length, |cut| cut.min(length)));
         self.dirty = self.dirty.start.min(length)..self.dirty.end.min(length);
         if length <= self.last_write {
@@ -66,7 +72,8 @@ impl Content {
 
     pub(super) fn sync(&mut self) {
         self.stable.truncate(self.cut.take().unwrap_or(usize::MAX));
-        self.stable.resize(self.cached.len(), 0);
+        self.stable.truncate(self.cached.len());
+        extend(&mut self.stable, self.cached.len());
         let dirty = std::mem::take(&mut self.dirty);
         self.stable[dirty.clone()].copy_from_slice(&self.cached[dirty]);
         self.last_synced_write = self.last_write;
