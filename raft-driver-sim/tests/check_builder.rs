@@ -7,7 +7,8 @@ use raft_driver_sim::{Check, Random};
 use raft_replica::{At, StateMachine};
 use serde::{Deserialize, Serialize};
 
-use crate::check_upgrade::{Inert, assert_names};
+use crate::check_upgrade::assert_names;
+use crate::inert::{NEW, OLD, Value, inert};
 
 const DAY: Duration = Duration::from_secs(86_400);
 const MOST_HOLDS: usize = 12;
@@ -254,36 +255,33 @@ fn the_coverage_shows_that_guessed_ids_test_nothing() {
 
 #[derive(Clone, Serialize, Deserialize)]
 #[serde(tag = "type", rename_all = "lowercase")]
-enum Tagged {
+pub(crate) enum Tagged {
     Open { user: String },
     Close,
 }
 
 #[derive(Clone, Serialize, Deserialize)]
-struct Envelope {
+pub(crate) struct Envelope {
     command: Command,
     user: String,
 }
 
 #[test]
 fn the_coverage_finds_the_variant_in_a_tag_or_a_field() {
-    macro_rules! assert_variants {
-        ($command:expr, $variants:expr, $sent:expr) => {
-            let check = Check::new(Inert::<u8, _>::default(), |_, _| $command).seeds(0..1);
-            let coverage = check.run_upgrade_from(&check).unwrap();
-            assert_eq!(coverage.without_effect(), $variants);
-            assert!(coverage.runs($sent) > 100, "{coverage}");
-        };
-    }
-    let (user, command) = (|| "ann".to_owned(), || Command::Confirm(1));
-    assert_variants!(Tagged::Open { user: user() }, ["close", "open"], "open");
-    assert_variants!(
-        Envelope {
-            command: command(),
-            user: user()
-        },
-        ["Confirm", "Expire", "Hold"],
-        "Confirm"
-    );
-    assert_variants!(user(), ["command"], "command");
+    let assert_variants = |command: Value, variants: &[&str], sent| {
+        let old = inert::<OLD>(0_u8, command.clone());
+        let new = inert::<NEW>(0_u8, command).seeds(0..1);
+        let coverage = new.run_upgrade_from(&old).unwrap();
+        assert_eq!(coverage.without_effect(), variants);
+        assert!(coverage.runs(sent) > 100, "{coverage}");
+    };
+    let user = || "ann".to_owned();
+    let open = Tagged::Open { user: user() };
+    assert_variants(open.into(), &["close", "open"], "open");
+    let envelope = Envelope {
+        command: Command::Confirm(1),
+        user: user(),
+    };
+    assert_variants(envelope.into(), &["Confirm", "Expire", "Hold"], "Confirm");
+    assert_variants(user().into(), &["command"], "command");
 }

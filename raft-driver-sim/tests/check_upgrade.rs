@@ -10,6 +10,8 @@ use raft_driver_sim::{Check, CheckFailure, Random, check_database_upgrade, check
 use raft_replica::{At, Database, StateMachine, WriteImage};
 use serde::{Deserialize, Serialize};
 
+use crate::inert::{change_of_command, change_of_state};
+
 const SEEDS: std::ops::Range<u64> = 0..2;
 
 #[track_caller]
@@ -220,34 +222,10 @@ fn the_old_binary_must_lose_no_data() {
     );
 }
 
-/// A state machine that ignores its commands.
-#[derive(Clone, Serialize, Deserialize)]
-#[serde(transparent)]
-pub(crate) struct Inert<S, C>(S, #[serde(skip)] std::marker::PhantomData<fn(C)>);
-
-impl<S, C> Inert<S, C> {
-    pub(crate) fn new(state: S) -> Self {
-        Inert(state, std::marker::PhantomData)
-    }
-}
-
-impl<S: Default, C> Default for Inert<S, C> {
-    fn default() -> Self {
-        Inert::new(S::default())
-    }
-}
-
-impl<S, C: Clone + Serialize + serde::de::DeserializeOwned> StateMachine for Inert<S, C> {
-    type Command = C;
-    type Answer = ();
-
-    fn apply(&mut self, _: C, _: &At) {}
-}
-
 macro_rules! structs {
     ($($name:ident { $($field:tt)* })*) => {$(
         #[derive(Clone, Default, Serialize, Deserialize)]
-        struct $name { $($field)* }
+        pub(crate) struct $name { $($field)* }
     )*};
 }
 
@@ -263,42 +241,18 @@ fn ten() -> u8 {
     10
 }
 
-macro_rules! change_of_state {
-    ($old:ty, $new:ty) => {
-        check_upgrade(
-            Inert::<$old, ()>::default(),
-            |_| (),
-            Inert::<$new, ()>::default(),
-            |_| (),
-            SEEDS,
-        )
-    };
-}
-
-macro_rules! change_of_command {
-    ($old:expr, $new:expr) => {
-        check_upgrade(
-            Inert::<u8, _>::default(),
-            |_| $old,
-            Inert::<u8, _>::default(),
-            |_| $new,
-            SEEDS,
-        )
-    };
-}
-
 #[test]
 fn each_binary_must_load_the_other_s_state() {
     assert_names(
-        change_of_state!(One, Two),
+        change_of_state(One::default(), Two::default()),
         &["the new binary cannot load", "`weight`", "serde(default)"],
     );
     assert_names(
-        change_of_state!(Two, One),
+        change_of_state(Two::default(), One::default()),
         &["the old binary cannot load", "`weight`", "remove none"],
     );
     assert_names(
-        change_of_state!(One, WithDefault),
+        change_of_state(One::default(), WithDefault::default()),
         &["reported as differing", "raise VERSION"],
     );
 }
@@ -307,15 +261,15 @@ fn each_binary_must_load_the_other_s_state() {
 fn a_command_must_keep_its_fields() {
     let (one, two) = (One { size: 1 }, Two { size: 1, weight: 2 });
     assert_names(
-        change_of_command!(two.clone(), one.clone()),
+        change_of_command(two.clone(), one.clone()),
         &["the new binary cannot read", "`weight`"],
     );
     assert_names(
-        change_of_command!(one.clone(), Renamed { length: 1 }),
+        change_of_command(one.clone(), Renamed { length: 1 }),
         &["`size`", "serde(rename"],
     );
     assert_names(
-        change_of_command!(one.clone(), WithAlias { length: 1 }),
+        change_of_command(one.clone(), WithAlias { length: 1 }),
         &["the old binary cannot read", "serde(rename"],
     );
 }

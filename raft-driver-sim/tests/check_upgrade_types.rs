@@ -9,44 +9,39 @@ use raft_replica::{At, StateMachine};
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
-use crate::check_upgrade::{Inert, assert_names};
-
-macro_rules! change_of_state {
-    ($old:expr, $new:expr) => {
-        check_upgrade(Inert::new($old), |_| (), Inert::new($new), |_| (), 0..1)
-    };
-}
+use crate::check_upgrade::assert_names;
+use crate::inert::{OLD, change_of_command, change_of_state, inert};
 
 #[derive(Clone, Default, Serialize, Deserialize)]
-struct Seat<N> {
+pub(crate) struct Seat<N> {
     number: N,
 }
 
 #[test]
 fn a_narrowed_integer_is_found_although_all_values_are_small() {
-    let command = check_upgrade(Inert::new(()), |_| 1_u16, Inert::new(()), |_| 1_u8, 0..1);
+    let command = change_of_command(1_u16, 1_u8);
     assert_names(command, &["a command can be 65535", "never narrow"]);
     let wide = || BTreeMap::from([(1_u8, ("a".to_owned(), Seat { number: 1_i32 }))]);
     let unsigned = || BTreeMap::from([(1_u8, ("a".to_owned(), Seat { number: 1_u64 }))]);
     assert_names(
-        change_of_state!(wide(), unsigned()),
+        change_of_state(wide(), unsigned()),
         &[".number` in the state can be -2147483648"],
     );
     assert_names(
-        change_of_state!(unsigned(), wide()),
+        change_of_state(unsigned(), wide()),
         &["18446744073709551615"],
     );
-    change_of_state!(1_u8, 1_i16).unwrap();
+    change_of_state(1_u8, 1_i16).unwrap();
 }
 
 #[derive(Clone, Default, Serialize, Deserialize)]
-struct Skipping {
+pub(crate) struct Skipping {
     #[serde(skip_serializing_if = "String::is_empty")]
     number: String,
 }
 
 #[derive(Clone, Default, Serialize, Deserialize)]
-struct Aliased {
+pub(crate) struct Aliased {
     #[serde(alias = "number")]
     label: String,
 }
@@ -55,20 +50,14 @@ struct Aliased {
 fn the_remedy_names_the_serde_attribute() {
     let old = Seat::<String>::default;
     assert_names(
-        change_of_state!(old(), Skipping::default()),
+        change_of_state(old(), Skipping::default()),
         &["`number`", "has got `skip_serializing_if`"],
     );
     assert_names(
-        change_of_state!(old(), Aliased::default()),
+        change_of_state(old(), Aliased::default()),
         &["`number`", "an `alias` is not enough"],
     );
-    let command = check_upgrade(
-        Inert::new(()),
-        |_| old(),
-        Inert::new(()),
-        |_| Skipping::default(),
-        0..1,
-    );
+    let command = change_of_command(old(), Skipping::default());
     assert_names(command, &["`skip_serializing_if` a #[serde(default)]"]);
 }
 
@@ -118,7 +107,7 @@ fn a_new_field_must_get_its_initial_value_from_its_default_or_a_migration() {
         let number = String::new();
         Check::new(Limited { number, limit }, |_, _| ()).seeds(0..1)
     }
-    let old = Check::new(Inert::new(Seat::<String>::default()), |_, _| ());
+    let old = inert::<OLD>(Seat::<String>::default(), ());
     assert_names(
         limited::<false>(4).run_upgrade_from(&old),
         &["`limit` is 4", "but 0", "default = "],

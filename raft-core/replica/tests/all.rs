@@ -5,6 +5,8 @@
     reason = "only the library must be pure"
 )]
 
+#[path = "../../tests/any_of.rs"]
+mod any_of;
 #[cfg(feature = "kv")]
 mod kv;
 mod layers;

@@ -1,14 +1,15 @@
 //! A value either survives serialization unchanged or is rejected, and no member applies only part of a command.
 
+use std::cell::RefCell;
 use std::collections::{BTreeMap, HashMap, HashSet};
 use std::fmt::Debug;
-use std::marker::PhantomData;
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 
 use raft_replica::{Hashing, Prepared};
 use serde::de::DeserializeOwned;
 
 use super::*;
+use crate::any_of::any_of;
 
 trait Value: Clone + Debug + PartialEq + Serialize + DeserializeOwned + Send + 'static {}
 impl<T: Clone + Debug + PartialEq + Serialize + DeserializeOwned + Send + 'static> Value for T {}
@@ -40,16 +41,71 @@ impl<T: Value> StateMachine for Stack<T> {
     }
 }
 
-/// It only counts the values. Each type of state or result takes seconds to compile, so the tests of commands use this one.
-#[derive(Clone, Serialize, Deserialize)]
-struct Count<T>(usize, #[serde(skip)] PhantomData<T>);
+any_of! { Values {
+    Shapes(Vec<Shape>),
+    Take(Vec<Take>),
+    TaggedTake(Vec<Tagged<Take>>),
+    FlatTake(Vec<Flat<Take>>),
+    TakeMany(Vec<TakeMany>),
+    TaggedTakeMany(Vec<Tagged<TakeMany>>),
+    FlatTakeMany(Vec<Flat<TakeMany>>),
+    Renamed(Vec<Renamed>),
+    Lenient(Vec<Lenient>),
+    Aliased(Vec<Aliased>),
+    Anagram(Vec<Anagram>),
+    Unused(Vec<Unused>),
+    WithData(Vec<WithData>),
+    WideMap(Vec<HashMap<String, i32>>),
+    NarrowMap(Vec<HashMap<String, u8>>),
+    Bytes(Vec<Vec<u8>>),
+    BoxedBytes(Vec<Field<Option<Box<[u8]>>>>),
+    BytesAsKeys(Vec<BTreeMap<Vec<u8>, Vec<u8>>>),
+    TaggedBytes(Vec<Tagged<Vec<u8>>>),
+    UntaggedBytes(Vec<Untagged<Vec<u8>>>),
+    FlatBytes(Vec<Flat<Field<Vec<u8>>>>),
+    TextFirst(Vec<TextFirst>),
+    Ids(Vec<Vec<Id>>),
+    Options(Vec<Vec<Option<u8>>>),
+    Numbers(Vec<Vec<Number>>),
+} }
 
-impl<T: Value> StateMachine for Count<T> {
-    type Command = Vec<T>;
+thread_local! {
+    /// A sample of the type that the commands of [`Count`] have at present.
+    static COMMAND: RefCell<Values> = const { RefCell::new(Values::Shapes(Vec::new())) };
+}
+
+impl<'de> Deserialize<'de> for Values {
+    fn deserialize<D: serde::Deserializer<'de>>(from: D) -> Result<Values, D::Error> {
+        COMMAND.with_borrow(|sample| sample.read_like(from))
+    }
+}
+
+/// A type that [`Values`] can hold.
+trait Listed: Value {
+    /// Also makes this the type of the commands.
+    fn command(values: Vec<Self>) -> Values;
+}
+
+impl<T: Value> Listed for T
+where
+    Values: From<Vec<T>>,
+{
+    fn command(values: Vec<T>) -> Values {
+        COMMAND.set(Vec::<T>::new().into());
+        values.into()
+    }
+}
+
+/// It only counts its commands. Each type of state machine takes seconds to compile, so the tests of commands share this one.
+#[derive(Clone, Default, Serialize, Deserialize)]
+struct Count(usize);
+
+impl StateMachine for Count {
+    type Command = Values;
     type Answer = ();
 
-    fn apply(&mut self, values: Vec<T>, _: &At) {
-        self.0 += values.len();
+    fn apply(&mut self, _: Values, _: &At) {
+        self.0 += 1;
     }
 }
 
@@ -72,16 +128,9 @@ fn log_of<T: Value>(values: Vec<T>) -> Log<Stack<T>> {
     }
 }
 
-fn counting_log<T: Value>() -> Log<Count<T>> {
-    Log {
-        entries: Vec::new(),
-        replica: Replica::open(Count(0, PhantomData)).unwrap(),
-    }
-}
-
-fn request_of<T: Value>(values: Vec<T>) -> Vec<u8> {
-    let mut session = counting_log().session(1);
-    session.submit(values);
+fn request_of(values: Vec<impl Listed>) -> Vec<u8> {
+    let mut session = Log::<Count>::new().session(1);
+    session.submit(Listed::command(values));
     session.request().unwrap()
 }
 
@@ -89,7 +138,7 @@ fn request_of<T: Value>(values: Vec<T>) -> Vec<u8> {
 fn through_image<T: Value>(value: T) -> std::io::Result<()> {
     let mut log = log_of(vec![value]);
     log.session(1);
-    let entry = at(0).entry(&request_of::<T>(Vec::new()));
+    let entry = at(0).entry(&request_of(Vec::<Shape>::new()));
     let outcomes = log.replica.apply(position(2), &entry);
     assert!(log.replica.save().is_ok());
     let mut image = Vec::new();
@@ -201,6 +250,14 @@ values! {
     struct Renamed { #[serde(alias = "worker")] owner: u8 }
     enum Lenient { Other, #[serde(other)] Unknown }
     enum Aliased { #[serde(alias = "Unit")] Point }
+    struct Anagram { worker: u8, more: u8, evomer: bool }
+    struct Unused { worker: u8, #[serde(default)] more: u8, note: Option<String> }
+    struct WithData { worker: u8, data: Vec<u8> }
+    #[serde(untagged)]
+    enum TextFirst { Text(String), Bytes(Vec<u8>) }
+    #[serde(untagged)]
+    enum Number { Small(u8), Large(u64) }
+    struct Id(u8);
 
     /// A request, as older releases write and read it.
     struct OldRequest<C> { from: OldSender, answered: u64, commands: Vec<(u64, C)> }
@@ -220,11 +277,12 @@ fn take(more: u8, remove: bool) -> TakeMany {
 }
 
 /// The field or variant of a request that stops a binary whose commands have the type `T`.
-fn unknown_part<T: Value>(request: &[u8]) -> Option<String> {
-    let mut log = counting_log::<T>();
+fn unknown_part<T: Listed>(request: &[u8]) -> Option<String> {
+    T::command(Vec::new());
+    let mut log = Log::<Count>::new();
     log.session(1);
     let applied = log.replica.apply(position(2), &at(0).entry(request));
-    assert_eq!(Replica::<Count<T>>::can_read(request), applied.is_ok());
+    assert_eq!(Replica::<Count>::can_read(request), applied.is_ok());
     assert_eq!(log.replica.state().0 == 0, applied.is_err());
     applied.err().map(|error| match error {
         ApplyError::UnknownPart { name, .. } => name,
@@ -250,7 +308,6 @@ fn no_member_applies_a_command_that_it_understands_in_part() {
 
 #[test]
 fn an_unknown_field_is_found_although_a_default_with_the_same_bytes_replaces_it() {
-    values! { struct Anagram { worker: u8, more: u8, evomer: bool } }
     let request = request_of(vec![Anagram {
         worker: 1,
         more: 2,
@@ -261,7 +318,6 @@ fn an_unknown_field_is_found_although_a_default_with_the_same_bytes_replaces_it(
 
 #[test]
 fn unused_added_and_renamed_fields_stop_no_member() {
-    values! { struct Unused { worker: u8, #[serde(default)] more: u8, note: Option<String> } }
     let unused = Unused {
         worker: 1,
         more: 0,
@@ -275,7 +331,7 @@ fn unused_added_and_renamed_fields_stop_no_member() {
         unknown_part::<Aliased>(&request_of(vec![Shape::Unit])),
         None
     );
-    let map: HashMap<_, _> = (0..50).map(|it| (it.to_string(), it)).collect();
+    let map: HashMap<_, i32> = (0..50).map(|it| (it.to_string(), it)).collect();
     assert_eq!(
         unknown_part::<HashMap<String, u8>>(&request_of(vec![map])),
         None
@@ -300,19 +356,12 @@ fn older_releases_read_new_requests_and_their_entries_keep_their_meaning() {
 #[test]
 fn bytes_in_a_command_are_compact_where_older_releases_read_them_back() {
     /// Also checks that the decoder of the older releases, and this one, read the same value.
-    fn is_compact<T: Value>(value: T) -> bool {
+    fn is_compact<T: Listed>(value: T) -> bool {
         let request = request_of(vec![value.clone()]);
         let old: OldRequest<Vec<T>> = rmp_serde::from_slice(&request).unwrap();
         assert_eq!(old.commands, [(1, vec![value])]);
         assert_eq!(unknown_part::<T>(&request), None);
         request.len() < 1_500
-    }
-    values! {
-        #[serde(untagged)]
-        enum TextFirst { Text(String), Bytes(Vec<u8>) }
-        #[serde(untagged)]
-        enum Number { Small(u8), Large(u64) }
-        struct Id(u8);
     }
     // As a list, each of these bytes takes two. They are also valid text.
     let bytes = || "ä".repeat(500).into_bytes();
@@ -335,7 +384,6 @@ fn bytes_in_a_command_are_compact_where_older_releases_read_them_back() {
 
 #[test]
 fn an_unknown_field_with_bytes_is_not_ignored() {
-    values! { struct WithData { worker: u8, data: Vec<u8> } }
     let request = |data| request_of(vec![WithData { worker: 1, data }]);
     assert_eq!(unknown_part::<Take>(&request(vec![0])).unwrap(), "data");
     assert_eq!(unknown_part::<Take>(&request(Vec::new())), None);
@@ -344,9 +392,9 @@ fn an_unknown_field_with_bytes_is_not_ignored() {
 #[test]
 #[ignore = "slow: .ci/run runs it"]
 fn four_megabytes_fit_into_a_command_or_the_error_names_the_remedy_in_ci() {
-    fn submit<T: Value>(value: T) -> Result<(), Refusal> {
-        let mut member = super::caller::Member::bootstrap(1, Count::<T>(0, PhantomData));
-        let command = Prepared::new(&vec![value])?;
+    fn submit(value: impl Listed) -> Result<(), Refusal> {
+        let mut member = super::caller::Member::bootstrap(1, Count(0));
+        let command = Prepared::new(&Listed::command(vec![value]))?;
         member.caller.submit(command, Duration::ZERO).map(drop)
     }
     let value = vec![200_u8; 4_000_000];
