@@ -1,11 +1,10 @@
-//! All integration tests of this crate form one binary, so that it is linked once and the tests can wait concurrently.
+//! The integration tests of this crate form one binary, so that it is linked once and the tests can wait concurrently. See also `slow.rs`.
 
 mod common;
 #[cfg(feature = "cli")]
 mod demo;
 mod examples;
 mod exec;
-mod guide;
 mod key;
 mod linux_only;
 #[cfg(feature = "cli")]

@@ -2,6 +2,7 @@
 #![allow(dead_code, reason = "each set of features uses a part of it")]
 
 pub(crate) mod cluster;
+pub(crate) mod executor;
 #[cfg(feature = "cli")]
 pub(crate) mod hosts;
 pub(crate) mod lines;

@@ -1,5 +1,4 @@
 //! Runs the code of the guides to the library, which the other files here contain.
-#![cfg(feature = "replication")]
 
 use crate::common::{directory, wait_until};
 

@@ -4,8 +4,8 @@ use std::net::UdpSocket;
 
 use raft_driver_mio::{NodeId, Settings, Start, Work, replicate};
 
+use crate::common::executor::block_on;
 use crate::common::{directory, wait_until};
-use crate::node::futures::block_on;
 
 include!("timers.rs");
 include!("feed.rs");

@@ -103,8 +103,7 @@ impl Drop for Raise<'_> {
 }
 
 #[test]
-#[ignore = "slow: .ci/run runs it"]
-fn a_cluster_goes_to_version_2_back_and_forward_again_without_losing_a_command_in_ci() {
+fn a_cluster_goes_to_version_2_back_and_forward_again_without_losing_a_command() {
     let dir = directory();
     let sockets = [(); 3].map(|()| UdpSocket::bind("127.0.0.1:0").expect("a port"));
     let hosts = Hosts {

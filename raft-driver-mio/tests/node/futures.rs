@@ -5,38 +5,17 @@ use std::panic::{RefUnwindSafe, UnwindSafe};
 use std::pin::{Pin, pin};
 use std::sync::Arc;
 use std::sync::mpsc::{Receiver, Sender, channel};
-use std::task::{Context, Poll, Wake, Waker};
-use std::thread::{self, Thread};
-use std::time::{Duration, Instant};
+use std::task::{Context, Wake, Waker};
+use std::thread;
+use std::time::Duration;
 
 use raft_driver_mio::raft_replica::{At, CommandError, Refusal, StateMachine};
 use raft_driver_mio::{Handle, Proposal, Replicated, Subscription, replicate};
 
 use super::replicated::{Visits, start, three};
 use crate::common::cluster::Cluster;
+use crate::common::executor::block_on;
 use crate::common::{PATIENCE, wait_until};
-
-struct Unpark(Thread);
-
-impl Wake for Unpark {
-    fn wake(self: Arc<Self>) {
-        self.0.unpark();
-    }
-}
-
-/// Runs a future on this thread. It is polled only when it has woken its task.
-pub(crate) fn block_on<F: Future>(future: F) -> F::Output {
-    let mut future = pin!(future);
-    let waker = Waker::from(Arc::new(Unpark(thread::current())));
-    loop {
-        if let Poll::Ready(output) = future.as_mut().poll(&mut Context::from_waker(&waker)) {
-            return output;
-        }
-        let began = Instant::now();
-        thread::park_timeout(PATIENCE);
-        assert!(began.elapsed() < PATIENCE, "nobody woke the task");
-    }
-}
 
 /// Polls a future once, and drops it.
 fn begin(future: impl Future) {

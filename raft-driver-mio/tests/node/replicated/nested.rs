@@ -10,8 +10,8 @@ use serde::{Deserialize, Serialize};
 
 use super::{start, three};
 use crate::common::cluster::Cluster;
+use crate::common::executor::block_on;
 use crate::common::{PATIENCE, directory};
-use crate::node::futures::block_on;
 
 #[track_caller]
 fn assert_panics_as_nested<T>(method: &str, call: impl FnOnce() -> T) {
