@@ -7,7 +7,7 @@ use std::path::Path;
 
 use raft_driver_mio::raft_core::{NodeId, Term};
 
-use super::{ALL, Release, V0_1_0, V0_1_1, V0_1_2, V0_1_3, V0_1_4, V0_1_5, V0_1_6};
+use super::{ALL, Release, V0_1_0, V0_1_1, V0_1_2, V0_1_3, V0_1_4, V0_1_5, V0_1_6, V0_1_7};
 use crate::common::hosts::{Hosts, Node, leader, raft, said};
 use crate::common::{PATIENCE, directory, wait_until};
 
@@ -138,6 +138,7 @@ fn a_log_opens_whole() {
     opens_whole(V0_1_4, "log", 1, &[1]);
     opens_whole(V0_1_5, "log", 1, &[1]);
     opens_whole(V0_1_6, "log", 1, &[1]);
+    opens_whole(V0_1_7, "log", 1, &[1]);
 }
 
 #[test]
@@ -149,6 +150,7 @@ fn a_snapshot_and_the_log_after_it_open_whole() {
     opens_whole(V0_1_4, "snapshot", 2, &[1]);
     opens_whole(V0_1_5, "snapshot", 2, &[1]);
     opens_whole(V0_1_6, "snapshot", 2, &[1]);
+    opens_whole(V0_1_7, "snapshot", 2, &[1]);
 }
 
 /// Member 4 received a snapshot when it replaced 1. In 0.1.0, member 2 took a snapshot and 3 has only its log.
@@ -162,6 +164,7 @@ fn a_cluster_with_changed_members_opens_whole_in_ci() {
     opens_whole(V0_1_4, "members", 4, &[2, 3, 4]);
     opens_whole(V0_1_5, "members", 4, &[2, 3, 4]);
     opens_whole(V0_1_6, "members", 4, &[2, 3, 4]);
+    opens_whole(V0_1_7, "members", 4, &[2, 3, 4]);
 }
 
 /// Member 2 was wiped and has rejoined, so it is in its second incarnation.
@@ -173,6 +176,7 @@ fn a_cluster_with_a_healed_member_opens_whole() {
     opens_whole(V0_1_4, "healed", 3, &[1, 2, 3]);
     opens_whole(V0_1_5, "healed", 3, &[1, 2, 3]);
     opens_whole(V0_1_6, "healed", 3, &[1, 2, 3]);
+    opens_whole(V0_1_7, "healed", 3, &[1, 2, 3]);
 }
 
 #[test]
@@ -199,7 +203,7 @@ fn stored_directories_and_backups_pass_verification() {
             "{text}"
         );
     };
-    for release in [V0_1_2, V0_1_3, V0_1_4, V0_1_5, V0_1_6] {
+    for release in [V0_1_2, V0_1_3, V0_1_4, V0_1_5, V0_1_6, V0_1_7] {
         for name in ["log/1", "snapshot/1", "members/4", "healed/2", "marks/5"] {
             let hosts = Hosts::new(1);
             release.unpack(name, &hosts.state_dir(1));
@@ -215,7 +219,7 @@ fn stored_directories_and_backups_pass_verification() {
 /// Member 3 ran on after the copy was taken. There is no leader, so the counters in the files `disk` are the only evidence.
 #[test]
 fn an_old_copy_is_recognized_by_the_stored_counters() {
-    for release in [V0_1_2, V0_1_3, V0_1_4, V0_1_5, V0_1_6] {
+    for release in [V0_1_2, V0_1_3, V0_1_4, V0_1_5, V0_1_6, V0_1_7] {
         let hosts = Hosts::new(5);
         release.unpack("marks/1", &hosts.state_dir(1));
         release.unpack("marks/old-copy-of-3", &hosts.state_dir(3));
@@ -236,6 +240,7 @@ fn a_stored_difference_is_reported() {
         (V0_1_5, 3),
         // Its report has the fingerprints of protocol level 6.
         (V0_1_6, 3),
+        (V0_1_7, 3),
     ] {
         let hosts = Hosts::new(3);
         release.unpack(&format!("differences/{id}"), &hosts.state_dir(id));
@@ -263,7 +268,7 @@ fn verify_and_recover_say_that_a_state_differs() {
 
 #[test]
 fn the_marks_of_a_rehearsal_and_of_a_pause_are_read() {
-    for release in [V0_1_5, V0_1_6] {
+    for release in [V0_1_5, V0_1_6, V0_1_7] {
         let hosts = Hosts::new(1);
         release.unpack("paused-rehearsal/1", &hosts.state_dir(1));
         let node = start(&hosts, 1);
@@ -276,11 +281,13 @@ fn the_marks_of_a_rehearsal_and_of_a_pause_are_read() {
 
 #[test]
 fn the_mark_of_an_interrupted_restore_is_read() {
-    let hosts = Hosts::new(1);
-    V0_1_6.unpack("interrupted-restore/1", &hosts.state_dir(1));
-    let node = start(&hosts, 1);
-    wait_until("the member reports the restore", || {
-        node.status().expect("a status").restoring
-    });
-    assert_whole(&hosts, 1, V0_1_6, "interrupted-restore");
+    for release in [V0_1_6, V0_1_7] {
+        let hosts = Hosts::new(1);
+        release.unpack("interrupted-restore/1", &hosts.state_dir(1));
+        let node = start(&hosts, 1);
+        wait_until("the member reports the restore", || {
+            node.status().expect("a status").restoring
+        });
+        assert_whole(&hosts, 1, release, "interrupted-restore");
+    }
 }

@@ -5,11 +5,13 @@ mod bytes;
 mod database;
 mod directories;
 mod first_program;
+mod lost_data;
 mod marks;
 mod moved;
 mod names;
 mod packets;
 mod pages;
+mod shop;
 mod start;
 mod steps;
 mod storage;
@@ -30,7 +32,10 @@ const V0_1_3: Release = Release("0.1.3");
 pub(crate) const V0_1_4: Release = Release("0.1.4");
 const V0_1_5: Release = Release("0.1.5");
 const V0_1_6: Release = Release("0.1.6");
-const ALL: [Release; 7] = [V0_1_0, V0_1_1, V0_1_2, V0_1_3, V0_1_4, V0_1_5, V0_1_6];
+const V0_1_7: Release = Release("0.1.7");
+const ALL: [Release; 8] = [
+    V0_1_0, V0_1_1, V0_1_2, V0_1_3, V0_1_4, V0_1_5, V0_1_6, V0_1_7,
+];
 
 impl Release {
     /// Never regenerate an archive: a test that fails on it has found an incompatibility.
