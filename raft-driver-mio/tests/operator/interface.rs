@@ -14,7 +14,7 @@ use crate::common::{PATIENCE, wait_until};
 use crate::troubleshooting::sources;
 
 /// Each release adds a list, and appends its log events to `events.txt`.
-const LISTS: [&str; 9] = [
+const LISTS: [&str; 10] = [
     include_str!("interface/election-only.txt"),
     include_str!("interface/0.1.0.txt"),
     include_str!("interface/0.1.1.txt"),
@@ -23,6 +23,7 @@ const LISTS: [&str; 9] = [
     include_str!("interface/0.1.4.txt"),
     include_str!("interface/0.1.5.txt"),
     include_str!("interface/0.1.6.txt"),
+    include_str!("interface/0.1.7.txt"),
     include_str!("interface/events.txt"),
 ];
 
@@ -101,6 +102,16 @@ fn released_keys_and_variables_remain() {
     let (code, _, log) = said(node.env("RAFT_NONE", ""));
     let unknown = log.matches("event=unknown_variable").count();
     assert_eq!((code, unknown), (Some(0), 1), "{log}");
+}
+
+/// Tests share the environment of their process, so this searches the code of `Settings::from_env` for the names.
+#[test]
+fn released_variables_of_the_library_remain() {
+    let file = include_str!("../../src/environment.rs");
+    let code = file.split("#[cfg(test)]").next().expect("a text");
+    for (_, name) in released("library variables") {
+        assert!(code.contains(&format!("{name:?}")), "gone: {name}");
+    }
 }
 
 #[test]
