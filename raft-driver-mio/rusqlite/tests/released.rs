@@ -1,10 +1,13 @@
-//! A cluster and a backup that 0.1.6 has written (`testbed/sqlite/freeze.py`). Member 3 has yet to apply the end of its log. If one of
-//! those entries had another result now, an upgrade would make the members differ.
+//! A cluster and a backup that each release has written (`testbed/sqlite/freeze.py`). Member 3 has yet to apply the end of its log. If one
+//! of those entries had another result now, an upgrade would make the members differ.
+//!
+//! 0.1.6 has refused each write with `ANALYZE`. In 0.1.7, all members have applied one, and member 3 has more of them in its log.
 
 #[path = "../../tests/released/archive.rs"]
 mod archive;
 
 use std::fs;
+use std::io::Read;
 
 use raft_driver_mio::{Compared, History, OnDisk};
 use raft_rusqlite::{At, Connection, Db, Error, Procedure, Sqlite, internal::Output};
@@ -14,26 +17,35 @@ use crate::cluster::{Cluster, NODES, stop, until};
 use crate::member::rows;
 
 /// Never regenerate an archive: a test that fails on it has found an incompatibility.
-const ARCHIVE: &[u8] = include_bytes!("released/0.1.6.tar");
+const V0_1_6: &[u8] = include_bytes!("released/0.1.6.tar");
+const V0_1_7: &[u8] = include_bytes!("released/0.1.7.tar");
+const ALL: [&[u8]; 2] = [V0_1_6, V0_1_7];
 
-/// The procedure of the program that wrote the archive.
+/// The procedures of the program that wrote the archives.
 #[derive(Clone, Serialize, Deserialize)]
 enum App {
     Script(String),
+    Decode(Vec<u8>),
 }
 
 impl Procedure for App {
     type Output = i64;
 
     fn run(&self, db: &Connection, _: &At) -> Result<i64, Error> {
-        let App::Script(sql) = self;
-        Ok(db.execute_batch(sql).map(|()| db.last_insert_rowid())?)
+        match self {
+            App::Script(sql) => Ok(db.execute_batch(sql).map(|()| db.last_insert_rowid())?),
+            App::Decode(bytes) => {
+                let mut number = [0; 8];
+                bytes.as_slice().read_exact(&mut number)?;
+                Ok(i64::from_le_bytes(number))
+            }
+        }
     }
 }
 
-fn unpack() -> Cluster {
+fn unpack(release: &[u8]) -> Cluster {
     let cluster = Cluster::new();
-    for (name, content) in archive::files(ARCHIVE, "") {
+    for (name, content) in archive::files(release, "") {
         let path = cluster.path("").join(name);
         fs::create_dir_all(path.parent().unwrap()).unwrap();
         fs::write(path, content).unwrap();
@@ -41,13 +53,13 @@ fn unpack() -> Cluster {
     cluster
 }
 
-fn text(name: &str) -> String {
-    String::from_utf8(archive::read(ARCHIVE, name)).unwrap()
+fn text(release: &[u8], name: &str) -> String {
+    String::from_utf8(archive::read(release, name)).unwrap()
 }
 
-/// The members have the rows that 0.1.6 has computed, accept a write, and are equal.
-fn assert_complete(members: [Db<App>; 3]) {
-    for line in text("rows.tsv").lines() {
+/// The members have the rows that the release has computed, accept a write, and are equal.
+fn assert_complete(release: &[u8], members: [Db<App>; 3]) {
+    for line in text(release, "rows.tsv").lines() {
         let (sql, expected) = line.split_once('\t').unwrap();
         for db in &members {
             assert_eq!(db.read(|it| rows(it, sql)).unwrap(), expected, "{db:?}");
@@ -71,7 +83,16 @@ fn assert_complete(members: [Db<App>; 3]) {
 
 #[test]
 fn each_entry_keeps_its_result() {
-    let cluster = unpack();
+    assert_same_results(V0_1_6, 1);
+    assert_same_results(V0_1_7, 2);
+}
+
+/// Replays the log of member 3 on its database, which has this revision of the rules.
+fn assert_same_results(release: &[u8], revision: u32) {
+    let cluster = unpack(release);
+    let stored = Connection::open(cluster.path("3/db/0.sqlite"))
+        .and_then(|db| db.query_row("SELECT revision FROM raft_versions", [], |row| row.get(0)));
+    assert_eq!(stored, Ok(revision));
     let database = OnDisk::new(Sqlite::<App>::open(&cluster.path("3/db")).unwrap());
     let history = History::open(cluster.path("3/raft")).unwrap();
     let mut replay = history.replay_from_start(database).unwrap();
@@ -93,25 +114,36 @@ fn each_entry_keeps_its_result() {
             });
         }
     }
-    assert_eq!(results, Vec::from_iter(text("results.txt").lines()));
+    assert_eq!(
+        results,
+        Vec::from_iter(text(release, "results.txt").lines())
+    );
 }
 
 #[test]
 fn a_member_applies_the_rest_of_its_log_and_equals_the_others() {
-    let cluster = unpack();
-    assert_complete(NODES.map(|id| Db::with_procedures(cluster.settings(id), None).unwrap()));
-    // An import would have hidden a difference, or a file that cannot be read.
-    for id in NODES {
-        assert!(!cluster.path(&format!("{id}/db/1.sqlite")).exists());
+    for release in ALL {
+        let cluster = unpack(release);
+        assert_complete(
+            release,
+            NODES.map(|id| Db::with_procedures(cluster.settings(id), None).unwrap()),
+        );
+        // An import would have hidden a difference, or a file that cannot be read.
+        for id in NODES {
+            assert!(!cluster.path(&format!("{id}/db/1.sqlite")).exists());
+        }
     }
 }
 
 #[test]
 fn the_backup_starts_a_cluster() {
-    let cluster = Cluster::new();
-    let backup = cluster.path("backup");
-    fs::write(&backup, archive::read(ARCHIVE, "backup.sqlite")).unwrap();
-    assert_complete(
-        NODES.map(|id| Db::with_procedures(cluster.settings(id), Some(&backup)).unwrap()),
-    );
+    for release in ALL {
+        let cluster = Cluster::new();
+        let backup = cluster.path("backup");
+        fs::write(&backup, archive::read(release, "backup.sqlite")).unwrap();
+        assert_complete(
+            release,
+            NODES.map(|id| Db::with_procedures(cluster.settings(id), Some(&backup)).unwrap()),
+        );
+    }
 }

@@ -2,7 +2,8 @@
 """Usage: freeze.py ARCHIVE
 
 Lets the latest release of raft-rusqlite write a cluster and a backup, and stores them in a new archive like that of .ci/freeze.
-Member 3 has the entries of REQUESTS in its log, but has not applied them. The crate's tests/released.rs opens the archive.
+All members have applied an ANALYZE, so their databases have revision 2 of the rules. Member 3 has the entries of REQUESTS in its log, but
+has not applied them. The crate's tests/released.rs opens the archive.
 """
 
 import runpy
@@ -22,6 +23,7 @@ from harness.processes import ROOT, released
 
 FREEZE = runpy.run_path(str(ROOT / ".ci/freeze"))
 SCHEMA = """CREATE TABLE notes(name TEXT UNIQUE, value); CREATE VIRTUAL TABLE search USING fts5(body);
+CREATE TABLE tags(name TEXT UNIQUE); INSERT INTO tags VALUES('red'), ('green');
 INSERT INTO notes VALUES('plan b', 'first in the table'), ('plan a', 'first in the index')"""
 MIGRATION = "ALTER TABLE notes ADD COLUMN added DEFAULT 7; INSERT INTO notes VALUES('migration', random(), datetime()); ANALYZE"
 # The query planner stability guarantee keeps a write from using the index.
@@ -32,23 +34,32 @@ def write(*statements: str) -> dict[str, object]:
     return {"write": [(sql, []) for sql in statements]}
 
 
+# The test compares stored results, so leave out refusals that `Error` rewords for the caller. The archive of 0.1.6 has those.
 REQUESTS: list[dict[str, object]] = [
+    # This comes first, because with statistics the planner could avoid the index for another reason.
+    {"write": [(f"INSERT INTO notes {PLANNED}", ["plan*"])]},
     write("ANALYZE"),
-    write("INSERT INTO notes VALUES('beside a refusal', 1)", "ANALYZE notes"),
-    {"call": {"Script": "INSERT INTO notes VALUES('in a refused procedure', 1); ANALYZE"}},
-    write("PRAGMA optimize"),
+    write("INSERT INTO notes VALUES('beside ANALYZE', 1)", "ANALYZE notes"),
+    {"call": {"Decode": [1, 2, 3]}},
     write("INSERT INTO search VALUES('undone tea')", "INSERT INTO notes VALUES('bad JSON', json('{'))"),
     write("INSERT INTO notes VALUES('beside a duplicate', 1), ('plan a', 1)"),
     write(
         "INSERT INTO notes VALUES('random', random()), ('token', hex(randomblob(8)))",
         "INSERT INTO notes VALUES('now', CURRENT_TIMESTAMP), ('tomorrow', datetime('now', '+1 day', 'subsec'))",
     ),
-    {"write": [(f"INSERT INTO notes {PLANNED}", ["plan*"])]},
     {"call": {"Script": "INSERT INTO search VALUES('green tea'), ('coffee'); INSERT INTO notes SELECT body, random() FROM search('tea')"}},
     {"migrate": [SCHEMA, MIGRATION]},
     write("DELETE FROM notes WHERE name = 'plan b'", "UPDATE notes SET added = 8 WHERE name = 'now'"),
+    # The first leaves other statistics than the migration. Those of the second are rolled back.
+    write("ANALYZE notes"),
+    write("INSERT INTO tags VALUES('undone')", "ANALYZE tags", "INSERT INTO tags VALUES('red')"),
 ]
-QUERIES = ["SELECT rowid, * FROM notes", "SELECT rowid, * FROM search('tea OR coffee')", "SELECT * FROM sqlite_stat1 ORDER BY tbl, idx"]
+QUERIES = [
+    "SELECT rowid, * FROM notes",
+    "SELECT rowid, * FROM search('tea OR coffee')",
+    "SELECT * FROM sqlite_stat1 ORDER BY tbl, idx",
+    "SELECT revision FROM raft_versions",
+]
 
 
 def result(cluster: Service, request: dict[str, object]) -> str:
@@ -66,6 +77,7 @@ def rows(cluster: Service, sql: str) -> str:
 def record(cluster: Service, directory: Path) -> None:
     cluster.ask(1, migrate=[SCHEMA])
     wait_until("all engines are announced", lambda: len(cluster.query(3, "SELECT * FROM raft_engines")) == len(NODES))
+    cluster.ask(1, **write("ANALYZE tags"))
     cluster.wait_until_equal()
     cluster.lead(1)
     by_index = cluster.query(3, PLANNED, "plan*")
