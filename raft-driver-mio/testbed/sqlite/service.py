@@ -35,15 +35,11 @@ tracing-subscriber = {{ version = "0.3", default-features = false, features = ["
 
 def generate(source: Path, name: str) -> Path:
     """Generates a package with the lock file of that source, so that a release runs with its own dependencies."""
-    package, library, workspace = TARGET / name, source / "raft-driver-mio/rusqlite", source
-    if not library.exists():
-        # In 0.1.6, the crate belongs to the workspace of its example.
-        workspace = source / "raft-driver-mio/sqlite"
-        library = workspace / "library"
+    package, library = TARGET / name, source / "raft-driver-mio/rusqlite"
     shutil.rmtree(package, ignore_errors=True)
     package.mkdir(parents=True)
     (package / "Cargo.toml").write_text(MANIFEST.format(name=name, program=HERE / "service.rs", library=library))
-    shutil.copy(workspace / "Cargo.lock", package)
+    shutil.copy(source / "Cargo.lock", package)
     return package
 
 

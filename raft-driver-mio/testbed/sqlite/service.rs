@@ -1,6 +1,6 @@
 //! A member of `raft-rusqlite` for the scripts in this folder. Each line on its Unix socket is a request in JSON.
 //!
-//! `service.py` also builds this against earlier releases, so it may use only the interface of 0.1.6.
+//! `service.py` also builds this against the latest release, so it may use only that release's interface.
 
 use std::io::{self, BufRead, BufReader, Read, Write};
 use std::os::unix::net::{UnixListener, UnixStream};

@@ -56,9 +56,12 @@ def roll_out(shop: Shop, program: str) -> None:
         install(cluster, 2, program, after_crash=True)
     with step(shop, "the third is wiped, and heals"):
         cluster.wipe(3)
-    with step(shop, "a write that needs a newer revision of the rules is refused"):
+    with step(shop, "both releases run ANALYZE, which needs revision 2 of the rules"):
         for node in NODES:
-            shop.expect_error(node, "ANALYZE", write=[("INSERT INTO payments VALUES(0)", []), ("ANALYZE", [])])
+            cluster.ask(node, write=[("ANALYZE", [])])
+    with step(shop, "both survive a procedure that returns an I/O error"):
+        for node in NODES:
+            shop.expect_error(node, "fill whole buffer", call={"Decode": [1, 2, 3]})
     with step(shop, "the third changes while it leads"):
         cluster.lead(3)
         install(cluster, 3, program)
