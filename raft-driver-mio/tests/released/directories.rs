@@ -131,6 +131,12 @@ fn opens_whole(release: Release, name: &str, ever: u64, voters: &[u64]) {
 
 #[test]
 fn a_log_opens_whole() {
+    opens_whole(V0_1_7, "log", 1, &[1]);
+}
+
+#[test]
+#[ignore = "slow: .ci/run runs it"]
+fn the_logs_of_earlier_releases_open_whole_in_ci() {
     opens_whole(V0_1_0, "log", 1, &[1]);
     opens_whole(V0_1_1, "log", 1, &[1]);
     opens_whole(V0_1_2, "log", 1, &[1]);
@@ -138,11 +144,16 @@ fn a_log_opens_whole() {
     opens_whole(V0_1_4, "log", 1, &[1]);
     opens_whole(V0_1_5, "log", 1, &[1]);
     opens_whole(V0_1_6, "log", 1, &[1]);
-    opens_whole(V0_1_7, "log", 1, &[1]);
 }
 
 #[test]
 fn a_snapshot_and_the_log_after_it_open_whole() {
+    opens_whole(V0_1_7, "snapshot", 2, &[1]);
+}
+
+#[test]
+#[ignore = "slow: .ci/run runs it"]
+fn the_snapshots_of_earlier_releases_open_whole_in_ci() {
     opens_whole(V0_1_0, "snapshot", 2, &[1]);
     opens_whole(V0_1_1, "snapshot", 2, &[1]);
     opens_whole(V0_1_2, "snapshot", 2, &[1]);
@@ -150,7 +161,6 @@ fn a_snapshot_and_the_log_after_it_open_whole() {
     opens_whole(V0_1_4, "snapshot", 2, &[1]);
     opens_whole(V0_1_5, "snapshot", 2, &[1]);
     opens_whole(V0_1_6, "snapshot", 2, &[1]);
-    opens_whole(V0_1_7, "snapshot", 2, &[1]);
 }
 
 /// Member 4 received a snapshot when it replaced 1. In 0.1.0, member 2 took a snapshot and 3 has only its log.
@@ -170,13 +180,18 @@ fn a_cluster_with_changed_members_opens_whole_in_ci() {
 /// Member 2 was wiped and has rejoined, so it is in its second incarnation.
 #[test]
 fn a_cluster_with_a_healed_member_opens_whole() {
+    opens_whole(V0_1_7, "healed", 3, &[1, 2, 3]);
+}
+
+#[test]
+#[ignore = "slow: .ci/run runs it"]
+fn the_healed_clusters_of_earlier_releases_open_whole_in_ci() {
     opens_whole(V0_1_1, "healed", 3, &[1, 2, 3]);
     opens_whole(V0_1_2, "healed", 3, &[1, 2, 3]);
     opens_whole(V0_1_3, "healed", 3, &[1, 2, 3]);
     opens_whole(V0_1_4, "healed", 3, &[1, 2, 3]);
     opens_whole(V0_1_5, "healed", 3, &[1, 2, 3]);
     opens_whole(V0_1_6, "healed", 3, &[1, 2, 3]);
-    opens_whole(V0_1_7, "healed", 3, &[1, 2, 3]);
 }
 
 #[test]
