@@ -161,7 +161,8 @@ pub enum Leadership {
     },
 }
 
-/// The actions of a step, in the order in which the driver must execute them. The list dereferences to a slice and iterates by value.
+/// The actions of a step, in the order in which the driver must execute them. The list dereferences to a slice, iterates by value,
+/// and converts into a `Vec<Action>`.
 #[derive(Clone, Default, PartialEq, Eq, Hash)]
 #[must_use = "execute every action, in order"]
 pub struct Actions {
@@ -296,6 +297,22 @@ impl Deref for Actions {
     #[inline]
     fn deref(&self) -> &[Action] {
         &self.list
+    }
+}
+
+impl From<Actions> for Vec<Action> {
+    /// Returns the actions in their order, without copying or allocating.
+    ///
+    /// ```
+    /// use raft_core::{Action, Event, Raft};
+    ///
+    /// fn step(raft: &mut Raft<impl rand_core::Rng>, event: Event) -> Vec<Action> {
+    ///     raft.step(event).into()
+    /// }
+    /// ```
+    #[inline]
+    fn from(actions: Actions) -> Self {
+        actions.list
     }
 }
 

@@ -37,6 +37,16 @@ fn leadership_gained_comes_before_the_first_round() {
 }
 
 #[test]
+fn actions_convert_into_a_vector_without_a_copy() {
+    let actions = Node::new(1, 3).candidate().receive(2, grant(1));
+    let (expected, address) = (actions.to_vec(), actions.as_ptr());
+    assert!(expected.len() > 1);
+    let vector = Vec::from(actions);
+    assert_eq!(vector, expected);
+    assert_eq!(vector.as_ptr(), address);
+}
+
+#[test]
 fn each_leadership_is_lost_once() {
     let mut node = Node::new(1, 3).leader();
     let _ = node.transfer(2, false);
