@@ -14,3 +14,4 @@ mod log;
 mod readme;
 mod rules;
 mod seeded;
+mod udp;

@@ -1,4 +1,4 @@
-//! Ports on 127.0.0.1 that a test can name before anything binds them. The tests of raft-driver-mio include this file too.
+//! Ports on 127.0.0.1 that a test can name before anything binds them. The tests of raft-core and raft-driver-mio include this file too.
 //!
 //! macOS has no other loopback address. An ephemeral port will not do, because the system may give it away while a node restarts.
 
