@@ -1,10 +1,38 @@
-//! The Raft consensus algorithm as a pure `no_std` state machine: `step(event) -> actions`.
+//! The Raft consensus algorithm as a sans-IO, `no_std` state machine: `step(event) -> actions`.
 //!
-//! Use this crate to run Raft on your own clock, storage and network. It implements leader election, log replication, snapshots,
-//! membership changes and leader leases. It performs no I/O, so it runs in any runtime, on a microcontroller and in a browser, and the
-//! tests simulate, fuzz and model-check the same code that ships.
+//! *Sans-IO* means that this crate reads no clock and opens no socket or file. Your code, called the *driver*, passes each [`Event`] to
+//! [`Raft::step`], and executes the [`Action`]s that it returns, in order:
 //!
-//! This crate is for authors of drivers. To replicate an application, implement one of these traits, and run it with
+//! ```
+//! use boot_time::Instant; // unlike std's, it keeps counting while Linux is suspended
+//! use raft_core::{Action, Deadlines, Event, HardState, Message, NodeId, Raft};
+//!
+//! /// Call this for each message that arrives, and for each event from `timers.expire`.
+//! fn handle(
+//!     raft: &mut Raft<impl rand_core::Rng>, event: Event, timers: &mut Deadlines<Instant>,
+//!     mut save: impl FnMut(HardState) -> std::io::Result<()>, mut send: impl FnMut(NodeId, Message),
+//! ) -> std::io::Result<()> {
+//!     for action in raft.step(event) {
+//!         match action {
+//!             Action::Persist(state) => save(state)?, // write and sync a file
+//!             Action::Send { to, message } => send(to, message),
+//!             Action::Timer(timer) => timers.carry_out(&timer, Instant::now()),
+//!             Action::Leadership(change) => println!("{change:?}"),
+//!             Action::Log(_) => {}    // only for a node with a log
+//!             Action::Report(_) => {} // for logs and metrics
+//!         }
+//!     }
+//!     Ok(())
+//! }
+//! ```
+//!
+//! [`Raft::restore`] creates the node, and returns its first actions. `examples/udp.rs` completes this loop with a mio socket and a state
+//! file, and `examples/election.rs` runs three nodes in simulated time.
+//!
+//! The crate implements leader election, log replication, snapshots, membership changes and leader leases. Because it performs no I/O, it
+//! runs in any runtime, on a microcontroller and in a browser, and the tests simulate, fuzz and model-check the same code that ships.
+//!
+//! You need not write a driver to replicate an application. Implement one of these traits instead, and run it with
 //! `raft_driver_mio::replicate`, which includes storage and networking:
 //!
 //! | your state is | implement, from `raft-replica` |
@@ -13,10 +41,11 @@
 //! | in a transactional database, such as SQLite | `Database` |
 //! | in other files | `StateMachine` and `Storage` |
 //!
-//! # For authors of drivers
+//! # Running a log
 //!
-//! Your code, called the *driver*, passes messages and proposals to a [`Node`], and executes what [`Node::next`] returns. The core tracks
-//! only the index and term of each entry. The driver stores their content, for example in a [`MemoryLog`].
+//! [`Node`] wraps `step`, and is the convenient way to run a log. The driver passes messages and proposals to it, and executes what
+//! [`Node::next`] returns. The core tracks only the index and term of each entry. The driver stores their content, for example in a
+//! [`MemoryLog`].
 //!
 //! This is a complete driver, except for the functions that write files, send and receive. [`Node::restore_with_log`] creates the node.
 //!
@@ -74,12 +103,12 @@
 //! ```
 //!
 //! [`Node`] orders the actions, sets the timers and computes the lease. It handles expired timers before messages, so a flood of messages
-//! cannot stop heartbeats. `examples/threads.rs` runs a three-node cluster with this loop, and `examples/election.rs` one with the bare
-//! [`Raft::step`]. The manual continues in `raft-driver-mio/docs/manual/core.md`.
+//! cannot stop heartbeats. `examples/threads.rs` runs a three-node cluster with this loop. The manual continues in
+//! `raft-driver-mio/docs/manual/core.md`.
 //!
 //! # The driver's contract
 //!
-//! [`Node`] wraps [`Raft`], the bare state machine, which accepts [`Event`]s and returns [`Action`]s. Its contract is one rule:
+//! The contract of [`Raft::step`] is one rule:
 //!
 //! **Execute the actions in order, one step after another. Make each [`Persist`](Action::Persist), [`Append`](LogAction::Append) and
 //! [`InstallSnapshot`](LogAction::InstallSnapshot) durable before you execute any later action.**

@@ -1,4 +1,4 @@
-//! Tests the loop in this crate's README. `driver.rs` is an exact copy of it.
+//! Tests the loops in this crate's README, and the one in the main README. The other files here are exact copies of them.
 
 use std::sync::Arc;
 use std::sync::mpsc::channel;
@@ -13,6 +13,56 @@ include!("driver.rs");
 fn the_readme_shows_the_tested_loop() {
     let block = concat!("```rust\n", include_str!("driver.rs"), "```");
     assert!(include_str!("../../README.md").contains(block));
+}
+
+mod bare_step {
+    use raft_core::{Config, LogPosition, Membership, Options, Protocol, RequestVote, Term};
+
+    use super::SplitMix64;
+
+    include!("handle.rs");
+
+    #[test]
+    fn the_readme_and_the_crate_documentation_begin_with_it() {
+        let first_block = |text: &str| text.split("```").nth(1).unwrap().to_owned();
+        let code = include_str!("handle.rs");
+        let readme = include_str!("../../README.md").replacen("```", "", 2);
+        assert_eq!(first_block(&readme), format!("rust\n{code}"));
+        let rustdoc = include_str!("../../src/lib.rs").replace("//! ", "");
+        let rustdoc = rustdoc.replace("//!", "");
+        assert_eq!(first_block(&rustdoc), format!("\n{code}"));
+    }
+
+    #[test]
+    fn a_vote_is_sent_only_if_it_was_saved() {
+        let [id, from] = [1, 2].map(NodeId);
+        let options = Options {
+            protocol: Protocol::Plain,
+            ..Options::default()
+        };
+        let config = Config::new(id, options).unwrap();
+        let members = Membership::new(&[id, from]).unwrap();
+        let (state, last_log) = (HardState::first_boot(), LogPosition::default());
+        let (raft, _) = Raft::restore(config, members, state, last_log, SplitMix64(1)).unwrap();
+        let message = Message::RequestVote(RequestVote {
+            term: Term(1),
+            last_log,
+            leadership_transfer: false,
+        });
+        for disk_works in [true, false] {
+            let (mut sent, mut timers) = (Vec::new(), Deadlines::new());
+            let save = |state: HardState| {
+                assert_eq!(state.voted_for, Some(from));
+                let failure = std::io::Error::other("a failed write");
+                disk_works.then_some(()).ok_or(failure)
+            };
+            let (event, send) = (Event::Receive { from, message }, |to, _| sent.push(to));
+            let result = handle(&mut raft.clone(), event, &mut timers, save, send);
+            assert_eq!(result.is_ok(), disk_works);
+            assert_eq!(sent, Vec::from_iter(disk_works.then_some(from)));
+            assert_eq!(timers.earliest().is_some(), disk_works);
+        }
+    }
 }
 
 #[test]
