@@ -4,7 +4,7 @@
 #[cfg(feature = "kv")]
 compile_error!(
     "the `raft` binary and the key/value store do not run on Windows: use WSL (https://learn.microsoft.com/windows/wsl/install). \
-     The library does run here, with `default-features = false` and the feature `replication`: see \"On Windows\" in the README"
+     The library does run here, with `default-features = false` and the feature `replication`: see docs/reference/systems.md"
 );
 
 use std::fs::{File, Metadata};
