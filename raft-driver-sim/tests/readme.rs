@@ -1,4 +1,4 @@
-//! Runs the README's example test of a state machine. The tests of `raft-driver-mio` check that these files match the README.
+//! Runs the test of the manual's first program. The tests of `raft-driver-mio` check that these files match the manual.
 
 use std::collections::BTreeMap;
 

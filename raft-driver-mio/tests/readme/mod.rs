@@ -1,6 +1,7 @@
-//! Runs the README's code and commands. The Rust example runs exactly as printed, and `raft exec` is moved to loopback.
+//! Runs the README's commands, and the manual's first program, of which the README shows a part. The program runs exactly as printed, and
+//! `raft exec` is moved to loopback.
 //!
-//! The other files here contain the README's Rust code. The simulator's tests run `check.rs`, and share `machine.rs`.
+//! The other files here contain that chapter's Rust code. The simulator's tests run `check.rs`, and share `machine.rs`.
 #![cfg(all(feature = "cli", target_os = "linux"))]
 
 use std::io::Write;
@@ -10,7 +11,7 @@ use std::process::{Command, Stdio};
 use crate::common::hosts::{Hosts, Lines, Node, Process, leader, raft, said};
 use crate::common::{directory, wait_until};
 
-// These are never compiled as modules. Declaring them makes `cargo fmt` check the README's code.
+// These are never compiled as modules. Declaring them makes `cargo fmt` check the printed code.
 #[cfg(any())]
 mod check;
 #[cfg(any())]
@@ -23,23 +24,23 @@ const RUN_EXAMPLE: &str = "TEST_README_EXAMPLE";
 /// The UDP ports that the example binds on 127.0.0.1.
 const PORTS: [u16; 3] = [7411, 7412, 7413];
 
+const CHAPTER: &str = include_str!("../../docs/manual/first-program.md");
+
 fn readme() -> String {
     let path = concat!(env!("CARGO_MANIFEST_DIR"), "/../README.md");
     std::fs::read_to_string(path).expect("the README")
 }
 
-/// The README's code blocks in one language. The SQLite crate and the core test their own.
-fn blocks(language: &str) -> Vec<String> {
-    let page = readme();
-    let blocks = page.split("```").skip(1).step_by(2);
-    let blocks = blocks.filter(|block| !block.starts_with("rust,ignore"));
+/// A document's code blocks in one language.
+fn blocks(document: &str, language: &str) -> Vec<String> {
+    let blocks = document.split("```").skip(1).step_by(2);
     let code = |block: &str| Some(block.strip_prefix(language)?.split_once('\n')?.1.to_owned());
     blocks.filter_map(code).collect()
 }
 
 /// The words after `start` in the README's first command that starts with it.
 fn arguments(start: &str) -> Vec<String> {
-    let commands = blocks("sh").concat().replace("\\\n", "");
+    let commands = blocks(&readme(), "sh").concat().replace("\\\n", "");
     let rest = commands.lines().find_map(|line| line.strip_prefix(start));
     let words = rest.expect(start).split_whitespace();
     words
@@ -52,7 +53,7 @@ fn arguments(start: &str) -> Vec<String> {
 fn reserve_ports() -> TcpListener {
     let is_free = |port: &u16| UdpSocket::bind(("127.0.0.1", *port)).is_ok();
     let mut lock = None;
-    wait_until("the ports of the README's example are free", || {
+    wait_until("the ports of the first program are free", || {
         let listener = TcpListener::bind(("127.0.0.1", PORTS[0])).ok();
         lock = listener.filter(|_| PORTS.iter().all(is_free));
         lock.is_some()
@@ -72,23 +73,30 @@ mod printed {
     }
 }
 
-#[test]
-fn the_readme_shows_the_tested_code() {
-    let machine = include_str!("machine.rs");
-    let program = include_str!("program.rs").replace("include!(\"machine.rs\");\n", machine);
-    assert_eq!(blocks("rust"), [&program, include_str!("check.rs")]);
+fn program() -> String {
+    include_str!("program.rs").replace("include!(\"machine.rs\");\n", include_str!("machine.rs"))
 }
 
 #[test]
-fn the_manual_begins_with_the_same_program() {
-    let chapter = include_str!("../../docs/manual/first-program.md");
-    for language in ["toml", "rust"] {
-        assert!(chapter.contains(&blocks(language)[0]), "{language}");
+fn the_manual_shows_the_tested_code() {
+    let tested = [&program(), include_str!("check.rs")];
+    assert_eq!(blocks(CHAPTER, "rust"), tested);
+}
+
+#[test]
+fn the_readme_shows_parts_of_the_same_program() {
+    // The core and the SQLite crate test their own blocks.
+    let [_core, machine, _sqlite] = &blocks(&readme(), "rust")[..] else {
+        panic!("each block of Rust in the README needs a test");
+    };
+    let (implementation, start) = machine.rsplit_once("\n\n").expect("two parts");
+    for part in [implementation, start] {
+        assert!(program().contains(part), "{part}");
     }
 }
 
 fn example(id: &str, dir: &tempfile::TempDir) -> Command {
-    assert!(readme().contains(&format!("`cargo run -- {id}`")));
+    assert!(CHAPTER.contains(&format!("`cargo run -- {id}`")));
     let mut command = Command::new(std::env::current_exe().expect("a path"));
     // The example reads the id from its first argument. The harness treats it as a filter that matches no test.
     command.args([
@@ -179,15 +187,9 @@ fn the_exec_command_is_valid_and_runs() {
 /// The repository has several packages with binaries, so cargo needs a package name.
 #[test]
 fn the_install_command_names_this_package() {
-    assert_eq!(
-        arguments("cargo install"),
-        [
-            "--locked",
-            "--profile",
-            "dist",
-            "--git",
-            "URL",
-            env!("CARGO_PKG_NAME")
-        ]
-    );
+    let start = "cargo install --locked --profile dist --git URL";
+    let package = env!("CARGO_PKG_NAME");
+    assert_eq!(arguments(start), [package]);
+    let tutorial = include_str!("../../docs/manual/tutorial.md");
+    assert!(tutorial.contains(&format!("`{start} {package}`")));
 }
