@@ -18,22 +18,22 @@ use raft_core::{
 };
 use rand_core::{Rng, UnwrapErr};
 
-const NODES: [NodeId; 3] = [NodeId(1), NodeId(2), NodeId(3)];
+pub(crate) const NODES: [NodeId; 3] = [NodeId(1), NodeId(2), NodeId(3)];
 
 type Commands = Vec<Option<u32>>;
 
 /// The snapshots that were passed to the node with `Event::SnapshotReceived`, and that it may still install.
-type Received = BTreeMap<LogPosition, (State, Membership)>;
+pub(crate) type Received = BTreeMap<LogPosition, (State, Membership)>;
 
 /// The state machine: a set of numbers. A command adds one.
 #[derive(Clone, Default)]
-struct State {
-    applied: LogPosition,
-    numbers: BTreeSet<u32>,
+pub(crate) struct State {
+    pub(crate) applied: LogPosition,
+    pub(crate) numbers: BTreeSet<u32>,
 }
 
 #[derive(Clone)]
-enum Input {
+pub(crate) enum Input {
     Message(NodeId, Message, Commands),
     FetchSnapshot(NodeId),
     Snapshot(State, Membership),
@@ -44,13 +44,13 @@ enum Input {
 
 /// A node's storage and network. This example keeps everything in memory, whereas a real driver must make its state, log and snapshots
 /// durable.
-struct Host {
-    id: NodeId,
-    log: MemoryLog<u32>,
-    state: State,
+pub(crate) struct Host {
+    pub(crate) id: NodeId,
+    pub(crate) log: MemoryLog<u32>,
+    pub(crate) state: State,
     /// The latest snapshot: the state and the membership as of its last entry. `None` until the node has joined.
-    snapshot: Option<(State, Membership)>,
-    outboxes: BTreeMap<NodeId, Sender<Input>>,
+    pub(crate) snapshot: Option<(State, Membership)>,
+    pub(crate) outboxes: BTreeMap<NodeId, Sender<Input>>,
 }
 
 impl Host {
@@ -59,7 +59,7 @@ impl Host {
         let _ = self.outboxes[&to].send(input);
     }
 
-    fn carry_out(
+    pub(crate) fn carry_out(
         &mut self,
         change: LogAction,
         node: &mut Node<impl Rng, Instant, Commands>,
@@ -200,51 +200,4 @@ pub(crate) fn main() -> Result<(), Box<dyn Error>> {
     outboxes[&NodeId(1)].send(Input::Kill)?;
     println!("node 1 is killed");
     retry_until(Input::Propose(vec![Some(101)]), 101, &|_| true)
-}
-
-#[test]
-fn snapshots_that_arrive_together_are_installed_by_their_position() {
-    use raft_core::{LogIndex, Term};
-    for order in [[120, 100], [100, 120]] {
-        let (id, members) = (NODES[1], Membership::new(&NODES).unwrap());
-        let mut host = Host {
-            id,
-            log: MemoryLog::new(members.clone()),
-            state: State::default(),
-            snapshot: None,
-            outboxes: BTreeMap::new(),
-        };
-        let (config, log) = (
-            Config::new(id, Options::default()).unwrap(),
-            host.log.stored().unwrap(),
-        );
-        let mut node =
-            Node::restore_with_log(config, HardState::first_boot(), log, UnwrapErr(SysRng))
-                .unwrap();
-        let mut received = Received::new();
-        for last in order {
-            let position = LogPosition {
-                term: Term(1),
-                index: LogIndex(last.into()),
-            };
-            let state = State {
-                applied: position,
-                numbers: (1..=last).collect(),
-            };
-            received.insert(position, (state, members.clone()));
-            let members = Box::new(members.clone());
-            node.step(Event::SnapshotReceived { position, members });
-        }
-        loop {
-            match node.next(Instant::now) {
-                Next::CarryOut(Action::Log(change)) => {
-                    host.carry_out(change, &mut node, &mut received)
-                }
-                Next::Wait(_) => break,
-                _ => {}
-            }
-            assert_eq!(host.state.applied, host.log.base());
-        }
-        assert_eq!((host.state.numbers.len(), received.len()), (120, 0));
-    }
 }
