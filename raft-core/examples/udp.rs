@@ -31,7 +31,7 @@ use raft_core::{Membership, NodeId, Options, Raft, Report, TransitionReason, wir
 /// The size of the cluster. After you change it, stop all nodes and delete their directories.
 const NODES: u16 = 3;
 
-fn main() {
+pub(crate) fn main() {
     if let Err(error) = run() {
         eprintln!("error: {error}");
         std::process::exit(1);

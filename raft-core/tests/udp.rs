@@ -1,7 +1,9 @@
-//! Runs the example `udp` as processes. `cargo test --workspace` builds it, but not with a filter or `--test`.
+//! Runs the example `udp` as processes.
 //!
 //! A busy machine can cause an election at any time, so these tests wait for conditions, and never expect a particular leader or term.
 
+#[path = "../examples/udp.rs"]
+mod example;
 #[path = "../../raft-driver-mio/files/tests/ports.rs"]
 mod ports;
 
@@ -20,6 +22,17 @@ use raft_core::{Heartbeat, Message, Round, Term, wire};
 
 /// Only a hung process reaches this.
 const TIMEOUT: Duration = Duration::from_secs(300);
+
+/// Set in the processes that run the example.
+const RUN_EXAMPLE: &str = "TEST_UDP_EXAMPLE";
+
+#[test]
+#[ignore = "other tests run it as a process"]
+fn node() {
+    if std::env::var_os(RUN_EXAMPLE).is_some() {
+        example::main();
+    }
+}
 
 /// A process, which is killed on drop.
 struct Process(Child);
@@ -65,18 +78,17 @@ impl Cluster {
 
     /// Starts a node once. Returns the term that it has loaded, or its error message.
     fn try_start(&mut self, id: u16) -> Result<u64, String> {
-        let test = std::env::current_exe().unwrap();
-        let path = test.parent().unwrap().with_file_name("examples/udp");
-        let path = path.with_extension(std::env::consts::EXE_EXTENSION);
-        let remedy = "run cargo build -p raft-core --features wire --example udp";
-        assert!(path.exists(), "{remedy}");
-        let mut command = Command::new(path);
+        let mut command = Command::new(std::env::current_exe().unwrap());
+        // The harness takes the example's arguments for filters that match no test.
         command.args([id, self.ports.base()].map(|it| it.to_string()));
+        command.args(["--exact", "udp::node", "--ignored", "--nocapture", "-q"]);
+        command.env(RUN_EXAMPLE, "");
         command.stdout(Stdio::piped()).stderr(Stdio::piped());
         let mut process = Process(command.current_dir(&self.folder).spawn().unwrap());
 
         let stdout = BufReader::new(process.0.stdout.take().unwrap());
-        let mut lines = stdout.lines().map_while(Result::ok);
+        let lines = stdout.lines().map_while(Result::ok);
+        let mut lines = lines.skip_while(|line| !line.starts_with("node"));
         let mut stderr = process.0.stderr.take().unwrap();
         let mut errors = move || {
             let mut text = String::new();
