@@ -219,7 +219,8 @@ mod tests {
     }
 
     #[test]
-    fn a_stale_read_is_found_in_a_long_history() {
+    #[ignore = "slow: .ci/run runs it"]
+    fn a_stale_read_is_found_in_a_long_history_in_ci() {
         let mut history: Vec<Access> = Vec::new();
         // Each value is written by one client, and read by five at once.
         for round in 0..500 {

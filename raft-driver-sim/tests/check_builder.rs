@@ -206,7 +206,8 @@ fn a_bug_is_reported_with_a_short_list_of_commands_in_ci() {
 }
 
 #[test]
-fn an_alarm_may_need_several_commands() {
+#[ignore = "slow: .ci/run runs it"]
+fn an_alarm_may_need_several_commands_in_ci() {
     hall::<2>(Bug::ExpiresLateAndSingly)
         .seeds(0..2)
         .run()
@@ -214,7 +215,8 @@ fn an_alarm_may_need_several_commands() {
 }
 
 #[test]
-fn a_divergence_is_found_after_a_snapshot_and_behind_a_long_timer() {
+#[ignore = "slow: .ci/run runs it"]
+fn a_divergence_is_found_after_a_snapshot_and_behind_a_long_timer_in_ci() {
     assert_names(hall::<2>(Bug::CachesSeats).run(), &["snapshot"]);
     assert_names(
         hall::<2>(Bug::ExpiresInHashOrder).run(),

@@ -47,7 +47,8 @@ fn a_short_walk_finds_no_violation_in_ci() {
 }
 
 #[test]
-fn a_short_walk_with_raised_terms_and_learned_commits_finds_no_violation() {
+#[ignore = "slow: .ci/run runs it"]
+fn a_short_walk_with_raised_terms_and_learned_commits_finds_no_violation_in_ci() {
     let bounds = Bounds {
         entries: Some(3),
         ..far(Bounds::standard(3, 20))

@@ -202,7 +202,8 @@ fn logs_agree_in_any_order_of_events() {
 }
 
 #[test]
-fn logs_agree_while_members_change() {
+#[ignore = "slow: .ci/run runs it"]
+fn logs_agree_while_members_change_in_ci() {
     for seed in 0..400 {
         run(seed, true);
     }

@@ -60,7 +60,8 @@ fn a_leader_that_can_send_but_not_receive_is_replaced() {
 
 // Without stickiness and pre-vote: a node that receives nothing from the leader deposes it again and again.
 #[test]
-fn a_node_that_does_not_hear_the_leader_disturbs_nobody() {
+#[ignore = "slow: .ci/run runs it"]
+fn a_node_that_does_not_hear_the_leader_disturbs_nobody_in_ci() {
     // Broken links, one way each.
     let cases: [&[(u64, u64)]; 3] = [&[(1, 3), (2, 3)], &[(1, 3)], &[(1, 3), (3, 1)]];
     for (seed, broken) in SEEDS.flat_map(|seed| cases.map(|broken| (seed, broken))) {

@@ -394,7 +394,8 @@ fn no_comparison_begins_until_all_members_support_it() {
 }
 
 #[test]
-fn a_differing_member_leaves_the_leadership_to_the_others_even_if_it_is_preferred() {
+#[ignore = "slow: .ci/run runs it"]
+fn a_differing_member_leaves_the_leadership_to_the_others_even_if_it_is_preferred_in_ci() {
     let (mut sums, [odd, first, second]) = Sums::with_differing_leader();
     sums.compare(first);
     assert_ne!(sums.leader_after(2 * T).unwrap(), odd);
@@ -423,7 +424,8 @@ fn a_differing_member_leaves_the_leadership_to_the_others_even_if_it_is_preferre
 }
 
 #[test]
-fn a_differing_leader_passes_over_a_voter_that_is_paused_or_differs_too() {
+#[ignore = "slow: .ci/run runs it"]
+fn a_differing_leader_passes_over_a_voter_that_is_paused_or_differs_too_in_ci() {
     for (voters, unfit) in each_follower() {
         let (mut setup, first) = (Setup::default(), VOTERS[0]);
         setup.founders = voters;
@@ -444,7 +446,8 @@ fn a_differing_leader_passes_over_a_voter_that_is_paused_or_differs_too() {
 }
 
 #[test]
-fn a_differing_leader_keeps_its_lease_but_heals_nobody_until_an_equal_voter_takes_over() {
+#[ignore = "slow: .ci/run runs it"]
+fn a_differing_leader_keeps_its_lease_but_heals_nobody_until_an_equal_voter_takes_over_in_ci() {
     let (mut sums, [odd, paused, wiped]) = Sums::with_differing_leader();
     for node in [paused, wiped] {
         sums.cluster.admin(node, Admin::SetPaused(true));
@@ -465,7 +468,8 @@ fn a_differing_leader_keeps_its_lease_but_heals_nobody_until_an_equal_voter_take
 }
 
 #[test]
-fn a_differing_state_that_must_be_sent_is_reported_and_outvotes_nobody() {
+#[ignore = "slow: .ci/run runs it"]
+fn a_differing_state_that_must_be_sent_is_reported_and_outvotes_nobody_in_ci() {
     use Compared::{Differs, Equal};
 
     let (mut sums, [odd, lagging, right]) = Sums::with_differing_leader();
@@ -530,7 +534,8 @@ impl Sums {
 }
 
 #[test]
-fn only_each_leader_clones_a_slow_state_unasked_and_only_once() {
+#[ignore = "slow: .ci/run runs it"]
+fn only_each_leader_clones_a_slow_state_unasked_and_only_once_in_ci() {
     let mut sums = Sums::with_slow_clones();
     assert_eq!(sums.pins_within(2 * TIMEOUT), 1);
     let [leader, follower, _] = sums.roles();
@@ -553,7 +558,8 @@ fn a_slow_state_is_compared_for_a_client_or_an_explicit_schedule() {
 }
 
 #[test]
-fn every_leader_of_a_rolling_upgrade_chooses_a_hashing_that_all_members_know() {
+#[ignore = "slow: .ci/run runs it"]
+fn every_leader_of_a_rolling_upgrade_chooses_a_hashing_that_all_members_know_in_ci() {
     let mut sums = Sums::new();
     for old in [3, 2, 1, 0, 1] {
         for node in VOTERS {

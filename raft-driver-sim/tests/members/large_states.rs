@@ -74,7 +74,8 @@ fn install(length: usize, is_decodable: bool) -> Option<u32> {
 }
 
 #[test]
-fn the_old_state_is_dropped_first_only_for_a_large_snapshot() {
+#[ignore = "slow: .ci/run runs it"]
+fn the_old_state_is_dropped_first_only_for_a_large_snapshot_in_ci() {
     assert_eq!(install(1 << 20, true), Some(1));
     assert_eq!(install(1_000, true), Some(0));
 }

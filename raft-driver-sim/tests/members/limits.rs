@@ -363,7 +363,8 @@ fn after_absence(capacity: u64, missed: u64) -> Result<(Cluster<'static, Ledger>
 }
 
 #[test]
-fn a_follower_that_catches_up_keeps_space_for_its_snapshot() -> Result {
+#[ignore = "slow: .ci/run runs it"]
+fn a_follower_that_catches_up_keeps_space_for_its_snapshot_in_ci() -> Result {
     for missed in [80, 100, 120] {
         let (mut cluster, leader, small) = after_absence(330 << 10, missed)?;
         // The leader restarts, and can commit nothing new without this follower.
@@ -544,7 +545,8 @@ fn a_removal_does_not_leave_the_commits_to_a_follower_that_turns_out_to_be_full(
 }
 
 #[test]
-fn a_slow_sender_does_not_lengthen_the_pause_after_a_damaged_snapshot() -> Result {
+#[ignore = "slow: .ci/run runs it"]
+fn a_slow_sender_does_not_lengthen_the_pause_after_a_damaged_snapshot_in_ci() -> Result {
     let (mut cluster, leader, follower) = after_absence(u64::MAX, 200)?;
     cluster.set_stalled(leader, Lane::Transfer, true);
     cluster.run_for(20 * SECOND)?;
@@ -555,7 +557,8 @@ fn a_slow_sender_does_not_lengthen_the_pause_after_a_damaged_snapshot() -> Resul
 }
 
 #[test]
-fn a_follower_downloads_its_snapshot_as_soon_as_it_has_space() -> Result {
+#[ignore = "slow: .ci/run runs it"]
+fn a_follower_downloads_its_snapshot_as_soon_as_it_has_space_in_ci() -> Result {
     for seconds in [17, 21] {
         let (mut cluster, _, small) = after_absence(100 << 10, 200)?;
         cluster.run_for(seconds * SECOND)?;
@@ -625,7 +628,8 @@ fn a_follower_without_space_for_its_own_snapshot_catches_up_when_the_others_cont
 }
 
 #[test]
-fn a_follower_behind_a_thin_link_uses_its_reserve_if_no_snapshot_comes() -> Result {
+#[ignore = "slow: .ci/run runs it"]
+fn a_follower_behind_a_thin_link_uses_its_reserve_if_no_snapshot_comes_in_ci() -> Result {
     on_both_transports(delete_through_a_thin_link)
 }
 
@@ -716,7 +720,8 @@ fn a_full_follower_that_the_cluster_needs_writes_no_snapshot_for_each_entry_in_c
 }
 
 #[test]
-fn a_snapshot_that_entries_have_overtaken_gives_its_space_back() -> Result {
+#[ignore = "slow: .ci/run runs it"]
+fn a_snapshot_that_entries_have_overtaken_gives_its_space_back_in_ci() -> Result {
     let (mut cluster, [former, small, next]) = with_lagging_follower(140)?;
     // The first snapshot replaces entries that the leader has deleted.
     let outdated = cluster.disk(small).files("snapshots/").remove(0);
@@ -778,7 +783,8 @@ fn a_former_leader_with_a_long_uncommitted_tail_deletes_its_state_and_catches_up
 
 /// Like a queue, the state loses a third of its size every few seconds. That is more often than a snapshot can be sent.
 #[test]
-fn a_state_that_keeps_shrinking_starves_no_follower() -> Result {
+#[ignore = "slow: .ci/run runs it"]
+fn a_state_that_keeps_shrinking_starves_no_follower_in_ci() -> Result {
     let (mut cluster, leader) = with_small_disks(0)?;
     let follower = NodeId((leader.0 + 1) % 3);
     cluster.crash(follower, Crash::Kill);
@@ -803,7 +809,8 @@ fn a_state_that_keeps_shrinking_starves_no_follower() -> Result {
 }
 
 #[test]
-fn a_follower_that_stores_nothing_opens_only_one_session() -> Result {
+#[ignore = "slow: .ci/run runs it"]
+fn a_follower_that_stores_nothing_opens_only_one_session_in_ci() -> Result {
     on_both_transports(open_a_session_on_a_full_disk)
 }
 
@@ -830,7 +837,8 @@ fn open_a_session_on_a_full_disk(mut setup: Setup) -> Result {
 }
 
 #[test]
-fn a_download_that_pauses_continues_or_is_resumed() -> Result {
+#[ignore = "slow: .ci/run runs it"]
+fn a_download_that_pauses_continues_or_is_resumed_in_ci() -> Result {
     on_both_transports(pause_a_download_twice)
 }
 

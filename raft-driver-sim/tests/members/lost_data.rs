@@ -197,7 +197,8 @@ fn a_loss_is_reported_at_every_start_until_a_rollback() {
 }
 
 #[test]
-fn the_files_are_kept_once_across_leaders_and_restarts_until_they_are_deleted() {
+#[ignore = "slow: .ci/run runs it"]
+fn the_files_are_kept_once_across_leaders_and_restarts_until_they_are_deleted_in_ci() {
     for release in [Release::RenamedField, Release::EditedApply] {
         let mut site = Site::after(release, 1);
         for leader in [B, C] {
@@ -232,7 +233,8 @@ fn the_files_are_kept_before_a_snapshot_is_installed() {
 }
 
 #[test]
-fn a_download_waits_for_the_check_of_the_replay_across_a_leader_change() {
+#[ignore = "slow: .ci/run runs it"]
+fn a_download_waits_for_the_check_of_the_replay_across_a_leader_change_in_ci() {
     let mut site = Site::after(Release::Original, 1);
     site.0.admin(C, Admin::ShutDown(Work::Ended));
     site.0.run_for(TIMEOUT).unwrap();
@@ -298,7 +300,8 @@ fn without_space_for_a_copy(nodes: &[NodeId]) -> Site {
 }
 
 #[test]
-fn a_copy_that_does_not_fit_postpones_the_snapshot_while_the_cluster_accepts_writes() {
+#[ignore = "slow: .ci/run runs it"]
+fn a_copy_that_does_not_fit_postpones_the_snapshot_while_the_cluster_accepts_writes_in_ci() {
     let mut site = without_space_for_a_copy(&[C]);
     let before = site.snapshot(C);
     for _ in 0..20 {
@@ -314,7 +317,8 @@ fn a_copy_that_does_not_fit_postpones_the_snapshot_while_the_cluster_accepts_wri
 }
 
 #[test]
-fn files_are_given_up_when_the_cluster_refuses_writes_and_the_report_stays() {
+#[ignore = "slow: .ci/run runs it"]
+fn files_are_given_up_when_the_cluster_refuses_writes_and_the_report_stays_in_ci() {
     for has_copies in [false, true] {
         let mut site = without_space_for_a_copy(if has_copies { &[] } else { &VOTERS });
         site.compact(&VOTERS);
@@ -335,7 +339,8 @@ fn files_are_given_up_when_the_cluster_refuses_writes_and_the_report_stays() {
 }
 
 #[test]
-fn a_later_loss_of_the_same_field_gets_its_own_copy_up_to_a_limit() {
+#[ignore = "slow: .ci/run runs it"]
+fn a_later_loss_of_the_same_field_gets_its_own_copy_up_to_a_limit_in_ci() {
     let mut site = Site::after(Release::RenamedField, 1);
     for copies in [1, 2, 3, 3] {
         site.compact(&VOTERS);
@@ -367,7 +372,8 @@ fn a_snapshot_waits_if_the_kept_files_would_fill_the_disk() {
 }
 
 #[test]
-fn a_lagging_follower_gives_its_files_up_only_when_the_majority_needs_it() {
+#[ignore = "slow: .ci/run runs it"]
+fn a_lagging_follower_gives_its_files_up_only_when_the_majority_needs_it_in_ci() {
     let mut site = without_space_for_a_copy(&[]);
     let before = site.snapshot(C);
     site.0.crash(C, Crash::Kill);
@@ -386,7 +392,8 @@ fn a_lagging_follower_gives_its_files_up_only_when_the_majority_needs_it() {
 }
 
 #[test]
-fn a_folder_that_cannot_be_created_ends_neither_the_writes_nor_the_report() {
+#[ignore = "slow: .ci/run runs it"]
+fn a_folder_that_cannot_be_created_ends_neither_the_writes_nor_the_report_in_ci() {
     let mut site = Site::after(Release::RenamedField, STORED);
     for node in VOTERS {
         site.0
@@ -409,7 +416,8 @@ fn a_folder_that_cannot_be_created_ends_neither_the_writes_nor_the_report() {
 }
 
 #[test]
-fn nothing_is_given_up_while_another_program_fills_the_disks() {
+#[ignore = "slow: .ci/run runs it"]
+fn nothing_is_given_up_while_another_program_fills_the_disks_in_ci() {
     // The copy does not fit, or only the copy does.
     for free in [5_000, 60_000] {
         let mut site = Site::after(Release::EditedApply, STORED);

@@ -116,18 +116,25 @@ scripts! {
     a_transfer_to_an_old_copy_loses_no_write: "transfer-to-old-copy" reaches OldCopyRefused,
     a_permanent_voter_returns_after_a_recovery_without_it: "recovery-with-a-vacant-id" reaches ExtraNodeReturned,
     a_leader_accepts_only_what_a_smaller_follower_can_store: "unequal-disks" reaches FollowerIsTight,
-    a_replaced_node_notices_that_its_quota_is_gone: "replacement-after-a-quota" reaches QuotaFound,
-    a_database_without_a_hint_is_exported_again_for_a_full_follower: "full-follower-without-hint" reaches DownloadFailed,
-    a_read_replica_stays_one_whatever_its_settings: "rollout" reaches PowerCutOfAll,
+    #[ignore = "slow: .ci/run runs it"]
+    a_replaced_node_notices_that_its_quota_is_gone_in_ci: "replacement-after-a-quota" reaches QuotaFound,
+    #[ignore = "slow: .ci/run runs it"]
+    a_database_without_a_hint_is_exported_again_for_a_full_follower_in_ci: "full-follower-without-hint" reaches DownloadFailed,
+    #[ignore = "slow: .ci/run runs it"]
+    a_read_replica_stays_one_whatever_its_settings_in_ci: "rollout" reaches PowerCutOfAll,
     #[cfg(feature = "wire")]
-    a_recovered_read_replica_takes_part_in_a_bootstrap: "rebuild-with-a-former-replica" reaches Rebuild,
-    overload_starves_the_clients_of_no_member: "overload" reaches RetryBackoff,
+    #[ignore = "slow: .ci/run runs it"]
+    a_recovered_read_replica_takes_part_in_a_bootstrap_in_ci: "rebuild-with-a-former-replica" reaches Rebuild,
+    #[ignore = "slow: .ci/run runs it"]
+    overload_starves_the_clients_of_no_member_in_ci: "overload" reaches RetryBackoff,
     a_failed_export_is_repeated_as_soon_as_it_fits: "export-after-deletion" reaches ExportFailed,
     a_later_lack_of_inodes_excuses_a_verdict: "inodes-after-a-verdict" reaches LateFault,
-    a_hung_leader_that_the_operator_keeps_excuses_a_verdict: "kept-slow-leader" reaches KeptSlowLeader,
+    #[ignore = "slow: .ci/run runs it"]
+    a_hung_leader_that_the_operator_keeps_excuses_a_verdict_in_ci: "kept-slow-leader" reaches KeptSlowLeader,
     #[ignore = "slow: .ci/run runs it"]
     a_removed_node_without_a_database_makes_no_member_keep_an_export_in_ci: "export-for-a-removed-node" reaches CompactedOnDemand,
-    the_warning_about_exports_ends_when_a_quota_is_gone: "warning-after-a-quota" reaches QuotaFound,
+    #[ignore = "slow: .ci/run runs it"]
+    the_warning_about_exports_ends_when_a_quota_is_gone_in_ci: "warning-after-a-quota" reaches QuotaFound,
     #[ignore = "slow: .ci/run runs it"]
     a_follower_on_a_thin_link_needs_few_snapshots_in_ci: "thin-link" reaches EntriesKeptForFollower,
     a_candidate_whose_disk_has_hung_does_not_hold_up_the_election: "candidate-after-a-hang" reaches HungVoteDiscounted,
@@ -141,10 +148,13 @@ scripts! {
     a_wrong_estimate_of_an_export_does_not_keep_entries_in_ci: "overestimated-export" reaches DownloadOutdated,
     #[ignore = "slow: .ci/run runs it"]
     followers_get_time_for_the_entries_that_a_slow_disk_has_held_back_in_ci: "held-entries-on-slow-disks" reaches SlowSyncTolerated,
-    an_export_that_a_full_follower_never_fetches_makes_way_for_entries: "export-that-is-never-fetched" reaches DownloadFailed,
-    a_full_follower_opens_a_session_although_its_leader_cannot_write_a_snapshot: "session-on-full-disks" reaches FollowerUsesReserve,
+    #[ignore = "slow: .ci/run runs it"]
+    an_export_that_a_full_follower_never_fetches_makes_way_for_entries_in_ci: "export-that-is-never-fetched" reaches DownloadFailed,
+    #[ignore = "slow: .ci/run runs it"]
+    a_full_follower_opens_a_session_although_its_leader_cannot_write_a_snapshot_in_ci: "session-on-full-disks" reaches FollowerUsesReserve,
     an_export_that_is_not_fetched_makes_way_for_a_later_one: "export-that-blocks-a-later-one" reaches ExportFailed,
-    a_log_that_a_full_database_cannot_apply_makes_way_for_an_export: "log-in-the-way-of-an-export" reaches DatabaseOutOfSpace,
+    #[ignore = "slow: .ci/run runs it"]
+    a_log_that_a_full_database_cannot_apply_makes_way_for_an_export_in_ci: "log-in-the-way-of-an-export" reaches DatabaseOutOfSpace,
     #[ignore = "slow: .ci/run runs it"]
     a_link_that_has_become_thin_carries_no_jumbo_frames_in_ci: "thinned-link" reaches EntryInTransit,
     #[ignore = "slow: .ci/run runs it"]
@@ -155,12 +165,16 @@ scripts! {
     a_node_that_is_added_again_is_not_told_of_its_earlier_removal: "removal-note-for-a-new-disk" reaches RemovedMemberRejoins,
     #[ignore = "slow: .ci/run runs it"]
     a_slow_leader_is_replaced_during_a_long_deletion_in_ci: "long-deletion-on-a-slow-leader" reaches SlowDeletionNotExcused,
-    a_deletion_that_begins_a_segment_costs_no_election: "deletion-begins-a-segment" reaches SlowSyncTolerated,
-    a_comparison_that_begins_during_a_transfer_does_not_continue_in_a_later_term: "comparison-during-a-transfer" reaches ComparisonRepeated,
+    #[ignore = "slow: .ci/run runs it"]
+    a_deletion_that_begins_a_segment_costs_no_election_in_ci: "deletion-begins-a-segment" reaches SlowSyncTolerated,
+    #[ignore = "slow: .ci/run runs it"]
+    a_comparison_that_begins_during_a_transfer_does_not_continue_in_a_later_term_in_ci: "comparison-during-a-transfer" reaches ComparisonRepeated,
     an_oversized_write_ends_after_the_disks_have_shrunk: "oversized-write-on-a-shrunk-disk" reaches RequestFitsNowhere,
-    a_follower_notices_that_its_database_has_used_up_a_known_quota: "database-grows-under-a-quota" reaches QuotaFound,
+    #[ignore = "slow: .ci/run runs it"]
+    a_follower_notices_that_its_database_has_used_up_a_known_quota_in_ci: "database-grows-under-a-quota" reaches QuotaFound,
     new_leaders_pile_up_no_more_than_a_smaller_follower_can_store: "new-leaders-and-a-smaller-disk" reaches FollowerUsesReserve,
-    resent_entries_do_not_keep_a_dropped_export_alive: "export-dropped-halfway" reaches DownloadTimedOut,
+    #[ignore = "slow: .ci/run runs it"]
+    resent_entries_do_not_keep_a_dropped_export_alive_in_ci: "export-dropped-halfway" reaches DownloadTimedOut,
     a_leader_reports_that_its_disk_is_too_small_for_a_catch_up: "starved-follower" reaches FollowerStarved,
     a_leader_reports_a_read_replica_that_its_disk_starves: "starved-read-replica" reaches FollowerStarved,
     a_download_that_hangs_does_not_keep_deleted_data_on_the_leader: "download-that-hangs" reaches ShrunkStateKeepsEntries,
@@ -170,7 +184,8 @@ scripts! {
 }
 
 #[test]
-fn the_next_leader_finishes_an_interrupted_promotion() {
+#[ignore = "slow: .ci/run runs it"]
+fn the_next_leader_finishes_an_interrupted_promotion_in_ci() {
     for millis in (4..=24).step_by(2) {
         let script = include_str!("scripts/interrupted-promotion.toml");
         replay(&script.replace("wait 14ms", &format!("wait {millis}ms")));
@@ -186,7 +201,8 @@ fn a_cluster_is_restored_from_one_database_and_no_member_runs_without_the_backup
 }
 
 #[test]
-fn a_run_repeats_and_has_a_timeline() {
+#[ignore = "slow: .ci/run runs it"]
+fn a_run_repeats_and_has_a_timeline_in_ci() {
     let swarm = Swarm::from_choices(&[70; 40]);
     let recording = swarm.record();
     assert!(recording == swarm.record());

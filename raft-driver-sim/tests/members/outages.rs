@@ -95,7 +95,8 @@ fn an_acknowledgment_releases_the_next_entries() {
 
 #[cfg(feature = "wire")]
 #[test]
-fn new_send_credit_releases_the_next_entries() {
+#[ignore = "slow: .ci/run runs it"]
+fn new_send_credit_releases_the_next_entries_in_ci() {
     let mut setup = Setup::default();
     setup.wire = true;
     catches_up_between_heartbeats(setup, 250_000);

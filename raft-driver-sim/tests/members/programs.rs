@@ -87,7 +87,8 @@ fn stop_in_orders(voters: usize, witness: Option<NodeId>, nth: usize) {
 }
 
 #[test]
-fn the_program_gets_its_time_in_every_order_of_the_signals() {
+#[ignore = "slow: .ci/run runs it"]
+fn the_program_gets_its_time_in_every_order_of_the_signals_in_ci() {
     stop_in_orders(3, Some(C), 1);
 }
 

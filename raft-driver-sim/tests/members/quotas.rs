@@ -133,7 +133,8 @@ fn members_vote_although_another_program_takes_the_space_that_they_have_released
 }
 
 #[test]
-fn the_log_does_not_fill_a_quota_that_holds_the_state() {
+#[ignore = "slow: .ci/run runs it"]
+fn the_log_does_not_fill_a_quota_that_holds_the_state_in_ci() {
     const KEYS: u64 = 40;
     let mut cluster = cluster();
     for node in VOTERS {

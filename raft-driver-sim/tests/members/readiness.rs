@@ -56,7 +56,8 @@ fn a_member_with_hundreds_of_entries_in_flight_stays_ready_in_ci() {
 }
 
 #[test]
-fn a_follower_with_a_slow_disk_is_not_ready_until_it_has_caught_up() {
+#[ignore = "slow: .ci/run runs it"]
+fn a_follower_with_a_slow_disk_is_not_ready_until_it_has_caught_up_in_ci() {
     let (mut cluster, leader) = ready_cluster(&Setup::default());
     let [slow, fast] = others(leader);
     set_sync_time(&mut cluster, slow, 1_200 * MILLISECOND);
@@ -74,7 +75,8 @@ fn a_follower_with_a_slow_disk_is_not_ready_until_it_has_caught_up() {
 }
 
 #[test]
-fn a_cluster_whose_disks_are_all_slow_stays_ready() {
+#[ignore = "slow: .ci/run runs it"]
+fn a_cluster_whose_disks_are_all_slow_stays_ready_in_ci() {
     let (mut cluster, leader) = ready_cluster(&Setup::default());
     cluster.run_for(10 * T).unwrap();
     // With unequal times, the syncs drift apart.

@@ -111,7 +111,8 @@ fn only_the_state_file_changes() {
 }
 
 #[test]
-fn an_interrupted_raise_can_be_repeated() {
+#[ignore = "slow: .ci/run runs it"]
+fn an_interrupted_raise_can_be_repeated_in_ci() {
     let node = VOTERS[0];
     for crash in [Crash::Kill, Crash::PowerCut, Crash::TornPowerCut] {
         for calls in 0.. {

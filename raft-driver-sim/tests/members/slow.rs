@@ -94,7 +94,8 @@ fn compactions_on_slow_disks_cause_no_election_in_ci() {
 }
 
 #[test]
-fn a_fast_leader_waits_for_slow_followers() {
+#[ignore = "slow: .ci/run runs it"]
+fn a_fast_leader_waits_for_slow_followers_in_ci() {
     let mut cluster = settled(&Setup::default(), 1);
     let (first, term) = leader(&mut cluster);
     slow_down(&mut cluster, &others(first), 2_000);
@@ -326,7 +327,8 @@ fn hiccups_do_not_move_the_leadership() {
 }
 
 #[test]
-fn a_slow_leader_stays_if_it_is_told_to_or_if_a_transfer_would_not_help() {
+#[ignore = "slow: .ci/run runs it"]
+fn a_slow_leader_stays_if_it_is_told_to_or_if_a_transfer_would_not_help_in_ci() {
     for keeps_slow_leader in [false, true] {
         let mut cluster = bootstrap_with(|it| it.keep_slow_leader = keeps_slow_leader);
         let (first, term) = leader(&mut cluster);
@@ -340,7 +342,8 @@ fn a_slow_leader_stays_if_it_is_told_to_or_if_a_transfer_would_not_help() {
 }
 
 #[test]
-fn a_preferred_voter_gets_the_leadership_back_only_when_it_is_fast_again() {
+#[ignore = "slow: .ci/run runs it"]
+fn a_preferred_voter_gets_the_leadership_back_only_when_it_is_fast_again_in_ci() {
     let preferred = VOTERS[0];
     let mut cluster = bootstrap_with(|it| it.take_back = vec![preferred]);
     write_for(&mut cluster, preferred, 15 * SECOND);
@@ -377,7 +380,8 @@ fn transfers_become_rare_if_the_slowness_follows_the_leadership_in_ci() {
 }
 
 #[test]
-fn a_leader_with_a_stuck_state_machine_gives_way_before_it_blocks_for_long() {
+#[ignore = "slow: .ci/run runs it"]
+fn a_leader_with_a_stuck_state_machine_gives_way_before_it_blocks_for_long_in_ci() {
     let mut setup = Setup::default();
     setup.limits.uncommitted = 1 << 16;
     let mut cluster = settled(&setup, 1);
@@ -405,7 +409,8 @@ fn a_leader_with_a_stuck_state_machine_gives_way_before_it_blocks_for_long() {
 }
 
 #[test]
-fn a_throttled_cluster_keeps_its_leader_if_the_period_is_short() {
+#[ignore = "slow: .ci/run runs it"]
+fn a_throttled_cluster_keeps_its_leader_if_the_period_is_short_in_ci() {
     let mut cluster = settled(&Setup::default(), 1);
     let (first, term) = leader(&mut cluster);
     for node in VOTERS {

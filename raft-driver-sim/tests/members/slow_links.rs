@@ -53,7 +53,8 @@ fn needed_timeouts(cluster: &Nodes) -> [Option<Duration>; 3] {
 }
 
 #[test]
-fn a_leader_behind_a_slow_link_is_replaced() {
+#[ignore = "slow: .ci/run runs it"]
+fn a_leader_behind_a_slow_link_is_replaced_in_ci() {
     for millis in [200, 390, 700] {
         let mut cluster = led_by_first(|_| {});
         set_round_trip(&mut cluster, &[FIRST], millis);
@@ -67,7 +68,8 @@ fn a_leader_behind_a_slow_link_is_replaced() {
 
 #[test]
 #[cfg(feature = "wire")]
-fn the_real_transport_carries_the_probes() {
+#[ignore = "slow: .ci/run runs it"]
+fn the_real_transport_carries_the_probes_in_ci() {
     let mut setup = Setup::default();
     setup.wire = true;
     let mut cluster = bootstrap(&setup);
@@ -111,7 +113,8 @@ fn links_that_have_just_become_slow_are_not_taken_for_a_stall() {
 
 /// The successor's acknowledgement of the last entry takes longer than an election timeout.
 #[test]
-fn a_busy_leader_waits_for_its_distant_successor() {
+#[ignore = "slow: .ci/run runs it"]
+fn a_busy_leader_waits_for_its_distant_successor_in_ci() {
     for millis in [600, 700, 800] {
         let mut cluster = led_by_first(|_| {});
         set_round_trip(&mut cluster, &[FIRST], millis);
@@ -124,7 +127,8 @@ fn a_busy_leader_waits_for_its_distant_successor() {
 }
 
 #[test]
-fn the_successor_is_close_to_a_majority_and_willing() {
+#[ignore = "slow: .ci/run runs it"]
+fn the_successor_is_close_to_a_majority_and_willing_in_ci() {
     let mut setup = Setup::default();
     setup.founders = 5;
     let mut cluster = Ledger::cluster(&setup, 1).unwrap();
@@ -137,7 +141,8 @@ fn the_successor_is_close_to_a_majority_and_willing() {
 }
 
 #[test]
-fn a_leader_without_a_lease_needs_no_far_closer_successor() {
+#[ignore = "slow: .ci/run runs it"]
+fn a_leader_without_a_lease_needs_no_far_closer_successor_in_ci() {
     for others in [150, 240, 300] {
         let mut cluster = led_by_first(|_| {});
         set_round_trip(&mut cluster, &VOTERS, others);
@@ -211,7 +216,8 @@ fn a_leader_that_is_told_to_stay_reports_its_link() {
 }
 
 #[test]
-fn a_preferred_leader_stays_while_its_lease_works() {
+#[ignore = "slow: .ci/run runs it"]
+fn a_preferred_leader_stays_while_its_lease_works_in_ci() {
     let mut cluster = led_by_first(|it| it.prefer = vec![FIRST]);
     set_round_trip(&mut cluster, &[FIRST], 300);
     expect_no_election(&mut cluster, MINUTE);

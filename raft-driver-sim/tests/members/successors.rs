@@ -43,7 +43,8 @@ fn load(cluster: &mut Nodes, client: NodeId, bytes: usize) {
 }
 
 #[test]
-fn a_transfer_or_a_stop_passes_over_voters_that_are_down_or_paused() {
+#[ignore = "slow: .ci/run runs it"]
+fn a_transfer_or_a_stop_passes_over_voters_that_are_down_or_paused_in_ci() {
     for request in [Admin::Transfer(None), Admin::ShutDown(Work::Ended)] {
         expect_the_best(|cluster, best, rest| {
             cluster.crash(rest[0], Crash::Kill);
@@ -75,7 +76,8 @@ fn a_transfer_goes_to_the_longest_log() {
 }
 
 #[test]
-fn a_leader_with_a_slow_disk_chooses_the_fastest_one() {
+#[ignore = "slow: .ci/run runs it"]
+fn a_leader_with_a_slow_disk_chooses_the_fastest_one_in_ci() {
     expect_the_best(|cluster, best, rest| {
         for &node in rest {
             cluster.set_sync_time(node, 20 * MILLISECOND..=20 * MILLISECOND);
@@ -86,7 +88,8 @@ fn a_leader_with_a_slow_disk_chooses_the_fastest_one() {
 }
 
 #[test]
-fn a_leader_with_a_stuck_state_machine_chooses_one_that_keeps_up() {
+#[ignore = "slow: .ci/run runs it"]
+fn a_leader_with_a_stuck_state_machine_chooses_one_that_keeps_up_in_ci() {
     expect_the_best(|cluster, best, rest| {
         for &node in rest.iter().chain([&FIRST]) {
             cluster.set_stalled(node, Lane::Apply, true);
@@ -96,7 +99,8 @@ fn a_leader_with_a_stuck_state_machine_chooses_one_that_keeps_up() {
 }
 
 #[test]
-fn a_leader_behind_a_slow_link_chooses_the_voter_that_is_closest_to_a_majority() {
+#[ignore = "slow: .ci/run runs it"]
+fn a_leader_behind_a_slow_link_chooses_the_voter_that_is_closest_to_a_majority_in_ci() {
     expect_the_best(|cluster, best, rest| {
         for &node in rest {
             cluster.set_link_delay(node, 15 * MILLISECOND);
@@ -107,7 +111,8 @@ fn a_leader_behind_a_slow_link_chooses_the_voter_that_is_closest_to_a_majority()
 }
 
 #[test]
-fn a_leader_with_a_full_disk_chooses_one_with_free_space() {
+#[ignore = "slow: .ci/run runs it"]
+fn a_leader_with_a_full_disk_chooses_one_with_free_space_in_ci() {
     expect_the_best(|cluster, _, rest| {
         for &node in rest {
             cluster.disk(node).set_capacity(SEGMENT / 8);
@@ -119,7 +124,8 @@ fn a_leader_with_a_full_disk_chooses_one_with_free_space() {
 }
 
 #[test]
-fn the_leadership_returns_to_the_most_preferred_voter_that_runs() {
+#[ignore = "slow: .ci/run runs it"]
+fn the_leadership_returns_to_the_most_preferred_voter_that_runs_in_ci() {
     expect_the_best(|cluster, best, rest| {
         // A voter that has led only briefly would have to wait, so none of them leads during the restart.
         let followers = [&rest[..1], &[best], &rest[1..]].concat();

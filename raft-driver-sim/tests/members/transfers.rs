@@ -287,7 +287,8 @@ fn a_node_that_yields_to_a_more_preferred_one_has_not_failed() {
 }
 
 #[test]
-fn an_impaired_voter_succeeds_only_if_no_other_one_can() {
+#[ignore = "slow: .ci/run runs it"]
+fn an_impaired_voter_succeeds_only_if_no_other_one_can_in_ci() {
     let faults: [fn(&mut Nodes, NodeId); 2] = [
         |it, node| it.disk(node).fill(64 << 10),
         |it, node| it.set_stalled(node, Lane::Apply, true),

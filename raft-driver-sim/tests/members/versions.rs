@@ -165,7 +165,8 @@ fn a_member_that_heals_holds_the_version_back_until_it_is_removed() {
 }
 
 #[test]
-fn an_extra_node_holds_the_version_back_while_it_heals_and_not_after_it_has_left() {
+#[ignore = "slow: .ci/run runs it"]
+fn an_extra_node_holds_the_version_back_while_it_heals_and_not_after_it_has_left_in_ci() {
     let (mut setup, extra) = (Setup::default(), NodeId(3));
     (setup.heals, setup.auto_scale) = (true, Some(40 * T));
     let mut cluster = Cluster::new(&setup, 1, |_| Mean::default(), None).unwrap();

@@ -18,7 +18,8 @@ fn quiet_clusters_keep_one_leader_and_one_term_in_ci() {
 }
 
 #[test]
-fn a_crashed_leader_is_replaced_within_two_timeouts_as_a_rule() {
+#[ignore = "slow: .ci/run runs it"]
+fn a_crashed_leader_is_replaced_within_two_timeouts_as_a_rule_in_ci() {
     for nodes in [3, 5, 7] {
         let mut took: Vec<Duration> = (1..=100)
             .map(|seed| {

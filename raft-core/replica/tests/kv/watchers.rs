@@ -108,7 +108,8 @@ fn a_client_with_very_many_or_very_costly_names_still_gets_its_changes() {
 
 /// A connection without a service is woken for every entry, so it is the reference.
 #[test]
-fn random_clients_receive_what_they_would_if_every_change_woke_them() {
+#[ignore = "slow: .ci/run runs it"]
+fn random_clients_receive_what_they_would_if_every_change_woke_them_in_ci() {
     const COMMANDS: [&str; 11] = [
         "SUBSCRIBE k#",
         "SUBSCRIBE __keyevent@0__:del __keyspace@0__:k#",

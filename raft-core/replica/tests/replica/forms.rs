@@ -76,7 +76,8 @@ fn restore_and_check_do_not_read_ahead() {
 }
 
 #[test]
-fn neither_form_takes_more_memory_than_the_copies_of_the_state() {
+#[ignore = "slow: .ci/run runs it"]
+fn neither_form_takes_more_memory_than_the_copies_of_the_state_in_ci() {
     const SIZE: usize = 500_000;
     const BUFFERS: usize = 100_000;
     for quota in [None, Some(None)] {

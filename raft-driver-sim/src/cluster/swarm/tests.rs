@@ -45,7 +45,8 @@ fn every_pair_of_features_is_drawn() {
 }
 
 #[test]
-fn a_search_without_budget_returns_the_shortest_run_so_far() {
+#[ignore = "slow: .ci/run runs it"]
+fn a_search_without_budget_returns_the_shortest_run_so_far_in_ci() {
     let script = Script::parse(include_str!(
         "../../../tests/members/scripts/slow-clock.toml"
     ))
@@ -79,7 +80,8 @@ fn stall(is_full: bool, ends_with_space: bool) -> (u64, Result<(), Failure>) {
 }
 
 #[test]
-fn a_stall_is_only_counted_if_it_reports_a_full_disk_and_ends_with_more_space() {
+#[ignore = "slow: .ci/run runs it"]
+fn a_stall_is_only_counted_if_it_reports_a_full_disk_and_ends_with_more_space_in_ci() {
     assert_eq!(stall(true, true), (1, Ok(())));
     for is_full in [false, true] {
         let (count, result) = stall(is_full, false);

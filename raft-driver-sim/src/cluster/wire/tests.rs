@@ -182,7 +182,8 @@ fn reordering_does_not_slow_writes_down_in_ci() {
 }
 
 #[test]
-fn a_longer_route_does_not_starve_the_streams() {
+#[ignore = "slow: .ci/run runs it"]
+fn a_longer_route_does_not_starve_the_streams_in_ci() {
     let mut led = Led::new(&setup(3, 10, 10));
     led.write(5, VALUE);
     let longer = Conditions::delay(ms(75)..=ms(75));
@@ -257,7 +258,8 @@ fn a_stalled_connection_is_replaced_soon_after_its_link_returns_in_ci() {
 }
 
 #[test]
-fn resets_of_all_connections_cost_no_lease() {
+#[ignore = "slow: .ci/run runs it"]
+fn resets_of_all_connections_cost_no_lease_in_ci() {
     let mut led = Led::new(&over_tcp(setup(3, 20, 100)));
     for _ in 0..10 {
         for follower in led.followers() {

@@ -168,7 +168,8 @@ fn a_rehearsal_is_reported_and_neither_stops_a_member_nor_takes_a_wiped_one_in_c
 }
 
 #[test]
-fn the_recovery_of_a_removed_node_stops_no_member() {
+#[ignore = "slow: .ci/run runs it"]
+fn the_recovery_of_a_removed_node_stops_no_member_in_ci() {
     let steps = [
         "remove-member 3",
         "expect change at 0",
@@ -181,7 +182,8 @@ fn the_recovery_of_a_removed_node_stops_no_member() {
 }
 
 #[test]
-fn proxies_that_restart_cost_no_lease() {
+#[ignore = "slow: .ci/run runs it"]
+fn proxies_that_restart_cost_no_lease_in_ci() {
     let step = "expect stable-leader load busy periods 0 slow-link-percent 115 idle 0ms";
     holds(OVER_TCP, &[step; 3], "RestartProxy");
 }

@@ -55,7 +55,8 @@ fn a_disk_gets_no_incarnation_that_another_leader_could_give_again() {
 }
 
 #[test]
-fn a_second_wipe_or_a_new_leader_at_any_step_ends_with_three_voters() {
+#[ignore = "slow: .ci/run runs it"]
+fn a_second_wipe_or_a_new_leader_at_any_step_ends_with_three_voters_in_ci() {
     for (steps, wipes) in (1..=3).flat_map(|steps| [(steps, false), (steps, true)]) {
         let mut hosts = bootstrapped(3, Start::Auto);
         wipe(&mut hosts, C, Start::Auto);
@@ -120,7 +121,8 @@ fn two_disks_with_one_node_id_evict_each_other_ever_more_slowly() {
 }
 
 #[test]
-fn a_removed_host_does_not_add_itself_but_its_id_may_be_added_again() {
+#[ignore = "slow: .ci/run runs it"]
+fn a_removed_host_does_not_add_itself_but_its_id_may_be_added_again_in_ci() {
     for start in [Start::Auto, Start::Join] {
         let mut hosts = bootstrapped(3, Start::Auto);
         // The leader keeps a snapshot from before `D` was ever a member.

@@ -89,7 +89,8 @@ fn a_verdict_allows_for_the_promotion_of_an_extra_node() {
 }
 
 #[test]
-fn a_cluster_follows_its_replicas_up_and_down_and_no_write_waits() {
+#[ignore = "slow: .ci/run runs it"]
+fn a_cluster_follows_its_replicas_up_and_down_and_no_write_waits_in_ci() {
     let mut hosts = scaling();
     let mut count = write(&mut hosts, A);
     let mut write_for = |hosts: &mut Hosts, timeouts| {
@@ -183,7 +184,8 @@ fn a_node_that_was_cut_off_returns_in_the_same_process() {
 }
 
 #[test]
-fn a_node_that_an_operator_has_removed_stays_out_until_it_is_added_again() {
+#[ignore = "slow: .ci/run runs it"]
+fn a_node_that_an_operator_has_removed_stays_out_until_it_is_added_again_in_ci() {
     for has_left in [false, true] {
         let mut hosts = five();
         if has_left {
@@ -231,7 +233,8 @@ fn only_a_node_that_nobody_waits_for_is_a_former_member() {
 }
 
 #[test]
-fn growth_stops_while_the_bootstrap_nodes_are_a_majority() {
+#[ignore = "slow: .ci/run runs it"]
+fn growth_stops_while_the_bootstrap_nodes_are_a_majority_in_ci() {
     let mut hosts = five();
     hosts.start(F);
     pass(&mut hosts, 10);
@@ -291,7 +294,8 @@ fn both_the_leader_and_the_new_node_must_opt_in() {
 }
 
 #[test]
-fn a_node_that_has_left_returns_only_while_both_still_opt_in() {
+#[ignore = "slow: .ci/run runs it"]
+fn a_node_that_has_left_returns_only_while_both_still_opt_in_in_ci() {
     for without in [&[A, B, C, D][..], &[E]] {
         let mut hosts = five();
         hosts.crash(E, Crash::Kill);
@@ -380,7 +384,8 @@ fn extra_nodes_stay_extra_through_a_lost_disk_and_a_recovery() {
 }
 
 #[test]
-fn empty_bootstrap_nodes_start_no_cluster_while_an_extra_node_has_the_data() {
+#[ignore = "slow: .ci/run runs it"]
+fn empty_bootstrap_nodes_start_no_cluster_while_an_extra_node_has_the_data_in_ci() {
     let mut hosts = five();
     hosts.partition(&[D, E]);
     for node in [A, B, C] {
@@ -398,7 +403,8 @@ fn empty_bootstrap_nodes_start_no_cluster_while_an_extra_node_has_the_data() {
 
 /// Otherwise the extra nodes could continue beside a second cluster, after the one permanent voter has lost its disk too.
 #[test]
-fn extra_nodes_get_no_majority_while_the_bootstrap_nodes_rejoin() {
+#[ignore = "slow: .ci/run runs it"]
+fn extra_nodes_get_no_majority_while_the_bootstrap_nodes_rejoin_in_ci() {
     let has_extra_majority = |hosts: &Hosts| {
         let voters = voters(hosts);
         2 * voters.iter().filter(|id| **id >= D).count() > voters.len()
@@ -594,7 +600,8 @@ fn slow_down(hosts: &mut Hosts, nodes: &[NodeId]) {
 }
 
 #[test]
-fn on_slow_disks_a_node_is_not_removed_while_it_creates_its_files() {
+#[ignore = "slow: .ci/run runs it"]
+fn on_slow_disks_a_node_is_not_removed_while_it_creates_its_files_in_ci() {
     let mut hosts = five();
     hosts.crash(D, Crash::Kill);
     reaches(&mut hosts, 2 * SILENCE, &[A, B, C, E]);

@@ -47,7 +47,8 @@ fn an_old_copy_that_has_elected_itself_stops_nobody() {
 }
 
 #[test]
-fn nor_does_it_after_its_node_was_replaced_or_removed() {
+#[ignore = "slow: .ci/run runs it"]
+fn nor_does_it_after_its_node_was_replaced_or_removed_in_ci() {
     let replaced = ["node 0 wipe", "expect responses"];
     let removed = ["remove-member 0", "expect change at 1"];
     for (settings, change) in [(HEALS, replaced), ("", removed)] {

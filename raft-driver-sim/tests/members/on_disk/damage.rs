@@ -133,7 +133,8 @@ fn a_rebuild_that_would_not_fit_changes_nothing() {
 }
 
 #[test]
-fn the_leadership_stays_if_all_databases_are_damaged() {
+#[ignore = "slow: .ci/run runs it"]
+fn the_leadership_stays_if_all_databases_are_damaged_in_ci() {
     let mut test = Test::led_by_a();
     VOTERS.into_iter().for_each(|it| test.damage(it));
     test.hosts.run_for(SETTLE).unwrap();
@@ -198,7 +199,8 @@ fn a_damaged_member_is_asked_last_for_an_export() {
 }
 
 #[test]
-fn a_rejected_export_is_replaced_by_that_of_another_member() {
+#[ignore = "slow: .ci/run runs it"]
+fn a_rejected_export_is_replaced_by_that_of_another_member_in_ci() {
     for need in NEEDS {
         for changes_leader in [false, true] {
             let mut test = Test::led_by_a();

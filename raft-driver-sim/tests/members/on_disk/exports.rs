@@ -18,7 +18,8 @@ fn with_hanging_export(test: &mut Test) -> (NodeId, NodeId) {
 }
 
 #[test]
-fn checkpoints_continue_beside_an_export_that_hangs() {
+#[ignore = "slow: .ci/run runs it"]
+fn checkpoints_continue_beside_an_export_that_hangs_in_ci() {
     let mut test = Test::with_rows(3);
     let (leader, _) = with_hanging_export(&mut test);
     test.compact(leader);
@@ -103,7 +104,8 @@ fn leaders_that_all_cannot_export_transfer_leadership_ever_more_rarely_in_ci() {
 }
 
 #[test]
-fn the_leadership_reaches_the_only_voter_that_can_export() {
+#[ignore = "slow: .ci/run runs it"]
+fn the_leadership_reaches_the_only_voter_that_can_export_in_ci() {
     for (voters, able) in each_follower() {
         let places: Vec<_> = (0..voters).map(|_| Place::default()).collect();
         let (own, mut setup) = (places.clone(), setup());

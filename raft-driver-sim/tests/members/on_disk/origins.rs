@@ -41,7 +41,8 @@ impl Test {
 }
 
 #[test]
-fn a_node_that_has_lost_only_its_directory_heals_each_time() {
+#[ignore = "slow: .ci/run runs it"]
+fn a_node_that_has_lost_only_its_directory_heals_each_time_in_ci() {
     for saves_cluster_id in [true, false] {
         let mut test = Test::with_rows(3);
         for rows in 3..5 {
@@ -83,7 +84,8 @@ fn the_database_of_another_member_may_be_overwritten() {
 }
 
 #[test]
-fn the_database_of_another_cluster_is_kept_however_its_node_starts() {
+#[ignore = "slow: .ci/run runs it"]
+fn the_database_of_another_cluster_is_kept_however_its_node_starts_in_ci() {
     let mut other = Test::new(2);
     other.insert(C, MANY);
     let foreign = other.place(C).get();
@@ -174,7 +176,8 @@ fn bootstrap_with_one_precious_database(misses_first_request: bool) -> Test {
 }
 
 #[test]
-fn a_database_that_has_lost_a_bootstrap_is_kept_and_can_start_a_new_cluster() {
+#[ignore = "slow: .ci/run runs it"]
+fn a_database_that_has_lost_a_bootstrap_is_kept_and_can_start_a_new_cluster_in_ci() {
     for misses_first_request in [false, true] {
         let mut test = bootstrap_with_one_precious_database(misses_first_request);
         let own = test.place(C).get();

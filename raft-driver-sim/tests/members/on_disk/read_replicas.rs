@@ -161,7 +161,8 @@ fn restores_a_backup<S: Storage<Command = u8, Answer = usize> + 'static>(wrap: f
 }
 
 #[test]
-fn a_backup_of_a_replica_bootstraps_a_cluster_which_that_replica_joins() {
+#[ignore = "slow: .ci/run runs it"]
+fn a_backup_of_a_replica_bootstraps_a_cluster_which_that_replica_joins_in_ci() {
     restores_a_backup(OnDisk::new);
     restores_a_backup(Saving);
 }

@@ -35,7 +35,8 @@ fn expect_admission_only_with_space(mut test: Test, limit: impl Fn(&Test, NodeId
 
 /// The last hint is that of a database that compresses its files.
 #[test]
-fn an_intact_disk_is_not_removed_for_one_that_cannot_import_the_database() {
+#[ignore = "slow: .ci/run runs it"]
+fn an_intact_disk_is_not_removed_for_one_that_cannot_import_the_database_in_ci() {
     for hint in [Some(SIZE), None, Some(SIZE * 2 / 3)] {
         expect_admission_only_with_space(with_hint(hint), |test, node, bytes| {
             test.hosts.disk(node).set_capacity(bytes)
@@ -72,7 +73,8 @@ fn a_member_warns_while_an_export_would_not_fit() {
 }
 
 #[test]
-fn without_a_hint_the_latest_export_tells_the_size_even_if_it_has_failed() {
+#[ignore = "slow: .ci/run runs it"]
+fn without_a_hint_the_latest_export_tells_the_size_even_if_it_has_failed_in_ci() {
     for capacity in [2 * SIZE, SIZE] {
         let mut test = with_hint(None);
         let leader = test.hosts.leader().unwrap();
@@ -216,7 +218,8 @@ fn a_follower_deletes_its_log_for_an_export_if_its_database_has_left_no_space_in
 }
 
 #[test]
-fn a_follower_deletes_its_log_for_an_export_over_the_real_transport_too() {
+#[ignore = "slow: .ci/run runs it"]
+fn a_follower_deletes_its_log_for_an_export_over_the_real_transport_too_in_ci() {
     let (mut test, follower) = with_follower_without_a_byte(true, true);
     test.insert(test.hosts.leader().unwrap(), 1);
     expect_rows_of_leader(&mut test, follower);
@@ -230,7 +233,8 @@ fn a_follower_that_restarts_without_a_free_byte_still_compacts_its_log() {
 }
 
 #[test]
-fn a_follower_that_has_deleted_its_log_restarts_with_or_without_its_database() {
+#[ignore = "slow: .ci/run runs it"]
+fn a_follower_that_has_deleted_its_log_restarts_with_or_without_its_database_in_ci() {
     let log = |it: &SimDir| it.files("log/").iter().map(|it| it.1).sum::<u64>();
     for loses_database in [false, true] {
         let (mut test, follower) = with_follower_without_a_byte(true, false);

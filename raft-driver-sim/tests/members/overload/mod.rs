@@ -205,7 +205,8 @@ fn every_overload_ends_with_its_trigger_and_the_log_stays_in_proportion_in_ci() 
 }
 
 #[test]
-fn retries_sustain_an_overload_unless_the_newest_commands_go_first() {
+#[ignore = "slow: .ci/run runs it"]
+fn retries_sustain_an_overload_unless_the_newest_commands_go_first_in_ci() {
     for policy in [NEWEST_FIRST, UNPROTECTED] {
         let mut service = Service::new(Place::Follower, EQUAL, policy);
         service.suffer(Trigger::SlowCommand);
@@ -244,7 +245,8 @@ fn most_of_the_capacity_serves_clients_that_still_wait_and_all_patient_ones_in_c
 
 /// Here a request takes a third of the timeout however small it is, and the load needs hundreds of commands in flight.
 #[test]
-fn the_window_opens_again_on_disks_that_stay_slow() {
+#[ignore = "slow: .ci/run runs it"]
+fn the_window_opens_again_on_disks_that_stay_slow_in_ci() {
     let mut service = Service::new(Place::Follower, EQUAL, NEWEST_FIRST);
     for node in VOTERS {
         service.cluster.set_apply_time(node, Duration::ZERO);
@@ -274,7 +276,8 @@ fn patient_clients_that_have_timed_out_in_an_outage_are_served_in_the_overload_a
 }
 
 #[test]
-fn clients_that_leave_before_any_result_can_arrive_make_no_others_fail() {
+#[ignore = "slow: .ci/run runs it"]
+fn clients_that_leave_before_any_result_can_arrive_make_no_others_fail_in_ci() {
     const HOPELESS: Duration = Duration::from_millis(100);
     let mut service = Service::new(Place::Follower, &[HOPELESS, SECOND, SECOND], NEWEST_FIRST);
     for node in VOTERS {

@@ -28,7 +28,8 @@ fn a_lasting_difference_is_reported_on_both_sides_until_it_ends() {
 }
 
 #[test]
-fn a_small_or_brief_difference_is_not_reported() {
+#[ignore = "slow: .ci/run runs it"]
+fn a_small_or_brief_difference_is_not_reported_in_ci() {
     let mut hosts = Hosts::bootstrap(&[1, 2, 3]);
     for (error, timeouts) in [(900, 20), (HOUR, 5), (0, 6), (HOUR, 5)] {
         set_clocks(&mut hosts, [0, 0, error]);

@@ -87,7 +87,8 @@ fn a_term_that_no_cluster_can_reach_is_dropped_on_every_path() {
 }
 
 #[test]
-fn a_snapshot_with_an_impossible_position_is_not_received() {
+#[ignore = "slow: .ci/run runs it"]
+fn a_snapshot_with_an_impossible_position_is_not_received_in_ci() {
     for (term, index, is_received) in [
         (1u64, 900, true),
         (1 << 63, 900, false),

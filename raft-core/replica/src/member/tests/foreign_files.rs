@@ -33,7 +33,8 @@ fn auto(id: u64) -> Settings {
 }
 
 #[test]
-fn foreign_files_survive_a_bootstrap_a_compaction_and_a_healing() {
+#[ignore = "slow: .ci/run runs it"]
+fn foreign_files_survive_a_bootstrap_a_compaction_and_a_healing_in_ci() {
     let mut hosts = Hosts::default();
     for id in [1, 2, 3] {
         let memory = Memory::default();

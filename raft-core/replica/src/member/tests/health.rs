@@ -13,7 +13,8 @@ fn block(hosts: &mut Hosts, id: u64, peer: u64, cause: Option<Cause>) {
 }
 
 #[test]
-fn an_idle_leader_tells_its_followers_when_most_streams_are_blocked() {
+#[ignore = "slow: .ci/run runs it"]
+fn an_idle_leader_tells_its_followers_when_most_streams_are_blocked_in_ci() {
     let (mut hosts, cause) = (Hosts::bootstrap(&[1, 2, 3, 4, 5]), Some(Cause::SmallMtu));
     block(&mut hosts, 1, 4, cause);
     block(&mut hosts, 1, 5, cause);
@@ -27,7 +28,8 @@ fn an_idle_leader_tells_its_followers_when_most_streams_are_blocked() {
 }
 
 #[test]
-fn a_stall_shows_without_help_of_the_transport_while_leaders_come_and_go() {
+#[ignore = "slow: .ci/run runs it"]
+fn a_stall_shows_without_help_of_the_transport_while_leaders_come_and_go_in_ci() {
     let mut hosts = Hosts::bootstrap(&[1, 2, 3]);
     hosts.without_streams.extend([1, 2, 3]);
     hosts.propose(1, "waits");

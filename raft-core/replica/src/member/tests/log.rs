@@ -74,7 +74,8 @@ fn a_stop_does_not_record_an_uncommitted_entry_as_committed() {
 }
 
 #[test]
-fn a_full_follower_keeps_its_state_if_its_log_reaches_the_offered_snapshot() {
+#[ignore = "slow: .ci/run runs it"]
+fn a_full_follower_keeps_its_state_if_its_log_reaches_the_offered_snapshot_in_ci() {
     let mut hosts = Hosts::bootstrap(&[1, 2, 3, 4, 5]);
     hosts.write(1, &"x".repeat(5_000));
     hosts.pass(8 * T);
@@ -221,7 +222,8 @@ fn damage_to_entries_that_wait_for_the_state_machine_stops_the_member() {
 }
 
 #[test]
-fn a_damaged_snapshot_is_set_aside() {
+#[ignore = "slow: .ci/run runs it"]
+fn a_damaged_snapshot_is_set_aside_in_ci() {
     for has_later_entries in [false, true] {
         let mut hosts = Hosts::with_one_far_behind();
         if has_later_entries {

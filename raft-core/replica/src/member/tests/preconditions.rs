@@ -78,7 +78,8 @@ fn a_member_stops_before_it_writes_an_entry_of_a_term_that_it_has_not_stored() {
 }
 
 #[test]
-fn a_member_stops_before_it_lowers_its_term_or_changes_its_vote() {
+#[ignore = "slow: .ci/run runs it"]
+fn a_member_stops_before_it_lowers_its_term_or_changes_its_vote_in_ci() {
     for (term, vote) in [(0, None), (1, None), (1, Some(NodeId(3)))] {
         assert_stops("a stored vote never changes", |state| {
             assert_eq!(state.voted_for(), Some(NodeId(1)));

@@ -36,7 +36,8 @@ fn a_removed_member_learns_it_from_any_member_that_has_forgotten_its_address() {
 
 /// The leader's snapshot is older than the promotion. With it, the node would vote without the entries that it had acknowledged.
 #[test]
-fn an_added_voter_that_was_wiped_cannot_join_under_its_id() {
+#[ignore = "slow: .ci/run runs it"]
+fn an_added_voter_that_was_wiped_cannot_join_under_its_id_in_ci() {
     for (changes_leader, drops_handshakes) in
         [(false, false), (true, false), (false, true), (true, true)]
     {
@@ -103,7 +104,8 @@ fn a_damaged_snapshot_is_sent_once_and_written_anew() {
 }
 
 #[test]
-fn a_slow_follower_gets_old_entries_from_the_disk_up_to_a_limit() {
+#[ignore = "slow: .ci/run runs it"]
+fn a_slow_follower_gets_old_entries_from_the_disk_up_to_a_limit_in_ci() {
     for (compactions, transfers) in [(2, 1), (4, 2)] {
         let mut hosts = Hosts::with_one_far_behind();
         hosts.cut.clear();
@@ -138,7 +140,8 @@ fn a_leader_replaces_its_name_by_another_name_but_not_by_an_ip() {
 }
 
 #[test]
-fn a_follower_that_gets_nothing_but_snapshots_opens_a_session_and_returns_results() {
+#[ignore = "slow: .ci/run runs it"]
+fn a_follower_that_gets_nothing_but_snapshots_opens_a_session_and_returns_results_in_ci() {
     let mut hosts = Hosts::bootstrap(&[1, 2, 3]);
     hosts.without_entries.insert(3);
     let memory = hosts.all.remove(&3).unwrap().memory;
