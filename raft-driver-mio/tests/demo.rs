@@ -6,7 +6,8 @@ use std::process::{Child, Command, Stdio};
 use std::time::{Duration, Instant};
 
 use rustix::process::{Pid, Signal, kill_process};
-use tempfile::TempDir;
+
+use crate::common::directory;
 
 fn demo(directory: &Path, arguments: &[&str]) -> Command {
     let mut command = Command::new(env!("CARGO_BIN_EXE_raft"));
@@ -33,7 +34,7 @@ fn assert_nothing_is_left(directory: &Path) {
 
 #[test]
 fn no_increment_is_lost_when_the_leader_is_killed() {
-    let directory = TempDir::new().expect("a directory");
+    let directory = directory();
     let output = demo(directory.path(), &["--kills=2"])
         .output()
         .expect("it runs");
@@ -62,7 +63,7 @@ fn signal(child: &Child, signal: Signal) {
 
 #[test]
 fn an_interrupted_demo_leaves_nothing_behind() {
-    let directory = TempDir::new().expect("a directory");
+    let directory = directory();
     let (mut child, lines) = long_run(directory.path());
     assert!(!processes(directory.path()).is_empty());
     signal(&child, Signal::INT);
@@ -73,7 +74,7 @@ fn an_interrupted_demo_leaves_nothing_behind() {
 
 #[test]
 fn a_demo_that_is_killed_leaves_no_process_behind() {
-    let directory = TempDir::new().expect("a directory");
+    let directory = directory();
     let (mut child, _lines) = long_run(directory.path());
     signal(&child, Signal::KILL);
     child.wait().expect("an end");
@@ -89,7 +90,7 @@ fn a_demo_that_is_killed_leaves_no_process_behind() {
 
 #[test]
 fn the_demo_exits_when_its_output_is_closed() {
-    let directory = TempDir::new().expect("a directory");
+    let directory = directory();
     let (mut child, lines) = long_run(directory.path());
     drop(lines);
     assert_eq!(child.wait().expect("an end").code(), Some(141));

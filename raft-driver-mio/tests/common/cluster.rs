@@ -3,13 +3,12 @@
 use std::fmt::Debug;
 use std::net::{SocketAddr, UdpSocket};
 use std::path::PathBuf;
-use std::time::Duration;
 
 use raft_driver_mio::raft_core::{NodeId, Options, Term};
 use raft_driver_mio::{Handle, Keyring, Settings, Start, StartError, Status, StoreError, start};
 use tempfile::TempDir;
 
-use super::wait_until;
+use super::{ELECTION_TIMEOUT, wait_until};
 
 /// One node of a cluster, which can be restarted.
 pub(crate) struct Member {
@@ -84,9 +83,7 @@ impl Member {
             settings = settings.with_start(Start::Found);
         }
         settings.options = Options {
-            // Long enough that a busy machine does not cause an election.
-            heartbeat_interval: Duration::from_millis(50),
-            election_timeout: Duration::from_secs(1),
+            election_timeout: ELECTION_TIMEOUT,
             ..Options::default()
         };
         settings

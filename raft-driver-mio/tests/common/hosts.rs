@@ -118,7 +118,7 @@ pub(crate) struct Hosts {
     pub(crate) dir: TempDir,
     ports: Ports,
     count: u64,
-    /// The default option for nodes that do not set their own election timeout.
+    /// The option for nodes that do not set their own. It is [`super::ELECTION_TIMEOUT`] by default.
     pub(crate) election_timeout: &'static str,
 }
 
@@ -131,15 +131,7 @@ impl Hosts {
             dir,
             ports: Ports::claim(),
             count,
-            election_timeout: "--election-timeout=1s",
-        }
-    }
-
-    /// Like `new`, with a long election timeout, so that the leader does not change on a busy machine.
-    pub(crate) fn steady(count: u64) -> Hosts {
-        Hosts {
-            election_timeout: "--election-timeout=2s",
-            ..Hosts::new(count)
+            election_timeout: "--election-timeout=3s",
         }
     }
 

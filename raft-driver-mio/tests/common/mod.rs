@@ -25,6 +25,12 @@ pub(crate) use ports::Ports;
 /// A timeout that only a hung test reaches.
 pub(crate) const PATIENCE: Duration = Duration::from_secs(120);
 
+/// The election timeout of a test's nodes. Their leases outlast a pause of two seconds, so a busy machine changes no leader. A test may
+/// choose a shorter one only if it passes with any number of elections.
+pub(crate) const ELECTION_TIMEOUT: Duration = Duration::from_secs(3);
+/// The lease that goes with it.
+pub(crate) const LEASE_SECONDS: f64 = 2.4;
+
 /// Waits until `condition` holds, and fails with `what` if it never does.
 pub(crate) fn wait_until(what: &str, mut condition: impl FnMut() -> bool) {
     let began = Instant::now();

@@ -19,7 +19,7 @@ use raft_driver_mio::raft_replica::{At, Database, OnDisk};
 use raft_driver_mio::{Settings, Start, replicate};
 use tempfile::TempDir;
 
-use crate::common::Ports;
+use crate::common::{Ports, directory};
 use database::Command::Visit;
 
 /// Passes the example's name and the node id to a member process.
@@ -89,7 +89,7 @@ fn start_all(example: &str, ports: &Ports, directory: &TempDir) -> Vec<Member> {
 #[test]
 fn three_members_count_visits() {
     let ports = Ports::claim();
-    let directory = TempDir::new().expect("a directory");
+    let directory = directory();
     let mut members = start_all("visits", &ports, &directory);
     assert!(
         members[0]
@@ -116,7 +116,7 @@ fn count_on(members: &mut [Member], count: &mut usize) {
 
 fn survives_the_death_of_all_members(example: &str) {
     let (ports, mut count) = (Ports::claim(), 0);
-    let directory = TempDir::new().expect("a directory");
+    let directory = directory();
     for _ in 0..3 {
         count_on(&mut start_all(example, &ports, &directory), &mut count);
     }
@@ -136,7 +136,7 @@ fn a_storage_survives_the_death_of_all_members() {
 #[ignore = "slow: .ci/run runs it"]
 fn members_switch_from_a_storage_to_a_database_one_at_a_time_in_ci() {
     let (ports, mut count) = (Ports::claim(), 0);
-    let directory = TempDir::new().expect("a directory");
+    let directory = directory();
     let mut members = start_all("storage", &ports, &directory);
     count_on(&mut members, &mut count);
     for id in 1..=3 {
@@ -155,7 +155,7 @@ struct Place(TempDir);
 
 impl Default for Place {
     fn default() -> Place {
-        Place(TempDir::new().expect("a directory"))
+        Place(directory())
     }
 }
 

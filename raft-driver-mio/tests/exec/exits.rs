@@ -12,13 +12,10 @@ use serde_json::Value;
 
 use crate::common::hosts::{Hosts, Process, raft};
 use crate::common::skip::skip;
-use crate::common::wait_until;
-
-/// With `--once`, a lease that expires on a busy machine ends the member, so these members get a long one.
-const ONCE: [&str; 2] = ["--once", "--election-timeout=4s"];
+use crate::common::{LEASE_SECONDS, wait_until};
 
 fn status(program: &[&str]) -> Option<i32> {
-    Hosts::steady(1).output(&["--once"], program).status.code()
+    Hosts::new(1).output(&["--once"], program).status.code()
 }
 
 #[test]
@@ -51,10 +48,10 @@ fn with_once_a_member_exits_if_its_executable_was_removed() {
     let program = hosts.path("program");
     fs::copy("/bin/true", &program).expect("a copy");
     // One member out of three cannot be elected, so the child does not start yet.
-    let mut first = hosts.start_program(1, &ONCE, &[&program]);
+    let mut first = hosts.start_program(1, &["--once"], &[&program]);
     first.wait_for_log("event=ready");
     fs::remove_file(&program).expect("a file");
-    let _second = hosts.start_program(2, &["--witness", ONCE[1]], &["true"]);
+    let _second = hosts.start_program(2, &["--witness"], &["true"]);
     assert_eq!(first.wait(), Some(127));
     assert!(first.log().contains("not found"));
 }
@@ -194,7 +191,7 @@ fn a_leader_whose_child_is_not_running_is_not_active() {
 #[test]
 fn with_once_a_member_exits_when_it_loses_leadership() {
     let hosts = Hosts::new(3);
-    let mut members = [1, 2, 3].map(|id| hosts.start_instance(id, &ONCE));
+    let mut members = [1, 2, 3].map(|id| hosts.start_instance(id, &["--once"]));
     let first = hosts.active_after(0);
     let leader = members.iter_mut().find(|member| member.id == first.node);
     let leader = leader.expect("a member");
@@ -218,7 +215,7 @@ fn the_child_gets_the_leadership_in_its_environment() {
         ("RAFT_LEADER_ID", "1"),
         ("RAFT_CLUSTER", "raft"),
         ("RAFT_EVENT", "leader"),
-        ("RAFT_LEASE_SECONDS", "0.8"),
+        ("RAFT_LEASE_SECONDS", &LEASE_SECONDS.to_string()),
         ("RAFT_STATE_DIR", &state_dir),
     ];
     for (name, value) in expected {

@@ -24,7 +24,7 @@ fn wait_for_state(member: &Node, state: HealthState) {
 
 #[test]
 fn an_unhealthy_child_is_stopped_in_order_and_moves() {
-    let hosts = Hosts::steady(3);
+    let hosts = Hosts::new(3);
     let members = [1, 2, 3].map(|id| {
         let check = "--health-cmd=test ! -e $TEST_LEDGER.$RAFT_NODE_ID";
         let http = http_address(&hosts, id);
@@ -65,7 +65,7 @@ fn an_unhealthy_child_is_stopped_in_order_and_moves() {
 
 #[test]
 fn only_the_checks_of_the_latest_run_decide_whether_its_start_has_failed() {
-    let hosts = Hosts::steady(5);
+    let hosts = Hosts::new(5);
     let _voters = [2, 3].map(|id| {
         let voter = hosts.start_program(id, &[], &SLEEP);
         voter.wait_for_log("event=ready");
@@ -88,7 +88,7 @@ fn only_the_checks_of_the_latest_run_decide_whether_its_start_has_failed() {
 
 #[test]
 fn checks_that_hang_or_leave_processes_behind_are_killed_and_cost_no_lease() {
-    let hosts = Hosts::steady(1);
+    let hosts = Hosts::new(1);
     // The first check hangs for longer than the lease, and the second one passes.
     let check = "--health-cmd=f=$TEST_LEDGER.1; [ -e $f ] && f=$TEST_LEDGER.2; [ -e $f ] && exit; \
                  setsid sleep 10000 & echo $! > $f; [ -e $TEST_LEDGER.2 ] || wait";
@@ -108,7 +108,7 @@ fn checks_that_hang_or_leave_processes_behind_are_killed_and_cost_no_lease() {
 /// The check stops its own keeper, which is then as silent as if the check were blocked on a device.
 #[test]
 fn a_check_that_is_not_killed_still_fails_and_delays_no_stop() {
-    let hosts = Hosts::steady(1);
+    let hosts = Hosts::new(1);
     let options = ["--health-cmd=kill -STOP $PPID", OFTEN, "--once"];
     let program = ["sh", "-c", "trap 'exit 0' TERM; sleep 10000 & wait"];
     let mut member = hosts.start_program(1, &options, &program);
@@ -119,7 +119,7 @@ fn a_check_that_is_not_killed_still_fails_and_delays_no_stop() {
 
 #[test]
 fn a_keeper_that_hangs_does_not_fail_the_next_run() {
-    let hosts = Hosts::steady(1);
+    let hosts = Hosts::new(1);
     let check = "--health-cmd=[ -e $TEST_LEDGER.1 ] || { touch $TEST_LEDGER.1; kill -STOP $PPID; }";
     let member = hosts.start_program(1, &[check, OFTEN], &SLEEP);
     member.line(&["event=program_unhealthy", "cannot be killed"]);
@@ -128,7 +128,7 @@ fn a_keeper_that_hangs_does_not_fail_the_next_run() {
 
 #[test]
 fn checks_go_on_after_either_keeper_is_killed_and_end_with_the_supervisor() {
-    let hosts = Hosts::steady(1);
+    let hosts = Hosts::new(1);
     let check =
         "sleep 10000 & echo $! >> $TEST_LEDGER.checks; echo $PPID >> $TEST_LEDGER.keepers; wait";
     let config = hosts.path("config");
@@ -149,7 +149,7 @@ fn checks_go_on_after_either_keeper_is_killed_and_end_with_the_supervisor() {
 
 #[test]
 fn every_run_gets_its_own_term_in_the_program_and_in_its_checks() {
-    let hosts = Hosts::steady(2);
+    let hosts = Hosts::new(2);
     let check = "--health-cmd=env | grep ^RAFT_ | sort > $TEST_LEDGER.check.$RAFT_TERM";
     let program = [
         "sh",

@@ -9,7 +9,7 @@ use raft_driver_mio::control::{Request, client};
 use rustix::process::Signal;
 
 use crate::common::hosts::{Hosts, Node, leader};
-use crate::common::wait_until;
+use crate::common::{LEASE_SECONDS, wait_until};
 
 /// A hook that writes its notification to the ledger, and then runs the script `then`.
 fn hook(hosts: &Hosts, id: u64, name: &str, then: &str) -> String {
@@ -74,7 +74,7 @@ fn hooks_run_in_order_and_on_follower_runs_first() {
     assert!(address.starts_with("127."), "{notification}");
     let expected = serde_json::json!({
         "schema": 1, "hook": "on-leader", "event": "leader", "seq": notification["seq"], "cluster": "raft", "node_id": 1, "term": 1,
-        "leader_id": 1, "leader_address": address, "lease_seconds": 0.8,
+        "leader_id": 1, "leader_address": address, "lease_seconds": LEASE_SECONDS,
         "state_dir": hosts.path("1"), "kv": null,
     });
     assert_eq!(notification, expected);

@@ -123,7 +123,7 @@ fn stopping_script(hosts: &Hosts, stop_timeout: &str) -> Node {
 
 #[test]
 fn a_stop_signals_the_orphans_of_a_script_and_waits_for_them() {
-    let hosts = Hosts::steady(1);
+    let hosts = Hosts::new(1);
     let mut member = stopping_script(&hosts, "--stop-timeout=1h");
     wait_until("both are asked", || hosts.written() == "asked\nasked\n");
     std::fs::write(hosts.path("ledger.go"), "").expect("a file");
@@ -140,7 +140,7 @@ fn the_stop_signal_reaches_every_place_in_the_process_tree() {
 }
 
 fn reaches_every_place(option: &str) {
-    let hosts = Hosts::steady(1);
+    let hosts = Hosts::new(1);
     // Down to the third level, each process starts one in its group (g), one in a new session (s), and an orphan in a new session (o).
     let script = r#"
         trap 'echo $1 >> $TEST_LEDGER; exit' TERM
@@ -168,12 +168,12 @@ fn reaches_every_place(option: &str) {
 #[test]
 fn the_timeout_and_the_lease_bound_the_wait_for_descendants() {
     let are_dead = |hosts: &Hosts| !hosts.pids("ledger.pids", 3).into_iter().any(runs);
-    let hosts = Hosts::steady(1);
+    let hosts = Hosts::new(1);
     let mut member = stopping_script(&hosts, "--stop-timeout=100ms");
     assert_eq!(member.wait(), Some(0));
     assert!(are_dead(&hosts) && member.log().contains("event=stop_cut_short"));
 
-    let hosts = Hosts::steady(1);
+    let hosts = Hosts::new(1);
     let member = stopping_script(&hosts, "--stop-timeout=1h");
     member.signal(Signal::STOP);
     wait_until("the lease ends", || are_dead(&hosts));
@@ -199,7 +199,7 @@ fn each_choice_of_recipients_signals_its_processes_once_in_every_run() {
         (Some("--stop-signal-to=main"), "main"),
         (Some("--stop-signal-to=all"), "grouped main orphan worker"),
     ] {
-        let hosts = Hosts::steady(2);
+        let hosts = Hosts::new(2);
         let options = Vec::from_iter(option.into_iter().chain(["--stop-timeout=1h"]));
         let program = ["sh", "-c", FAMILY, FAMILY, "main"];
         let members = [1, 2].map(|id| hosts.start_program(id, &options, &program));
@@ -237,7 +237,7 @@ fn each_choice_of_recipients_signals_its_processes_once_in_every_run() {
 
 #[test]
 fn the_end_of_the_lease_does_not_repeat_the_stop_signal() {
-    let hosts = Hosts::steady(1);
+    let hosts = Hosts::new(1);
     let options = ["--stop-timeout=1h", "--grace=500ms", "--kill-delay=2s"];
     let member = hosts.start_program(1, &options, &["sh", "-c", FAMILY, FAMILY, "only"]);
     let program = hosts.pids("ledger.only", 1)[0];

@@ -38,7 +38,7 @@ fn stop_majority(hosts: &Hosts) -> [Node; 2] {
 #[test]
 fn a_voter_that_the_lease_needs_stays_until_the_program_has_stopped() {
     for stops_leader in [false, true] {
-        let hosts = Hosts::steady(3);
+        let hosts = Hosts::new(3);
         let [mut leader, mut witness] = stop_majority(&hosts);
         if stops_leader {
             leader.signal(Signal::TERM);
@@ -55,7 +55,7 @@ fn a_voter_that_the_lease_needs_stays_until_the_program_has_stopped() {
 
 #[test]
 fn a_second_signal_ends_the_wait_and_the_lease_ends_as_usual() {
-    let hosts = Hosts::steady(3);
+    let hosts = Hosts::new(3);
     let [leader, mut witness] = stop_majority(&hosts);
     witness.signal(Signal::TERM);
     assert_eq!(witness.wait(), Some(143));
@@ -91,7 +91,7 @@ fn without_kill(hosts: &Hosts, id: u64) -> Option<Node> {
 #[test]
 fn a_program_that_cannot_be_killed_is_reported_before_and_after_the_kill() {
     for has_second_signal in [false, true] {
-        let hosts = Hosts::steady(1);
+        let hosts = Hosts::new(1);
         let Some(mut member) = without_kill(&hosts, 1) else {
             return skip("root");
         };
@@ -115,7 +115,7 @@ fn a_program_that_cannot_be_killed_is_reported_before_and_after_the_kill() {
 #[test]
 #[ignore = "slow: .ci/run runs it"]
 fn a_restore_waits_for_the_surviving_program_of_an_earlier_leader_in_ci() {
-    let hosts = Hosts::steady(3);
+    let hosts = Hosts::new(3);
     let Some(mut nodes) = (1..=3)
         .map(|id| without_kill(&hosts, id))
         .collect::<Option<Vec<_>>>()

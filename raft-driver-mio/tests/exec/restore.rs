@@ -48,7 +48,7 @@ fn wait_for_line(hosts: &Hosts, line: &str) {
 #[ignore = "slow: .ci/run runs it"]
 fn an_interrupted_restore_holds_the_program_across_leaders_until_it_is_repeated_or_released_in_ci()
 {
-    let hosts = Hosts::steady(3);
+    let hosts = Hosts::new(3);
     let mut nodes = Vec::from_iter((1..=3).map(|id| start(&hosts, id, "--restart")));
     wait_for_line(&hosts, "found ");
     let file = hosts.path("backup");
@@ -97,7 +97,7 @@ fn an_interrupted_restore_holds_the_program_across_leaders_until_it_is_repeated_
 
 #[test]
 fn with_once_the_node_exits_after_the_restore() {
-    let hosts = Hosts::steady(1);
+    let hosts = Hosts::new(1);
     let mut node = start(&hosts, 1, "--once");
     wait_for_line(&hosts, "found ");
     assert_eq!(run(&hosts, 1, &["restore", &backup(&hosts, 1)]).0, Some(0));
@@ -109,7 +109,7 @@ fn with_once_the_node_exits_after_the_restore() {
 
 #[test]
 fn the_backup_of_a_full_store_fits_beside_the_mark() {
-    let hosts = Hosts::steady(1);
+    let hosts = Hosts::new(1);
     let node = hosts.start(
         1,
         &[
@@ -135,7 +135,7 @@ fn the_backup_of_a_full_store_fits_beside_the_mark() {
 
 #[test]
 fn a_restore_needs_no_lease() {
-    let hosts = Hosts::steady(1);
+    let hosts = Hosts::new(1);
     let _node = start(&hosts, 1, "--restart");
     wait_for_line(&hosts, "found ");
     assert_eq!(hosts.ask(1, &["pause"]).0, Some(0));

@@ -19,7 +19,7 @@ fn start(hosts: &Hosts, id: u64, state_dir: u64, others: &[String]) -> Node {
     options.retain(|option| !others.iter().any(|other| name(other) == name(option)));
     let mut command = raft(options);
     command.args(others);
-    command.arg("--election-timeout=1s");
+    command.arg(hosts.election_timeout);
     Node::spawn(command, id, hosts.state_dir(state_dir))
 }
 

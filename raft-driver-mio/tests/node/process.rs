@@ -16,14 +16,15 @@ use rustix::process::{Pid, Signal, kill_process};
 use crate::common::hosts::{
     Hosts, Node, Process, finish, leader, output, raft, stderr, take_leader,
 };
-use crate::common::{PATIENCE, wait_until};
+use crate::common::{LEASE_SECONDS, PATIENCE, wait_until};
 
 #[test]
 fn a_killed_leader_is_replaced_and_sigterm_transfers_leadership() {
     let hosts = Hosts::new(3);
     let mut nodes = hosts.start_all();
     let (mut first, term) = take_leader(&mut nodes);
-    first.line(&["event=lease_gained", &format!("term={term}"), "lease=0.8"]);
+    let lease = format!("lease={LEASE_SECONDS}");
+    first.line(&["event=lease_gained", &format!("term={term}"), &lease]);
     first.signal(Signal::KILL);
     assert_eq!(first.wait(), None);
 

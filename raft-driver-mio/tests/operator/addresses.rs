@@ -116,7 +116,7 @@ fn each_node_of_a_file_has_its_own_store_and_http() {
 
 #[test]
 fn the_sentinel_port_announces_the_leader_after_a_failover() {
-    let hosts = Hosts::steady(3);
+    let hosts = Hosts::new(3);
     let store = |id| hosts.nth_address(id, 1);
     let stores = [1, 2, 3].map(|id| format!("{id}={}", store(id)));
     let mut nodes = [1, 2, 3].map(|id| {

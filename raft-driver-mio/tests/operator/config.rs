@@ -24,7 +24,7 @@ fn for_all(hosts: &Hosts) -> String {
 
 #[test]
 fn nodes_on_all_hosts_share_one_file() {
-    let hosts = Hosts::steady(3);
+    let hosts = Hosts::new(3);
     let file = for_all(&hosts);
     let start = |id: u64| {
         let (id_option, state) = (format!("--id={id}"), hosts.path(id));
@@ -55,7 +55,7 @@ fn nodes_on_all_hosts_share_one_file() {
 
 #[test]
 fn errors_in_a_file_for_all_hosts_name_the_place_and_the_remedy() {
-    let hosts = Hosts::steady(3);
+    let hosts = Hosts::new(3);
     let file = for_all(&hosts);
     let good = fs::read_to_string(&file).expect("a file");
     let state = hosts.path(1);
@@ -121,7 +121,7 @@ fn errors_in_a_file_for_all_hosts_name_the_place_and_the_remedy() {
 
 #[test]
 fn the_command_line_has_precedence_over_the_environment_and_the_file() {
-    let hosts = Hosts::steady(3);
+    let hosts = Hosts::new(3);
     let file = hosts.path("node.toml");
     fs::write(&file, "cluster = \"file\"\nid = 7\nheartbeat = \"20ms\"\n").expect("a file");
     let peers = format!("2={},3={}", hosts.address(2), hosts.address(3));
@@ -163,7 +163,7 @@ fn the_command_line_has_precedence_over_the_environment_and_the_file() {
 
 #[test]
 fn a_command_finds_its_node_by_the_file() {
-    let hosts = Hosts::steady(1);
+    let hosts = Hosts::new(1);
     let file = hosts.path("node.toml");
     fs::write(&file, format!("state-dir = {:?}\n", hosts.path(1))).expect("a file");
     let mut node = hosts.start(1, &[]);
@@ -181,7 +181,7 @@ fn a_command_finds_its_node_by_the_file() {
 
 #[test]
 fn check_config_checks_all_nodes_and_starts_nothing() {
-    let hosts = Hosts::steady(3);
+    let hosts = Hosts::new(3);
     let file = for_all(&hosts);
     let good =
         format!("state-dir = {:?}\n", hosts.path(1)) + &fs::read_to_string(&file).expect("a file");
@@ -255,7 +255,7 @@ fn check_config_checks_all_nodes_and_starts_nothing() {
 
 #[test]
 fn check_config_refuses_a_grace_that_exec_refuses() {
-    let hosts = Hosts::steady(3);
+    let hosts = Hosts::new(3);
     let file = for_all(&hosts);
     let good =
         format!("state-dir = {:?}\n", hosts.path(1)) + &fs::read_to_string(&file).expect("a file");
@@ -284,7 +284,7 @@ fn check_config_refuses_a_grace_that_exec_refuses() {
 /// The check must come first, because the node would otherwise have bootstrapped before it fails.
 #[test]
 fn an_open_store_is_refused_before_there_is_state() {
-    let hosts = Hosts::steady(1);
+    let hosts = Hosts::new(1);
     let (options, password) = (hosts.options(1), hosts.path("password"));
     let check = |subcommand: &str, more: &[&str]| {
         let mut command = raft([subcommand]);
@@ -317,7 +317,7 @@ fn an_open_store_is_refused_before_there_is_state() {
 #[test]
 #[cfg(target_os = "linux")]
 fn check_config_refuses_a_health_check_that_exec_refuses() {
-    let hosts = Hosts::steady(3);
+    let hosts = Hosts::new(3);
     let file = for_all(&hosts);
     let keys = format!("health-retries = 0\nstate-dir = {:?}\n", hosts.path(1));
     fs::write(&file, keys + &fs::read_to_string(&file).expect("a file")).expect("a file");
@@ -328,7 +328,7 @@ fn check_config_refuses_a_health_check_that_exec_refuses() {
 
 #[test]
 fn check_config_checks_one_node() {
-    let hosts = Hosts::steady(3);
+    let hosts = Hosts::new(3);
     let file = for_all(&hosts);
     let command = [
         "check-config",
@@ -349,7 +349,7 @@ fn check_config_checks_one_node() {
 
 #[test]
 fn each_step_of_a_key_rotation_is_a_valid_key_file() {
-    let hosts = Hosts::steady(3);
+    let hosts = Hosts::new(3);
     let options = hosts.options(1);
     let [old, new, file] = ["key.1", "key.2", "rotated"].map(|name| hosts.path(name));
     assert_eq!(said(&mut raft(["keygen", &old])).0, Some(0));
@@ -390,7 +390,7 @@ fn block<'a>(text: &'a str, language: &str) -> &'a str {
 
 #[test]
 fn the_documented_configuration_is_valid() {
-    let hosts = Hosts::steady(3);
+    let hosts = Hosts::new(3);
     let file = hosts.path("cluster.toml");
     let text = block(include_str!("../../docs/manual/install.md"), "toml");
     fs::write(&file, text).expect("a file");
@@ -418,7 +418,7 @@ fn the_packaged_file_is_valid() {
 
 #[test]
 fn a_first_start_with_exit_creates_the_state_and_succeeds() {
-    let hosts = Hosts::steady(3);
+    let hosts = Hosts::new(3);
     let mut first_start = raft(["node", "--config", &for_all(&hosts), "--init", "--exit"]);
     first_start.args(["--id=1", "--state-dir", &hosts.path(1)]);
     let (code, _, log) = said(&mut first_start);
@@ -431,7 +431,7 @@ fn a_first_start_with_exit_creates_the_state_and_succeeds() {
 
 #[test]
 fn manual_pages_and_completions_are_written() {
-    let hosts = Hosts::steady(1);
+    let hosts = Hosts::new(1);
     let (code, page, _) = said(&mut raft(["man"]));
     assert_eq!(code, Some(0));
     assert!(

@@ -11,7 +11,7 @@ use raft_driver_mio::control::{Request, SOCKET_NAME};
 use rustix::process::Signal;
 
 use crate::common::hosts::{Hosts, Lines, Node, Process, leader, raft, said};
-use crate::common::wait_until;
+use crate::common::{ELECTION_TIMEOUT, wait_until};
 
 fn three(hosts: &Hosts) -> Vec<Node> {
     (1..=3).map(|id| hosts.start(id, &[])).collect()
@@ -33,7 +33,7 @@ fn follow(hosts: &Hosts, id: u64, arguments: &[&str]) -> (Process, Lines) {
 
 #[test]
 fn exit_statuses_report_the_leader() {
-    let hosts = Hosts::steady(3);
+    let hosts = Hosts::new(3);
     for command in [
         &["leader"][..],
         &["is-leader"],
@@ -85,7 +85,7 @@ fn exit_statuses_report_the_leader() {
 
 #[test]
 fn transfer_ends_when_the_other_node_leads() {
-    let hosts = Hosts::steady(3);
+    let hosts = Hosts::new(3);
     let nodes = three(&hosts);
     let first = leader(&nodes);
     let to = other(first);
@@ -131,7 +131,7 @@ fn transfer_to_stopped_node(
 
 #[test]
 fn a_transfer_to_a_stopped_node_times_out() {
-    let hosts = Hosts::steady(3);
+    let hosts = Hosts::new(3);
     let nodes = three(&hosts);
     let first = leader(&nodes);
     let dead = other(first);
@@ -148,7 +148,7 @@ fn a_transfer_to_a_stopped_node_times_out() {
 #[ignore = "slow: .ci/run runs it"]
 fn a_failed_transfer_names_the_leader_in_ci() {
     for itself in [true, false] {
-        let hosts = Hosts::steady(3);
+        let hosts = Hosts::new(3);
         let nodes = three(&hosts);
         let first = leader(&nodes);
         let dead = other(first);
@@ -168,7 +168,7 @@ fn a_failed_transfer_names_the_leader_in_ci() {
 
 #[test]
 fn commands_wait_for_a_hanging_node_no_longer_than_their_timeout() {
-    let hosts = Hosts::steady(1);
+    let hosts = Hosts::new(1);
     let node = hosts.start(1, &[]);
     wait_until("it answers", || node.status().is_some());
     node.signal(Signal::STOP);
@@ -233,7 +233,7 @@ fn a_full_queue_of_connections_does_not_block_a_command() {
 
 #[test]
 fn a_transfer_to_a_paused_node_is_refused_and_changes_nothing() {
-    let hosts = Hosts::steady(3);
+    let hosts = Hosts::new(3);
     let nodes = three(&hosts);
     let first = leader(&nodes);
     let (to, third) = (other(first), other(other(first)));
@@ -257,7 +257,7 @@ fn a_transfer_to_a_paused_node_is_refused_and_changes_nothing() {
     assert_eq!(hosts.ask(third, &["resume"]).0, Some(0));
     let mut before = status();
     nodes[to as usize - 1].signal(Signal::STOP);
-    let silent = |seconds: f64| seconds > 2.0;
+    let silent = |seconds: f64| seconds > ELECTION_TIMEOUT.as_secs_f64();
     wait_until("it is silent", || {
         before = status();
         let peer = before.peers.iter().find(|peer| peer.id.0 == to);
@@ -278,7 +278,7 @@ fn a_transfer_to_a_paused_node_is_refused_and_changes_nothing() {
 
 #[test]
 fn a_node_is_paused_until_it_is_resumed() {
-    let hosts = Hosts::steady(1);
+    let hosts = Hosts::new(1);
     let node = hosts.start(1, &[]);
     node.line(&["event=lease_gained"]);
     assert_eq!(hosts.ask(1, &["pause"]).0, Some(0));
@@ -294,7 +294,7 @@ fn a_node_is_paused_until_it_is_resumed() {
 
 #[test]
 fn signals_log_the_status_and_give_up_the_leadership() {
-    let hosts = Hosts::steady(3);
+    let hosts = Hosts::new(3);
     let mut nodes = three(&hosts);
     let first = leader(&nodes);
     let node = &mut nodes[first as usize - 1];
@@ -321,7 +321,7 @@ fn signals_log_the_status_and_give_up_the_leadership() {
 
 #[test]
 fn watch_prints_every_change_and_ends_with_the_node() {
-    let hosts = Hosts::steady(3);
+    let hosts = Hosts::new(3);
     let mut nodes = three(&hosts);
     let first = leader(&nodes);
     let (mut watch, lines) = follow(&hosts, first, &["watch", "--json"]);
@@ -358,7 +358,7 @@ fn watch_prints_every_change_and_ends_with_the_node() {
 
 #[test]
 fn watchers_are_never_replaced_and_one_too_many_is_told_the_limit() {
-    let hosts = Hosts::steady(1);
+    let hosts = Hosts::new(1);
     let node = hosts.start(1, &[]);
     node.line(&["event=lease_gained"]);
     let watchers = [(); 64].map(|()| {
@@ -377,7 +377,7 @@ fn watchers_are_never_replaced_and_one_too_many_is_told_the_limit() {
 #[test]
 #[ignore = "slow: .ci/run runs it"]
 fn a_slow_watcher_gets_the_latest_state_and_blocks_nobody_in_ci() {
-    let hosts = Hosts::steady(1);
+    let hosts = Hosts::new(1);
     let node = hosts.start(1, &[]);
     node.line(&["event=lease_gained"]);
     let mut idle = UnixStream::connect(node.state_dir.join("control.sock")).expect("a socket");
@@ -415,7 +415,7 @@ fn a_slow_watcher_gets_the_latest_state_and_blocks_nobody_in_ci() {
 
 #[test]
 fn wait_ends_when_its_condition_holds_or_after_its_timeout() {
-    let hosts = Hosts::steady(3);
+    let hosts = Hosts::new(3);
     let (code, _, words) = hosts.ask(1, &["wait", "--any", "--timeout", "100ms"]);
     assert_eq!(code, Some(124));
     assert!(

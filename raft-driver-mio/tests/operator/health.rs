@@ -33,6 +33,7 @@ fn start(hosts: &Hosts, id: u64) -> Node {
     options.extend([
         format!("--http={}", http_address(hosts, id)),
         "--init".to_owned(),
+        hosts.election_timeout.to_owned(),
     ]);
     Node::spawn(raft(options), id, hosts.state_dir(id))
 }

@@ -64,7 +64,7 @@ fn get_from_loop(http_address: &str, path: &str) -> (u16, Value) {
 
 #[test]
 fn a_node_is_ready_when_it_has_joined() {
-    let hosts = Hosts::steady(3);
+    let hosts = Hosts::new(3);
     let nodes = hosts.start_all();
     leader(&nodes);
     let at = http_address(&hosts, 4);
@@ -79,7 +79,7 @@ fn a_node_is_ready_when_it_has_joined() {
 
 #[test]
 fn a_node_that_lost_its_disk_and_bootstraps_again_stops() {
-    let hosts = Hosts::steady(3);
+    let hosts = Hosts::new(3);
     let mut nodes = hosts.start_all();
     let first = leader(&nodes);
     let lost = first % 3 + 1;
@@ -95,7 +95,7 @@ fn a_node_that_lost_its_disk_and_bootstraps_again_stops() {
 
 #[test]
 fn a_load_balancer_finds_the_leader() {
-    let hosts = Hosts::steady(3);
+    let hosts = Hosts::new(3);
     let mut nodes = vec![start(&hosts, 1)];
     let one = http_address(&hosts, 1);
     assert_eq!(get(&one, "/leader").0, 503);
@@ -139,7 +139,7 @@ fn a_leader_that_must_wait_for_a_kill_delay_is_not_active() {
         let http = format!("--http={}", http_address(hosts, 1));
         hosts.start(1, &[&http, &format!("--kill-delay={kill_delay}")])
     };
-    let hosts = Hosts::steady(1);
+    let hosts = Hosts::new(1);
     let at = http_address(&hosts, 1);
     let node = started(&hosts, "1h");
     node.line(&["event=lease_gained"]);
@@ -167,7 +167,7 @@ fn a_leader_that_must_wait_for_a_kill_delay_is_not_active() {
         words.contains("not active")
     });
 
-    let hosts = Hosts::steady(1);
+    let hosts = Hosts::new(1);
     let at = http_address(&hosts, 1);
     let _node = hosts.start(1, &[super::QUICK, "--http", &at, "--kill-delay=500ms"]);
     let (code, _, words) = hosts.ask(1, &["wait", "--leader"]);
@@ -179,7 +179,7 @@ fn a_leader_that_must_wait_for_a_kill_delay_is_not_active() {
 
 #[test]
 fn invalid_requests_get_an_error_status() {
-    let hosts = Hosts::steady(1);
+    let hosts = Hosts::new(1);
     let _node = start(&hosts, 1);
     let at = http_address(&hosts, 1);
     wait_until("it leads", || get(&at, "/leader").0 == 200);
@@ -211,7 +211,7 @@ fn invalid_requests_get_an_error_status() {
 
 #[test]
 fn slow_and_many_clients_block_neither_the_node_nor_others() {
-    let hosts = Hosts::steady(3);
+    let hosts = Hosts::new(3);
     let nodes: Vec<Node> = (1..=3).map(|id| start(&hosts, id)).collect();
     let first = leader(&nodes);
     let at = http_address(&hosts, first);
@@ -245,7 +245,7 @@ fn slow_and_many_clients_block_neither_the_node_nor_others() {
 
 #[test]
 fn a_silent_client_is_disconnected_after_a_timeout() {
-    let hosts = Hosts::steady(1);
+    let hosts = Hosts::new(1);
     let _node = start(&hosts, 1);
     let mut stream = connect(&http_address(&hosts, 1));
     stream.write_all(b"GET ").expect("a listener");
@@ -263,7 +263,7 @@ fn a_silent_client_is_disconnected_after_a_timeout() {
 
 #[test]
 fn a_public_address_needs_an_option_and_a_taken_port_creates_no_state() {
-    let hosts = Hosts::steady(1);
+    let hosts = Hosts::new(1);
     let refused = |more: &[&str]| said(raft(hosts.options(1)).arg("--init").args(more));
     let (code, _, words) = refused(&["--http=0.0.0.0:7401"]);
     assert_eq!(code, Some(78));

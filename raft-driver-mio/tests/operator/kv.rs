@@ -26,7 +26,7 @@ pub(super) fn run(arguments: &[&str]) -> (i32, String) {
 
 /// One node, and the option with its address.
 pub(super) fn one() -> (Hosts, Node, String) {
-    let hosts = Hosts::steady(1);
+    let hosts = Hosts::new(1);
     let at = at(&hosts, 1);
     let node = hosts.start(1, &[&at, QUICK]);
     node.line(&["kv_ready"]);
@@ -40,7 +40,7 @@ pub(super) fn done(text: &str) -> (i32, String) {
 
 #[test]
 fn an_operator_reads_and_changes_keys() {
-    let hosts = Hosts::steady(1);
+    let hosts = Hosts::new(1);
     let (config, password) = (hosts.path("raft.toml"), hosts.path("password"));
     fs::write(&password, "secret\n").expect("a file");
     let address = hosts.address(1);
@@ -316,7 +316,7 @@ fn a_member_reserves_file_descriptors_for_itself() {
 #[test]
 fn a_watch_continues_after_a_failover_and_a_restart() {
     let hosts = Hosts::new(3);
-    let start = |id| hosts.start(id, &[&at(&hosts, id), "--election-timeout=500ms"]);
+    let start = |id| hosts.start(id, &[&at(&hosts, id)]);
     let mut nodes: Vec<Node> = (1..=3).map(start).collect();
     leader(&nodes);
     let set = |id, key: &str, value: &str| {
@@ -350,7 +350,7 @@ fn a_watch_continues_after_a_failover_and_a_restart() {
 #[test]
 fn a_watch_reports_a_member_that_is_cut_off_and_ends_on_a_removed_one() {
     let hosts = Hosts::new(3);
-    let nodes = [1, 2, 3].map(|id| hosts.start(id, &[&at(&hosts, id), "--election-timeout=500ms"]));
+    let nodes = [1, 2, 3].map(|id| hosts.start(id, &[&at(&hosts, id)]));
     leader(&nodes);
     let set = |value| assert_eq!(run(&["kv", "set", "a", value, &at(&hosts, 1)]), done(""));
     set("old");
@@ -409,7 +409,7 @@ fn the_limits_of_the_store_are_options() {
 /// A client that retries only once must not reach the stopping member again.
 #[test]
 fn a_stopping_member_closes_its_port_before_its_connections() {
-    let hosts = Hosts::steady(3);
+    let hosts = Hosts::new(3);
     let mut nodes = Vec::from_iter((1..=3).map(|id| hosts.start(id, &[&at(&hosts, id)])));
     leader(&nodes);
     let (old, _) = take_leader(&mut nodes);
@@ -429,7 +429,7 @@ fn a_stopping_member_closes_its_port_before_its_connections() {
 #[test]
 #[ignore = "slow: .ci/run runs it"]
 fn a_store_that_keeps_refusing_connections_has_a_condition_and_stays_ready_in_ci() {
-    let (hosts, refused) = (Hosts::steady(1), raft_driver_mio::Condition::ClientsRefused);
+    let (hosts, refused) = (Hosts::new(1), raft_driver_mio::Condition::ClientsRefused);
     let at = at(&hosts, 1);
     let node = hosts.start(1, &[&at, QUICK, "--kv-max-connections=2"]);
     node.line(&["kv_ready"]);

@@ -43,7 +43,7 @@ fn wait_for_voters(hosts: &Hosts, id: u64, expected: &[u64]) {
 
 #[test]
 fn a_host_that_lost_its_disk_comes_back_with_the_command_that_its_error_names() {
-    let hosts = Hosts::steady(3);
+    let hosts = Hosts::new(3);
     let mut nodes = hosts.start_all();
     leader(&nodes);
     nodes[2].kill();
@@ -89,7 +89,7 @@ fn a_host_that_lost_its_disk_comes_back_with_the_command_that_its_error_names() 
 #[test]
 #[ignore = "slow: .ci/run runs it"]
 fn a_change_continues_when_it_is_repeated_on_another_member_in_ci() {
-    let hosts = Hosts::steady(3);
+    let hosts = Hosts::new(3);
     let mut nodes = hosts.start_all();
     let first = leader(&nodes);
     let address = hosts.address(first);
@@ -135,7 +135,7 @@ fn a_change_continues_when_it_is_repeated_on_another_member_in_ci() {
 
 #[test]
 fn a_wrong_id_changes_nothing() {
-    let hosts = Hosts::steady(3);
+    let hosts = Hosts::new(3);
     let nodes = hosts.start_all();
     let first = leader(&nodes);
     let _fourth = join(&hosts, 4, &hosts.address(4));
@@ -157,12 +157,12 @@ fn a_wrong_id_changes_nothing() {
 #[test]
 #[ignore = "slow: .ci/run runs it"]
 fn a_member_stays_while_the_others_have_no_majority_in_ci() {
-    let hosts = Hosts::steady(3);
+    let hosts = Hosts::new(3);
     let mut nodes = hosts.start_all();
     let first = leader(&nodes);
     let (dead, other) = (first % 3 + 1, (first + 1) % 3 + 1);
     nodes[dead as usize - 1].kill();
-    // The leader counts rounds, not seconds: an election timeout has 40.
+    // The leader counts rounds, not seconds: an election timeout has 60.
     let round = || {
         nodes[first as usize - 1]
             .status()
@@ -171,7 +171,7 @@ fn a_member_stays_while_the_others_have_no_majority_in_ci() {
             .0
     };
     let killed = round();
-    wait_until("the leader misses the dead node", || round() > killed + 45);
+    wait_until("the leader misses the dead node", || round() > killed + 65);
     wait_until("the command has the reason before its timeout", || {
         let (code, _, words) = hosts.ask(first, &["remove", &other.to_string(), "--timeout=200ms"]);
         assert_eq!(code, Some(124), "{words}");
@@ -185,7 +185,7 @@ fn a_member_stays_while_the_others_have_no_majority_in_ci() {
 #[test]
 #[ignore = "slow: .ci/run runs it"]
 fn a_survivor_continues_alone_and_others_join_it_in_ci() {
-    let hosts = Hosts::steady(3);
+    let hosts = Hosts::new(3);
     let mut nodes = hosts.start_all();
     leader(&nodes);
     nodes[1].kill();
@@ -232,7 +232,7 @@ fn a_survivor_continues_alone_and_others_join_it_in_ci() {
 #[test]
 #[ignore = "slow: .ci/run runs it"]
 fn a_rehearsal_at_the_address_of_a_member_says_what_it_is_and_stops_nobody_in_ci() {
-    let hosts = Hosts::steady(3);
+    let hosts = Hosts::new(3);
     let mut nodes = hosts.start_all();
     leader(&nodes);
     wait_for_voters(&hosts, 3, &[1, 2, 3]);
@@ -325,7 +325,7 @@ fn a_read_replica_serves_the_store_heals_as_one_and_is_promoted_in_ci() {
 #[test]
 #[ignore = "slow: .ci/run runs it"]
 fn the_address_of_a_running_member_is_refused_and_that_of_a_dead_one_is_not_in_ci() {
-    let hosts = Hosts::steady(3);
+    let hosts = Hosts::new(3);
     let mut nodes = hosts.start_all();
     leader(&nodes);
     for id in [1, 3] {

@@ -50,7 +50,7 @@ fn small_machine(hosts: &Hosts) -> String {
 
 #[test]
 fn the_smallest_machine_limits_the_store() {
-    let hosts = Hosts::steady(3);
+    let hosts = Hosts::new(3);
     if let Some(_nodes) = with_small_member(&hosts, &small_machine(&hosts)) {
         wait_until("the capacity of 95 MB is known", || {
             responses(&hosts.address(1), "INFO memory").contains("\nmaxmemory:94579120\r")
@@ -61,7 +61,7 @@ fn the_smallest_machine_limits_the_store() {
 #[test]
 #[ignore = "slow: .ci/run runs it"]
 fn roomy_members_stop_at_the_capacity_of_a_small_one_even_while_it_is_down_in_ci() {
-    let hosts = Hosts::steady(3);
+    let hosts = Hosts::new(3);
     let Some(mut nodes) = with_small_member(&hosts, SHOW_LIMIT) else {
         return;
     };
@@ -81,7 +81,7 @@ fn roomy_members_stop_at_the_capacity_of_a_small_one_even_while_it_is_down_in_ci
 #[test]
 #[ignore = "slow: .ci/run runs it"]
 fn a_member_that_is_short_of_memory_stops_growth_under_any_leader_until_it_is_gone_in_ci() {
-    let hosts = Hosts::steady(3);
+    let hosts = Hosts::new(3);
     let Some(mut nodes) = with_small_member(&hosts, &small_machine(&hosts)) else {
         return;
     };

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use super::http::{ask, http_address, start};
 use crate::common::hosts::{Hosts, Node, leader};
 use crate::common::redis::Client;
-use crate::common::{PATIENCE, wait_until};
+use crate::common::{LEASE_SECONDS, PATIENCE, wait_until};
 
 /// The samples by name and labels. Panics on text that Prometheus would refuse.
 fn samples(text: &str) -> BTreeMap<String, f64> {
@@ -92,7 +92,7 @@ impl Metrics {
 
 #[test]
 fn the_metrics_agree_with_the_status() {
-    let hosts = Hosts::steady(3);
+    let hosts = Hosts::new(3);
     let nodes: Vec<Node> = (1..=3).map(|id| start(&hosts, id)).collect();
     let first = leader(&nodes);
     wait_until("all are heard", || {
@@ -105,7 +105,7 @@ fn the_metrics_agree_with_the_status() {
     assert_eq!(value("has_leader", ""), 1.0);
     assert_eq!(value("term", ""), status.term.0 as f64);
     let lease = value("lease_remaining_seconds", "");
-    assert!(lease > 0.0 && lease <= 1.6, "{lease}");
+    assert!(lease > 0.0 && lease <= LEASE_SECONDS, "{lease}");
     assert_eq!(value("quorum_voters", ""), 3.0);
     assert_eq!(value("learners", ""), 0.0);
     assert_eq!(value("loop_responsive", ""), 1.0);
@@ -128,7 +128,7 @@ fn the_metrics_agree_with_the_status() {
 
 #[test]
 fn times_and_datagrams_are_counted() {
-    let hosts = Hosts::steady(3);
+    let hosts = Hosts::new(3);
     let nodes: Vec<Node> = (1..=3).map(|id| start(&hosts, id)).collect();
     let first = leader(&nodes);
     let peer = format!(",peer=\"{}\"", first % 3 + 1);
@@ -176,7 +176,7 @@ fn times_and_datagrams_are_counted() {
 
 #[test]
 fn the_store_and_the_learners_are_counted() {
-    let hosts = Hosts::steady(1);
+    let hosts = Hosts::new(1);
     let (kv, http) = (hosts.address(1), http_address(&hosts, 1));
     let node = hosts.start(1, &["--kv", &kv, "--http", &http, "--kv-max-memory=2MB"]);
     node.wait_for_log("kv_ready");

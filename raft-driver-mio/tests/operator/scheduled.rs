@@ -21,7 +21,7 @@ fn a_job_that_is_due_during_a_failover_runs_once() {
         std::env::var("PATH").expect("a path")
     );
 
-    let hosts = Hosts::steady(3);
+    let hosts = Hosts::new(3);
     let mut nodes = ready((1..=3).map(|id| hosts.start(id, &["--kv", &hosts.address(id)])));
     let dead = leader(&nodes);
     nodes[dead as usize - 1].kill();

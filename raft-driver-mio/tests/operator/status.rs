@@ -101,7 +101,7 @@ fn assert_log(log: &Value) {
 /// Schema 1 as in docs/reference/status.md. Fields may be added there and here, but not removed.
 #[test]
 fn the_fields_of_the_status_are_documented() {
-    let hosts = Hosts::steady(3);
+    let hosts = Hosts::new(3);
     let nodes = three(&hosts);
     let first = leader(&nodes);
     let mut status = Value::Null;
@@ -174,7 +174,7 @@ fn the_fields_of_the_status_are_documented() {
 #[test]
 #[ignore = "slow: .ci/run runs it"]
 fn status_all_shows_the_reports_of_the_peers_and_marks_silent_ones_in_ci() {
-    let hosts = Hosts::steady(3);
+    let hosts = Hosts::new(3);
     let nodes = three(&hosts);
     let first = leader(&nodes);
     let (asked, silent) = (first % 3 + 1, (first + 1) % 3 + 1);
@@ -245,7 +245,7 @@ fn status_all_shows_the_reports_of_the_peers_and_marks_silent_ones_in_ci() {
 #[test]
 #[ignore = "slow: .ci/run runs it"]
 fn each_member_gives_the_same_verdict_as_the_cluster_shrinks_in_ci() {
-    let hosts = Hosts::steady(3);
+    let hosts = Hosts::new(3);
     let mut nodes = three(&hosts);
     let first = leader(&nodes);
     let (second, third) = (first % 3 + 1, (first + 1) % 3 + 1);
@@ -273,7 +273,7 @@ fn each_member_gives_the_same_verdict_as_the_cluster_shrinks_in_ci() {
 
 #[test]
 fn waiting_and_transfers_work_while_the_node_accepts_no_further_watcher() {
-    let hosts = Hosts::steady(3);
+    let hosts = Hosts::new(3);
     let nodes = three(&hosts);
     let first = leader(&nodes);
     let watch = || {
@@ -289,7 +289,7 @@ fn waiting_and_transfers_work_while_the_node_accepts_no_further_watcher() {
 
 #[test]
 fn many_requests_for_reports_send_few_datagrams() {
-    let hosts = Hosts::steady(3);
+    let hosts = Hosts::new(3);
     let nodes = three(&hosts);
     leader(&nodes);
     wait_until("all have answered", || {

@@ -18,7 +18,7 @@ struct Manager {
 
 impl Manager {
     fn new() -> Manager {
-        let hosts = Hosts::steady(1);
+        let hosts = Hosts::new(1);
         let socket = UnixDatagram::bind(hosts.path("notify")).expect("a socket");
         socket.set_read_timeout(Some(PATIENCE)).expect("a timeout");
         Manager { hosts, socket }
@@ -26,7 +26,7 @@ impl Manager {
 
     fn start(&self, watchdog: Option<Duration>) -> Node {
         let mut command = raft(self.hosts.options(1));
-        command.arg("--init");
+        command.args(["--init", self.hosts.election_timeout]);
         command.env("NOTIFY_SOCKET", self.hosts.path("notify"));
         command.env_remove("WATCHDOG_PID");
         match watchdog {
@@ -83,7 +83,7 @@ fn the_service_manager_gets_ready_status_and_stopping() {
 #[cfg(target_os = "linux")]
 fn the_socket_may_have_an_abstract_name() {
     use std::os::linux::net::SocketAddrExt;
-    let hosts = Hosts::steady(1);
+    let hosts = Hosts::new(1);
     let name = hosts.path("notify");
     let address = std::os::unix::net::SocketAddr::from_abstract_name(&name).expect("a name");
     let socket = UnixDatagram::bind_addr(&address).expect("a socket");
@@ -127,7 +127,7 @@ fn a_node_that_waits_for_its_address_has_started_and_feeds_the_watchdog() {
 
 #[test]
 fn lines_for_the_journal_have_a_priority_and_no_time() {
-    let hosts = Hosts::steady(1);
+    let hosts = Hosts::new(1);
     let log = hosts.path("log");
     let file = File::create(&log).expect("a file");
     let stat = rustix::fs::fstat(file.as_fd()).expect("a file");

@@ -31,7 +31,7 @@ fn wait_for_carriers(nodes: &[Node], carrier: impl Fn(u64, u64) -> Carrier) {
 #[test]
 #[ignore = "slow: .ci/run runs it"]
 fn a_cluster_runs_behind_haproxy_in_ci() {
-    let hosts = Hosts::steady(3);
+    let hosts = Hosts::new(3);
     let published = |id| hosts.nth_address(id, 2);
     let mut config =
         "defaults\n mode tcp\n timeout connect 1s\n timeout client 1m\n timeout server 1m\n"
@@ -82,7 +82,7 @@ fn a_cluster_runs_behind_haproxy_in_ci() {
 #[test]
 #[ignore = "slow: .ci/run runs it"]
 fn a_cluster_switches_to_tcp_and_back_under_writes_in_ci() {
-    let hosts = Hosts::steady(3);
+    let hosts = Hosts::new(3);
     let start = |id, is_tcp: bool| {
         let mut options = hosts.options(id);
         options.extend([

@@ -7,7 +7,7 @@ use std::convert::Infallible;
 use std::path::Path;
 use std::time::Duration;
 
-use raft_driver_mio::raft_core::{Config, NodeId};
+use raft_driver_mio::raft_core::{Config, NodeId, Options};
 use raft_driver_mio::raft_replica::Storage;
 use raft_driver_mio::raft_replica::member::{
     Admin, Inline, Input, OpenError, Output, Packet, Settings, Start, Token,
@@ -15,7 +15,6 @@ use raft_driver_mio::raft_replica::member::{
 use raft_files::StateDir;
 
 use super::{Release, V0_1_1, V0_1_3, V0_1_4};
-use crate::common::cluster::Cluster;
 
 /// The random number of member 2's process in the recordings.
 pub(super) const PROCESS: u64 = u64::from_le_bytes([0x5a; 8]);
@@ -57,8 +56,11 @@ pub(super) fn open_with_random<S: Storage>(
     state: S,
     random: u64,
 ) -> Result<Inline<S>, OpenError> {
-    let cluster = Cluster::bind(1, "127.0.0.1").expect("the loopback");
-    let options = cluster.members[0].settings(false).options;
+    // The stored packets contain this timeout.
+    let options = Options {
+        election_timeout: Duration::from_secs(1),
+        ..Options::default()
+    };
     let config = Config::new(NodeId(id), options).expect("valid options");
     let mut settings = Settings::new("test", config, start);
     let peers = (1..=3).filter(|peer| *peer != id);
