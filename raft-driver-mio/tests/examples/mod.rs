@@ -128,7 +128,8 @@ fn a_database_survives_the_death_of_all_members() {
 }
 
 #[test]
-fn a_storage_survives_the_death_of_all_members() {
+#[ignore = "slow: .ci/run runs it"]
+fn a_storage_survives_the_death_of_all_members_in_ci() {
     survives_the_death_of_all_members("storage");
 }
 

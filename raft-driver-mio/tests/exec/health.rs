@@ -64,7 +64,8 @@ fn an_unhealthy_child_is_stopped_in_order_and_moves() {
 }
 
 #[test]
-fn only_the_checks_of_the_latest_run_decide_whether_its_start_has_failed() {
+#[ignore = "slow: .ci/run runs it"]
+fn only_the_checks_of_the_latest_run_decide_whether_its_start_has_failed_in_ci() {
     let hosts = Hosts::new(5);
     let _voters = [2, 3].map(|id| {
         let voter = hosts.start_program(id, &[], &SLEEP);

@@ -53,7 +53,8 @@ fn a_rehearsal_runs_its_program_only_out_of_reach_of_its_former_cluster() {
 }
 
 #[test]
-fn so_it_does_with_its_hooks() {
+#[ignore = "slow: .ci/run runs it"]
+fn so_it_does_with_its_hooks_in_ci() {
     runs_only_out_of_reach(true, "on-leader");
 }
 

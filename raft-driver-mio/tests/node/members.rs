@@ -237,7 +237,8 @@ fn a_leader_removes_itself_and_then_refuses_other_changes() {
 }
 
 #[test]
-fn concurrent_changes_on_a_follower_all_finish() {
+#[ignore = "slow: .ci/run runs it"]
+fn concurrent_changes_on_a_follower_all_finish_in_ci() {
     let (cluster, members) = three();
     let [_, follower] = leader_and_follower(&members);
     let new = [4, 5].map(|id| join(&cluster, id));

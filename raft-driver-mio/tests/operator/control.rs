@@ -232,7 +232,8 @@ fn a_full_queue_of_connections_does_not_block_a_command() {
 }
 
 #[test]
-fn a_transfer_to_a_paused_node_is_refused_and_changes_nothing() {
+#[ignore = "slow: .ci/run runs it"]
+fn a_transfer_to_a_paused_node_is_refused_and_changes_nothing_in_ci() {
     let hosts = Hosts::new(3);
     let nodes = three(&hosts);
     let first = leader(&nodes);

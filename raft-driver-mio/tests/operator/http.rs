@@ -210,7 +210,8 @@ fn invalid_requests_get_an_error_status() {
 }
 
 #[test]
-fn slow_and_many_clients_block_neither_the_node_nor_others() {
+#[ignore = "slow: .ci/run runs it"]
+fn slow_and_many_clients_block_neither_the_node_nor_others_in_ci() {
     let hosts = Hosts::new(3);
     let nodes: Vec<Node> = (1..=3).map(|id| start(&hosts, id)).collect();
     let first = leader(&nodes);

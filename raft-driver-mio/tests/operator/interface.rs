@@ -58,8 +58,9 @@ fn find_all<T>(kind: &str, fetch: impl Fn(&str) -> T, shows: impl Fn(&T, &str) -
 }
 
 #[test]
-#[cfg_attr(not(target_os = "linux"), ignore = "it needs raft exec")]
-fn released_commands_and_flags_remain() {
+#[cfg(target_os = "linux")]
+#[ignore = "slow: .ci/run runs it"]
+fn released_commands_and_flags_remain_in_ci() {
     for (_, command) in released("commands") {
         let (code, _, words) = said(raft(command.split('/')).arg("-h"));
         assert_eq!(code, Some(0), "{words}");

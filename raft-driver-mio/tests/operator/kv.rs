@@ -348,7 +348,8 @@ fn a_watch_continues_after_a_failover_and_a_restart() {
 }
 
 #[test]
-fn a_watch_reports_a_member_that_is_cut_off_and_ends_on_a_removed_one() {
+#[ignore = "slow: .ci/run runs it"]
+fn a_watch_reports_a_member_that_is_cut_off_and_ends_on_a_removed_one_in_ci() {
     let hosts = Hosts::new(3);
     let nodes = [1, 2, 3].map(|id| hosts.start(id, &[&at(&hosts, id)]));
     leader(&nodes);

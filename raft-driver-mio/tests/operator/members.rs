@@ -134,7 +134,8 @@ fn a_change_continues_when_it_is_repeated_on_another_member_in_ci() {
 }
 
 #[test]
-fn a_wrong_id_changes_nothing() {
+#[ignore = "slow: .ci/run runs it"]
+fn a_wrong_id_changes_nothing_in_ci() {
     let hosts = Hosts::new(3);
     let nodes = hosts.start_all();
     let first = leader(&nodes);

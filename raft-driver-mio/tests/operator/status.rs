@@ -272,7 +272,8 @@ fn each_member_gives_the_same_verdict_as_the_cluster_shrinks_in_ci() {
 }
 
 #[test]
-fn waiting_and_transfers_work_while_the_node_accepts_no_further_watcher() {
+#[ignore = "slow: .ci/run runs it"]
+fn waiting_and_transfers_work_while_the_node_accepts_no_further_watcher_in_ci() {
     let hosts = Hosts::new(3);
     let nodes = three(&hosts);
     let first = leader(&nodes);
@@ -288,7 +289,8 @@ fn waiting_and_transfers_work_while_the_node_accepts_no_further_watcher() {
 }
 
 #[test]
-fn many_requests_for_reports_send_few_datagrams() {
+#[ignore = "slow: .ci/run runs it"]
+fn many_requests_for_reports_send_few_datagrams_in_ci() {
     let hosts = Hosts::new(3);
     let nodes = three(&hosts);
     leader(&nodes);

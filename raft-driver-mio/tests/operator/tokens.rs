@@ -101,7 +101,8 @@ fn a_backup_from_ahead_of_the_clock_raises_them_too() {
 }
 
 #[test]
-fn they_rise_after_all_nodes_are_restored_from_one_moment() {
+#[ignore = "slow: .ci/run runs it"]
+fn they_rise_after_all_nodes_are_restored_from_one_moment_in_ci() {
     let (hosts, mut last) = (Hosts::new(3), (0, 0));
     let copy = |from: &str, to: &str| {
         for id in 1..=3 {
