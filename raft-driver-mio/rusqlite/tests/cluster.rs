@@ -13,6 +13,8 @@ pub(crate) const NODES: [u64; 3] = [1, 2, 3];
 const OPEN_FILES: u64 = 4096;
 /// Only a test that has already failed waits this long.
 pub(crate) const PATIENCE: Duration = Duration::from_secs(120);
+/// A pause of two seconds, as on a busy machine, changes no leader.
+const ELECTION_TIMEOUT: Duration = Duration::from_secs(3);
 
 #[track_caller]
 pub(crate) fn until(mut condition: impl FnMut() -> bool) {
@@ -49,6 +51,7 @@ impl Cluster {
         let socket = |id: u64| &self.sockets[id as usize - 1];
         let mut settings = settings(self.dir.path(), id, |id| socket(id).local_addr().unwrap());
         settings.listen = socket(id).try_clone().unwrap().into();
+        settings.options.election_timeout = ELECTION_TIMEOUT;
         settings
     }
 

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use super::http::{ask, http_address};
 use crate::common::hosts::{Hosts, Node, raft};
-use crate::common::{Done, wait_until};
+use crate::common::{Done, bind_udp, wait_until};
 
 fn published(hosts: &Hosts, id: u64) -> String {
     hosts.nth_address(id, 2)
@@ -45,7 +45,7 @@ fn a_small_mtu_shows_in_log_status_and_readiness_until_it_is_raised() {
     std::thread::scope(|scope| {
         let _done = Done(done);
         let nodes = [1, 2].map(|id| {
-            let socket = UdpSocket::bind(published(&hosts, id)).expect("a free port");
+            let socket = bind_udp(&published(&hosts, id));
             let to = hosts.address(id);
             scope.spawn(move || forward(&socket, &to, longest, done));
             start(&hosts, id)

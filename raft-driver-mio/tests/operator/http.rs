@@ -250,7 +250,7 @@ fn a_silent_client_is_disconnected_after_a_timeout() {
     let _node = start(&hosts, 1);
     let mut stream = connect(&http_address(&hosts, 1));
     stream.write_all(b"GET ").expect("a listener");
-    assert_eq!(stream.read(&mut [0]).expect("an end"), 0);
+    assert_eq!(stream.read_to_end(&mut Vec::new()).expect("an end"), 0);
     // So is a client that keeps sending after its response.
     let mut stream = connect(&http_address(&hosts, 1));
     stream
