@@ -198,11 +198,15 @@ fn main() -> Result<(), Box<dyn Error>> {
     let id = std::env::args()
         .nth(1)
         .ok_or("usage: database ID, where ID is 1, 2 or 3")?;
-    run(id.parse()?, 7400)
+    run(id.parse()?, 7400, Default::default())
 }
 
 /// Runs member `id` on the port `base_port + id`. Its files are in the directory `database-ID`.
-pub(crate) fn run(id: u64, base_port: u16) -> Result<(), Box<dyn Error>> {
+pub(crate) fn run(
+    id: u64,
+    base_port: u16,
+    options: raft_driver_mio::raft_core::Options,
+) -> Result<(), Box<dyn Error>> {
     use raft_driver_mio::{CommandError, NodeId, OnDisk, Refusal, Settings, Start, replicate};
     use std::{net::SocketAddr, path::PathBuf};
 
@@ -211,6 +215,7 @@ pub(crate) fn run(id: u64, base_port: u16) -> Result<(), Box<dyn Error>> {
     // The members bootstrap when all three are new, and one that has lost its files heals.
     let mut settings = Settings::new("database", NodeId(id), address(id), dir.join("raft"))
         .with_start(Start::Auto);
+    settings.options = options;
     let peers = (1..=3).filter(|peer| *peer != id);
     settings.peers = peers.map(|id| (NodeId(id), address(id).into())).collect();
     std::fs::create_dir_all(&dir)?;

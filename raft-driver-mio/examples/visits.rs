@@ -13,6 +13,7 @@ use std::error::Error;
 use std::net::SocketAddr;
 use std::path::PathBuf;
 
+use raft_driver_mio::raft_core::Options;
 use raft_driver_mio::{At, NodeId, Settings, Start, StateMachine, replicate};
 use serde::{Deserialize, Serialize};
 
@@ -42,15 +43,16 @@ fn main() -> Result<(), Box<dyn Error>> {
     let id = std::env::args()
         .nth(1)
         .ok_or("usage: visits ID, where ID is 1, 2 or 3")?;
-    run(id.parse()?, 7400)
+    run(id.parse()?, 7400, Options::default())
 }
 
 /// Runs member `id` on the port `base_port + id`. Its files are in the directory `visits-ID`.
-pub(crate) fn run(id: u64, base_port: u16) -> Result<(), Box<dyn Error>> {
+pub(crate) fn run(id: u64, base_port: u16, options: Options) -> Result<(), Box<dyn Error>> {
     let address = |id: u64| SocketAddr::from(([127, 0, 0, 1], base_port + id as u16));
     let dir = PathBuf::from(format!("visits-{id}"));
     let mut settings =
         Settings::new("visits", NodeId(id), address(id), &dir).with_start(Start::Auto);
+    settings.options = options;
     let peers = (1..=3).filter(|peer| *peer != id);
     settings.peers = peers.map(|id| (NodeId(id), address(id).into())).collect();
     let visits = replicate(settings, Visits::default())?;

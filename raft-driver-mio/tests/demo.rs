@@ -7,11 +7,13 @@ use std::time::{Duration, Instant};
 
 use rustix::process::{Pid, Signal, kill_process};
 
-use crate::common::directory;
+use crate::common::{ELECTION_TIMEOUT, directory};
 
 fn demo(directory: &Path, arguments: &[&str]) -> Command {
     let mut command = Command::new(env!("CARGO_BIN_EXE_raft"));
-    command.arg("demo").args(arguments).env("TMPDIR", directory);
+    let timeout = format!("--election-timeout={ELECTION_TIMEOUT:?}");
+    command.args(["demo", &timeout]).args(arguments);
+    command.env("TMPDIR", directory);
     command
 }
 

@@ -11,7 +11,7 @@ use rustix::process::{Signal, kill_process_group};
 use tempfile::TempDir;
 
 use crate::common::hosts::{Lines, Process};
-use crate::common::{Ports, directory, wait_until};
+use crate::common::{ELECTION_TIMEOUT, Ports, directory, wait_until};
 
 /// The shell prints this after each step, followed by the exit status of the step's last command.
 const STATUS_PREFIX: &str = "step exited with ";
@@ -53,6 +53,7 @@ impl Shell {
         let mut child = Command::new("sh")
             .env_clear()
             .env("PATH", path)
+            .env("RAFT_ELECTION_TIMEOUT", format!("{ELECTION_TIMEOUT:?}"))
             .current_dir(&dir)
             .process_group(0)
             .stdin(Stdio::piped())

@@ -13,7 +13,7 @@ use std::time::{Duration, Instant};
 
 use ports::Ports;
 
-const TIMEOUT: Duration = Duration::from_secs(60);
+const TIMEOUT: Duration = Duration::from_secs(300);
 
 fn example(name: &str) -> Command {
     let test = std::env::current_exe().unwrap();

@@ -4,11 +4,11 @@ use std::fmt::Debug;
 use std::net::{SocketAddr, UdpSocket};
 use std::path::PathBuf;
 
-use raft_driver_mio::raft_core::{NodeId, Options, Term};
+use raft_driver_mio::raft_core::{NodeId, Term};
 use raft_driver_mio::{Handle, Keyring, Settings, Start, StartError, Status, StoreError, start};
 use tempfile::TempDir;
 
-use super::{ELECTION_TIMEOUT, wait_until};
+use super::wait_until;
 
 /// One node of a cluster, which can be restarted.
 pub(crate) struct Member {
@@ -82,10 +82,7 @@ impl Member {
         if first_start {
             settings = settings.with_start(Start::Found);
         }
-        settings.options = Options {
-            election_timeout: ELECTION_TIMEOUT,
-            ..Options::default()
-        };
+        settings.options = super::options();
         settings
     }
 

@@ -17,6 +17,7 @@ use std::net::UdpSocket;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
+use raft_driver_mio::raft_core::Options;
 use tempfile::TempDir;
 
 #[cfg(feature = "replication")]
@@ -30,6 +31,13 @@ pub(crate) const PATIENCE: Duration = Duration::from_secs(120);
 pub(crate) const ELECTION_TIMEOUT: Duration = Duration::from_secs(3);
 /// The lease that goes with it.
 pub(crate) const LEASE_SECONDS: f64 = 2.4;
+
+pub(crate) fn options() -> Options {
+    Options {
+        election_timeout: ELECTION_TIMEOUT,
+        ..Options::default()
+    }
+}
 
 /// Waits until `condition` holds, and fails with `what` if it never does.
 pub(crate) fn wait_until(what: &str, mut condition: impl FnMut() -> bool) {

@@ -19,7 +19,7 @@ use raft_driver_mio::raft_replica::{At, Database, OnDisk};
 use raft_driver_mio::{Settings, Start, replicate};
 use tempfile::TempDir;
 
-use crate::common::{Ports, directory};
+use crate::common::{Ports, directory, options};
 use database::Command::Visit;
 
 /// Passes the example's name and the node id to a member process.
@@ -36,9 +36,9 @@ fn member() {
     let (example, id) = member.split_once('-').expect("a number");
     let (id, base) = (id.parse().expect("a number"), base.parse().expect("a port"));
     let ended = match example {
-        "visits" => visits::run(id, base),
+        "visits" => visits::run(id, base, options()),
         "storage" => storage::run(id, base),
-        _ => database::run(id, base),
+        _ => database::run(id, base, options()),
     };
     ended.expect("no error");
 }

@@ -119,6 +119,7 @@ pub(crate) fn run(id: u64, base_port: u16) -> Result<(), Box<dyn Error>> {
     let address = |id: u64| SocketAddr::from(([127, 0, 0, 1], base_port + id as u16));
     let dir = PathBuf::from(format!("database-{id}"));
     let mut settings = Settings::new("database", NodeId(id), address(id), dir.join("raft"));
+    settings.options = crate::common::options();
     let peers = (1..=3).filter(|peer| *peer != id);
     settings.peers = peers.map(|id| (NodeId(id), address(id).into())).collect();
     // A real application should take this from the operator: a member that lost its files must not bootstrap again.

@@ -64,6 +64,20 @@ fn reserve_ports() -> TcpListener {
 mod printed {
     include!("program.rs");
 
+    /// Hides the crate, to give the program an election timeout that suits a busy machine.
+    mod raft_driver_mio {
+        pub(super) use ::raft_driver_mio::{At, NodeId, Settings, Start, StateMachine};
+        use ::raft_driver_mio::{Replicated, StartError};
+
+        pub(super) fn replicate(
+            mut settings: Settings,
+            visits: super::Visits,
+        ) -> Result<Replicated<super::Visits>, StartError> {
+            settings.options = crate::common::options();
+            ::raft_driver_mio::replicate(settings, visits)
+        }
+    }
+
     #[test]
     #[ignore = "another test runs it as a process"]
     fn member() {
