@@ -2,7 +2,7 @@
 //!
 //! No wakeup may be lost: a command that is queued after the node last checked its queue must prevent or interrupt its sleep.
 
-use std::sync::atomic::{AtomicBool, AtomicU8, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU8, AtomicUsize, Ordering};
 use std::sync::mpsc::{Sender, SyncSender};
 use std::sync::{Arc, OnceLock, Weak};
 
@@ -76,7 +76,15 @@ pub(crate) struct Requests {
     pub(crate) wakeup: Arc<Wakeup>,
     /// Whether a shutdown was requested. The node's thread may be slow to notice, and no command must be accepted meanwhile.
     pub(crate) is_stopping: Arc<AtomicBool>,
+    pub(crate) calls: Arc<CallCounts>,
     pub(crate) dir: Weak<StateDir>,
+}
+
+/// For the metrics: the calls that wait for the result of a command, and those that have ended without it.
+#[derive(Debug, Default)]
+pub(crate) struct CallCounts {
+    pub(crate) waiting: AtomicUsize,
+    pub(crate) abandoned: AtomicUsize,
 }
 
 impl Requests {
@@ -90,6 +98,7 @@ impl Requests {
             commands,
             wakeup,
             is_stopping: Arc::default(),
+            calls: Arc::default(),
             dir: Weak::new(),
         }
     }

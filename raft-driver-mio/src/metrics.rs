@@ -1,6 +1,7 @@
 //! The metrics, in the Prometheus text format.
 
 use std::fmt::{Display, Write};
+use std::sync::atomic::Ordering::Relaxed;
 
 use serde_json::{Value, json};
 
@@ -127,6 +128,11 @@ fn render(node: &Handle, status: Option<&Status>, hook_failures: Option<u64>) ->
         let help = "How often a health check failed outside the start period.";
         text.value("health_check_failures_total", help, health.failures);
     }
+    let calls = &node.requests().calls;
+    let help = "Calls that wait for the result of a command.";
+    text.value("calls_waiting", help, calls.waiting.load(Relaxed));
+    let help = "Calls that timed out or were dropped before the result of their command.";
+    text.value("calls_abandoned_total", help, calls.abandoned.load(Relaxed));
     let status = status.and_then(|status| serde_json::to_value(status).ok());
     let help = "Whether the node's event loop responds. If it does not, many metrics are missing.";
     text.value("loop_responsive", help, u8::from(status.is_some()));

@@ -91,6 +91,7 @@ impl<S: StateMachine> Calls<S> {
         }
         self.has_deadline
             .store(state.caller.deadline().is_some(), Ordering::Relaxed);
+        (self.requests.calls.waiting).store(state.waiting.len(), Ordering::Relaxed);
         drop(state);
         if has_sent {
             self.requests.schedule(turn);
@@ -131,12 +132,23 @@ impl<S: StateMachine> Calls<S> {
         self.change(|state, _| state.call(ticket, true))
     }
 
+    /// Returns the sender of a result that has not arrived, and counts that call as abandoned.
+    fn stop_waiting(
+        &self,
+        state: &mut State<S>,
+        call: &Call<S>,
+    ) -> Option<OneshotSender<CommandResult<S>>> {
+        let sender = state.waiting.remove(&call.ticket)?;
+        (self.requests.calls.abandoned).fetch_add(1, Ordering::Relaxed);
+        Some(sender)
+    }
+
     /// Stops waiting for a result.
     pub(super) fn end(&self, call: &mut Call<S>, conclude: Conclude<S>) -> CommandResult<S> {
         // Dropping the supplier calls a waker, which must not run under the lock.
         let mut sender = None;
         self.change(|state, _| {
-            sender = state.waiting.remove(&call.ticket);
+            sender = self.stop_waiting(state, call);
             // Results are delivered under the lock, so a result is always either in the channel or still in the caller.
             let arrived = call.result.take();
             // After a removal, the channel has this error while the caller still holds the command.
@@ -151,7 +163,7 @@ impl<S: StateMachine> Calls<S> {
         self.change(|state, _| {
             let is_withdrawn = state.caller.withdraw(call.ticket);
             if is_withdrawn {
-                sender = state.waiting.remove(&call.ticket);
+                sender = self.stop_waiting(state, call);
             }
             is_withdrawn
         })

@@ -20,6 +20,7 @@ use raft_driver_mio::raft_replica::{At, CommandError, Refusal, StateMachine, Sto
 use raft_driver_mio::{CompactError, Replicated, replicate};
 use serde::{Deserialize, Serialize};
 
+use super::linearizable::Stall;
 use crate::common::cluster::{Cluster, Member, when_free};
 use crate::common::{PATIENCE, wait_until};
 
@@ -112,6 +113,19 @@ fn the_library_has_metrics_until_the_member_stops() {
         value("log_applied_index") >= Some(applied)
     });
     assert_eq!(value("hook_failures_total"), None);
+    let calls = || ["calls_waiting", "calls_abandoned_total"].map(|it| value(it).expect(it));
+    assert_eq!(calls(), [0, 0]);
+    let stall = Stall::after_next_entry(&member);
+    let _first = member.try_propose("home".to_owned()).expect("free space");
+    stall.wait();
+    let [before, _] = calls();
+    let second = member.try_propose("home".to_owned()).expect("free space");
+    assert_eq!(calls(), [before + 1, 0]);
+    second.abandon().expect_err("no result");
+    assert_eq!(calls(), [before, 1]);
+    drop(stall);
+    member.propose("home".to_owned()).expect("a result");
+    assert_eq!(calls(), [0, 1]);
     member.abort();
     member.join().expect("it stops");
     assert_eq!(
