@@ -21,6 +21,35 @@ pub(super) const LEAST_PATIENCE: Duration = Duration::from_millis(10);
 /// A timeout is remembered for as long as its client has waited, but at least for this long.
 const LEAST_MEMORY: Duration = Duration::from_secs(1);
 
+/// The limits treat every timeout as at least this many round trips. A request then counts as too slow only if it has spent most of its
+/// time in a queue, although it also waits for the syncs of others, and for that of its own member.
+const LEAST_ROUND_TRIPS: u32 = 16;
+
+/// How long a request takes if it does not queue. A smaller window cannot shorten that time, and would only serve fewer clients.
+///
+/// It is the lower of two estimates, because each can include a queue that the other does not.
+#[derive(Clone, Copy, Default)]
+pub(super) struct RoundTrip {
+    /// This includes the commands of other members that wait for the state machine.
+    quickest: Option<Duration>,
+    /// This includes the entries that wait for a link or a disk.
+    pub(super) commit_time: Duration,
+}
+
+impl RoundTrip {
+    pub(super) fn record(&mut self, took: Duration, request: &Samples) {
+        // Our own queue cannot explain more than the rest, so the estimate follows disks or links that have become slower.
+        let least = request.samples[0].per_command(took);
+        self.quickest = Some(self.quickest.unwrap_or(took).clamp(least, took));
+    }
+
+    /// The timeout to plan for, if a client has left after this time.
+    pub(super) fn patience(self, waited: Duration) -> Duration {
+        let round_trip = self.quickest.unwrap_or_default().min(self.commit_time);
+        waited.max(round_trip.saturating_mul(LEAST_ROUND_TRIPS))
+    }
+}
+
 #[derive(Clone, Default)]
 pub(super) struct Overload {
     /// When it ends, unless another call times out.
@@ -132,10 +161,10 @@ impl Overload {
         }
     }
 
-    pub(super) fn ended(&mut self, request: &Samples, now: Duration) {
+    pub(super) fn ended(&mut self, request: &Samples, round_trip: RoundTrip, now: Duration) {
         for (limit, sample) in self.limits.iter_mut().zip(&request.samples) {
             limit.lower(sample, now);
-            limit.raise(sample, now);
+            limit.raise(sample, round_trip, now);
         }
     }
 

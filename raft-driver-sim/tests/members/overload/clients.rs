@@ -38,6 +38,7 @@ pub(super) struct Clients {
     arrivals: usize,
     attempts: usize,
     pub(super) submitted_bytes: u64,
+    pub(super) served: u32,
     /// The timeouts of the attempts that have failed.
     pub(super) failures: Vec<Duration>,
 }
@@ -109,6 +110,7 @@ impl Clients {
             }
             self.time_out(cluster);
         }
+        self.served += served;
         served / seconds
     }
 

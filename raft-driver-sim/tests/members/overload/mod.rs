@@ -23,7 +23,21 @@ enum Trigger {
     SlowDisks,
     SlowLink,
     Burst,
+    /// The disks become as slow as for [`Calls::Slow`], and stay so.
+    LastingSlowDisks,
 }
+
+#[derive(Clone, Copy, Debug, PartialEq)]
+enum Calls {
+    /// The state machine is the bottleneck.
+    Quick,
+    /// It is nearly idle, but each sync takes [`SLOW_SYNC`].
+    Slow,
+}
+
+const SLOW_SYNC: Duration = Duration::from_millis(300);
+/// Rows with and without `newest_first` are compared over their trigger and this many further seconds.
+const COMPARED_SECONDS: u32 = 20;
 
 #[derive(Clone, Copy, Debug)]
 enum Place {
@@ -72,26 +86,67 @@ const MIXED: &[Duration] = &[
     SECOND,
     Duration::from_secs(3),
 ];
+/// What is left of a deadline: from 0.1 to 3.3 s, in no order.
+const SPREAD: &[Duration] = &{
+    let (mut all, mut at) = ([Duration::ZERO; 17], 0);
+    while at < all.len() {
+        all[at] = Duration::from_millis(100 + 200 * (at * 7 % all.len()) as u64);
+        at += 1;
+    }
+    all
+};
 
 struct Service {
     cluster: Nodes,
     clients: Clients,
+    calls: Calls,
 }
 
 impl Service {
     fn new(place: Place, timeouts: &'static [Duration], policy: Policy) -> Service {
+        Service::with_calls(Calls::Quick, place, timeouts, policy)
+    }
+
+    fn with_calls(
+        calls: Calls,
+        place: Place,
+        timeouts: &'static [Duration],
+        policy: Policy,
+    ) -> Service {
         let mut cluster = bootstrap_with(|it| it.newest_first = policy.newest_first);
-        for node in VOTERS {
-            write(&mut cluster, node);
-            cluster.set_apply_time(node, SECOND / CAPACITY / COMMAND_BYTES as u32);
-        }
         let nodes = match (place, leader(&mut cluster).0) {
             (Place::Leader, leader) => vec![leader],
             (Place::Follower, leader) => vec![others(leader)[0]],
             (Place::AllMembers, _) => VOTERS.to_vec(),
         };
         let clients = Clients::new(nodes, timeouts, policy.retries);
-        Service { cluster, clients }
+        let mut service = Service {
+            cluster,
+            clients,
+            calls,
+        };
+        service.set_calls(calls);
+        for node in VOTERS {
+            write(&mut service.cluster, node);
+        }
+        service
+    }
+
+    fn set_calls(&mut self, calls: Calls) {
+        self.calls = calls;
+        let (capacity, sync_time) = match calls {
+            Calls::Quick => (CAPACITY, Duration::ZERO),
+            Calls::Slow => (100 * CAPACITY, SLOW_SYNC),
+        };
+        self.set_capacity(capacity);
+        self.set_sync_time(sync_time);
+    }
+
+    fn set_capacity(&mut self, commands_per_second: u32) {
+        for node in VOTERS {
+            let per_byte = SECOND / commands_per_second / COMMAND_BYTES as u32;
+            self.cluster.set_apply_time(node, per_byte);
+        }
     }
 
     fn offer(&mut self, rate: u32, seconds: u32) -> u32 {
@@ -131,6 +186,7 @@ impl Service {
                 self.cluster.partition(&[]);
             }
             Trigger::SlowCommand => {
+                self.set_capacity(CAPACITY);
                 self.clients
                     .call_patiently(&mut self.cluster, three_seconds_of_work);
                 self.offer(USUAL_RATE, 3);
@@ -138,7 +194,6 @@ impl Service {
             Trigger::SlowDisks => {
                 self.set_sync_time(3 * T / 2);
                 self.offer(USUAL_RATE, 10);
-                self.set_sync_time(Duration::ZERO);
             }
             Trigger::SlowLink => {
                 self.cluster.set_bandwidth(leader, 40_000);
@@ -148,7 +203,9 @@ impl Service {
                 self.cluster.set_bandwidth(leader, 125_000_000);
             }
             Trigger::Burst => _ = self.offer(10 * CAPACITY, 10),
+            Trigger::LastingSlowDisks => self.calls = Calls::Slow,
         }
+        self.set_calls(self.calls);
     }
 
     /// After how many seconds the last call has failed. `None` if that takes longer than `limit`.
@@ -178,30 +235,80 @@ impl Service {
     }
 }
 
-fn check(trigger: Trigger, place: Place, timeouts: &'static [Duration], policy: Policy) {
-    let mut service = Service::new(place, timeouts, policy);
+type Row = (Trigger, Place, &'static [Duration], Calls);
+
+/// Returns how many clients were served.
+fn check(row: Row, policy: Policy) -> u32 {
+    let (trigger, place, timeouts, calls) = row;
+    let mut service = Service::with_calls(calls, place, timeouts, policy);
     service.offer(USUAL_RATE, 1);
-    assert_eq!(service.clients.failures, []);
+    // The shortest of the spread timeouts expire without an overload too.
+    let must_recover = policy.recovery.filter(|_| timeouts != SPREAD);
+    assert!(service.clients.failures.is_empty() || timeouts == SPREAD);
     service.suffer(trigger);
-    let recovery = service.recovery(USUAL_RATE, policy.recovery.unwrap_or(10));
+    service.clients.failures.clear();
+    let mut last_failure = 0;
+    let (mut second, mut served) = (0, 0);
+    while second < COMPARED_SECONDS
+        || must_recover.is_some() && second < last_failure + QUIET_SECONDS
+    {
+        second += 1;
+        service.offer(USUAL_RATE, 1);
+        if !std::mem::take(&mut service.clients.failures).is_empty() {
+            last_failure = second;
+        }
+        let is_late = must_recover.is_some_and(|limit| last_failure > limit);
+        assert!(!is_late, "{row:?}, {policy:?}: no recovery");
+        if second == COMPARED_SECONDS {
+            served = service.clients.served;
+        }
+    }
     let (logged, submitted) = (service.log_bytes(), service.clients.submitted_bytes);
-    let row = format!(
-        "{trigger:?}, {place:?}, {timeouts:?}, {policy:?}: {recovery:?} s, {logged} of {submitted} bytes"
-    );
-    println!("{row}");
-    assert!(logged <= MAX_LOG_GROWTH * submitted, "{row}");
-    assert!(recovery.is_some() || policy.recovery.is_none(), "{row}");
+    let text = format!("{row:?}, {policy:?}: {logged} of {submitted} bytes");
+    assert!(logged <= MAX_LOG_GROWTH * submitted, "{text}");
+    served
+}
+
+/// Runs a row with `newest_first` and without, and describes it if the setting has done harm.
+fn harm(row: Row, with: Policy, without: Policy) -> Option<String> {
+    let [with, without] = [with, without].map(|policy| check(row, policy));
+    let text = format!("{row:?}: {with} clients are served with the setting, {without} without");
+    println!("{text}");
+    (10 * with < 9 * without).then_some(text)
+}
+
+fn assert_no_harm(triggers: &[Trigger], timeouts: &'static [Duration], calls: Calls) {
+    let without_retries = Policy {
+        newest_first: true,
+        ..NO_RETRIES
+    };
+    let mut harmed = Vec::new();
+    for (trigger, place) in triggers.iter().flat_map(|a| PLACES.map(|b| (*a, b))) {
+        let row = (trigger, place, timeouts, calls);
+        harmed.extend(harm(row, NEWEST_FIRST, UNPROTECTED));
+        harmed.extend(harm(row, without_retries, NO_RETRIES));
+    }
+    assert_eq!(harmed, [""; 0]);
 }
 
 #[test]
 #[ignore = "slow: .ci/run runs it"]
 fn every_overload_ends_with_its_trigger_and_the_log_stays_in_proportion_in_ci() {
-    for policy in [NEWEST_FIRST, NO_RETRIES, UNPROTECTED] {
-        for (trigger, place) in TRIGGERS.into_iter().flat_map(|a| PLACES.map(|b| (a, b))) {
-            check(trigger, place, EQUAL, policy);
-            check(trigger, place, MIXED, policy);
-        }
-    }
+    assert_no_harm(&TRIGGERS, EQUAL, Calls::Quick);
+    assert_no_harm(&TRIGGERS, MIXED, Calls::Quick);
+}
+
+#[test]
+#[ignore = "slow: .ci/run runs it"]
+fn newest_first_does_no_harm_with_slow_calls_and_spread_timeouts_in_ci() {
+    assert_no_harm(&TRIGGERS, SPREAD, Calls::Slow);
+    assert_no_harm(&[Trigger::LastingSlowDisks], SPREAD, Calls::Quick);
+}
+
+#[test]
+fn newest_first_does_not_throttle_an_idle_cluster_after_a_slow_command() {
+    let row = (Trigger::SlowCommand, Place::Follower, SPREAD, Calls::Slow);
+    assert_eq!(harm(row, NEWEST_FIRST, UNPROTECTED), None);
 }
 
 #[test]
@@ -287,4 +394,25 @@ fn clients_that_leave_before_any_result_can_arrive_make_no_others_fail_in_ci() {
     service.offer(CAPACITY, 10);
     assert_eq!(service.clients.failures.iter().max(), Some(&HOPELESS));
     assert_eq!(service.failures_after_outage(CAPACITY, 3), Some(HOPELESS));
+}
+
+/// In both cases a request is slow because it queues, so the window must still shrink.
+#[test]
+#[ignore = "slow: .ci/run runs it"]
+fn clients_are_served_if_each_command_is_costly_or_a_link_is_saturated_in_ci() {
+    const LOWER_CAPACITY: u32 = USUAL_RATE / 2;
+    for (place, is_link) in PLACES.into_iter().flat_map(|it| [(it, false), (it, true)]) {
+        let mut service = Service::new(place, EQUAL, NEWEST_FIRST);
+        let leader = service.cluster.leader().unwrap();
+        match is_link {
+            true => service.cluster.set_bandwidth(leader, 35_000),
+            false => service.set_capacity(LOWER_CAPACITY),
+        }
+        service.offer(USUAL_RATE, 10);
+        let served = service.offer(USUAL_RATE, 10);
+        assert!(
+            served >= LOWER_CAPACITY / 2,
+            "{place:?}, {is_link}: {served}"
+        );
+    }
 }

@@ -1,11 +1,11 @@
 //! Finds how many commands in flight still get their results within half of their clients' timeout.
 //!
-//! Only timeouts lower the limit. On slow disks a request may take longer than that however small it is, and a small limit would then be
-//! the cause of the overload.
+//! Only timeouts lower the limit, and only if the request has taken much longer than a [`RoundTrip`]. On slow disks a request may be too
+//! slow for some clients however small it is, and a small limit would then be the cause of the overload.
 
 use std::time::Duration;
 
-use super::with_margin;
+use super::{RoundTrip, with_margin};
 
 /// A request was too slow if more than one in this many of its commands have timed out.
 const TOLERATED_TIMEOUTS: usize = 8;
@@ -67,9 +67,13 @@ impl Sample {
         now.saturating_sub(self.since)
     }
 
+    pub(super) fn per_command(&self, time: Duration) -> Duration {
+        time / self.in_flight as u32
+    }
+
     /// The time per command, if it ends now.
     fn pace(&self, now: Duration) -> Duration {
-        self.age(now) / self.in_flight as u32
+        self.per_command(self.age(now))
     }
 
     fn commands_within(&self, time: Duration, now: Duration) -> usize {
@@ -112,21 +116,22 @@ impl Limit {
         }
     }
 
-    pub(super) fn raise(&mut self, sample: &Sample, now: Duration) {
+    pub(super) fn raise(&mut self, sample: &Sample, round_trip: RoundTrip, now: Duration) {
         if sample.since < self.lowered {
             return;
         }
         let (pace, in_flight) = (sample.pace(now), sample.in_flight);
-        let is_close = sample.age(now) > self.patience * 2 / 3;
+        let patience = round_trip.patience(self.patience);
+        let is_close = sample.age(now) > patience * 2 / 3;
         let growth = if with_margin(pace) < self.best_pace {
             self.best_pace = pace;
             QUICK_GROWTH
-        } else if is_close && now < self.raised + GROWTH_PAUSE * self.patience {
+        } else if is_close && now < self.raised + GROWTH_PAUSE * patience {
             return;
         } else {
             SLOW_GROWTH
         };
-        let in_time = sample.commands_within(self.patience / 2, now);
+        let in_time = sample.commands_within(patience / 2, now);
         // A few cheap commands, or a retry whose first copy has run, say little about many more.
         let commands = in_time.clamp(in_flight + in_flight.div_ceil(growth), 2 * in_flight);
         if commands > self.commands {

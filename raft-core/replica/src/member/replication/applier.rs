@@ -95,7 +95,13 @@ impl Applier {
     }
 
     /// Returns the size of the newly committed requests.
-    pub(crate) fn commit(&mut self, cx: &mut Context, log: &Log, through: LogPosition) -> usize {
+    pub(crate) fn commit(
+        &mut self,
+        cx: &mut Context,
+        log: &Log,
+        through: LogPosition,
+        commit_time: Duration,
+    ) -> usize {
         let request = |index| {
             let entry = log.entries().entry(index);
             // Skipping it would make this state differ from the others without a trace.
@@ -137,6 +143,7 @@ impl Applier {
                 cluster_id: cx.gate.cluster_id(),
                 is_awaited,
                 may_wait,
+                commit_time,
             },
         );
         bytes

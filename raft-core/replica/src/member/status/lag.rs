@@ -33,7 +33,7 @@ pub(crate) struct Lag {
     present_at: Option<Duration>,
     stale_until: Duration,
     /// How long the leader has recently taken to commit an entry.
-    commit_time: Duration,
+    pub(crate) commit_time: Duration,
     /// On a leader: the entry with which it is measuring that time, and since when.
     timed_entry: Option<(LogIndex, Duration)>,
     served_at: Duration,

@@ -14,9 +14,9 @@ fn job(index: u64, bytes: usize) -> Job {
     Job(Task::Apply(ApplyTask::Entries(Committed {
         entries: vec![(at(1, index), vec![0; bytes].into())],
         through: at(1, index),
-        cluster_id: None,
         is_awaited: index == 1,
         may_wait: index == 1,
+        ..Committed::default()
     })))
 }
 

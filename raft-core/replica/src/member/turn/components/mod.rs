@@ -225,7 +225,8 @@ impl Components {
 
     fn start_applying(&mut self, cx: &mut Context, through: LogPosition) {
         let after = self.applier.applying().index;
-        let bytes = self.applier.commit(cx, &self.log, through);
+        let commit_time = self.health.lag.commit_time;
+        let bytes = self.applier.commit(cx, &self.log, through, commit_time);
         // After an import, a database gets entries a second time.
         if !self.book.is_committed(through.index) {
             self.book.commit(through.index);
