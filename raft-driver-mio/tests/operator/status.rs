@@ -80,7 +80,7 @@ fn assert_log(log: &Value) {
             ),
             (
                 "null",
-                "waits_for cannot_commit cannot_export max_version other_cluster comparison rehearsal_hold",
+                "waits_for cannot_commit cannot_export max_version other_cluster comparison rehearsal_hold overloaded_leader",
             ),
         ],
     );

@@ -1,7 +1,8 @@
 //! Checks that members report their health truthfully.
 //!
 //! Load balancers and rolling restarts act on these reports. So a member that says it is ready must have applied what the cluster
-//! committed a bounded time ago, and no member may report a greater lag than the lagging member has had.
+//! committed a bounded time ago. Only a leader may be further behind, while it keeps applying and no other voter has caught up. And no member
+//! may report a greater lag than the lagging member has had.
 
 use core::time::Duration;
 use std::collections::{BTreeMap, VecDeque};
@@ -37,8 +38,9 @@ struct Node {
     /// When the current process had its latest turn, and when its status was last checked.
     turn: Option<Time>,
     checked: Time,
-    /// Its applied index at that check.
+    /// Its applied index at that check, and the first check that has seen that index.
     applied: LogIndex,
+    applied_at: Time,
     /// The latest term that it has led, and the lowest applied index of each node since shortly before that term.
     led: Option<(Term, BTreeMap<NodeId, LogIndex>)>,
 }
@@ -82,7 +84,9 @@ impl Health {
             return Ok(());
         };
         own.checked = now;
-        own.applied = log.applied;
+        if std::mem::replace(&mut own.applied, log.applied) != log.applied {
+            own.applied_at = now;
+        }
         self.commits.push_back((now, commit));
         self.check_lags(node, &log).map_err(Untruth::Lag)?;
         self.check_readiness(now, member, &log)
@@ -148,8 +152,14 @@ impl Health {
             self.commits.pop_front();
         }
         let is_ready = member.view().leader.is_some() && log.is_ready(id);
+        let mut voters = log.members.iter().filter(|it| it.votes);
+        let may_lag = matches!(member.state().role(), Role::Leader(_))
+            && !is_old(self.nodes[&id].applied_at)
+            && voters.all(|it| it.caught_up == Some(false));
         match self.commits.front() {
-            Some(&(time, commit)) if is_ready && is_old(time) && log.applied < commit => {
+            Some(&(time, commit))
+                if is_ready && !may_lag && is_old(time) && log.applied < commit =>
+            {
                 Err(format!(
                     "node {id} says that it is ready, but has applied only entry {}, and entry {commit} was committed at {time} s",
                     log.applied

@@ -6,9 +6,11 @@ use std::time::Duration;
 use raft_core::NodeId;
 use raft_driver_sim::Conditions;
 use raft_driver_sim::cluster::{Crash, Setup, Write};
-use raft_replica::member::Cause;
+use raft_replica::member::{Cause, Condition, Lane};
 
-use super::helpers::{Nodes, T, VOTERS, bootstrap, leader, log_status, others, run_until};
+use super::helpers::{
+    Nodes, T, VOTERS, bootstrap, bootstrap_with, lead, leader, log_status, others, run_until, stats,
+};
 
 const MILLISECOND: Duration = Duration::from_millis(1);
 
@@ -173,4 +175,103 @@ fn reads_are_returned_once_and_in_order() {
         [next(), next(), next()],
         [Some((tokens[0], 1)), Some((tokens[1], 1)), None]
     );
+}
+
+/// Each command of an import takes 50 ms to apply.
+const IMPORT_BYTES: usize = 1_000;
+
+fn slow_down(cluster: &mut Nodes, nodes: &[NodeId]) {
+    for node in nodes {
+        cluster.set_apply_time(*node, 50 * MILLISECOND / IMPORT_BYTES as u32);
+    }
+}
+
+/// Keeps 100 commands in flight on this node. Returns the members that were ready at each step of 100 ms.
+fn import(cluster: &mut Nodes, node: NodeId, pending: &mut u32, steps: u32) -> Vec<Vec<NodeId>> {
+    let step = |_| {
+        for _ in std::mem::replace(pending, 100)..100 {
+            cluster.propose(node, &Write::pad(IMPORT_BYTES)).unwrap();
+        }
+        cluster.run_for(100 * MILLISECOND).unwrap();
+        while let Some((_, result)) = cluster.next_answer(node) {
+            *pending -= result.map(|_| 1).unwrap();
+        }
+        Vec::from_iter(VOTERS.into_iter().filter(|id| is_ready(cluster, *id)))
+    };
+    (0..steps).map(step).collect()
+}
+
+#[test]
+fn a_leader_stays_ready_while_no_voter_keeps_up_and_so_does_its_successor() {
+    let (mut cluster, former) = ready_cluster(&Setup::default());
+    let ([successor, importer], pending) = (others(former), &mut 0);
+    slow_down(&mut cluster, &VOTERS);
+    for leader in [former, successor] {
+        let ready = import(&mut cluster, importer, pending, 120);
+        assert!(ready[10..].iter().all(|it| !it.is_empty()), "{ready:?}");
+        assert!(ready.contains(&vec![leader]), "{ready:?}");
+        while log_status(&cluster, leader).overloaded_leader.is_none() {
+            import(&mut cluster, importer, pending, 1);
+        }
+        let members = log_status(&cluster, leader).members;
+        assert!(members.iter().all(|it| it.caught_up == Some(false)));
+        for node in VOTERS {
+            assert_eq!(stats(&cluster, node).conditions, [].into());
+        }
+        lead(&mut cluster, successor);
+    }
+}
+
+#[test]
+fn a_backlog_that_holds_back_requests_is_not_blamed_on_the_connection() {
+    let mut cluster =
+        bootstrap_with(|it| (it.limits.backlog, it.limits.uncommitted) = (10_000, 40_000));
+    let (leader, mut pending) = (leader(&mut cluster).0, [0; 3]);
+    slow_down(&mut cluster, &VOTERS);
+    for _ in 0..70 {
+        for (node, pending) in VOTERS.into_iter().zip(&mut pending) {
+            import(&mut cluster, node, pending, 1);
+            let conditions = stats(&cluster, node).conditions;
+            assert!(!conditions.contains(&Condition::CommandsUnanswered));
+        }
+    }
+    assert_eq!(cluster.leader(), Some(leader));
+}
+
+#[test]
+fn a_leader_that_alone_is_slow_is_not_ready() {
+    let (mut cluster, leader) = ready_cluster(&Setup::default());
+    slow_down(&mut cluster, &[leader]);
+    let ready = import(&mut cluster, others(leader)[0], &mut 0, 40);
+    assert_eq!(cluster.leader(), Some(leader));
+    assert!(
+        ready[25..].iter().all(|it| *it == others(leader)),
+        "{ready:?}"
+    );
+}
+
+#[test]
+fn a_leader_is_not_ready_while_all_state_machines_hang_or_it_replays_its_log() {
+    let (mut cluster, former) = ready_cluster(&Setup::default());
+    for node in VOTERS {
+        cluster.set_stalled(node, Lane::Apply, true);
+    }
+    for _ in 0..100 {
+        cluster.propose(former, &Write::pad(IMPORT_BYTES)).unwrap();
+    }
+    cluster.run_for(6_100 * MILLISECOND).unwrap();
+    assert!(!VOTERS.iter().any(|id| is_ready(&cluster, *id)));
+
+    for node in VOTERS {
+        cluster.crash(node, Crash::Kill);
+        cluster.heal(node);
+        slow_down(&mut cluster, &[node]);
+        cluster.start(node);
+    }
+    let leader = cluster.elect(10 * T).unwrap();
+    cluster.run_for(T).unwrap();
+    let log = log_status(&cluster, leader);
+    assert!(log.term_committed && log.members.iter().all(|it| it.caught_up == Some(false)));
+    assert!(!is_ready(&cluster, leader));
+    run_until(&mut cluster, |it| is_ready(it, leader));
 }

@@ -102,6 +102,8 @@ pub struct LogStatus {
     pub cannot_commit: Option<Cause>,
     /// Why this node could not export its [`Database`](crate::Database) for another member, as a sentence with the remedy.
     pub cannot_export: Option<String>,
+    /// This node, while it leads and keeps applying entries, but no voter has [caught up](MemberStatus::caught_up).
+    pub overloaded_leader: Option<NodeId>,
     /// Whether this node knows that an entry of the present term is committed.
     pub term_committed: bool,
     /// Whether this node is stopping. It finishes the commands that it has accepted, and refuses new ones.
@@ -139,13 +141,13 @@ pub enum RehearsalHold {
 
 impl LogStatus {
     /// Whether the node with this id is a voter or a read replica, can commit, and has [caught up](MemberStatus::caught_up). If that is
-    /// unknown, it must lag by at most 100 entries.
+    /// unknown, it must lag by at most 100 entries. An [overloaded leader](LogStatus::overloaded_leader) need not have caught up.
     pub fn is_ready(&self, id: NodeId) -> bool {
         let is_up_to_date = |it: &MemberStatus| {
             let lags_little = it.lacks.is_some_and(|lag| lag <= FEW_ENTRIES);
             it.id == id
                 && (it.votes || it.learner)
-                && it.caught_up.unwrap_or(lags_little)
+                && (it.caught_up.unwrap_or(lags_little) || self.overloaded_leader == Some(id))
                 && !it.conditions.contains(&Condition::Stopping)
         };
         self.term_committed

@@ -227,6 +227,8 @@ impl Health {
             self.lag.complete(cx, status.applied, &mut member);
             status.members.push(member);
         }
+        let is_overloaded = self.lag.is_overloaded_leader(cx, &status.members);
+        status.overloaded_leader = is_overloaded.then_some(cx.id);
         let impairments = cx.leads().then(|| self.impairments(cx, status.applied));
         self.assessor.complete(cx, impairments, &mut status);
         status

@@ -41,6 +41,9 @@ pub(crate) struct Lag {
     silent_at: Option<(Term, Round)>,
     /// On a leader: its last index in the previous turn.
     last: LogIndex,
+    /// The last applied entry, and when it was first seen.
+    progress: (LogIndex, Duration),
+    has_ever_caught_up: bool,
 }
 
 fn period(cx: &Context) -> Duration {
@@ -65,8 +68,12 @@ impl Lag {
     }
 
     /// Called in each turn, except while the disk hangs.
-    pub(crate) fn poll(&mut self, cx: &Context) {
+    pub(crate) fn poll(&mut self, cx: &Context, applied: LogIndex) {
         self.notice_absence(cx);
+        if self.progress.0 != applied {
+            self.progress = (applied, cx.now);
+        }
+        self.has_ever_caught_up = self.has_ever_caught_up || self.is_caught_up(cx, applied);
         let served_at = std::mem::replace(&mut self.served_at, cx.now);
         let Some(commit) = commit_as_leader(cx) else {
             self.timed_entry = None;
@@ -204,6 +211,16 @@ impl Lag {
     /// Whether this member, which has applied the entry `applied`, has caught up.
     pub(crate) fn is_caught_up(&self, cx: &Context, applied: LogIndex) -> bool {
         self.own_report(cx, applied).is_caught_up
+    }
+
+    /// Whether this member leads and keeps applying, while no voter has caught up. It then stays ready, because a load balancer would have
+    /// no target. A replay after a start does not count. One job may apply seconds of commands, so a hang shows only after the longest age.
+    pub(super) fn is_overloaded_leader(&self, cx: &Context, members: &[MemberStatus]) -> bool {
+        let mut voters = members.iter().filter(|it| it.votes);
+        cx.leads()
+            && self.has_ever_caught_up
+            && cx.since(self.progress.1) <= MAX_AGE_PERIODS * period(cx)
+            && voters.all(|it| it.caught_up == Some(false))
     }
 
     /// Adds what this member knows of a member's lag. `applied` is its own applied index.

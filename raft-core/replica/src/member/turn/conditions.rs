@@ -12,6 +12,7 @@ use crate::member::admin::{DriverHealth, ProgramState};
 use crate::member::peers::Peer;
 use crate::member::report::stats::{MemberStatus, RehearsalHold, Stats};
 use crate::member::times;
+use crate::member::wire::assessment::Impairment;
 use crate::member::wire::condition::{Condition, Scope, SelfReport};
 
 /// What the driver has reported.
@@ -172,7 +173,11 @@ impl Member {
             return;
         };
         let is_impaired = |it: &MemberStatus| {
-            it.trouble.is_some() || it.doubt.is_some() || it.caught_up == Some(false)
+            // In an overload all members are behind, and none needs a repair.
+            let responds = it.id == self.cx.id || self.cx.peer(it.id).responds();
+            let may_lag = log.overloaded_leader.is_some() && responds;
+            let doubt = it.doubt.filter(|it| !may_lag || *it != Impairment::Behind);
+            it.trouble.is_some() || doubt.is_some() || !may_lag && it.caught_up == Some(false)
         };
         let has_impaired = log.members.iter().any(is_impaired) || !log.missing.is_empty();
         stats.conditions.extend(present([

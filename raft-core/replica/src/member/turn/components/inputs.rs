@@ -86,7 +86,11 @@ impl Components {
         // A session's first request names the initial state, so it must wait for the snapshot that is about to replace that state.
         let has_state = self.snapshots.has_state() && !cx.snapshot_kind.is_missing();
         if !cx.is_joining() && has_state && !self.is_removed() {
-            self.unanswered.submitted(cx, &request.bytes);
+            // In an overload, requests and entries wait for the state machines, and a restart would not help.
+            match self.applier.backlog() > 0 && !self.health.lag.is_caught_up(cx, self.applied()) {
+                true => self.unanswered.clear(),
+                false => self.unanswered.submitted(cx, &request.bytes),
+            }
             self.requests.push(cx, cx.id, request);
         }
     }
