@@ -2,9 +2,11 @@
 
 use std::cell::Cell;
 use std::sync::Arc;
+use std::time::Duration;
 
 use raft_core::{LogIndex, NodeId};
-use raft_driver_sim::cluster::{Cluster, Crash, Moment, Setup};
+use raft_driver_sim::cluster::{Cluster, Crash, Moment, Setup, SimDir};
+use raft_driver_sim::{Random, Stream};
 use raft_replica::files::Dir;
 use raft_replica::member::{Admin, Condition, History, Lane, Stats, Work};
 use raft_replica::{At, StateMachine};
@@ -29,6 +31,8 @@ const MAX_COPY_STEPS: u64 = 40;
 enum Release {
     Original,
     RenamedField,
+    /// The same, but no check reports it. This stands for `DROPPED`, which is a constant and would need another type.
+    DeclaredRename,
     EditedApply,
 }
 
@@ -47,14 +51,20 @@ struct Text {
 
 fn unless_renamed<'a, D: Deserializer<'a>>(from: D) -> Result<String, D::Error> {
     match RELEASE.get() {
-        Release::RenamedField => IgnoredAny::deserialize(from).map(|_| String::new()),
+        Release::RenamedField | Release::DeclaredRename => {
+            IgnoredAny::deserialize(from).map(|_| String::new())
+        }
         _ => String::deserialize(from),
     }
 }
 
 impl Serialize for Text {
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
-        let mut fields = serializer.serialize_struct("Text", 1)?;
+        let is_declared = RELEASE.get() == Release::DeclaredRename;
+        let mut fields = serializer.serialize_struct("Text", 1 + usize::from(is_declared))?;
+        if is_declared {
+            fields.serialize_field("new", &self.new)?;
+        }
         match RELEASE.get() {
             Release::RenamedField => fields.serialize_field("new", &self.new)?,
             _ => fields.serialize_field("old", &self.old)?,
@@ -72,7 +82,7 @@ impl StateMachine for Text {
         match RELEASE.get() {
             _ if length == CLEAR => *self = Text::default(),
             Release::Original => self.old += &"a".repeat(length),
-            Release::RenamedField => self.new += &"a".repeat(length),
+            Release::RenamedField | Release::DeclaredRename => self.new += &"a".repeat(length),
             Release::EditedApply => self.old += &"b".repeat(length),
         }
     }
@@ -96,6 +106,11 @@ impl Site {
     }
 
     fn ship(&mut self, release: Release) {
+        self.restart(release);
+        lead(&mut self.0, A);
+    }
+
+    fn restart(&mut self, release: Release) {
         self.0.run_for(2 * T).unwrap();
         for node in VOTERS {
             self.0.admin(node, Admin::ShutDown(Work::Ended));
@@ -103,7 +118,6 @@ impl Site {
         self.0.run_for(TIMEOUT).unwrap();
         RELEASE.set(release);
         VOTERS.into_iter().for_each(|node| self.0.start(node));
-        lead(&mut self.0, A);
     }
 
     fn append(&mut self, length: usize, padding: usize) -> bool {
@@ -154,32 +168,63 @@ impl Site {
         disk.set_capacity(disk.files("").iter().map(|it| it.1).sum::<u64>() + bytes);
     }
 
-    /// Replaces the files of a node with those that it has kept, and replays them with the original release.
+    fn set_capacity(&self, bytes: u64) {
+        for node in VOTERS {
+            self.0.disk(node).set_capacity(bytes);
+        }
+    }
+
+    /// Writes until the disks are full, and shows that neither time nor a restart of the leader ends that.
+    fn assert_stays_full(&mut self) {
+        assert!((0..100).any(|_| !self.append(0, 2_000)));
+        self.0.run_for(100 * T).unwrap();
+        let leader = self.0.leader().unwrap();
+        self.0.crash(leader, Crash::Kill);
+        self.0.run_for(TIMEOUT).unwrap();
+        self.0.start(leader);
+        self.0.run_for(100 * T).unwrap();
+        assert!(!self.append(0, 2_000));
+    }
+
+    /// The writes need several snapshots.
+    fn assert_writes_resume(&mut self) {
+        self.0.run_for(Duration::from_secs(10)).unwrap();
+        (0..40).for_each(|_| assert!(self.append(0, 2_000)));
+    }
+
+    /// Moves the only folder in `kept/` to another disk.
+    fn move_kept(&self, node: NodeId) -> SimDir {
+        let (disk, other) = (
+            self.0.disk(node),
+            SimDir::new(Random::new(0, Stream::Network)),
+        );
+        for folder in ["log", "snapshots"] {
+            other.create_folder(folder).unwrap();
+        }
+        for (name, length) in disk.files("kept/") {
+            let mut bytes = vec![0; length as usize];
+            disk.open(&name).unwrap().read_at(0, &mut bytes).unwrap();
+            let copy = other.create(name.splitn(3, '/').last().unwrap()).unwrap();
+            copy.write_at(0, &bytes).unwrap();
+            disk.remove(&name).unwrap();
+        }
+        other
+    }
+
+    /// Replays the files that a node has kept.
     fn recover(mut self, node: NodeId) -> String {
         self.0.crash(node, Crash::PowerCut);
-        RELEASE.set(Release::Original);
-        let disk = self.0.disk(node).clone();
-        for (name, _) in disk
-            .files("")
-            .iter()
-            .filter(|it| !it.0.starts_with("kept/"))
-        {
-            disk.remove(name).unwrap();
-        }
-        for (name, _) in disk.files("kept/") {
-            disk.rename(&name, name.splitn(3, '/').last().unwrap())
-                .unwrap();
-        }
-        let history = History::open(Arc::new(disk)).unwrap();
-        let end = LogIndex(history.last().index.0 + 1);
-        history
-            .replay(Text::default(), Some(end))
-            .unwrap()
-            .replica()
-            .state()
-            .old
-            .clone()
+        replay(self.move_kept(node))
     }
+}
+
+/// The text that the original release finds in these files.
+fn replay(files: SimDir) -> String {
+    RELEASE.set(Release::Original);
+    let history = History::open(Arc::new(files)).unwrap();
+    let end = LogIndex(history.last().index.0 + 1);
+    let replay = history.replay(Text::default(), Some(end)).unwrap();
+    replay.replica().state().old.clone()
 }
 
 #[test]
@@ -318,23 +363,43 @@ fn a_copy_that_does_not_fit_postpones_the_snapshot_while_the_cluster_accepts_wri
 
 #[test]
 #[ignore = "slow: .ci/run runs it"]
-fn files_are_given_up_when_the_cluster_refuses_writes_and_the_report_stays_in_ci() {
-    for has_copies in [false, true] {
-        let mut site = without_space_for_a_copy(if has_copies { &[] } else { &VOTERS });
+fn writes_resume_when_kept_files_that_fill_the_disks_are_moved_in_ci() {
+    let mut site = Site::after(Release::EditedApply, STORED);
+    site.set_capacity(3 * STORED as u64);
+    site.compact(&VOTERS);
+    site.assert_stays_full();
+    assert_eq!((site.reports(), site.copies()), ([true; 3], [1; 3]));
+    let moved = VOTERS.map(|node| site.move_kept(node));
+    site.assert_writes_resume();
+    for copy in moved {
+        assert!(replay(copy) == "a".repeat(STORED + 1));
+    }
+}
+
+#[test]
+#[ignore = "slow: .ci/run runs it"]
+fn writes_resume_after_each_remedy_for_a_copy_that_does_not_fit_in_ci() {
+    for release in [None, Some(Release::Original), Some(Release::DeclaredRename)] {
+        // The disks are large enough for the original release, but not for a copy of the log.
+        let mut site = Site::after(Release::RenamedField, 3_000);
+        (0..8).for_each(|_| assert!(site.append(0, 5_000)));
+        site.set_capacity(3 * LOG_LIMIT / 2);
         site.compact(&VOTERS);
-        VOTERS
-            .into_iter()
-            .for_each(|node| site.leave_free(node, 10_000));
-        let before = site.snapshot(C);
-        assert!((0..20).any(|_| !site.append(0, 2_000)));
-        assert!((0..120).any(|_| site.append(0, 2_000)), "{has_copies}");
-        site.0.run_for(TIMEOUT).unwrap();
-        assert_eq!(site.reports(), [true; 3]);
-        // A majority is enough, so the last voter still has the data.
-        match has_copies {
-            true => assert_eq!(site.copies(), [0, 0, 1]),
-            false => assert_eq!(site.snapshot(C), before),
+        site.assert_stays_full();
+        assert_eq!((site.reports(), site.copies()), ([true; 3], [0; 3]));
+        match release {
+            Some(release) => site.restart(release),
+            None => site.set_capacity(u64::MAX),
         }
+        site.assert_writes_resume();
+        site.compact(&VOTERS);
+        assert_eq!(site.copies(), [usize::from(release.is_none()); 3]);
+        let text = match release {
+            Some(_) => site.0.read(B, TIMEOUT).unwrap().old.clone(),
+            None => site.recover(B),
+        };
+        let is_dropped = release == Some(Release::DeclaredRename);
+        assert_eq!(text.len(), if is_dropped { 0 } else { 3_001 });
     }
 }
 
@@ -356,24 +421,43 @@ fn a_later_loss_of_the_same_field_gets_its_own_copy_up_to_a_limit_in_ci() {
 }
 
 #[test]
-fn a_snapshot_waits_if_the_kept_files_would_fill_the_disk() {
-    let mut site = Site::after(Release::EditedApply, STORED);
-    VOTERS
-        .into_iter()
-        .for_each(|node| site.leave_free(node, 2 * STORED as u64 - 10_000));
-    for leader in [B, C, A] {
-        lead(&mut site.0, leader);
-        site.compact(&VOTERS);
-        (0..10).for_each(|_| assert!(site.append(0, 0)));
+#[ignore = "slow: .ci/run runs it"]
+fn no_write_is_refused_on_a_disk_of_the_documented_size_in_ci() {
+    for length in [1_000, 30_000, STORED, 4 * STORED] {
+        let mut site = Site::after(Release::EditedApply, length);
+        site.set_capacity(4 * length as u64 + 2 * LOG_LIMIT);
+        for leader in [B, C, A] {
+            lead(&mut site.0, leader);
+            for _ in 0..40 {
+                assert!(site.append(0, 2_000 + length / 100), "{length}");
+            }
+        }
+        assert_eq!(site.copies(), [1; 3], "{length}");
+        assert_eq!(site.recover(A).len(), length + 1);
     }
-    site.ship(Release::Original);
-    assert_eq!(site.reports(), [false; 3]);
-    assert!(site.0.read(B, TIMEOUT).unwrap().old == "a".repeat(STORED + 1));
 }
 
 #[test]
 #[ignore = "slow: .ci/run runs it"]
-fn a_lagging_follower_gives_its_files_up_only_when_the_majority_needs_it_in_ci() {
+fn the_least_disk_holds_the_kept_log_beside_three_snapshots_and_the_reserve_in_ci() {
+    for holds_log in [false, true] {
+        let mut site = Site::after(Release::EditedApply, STORED);
+        (0..6).for_each(|_| assert!(site.append(0, 5_000)));
+        let [snapshot, log] = ["snapshots/", "log/"].map(|folder| {
+            let files = site.0.disk(A).files(folder);
+            files.iter().map(|it| it.1).sum::<u64>()
+        });
+        let small_files = 4_000;
+        site.set_capacity(3 * snapshot + LOG_LIMIT + small_files + u64::from(holds_log) * log);
+        site.compact(&VOTERS);
+        assert_eq!(site.copies(), [1; 3]);
+        assert_eq!((0..40).all(|_| site.append(0, 2_000)), holds_log);
+    }
+}
+
+#[test]
+#[ignore = "slow: .ci/run runs it"]
+fn a_lagging_follower_keeps_its_files_even_if_the_majority_needs_it_in_ci() {
     let mut site = without_space_for_a_copy(&[]);
     let before = site.snapshot(C);
     site.0.crash(C, Crash::Kill);
@@ -383,41 +467,37 @@ fn a_lagging_follower_gives_its_files_up_only_when_the_majority_needs_it_in_ci()
     site.leave_free(C, 20_000);
     site.0.start(C);
     lead(&mut site.0, B);
-    (0..120).for_each(|_| assert!(site.append(0, 0)));
-    assert_eq!(site.snapshot(C), before);
     site.0.crash(B, Crash::Kill);
-    assert!((0..120).any(|_| site.append(0, 0)));
-    site.0.start(B);
-    assert_eq!((site.reports(), site.copies()), ([true; 3], [1, 1, 0]));
+    site.0.run_for(200 * T).unwrap();
+    assert_eq!(site.snapshot(C), before);
+    site.0.disk(C).set_capacity(u64::MAX);
+    site.assert_writes_resume();
+    assert_eq!(site.recover(C).len(), STORED + 1);
 }
 
 #[test]
 #[ignore = "slow: .ci/run runs it"]
-fn a_folder_that_cannot_be_created_ends_neither_the_writes_nor_the_report_in_ci() {
+fn a_folder_that_cannot_be_created_holds_back_snapshots_until_it_can_in_ci() {
     let mut site = Site::after(Release::RenamedField, STORED);
+    let before = site.snapshot(C);
     for node in VOTERS {
-        site.0
-            .disk(node)
-            .create("kept")
-            .unwrap()
-            .write_at(0, b"a file")
-            .unwrap();
-        site.leave_free(node, 2 * STORED as u64);
+        let file = site.0.disk(node).create("kept").unwrap();
+        file.write_at(0, b"a file").unwrap();
+        site.leave_free(node, 3 * STORED as u64);
     }
-    assert!((0..100).any(|_| !site.append(0, 2_000)));
-    assert!((0..120).any(|_| site.append(0, 2_000)));
-    assert_eq!(site.reports(), [true; 3]);
-    VOTERS
-        .into_iter()
-        .for_each(|node| site.0.disk(node).remove("kept").unwrap());
-    site.0.run_for(TIMEOUT).unwrap();
-    site.ship(Release::RenamedField);
-    assert_eq!(site.reports(), [true; 3]);
+    site.compact(&VOTERS);
+    assert!(site.append(0, 0));
+    assert_eq!((site.reports(), site.snapshot(C)), ([true; 3], before));
+    for node in VOTERS {
+        site.0.disk(node).remove("kept").unwrap();
+    }
+    site.assert_writes_resume();
+    assert_eq!(site.recover(C).len(), STORED + 1);
 }
 
 #[test]
 #[ignore = "slow: .ci/run runs it"]
-fn nothing_is_given_up_while_another_program_fills_the_disks_in_ci() {
+fn the_copy_is_renewed_after_another_program_has_filled_the_disks_in_ci() {
     // The copy does not fit, or only the copy does.
     for free in [5_000, 60_000] {
         let mut site = Site::after(Release::EditedApply, STORED);
@@ -425,14 +505,26 @@ fn nothing_is_given_up_while_another_program_fills_the_disks_in_ci() {
             .into_iter()
             .for_each(|node| site.leave_free(node, free));
         site.compact(&VOTERS);
-        site.0.run_for(200 * T).unwrap();
         assert!(!site.append(0, 0));
-        VOTERS
-            .into_iter()
-            .for_each(|node| site.0.disk(node).set_capacity(u64::MAX));
+        // Only A still lacks the space, so it stores this entry after its first copy.
+        for node in [B, C] {
+            site.0.disk(node).set_capacity(u64::MAX);
+        }
+        site.0.run_for(TIMEOUT).unwrap();
+        assert!(
+            site.0
+                .call(B, &(1, String::new()), TIMEOUT)
+                .unwrap()
+                .is_ok()
+        );
+        site.0.run_for(TIMEOUT).unwrap();
+        let stored = site.stats(A).log.unwrap().applied;
+        site.set_capacity(u64::MAX);
         site.0.run_for(TIMEOUT).unwrap();
         site.compact(&VOTERS);
         assert_eq!(site.copies(), [1; 3], "{free}");
-        assert!(site.recover(A) == "a".repeat(STORED + 1));
+        let copy = site.move_kept(A);
+        assert!(History::open(Arc::new(copy.clone())).unwrap().last().index >= stored);
+        assert!(replay(copy).starts_with(&"a".repeat(STORED + 1)));
     }
 }

@@ -11,7 +11,7 @@ use std::sync::Arc;
 
 use raft_core::{LogIndex, LogPosition};
 
-use super::dir::{Dir, Reader, Writer, length, remove_durably};
+use super::dir::{Dir, Reader, Writer, remove_durably};
 use super::{disk_record, founding, log_end, own, segments, snapshots, state_file};
 use crate::image::IMAGE_CHUNK;
 
@@ -90,16 +90,9 @@ fn files(dir: &dyn Dir, folder: &str) -> io::Result<Vec<String>> {
     Ok(names)
 }
 
-/// The size of all copies, or `None` if no loss is on record.
-pub(crate) fn measure(dir: &dyn Dir) -> io::Result<Option<u64>> {
-    let mut bytes = None;
-    for folder in folders(dir)? {
-        *bytes.get_or_insert(0) += files(dir, &folder)?
-            .iter()
-            .map(|it| length(dir, it))
-            .sum::<u64>();
-    }
-    Ok(bytes)
+/// Whether any loss has a folder, with or without a complete copy.
+pub(crate) fn is_on_record(dir: &dyn Dir) -> io::Result<bool> {
+    Ok(!folders(dir)?.is_empty())
 }
 
 /// Puts a loss on record.
@@ -156,25 +149,11 @@ pub(crate) fn preserve(
             format!("that needs {needed} bytes of free space"),
         ));
     }
-    give_up(&**dir, loss)?;
+    delete_copy(&**dir, folder)?;
+    record(&**dir, loss)?;
     Copier { dir, folder, floor }
         .copy_all(extent)
         .inspect_err(|_| drop(delete_copy(&**dir, folder)))
-}
-
-pub(crate) fn has_copy(dir: &dyn Dir, loss: &Loss) -> bool {
-    has(dir, &loss.folder(), state_file::NAME).unwrap_or(false)
-}
-
-/// Puts a loss on record without its files.
-pub(crate) fn give_up(dir: &dyn Dir, loss: &Loss) -> io::Result<()> {
-    delete_copy(dir, &loss.folder())?;
-    record(dir, loss)
-}
-
-/// Deletes all copies. Their losses stay on record.
-pub(crate) fn delete_copies(dir: &dyn Dir) -> io::Result<()> {
-    folders(dir)?.iter().try_for_each(|it| delete_copy(dir, it))
 }
 
 fn delete_copy(dir: &dyn Dir, folder: &str) -> io::Result<()> {

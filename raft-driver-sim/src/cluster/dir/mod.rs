@@ -285,7 +285,7 @@ impl SimDir {
     }
 
     /// The total size of all files, including removed ones that are still open. Files in `aside/` and `kept/` take space, but are not
-    /// counted here, because they stay until that space is needed.
+    /// counted here, because no compaction frees them.
     pub fn used(&self) -> u64 {
         let aside: u64 = self.files("aside/").iter().map(|(_, length)| length).sum();
         let volume = self.volume();

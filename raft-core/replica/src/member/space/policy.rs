@@ -149,19 +149,6 @@ impl Usage {
         self.capacity.saturating_sub(2 * self.snapshot)
     }
 
-    /// Whether this many more bytes would let a full member accept writes, or receive a snapshot of the `offered` size. They do not if
-    /// the state is too large anyway, or if another program has taken too much space.
-    pub(crate) fn would_recover_with(&self, bytes: u64, offered: Option<u64>) -> bool {
-        let (free, capacity) = (
-            self.free.saturating_add(bytes),
-            self.capacity.saturating_add(bytes),
-        );
-        match offered {
-            Some(snapshot) => self.reserve.could_hold(capacity, snapshot),
-            None => free > self.snapshot && capacity >= 2 * self.snapshot + self.reserve.whole(),
-        }
-    }
-
     /// Whether the member could work with a snapshot of this size if it deleted its own files.
     pub(crate) fn could_hold(&self, snapshot: u64) -> bool {
         self.reserve.could_hold(self.capacity, snapshot)

@@ -9,7 +9,7 @@ use crate::value::loss::Reopen;
 impl<S: Storage> Parts<S> {
     /// Continues the report of an earlier process, and prepares the check of the replay.
     pub(super) fn with_loss_checks(mut self, dir: &dyn Dir) -> Self {
-        if kept::measure(dir).is_ok_and(|it| it.is_some()) {
+        if kept::is_on_record(dir).unwrap_or(false) {
             self.member.report_kept_data();
         }
         self.machine.checks.floor = self.member.settings().limits.reserve().compact();

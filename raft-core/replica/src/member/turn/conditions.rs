@@ -57,7 +57,7 @@ impl Member {
     /// Call this at a start that finds or puts a loss on record in `kept/`.
     pub(crate) fn report_kept_data(&mut self) {
         if let Some(log) = &mut self.log {
-            log.components.snapshots.preservation.kept = Some(0);
+            log.components.snapshots.preservation.is_on_record = true;
         }
     }
 

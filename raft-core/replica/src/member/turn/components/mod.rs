@@ -136,7 +136,7 @@ impl Components {
         self.snapshots
             .compaction
             .keep_report_of(&former.snapshots.compaction);
-        self.snapshots.preservation.kept = former.snapshots.preservation.kept;
+        self.snapshots.preservation.is_on_record = former.snapshots.preservation.is_on_record;
         self.comparisons.succeed(cx, former.comparisons);
         if let Some(token) = former.reads.latest() {
             self.reads.add(token);
@@ -342,7 +342,8 @@ impl Components {
             let usage = self.usage(cx);
             let (now, leads) = (cx.now, cx.leads());
             cx.peers_mut().expire_full(now, leads);
-            self.space.update(cx, &mut self.links, usage);
+            let remedy = self.snapshots.preservation.full_disk_remedy();
+            self.space.update(cx, &mut self.links, usage, remedy);
             cx.peers_mut().own.is_full = self.space.is_full();
         }
         if !is_due {
