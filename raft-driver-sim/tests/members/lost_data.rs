@@ -297,6 +297,27 @@ fn a_download_waits_for_the_check_of_the_replay_across_a_leader_change_in_ci() {
     assert_eq!(site.recover(C), "aa");
 }
 
+/// "Get lost data back" must count such a follower like one with `kept/`, although it has never run the faulty release.
+#[test]
+fn a_follower_of_the_previous_release_is_intact_only_if_it_has_installed_no_snapshot() {
+    for lags in [false, true] {
+        let mut site = Site::after(Release::RenamedField, 1);
+        site.0.crash(C, Crash::Kill);
+        site.0.run_for(TIMEOUT).unwrap();
+        assert!(!lags || site.append(0, 0));
+        site.compact(&[A, B]);
+        lead(&mut site.0, B);
+        // The others load and write no more snapshots, so this changes only the release of C.
+        RELEASE.set(Release::Original);
+        site.0.start(C);
+        let text = site.0.read(C, TIMEOUT).unwrap().old.clone();
+        assert_eq!((site.reports()[2], site.copies()), (false, [1, 1, 0]));
+        let expected = if lags { (1, "") } else { (0, "aa") };
+        assert_eq!((site.0.counts(C).snapshots, &*text), expected);
+        assert_eq!(site.recover(A), "aa");
+    }
+}
+
 #[test]
 fn the_copy_of_a_failed_snapshot_is_renewed_after_a_rollback_has_stored_more() {
     let mut site = Site::after(Release::RenamedField, 1);
