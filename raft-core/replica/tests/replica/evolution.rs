@@ -318,3 +318,22 @@ fn a_state_that_would_overflow_the_stack_gets_no_summary() {
     let thread = std::thread::Builder::new().stack_size(64 << 20);
     assert_eq!(thread.spawn(summarize).unwrap().join().unwrap(), None);
 }
+
+/// The file `last-state` holds this summary. 0.1.7 wrote these bytes, and compares them with its own after a rollback.
+#[test]
+fn the_summary_is_that_of_0_1_7() {
+    let address = std::net::IpAddr::from([10, 0, 0, 1]);
+    let it = (
+        BTreeMap::from([(address, user())]),
+        vec![Ok(nested()), Err(map::<_, BTreeMap<_, _>>(Plan::Paid))],
+        (Tagged::Paid { seats: 3 }, Pair(1, 2), -0.1),
+    );
+    let summary = Replica::open(State::<_> { it, form: None })
+        .unwrap()
+        .summary()
+        .unwrap();
+    assert_eq!(
+        (summary.len(), crc32fast::hash(&summary)),
+        (944, 1_545_258_856)
+    );
+}
