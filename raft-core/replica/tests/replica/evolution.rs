@@ -2,6 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
 use std::ffi::CString;
+use std::net::{IpAddr, Ipv4Addr};
 
 use raft_replica::{At, Replica, StateMachine};
 use serde::de::DeserializeOwned;
@@ -120,6 +121,8 @@ types! {
     #[serde(untagged)] enum ShortFirst { Short(Id), Long(User), #[default] None }
 }
 
+const ADDRESS: IpAddr = IpAddr::V4(Ipv4Addr::LOCALHOST);
+
 fn limit() -> u64 {
     100
 }
@@ -181,6 +184,8 @@ changes! {
 
     a_renamed_optional_field: user() => Renamed, Found("it.full_name");
     a_renamed_field_in_a_map: map::<_, HashMap<_, _>>(user()) => HashMap<String, Renamed>, Found("it.full_name");
+    a_renamed_field_beside_enums: BTreeMap::from([(ADDRESS, (ADDRESS, vec![Ok(user()), Err(ADDRESS)]))])
+        => BTreeMap<IpAddr, (IpAddr, Vec<Result<Renamed, IpAddr>>)>, Found("it.full_name");
     rename_all: user() => Camel, Found("it.full_name");
     a_field_that_is_nested: user() => Nested, Found("it.full_name");
     a_field_that_is_moved_up: nested() => Defaulted, Found("it.name");
@@ -213,7 +218,8 @@ fn a_cache_may_be_dropped() {
         id: Id { id: 7 },
         cache: "text".to_owned(),
     };
-    load::<FlatCache, 1>(State { it, form: None }, Quiet);
+    let it = (Some(Ok::<u8, u8>(1)), it);
+    load::<(Option<Result<u8, u8>>, FlatCache), 1>(State { it, form: None }, Quiet);
 }
 
 #[test]
@@ -290,6 +296,24 @@ fn a_skipped_field_of_a_command_arrives_as_its_default() {
     let ticket = session.submit(Skipped { id, full_name });
     log.run(&mut session, super::at(0));
     assert_eq!(session.answer(ticket), Some(Ok(String::new())));
+}
+
+#[test]
+fn a_loss_is_found_beside_too_many_combinations_of_variants() {
+    types! {
+        enum Path { #[default] End, A(Box<Path>), B(Box<Path>), C(Box<Path>), D(Box<Path>), E(Box<Path>), F(Box<Path>) }
+        struct Paths<T> { paths: Vec<Path>, user: T }
+    }
+    let variants = [Path::A, Path::B, Path::C, Path::D, Path::E, Path::F];
+    let path = |number: usize| {
+        let digits = (0..5).map(|it| number / 6_usize.pow(it) % 6);
+        digits.fold(Path::End, |inner, digit| variants[digit](Box::new(inner)))
+    };
+    let it = Paths {
+        paths: (0..6_usize.pow(5)).map(path).collect(),
+        user: user(),
+    };
+    load::<Paths<Id>, 1>(State { it, form: None }, Found("it.user.full_name"));
 }
 
 #[test]

@@ -19,19 +19,31 @@ const MAX_NAME: usize = 100;
 
 /// The index of the state itself.
 pub(super) const ROOT: usize = 0;
-/// Stands for the hashes of all keys that are data or variants.
+/// Stands for the hashes of all keys that have no field of their own.
 pub(super) const ANY_KEY: u64 = 0;
+/// The key of the field that holds the contents of a map's keys.
+const INSIDE_KEYS: u64 = 1;
 
 /// The fields of a state, each after the one that contains it.
 #[derive(Clone)]
-pub(super) struct Census(pub(super) Vec<Field>);
+pub(super) struct Census(pub(super) Vec<Field>, Grain);
+
+/// What is counted apart from its neighbours.
+#[derive(Clone, Copy, PartialEq)]
+pub(super) enum Grain {
+    /// Only the fields of structs. Stored summaries depend on this.
+    Fields,
+    /// Also each variant, and the keys of each map. A struct that is counted together with an enum or a map looks like a map.
+    Variants,
+}
 
 /// All occurrences of a field, or all values of a map. The items of a list belong to the list's field.
 #[derive(Clone, Default)]
 pub(super) struct Field {
     /// The hash of its name.
     pub(super) key: u64,
-    pub(super) name: String,
+    /// `None` for the contents of a variant or a map.
+    pub(super) name: Option<String>,
     pub(super) parent: usize,
     pub(super) children: BTreeMap<u64, usize>,
     pub(super) counts: Counts,
@@ -105,8 +117,13 @@ impl Counts {
 }
 
 impl Census {
-    pub(super) fn of(state: InMemory<'_>, names: &Names, form: Form) -> io::Result<Census> {
-        let mut counter = Counter::new(Census(vec![Field::default()]), names, None, form);
+    pub(super) fn of(
+        state: InMemory<'_>,
+        names: &Names,
+        form: Form,
+        grain: Grain,
+    ) -> io::Result<Census> {
+        let mut counter = Counter::new(Census(vec![Field::default()], grain), names, None, form);
         state.0.write(form, &mut counter).map(|()| counter.census)
     }
 
@@ -134,20 +151,27 @@ impl Census {
 
     /// The name for the log, such as `users.email`.
     pub(super) fn path(&self, index: usize) -> String {
-        let named = self.lineage(index).filter(|it| self.0[*it].key != ANY_KEY);
-        let path = named
-            .map(|it| self.0[it].name.clone())
+        let path = self
+            .lineage(index)
+            .filter_map(|it| self.0[it].name.clone())
             .reduce(|inner, outer| format!("{outer}.{inner}"));
         path.unwrap_or("self".to_owned())
     }
 
-    /// Whether all keys in this field are names. An empty map may be a cache, unless it is the whole state.
-    pub(super) fn is_struct(&self, index: usize) -> bool {
-        let children = &self.0[index].children;
-        !children.contains_key(&ANY_KEY) && (index == ROOT || !children.is_empty())
+    /// The keys of the named fields inside this one.
+    pub(super) fn named_keys(&self, index: usize) -> impl Iterator<Item = &u64> {
+        let children = self.0[index].children.iter();
+        children.filter_map(|(key, it)| self.0[*it].name.as_ref().and(Some(key)))
     }
 
-    fn child(&mut self, parent: usize, key: u64, name: &[u8]) -> usize {
+    /// Whether this field holds structs, and no key in it is data. An empty map may be a cache, unless it is the whole state.
+    pub(super) fn is_struct(&self, index: usize) -> bool {
+        let children = &self.0[index].children;
+        !children.contains_key(&ANY_KEY)
+            && (index == ROOT && children.is_empty() || self.named_keys(index).next().is_some())
+    }
+
+    fn child(&mut self, parent: usize, key: u64, name: Option<&[u8]>) -> usize {
         if let Some(child) = self.0[parent].children.get(&key) {
             return *child;
         }
@@ -156,7 +180,8 @@ impl Census {
         let child = if let [nearest, _, ..] = namesakes[..] {
             nearest
         } else {
-            let name = String::from_utf8_lossy(&name[..name.len().min(MAX_NAME)]).into_owned();
+            let name =
+                name.map(|it| String::from_utf8_lossy(&it[..it.len().min(MAX_NAME)]).into_owned());
             self.0.push(Field {
                 key,
                 name,
@@ -220,12 +245,16 @@ impl<'a> Counter<'a> {
                     loaded.is_struct(parent) && census.0.len() < loaded.0.len() + MAX_UNKNOWN_FIELDS
                 }
             };
-        let child = match text.filter(|_| is_name) {
-            Some(name) => census.child(parent, key, name),
-            None => {
-                add(&mut census.0[parent].counts.keys, key);
-                census.child(parent, ANY_KEY, &[])
-            }
+        let is_variant = || {
+            self.loaded.is_none()
+                && census.1 == Grain::Variants
+                && self.names.variants.0.contains(&key)
+        };
+        let child = if text.is_some() && (is_name || is_variant()) {
+            census.child(parent, key, text.filter(|_| is_name))
+        } else {
+            add(&mut census.0[parent].counts.keys, key);
+            census.child(parent, ANY_KEY, None)
         };
         census.0[child].counts.occurrences += 1;
         child
@@ -246,7 +275,7 @@ impl<'a> Counter<'a> {
             };
             around.entry = Some(self.count_key(around.field, text));
         }
-        let (field, is_item) = (around.entry.unwrap_or(around.field), around.entry.is_none());
+        let (mut field, is_item) = (around.entry.unwrap_or(around.field), around.entry.is_none());
         let sample = &mut self.census.0[if is_key { around.field } else { field }]
             .counts
             .sample;
@@ -257,9 +286,16 @@ impl<'a> Counter<'a> {
                 (_, Form::Plain) => Some(start..end),
             };
         }
+        let is_apart = is_key
+            && self.census.1 == Grain::Variants
+            && matches!(token, Token::List(_) | Token::Map(_))
+            && self.loaded.is_none_or(|it| around.field < it.0.len());
+        if is_apart {
+            field = self.census.child(around.field, INSIDE_KEYS, None);
+        }
         self.open.push(around);
         let counts = &mut self.census.0[field].counts;
-        if !is_key {
+        if !is_key || is_apart {
             counts.start.get_or_insert(start);
         }
         match token {

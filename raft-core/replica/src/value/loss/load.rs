@@ -6,7 +6,7 @@
 use std::io::{self, Read};
 use std::ops::Range;
 
-use super::census::{ANY_KEY, Census, Counts, Histogram, ROOT};
+use super::census::{ANY_KEY, Census, Counts, Grain, Histogram, ROOT};
 use super::{InMemory, Reopen, Tally, is_declared, undeclared};
 use crate::value::fields::{SENTINEL_NUMBER, SENTINEL_TEXT};
 use crate::value::names::Names;
@@ -35,7 +35,9 @@ impl InMemory<'_> {
             return Ok(Vec::new());
         }
         let names = self.0.names(u64::MAX)?;
-        let loaded = Census::of(self, &names, form)?;
+        // The variants of a recursive enum can be combined in too many ways.
+        let loaded = Census::of(self, &names, form, Grain::Variants)
+            .or_else(|_| Census::of(self, &names, form, Grain::Fields))?;
         let stored = loaded.of_image(&mut image()?, &names, form)?;
         let both = Comparison::new(&stored, &loaded);
         let fields = (0..stored.0.len()).filter(|it| !is_declared(&stored.path(*it), dropped));
@@ -194,8 +196,8 @@ impl<'a> Comparison<'a> {
 
     /// Such a struct leaves out an empty cache without a trace, which looks like a removed field.
     fn is_flattened(&self, index: usize, names: &Names) -> bool {
-        let keys = || self.loaded.0[index].children.keys();
-        keys().len() > 0 && keys().all(|it| names.flattened.0.contains(it))
+        let mut keys = self.loaded.named_keys(index).peekable();
+        keys.peek().is_some() && keys.all(|it| names.flattened.0.contains(it))
     }
 
     /// Where the image has a value of this field, if the state may have the field under another name.
@@ -226,7 +228,9 @@ impl<'a> Comparison<'a> {
         };
         self.new_fields(index) == known
             && (keys.len() - known > known.max(1)
-                || !keys.values().all(|it| is_name(&self.stored.0[*it].name)))
+                || !keys
+                    .values()
+                    .all(|it| self.stored.0[*it].name.as_deref().is_some_and(is_name)))
     }
 
     fn is_rounded(&self, index: usize) -> bool {

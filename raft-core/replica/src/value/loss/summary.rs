@@ -8,7 +8,7 @@ use std::ops::Range;
 
 use serde::{Deserialize, Serialize};
 
-use super::census::{ANY_KEY, Census};
+use super::census::{ANY_KEY, Census, Grain};
 use super::{InMemory, State, is_declared, undeclared};
 use crate::value::fields::SENTINEL_NUMBER;
 use crate::value::fingerprint::mix;
@@ -63,7 +63,7 @@ impl Summary {
         encode(state, limit)?;
         // A tuple struct may have gained an element with a default.
         let tuples = names.tuples.0.iter().copied().fold(0, mix);
-        let census = Census::of(state, &names, Form::Plain)?;
+        let census = Census::of(state, &names, Form::Plain, Grain::Fields)?;
         let (mut ways, mut fields) = (Vec::new(), BTreeMap::new());
         for (index, field) in census.0.iter().enumerate() {
             let (counts, way) = (
