@@ -118,6 +118,9 @@ types! {
     enum AliasedPlan { #[default] Free, #[serde(alias = "Paid")] Premium }
     enum OnlyFree { #[default] Free }
     enum CatchAll { #[default] Free, #[serde(other)] Unknown }
+    #[serde(untagged)] enum Json { #[default] Null, List(Vec<Json>), Text(String), Number(u64), Map(BTreeMap<String, Json>) }
+    #[serde(default)] struct Document { body: Json, id: u64 }
+    #[serde(default)] struct Body { body: Json }
     #[serde(untagged)] enum ShortFirst { Short(Id), Long(User), #[default] None }
 }
 
@@ -186,6 +189,7 @@ changes! {
     a_renamed_field_in_a_map: map::<_, HashMap<_, _>>(user()) => HashMap<String, Renamed>, Found("it.full_name");
     a_renamed_field_beside_enums: BTreeMap::from([(ADDRESS, (ADDRESS, vec![Ok(user()), Err(ADDRESS)]))])
         => BTreeMap<IpAddr, (IpAddr, Vec<Result<Renamed, IpAddr>>)>, Found("it.full_name");
+    a_removed_field_after_a_json_value: Document { body: Json::Null, id: 7 } => Body, Found("it.id");
     rename_all: user() => Camel, Found("it.full_name");
     a_field_that_is_nested: user() => Nested, Found("it.full_name");
     a_field_that_is_moved_up: nested() => Defaulted, Found("it.name");

@@ -14,8 +14,9 @@ use crate::value::state::Form;
 
 /// How many fields with an unknown variant are tested. Each test decodes the whole image, once or twice.
 const MAX_TRIALS: usize = 4;
-/// In the plain form, this wraps the value after it in so many lists that a type refuses it, unless it does not read that value.
-const WRAPPER: &[u8] = &[0x91; 8];
+/// In the plain form, this wraps the value after it so that a type refuses it, unless it does not read that value. It is eight lists around
+/// a map with the key nil. The lists are not enough: serde reads a struct from a list, and its first field may be a JSON value.
+const WRAPPER: &[u8] = b"\x91\x91\x91\x91\x91\x91\x91\x91\x81\xc0";
 
 impl InMemory<'_> {
     /// The fields whose stored values this state lacks. An image that `is_newer` than this binary may have other fields: its writer may
