@@ -118,6 +118,8 @@ types! {
     enum AliasedPlan { #[default] Free, #[serde(alias = "Paid")] Premium }
     enum OnlyFree { #[default] Free }
     enum CatchAll { #[default] Free, #[serde(other)] Unknown }
+    enum AliasOrOther { #[default] Free, #[serde(alias = "Paid")] Premium, #[serde(other)] Unknown }
+    enum AliasOrText { #[default] Free, #[serde(alias = "Paid")] Premium, #[serde(untagged)] Text(String) }
     #[serde(untagged)] enum Json { #[default] Null, List(Vec<Json>), Text(String), Number(u64), Map(BTreeMap<String, Json>) }
     #[serde(default)] struct Document { body: Json, id: u64 }
     #[serde(default)] struct Body { body: Json }
@@ -170,6 +172,8 @@ changes! {
     bytes_instead_of_a_list: vec![1_u8, 200] => CString, Quiet;
     an_alias: user() => Aliased, Quiet;
     an_alias_of_a_variant: Plan::Paid => AliasedPlan, Quiet;
+    an_alias_beside_other: Plan::Paid => AliasOrOther, Quiet;
+    an_alias_beside_an_untagged_text: Plan::Paid => AliasOrText, Quiet;
     an_alias_around_that: Owner { owner: Plan::Paid } => Holder<AliasedPlan>, Quiet;
     fields_in_a_flattened_struct: user() => Flat, Quiet;
     another_initial_state: user() => User, Quiet;

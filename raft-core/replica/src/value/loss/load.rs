@@ -7,7 +7,7 @@ use std::io::{self, Read};
 use std::ops::Range;
 
 use super::census::{ANY_KEY, Census, Counts, Grain, Histogram, ROOT};
-use super::{InMemory, Reopen, Tally, is_declared, undeclared};
+use super::{InMemory, Reopen, State, Tally, is_declared, undeclared};
 use crate::value::fields::{SENTINEL_NUMBER, SENTINEL_TEXT};
 use crate::value::names::Names;
 use crate::value::state::Form;
@@ -32,7 +32,8 @@ impl InMemory<'_> {
         } else {
             Form::Plain
         };
-        if self.tally(form)? == tally {
+        let own_tally = self.tally(form)?;
+        if own_tally == tally {
             return Ok(Vec::new());
         }
         let names = self.0.names(u64::MAX)?;
@@ -81,8 +82,9 @@ impl InMemory<'_> {
             .filter_map(|it| Some((it, both.unknown_variant(it)?)))
             .take(MAX_TRIALS)
         {
-            // With an alias, the type refuses any other name. A cache accepts any value.
-            if self.accepts(image, &place, SENTINEL_TEXT)?
+            // With an alias, any other name is refused, or gives another state. A cache accepts any value.
+            let trial = self.read_with(image, &place, SENTINEL_TEXT)?;
+            if trial.is_some_and(|it| InMemory(&*it).tally(form).is_ok_and(|it| it == own_tally))
                 && !self.accepts(image, &place, SENTINEL_NUMBER)?
             {
                 lost.push(index);
@@ -96,12 +98,21 @@ impl InMemory<'_> {
 
     /// Whether the image still decodes with another value in this place.
     fn accepts(self, image: Reopen<'_>, place: &Range<u64>, value: &[u8]) -> io::Result<bool> {
+        Ok(self.read_with(image, place, value)?.is_some())
+    }
+
+    fn read_with(
+        self,
+        image: Reopen<'_>,
+        place: &Range<u64>,
+        value: &[u8],
+    ) -> io::Result<Option<Box<dyn State>>> {
         let mut rest = image()?;
         io::copy(&mut rest.by_ref().take(place.end), &mut io::sink())?;
         Ok(self
             .0
             .read(&mut image()?.take(place.start).chain(value).chain(rest))
-            .is_ok())
+            .ok())
     }
 }
 
