@@ -219,6 +219,16 @@ fn a_cache_may_be_dropped() {
         cache: (user(), vec![user()], map(user()), Plan::Paid, 0.1),
     };
     let owner = it.clone();
+    let first = Owner {
+        owner: (0.5, it.clone()),
+    };
+    load::<Holder<(f64, Cached)>, 1>(
+        State {
+            it: first,
+            form: None,
+        },
+        Quiet,
+    );
     load::<Cached, 1>(State { it, form: None }, Quiet);
     let it = Owner { owner };
     load::<Holder<Cached>, 1>(State { it, form: None }, Quiet);

@@ -47,7 +47,7 @@ impl InMemory<'_> {
         let wrong_value = if tally.is_tree {
             SENTINEL_TEXT
         } else {
-            SENTINEL_NUMBER
+            &[WRAPPER, SENTINEL_NUMBER].concat()
         };
         // The tree form is written only for a state that reads back completely, which has no cache.
         let is_in_cache = |index: usize| match stored.0[index].counts.start {
