@@ -1,4 +1,7 @@
 //! What each change of a state's type does to a stored state, in both forms of the image.
+//!
+//! [`generated`](super::generated) combines the common changes with many types. These tests have serde's other attributes, and the exact
+//! names in a report.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
 use std::ffi::CString;
@@ -81,9 +84,6 @@ macro_rules! types {
 types! {
     struct User { id: u64, full_name: String }
     struct Grown { id: u64, full_name: String, #[serde(default = "limit")] limit: u64 }
-    struct Reordered { full_name: String, id: u64 }
-    struct Optional { id: Option<u64>, full_name: Option<String> }
-    struct Aliased { id: u64, #[serde(alias = "full_name")] name: String, #[serde(default = "limit")] limit: u64 }
     #[serde(default)] struct Name { full_name: String }
     struct Flat { id: u64, #[serde(flatten)] name: Name }
     struct Nested { id: u64, #[serde(default)] name: Name }
@@ -162,15 +162,11 @@ fn map<T: Clone, M: FromIterator<(String, T)>>(value: T) -> M {
 }
 
 changes! {
-    a_new_field_with_a_default: user() => Grown, Quiet;
     a_new_element_with_a_default: Pair(1, 2) => Triple, Quiet;
     a_cache_whose_default_depends_on_the_process: Id { id: 7 } => Process, Quiet;
-    reordered_fields: user() => Reordered, Quiet;
     reordered_variants: Plan::Paid => Reversed, Quiet;
     wider_numbers: (200_u8, -300_i16, 0.1_f32) => (u64, i64, f64), Quiet;
-    an_option: user() => Optional, Quiet;
     bytes_instead_of_a_list: vec![1_u8, 200] => CString, Quiet;
-    an_alias: user() => Aliased, Quiet;
     an_alias_of_a_variant: Plan::Paid => AliasedPlan, Quiet;
     an_alias_beside_other: Plan::Paid => AliasOrOther, Quiet;
     an_alias_beside_an_untagged_text: Plan::Paid => AliasOrText, Quiet;

@@ -3,6 +3,7 @@
 mod caller;
 mod evolution;
 mod forms;
+mod generated;
 mod values;
 
 use std::time::Duration;
