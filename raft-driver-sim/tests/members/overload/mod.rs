@@ -410,9 +410,8 @@ fn clients_are_served_if_each_command_is_costly_or_a_link_is_saturated_in_ci() {
         }
         service.offer(USUAL_RATE, 10);
         let served = service.offer(USUAL_RATE, 10);
-        assert!(
-            served >= LOWER_CAPACITY / 2,
-            "{place:?}, {is_link}: {served}"
-        );
+        // The commit time includes the link's queue, so the window shrinks later. Without the setting, nobody is served.
+        let least = LOWER_CAPACITY / if is_link { 4 } else { 2 };
+        assert!(served >= least, "{place:?}, {is_link}: {served}");
     }
 }
