@@ -3,7 +3,7 @@
 use std::{collections::BTreeMap, fs, path::Path, process};
 
 use raft_driver_mio::{CompareSchedule, Condition::DatabaseDamaged, DamagedExport, Database};
-use raft_rusqlite::{Command, Connection, Db, Settings, Sqlite};
+use raft_rusqlite::{Command, Connection, Db, Settings, Sqlite, internal::find_damage};
 use rusqlite::ffi::SQLITE_CORRUPT;
 
 use crate::cluster::{Cluster, NODES, has, stop, until};
@@ -274,4 +274,55 @@ fn a_member_heals_from_an_intact_one_and_then_the_damaged_leader_does_in_ci() {
         "0"
     );
     assert!(!has(&repaired, DatabaseDamaged));
+}
+
+/// Each index has all columns of its table, so SQLite may read it instead.
+const COVERED: &str = "CREATE TABLE pairs(a, b, PRIMARY KEY(a, b)) WITHOUT ROWID; CREATE INDEX by_b ON pairs(b);
+    INSERT INTO pairs VALUES('ann', 'pair 2'), ('bob', 'pair 1');
+    CREATE TABLE mixed(k TEXT COLLATE NOCASE PRIMARY KEY, r REAL, v, UNIQUE(v, r)) WITHOUT ROWID;
+    INSERT INTO mixed VALUES('a', 1, 'mixed 2'), ('B', 2.5, 'mixed 1'), ('c', NULL, 1.0);
+    ALTER TABLE mixed ADD d REAL DEFAULT 3; CREATE INDEX by_d ON mixed(d, r DESC, v);
+    CREATE TABLE plain(k PRIMARY KEY, v); CREATE INDEX by_v ON plain(v, k); INSERT INTO plain VALUES(1, 'plain 2'), (2, 'plain 1')";
+
+/// Replaces the first occurrence of some bytes in the last leaf of a table or an index.
+fn edit(file: &Path, name: &str, old: &[u8], new: &[u8]) {
+    let (offset, mut bytes) = (leaf(file, name), fs::read(file).unwrap());
+    let page = &mut bytes[offset..][..4096];
+    let at = page.windows(old.len()).position(|it| it == old).unwrap();
+    page[at..][..new.len()].copy_from_slice(new);
+    fs::write(file, bytes).unwrap();
+}
+
+#[test]
+fn an_index_hides_no_changed_row_from_a_comparison() {
+    for (table, value) in [
+        ("pairs", "pair 1"),
+        ("mixed", "mixed 1"),
+        ("plain", "plain 1"),
+    ] {
+        let mut member = Member::new(COVERED);
+        // Release 0.1.7 computes this with its bundled SQLite.
+        let intact = 14233386533808312131;
+        assert_eq!(member.fingerprint(), intact);
+        drop(member.db);
+        let (file, new) = (member.dir.path().join("0.sqlite"), value.replace('1', "0"));
+        edit(&file, table, value.as_bytes(), new.as_bytes());
+        let db = Sqlite::<App>::open(member.dir.path()).unwrap();
+        assert_ne!(db.fingerprint().unwrap(), Some(intact), "{table}");
+    }
+}
+
+/// The violated constraint ends SQLite's own check early, and the scans of the indexes leave out generated columns.
+#[test]
+fn an_index_hides_no_damaged_record_of_its_table() {
+    let dir = tempfile::tempdir().unwrap();
+    let file = dir.path().join("db");
+    let script = "CREATE TABLE w(k PRIMARY KEY CHECK(k > 1), v INT, last AS ('text') STORED) WITHOUT ROWID; CREATE INDEX i ON w(last, v);
+        PRAGMA journal_mode = WAL; PRAGMA ignore_check_constraints = ON; INSERT INTO w VALUES(1, 1), (7, 7)";
+    let open = || Connection::open(&file).unwrap();
+    open().execute_batch(script).unwrap();
+    assert_eq!(find_damage(&open()).unwrap(), None);
+    // The header of the second record claims a longer text.
+    edit(&file, "w", &[4, 1, 1, 21, 7, 7], &[4, 1, 1, 41]);
+    assert!(find_damage(&open()).unwrap().is_some());
 }

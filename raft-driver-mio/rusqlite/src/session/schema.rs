@@ -2,7 +2,7 @@
 
 use std::hash::Hasher;
 
-use rusqlite::{Connection, Result, ffi, types::ValueRef};
+use rusqlite::{Connection, Result, Row, ffi, types::ValueRef};
 use twox_hash::XxHash64;
 
 use super::{foreign_keys, text};
@@ -75,6 +75,8 @@ pub(crate) struct Table {
     /// A name of the rowid that no column hides.
     pub(crate) rowid: Option<&'static str>,
     stored_columns: Vec<String>,
+    /// The index of the primary key, if that stores the rows and the table has further indexes.
+    key: Option<String>,
 }
 
 pub(crate) fn stored_tables(db: &Connection) -> Result<Vec<Table>> {
@@ -83,13 +85,19 @@ pub(crate) fn stored_tables(db: &Connection) -> Result<Vec<Table>> {
         "SELECT name, NOT EXISTS (SELECT 1 FROM pragma_index_info(t.name)) FROM sqlite_schema t
         WHERE type = 'table' AND rootpage > 0 AND name != 'raft_progress' ORDER BY name";
     let mut columns = db.prepare("SELECT name, hidden != 2 FROM pragma_table_xinfo(?)")?;
+    let mut indexes = db.prepare("SELECT name, origin = 'pk' FROM pragma_index_list(?)")?;
     let describe = |(name, has_rowid): (String, bool)| {
         let columns: Vec<(String, bool)> = columns
             .query_map([&name], |row| row.try_into())?
             .collect::<Result<_>>()?;
+        let indexes: Vec<(String, bool)> = indexes
+            .query_map([&name], |row| row.try_into())?
+            .collect::<Result<_>>()?;
+        let key = (indexes.iter()).find(|it| it.1 && !has_rowid && indexes.len() > 1);
         let is_free = |name: &&str| !columns.iter().any(|it| it.0.eq_ignore_ascii_case(name));
         Ok(Table {
             name: quote(&name),
+            key: key.map(|it| quote(&it.0)),
             rowid: ROWID_NAMES.into_iter().find(is_free).filter(|_| has_rowid),
             stored_columns: columns
                 .iter()
@@ -107,45 +115,66 @@ pub(crate) fn stored_tables(db: &Connection) -> Result<Vec<Table>> {
 /// Hashes whatever can affect a later result, which includes rowids, statistics and the order of the schema. Members of different releases
 /// compare this hash, so it must not change: XXH64 over each value's type, its length and its bytes, with numbers in little-endian order.
 pub(super) fn fingerprint(db: &Connection) -> Result<u64> {
-    let mut queries = vec![
-        "SELECT * FROM pragma_user_version, pragma_application_id, pragma_encoding, pragma_page_size".to_owned(),
-        "SELECT name, sql FROM sqlite_schema ORDER BY rowid".to_owned(),
-    ];
-    for Table {
-        name,
-        rowid,
-        stored_columns,
-    } in stored_tables(db)?
-    {
-        // Two queries, because a table may already have the largest number of columns.
-        queries.extend(rowid.map(|it| format!("SELECT {it} FROM {name} NOT INDEXED")));
-        queries.push(format!(
-            "SELECT {} FROM {name} NOT INDEXED",
-            stored_columns.join(",")
-        ));
-    }
     let mut hasher = XxHash64::with_seed(0);
-    let mut add = |kind: u8, bytes: &[u8]| {
-        let [a, b, c, d] = (bytes.len() as u32).to_le_bytes();
-        hasher.write(&[kind, a, b, c, d]);
-        hasher.write(bytes);
-    };
-    for sql in queries {
-        let mut statement = db.prepare(&sql)?;
+    // With `sums`, this also returns a hash that does not depend on the order of the rows.
+    let scan = |hasher: &mut XxHash64, sql: &str, sums: bool| {
+        let (mut statement, mut sum) = (db.prepare(sql)?, 0u64);
         let columns = statement.column_count();
         let mut rows = statement.raw_query();
         while let Some(row) = rows.next()? {
-            for column in 0..columns {
-                match row.get_ref(column)? {
-                    ValueRef::Null => add(b'n', &[]),
-                    ValueRef::Integer(it) => add(b'i', &it.to_le_bytes()),
-                    ValueRef::Real(it) => add(b'r', &it.to_le_bytes()),
-                    ValueRef::Text(it) => add(b't', it),
-                    ValueRef::Blob(it) => add(b'b', it),
-                }
+            add_row(hasher, row, columns)?;
+            if sums {
+                let mut alone = XxHash64::with_seed(0);
+                add_row(&mut alone, row, columns)?;
+                sum = sum.wrapping_add(alone.finish());
             }
         }
-        add(b';', &[]);
+        add(hasher, b';', &[]);
+        Result::<u64>::Ok(sum)
+    };
+    for sql in [
+        "SELECT * FROM pragma_user_version, pragma_application_id, pragma_encoding, pragma_page_size",
+        "SELECT name, sql FROM sqlite_schema ORDER BY rowid",
+    ] {
+        scan(&mut hasher, sql, false)?;
+    }
+    for table in stored_tables(db)? {
+        let select = |columns: &str| format!("SELECT {columns} FROM {}", table.name);
+        let rows = select(&table.stored_columns.join(","));
+        let Some(key) = &table.key else {
+            // Two queries, because a table may already have the largest number of columns.
+            for sql in table.rowid.map(select).into_iter().chain([rows]) {
+                scan(&mut hasher, &format!("{sql} NOT INDEXED"), false)?;
+            }
+            continue;
+        };
+        // Only some versions of SQLite obey `NOT INDEXED` here, and the released hash is that of the index which the planner prefers. So
+        // the table itself counts only if its rows differ from those.
+        let planned = scan(&mut hasher, &rows, true)?;
+        let stored = format!("{rows} INDEXED BY {key}");
+        let stored = scan(&mut XxHash64::with_seed(0), &stored, true)?;
+        if stored != planned {
+            add(&mut hasher, b'!', &stored.to_le_bytes());
+        }
     }
     Ok(hasher.finish())
+}
+
+fn add_row(hasher: &mut XxHash64, row: &Row, columns: usize) -> Result<()> {
+    for column in 0..columns {
+        match row.get_ref(column)? {
+            ValueRef::Null => add(hasher, b'n', &[]),
+            ValueRef::Integer(it) => add(hasher, b'i', &it.to_le_bytes()),
+            ValueRef::Real(it) => add(hasher, b'r', &it.to_le_bytes()),
+            ValueRef::Text(it) => add(hasher, b't', it),
+            ValueRef::Blob(it) => add(hasher, b'b', it),
+        }
+    }
+    Ok(())
+}
+
+fn add(hasher: &mut XxHash64, kind: u8, bytes: &[u8]) {
+    let [a, b, c, d] = (bytes.len() as u32).to_le_bytes();
+    hasher.write(&[kind, a, b, c, d]);
+    hasher.write(bytes);
 }

@@ -16,8 +16,10 @@ pub(crate) const REMEDY: &str = "if another member is intact, stop this one, che
 /// The check of the schema includes the list of free pages. A virtual table has no pages of its own.
 const TABLES: &str = r#"SELECT 'sqlite_schema'
     UNION ALL SELECT format('"%w"', name) FROM sqlite_schema WHERE type = 'table' AND rootpage > 0"#;
-/// Reading the last stored column decodes the header of each record.
-const SCAN: &str = r#"SELECT format('SELECT count(typeof("%w")) FROM %s NOT INDEXED', c.name, ?1)
+/// Reading the last stored column decodes the header of each record. SQLite may ignore `NOT INDEXED` for a table without rowid.
+const SCAN: &str = r#"SELECT format('SELECT count(typeof("%w")) FROM %s %s', c.name, ?1, coalesce(
+        (SELECT format('INDEXED BY "%w"', i.name) FROM pragma_index_list(t.name) i, pragma_index_info(t.name) WHERE origin = 'pk'),
+        'NOT INDEXED'))
     FROM sqlite_schema t, pragma_table_xinfo(t.name) c
     WHERE format('"%w"', t.name) = ?1 AND hidden != 2 ORDER BY pk > 0, cid DESC LIMIT 1"#;
 /// SQLite's check decodes no record of an index. These queries need nothing from the table, so a mismatch cannot fail them: SQLite
