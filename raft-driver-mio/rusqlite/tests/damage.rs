@@ -1,6 +1,6 @@
 //! A damaged page stays on its member, and what SQL can cause on all members blocks nothing.
 
-use std::{collections::BTreeMap, fs, path::Path, process};
+use std::{collections::BTreeMap, fs, path::Path, path::PathBuf, process};
 
 use raft_driver_mio::{CompareSchedule, Condition::DatabaseDamaged, DamagedExport, Database};
 use raft_rusqlite::{Command, Connection, Db, Settings, Sqlite, internal::find_damage};
@@ -325,4 +325,42 @@ fn an_index_hides_no_damaged_record_of_its_table() {
     // The header of the second record claims a longer text.
     edit(&file, "w", &[4, 1, 1, 21, 7, 7], &[4, 1, 1, 41]);
     assert!(find_damage(&open()).unwrap().is_some());
+}
+
+/// Returns a database that has found damage in its second table, and the file that marks it. The first table prolongs each check.
+fn with_finding(dir: &Path) -> (Sqlite<App>, PathBuf) {
+    let script = format!(
+        "CREATE TABLE first(body); CREATE TABLE t(body); INSERT INTO t VALUES(1); {} INSERT INTO first SELECT zeroblob(4000) FROM s",
+        series(2000)
+    );
+    drop(Sqlite::<App>::for_test(dir, &[&script]).unwrap());
+    zero(&dir.join("0.sqlite"), "t");
+    let (db, mark) = (Sqlite::open(dir).unwrap(), dir.join("0.sqlite-damaged"));
+    db.fingerprint().unwrap_err();
+    until(|| mark.exists());
+    (db, mark)
+}
+
+#[test]
+fn only_a_check_that_began_after_a_finding_clears_it() {
+    let dir = tempfile::tempdir().unwrap();
+    let (mut db, mark) = with_finding(dir.path());
+    let (file, page) = (dir.path().join("0.sqlite"), dir.path().join("page"));
+    // A check that passes the page before it is damaged has the same result as one that finds it repaired.
+    let earlier = db.pin_fingerprint().unwrap().unwrap();
+    db.fingerprint().unwrap_err();
+    let root = "SELECT rootpage - 1 FROM sqlite_schema WHERE name = 't'";
+    let root = db.read(|it| rows(it, root)).unwrap();
+    // This is the header of an empty leaf.
+    fs::write(&page, [13, 0, 0, 0, 0, 16, 0, 0]).unwrap();
+    let mut dd = process::Command::new("dd");
+    dd.args(["bs=4096", "conv=notrunc", &format!("seek={root}")]);
+    dd.args([("if", page), ("of", file)].map(|(name, it)| format!("{name}={}", it.display())));
+    assert!(dd.output().unwrap().status.success());
+    earlier().unwrap();
+    drop(db);
+    assert!(mark.exists());
+    db = Sqlite::open(dir.path()).unwrap();
+    db.fingerprint().unwrap();
+    until(|| !mark.exists());
 }

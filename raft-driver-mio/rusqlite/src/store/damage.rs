@@ -3,9 +3,9 @@
 //! Only a host can cause that. But SQLite also reports corruption for an index that does not match its table, which SQL can cause on all
 //! members alike. So an error is only a suspicion until a check has confirmed it.
 
+use std::sync::Mutex;
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
-use std::sync::{Mutex, MutexGuard};
-use std::{io, time::Duration};
+use std::{io, time::Duration, time::Instant};
 
 use rusqlite::{Connection, Error, ErrorCode::*, Result};
 
@@ -37,7 +37,8 @@ pub(super) const INTERRUPT_INTERVAL: Duration = Duration::from_millis(1);
 #[derive(Default)]
 pub(super) struct Damage {
     pub(super) is_suspected: AtomicBool,
-    finding: Mutex<Option<String>>,
+    /// The latest damage, and when it was found.
+    finding: Mutex<Option<(String, Instant)>>,
 }
 
 impl Damage {
@@ -45,8 +46,16 @@ impl Damage {
         self.is_suspected.fetch_or(is_corruption(error), Relaxed);
     }
 
-    pub(super) fn finding(&self) -> MutexGuard<'_, Option<String>> {
-        self.finding.lock().unwrap()
+    pub(super) fn finding(&self) -> Option<String> {
+        self.finding.lock().unwrap().clone().map(|it| it.0)
+    }
+
+    /// Takes the result of a complete check. One that began before a finding may have passed that page while it was still intact.
+    pub(super) fn checked(&self, began: Instant, result: Option<String>) {
+        let mut finding = self.finding.lock().unwrap();
+        if result.is_some() || finding.as_ref().is_some_and(|it| it.1 < began) {
+            *finding = result.map(|it| (it, Instant::now()));
+        }
     }
 }
 

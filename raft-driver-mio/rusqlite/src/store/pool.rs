@@ -130,8 +130,8 @@ impl<S> OpenFile<S> {
     }
 
     /// Takes the result of a complete check.
-    pub(super) fn checked(&self, finding: Option<String>) {
-        *self.damage.finding() = finding;
+    pub(super) fn checked(&self, began: Instant, finding: Option<String>) {
+        self.damage.checked(began, finding);
         self.turns.request_round();
     }
 }
@@ -158,6 +158,7 @@ impl<S: Session> Readers<S> {
     pub(crate) fn take(&self) -> io::Result<Pooled<S>> {
         let file = self.0.read().unwrap();
         drop(file.gate.read());
+        let began = Instant::now();
         let idle = file.idle.lock().unwrap().pop();
         let session = idle.map_or_else(|| S::open(&file.path, false), |it| Ok(it.0));
         // The query pins the state. It also loads a new schema, which some pragmas do not notice by themselves.
@@ -167,6 +168,7 @@ impl<S: Session> Readers<S> {
         Ok(Pooled {
             session: Some(session),
             file: Arc::clone(&file),
+            began,
         })
     }
 }
@@ -181,13 +183,14 @@ impl<S> Clone for Readers<S> {
 pub struct Pooled<S: Session> {
     session: Option<S>,
     pub(super) file: Arc<OpenFile<S>>,
+    began: Instant,
 }
 
 impl<S: Session> Pooled<S> {
     /// Fails if the file is damaged. The result also becomes the member's condition.
     pub(crate) fn verify(&self) -> io::Result<()> {
         let finding = damage::find(self.db()).map_err(failure)?;
-        self.file.checked(finding.clone());
+        self.file.checked(self.began, finding.clone());
         finding.map_or(Ok(()), |it| Err(damage::error(&it)))
     }
 
