@@ -5,6 +5,7 @@ use std::io::{self, ErrorKind::AlreadyExists};
 use std::path::{Path, absolute};
 
 use rusqlite::backup::{Backup, StepResult};
+use tempfile::NamedTempFile;
 
 use crate::store::{Readers, Session, damage, files};
 use crate::{Connection, Error, Procedure, adoption, session::Guarded};
@@ -26,7 +27,15 @@ pub(crate) fn write<P: Procedure>(readers: &Readers<Guarded<P>>, file: &Path) ->
     let partial = tempfile::Builder::new()
         .prefix("partial-backup-")
         .tempfile_in(&dir)?;
-    let mut copy = Connection::open(&partial)?;
+    // SQLite keeps its journal if it cannot roll a failed write back.
+    fill(readers, &partial).inspect_err(|_| _ = files::remove(partial.path()))?;
+    partial.as_file().sync_all()?;
+    partial.persist_noclobber(file).map_err(io::Error::from)?;
+    Ok(files::sync_dir(&dir)?)
+}
+
+fn fill<P: Procedure>(readers: &Readers<Guarded<P>>, partial: &NamedTempFile) -> Result<(), Error> {
+    let mut copy = Connection::open(partial)?;
     // The pin ends before the check, because it makes the write-ahead log grow.
     let copied = copy_pages(readers.take()?.db(), &mut copy, partial.as_file());
     let finding = match copied.and_then(|()| complete::<P>(&copy)) {
@@ -40,10 +49,7 @@ pub(crate) fn write<P: Procedure>(readers: &Readers<Guarded<P>>, file: &Path) ->
         );
         return Err(io::Error::other(reason).into());
     }
-    copy.close().map_err(|it| it.1)?;
-    partial.as_file().sync_all()?;
-    partial.persist_noclobber(file).map_err(io::Error::from)?;
-    Ok(files::sync_dir(&dir)?)
+    Ok(copy.close().map_err(|it| it.1)?)
 }
 
 fn copy_pages(from: &Connection, to: &mut Connection, file: &File) -> Result<(), Error> {

@@ -222,3 +222,21 @@ fn the_connections_of_a_burst_are_kept_and_later_closed_in_ci() {
     assert_eq!(connections(), before + 40);
     until(|| connections() == before + 16);
 }
+
+#[test]
+#[ignore = "slow: .ci/run runs it"]
+fn a_backup_that_does_not_fit_leaves_no_file_in_ci() {
+    let Some(root) = enter_container() else {
+        return;
+    };
+    let (db, dir) = (start(&root, 4), root.join("1/db"));
+    fill(&dir.join("filler"));
+    let filler = fs::File::options().write(true).open(dir.join("filler"));
+    let filler = filler.unwrap();
+    while db.backup(dir.join("backup")).is_err() {
+        let files = Vec::from_iter(dir.read_dir().unwrap().flatten());
+        assert_eq!(files.len(), 1, "{files:?}");
+        let length = filler.metadata().unwrap().len();
+        filler.set_len(length - MIB / 16).unwrap();
+    }
+}
