@@ -252,7 +252,8 @@ impl<P: Procedure> Db<P> {
 
     /// Passes a read-only connection to `look`. It sees one state, which has every write that completed on any member before this call.
     ///
-    /// Writes continue meanwhile, but if `look` takes longer than a second, SQLite's write-ahead log can grow until it returns.
+    /// Writes continue meanwhile, but if `look` takes longer than a second, SQLite's write-ahead log can grow until it returns. This call may
+    /// then wait for a checkpoint afterwards.
     pub fn read<T>(
         &self,
         look: impl FnOnce(&Connection) -> rusqlite::Result<T>,

@@ -6,7 +6,7 @@ mod source;
 
 use std::time::Duration;
 
-use source::{Load, Schedule, Sizes};
+use source::{Load, LongRead, Schedule, Sizes};
 
 const MIB: u64 = 1 << 20;
 const SECOND: Duration = Duration::from_secs(1);
@@ -91,4 +91,126 @@ fn the_warning_comes_before_a_rebuild_takes_the_whole_disk() {
     };
     assert!(share(25).rebuild_fits(true) && !share(30).rebuild_fits(false));
     assert!(share(28).rebuild_fits(false) && !share(28).rebuild_fits(true));
+}
+
+/// What five minutes of writes beside some threads of readers have led to.
+#[derive(Debug, Default)]
+struct Outcome {
+    peak: u64,
+    vain_waits: Vec<Duration>,
+    /// Whether there was a warning before the WAL last started over, and those since then.
+    has_warned: bool,
+    warnings: Vec<&'static str>,
+}
+
+/// Each thread repeats a read, and is given as the end of its first one and the duration of each, in tenths of a second.
+fn beside(threads: &[(u64, u64)], mebibytes_a_second: u64, is_cancelled: bool) -> Outcome {
+    let time = |tenths| Duration::from_millis(100 * tenths);
+    let (mut schedule, mut outcome) = (Schedule::default(), Outcome::default());
+    // The start, the end and the duration of each thread's current read.
+    let mut reads = Vec::from_iter(threads.iter().map(|&(end, length)| (0, end, length)));
+    let (mut now, mut wal, mut ended) = (0, 0, Vec::new());
+    while now < 3000 {
+        (now, wal) = (now + 1, wal + mebibytes_a_second * MIB / 10);
+        outcome.peak = outcome.peak.max(wal / MIB);
+        let (sizes, mut waiting) = (with_wal(wal), Vec::new());
+        for (thread, read) in reads.iter_mut().enumerate().filter(|it| it.1.1 <= now) {
+            if time(read.2) >= source::MAX_WAIT {
+                let (began, waits) = (time(read.0), !is_cancelled && sizes.delays_long_read());
+                ended.push(LongRead { began, waits });
+                waiting.extend(waits.then_some(thread));
+            }
+            *read = (now, now + read.2, read.2);
+        }
+        let is_overdue = wal >= sizes.limit() && schedule.enforces_limit(time(now), &sizes);
+        if now % 10 != 0 && waiting.is_empty() && !is_overdue {
+            continue;
+        }
+        schedule.begin_round(time(now), ended.drain(..));
+        let running = || {
+            reads
+                .iter()
+                .enumerate()
+                .filter(|it| !waiting.contains(&it.0))
+        };
+        let oldest = running().map(|it| it.1.0).min();
+        schedule.checkpointed(time(now), oldest.unwrap_or(wal), wal);
+        let needed = running().map(|it| it.1.1 - now).max().unwrap_or(0);
+        match schedule.wait(time(now), &sizes) {
+            Some(wait) if time(needed) <= wait => {
+                (now, wal) = (now + needed, 0);
+                schedule.started_over();
+                outcome.has_warned |= outcome.warnings.drain(..).count() > 0;
+            }
+            Some(wait) => {
+                now += wait.as_millis() as u64 / 100;
+                schedule.waited_in_vain(time(now), &sizes, wait);
+                outcome.vain_waits.push(wait);
+            }
+            None => {}
+        }
+        for thread in waiting {
+            reads[thread] = (now, now + reads[thread].2, reads[thread].2);
+        }
+        (outcome.warnings).extend(schedule.warning(time(now), &with_wal(wal)));
+    }
+    outcome
+}
+
+fn stalls(outcome: &Outcome) -> usize {
+    outcome.vain_waits.iter().filter(|it| **it > SECOND).count()
+}
+
+#[test]
+fn the_wal_starts_over_between_two_long_reads() {
+    for threads in [&[(50, 50)][..], &[(50, 50), (3, 7), (5, 9)], &[(300, 300)]] {
+        for rate in [1, 4, 50] {
+            let outcome = beside(threads, rate, false);
+            let bound = 64 + rate * (threads[0].1 / 10 + 1);
+            assert!(
+                outcome.peak <= bound && stalls(&outcome) <= 1,
+                "{threads:?} {rate} {outcome:?}"
+            );
+        }
+    }
+    assert!(!beside(&[(50, 50)], 50, false).has_warned);
+}
+
+#[test]
+fn long_reads_without_a_gap_stall_the_calls_once_and_cause_one_warning() {
+    for (threads, is_cancelled, cause) in [
+        (&[(50, 50), (25, 50)][..], false, "overlap"),
+        (&[(50, 50), (40, 50)], false, "overlap"),
+        (&[(50, 50), (70, 70), (90, 90)], false, "overlap"),
+        (&[(50, 50)], true, "without a gap"),
+        (&[(5000, 5000), (50, 50)], false, "one long"),
+    ] {
+        for rate in [4, 50] {
+            let outcome = beside(threads, rate, is_cancelled);
+            let waited: Duration = outcome.vain_waits.iter().sum();
+            assert!(waited < 3 * SECOND, "{threads:?} {rate} {outcome:?}");
+            assert!(
+                matches!(outcome.warnings[..], [it] if it.contains(cause)),
+                "{threads:?} {rate} {outcome:?}"
+            );
+        }
+    }
+}
+
+#[test]
+fn the_limit_holds_again_as_soon_as_the_wal_has_started_over_after_a_backup() {
+    let (mut schedule, sizes) = (Schedule::default(), with_wal(64 * MIB));
+    schedule.waited_in_vain(2 * SECOND, &sizes, 2 * SECOND);
+    assert!(!schedule.enforces_limit(3 * SECOND, &sizes));
+    schedule.started_over();
+    assert!(schedule.enforces_limit(3 * SECOND, &sizes));
+}
+
+#[test]
+fn short_queries_keep_the_limit_without_a_warning() {
+    let outcome = beside(&[(3, 7), (5, 9), (10, 10)], 50, false);
+    assert!(
+        outcome.peak < 70 && stalls(&outcome) == 0 && !outcome.has_warned,
+        "{outcome:?}"
+    );
 }

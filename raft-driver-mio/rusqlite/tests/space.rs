@@ -4,6 +4,7 @@
 use std::sync::atomic::{AtomicBool, Ordering::SeqCst};
 use std::{collections::BTreeMap, fs, path::Path, thread, time::Duration};
 
+use futures_lite::future::block_on;
 use raft_driver_mio::{Condition, Database, Refusal};
 use raft_rusqlite::{Db, Error, Sqlite};
 
@@ -238,5 +239,27 @@ fn a_backup_that_does_not_fit_leaves_no_file_in_ci() {
         assert_eq!(files.len(), 1, "{files:?}");
         let length = filler.metadata().unwrap().len();
         filler.set_len(length - MIB / 16).unwrap();
+    }
+}
+
+#[test]
+#[ignore = "slow: .ci/run runs it"]
+fn the_wal_starts_over_between_two_long_queries_in_ci() {
+    let Some(root) = enter_container() else {
+        return;
+    };
+    let db = start(&root, 1);
+    // Each query lasts longer than any wait for it, and sees 30 MiB of writes. Two of them would exceed the bound.
+    let look = |db: Db| {
+        move |_: &_| {
+            thread::sleep(Duration::from_secs(5));
+            (0..30).for_each(|_| _ = db.execute(UPDATE, ()).unwrap());
+            Ok(())
+        }
+    };
+    for _ in 0..2 {
+        db.peek(look(db.clone())).unwrap();
+        block_on(db.peek_async(look(db.clone()))).unwrap();
+        assert!(size(&root, "-wal") < 45, "{}", size(&root, "-wal"));
     }
 }

@@ -45,7 +45,7 @@ impl Drop for CancelOnDrop {
 
 impl<P: Procedure> Pooled<Guarded<P>> {
     pub(crate) fn read<T>(
-        &self,
+        self,
         cancellation: Option<Cancellation>,
         look: impl FnOnce(&Connection) -> Result<T>,
     ) -> Result<T, Error> {
@@ -60,12 +60,14 @@ impl<P: Procedure> Pooled<Guarded<P>> {
         let run = mem::take(&mut self.state().run);
         run.cancellation.iter().for_each(|it| it.run_on(None));
         self.state().was_cancelled = run.is_cancelled();
-        result.map_err(|error| {
+        let result = result.map_err(|error| {
             self.note(&error);
             match Guarded::<P>::refusal(&run).unwrap_or_else(|| rules::explain(error.into())) {
                 Error::Refused(_) if run.optimizes => Error::Refused(rules::OPTIMIZE.into()),
                 error => error,
             }
-        })
+        });
+        self.end_query(run.is_cancelled());
+        result
     }
 }

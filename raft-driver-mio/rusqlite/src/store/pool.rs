@@ -9,7 +9,7 @@ use rusqlite::Connection;
 
 use super::damage::{self, Damage};
 use super::{Session, errors::failure, files, health::SetCondition, number, script, turns::Turns};
-use super::{schedule, schedule::Sizes, upkeep};
+use super::{schedule, schedule::LongRead, schedule::Sizes, upkeep};
 
 /// Each connection has two file descriptors and up to 2 MB of cache.
 pub(crate) const MAX_IDLE_READERS: usize = 16;
@@ -192,6 +192,16 @@ impl<S: Session> Pooled<S> {
         let finding = damage::find(self.db()).map_err(failure)?;
         self.file.checked(self.began, finding.clone());
         finding.map_or(Ok(()), |it| Err(damage::error(&it)))
+    }
+
+    /// After a long query, this may block for a checkpoint, so it is no part of `drop`. Nobody awaits a cancelled query.
+    pub(crate) fn end_query(self, is_cancelled: bool) {
+        if self.began.elapsed() >= schedule::MAX_WAIT {
+            let (file, began) = (Arc::clone(&self.file), self.began);
+            drop(self);
+            let waits = !is_cancelled && file.sizes().is_ok_and(|it| it.delays_long_read());
+            file.turns.end_long_read(LongRead { began, waits });
+        }
     }
 
     /// Has the file checked if this error may mean damage.

@@ -2,7 +2,8 @@
 //! sizes in bytes and a time, so tests can drive it. The reference states the numbers that are defined here.
 //!
 //! SQLite starts the WAL over only at a moment when no query uses it. Overlapping queries leave no such moment, so the member has to make
-//! one, by holding writes and new queries back. It must not do that again and again for a read that outlasts the wait.
+//! one, by holding writes and new queries back. It must not do that again and again for a read that outlasts the wait. A series
+//! of such reads leaves a moment between two of them, so the caller of a long read waits for the checkpoint instead of everybody else.
 
 use std::time::Duration;
 
@@ -11,12 +12,15 @@ const MAX_LIMIT: u64 = 64 << 20;
 const MIN_LIMIT: u64 = 1 << 20;
 /// For the pages of a batch that are still in SQLite's cache of 2 MB, and for the entries that the log stores while the batch waits.
 pub(crate) const MARGIN: u64 = 4 << 20;
-/// Twice the time of the longest query for which the limit holds, and less than the time after which a leader counts as slow.
-const MAX_WAIT: Duration = Duration::from_secs(2);
-/// Most queries are short, so this is tried at each quarter of the limit.
+/// Twice the time of the longest query for which the limit holds, and less than the time after which a leader counts as slow. A read
+/// that takes this long is a long read.
+pub(crate) const MAX_WAIT: Duration = Duration::from_secs(2);
+/// Most queries are short, so this is tried at a quarter of the limit, and again whenever the WAL has doubled.
 const BRIEF_WAIT: Duration = Duration::from_millis(100);
-/// After a full wait has failed. Otherwise a series of long reads would stall the writes for most of the time.
+/// After a full wait has failed, and after each further long read. Otherwise a series of long reads would stall the writes again and again.
 const PAUSE: Duration = Duration::from_secs(10);
+/// For how long the WAL may exceed its limit without a warning.
+const WARNING_DELAY: Duration = Duration::from_secs(10);
 
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct Sizes {
@@ -93,6 +97,11 @@ impl Sizes {
         wal + self.file.saturating_sub(self.database) >= least && self.checkpoint_fits()
     }
 
+    /// Whether the caller of a long read that has just ended waits for a checkpoint.
+    pub(crate) fn delays_long_read(&self) -> bool {
+        self.wal >= self.limit() / 2 && self.checkpoint_fits()
+    }
+
     /// A rebuild stores a table twice more: in the WAL, and then in the file. Only a scan could tell the size of the largest table, so
     /// this takes that of all data. It warns early, and an earlier warning ends only with a margin.
     pub(crate) fn rebuild_fits(&self, has_warned: bool) -> bool {
@@ -110,6 +119,18 @@ pub(crate) struct Schedule {
     /// The size of the WAL when writes last waited in vain.
     waited_at: u64,
     paused_until: Duration,
+    long_read_ended: Option<Duration>,
+    /// Whether this round lies between two long reads.
+    is_in_gap: bool,
+    /// Since when the WAL has exceeded its limit, and whether that was reported.
+    excess: Option<(Duration, bool)>,
+}
+
+/// A long read of this process that has ended.
+pub(crate) struct LongRead<Time = Duration> {
+    pub(crate) began: Time,
+    /// Whether its caller waits for this round, and so cannot begin another.
+    pub(crate) waits: bool,
 }
 
 /// The oldest reader, which no checkpoint can pass.
@@ -121,6 +142,18 @@ struct Obstacle {
 }
 
 impl Schedule {
+    pub(crate) fn begin_round(&mut self, now: Duration, ended: impl IntoIterator<Item = LongRead>) {
+        self.is_in_gap = false;
+        for read in ended {
+            if read.began < self.paused_until {
+                self.paused_until = now + PAUSE;
+            }
+            // If another long read has ended during this one, its caller has probably begun the next.
+            let overlaps = Some(read.began) < self.long_read_ended.replace(now);
+            self.is_in_gap = read.waits && !overlaps;
+        }
+    }
+
     /// A checkpoint beside the writes has moved the WAL up to `moved`.
     pub(crate) fn checkpointed(&mut self, now: Duration, moved: u64, wal: u64) {
         let earlier = self.obstacle.filter(|it| it.position == moved);
@@ -143,9 +176,14 @@ impl Schedule {
     /// For how long to try to start the WAL over. Without commits, the readers leave it by themselves.
     pub(crate) fn wait(&self, now: Duration, sizes: &Sizes) -> Option<Duration> {
         let may_wait = sizes.load != Load::Idle && !self.has_long_read();
-        if may_wait && sizes.wal >= sizes.limit() && now >= self.paused_until {
+        let is_paused = now < self.paused_until && !self.is_in_gap;
+        let expects_long_read =
+            is_paused && self.long_read_ended.is_some_and(|it| now < it + PAUSE);
+        let is_worth_a_try =
+            self.is_in_gap || !expects_long_read && sizes.wal >= 2 * self.waited_at;
+        if may_wait && sizes.wal >= sizes.limit() && !is_paused {
             Some(MAX_WAIT)
-        } else if may_wait && sizes.wal >= self.waited_at + sizes.limit() / 4 {
+        } else if may_wait && sizes.wal >= sizes.limit() / 4 && is_worth_a_try {
             Some(BRIEF_WAIT)
         } else {
             self.obstacle.is_none().then_some(Duration::ZERO)
@@ -161,8 +199,25 @@ impl Schedule {
         }
     }
 
+    /// The pause continues only after a long query, which its caller may repeat.
     pub(crate) fn started_over(&mut self) {
-        *self = Schedule::default();
+        (self.obstacle, self.waited_at) = (None, 0);
+        let latest = self.long_read_ended.map_or(Duration::ZERO, |it| it + PAUSE);
+        self.paused_until = self.paused_until.min(latest);
+    }
+
+    /// Returns the cause, once, when the WAL has stayed above its limit.
+    pub(crate) fn warning(&mut self, now: Duration, sizes: &Sizes) -> Option<&'static str> {
+        let (since, has_warned) = self.excess.take().unwrap_or((now, false));
+        let is_due = now >= since + WARNING_DELAY;
+        self.excess = (sizes.wal >= sizes.limit()).then_some((since, is_due));
+        (self.excess.is_some() && is_due && !has_warned).then_some(match self.obstacle {
+            _ if !sizes.checkpoint_fits() => "the disk has no space for a checkpoint",
+            Some(it) if it.first_seen <= since => {
+                "one long query, backup, comparison or export is still reading"
+            }
+            _ => "long reads overlap, or follow each other without a gap",
+        })
     }
 
     /// How much to take off the end of the database. That passes through the WAL, so it waits while the WAL cannot start over. But a

@@ -4,6 +4,8 @@ use std::sync::{Condvar, Mutex, MutexGuard};
 use std::time::{Duration, Instant};
 use std::{io, mem};
 
+use super::schedule::LongRead;
+
 #[derive(Default)]
 pub(super) struct Turns {
     state: Mutex<State>,
@@ -21,6 +23,9 @@ struct State {
     limit: Option<u64>,
     committed_at: Option<Instant>,
     has_overflowed: bool,
+    /// The long reads that the next round learns of, and whether the current round has learned of any.
+    long_reads: Vec<LongRead<Instant>>,
+    follows_long_read: bool,
     failure: Option<String>,
 }
 
@@ -33,10 +38,11 @@ enum Request {
     Overdue,
 }
 
-/// What the writer has done before a round of upkeep.
+/// What the writer and the readers have done before a round of upkeep.
 pub(super) struct Round {
     pub(super) committed_at: Option<Instant>,
     pub(super) has_overflowed: bool,
+    pub(super) long_reads: Vec<LongRead<Instant>>,
 }
 
 impl Turns {
@@ -92,6 +98,22 @@ impl Turns {
         self.change(|it| it.request = it.request.max(Request::Early));
     }
 
+    /// The wait for the next round is at most as long as the read was, because that round may itself wait for a long write.
+    pub(super) fn end_long_read(&self, read: LongRead<Instant>) {
+        let timeout = read.waits.then(|| read.began.elapsed());
+        self.state().long_reads.push(read);
+        if let Some(timeout) = timeout {
+            self.request_round();
+            let waits = |it: &mut State| {
+                (it.follows_long_read || !it.long_reads.is_empty()) && !it.is_closed
+            };
+            drop(
+                self.changed
+                    .wait_timeout_while(self.state(), timeout, waits),
+            );
+        }
+    }
+
     pub(super) fn close(&self) {
         self.change(|it| it.is_closed = true);
     }
@@ -104,7 +126,9 @@ impl Turns {
             .wait_timeout_while(self.state(), interval, waits);
         let mut state = waited.unwrap().0;
         state.is_writer_paused = mem::take(&mut state.request) == Request::Overdue;
+        state.follows_long_read = !state.long_reads.is_empty();
         (!state.is_closed).then(|| Round {
+            long_reads: mem::take(&mut state.long_reads),
             committed_at: state.committed_at,
             has_overflowed: mem::take(&mut state.has_overflowed),
         })
@@ -121,7 +145,7 @@ impl Turns {
     /// The next round begins at half of the limit, so that most of the WAL is moved while the writes continue.
     pub(super) fn end_round(&self, wal: u64, limit: Option<u64>) {
         self.change(|it| {
-            it.is_writer_paused = false;
+            (it.is_writer_paused, it.follows_long_read) = (false, false);
             it.limit = limit;
             it.early_at = limit.map(|it| it / 2).filter(|it| *it > wal);
         });
