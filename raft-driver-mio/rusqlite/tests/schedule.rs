@@ -214,3 +214,33 @@ fn short_queries_keep_the_limit_without_a_warning() {
         "{outcome:?}"
     );
 }
+
+#[test]
+fn only_a_series_of_deletions_waits_for_its_space_to_be_returned() {
+    let debt = |before, after| source::debt(before * MIB, after * MIB) / MIB;
+    assert_eq!(debt(20, 30), 10);
+    // These are a single deletion, writes after it, and a deletion beside the long list that a dropped table has left.
+    for (before, after) in [(0, 100), (100, 100), (100, 90), (20, 2000), (2000, 2010)] {
+        assert_eq!(debt(before, after), 0);
+    }
+}
+
+#[test]
+fn beside_a_long_read_only_a_debt_is_returned_and_only_on_an_ample_disk() {
+    let mut schedule = Schedule::default();
+    schedule.checkpointed(Duration::ZERO, 0, MIB);
+    schedule.checkpointed(3 * SECOND, 0, MIB);
+    let vacuum = |debt, free| {
+        let (unused, debt) = (30 * MIB, debt * MIB);
+        schedule.vacuum(&Sizes {
+            unused,
+            debt,
+            free,
+            ..with_wal(100 * MIB)
+        })
+    };
+    assert_eq!(vacuum(10, 1000 * MIB), Some(10 * MIB));
+    for (debt, free) in [(0, 1000 * MIB), (10, 300 * MIB), (10, u64::MAX)] {
+        assert_eq!(vacuum(debt, free), None);
+    }
+}

@@ -9,7 +9,7 @@ use raft_driver_mio::{Condition, Database, Refusal};
 use raft_rusqlite::{Db, Error, Sqlite};
 
 use crate::cluster::{has, settings, until};
-use crate::member::{App, at, rows, series, statements};
+use crate::member::{App, Member, at, rows, series, statements};
 use crate::processes::{enter_container, fill, fixed_address};
 
 const MIB: u64 = 1 << 20;
@@ -262,4 +262,25 @@ fn the_wal_starts_over_between_two_long_queries_in_ci() {
         block_on(db.peek_async(look(db.clone()))).unwrap();
         assert!(size(&root, "-wal") < 45, "{}", size(&root, "-wal"));
     }
+}
+
+#[test]
+#[ignore = "slow: .ci/run runs it"]
+fn deleting_in_parts_keeps_the_list_of_free_pages_short_in_ci() {
+    let mut member = Member::new(SCHEMA);
+    (0..120).for_each(|_| write(&mut member.db, &insert()));
+    for part in 1..=20 {
+        write(
+            &mut member.db,
+            &format!("DELETE FROM t WHERE id <= {part} * 5 * 256"),
+        );
+        let free: u64 = member
+            .query("PRAGMA freelist_count")
+            .unwrap()
+            .parse()
+            .unwrap();
+        assert!(free * 4096 < 40 * MIB, "{free} pages after part {part}");
+    }
+    let rest = "SELECT count(*), (SELECT * FROM pragma_quick_check) FROM t";
+    assert_eq!(member.query(rest).unwrap(), "5120|ok");
 }

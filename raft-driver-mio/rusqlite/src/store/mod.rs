@@ -265,12 +265,13 @@ impl<S: Session> Database for Store<S> {
         let pages = self.commit_batch(progress).map_err(|it| self.explain(it))?;
         let (writer, file) = (self.writer.get_mut().unwrap(), &self.file);
         self.batch.clear();
-        self.used = pages.used * file.page_size;
-        file.size.store(pages.all * file.page_size, Relaxed);
+        let (size, used) = (pages.all * file.page_size, pages.used * file.page_size);
+        let unused = file.size.swap(size, Relaxed).saturating_sub(self.used);
+        self.used = used;
         // The batch is committed, so the member must not retry it as it would for a full disk.
         writer.committed().map_err(io::Error::other)?;
-        file.turns
-            .end_batch(Some(file.count_wal(writer.db()).unwrap_or(0)));
+        let wal = file.count_wal(writer.db()).unwrap_or(0);
+        (file.turns).end_batch(Some(wal), schedule::debt(unused, size - used));
         Ok(())
     }
 
@@ -279,7 +280,7 @@ impl<S: Session> Database for Store<S> {
         let writer = self.begin()?;
         script(writer.db(), "ROLLBACK")?;
         writer.rolled_back(true).map_err(failure)?;
-        self.file.turns.end_batch(None);
+        self.file.turns.end_batch(None, 0);
         Ok(())
     }
 

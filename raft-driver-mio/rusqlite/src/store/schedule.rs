@@ -5,7 +5,7 @@
 //! one, by holding writes and new queries back. It must not do that again and again for a read that outlasts the wait. A series
 //! of such reads leaves a moment between two of them, so the caller of a long read waits for the checkpoint instead of everybody else.
 
-use std::time::Duration;
+use std::{ops::Range, time::Duration};
 
 /// The size of the WAL at which writes wait for the running queries. It is at most a quarter of the space that the WAL could take.
 const MAX_LIMIT: u64 = 64 << 20;
@@ -19,8 +19,19 @@ pub(crate) const MAX_WAIT: Duration = Duration::from_secs(2);
 const BRIEF_WAIT: Duration = Duration::from_millis(100);
 /// After a full wait has failed, and after each further long read. Otherwise a series of long reads would stall the writes again and again.
 const PAUSE: Duration = Duration::from_secs(10);
+/// SQLite searches the list of free pages for each page that it returns. So while that list has such a size, a deletion waits until as much
+/// has been returned as it has freed. With a longer list, which only one large statement can leave, that would take too long.
+const SHORT_LIST: Range<u64> = 16 << 20..128 << 20;
 /// For how long the WAL may exceed its limit without a warning.
 const WARNING_DELAY: Duration = Duration::from_secs(10);
+
+/// How much must be returned before later writes, after a commit has changed the size of the free pages. A single deletion owes nothing.
+pub(crate) fn debt(before: u64, after: u64) -> u64 {
+    match SHORT_LIST.contains(&before) && SHORT_LIST.contains(&after) {
+        true => after.saturating_sub(before),
+        false => 0,
+    }
+}
 
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct Sizes {
@@ -31,6 +42,8 @@ pub(crate) struct Sizes {
     pub(crate) database: u64,
     pub(crate) unused: u64,
     pub(crate) file: u64,
+    /// The [`debt`] of the commits since the previous round.
+    pub(crate) debt: u64,
     /// The free space of the disk.
     pub(crate) free: u64,
     /// Whether a write has just found no space. `free` does not show a quota.
@@ -220,13 +233,28 @@ impl Schedule {
         })
     }
 
+    /// The [`debt`] at which writes wait for a round. The pages that this moves add to the WAL, so beside a long read it needs a disk that
+    /// is known to have ample space. Without that, the list could become long during a single comparison.
+    pub(crate) fn max_debt(&self, sizes: &Sizes) -> Option<u64> {
+        let is_ample = sizes.wal < sizes.free / 4 && sizes.free < u64::MAX && !sizes.has_overflowed;
+        (is_ample || self.can_start_over(sizes)).then(|| sizes.step())
+    }
+
+    fn can_start_over(&self, sizes: &Sizes) -> bool {
+        sizes.wal < sizes.limit() && !self.has_long_read()
+    }
+
     /// How much to take off the end of the database. That passes through the WAL, so it waits while the WAL cannot start over. But a
     /// smaller database may be just what lets the checkpoint fit.
     pub(crate) fn vacuum(&self, sizes: &Sizes) -> Option<u64> {
         let helps = match sizes.checkpoint_fits() {
-            true => sizes.wal < sizes.limit() && !self.has_long_read(),
+            true => {
+                self.can_start_over(sizes)
+                    || self.max_debt(sizes).is_some_and(|it| sizes.debt >= it)
+            }
             false => sizes.free >= MIN_LIMIT,
         };
-        (helps && sizes.unused >= sizes.step()).then(|| sizes.step().min(sizes.free / 4))
+        let bytes = sizes.debt.clamp(sizes.step(), sizes.limit());
+        (helps && sizes.unused >= sizes.step()).then(|| bytes.min(sizes.free / 4))
     }
 }

@@ -23,6 +23,9 @@ struct State {
     limit: Option<u64>,
     committed_at: Option<Instant>,
     has_overflowed: bool,
+    /// The [debt](super::schedule::debt) since the latest round, and the one at which the writer waits for the next.
+    debt: u64,
+    max_debt: Option<u64>,
     /// The long reads that the next round learns of, and whether the current round has learned of any.
     long_reads: Vec<LongRead<Instant>>,
     follows_long_read: bool,
@@ -42,6 +45,7 @@ enum Request {
 pub(super) struct Round {
     pub(super) committed_at: Option<Instant>,
     pub(super) has_overflowed: bool,
+    pub(super) debt: u64,
     pub(super) long_reads: Vec<LongRead<Instant>>,
 }
 
@@ -64,12 +68,14 @@ impl Turns {
     }
 
     /// `wal` is the size of the WAL after a commit, and `None` after a rollback.
-    pub(super) fn end_batch(&self, wal: Option<u64>) {
+    pub(super) fn end_batch(&self, wal: Option<u64>, debt: u64) {
         let mut state = self.state();
         state.is_batch_open = false;
         if let Some(wal) = wal {
             state.committed_at = Some(Instant::now());
-            if state.limit.is_some_and(|it| wal >= it) {
+            state.debt = state.max_debt.map_or(0, |_| state.debt + debt);
+            let is_in_debt = state.max_debt.is_some_and(|it| state.debt >= it);
+            if is_in_debt || state.limit.is_some_and(|it| wal >= it) {
                 state.request = Request::Overdue;
             } else if state.early_at.take_if(|it| wal >= *it).is_some() {
                 state.request = state.request.max(Request::Early);
@@ -130,6 +136,7 @@ impl Turns {
         (!state.is_closed).then(|| Round {
             long_reads: mem::take(&mut state.long_reads),
             committed_at: state.committed_at,
+            debt: mem::take(&mut state.debt),
             has_overflowed: mem::take(&mut state.has_overflowed),
         })
     }
@@ -143,10 +150,10 @@ impl Turns {
     }
 
     /// The next round begins at half of the limit, so that most of the WAL is moved while the writes continue.
-    pub(super) fn end_round(&self, wal: u64, limit: Option<u64>) {
+    pub(super) fn end_round(&self, wal: u64, limit: Option<u64>, max_debt: Option<u64>) {
         self.change(|it| {
             (it.is_writer_paused, it.follows_long_read) = (false, false);
-            it.limit = limit;
+            (it.limit, it.max_debt) = (limit, max_debt);
             it.early_at = limit.map(|it| it / 2).filter(|it| *it > wal);
         });
     }
