@@ -364,3 +364,14 @@ fn only_a_check_that_began_after_a_finding_clears_it() {
     db.fingerprint().unwrap();
     until(|| !mark.exists());
 }
+
+#[test]
+fn a_check_that_a_stop_interrupts_clears_no_finding() {
+    let dir = tempfile::tempdir().unwrap();
+    let (db, mark) = with_finding(dir.path());
+    drop(db);
+    for _ in 0..5 {
+        drop(Sqlite::<App>::open(dir.path()).unwrap());
+        assert!(mark.exists());
+    }
+}

@@ -284,3 +284,32 @@ fn deleting_in_parts_keeps_the_list_of_free_pages_short_in_ci() {
     let rest = "SELECT count(*), (SELECT * FROM pragma_quick_check) FROM t";
     assert_eq!(member.query(rest).unwrap(), "5120|ok");
 }
+
+/// The upkeep cuts the WAL to its committed part, and a batch that it has to wait for adds to that part.
+#[test]
+#[ignore = "slow: .ci/run runs it"]
+fn making_space_for_a_checkpoint_keeps_the_open_batch_in_ci() {
+    let Some(root) = enter_container() else {
+        return;
+    };
+    let open = || Sqlite::<App>::for_test(root.join("2/db"), &[SCHEMA]).unwrap();
+    let blob = |bytes: u64| format!("INSERT INTO t(body) VALUES(zeroblob({bytes}))");
+    let mut db = open();
+    // This keeps the first row in the WAL, so that a checkpoint needs space for it.
+    let long_read = db.reader().unwrap();
+    write(&mut db, &blob(MIB / 2));
+    db.apply(statements(&[blob(20 * MIB)]), &at(2))
+        .unwrap()
+        .unwrap();
+    db.rollback().unwrap();
+    db.apply(statements(&[blob(1)]), &at(2)).unwrap().unwrap();
+    fill(&root.join("2/filler"));
+    // Nothing shows that a round of the upkeep, which comes each second, is waiting for this batch.
+    thread::sleep(Duration::from_secs(3));
+    db.commit(&BTreeMap::new()).unwrap();
+    until(|| size(&root, "-wal") < 20);
+    fs::remove_file(root.join("2/filler")).unwrap();
+    drop((long_read, db));
+    let count = open().read(|it| rows(it, "SELECT count(*) FROM t"));
+    assert_eq!(count.unwrap(), "2");
+}
