@@ -91,6 +91,31 @@ fn an_intact_disk_is_not_removed_for_one_that_cannot_hold_the_state() {
 }
 
 #[test]
+fn a_replacement_is_reported_as_too_small_only_once_it_has_measured_its_disk() {
+    let has_warned = |hosts: &Hosts| {
+        let (names, bits) = member(hosts, A).markers();
+        let bit = names.iter().position(|it| *it == "ReplacementTooSmall");
+        bits >> bit.unwrap() & 1 == 1
+    };
+    for is_full in [false, true] {
+        let mut hosts = with_state();
+        wipe(&mut hosts, C, Start::Auto);
+        hosts.set_stalled(C, Lane::Transfer, true);
+        pass(&mut hosts, 30);
+        assert!(!has_warned(&hosts) && !is_ready(&hosts, C));
+        if is_full {
+            hosts.disk(C).set_capacity(0);
+        }
+        hosts.set_stalled(C, Lane::Transfer, false);
+        pass(&mut hosts, 30);
+        assert_eq!(
+            (has_warned(&hosts), is_ready(&hosts, C)),
+            (is_full, !is_full)
+        );
+    }
+}
+
+#[test]
 fn a_small_replacement_is_admitted_when_it_has_grown_or_the_state_has_shrunk() {
     for grows in [true, false] {
         let mut hosts = with_state();

@@ -9,7 +9,7 @@ use crate::member::times;
 
 #[derive(Default)]
 pub(crate) struct Capacity {
-    /// Zero until it is measured.
+    /// Zero only until it is measured, so that the leader can tell a full disk from an unknown one.
     bytes: u64,
     /// What the data directory alone could hold.
     directory: u64,
@@ -47,7 +47,7 @@ impl Capacity {
             .directory
             .saturating_sub(cx.settings.limits.reserve().whole());
         let both = self.directory.saturating_add(export);
-        self.bytes = free.map_or(self.directory, |free| free.min(both));
+        self.bytes = free.map_or(self.directory, |free| free.min(both)).max(1);
         self.next_measurement = cx.now + times::HOUSEKEEPING;
     }
 }

@@ -37,7 +37,7 @@ pub(crate) struct RejoinRequest {
     pub(crate) disk: DiskId,
     /// Whether it may replace another disk. If not, it only fills a node id that an operator has added.
     pub(crate) heals: bool,
-    /// The bytes that it could hold. `None` from 0.1.1, which is trusted to have enough.
+    /// The bytes that it could hold, or zero until it has measured them. `None` from 0.1.1, which is trusted to have enough.
     pub(crate) capacity: Option<u64>,
 }
 
@@ -238,7 +238,8 @@ impl Healer {
             return true;
         };
         let fits = compaction.fits_into(cx, capacity);
-        if fits == Some(false) && self.too_small.insert(id, request.disk) != Some(request.disk) {
+        let is_too_small = fits == Some(false) && capacity > 0;
+        if is_too_small && self.too_small.insert(id, request.disk) != Some(request.disk) {
             cx.mark(Marker::ReplacementTooSmall);
             let remedy = "mount the volume of that node, or give it free space for the state twice";
             warn!(
