@@ -1,11 +1,32 @@
-//! Expands `~` and `$NAME` in paths, because no shell does so in a configuration file or in `--state-dir=~/raft`.
+//! Expands `~` and `$NAME` in paths, because no shell does so in a configuration file or in `--state-dir=~/raft`. For the same
+//! reason, a path may still have its quotes or a comment, with which a node would store its data in an unintended directory.
 
 use std::ffi::OsString;
 use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
 
 pub fn expand(path: &Path) -> Result<PathBuf, String> {
-    expand_with(path, &variable)
+    expand_with(path, &variable).and_then(refuse_stray_text)
+}
+
+/// Accepts whatever exists, because it may hold a node's state.
+fn refuse_stray_text(path: PathBuf) -> Result<PathBuf, String> {
+    let is_hidden = |error: std::io::Error| error.kind() == ErrorKind::PermissionDenied;
+    let exists = |it: &&Path| it.symlink_metadata().map_or_else(is_hidden, |_| true);
+    let existing = path.ancestors().find(exists).unwrap_or(Path::new(""));
+    let text = path.to_string_lossy();
+    let new = &text[existing.to_string_lossy().len()..];
+    let is_at_an_end = |test: fn(char) -> bool| text.starts_with(test) || text.ends_with(test);
+    let problem = match new {
+        "" => return Ok(path),
+        _ if [" #", "\t#", "# "].iter().any(|it| new.contains(it)) => "ends in a comment",
+        _ if is_at_an_end(|it| it == '"' || it == '\'') => "begins or ends with a quote",
+        _ if is_at_an_end(char::is_whitespace) => "begins or ends with white space",
+        _ => return Ok(path),
+    };
+    Err(format!(
+        "the path {problem}, which would become part of its name: remove that from `{text}`"
+    ))
 }
 
 /// Treats an empty variable as unset, so that `$NAME/raft` does not become `/raft`.
@@ -109,6 +130,44 @@ mod tests {
             "a/~/b", "~old", "old~", "cost$5", "a$b", "a$$", "${", "./é//x",
         ] {
             assert_eq!(expanded(text), Ok(text.into()));
+        }
+    }
+
+    #[test]
+    fn quotes_white_space_and_comments_are_refused() {
+        for (text, problem) in [
+            ("\"/none\"", "quote"),
+            ("'none'\r", "quote"),
+            ("\"/none\"/raft", "quote"),
+            ("/none\"", "quote"),
+            (" /none", "white space"),
+            ("/none\t", "white space"),
+            ("/none \r", "white space"),
+            ("/none # the volume", "comment"),
+            ("/none\t#was /old", "comment"),
+            ("\"/none\" # the volume", "comment"),
+        ] {
+            let error = expand(text.as_ref()).expect_err(text);
+            assert!(error.contains(problem), "{error}");
+        }
+        for text in ["/none/it's here", "/none/a#1", "/none/\"a\"/b", "none\r"] {
+            assert_eq!(expand(text.as_ref()), Ok(text.trim_end().into()));
+        }
+    }
+
+    #[test]
+    #[cfg(unix)]
+    fn an_existing_path_may_have_any_name() {
+        let root = tempfile::tempdir().unwrap();
+        for (existing, rest) in [("a\"", ""), ("b ", "\r"), ("c # d", ""), ("e #2", "/new")] {
+            let dir = root.path().join(existing);
+            let text = format!("{}{rest}", dir.display());
+            expand(text.as_ref()).unwrap_err();
+            std::fs::create_dir(dir).unwrap();
+            assert_eq!(
+                expand(text.as_ref()),
+                Ok(text.trim_end_matches('\r').into())
+            );
         }
     }
 

@@ -67,6 +67,29 @@ fn values_mean_the_same_as_flags_variables_and_keys() {
 }
 
 #[test]
+fn a_path_in_quotes_is_refused_as_a_flag_a_variable_and_a_key() {
+    let check = || raft(["check-config", "--id=1", "--listen=127.0.0.1:1", "--alone"]);
+    for name in ["state-dir", "trace", "key-file"] {
+        let (mut flag, mut variable, mut key) = (check(), check(), check());
+        flag.arg(format!("--{name}=\"/none\""));
+        variable.env(
+            format!("RAFT_{}", name.replace('-', "_").to_uppercase()),
+            "\"/none\"",
+        );
+        key.arg("--config=/dev/stdin")
+            .stdin(pipe(&format!("{name} = '\"/none\"'")));
+        for mut command in [flag, variable, key] {
+            command.args((name != "state-dir").then_some("--state-dir=none"));
+            let (code, _, error) = said(&mut command);
+            assert!(
+                code != Some(0) && error.contains(name) && error.contains("a quote"),
+                "{command:?}: {error}"
+            );
+        }
+    }
+}
+
+#[test]
 fn a_switch_is_set_by_the_usual_words() {
     for (value, status) in [
         ("1", 0),
