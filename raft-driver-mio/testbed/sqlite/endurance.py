@@ -1,9 +1,9 @@
 #!/usr/bin/env python3
 """Usage: [SERVICE=PROGRAM] endurance.py [MINUTES]
 
-Three members of raft-rusqlite serve a shop on small disks, for 20 minutes by default, with overlapping and cancelled queries and failing
-writes. Each of 20 rounds adds a migration, a large deletion, a fault and a backup. No acknowledged row may be lost, the members must stay
-equal, and their use of disk, memory, threads and descriptors must level off. A run of less than ten minutes only prints that use.
+Three members of raft-rusqlite serve a shop on small disks, for 20 minutes by default, with long, overlapping and cancelled queries and
+failing writes. Each of 20 rounds adds a migration, a large deletion, a fault and a backup. No acknowledged row may be lost, the members
+must stay equal, and their use of disk, memory, threads and descriptors must level off. A run of less than ten minutes only prints that use.
 
 SERVICE names a build of service.rs. Otherwise this tree is built. Exit status 77: namespaces are not available.
 """
@@ -11,6 +11,7 @@ SERVICE names a build of service.rs. Otherwise this tree is built. Exit status 7
 import os
 import re
 import shutil
+import struct
 import subprocess
 import sys
 import time
@@ -24,14 +25,14 @@ from tempfile import TemporaryDirectory
 sys.dont_write_bytecode = True
 
 from service import NODES, Service, build
-from shop import SERIES, Shop
+from shop import SERIES, Client, Shop
 
 # isort: split
 from harness.members import require
 
 MIB = 1 << 20
 DISK = 256 * MIB
-# The documented bound is 65 MiB and one batch. On a busy machine, some reads take longer than the second for which it holds.
+# The documented bound is 65 MiB and one batch, plus what is written during a long read.
 MAX_WAL = 96 * MIB
 ROUNDS = 20
 # A restart would hide a leak, so these members run from the third round to the end.
@@ -39,9 +40,16 @@ LASTING = (1, 2)
 # Both periods have the same faults and migrations, and begin when the caches are full.
 EARLY, LATE = range(9, 15), range(15, 21)
 # How much a level may rise between them. One thread or descriptor for each round would be six.
-GROWTH = {"MiB of disk without the WAL": 5, "MiB of memory": 6, "threads": 2, "descriptors": 4}
+GROWTH = {"MiB of disk without the WAL and free pages": 5, "MiB of memory": 6, "threads": 2, "descriptors": 4}
 SHORTEST_JUDGED_MINUTES = 10
 INSIDE = "ENDURANCE_INSIDE"
+
+
+def unused_bytes(database: Path) -> int:
+    """Long reads postpone the return of free pages. The header of the file has the number of all pages, and that of the free ones."""
+    with database.open("rb") as file:
+        pages, free = struct.unpack(">28xI4xI", file.read(40).ljust(40, b"\0"))
+    return max(0, database.stat().st_size - int(pages - free) * 4096)
 
 
 class Usage:
@@ -57,13 +65,13 @@ class Usage:
             require(wal <= MAX_WAL, f"the WAL of member {node} has {wal // MIB} MiB")
             self.peak_wal = max(self.peak_wal, wal)
             # Unlike a sum of files, this includes those that are deleted but still open.
-            disk = shutil.disk_usage(state).used - wal
+            disk = shutil.disk_usage(state).used - wal - sum(map(unused_bytes, state.glob("db/*.sqlite")))
             status = dict(re.findall(r"(\w+):\s+(\d+)", (process / "status").read_text()))
             sample = [disk / MIB, int(status["RssAnon"]) / 1024, int(status["Threads"]), len(os.listdir(process / "fd"))]
             self.samples[node, self.round].append(sample)
 
     def levels(self, node: int, *rounds: int) -> list[float]:
-        """The lower quartiles. A median would jump, because deleted rows keep their space until the next complete checkpoint."""
+        """The lower quartiles. A median would jump with the uploads and the backups."""
         samples = [it for number in rounds for it in self.samples[node, number]]
         return [round(sorted(column)[len(column) // 4], 1) for column in zip(*samples, strict=True)]
 
@@ -115,8 +123,9 @@ def inject_fault(cluster: Service, number: int) -> str:
 
 def endure(cluster: Service, minutes: float) -> None:
     shop, usage = Shop(cluster), Usage(cluster)
-    # With three reports, each member is always running one.
-    with shop.serving(*[(shop.report, 0.02)] * 3, (partial(cancel, cluster), 3), (usage.sample, 1)):
+    # With three reports, each member is always running one. A fourth outlasts every wait of a checkpoint, and is repeated at once.
+    reports: list[Client] = [*[(shop.report, 0.02)] * 3, (partial(shop.report, seconds=5), 0.002)]
+    with shop.serving(*reports, (partial(cancel, cluster), 3), (usage.sample, 1)):
         for number in range(1, ROUNDS + 1):
             usage.round, node, end = number, NODES[number % 3], time.monotonic() + minutes * 60 / ROUNDS
             shop.migrate(node)

@@ -108,9 +108,9 @@ class Shop:
         [[email, _]] = self.cluster.ask_once(node, query=[sql, [customer]])
         require(email == f"{customer}@example.com", f"customer {customer} has the address {email}")
 
-    def report(self, node: int) -> None:
+    def report(self, node: int, seconds: float | None = None) -> None:
         least = len(self.acknowledged)
-        first, last = self.cluster.ask_once(node, hold=[TOTALS, random.uniform(0.1, 1)])
+        first, last = self.cluster.ask_once(node, hold=[TOTALS, seconds or random.uniform(0.1, 1)])
         require(first == last and first[0] == first[1] >= least, f"after {least} orders, member {node} reads {first} and then {last}")
 
     def migrate(self, node: int) -> None:
