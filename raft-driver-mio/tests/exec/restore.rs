@@ -1,5 +1,8 @@
 //! No program runs while a backup is restored.
 
+use raft_driver_mio::control::Request;
+
+use super::members::runs;
 use crate::common::hosts::{Hosts, Node, leader, raft, said, take_leader};
 use crate::common::redis::Client;
 use crate::common::wait_until;
@@ -143,4 +146,28 @@ fn a_restore_needs_no_lease() {
     assert_eq!(code, Some(0), "{error}");
     assert_eq!(hosts.ask(1, &["resume"]).0, Some(0));
     wait_for_line(&hosts, "found 50000");
+}
+
+/// The program ignores the stop signal, and its lease outlasts the next leader's attempt to reach its node.
+#[test]
+#[ignore = "slow: .ci/run runs it"]
+fn a_restore_waits_until_the_program_of_a_leader_that_is_cut_off_is_dead_in_ci() {
+    let hosts = Hosts::steady(3);
+    let program = "trap '' TERM; echo $$ >> $TEST_LEDGER; while :; do sleep 0.2; done";
+    let mut nodes = Vec::from_iter((1..=3).map(|id| {
+        let store = format!("--kv={}", hosts.address(id));
+        let options = ["--grace=15s", "--kill-delay=17s", &store];
+        hosts.start_program(id, &options, &["sh", "-c", program])
+    }));
+    let instance = hosts.pids("ledger", 1)[0];
+    leader(&nodes);
+    let (former, _) = take_leader(&mut nodes);
+    former.ask(&Request::Isolate { on: true });
+    wait_until("another node leads", || {
+        let mut all = nodes.iter().filter_map(Node::status);
+        all.any(|it| it.leader == Some(it.node_id))
+    });
+    let (code, _, error) = run(&hosts, nodes[0].id, &["restore", &backup(&hosts, 1)]);
+    assert_eq!(code, Some(0), "{error}");
+    assert!(!runs(instance));
 }

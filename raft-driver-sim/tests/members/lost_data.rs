@@ -228,6 +228,29 @@ fn replay(files: SimDir) -> String {
 }
 
 #[test]
+fn a_stop_before_the_replay_has_ended_hides_no_loss() {
+    let mut site = Site::after(Release::Original, 1);
+    site.0.admin(C, Admin::ShutDown(Work::Ended));
+    site.0.run_for(TIMEOUT).unwrap();
+    RELEASE.set(Release::EditedApply);
+    // This run stops before it has reached the state that the original release has recorded.
+    site.0.start(C);
+    site.0.set_stalled(C, Lane::Apply, true);
+    site.0.run_for(T).unwrap();
+    site.0.admin(C, Admin::ShutDown(Work::Ended));
+    site.0.run_for(T).unwrap();
+    site.0.set_stalled(C, Lane::Apply, false);
+    assert!(
+        site.0
+            .run_until(TIMEOUT, |it| it.view(C).is_none())
+            .unwrap()
+    );
+    site.0.start(C);
+    site.0.read(C, TIMEOUT).unwrap();
+    assert_eq!(site.reports(), [false, false, true]);
+}
+
+#[test]
 fn a_loss_is_reported_at_every_start_until_a_rollback() {
     for release in [Release::RenamedField, Release::EditedApply] {
         let mut site = Site::after(release, 1);
