@@ -21,8 +21,8 @@ def require(condition: bool, failure: str) -> None:
         raise SystemExit(f"FAILED: {failure}")
 
 
-def wait_until(goal: str, condition: Callable[[], bool]) -> None:
-    deadline = time.monotonic() + PATIENCE
+def wait_until(goal: str, condition: Callable[[], bool], patience: float = PATIENCE) -> None:
+    deadline = time.monotonic() + patience
     while not condition():
         require(time.monotonic() < deadline, f"never: {goal}")
         time.sleep(0.02)

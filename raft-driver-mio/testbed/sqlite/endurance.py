@@ -28,7 +28,7 @@ from service import NODES, Service, build
 from shop import SERIES, Client, Shop
 
 # isort: split
-from harness.members import require
+from harness.members import require, wait_until
 
 MIB = 1 << 20
 DISK = 256 * MIB
@@ -42,6 +42,8 @@ EARLY, LATE = range(9, 15), range(15, 21)
 # How much a level may rise between them. One thread or descriptor for each round would be six.
 GROWTH = {"MiB of disk without the WAL and free pages": 5, "MiB of memory": 6, "threads": 2, "descriptors": 4}
 SHORTEST_JUDGED_MINUTES = 10
+# A leader waits twice as long each time that it heals the same member, which reaches 160 s at the sixth time.
+HEALING_PATIENCE = 300
 INSIDE = "ENDURANCE_INSIDE"
 
 
@@ -116,6 +118,7 @@ def inject_fault(cluster: Service, number: int) -> str:
     cluster.lead(NODES[number // 2 % 3])
     if number % 2:
         cluster.wipe(3)
+        wait_until("member 3 has healed", lambda: cluster.ask(3, status=None)["ready"], HEALING_PATIENCE)
         return "member 3 is wiped"
     cluster.crash(3)
     return "member 3 is killed"
