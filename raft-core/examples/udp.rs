@@ -2,11 +2,12 @@
 //!
 //! Run `cargo run --example udp -- 1` in one terminal, and the same with 2 and 3 in two others. Kill the leader, and the others elect a
 //! new one. Start it again, and it follows. Node N listens on port 7440 + N of 127.0.0.1, and keeps its state in the directory `udp-PORT`.
-//! A second argument replaces 7440.
+//! To use other ports, pass another base than 7440 as a second argument.
 //!
 //! A real driver adds:
 //!
-//! - **Authentication.** This one trusts the source address of a datagram, so anyone who can forge it can vote. Keep it on loopback.
+//! - **Authentication.** This one trusts the source address of a datagram, so anyone who can forge it can vote, and even random
+//!   bytes from a peer's port may pass for a message. Keep it on loopback.
 //! - **An explicit first start.** This one takes a missing directory for a first start. But a node that has lost its directory has
 //!   forgotten its vote, and could vote twice in a term. So delete the directories only all together, while all nodes are stopped.
 //! - **A `Lease`**, if the leader does any work, because a partitioned leader learns late that it was replaced.
@@ -77,6 +78,7 @@ fn run() -> Result<(), Box<dyn Error>> {
                 Action::Leadership(Leadership::Gained { term, .. }) => {
                     println!("node {id} leads in term {term}");
                 }
+                Action::Leadership(Leadership::Lost { .. }) => println!("node {id} steps down"),
                 Action::Report(Report::Transition {
                     reason: TransitionReason::Heartbeat,
                     leader: Some(leader),
@@ -136,7 +138,9 @@ fn load(dir: &Path) -> Result<HardState, Box<dyn Error>> {
             let file = fs::read(dir.join("state"));
             let file = file.map_err(|it| format!("its state is unreadable: {it}. {remedy}"))?;
             match file.split_last_chunk() {
-                Some((bytes, sum)) if *sum == checksum(bytes) => postcard::from_bytes(bytes)?,
+                Some((bytes @ [_, ..], sum)) if *sum == checksum(bytes) => {
+                    postcard::from_bytes(bytes)?
+                }
                 _ => return Err(format!("its state is damaged. {remedy}").into()),
             }
         }

@@ -135,6 +135,10 @@ impl Cluster {
         let (id, leader, term) = match Vec::from_iter(line.split(' '))[..] {
             ["node", id, "leads", "in", "term", term] => (id, id, term),
             ["node", id, "follows", "node", leader, "in", "term", term] => (id, leader, term),
+            ["node", id, "steps", "down"] => {
+                self.views.remove(&id.parse().unwrap());
+                return;
+            }
             _ => panic!("unexpected output: {line}"),
         };
         let (term, leader) = (term.parse().unwrap(), leader.parse().unwrap());
@@ -205,6 +209,18 @@ fn a_killed_leader_is_replaced_and_restarts_as_a_follower() {
 }
 
 #[test]
+fn a_leader_without_a_majority_says_that_it_steps_down() {
+    let mut cluster = Cluster::new();
+    for id in 1..=2 {
+        cluster.start(id).unwrap();
+    }
+    let (_, leader) = cluster.wait_for(Cluster::agreement);
+    cluster.kill(3 - leader);
+    // If it was replaced just before the kill, it follows a dead node instead.
+    cluster.wait_for(|it| (it.views.get(&leader).is_none_or(|it| it.1 != leader)).then_some(()));
+}
+
+#[test]
 fn bad_datagrams_are_dropped() {
     let mut cluster = Cluster::new();
     // The test plays node 2, and a stranger.
@@ -235,7 +251,7 @@ fn a_damaged_or_missing_state_is_not_a_first_start() {
     let file = cluster.folder.join(format!("udp-{port}/state"));
     let mut other_term = fs::read(&file).unwrap();
     other_term[0] ^= 1;
-    for bytes in [other_term, Vec::new()] {
+    for bytes in [other_term, Vec::new(), vec![0; 4]] {
         fs::write(&file, bytes).unwrap();
         let error = cluster.start(1).unwrap_err();
         assert!(error.contains("its state is damaged"), "{error}");
