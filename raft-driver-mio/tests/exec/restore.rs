@@ -152,7 +152,7 @@ fn a_restore_needs_no_lease() {
 #[test]
 #[ignore = "slow: .ci/run runs it"]
 fn a_restore_waits_until_the_program_of_a_leader_that_is_cut_off_is_dead_in_ci() {
-    let hosts = Hosts::steady(3);
+    let hosts = Hosts::new(3);
     let program = "trap '' TERM; echo $$ >> $TEST_LEDGER; while :; do sleep 0.2; done";
     let mut nodes = Vec::from_iter((1..=3).map(|id| {
         let store = format!("--kv={}", hosts.address(id));
