@@ -40,7 +40,8 @@ impl StateMachine for FirstStore {
 }
 
 #[test]
-fn the_store_can_be_upgraded_from_version_1_and_go_back() {
+#[ignore = "slow: .ci/run runs it"]
+fn the_store_can_be_upgraded_from_version_1_and_go_back_in_ci() {
     let command = |random: &mut Random| {
         let (key, value) = (random.below(4), random.below(100));
         let line = match random.below(5) {

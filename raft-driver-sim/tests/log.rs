@@ -46,7 +46,8 @@ fn every_node_applies_every_command() {
 }
 
 #[test]
-fn logs_survive_crashes_loss_and_slow_disks() {
+#[ignore = "slow: .ci/run runs it"]
+fn logs_survive_crashes_loss_and_slow_disks_in_ci() {
     for seed in 0..20 {
         let conditions = Conditions::default()
             .with_loss(Chance::percent(5))

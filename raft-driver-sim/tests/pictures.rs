@@ -298,7 +298,8 @@ fn a_trace_file_keeps_a_learned_fact() {
 }
 
 #[test]
-fn a_timeline_has_the_log_of_each_node() {
+#[ignore = "slow: .ci/run runs it"]
+fn a_timeline_has_the_log_of_each_node_in_ci() {
     let mut cuts = 0;
     let mut marks = 0;
     for seed in 0..4 {

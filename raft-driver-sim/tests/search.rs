@@ -54,7 +54,8 @@ fn a_database_is_exported_again_after_a_quota_was_raised() {
 }
 
 #[test]
-fn two_faults_are_tried_in_every_combination() {
+#[ignore = "slow: .ci/run runs it"]
+fn two_faults_are_tried_in_every_combination_in_ci() {
     // Only the first point: four power cuts, and the six pairs of them.
     let search = Search::new("stop").unwrap().only(&["power-cut"]).unwrap();
     let coverage = search.stride(usize::MAX).faults(2).run().unwrap();

@@ -111,7 +111,8 @@ impl Clocked {
 }
 
 #[test]
-fn a_transfer_loses_at_most_half_a_second_even_if_heartbeats_are_rare() {
+#[ignore = "slow: .ci/run runs it"]
+fn a_transfer_loses_at_most_half_a_second_even_if_heartbeats_are_rare_in_ci() {
     for heartbeat in [T / 5, 3 * SECOND] {
         let mut setup = Setup::default();
         (
@@ -138,7 +139,8 @@ fn a_transfer_loses_at_most_half_a_second_even_if_heartbeats_are_rare() {
 }
 
 #[test]
-fn a_follower_that_was_cut_off_learns_the_time_from_its_voters() {
+#[ignore = "slow: .ci/run runs it"]
+fn a_follower_that_was_cut_off_learns_the_time_from_its_voters_in_ci() {
     let mut clocked = Clocked::new(&Setup::default(), None);
     clocked.run(10 * T);
     let leader = clocked.leader();
@@ -165,7 +167,8 @@ fn the_time_stops_without_a_leader() {
 
 /// The other two nodes forget a minute, and then commit a command. Continuing from the third one's time would end its timer early.
 #[test]
-fn a_time_from_before_the_last_command_is_ignored_although_it_is_later() {
+#[ignore = "slow: .ci/run runs it"]
+fn a_time_from_before_the_last_command_is_ignored_although_it_is_later_in_ci() {
     let mut clocked = Clocked::new(&Setup::default(), None);
     clocked.run(MINUTE);
     let leader = clocked.leader();
@@ -194,7 +197,8 @@ fn until(cluster: &mut Cluster<'_, Timer>, holds: impl Fn(&Cluster<'_, Timer>) -
 /// A leader that has forgotten a minute stores a request alone. The next one remembers it, and crashes before its first commit. If
 /// the first one returned and continued from that time, a lock in its request would expire at once.
 #[test]
-fn a_leader_without_a_commit_does_not_spread_its_time() {
+#[ignore = "slow: .ci/run runs it"]
+fn a_leader_without_a_commit_does_not_spread_its_time_in_ci() {
     let leads = |it: &Cluster<'_, Timer>, node| it.view(node).unwrap().tenure.is_some();
     let mut clocked = Clocked::new(&Setup::default(), None);
     clocked.run(MINUTE);

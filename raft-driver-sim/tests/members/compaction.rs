@@ -49,7 +49,8 @@ fn the_files_are_deleted_before_the_reply_and_nothing_is_lost() {
 }
 
 #[test]
-fn a_failed_snapshot_is_reported_and_a_later_request_succeeds() {
+#[ignore = "slow: .ci/run runs it"]
+fn a_failed_snapshot_is_reported_and_a_later_request_succeeds_in_ci() {
     let (mut cluster, node) = (bootstrap(&Setup::default()), VOTERS[0]);
     // The state is larger than the files that a member deletes when its disk is full.
     for key in 0..2 {

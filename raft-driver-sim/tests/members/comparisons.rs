@@ -205,7 +205,8 @@ fn a_difference_that_arises_later_is_found_within_an_hour_in_ci() {
 }
 
 #[test]
-fn only_an_equal_comparison_with_the_differing_member_clears_the_report() {
+#[ignore = "slow: .ci/run runs it"]
+fn only_an_equal_comparison_with_the_differing_member_clears_the_report_in_ci() {
     use Compared::{Differs, Equal, Silent};
 
     let mut sums = Sums::new();
@@ -236,7 +237,8 @@ fn only_an_equal_comparison_with_the_differing_member_clears_the_report() {
 }
 
 #[test]
-fn a_late_fingerprint_does_not_count_in_the_next_comparison() {
+#[ignore = "slow: .ci/run runs it"]
+fn a_late_fingerprint_does_not_count_in_the_next_comparison_in_ci() {
     let mut sums = Sums::new();
     for node in VOTERS {
         sums.cluster.settings_mut(node).compare = CompareSchedule::Never;
@@ -257,7 +259,8 @@ fn a_late_fingerprint_does_not_count_in_the_next_comparison() {
 }
 
 #[test]
-fn members_pin_the_same_entry_while_commands_arrive_in_batches() {
+#[ignore = "slow: .ci/run runs it"]
+fn members_pin_the_same_entry_while_commands_arrive_in_batches_in_ci() {
     let mut sums = Sums::new();
     let [leader, slow, asking] = sums.roles();
     sums.cluster.set_job_time(slow, Lane::Log, T / 8..=T / 4);
@@ -350,7 +353,8 @@ fn a_request_survives_its_leader_and_fails_without_one() {
 }
 
 #[test]
-fn the_late_result_of_a_former_leader_counts_unless_there_is_a_later_one() {
+#[ignore = "slow: .ci/run runs it"]
+fn the_late_result_of_a_former_leader_counts_unless_there_is_a_later_one_in_ci() {
     for is_superseded in [false, true] {
         let (mut sums, [follower, leader, _]) = Sums::with_differing_leader();
         // A follower resets its stream to a lost leader if it has forwarded anything to it.
@@ -547,7 +551,8 @@ fn only_each_leader_clones_a_slow_state_unasked_and_only_once_in_ci() {
 }
 
 #[test]
-fn a_slow_state_is_compared_for_a_client_or_an_explicit_schedule() {
+#[ignore = "slow: .ci/run runs it"]
+fn a_slow_state_is_compared_for_a_client_or_an_explicit_schedule_in_ci() {
     let mut sums = Sums::with_slow_clones();
     sums.cluster.run_for(2 * TIMEOUT).unwrap();
     let [_, follower, _] = sums.roles();
@@ -586,7 +591,8 @@ fn every_leader_of_a_rolling_upgrade_chooses_a_hashing_that_all_members_know_in_
 }
 
 #[test]
-fn a_comparison_is_repeated_if_a_leader_change_has_lost_its_result() {
+#[ignore = "slow: .ci/run runs it"]
+fn a_comparison_is_repeated_if_a_leader_change_has_lost_its_result_in_ci() {
     let (mut sums, [differing, leader, other]) = Sums::with_differing_leader();
     sums.cluster.admin(differing, Admin::Transfer(Some(leader)));
     assert_eq!(sums.leader_after(4 * T), Some(leader));

@@ -78,7 +78,8 @@ fn a_deletion_frees_all_disks(cluster: &mut Cluster<'_, Ledger>, node: NodeId) -
 }
 
 #[test]
-fn the_log_does_not_fill_disks_that_hold_the_state() -> Result {
+#[ignore = "slow: .ci/run runs it"]
+fn the_log_does_not_fill_disks_that_hold_the_state_in_ci() -> Result {
     let (mut cluster, leader) = with_small_disks(3)?;
     for number in 0..2 * DISK / VALUE as u64 {
         cluster.call(leader, &Write::put(number % 20, VALUE), WITHIN)??;
@@ -88,8 +89,9 @@ fn the_log_does_not_fill_disks_that_hold_the_state() -> Result {
 }
 
 #[test]
-fn followers_accept_what_a_leader_with_an_equal_disk_of_the_documented_size_has_accepted() -> Result
-{
+#[ignore = "slow: .ci/run runs it"]
+fn followers_accept_what_a_leader_with_an_equal_disk_of_the_documented_size_has_accepted_in_ci()
+-> Result {
     const RESERVE: u64 = 64_000;
     let (keys, value) = (25, RESERVE / 16);
     let mut setup = setup();
@@ -128,7 +130,8 @@ fn members_with_full_disks_restart_serve_reads_and_take_a_deletion() -> Result {
 }
 
 #[test]
-fn a_write_that_fits_on_no_disk_ends_and_holds_up_no_other() -> Result {
+#[ignore = "slow: .ci/run runs it"]
+fn a_write_that_fits_on_no_disk_ends_and_holds_up_no_other_in_ci() -> Result {
     for offset in 0..2 {
         let (mut cluster, leader) = with_small_disks(3)?;
         let (node, oversized) = (NodeId((leader.0 + offset) % 3), Write::pad(DISK as usize));
@@ -407,7 +410,8 @@ fn with_outdated_follower() -> Result<(Cluster<'static, Ledger>, NodeId, NodeId)
 }
 
 #[test]
-fn a_follower_deletes_its_outdated_state_only_for_a_snapshot_that_it_can_keep() -> Result {
+#[ignore = "slow: .ci/run runs it"]
+fn a_follower_deletes_its_outdated_state_only_for_a_snapshot_that_it_can_keep_in_ci() -> Result {
     let (mut cluster, leader, small) = with_outdated_follower()?;
     let outdated = cluster.disk(small).files("snapshots/");
     cluster.call(leader, &Write::put(0, LEFT), WITHIN)??;
@@ -424,8 +428,9 @@ fn a_follower_deletes_its_outdated_state_only_for_a_snapshot_that_it_can_keep() 
 }
 
 #[test]
-fn a_follower_that_has_deleted_its_state_restarts_votes_and_gets_one_from_the_next_leader() -> Result
-{
+#[ignore = "slow: .ci/run runs it"]
+fn a_follower_that_has_deleted_its_state_restarts_votes_and_gets_one_from_the_next_leader_in_ci()
+-> Result {
     for (crash, wait) in [
         (Crash::Kill, 0),
         (Crash::PowerCut, 0),
@@ -506,7 +511,8 @@ fn no_write_waits_until_the_blocks_of_old_segments_are_free() -> Result {
 }
 
 #[test]
-fn a_restarted_leader_does_not_overfill_the_followers_that_it_needs() -> Result {
+#[ignore = "slow: .ci/run runs it"]
+fn a_restarted_leader_does_not_overfill_the_followers_that_it_needs_in_ci() -> Result {
     let (mut cluster, leader) = with_small_disks(2)?;
     assert!(overfill(&mut cluster, leader)?);
     for node in cluster.node_ids().filter(|id| *id != leader) {
@@ -521,7 +527,8 @@ fn a_restarted_leader_does_not_overfill_the_followers_that_it_needs() -> Result 
 }
 
 #[test]
-fn a_removal_does_not_leave_the_commits_to_a_follower_that_turns_out_to_be_full() -> Result {
+#[ignore = "slow: .ci/run runs it"]
+fn a_removal_does_not_leave_the_commits_to_a_follower_that_turns_out_to_be_full_in_ci() -> Result {
     let (mut cluster, leader, small) = after_absence(100 << 10, 200)?;
     let other = NodeId((leader.0 + 2) % 3);
     cluster.set_stalled(small, Lane::Transfer, true);
@@ -748,7 +755,8 @@ fn a_removal_waits_while_a_full_follower_would_be_needed() -> Result {
 }
 
 #[test]
-fn a_former_leader_with_a_long_uncommitted_tail_deletes_its_state_and_catches_up() -> Result {
+#[ignore = "slow: .ci/run runs it"]
+fn a_former_leader_with_a_long_uncommitted_tail_deletes_its_state_and_catches_up_in_ci() -> Result {
     for restarts in [false, true] {
         let (mut cluster, small) = with_small_disks(0)?;
         cluster.call(small, &Write::put(0, LEFT), WITHIN)??;

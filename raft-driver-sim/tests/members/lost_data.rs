@@ -251,7 +251,8 @@ fn a_stop_before_the_replay_has_ended_hides_no_loss() {
 }
 
 #[test]
-fn a_loss_is_reported_at_every_start_until_a_rollback() {
+#[ignore = "slow: .ci/run runs it"]
+fn a_loss_is_reported_at_every_start_until_a_rollback_in_ci() {
     for release in [Release::RenamedField, Release::EditedApply] {
         let mut site = Site::after(release, 1);
         assert!(site.append(1, 0));
@@ -286,7 +287,8 @@ fn the_files_are_kept_once_across_leaders_and_restarts_until_they_are_deleted_in
 }
 
 #[test]
-fn the_files_are_kept_before_a_snapshot_is_installed() {
+#[ignore = "slow: .ci/run runs it"]
+fn the_files_are_kept_before_a_snapshot_is_installed_in_ci() {
     let mut site = Site::after(Release::RenamedField, 1);
     site.0.crash(C, Crash::Kill);
     site.0.run_for(TIMEOUT).unwrap();

@@ -105,8 +105,10 @@ fn replay_to(script: &str, name: &str) {
 }
 
 scripts! {
-    a_follower_whose_disk_a_snapshot_has_filled_asks_for_a_smaller_one: "full-after-snapshot" reaches StuckFollower,
-    an_export_that_a_full_member_asks_for_makes_way_for_a_newer_one: "export-for-a-full-disk" reaches ExportDeleted,
+    #[ignore = "slow: .ci/run runs it"]
+    a_follower_whose_disk_a_snapshot_has_filled_asks_for_a_smaller_one_in_ci: "full-after-snapshot" reaches StuckFollower,
+    #[ignore = "slow: .ci/run runs it"]
+    an_export_that_a_full_member_asks_for_makes_way_for_a_newer_one_in_ci: "export-for-a-full-disk" reaches ExportDeleted,
     a_comparison_during_a_replay_skips_no_entry: "comparison-during-replay" reaches ComparisonSplitsReplay,
     a_rejected_export_of_the_initial_state_is_replaced: "rejected-initial-export" reaches ExportRejected,
     an_export_with_unnoticed_damage_is_replaced_by_that_of_a_follower: "unnoticed-damage" reaches ExportRejected,
@@ -114,7 +116,8 @@ scripts! {
     #[ignore = "slow: .ci/run runs it"]
     deletions_from_a_slow_log_do_not_hold_up_its_writes_in_ci: "deletions-on-slow-disks" reaches SlowSyncTolerated,
     a_transfer_to_an_old_copy_loses_no_write: "transfer-to-old-copy" reaches OldCopyRefused,
-    a_permanent_voter_returns_after_a_recovery_without_it: "recovery-with-a-vacant-id" reaches ExtraNodeReturned,
+    #[ignore = "slow: .ci/run runs it"]
+    a_permanent_voter_returns_after_a_recovery_without_it_in_ci: "recovery-with-a-vacant-id" reaches ExtraNodeReturned,
     a_leader_accepts_only_what_a_smaller_follower_can_store: "unequal-disks" reaches FollowerIsTight,
     #[ignore = "slow: .ci/run runs it"]
     a_replaced_node_notices_that_its_quota_is_gone_in_ci: "replacement-after-a-quota" reaches QuotaFound,
@@ -127,7 +130,8 @@ scripts! {
     a_recovered_read_replica_takes_part_in_a_bootstrap_in_ci: "rebuild-with-a-former-replica" reaches Rebuild,
     #[ignore = "slow: .ci/run runs it"]
     overload_starves_the_clients_of_no_member_in_ci: "overload" reaches RetryBackoff,
-    a_failed_export_is_repeated_as_soon_as_it_fits: "export-after-deletion" reaches ExportFailed,
+    #[ignore = "slow: .ci/run runs it"]
+    a_failed_export_is_repeated_as_soon_as_it_fits_in_ci: "export-after-deletion" reaches ExportFailed,
     a_later_lack_of_inodes_excuses_a_verdict: "inodes-after-a-verdict" reaches LateFault,
     #[ignore = "slow: .ci/run runs it"]
     a_hung_leader_that_the_operator_keeps_excuses_a_verdict_in_ci: "kept-slow-leader" reaches KeptSlowLeader,
@@ -161,8 +165,10 @@ scripts! {
     the_operator_deletes_files_from_before_the_cluster_id_in_ci: "aside-without-cluster-id" reaches DeletesAside,
     #[ignore = "slow: .ci/run runs it"]
     the_operator_deletes_files_from_before_a_recovery_in_ci: "aside-before-recovery" reaches DeletesAside,
-    a_large_write_is_not_retried_while_it_is_in_transit: "large-write-on-a-slow-link" reaches EntryInTransit,
-    a_node_that_is_added_again_is_not_told_of_its_earlier_removal: "removal-note-for-a-new-disk" reaches RemovedMemberRejoins,
+    #[ignore = "slow: .ci/run runs it"]
+    a_large_write_is_not_retried_while_it_is_in_transit_in_ci: "large-write-on-a-slow-link" reaches EntryInTransit,
+    #[ignore = "slow: .ci/run runs it"]
+    a_node_that_is_added_again_is_not_told_of_its_earlier_removal_in_ci: "removal-note-for-a-new-disk" reaches RemovedMemberRejoins,
     #[ignore = "slow: .ci/run runs it"]
     a_slow_leader_is_replaced_during_a_long_deletion_in_ci: "long-deletion-on-a-slow-leader" reaches SlowDeletionNotExcused,
     #[ignore = "slow: .ci/run runs it"]
@@ -175,8 +181,10 @@ scripts! {
     new_leaders_pile_up_no_more_than_a_smaller_follower_can_store: "new-leaders-and-a-smaller-disk" reaches FollowerUsesReserve,
     #[ignore = "slow: .ci/run runs it"]
     resent_entries_do_not_keep_a_dropped_export_alive_in_ci: "export-dropped-halfway" reaches DownloadTimedOut,
-    a_leader_reports_that_its_disk_is_too_small_for_a_catch_up: "starved-follower" reaches FollowerStarved,
-    a_leader_reports_a_read_replica_that_its_disk_starves: "starved-read-replica" reaches FollowerStarved,
+    #[ignore = "slow: .ci/run runs it"]
+    a_leader_reports_that_its_disk_is_too_small_for_a_catch_up_in_ci: "starved-follower" reaches FollowerStarved,
+    #[ignore = "slow: .ci/run runs it"]
+    a_leader_reports_a_read_replica_that_its_disk_starves_in_ci: "starved-read-replica" reaches FollowerStarved,
     a_download_that_hangs_does_not_keep_deleted_data_on_the_leader: "download-that-hangs" reaches ShrunkStateKeepsEntries,
     a_database_from_before_the_cluster_id_is_refused_without_its_directory: "database-without-cluster-id" reaches ForeignDatabase,
     the_last_equal_voter_is_removed_only_after_a_repair: "removal-of-the-last-equal-voter" reaches NoTrustedVoter,
@@ -193,7 +201,8 @@ fn the_next_leader_finishes_an_interrupted_promotion_in_ci() {
 }
 
 #[test]
-fn a_cluster_is_restored_from_one_database_and_no_member_runs_without_the_backup() {
+#[ignore = "slow: .ci/run runs it"]
+fn a_cluster_is_restored_from_one_database_and_no_member_runs_without_the_backup_in_ci() {
     for restoring in ["restore-all", "restore-all-but 0", "restore-all-but 2"] {
         let script = include_str!("scripts/salvage.toml").replace("restore-all-but 2", restoring);
         assert_eq!(replay(&script).faults["Salvage"], 1);

@@ -420,7 +420,8 @@ fn a_database_that_is_ahead_of_a_recovered_log_is_refused() {
 }
 
 #[test]
-fn a_follower_imports_one_export_which_survives_a_power_cut_and_is_then_deleted() {
+#[ignore = "slow: .ci/run runs it"]
+fn a_follower_imports_one_export_which_survives_a_power_cut_and_is_then_deleted_in_ci() {
     let mut test = Test::with_rows(1);
     let [follower, writer] = others(test.hosts.leader().unwrap());
     test.hosts.crash(follower, Crash::Kill);
@@ -671,7 +672,8 @@ fn a_backup_bootstraps_a_database_that_keeps_it_across_a_restart() {
 }
 
 #[test]
-fn the_check_passes_a_sound_database_and_names_each_mistake() {
+#[ignore = "slow: .ci/run runs it"]
+fn the_check_passes_a_sound_database_and_names_each_mistake_in_ci() {
     let check = |mistake| {
         let open = |place: &mut Place| {
             place.0.borrow_mut().mistake = mistake;

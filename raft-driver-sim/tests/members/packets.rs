@@ -97,7 +97,8 @@ fn a_link_that_often_breaks_is_not_reported_while_commands_commit() {
 }
 
 #[test]
-fn the_largest_command_fits_into_the_largest_packet() {
+#[ignore = "slow: .ci/run runs it"]
+fn the_largest_command_fits_into_the_largest_packet_in_ci() {
     let setup = Setup::default();
     let mut cluster = bootstrap(&setup);
     let node = others(leader(&mut cluster).0)[0];

@@ -113,7 +113,8 @@ fn a_rolling_restart_moves_the_program_once_and_delays_no_follower() {
 }
 
 #[test]
-fn the_last_voter_of_a_majority_waits_for_the_program_which_returns_with_the_majority() {
+#[ignore = "slow: .ci/run runs it"]
+fn the_last_voter_of_a_majority_waits_for_the_program_which_returns_with_the_majority_in_ci() {
     for since_crash in [T / 2, 20 * T] {
         let mut cluster = running(3, None, STOP_TIME);
         cluster.crash(C, Crash::Kill);
@@ -146,7 +147,8 @@ fn waiting() -> Nodes {
 }
 
 #[test]
-fn the_wait_ends_with_an_abort_with_the_leader_or_with_the_return_of_another_voter() {
+#[ignore = "slow: .ci/run runs it"]
+fn the_wait_ends_with_an_abort_with_the_leader_or_with_the_return_of_another_voter_in_ci() {
     let ends: [fn(&mut Nodes); 3] = [
         |it| _ = it.admin(B, Admin::Abort),
         |it| it.crash(A, Crash::Kill),
@@ -167,7 +169,8 @@ fn the_wait_ends_if_the_program_overruns_its_time() {
 }
 
 #[test]
-fn lost_handshakes_are_repeated_for_three_election_timeouts() {
+#[ignore = "slow: .ci/run runs it"]
+fn lost_handshakes_are_repeated_for_three_election_timeouts_in_ci() {
     for (loss, limit) in [(T, T / 2), (3 * T + MOMENT, Duration::ZERO)] {
         let mut cluster = running(3, None, STOP_TIME);
         cluster.set_drops_hellos(B, true);

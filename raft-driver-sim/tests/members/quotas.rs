@@ -77,7 +77,8 @@ fn spare_files_take_back_what_a_write_has_borrowed_while_the_disk_is_short() {
 }
 
 #[test]
-fn members_vote_read_and_delete_in_a_sudden_shortage_and_write_again_after_it() {
+#[ignore = "slow: .ci/run runs it"]
+fn members_vote_read_and_delete_in_a_sudden_shortage_and_write_again_after_it_in_ci() {
     for (shortage, restarts) in SHORTAGES
         .into_iter()
         .flat_map(|it| [(it, false), (it, true)])

@@ -106,7 +106,8 @@ fn a_new_leader_does_not_know_the_lag_of_its_dead_predecessor() {
 }
 
 #[test]
-fn a_follower_reports_a_voter_that_only_the_leader_hears() {
+#[ignore = "slow: .ci/run runs it"]
+fn a_follower_reports_a_voter_that_only_the_leader_hears_in_ci() {
     let mut setup = Setup::default();
     setup.heals = true;
     let mut cluster = bootstrap(&setup);
@@ -135,7 +136,8 @@ fn a_follower_reports_a_voter_that_only_the_leader_hears() {
 }
 
 #[test]
-fn a_survivor_counts_no_empty_disk_and_reports_a_lost_majority() {
+#[ignore = "slow: .ci/run runs it"]
+fn a_survivor_counts_no_empty_disk_and_reports_a_lost_majority_in_ci() {
     let mut setup = Setup::default();
     setup.heals = true;
     let mut cluster = bootstrap(&setup);

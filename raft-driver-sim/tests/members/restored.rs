@@ -51,7 +51,8 @@ fn files(disk: &SimDir) -> BTreeMap<String, Vec<u8>> {
 }
 
 #[test]
-fn terms_repeat_unless_they_are_raised_after_each_restore() {
+#[ignore = "slow: .ci/run runs it"]
+fn terms_repeat_unless_they_are_raised_after_each_restore_in_ci() {
     let mut last = first_term(&mut restored(), &VOTERS);
     assert_eq!(first_term(&mut restored(), &VOTERS), last);
     for unix in [NOW, NOW + 60 * T] {
@@ -75,7 +76,8 @@ fn terms_repeat_unless_they_are_raised_after_each_restore() {
 }
 
 #[test]
-fn a_raised_majority_is_enough_whichever_nodes_start() {
+#[ignore = "slow: .ci/run runs it"]
+fn a_raised_majority_is_enough_whichever_nodes_start_in_ci() {
     for forgotten in VOTERS {
         for partner in others(forgotten) {
             let mut cluster = restored();

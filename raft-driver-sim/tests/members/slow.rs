@@ -125,7 +125,8 @@ fn slow_disks_elect_a_successor_in_one_or_two_terms_in_ci() {
 
 /// The former leader has the longest log, so it refuses its vote to the successor, and campaigns itself.
 #[test]
-fn a_rival_does_not_disturb_a_candidate_that_waits_for_a_slow_vote() {
+#[ignore = "slow: .ci/run runs it"]
+fn a_rival_does_not_disturb_a_candidate_that_waits_for_a_slow_vote_in_ci() {
     let mut cluster = settled(&Setup::default(), 1);
     let (first, term) = leader(&mut cluster);
     slow_down(&mut cluster, &others(first), 2_000);
@@ -153,7 +154,8 @@ fn a_candidate_backs_off_until_a_slow_voter_has_responded() {
 }
 
 #[test]
-fn leadership_and_membership_change_on_slow_disks() {
+#[ignore = "slow: .ci/run runs it"]
+fn leadership_and_membership_change_on_slow_disks_in_ci() {
     let mut cluster = settled(&Setup::default(), 1);
     let ((first, _), spare) = (leader(&mut cluster), NodeId(3));
     let successor = others(first)[0];
@@ -177,7 +179,8 @@ fn leadership_and_membership_change_on_slow_disks() {
 }
 
 #[test]
-fn slow_disks_do_not_prolong_the_wait_for_a_dead_successor() {
+#[ignore = "slow: .ci/run runs it"]
+fn slow_disks_do_not_prolong_the_wait_for_a_dead_successor_in_ci() {
     let mut cluster = settled(&Setup::default(), 1);
     let (first, _) = leader(&mut cluster);
     let successor = others(first)[0];
@@ -233,7 +236,8 @@ fn earlier_slowness_does_not_excuse_a_frozen_leader_for_long() {
 }
 
 #[test]
-fn an_orderly_stop_on_slow_disks_finishes_its_commands() {
+#[ignore = "slow: .ci/run runs it"]
+fn an_orderly_stop_on_slow_disks_finishes_its_commands_in_ci() {
     for millis in [600, 2_000] {
         let mut cluster = settled(&Setup::default(), 1);
         let (first, _) = leader(&mut cluster);
@@ -314,7 +318,8 @@ fn distant_followers_with_fast_disks_count_as_faster() {
 }
 
 #[test]
-fn hiccups_do_not_move_the_leadership() {
+#[ignore = "slow: .ci/run runs it"]
+fn hiccups_do_not_move_the_leadership_in_ci() {
     let mut cluster = settled(&Setup::default(), 1);
     let (first, term) = leader(&mut cluster);
     for _ in 0..5 {

@@ -94,7 +94,8 @@ fn streams_connect_over_any_round_trip_that_the_timeout_suits() {
 /// The entry is lost once, so it takes more than two round trips.
 #[test]
 #[cfg(feature = "wire")]
-fn links_that_have_just_become_slow_are_not_taken_for_a_stall() {
+#[ignore = "slow: .ci/run runs it"]
+fn links_that_have_just_become_slow_are_not_taken_for_a_stall_in_ci() {
     let mut setup = Setup::default();
     setup.wire = true;
     let mut cluster = bootstrap(&setup);
@@ -152,7 +153,8 @@ fn a_leader_without_a_lease_needs_no_far_closer_successor_in_ci() {
 }
 
 #[test]
-fn the_successor_is_the_most_preferred_of_the_close_voters() {
+#[ignore = "slow: .ci/run runs it"]
+fn the_successor_is_the_most_preferred_of_the_close_voters_in_ci() {
     let mut cluster = led_by_first(|it| it.prefer = vec![FIRST, VOTERS[2], VOTERS[1]]);
     set_round_trip(&mut cluster, &[VOTERS[2]], 20);
     set_round_trip(&mut cluster, &[FIRST], 390);
@@ -160,7 +162,8 @@ fn the_successor_is_the_most_preferred_of_the_close_voters() {
 }
 
 #[test]
-fn a_leader_with_a_thin_link_waits_until_its_successor_has_the_backlog() {
+#[ignore = "slow: .ci/run runs it"]
+fn a_leader_with_a_thin_link_waits_until_its_successor_has_the_backlog_in_ci() {
     let mut cluster = led_by_first(|_| {});
     set_round_trip(&mut cluster, &[FIRST], 400);
     cluster.set_bandwidth(FIRST, 250_000);
@@ -195,7 +198,8 @@ fn a_leader_stays_unless_a_transfer_helps_much_in_ci() {
 }
 
 #[test]
-fn a_queue_that_drains_now_and_then_is_not_a_slow_link() {
+#[ignore = "slow: .ci/run runs it"]
+fn a_queue_that_drains_now_and_then_is_not_a_slow_link_in_ci() {
     for (slow, fast) in [(2 * SECOND, T / 5), (4 * SECOND, SECOND)] {
         let mut cluster = led_by_first(|_| {});
         for _ in 0..10 {
@@ -208,7 +212,8 @@ fn a_queue_that_drains_now_and_then_is_not_a_slow_link() {
 }
 
 #[test]
-fn a_leader_that_is_told_to_stay_reports_its_link() {
+#[ignore = "slow: .ci/run runs it"]
+fn a_leader_that_is_told_to_stay_reports_its_link_in_ci() {
     let mut cluster = led_by_first(|it| it.keep_slow_leader = true);
     set_round_trip(&mut cluster, &[FIRST], 390);
     expect_no_election(&mut cluster, MINUTE);

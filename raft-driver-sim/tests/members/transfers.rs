@@ -197,7 +197,8 @@ fn without_take_back_a_leader_stays_although_another_node_has_priority() {
 
 /// The preferred node is cut off whenever a transfer to it begins.
 #[test]
-fn a_transfer_that_keeps_failing_is_tried_ever_more_rarely() {
+#[ignore = "slow: .ci/run runs it"]
+fn a_transfer_that_keeps_failing_is_tried_ever_more_rarely_in_ci() {
     let [first, other, preferred] = VOTERS;
     let mut cluster = bootstrap_with(|settings| settings.take_back = vec![preferred]);
     make_leader(&mut cluster, first);

@@ -147,7 +147,8 @@ fn the_inputs_of_the_alerts_keep_showing_a_hung_follower() {
 
 /// Whatever the round trip between two followers is, they either elect a successor, or the verdict says that they cannot.
 #[test]
-fn followers_count_only_if_the_path_between_them_allows_an_election() {
+#[ignore = "slow: .ci/run runs it"]
+fn followers_count_only_if_the_path_between_them_allows_an_election_in_ci() {
     for (percent, tolerates) in [(50, 1), (145, 1), (195, 0), (600, 0)] {
         let (mut cluster, former, followers) = healthy(3);
         let (leader, other) = (followers[0], followers[1]);
@@ -176,7 +177,8 @@ fn followers_count_only_if_the_path_between_them_allows_an_election() {
 
 /// A read replica probes nobody, so its promotion adds a path that nobody has measured.
 #[test]
-fn a_path_between_followers_does_not_count_before_it_is_measured() {
+#[ignore = "slow: .ci/run runs it"]
+fn a_path_between_followers_does_not_count_before_it_is_measured_in_ci() {
     for changes_leader in [false, true] {
         let mut setup = Setup::default();
         (setup.founders, setup.spares) = (2, 1);
@@ -248,7 +250,8 @@ fn a_node_that_misses_a_leader_change_promises_nothing() {
 }
 
 #[test]
-fn a_node_that_hangs_while_it_installs_a_snapshot_promises_nothing() {
+#[ignore = "slow: .ci/run runs it"]
+fn a_node_that_hangs_while_it_installs_a_snapshot_promises_nothing_in_ci() {
     let (mut cluster, leader, followers) = healthy(5);
     cluster.crash(followers[0], Crash::Kill);
     write(&mut cluster, leader);
@@ -269,7 +272,8 @@ fn a_node_that_hangs_while_it_installs_a_snapshot_promises_nothing() {
 }
 
 #[test]
-fn a_follower_also_discounts_the_voters_that_no_heartbeat_can_name() {
+#[ignore = "slow: .ci/run runs it"]
+fn a_follower_also_discounts_the_voters_that_no_heartbeat_can_name_in_ci() {
     let (mut cluster, leader, followers) = healthy(11);
     for node in &followers[..5] {
         cluster.set_stalled(*node, Lane::Apply, true);

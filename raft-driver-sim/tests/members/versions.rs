@@ -123,7 +123,8 @@ fn a_leader_that_has_not_applied_a_committed_limit_respects_it() {
 }
 
 #[test]
-fn a_new_leader_respects_a_limit_that_it_has_inherited_and_not_applied() {
+#[ignore = "slow: .ci/run runs it"]
+fn a_new_leader_respects_a_limit_that_it_has_inherited_and_not_applied_in_ci() {
     for request in [
         Admin::Transfer(Some(B)),
         Admin::ShutDown(Work::Ended),
@@ -154,7 +155,8 @@ fn with_a_vacant_id() -> Nodes {
 }
 
 #[test]
-fn a_member_that_heals_holds_the_version_back_until_it_is_removed() {
+#[ignore = "slow: .ci/run runs it"]
+fn a_member_that_heals_holds_the_version_back_until_it_is_removed_in_ci() {
     let mut cluster = with_a_vacant_id();
     cluster.start(C);
     assert_eq!(version(&mut cluster, C), 1);
@@ -183,7 +185,8 @@ fn an_extra_node_holds_the_version_back_while_it_heals_and_not_after_it_has_left
 }
 
 #[test]
-fn a_recovery_releases_the_version() {
+#[ignore = "slow: .ci/run runs it"]
+fn a_recovery_releases_the_version_in_ci() {
     let mut cluster = with_a_vacant_id();
     [A, B]
         .into_iter()

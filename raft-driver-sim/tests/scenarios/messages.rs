@@ -8,7 +8,8 @@ use raft_driver_sim::{Chance, Conditions, World};
 use super::{Elections, MS, S, SEEDS, Scene, T, settings};
 
 #[test]
-fn a_loss_of_30_percent_causes_no_election_at_ten_heartbeats_per_timeout() {
+#[ignore = "slow: .ci/run runs it"]
+fn a_loss_of_30_percent_causes_no_election_at_ten_heartbeats_per_timeout_in_ci() {
     let lossy = Conditions::delay(MS..=10 * MS).with_loss(Chance::percent(30));
     let changes = |ratio: u32, seed| {
         let mut settings = settings(5, Protocol::Standard).with_conditions(lossy);

@@ -136,7 +136,8 @@ fn only_auto_heals_and_only_init_cannot_be_repeated() {
 }
 
 #[test]
-fn an_upgrade_cuts_nobody_off_and_then_heals() {
+#[ignore = "slow: .ci/run runs it"]
+fn an_upgrade_cuts_nobody_off_and_then_heals_in_ci() {
     for wipes_last in [false, true] {
         let mut hosts = started(3, Start::Found);
         [A, B, C]

@@ -124,7 +124,8 @@ fn a_survivor_whose_state_file_is_older_than_its_log_can_be_recovered() {
 }
 
 #[test]
-fn a_disk_with_an_old_state_file_joins_no_other_cluster_even_without_its_log() {
+#[ignore = "slow: .ci/run runs it"]
+fn a_disk_with_an_old_state_file_joins_no_other_cluster_even_without_its_log_in_ci() {
     for has_log in [true, false] {
         // A crash between an admission and the new log leaves the same state file.
         let mut hosts = with_old_state_file(|hosts, node| {
@@ -145,7 +146,8 @@ fn a_disk_with_an_old_state_file_joins_no_other_cluster_even_without_its_log() {
 }
 
 #[test]
-fn a_damaged_disk_joins_no_other_cluster_even_with_a_state_file_from_before_its_first_term() {
+#[ignore = "slow: .ci/run runs it"]
+fn a_damaged_disk_joins_no_other_cluster_even_with_a_state_file_from_before_its_first_term_in_ci() {
     for has_snapshot in [false, true] {
         let mut hosts = started(3, Start::Auto);
         hosts.waive(Promise::OneLeader);

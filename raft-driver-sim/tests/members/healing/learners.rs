@@ -129,7 +129,8 @@ fn inline_repeats_an_addition_and_a_promotion_by_itself() {
 }
 
 #[test]
-fn a_read_replica_stays_one_after_a_snapshot_a_restart_and_the_loss_of_its_disk() {
+#[ignore = "slow: .ci/run runs it"]
+fn a_read_replica_stays_one_after_a_snapshot_a_restart_and_the_loss_of_its_disk_in_ci() {
     let mut hosts = with_read_replica();
     compact(&mut hosts);
     for node in [A, B, C, D] {
@@ -352,7 +353,8 @@ fn a_slow_read_replica_delays_no_write_and_no_change_in_ci() {
 }
 
 #[test]
-fn empty_nodes_do_not_bootstrap_beside_a_damaged_read_replica() {
+#[ignore = "slow: .ci/run runs it"]
+fn empty_nodes_do_not_bootstrap_beside_a_damaged_read_replica_in_ci() {
     let mut hosts = with_read_replica();
     assert_eq!(write(&mut hosts, D), 2);
     for node in [A, B, C] {
@@ -384,7 +386,8 @@ fn a_snapshot_from_the_middle_of_a_removal_can_be_installed() {
 }
 
 #[test]
-fn a_read_replica_gets_its_entries_in_batches() {
+#[ignore = "slow: .ci/run runs it"]
+fn a_read_replica_gets_its_entries_in_batches_in_ci() {
     let mut hosts = with_read_replica();
     pass(&mut hosts, 10);
     let leader = hosts.leader().unwrap();

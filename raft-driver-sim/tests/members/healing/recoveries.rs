@@ -29,7 +29,8 @@ fn stops_the_former_majority(hosts: &mut Hosts) {
 }
 
 #[test]
-fn a_recovery_of_an_old_copy_stops_the_former_majority_even_if_that_has_refused_the_copy() {
+#[ignore = "slow: .ci/run runs it"]
+fn a_recovery_of_an_old_copy_stops_the_former_majority_even_if_that_has_refused_the_copy_in_ci() {
     for (was_refused, has_healed) in [(false, false), (true, false), (true, true)] {
         let mut hosts = before_two_histories();
         if has_healed {

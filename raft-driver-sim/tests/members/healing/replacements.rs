@@ -107,7 +107,8 @@ fn a_second_disk_is_not_admitted_while_the_first_responds_or_has_the_address() {
 }
 
 #[test]
-fn two_disks_with_one_node_id_evict_each_other_ever_more_slowly() {
+#[ignore = "slow: .ci/run runs it"]
+fn two_disks_with_one_node_id_evict_each_other_ever_more_slowly_in_ci() {
     let mut hosts = bootstrapped(3, Start::Auto);
     hosts.make_twin(TWIN, C);
     hosts.start(TWIN);

@@ -140,7 +140,8 @@ fn an_extra_leader_that_stops_passes_over_the_other_extra_node() {
 }
 
 #[test]
-fn a_new_node_votes_only_when_it_has_caught_up() {
+#[ignore = "slow: .ci/run runs it"]
+fn a_new_node_votes_only_when_it_has_caught_up_in_ci() {
     let mut hosts = scaling();
     hosts.start(D);
     until(&mut hosts, 10, |it| member(it, D).identity().is_some());
@@ -161,7 +162,8 @@ fn five_empty_nodes_bootstrap_with_the_listed_three() {
 }
 
 #[test]
-fn a_bootstrap_node_is_never_removed_even_by_an_extra_leader() {
+#[ignore = "slow: .ci/run runs it"]
+fn a_bootstrap_node_is_never_removed_even_by_an_extra_leader_in_ci() {
     let mut hosts = five();
     hosts.admin(A, Admin::Transfer(Some(D)));
     until(&mut hosts, 10, |it| it.leader() == Some(D));
@@ -258,7 +260,8 @@ fn growth_stops_while_the_bootstrap_nodes_are_a_majority_in_ci() {
 }
 
 #[test]
-fn growth_stops_even_if_the_bootstrap_nodes_list_everyone() {
+#[ignore = "slow: .ci/run runs it"]
+fn growth_stops_even_if_the_bootstrap_nodes_list_everyone_in_ci() {
     let mut hosts = five();
     for node in hosts.node_ids() {
         let others = hosts.node_ids().filter(|id| *id != node);
@@ -272,7 +275,8 @@ fn growth_stops_even_if_the_bootstrap_nodes_list_everyone() {
 }
 
 #[test]
-fn both_the_leader_and_the_new_node_must_opt_in() {
+#[ignore = "slow: .ci/run runs it"]
+fn both_the_leader_and_the_new_node_must_opt_in_in_ci() {
     for (without, reason) in [
         (&[A, B, C][..], "does not run with Settings::auto_scale"),
         (&[D], "add it with Handle::add_voter"),
@@ -311,7 +315,8 @@ fn a_node_that_has_left_returns_only_while_both_still_opt_in_in_ci() {
 }
 
 #[test]
-fn listed_voters_read_replicas_and_nodes_that_stop_scaling_are_not_removed() {
+#[ignore = "slow: .ci/run runs it"]
+fn listed_voters_read_replicas_and_nodes_that_stop_scaling_are_not_removed_in_ci() {
     let mut hosts = scaling();
     hosts.start(F);
     reaches(&mut hosts, 20, &[A, B, C, F]);
@@ -345,7 +350,8 @@ fn listed_voters_read_replicas_and_nodes_that_stop_scaling_are_not_removed() {
 }
 
 #[test]
-fn no_node_joins_before_every_member_has_shown_its_release() {
+#[ignore = "slow: .ci/run runs it"]
+fn no_node_joins_before_every_member_has_shown_its_release_in_ci() {
     let mut hosts = scaling();
     hosts.set_drops_hellos(C, true);
     [A, B]
@@ -361,7 +367,8 @@ fn no_node_joins_before_every_member_has_shown_its_release() {
 }
 
 #[test]
-fn extra_nodes_stay_extra_through_a_lost_disk_and_a_recovery() {
+#[ignore = "slow: .ci/run runs it"]
+fn extra_nodes_stay_extra_through_a_lost_disk_and_a_recovery_in_ci() {
     let mut hosts = five();
     let before = hosts.counts(E).snapshots;
     wipe(&mut hosts, E, Start::Auto);
@@ -450,7 +457,8 @@ fn empty_bootstrap_nodes_rejoin_a_recovered_extra_node_that_they_do_not_list() {
 }
 
 #[test]
-fn empty_bootstrap_nodes_keep_waiting_while_the_survivor_is_stopped_for_its_recovery() {
+#[ignore = "slow: .ci/run runs it"]
+fn empty_bootstrap_nodes_keep_waiting_while_the_survivor_is_stopped_for_its_recovery_in_ci() {
     let mut hosts = five();
     let count = write(&mut hosts, D);
     for node in [A, B, C] {
@@ -467,7 +475,8 @@ fn empty_bootstrap_nodes_keep_waiting_while_the_survivor_is_stopped_for_its_reco
 }
 
 #[test]
-fn an_extra_node_waits_for_its_vote_so_that_a_permanent_voter_can_always_heal() {
+#[ignore = "slow: .ci/run runs it"]
+fn an_extra_node_waits_for_its_vote_so_that_a_permanent_voter_can_always_heal_in_ci() {
     let mut hosts = five();
     continue_from(&mut hosts, A);
     for node in [B, D] {
@@ -486,7 +495,8 @@ fn an_extra_node_waits_for_its_vote_so_that_a_permanent_voter_can_always_heal() 
 
 /// With or without scaling, A, B and C could otherwise bootstrap beside D and E.
 #[test]
-fn unlisted_voters_get_no_majority_while_the_listed_ones_rejoin() {
+#[ignore = "slow: .ci/run runs it"]
+fn unlisted_voters_get_no_majority_while_the_listed_ones_rejoin_in_ci() {
     let mut hosts = five();
     for node in [D, E] {
         hosts.settings_mut(node).auto_scale = None;
@@ -615,7 +625,8 @@ fn on_slow_disks_a_node_is_not_removed_while_it_creates_its_files_in_ci() {
 }
 
 #[test]
-fn on_slow_disks_a_node_is_not_removed_while_it_installs_a_snapshot() {
+#[ignore = "slow: .ci/run runs it"]
+fn on_slow_disks_a_node_is_not_removed_while_it_installs_a_snapshot_in_ci() {
     let mut hosts = five();
     let changed_at = |it: &Hosts| member(it, A).state().membership().since();
     let (before, snapshots) = (changed_at(&hosts), hosts.counts(D).snapshots);
@@ -638,7 +649,8 @@ fn on_slow_disks_a_node_is_not_removed_while_it_installs_a_snapshot() {
 }
 
 #[test]
-fn on_slow_disks_a_stopped_node_is_removed_after_the_given_time() {
+#[ignore = "slow: .ci/run runs it"]
+fn on_slow_disks_a_stopped_node_is_removed_after_the_given_time_in_ci() {
     let mut hosts = five();
     slow_down(&mut hosts, &[A, B, C, D, E]);
     pass(&mut hosts, 10 * SLOW_SYNC);

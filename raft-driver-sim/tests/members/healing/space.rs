@@ -29,7 +29,8 @@ fn corrupt_state_file(hosts: &mut Hosts) {
 }
 
 #[test]
-fn a_damaged_member_deletes_its_old_files_only_if_it_needs_their_space() {
+#[ignore = "slow: .ci/run runs it"]
+fn a_damaged_member_deletes_its_old_files_only_if_it_needs_their_space_in_ci() {
     for capacity in [DISK, u64::MAX] {
         let mut hosts = with_state();
         hosts.disk(C).set_capacity(capacity);
@@ -116,7 +117,8 @@ fn a_replacement_is_reported_as_too_small_only_once_it_has_measured_its_disk() {
 }
 
 #[test]
-fn a_small_replacement_is_admitted_when_it_has_grown_or_the_state_has_shrunk() {
+#[ignore = "slow: .ci/run runs it"]
+fn a_small_replacement_is_admitted_when_it_has_grown_or_the_state_has_shrunk_in_ci() {
     for grows in [true, false] {
         let mut hosts = with_state();
         boot_without_volume(&mut hosts);

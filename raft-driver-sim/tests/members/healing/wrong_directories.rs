@@ -41,7 +41,8 @@ fn survives(settings: &str, steps: &[&str]) -> u64 {
 }
 
 #[test]
-fn an_old_copy_that_has_elected_itself_stops_nobody() {
+#[ignore = "slow: .ci/run runs it"]
+fn an_old_copy_that_has_elected_itself_stops_nobody_in_ci() {
     let steps = [GROWTH, &["node 0 attach-directory 0"]].concat();
     assert!(survives("initial_members = 1\nspares = 2", &steps) > 0);
 }
@@ -115,7 +116,8 @@ fn the_survivor_of_an_undeclared_rehearsal_stops_the_cluster_which_loses_nothing
 }
 
 #[test]
-fn a_copy_that_has_counted_past_its_original_stops_the_cluster_which_loses_nothing() {
+#[ignore = "slow: .ci/run runs it"]
+fn a_copy_that_has_counted_past_its_original_stops_the_cluster_which_loses_nothing_in_ci() {
     let mut hosts = bootstrapped(3, Start::Auto);
     allow_two_histories(&mut hosts);
     [B, C].into_iter().for_each(|node| _ = hosts.wipe(node));

@@ -88,7 +88,8 @@ impl Test {
 }
 
 #[test]
-fn a_damaged_leader_transfers_leadership_and_stays_a_ready_voter() {
+#[ignore = "slow: .ci/run runs it"]
+fn a_damaged_leader_transfers_leadership_and_stays_a_ready_voter_in_ci() {
     let mut test = Test::with_rows(3);
     for node in VOTERS {
         test.hosts.settings_mut(node).keep_slow_leader = true;
@@ -245,7 +246,8 @@ fn a_member_backs_off_and_serves_no_read_while_every_export_is_damaged_in_ci() {
 }
 
 #[test]
-fn a_restart_before_or_after_a_rejection_stops_nothing() {
+#[ignore = "slow: .ci/run runs it"]
+fn a_restart_before_or_after_a_rejection_stops_nothing_in_ci() {
     for has_rejected in [false, true] {
         let mut test = Test::before_rejection();
         test.hosts.crash(B, Crash::Kill);

@@ -29,7 +29,8 @@ fn checkpoints_continue_beside_an_export_that_hangs_in_ci() {
 }
 
 #[test]
-fn an_export_that_hangs_keeps_no_entries_in_the_log() {
+#[ignore = "slow: .ci/run runs it"]
+fn an_export_that_hangs_keeps_no_entries_in_the_log_in_ci() {
     let mut test = Test::with_rows(3);
     let (leader, _) = with_hanging_export(&mut test);
     let index = test.status(leader).snapshot;
@@ -41,7 +42,8 @@ fn an_export_that_hangs_keeps_no_entries_in_the_log() {
 }
 
 #[test]
-fn an_export_that_hangs_is_reported_and_another_member_serves_the_follower() {
+#[ignore = "slow: .ci/run runs it"]
+fn an_export_that_hangs_is_reported_and_another_member_serves_the_follower_in_ci() {
     let mut test = Test::with_rows(3);
     let (leader, follower) = with_hanging_export(&mut test);
     assert_eq!(test.status(leader).cannot_export, None);

@@ -62,7 +62,8 @@ fn a_node_that_has_lost_only_its_directory_heals_each_time_in_ci() {
 }
 
 #[test]
-fn an_import_saves_the_cluster_id() {
+#[ignore = "slow: .ci/run runs it"]
+fn an_import_saves_the_cluster_id_in_ci() {
     let mut test = Test::with_rows(3);
     test.wipe_beside(C, Tables::default());
     let place = test.place(C).clone();
@@ -119,7 +120,8 @@ fn a_database_that_is_swapped_during_a_healing_is_kept() {
 }
 
 #[test]
-fn a_database_from_before_a_recovery_is_kept() {
+#[ignore = "slow: .ci/run runs it"]
+fn a_database_from_before_a_recovery_is_kept_in_ci() {
     for saves_cluster_id in [true, false] {
         let mut test = Test::with_rows(3);
         let mut former = test.place(C).get();

@@ -45,7 +45,8 @@ fn an_intact_disk_is_not_removed_for_one_that_cannot_import_the_database_in_ci()
 }
 
 #[test]
-fn the_free_space_that_the_database_of_a_replacement_reports_counts_too() {
+#[ignore = "slow: .ci/run runs it"]
+fn the_free_space_that_the_database_of_a_replacement_reports_counts_too_in_ci() {
     expect_admission_only_with_space(with_hint(Some(SIZE)), |test, node, bytes| {
         test.place(node).0.borrow_mut().free_space = Some(bytes)
     });
@@ -62,7 +63,8 @@ fn warns_with(test: &mut Test, node: NodeId, capacity: u64) -> bool {
 }
 
 #[test]
-fn a_member_warns_while_an_export_would_not_fit() {
+#[ignore = "slow: .ci/run runs it"]
+fn a_member_warns_while_an_export_would_not_fit_in_ci() {
     let mut test = with_hint(Some(SIZE));
     for node in VOTERS {
         assert!(!warns_with(&mut test, node, 2 * SIZE));
@@ -140,14 +142,16 @@ fn with_blocked_follower(export_error: Option<ExportError>) -> (Test, NodeId) {
 }
 
 #[test]
-fn a_follower_whose_database_is_full_receives_an_export_despite_its_backlog() {
+#[ignore = "slow: .ci/run runs it"]
+fn a_follower_whose_database_is_full_receives_an_export_despite_its_backlog_in_ci() {
     let (mut test, follower) = with_blocked_follower(None);
     test.hosts.run_for(TIMEOUT).unwrap();
     test.expect_rows(follower, 1 + MANY);
 }
 
 #[test]
-fn the_backlog_of_a_full_database_is_limited_even_if_a_deletion_needs_that_follower() {
+#[ignore = "slow: .ci/run runs it"]
+fn the_backlog_of_a_full_database_is_limited_even_if_a_deletion_needs_that_follower_in_ci() {
     let (mut test, follower) = with_blocked_follower(Some(ExportError::Pin));
     let (leader, last) = (test.hosts.leader().unwrap(), test.status(follower).last);
     let third = others(leader).into_iter().find(|it| *it != follower);
@@ -226,7 +230,8 @@ fn a_follower_deletes_its_log_for_an_export_over_the_real_transport_too_in_ci() 
 }
 
 #[test]
-fn a_follower_that_restarts_without_a_free_byte_still_compacts_its_log() {
+#[ignore = "slow: .ci/run runs it"]
+fn a_follower_that_restarts_without_a_free_byte_still_compacts_its_log_in_ci() {
     let (mut test, follower) = with_follower_without_a_byte(false, false);
     test.leave_behind(follower);
     expect_rows_of_leader(&mut test, follower);
@@ -258,7 +263,8 @@ fn a_follower_that_has_deleted_its_log_restarts_with_or_without_its_database_in_
 }
 
 #[test]
-fn a_former_leader_deletes_its_uncommitted_entries_for_an_export() {
+#[ignore = "slow: .ci/run runs it"]
+fn a_former_leader_deletes_its_uncommitted_entries_for_an_export_in_ci() {
     // The spare files alone must not make enough space for the export.
     let mut test = with_long_log(4_000, false);
     let former = test.hosts.leader().unwrap();

@@ -22,7 +22,8 @@ fn removals(ids: impl IntoIterator<Item = u64>) -> Vec<MemberChange> {
 }
 
 #[test]
-fn concurrent_changes_finish_on_one_follower_also_across_a_leader_change() {
+#[ignore = "slow: .ci/run runs it"]
+fn concurrent_changes_finish_on_one_follower_also_across_a_leader_change_in_ci() {
     for loses_leader in [false, true] {
         let mut hosts = Hosts::bootstrap(&[1, 2, 3, 4, 5, 6]);
         for id in [3, 5, 6] {

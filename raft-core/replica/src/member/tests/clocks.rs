@@ -17,7 +17,8 @@ fn reported(hosts: &Hosts) -> [Vec<u64>; 3] {
 }
 
 #[test]
-fn a_lasting_difference_is_reported_on_both_sides_until_it_ends() {
+#[ignore = "slow: .ci/run runs it"]
+fn a_lasting_difference_is_reported_on_both_sides_until_it_ends_in_ci() {
     let mut hosts = Hosts::bootstrap(&[1, 2, 3]);
     set_clocks(&mut hosts, [0, 0, 2 * HOUR]);
     hosts.pass(16 * T);

@@ -114,7 +114,8 @@ fn a_snapshot_with_an_impossible_position_is_not_received_in_ci() {
 }
 
 #[test]
-fn a_flipped_bit_in_a_handshake_makes_no_member_give_up_its_disk() {
+#[ignore = "slow: .ci/run runs it"]
+fn a_flipped_bit_in_a_handshake_makes_no_member_give_up_its_disk_in_ci() {
     let mut hosts = Hosts::bootstrap(&[1, 2, 3]);
     hosts.pass(8 * T);
     let latest = hosts.host(1).outputs.iter().rev().find_map(|it| match it {

@@ -106,7 +106,8 @@ fn is_ready(hosts: &Hosts, id: u64) -> bool {
 }
 
 #[test]
-fn a_hung_state_machine_is_not_ready_however_little_it_lags() {
+#[ignore = "slow: .ci/run runs it"]
+fn a_hung_state_machine_is_not_ready_however_little_it_lags_in_ci() {
     for id in [1, 3] {
         let mut hosts = Hosts::bootstrap(&[1, 2, 3]);
         hosts.write(2, "opens a session");
@@ -128,7 +129,8 @@ fn a_hung_state_machine_is_not_ready_however_little_it_lags() {
 }
 
 #[test]
-fn heartbeats_tell_a_follower_of_the_commits_that_its_stream_does_not() {
+#[ignore = "slow: .ci/run runs it"]
+fn heartbeats_tell_a_follower_of_the_commits_that_its_stream_does_not_in_ci() {
     let mut hosts = Hosts::bootstrap(&[1, 2, 3]);
     hosts.without_streams.insert(3);
     (0..150).for_each(|_| hosts.write(1, ""));

@@ -91,7 +91,8 @@ fn a_member_stops_before_it_lowers_its_term_or_changes_its_vote_in_ci() {
 }
 
 #[test]
-fn a_member_stops_before_it_installs_a_snapshot_from_before_its_commit_index() {
+#[ignore = "slow: .ci/run runs it"]
+fn a_member_stops_before_it_installs_a_snapshot_from_before_its_commit_index_in_ci() {
     let mut hosts = settled();
     hosts.compact(2);
     hosts.write(2, "later");
@@ -291,7 +292,8 @@ fn no_packet_breaks_a_precondition_whichever_member_leads_and_whichever_job_is_l
 
 /// The entries overtake the snapshot while it is verified, so its file stays although the core ignores it.
 #[test]
-fn a_snapshot_that_contradicts_a_committed_entry_is_also_ignored_after_a_restart() {
+#[ignore = "slow: .ci/run runs it"]
+fn a_snapshot_that_contradicts_a_committed_entry_is_also_ignored_after_a_restart_in_ci() {
     let mut hosts = Hosts::bootstrap(&[1, 2, 3]);
     hosts.compact(1);
     let own = Snapshots(hosts.host(1).memory.dir());

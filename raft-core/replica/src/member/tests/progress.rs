@@ -158,7 +158,8 @@ fn a_follower_that_gets_nothing_but_snapshots_opens_a_session_and_returns_result
 }
 
 #[test]
-fn the_members_forget_the_results_of_an_idle_caller_and_of_a_dead_one() {
+#[ignore = "slow: .ci/run runs it"]
+fn the_members_forget_the_results_of_an_idle_caller_and_of_a_dead_one_in_ci() {
     let mut hosts = Hosts::bootstrap(&[1, 2, 3]);
     let holds_results = |hosts: &Hosts, member| {
         let agreed = hosts.all[&1].member.machine().replica().agreed();
