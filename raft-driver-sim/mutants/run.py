@@ -70,7 +70,7 @@ LAYERS = {
     "simulated-store": (SIM, "all", ["kv::"]),
     "net": ("raft-core/net", None, []),
     "simulated-member": (SIM, "all", ["members::"]),
-    "simulated-links": (SIM, "unit", ["wire::"]),
+    "simulated-links": (SIM, "slow_unit", ["wire::"]),
     "searched-member": (SIM, "all", ["search::"]),
     "replicated": (DRIVER, "all", ["node::"]),
     "descriptors": (DRIVER_FILES, None, ["descriptors::", "tests::"]),
@@ -190,6 +190,8 @@ def list_tests(*command: str) -> list[str]:
 def tests_of(layer: str) -> list[Test]:
     folder, wanted, filters = LAYERS[layer]
     arguments = (f"--manifest-path={folder}/Cargo.toml", *SEPARATE[folder]) if folder in SEPARATE else ("--workspace", "--tests")
+    if wanted == "slow_unit":
+        arguments = ("--workspace", f"--test={wanted}")
     tests = []
     for package, target, binary in build(*arguments):
         if package in (SOURCE / folder, SOURCE / folder / "tests") and wanted in (None, target):

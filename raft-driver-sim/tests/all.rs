@@ -1,14 +1,8 @@
 //! The integration tests of the library are in one binary, so that they are linked once and run in parallel. `binary/` tests `raft-sim`.
+//! See also `slow.rs`.
 
-#[path = "../../raft-core/tests/any_of.rs"]
-mod any_of;
-mod check_builder;
-mod check_database;
-mod check_upgrade;
-mod check_upgrade_types;
 mod election_times;
 mod explore;
-mod inert;
 mod kv;
 mod lab;
 mod log;
