@@ -6,7 +6,7 @@ use raft_driver_mio::{Replicated, replicate};
 
 use super::replicated::Visits;
 use crate::common::cluster::{Cluster, when_free};
-use crate::common::wait_until;
+use crate::common::{PATIENCE, wait_until};
 
 #[test]
 fn a_member_that_lags_behind_the_compacted_log_gets_a_snapshot() {
@@ -27,7 +27,9 @@ fn a_member_that_lags_behind_the_compacted_log_gets_a_snapshot() {
     // The log keeps some megabytes before a snapshot.
     for page in 0..12 {
         let page = format!("{page}{}", "x".repeat(1_000_000));
-        members[page.len() % 2].propose(page).expect("a result");
+        let proposal = members[page.len() % 2].try_propose(page);
+        let result = proposal.expect("free space").wait(PATIENCE);
+        result.expect("a result");
     }
     let has_snapshot = |member: &Replicated<Visits>| {
         let log = member.status().expect("a running node").log;
@@ -35,6 +37,7 @@ fn a_member_that_lags_behind_the_compacted_log_gets_a_snapshot() {
     };
     wait_until("snapshots", || members.iter().all(has_snapshot));
     let back = start(3, false);
+    wait_until("it serves reads", || back.read(|_| ()).is_ok());
     assert_eq!(back.read(|visits| visits.0.len()), Ok(13));
     assert!(has_snapshot(&back), "it caught up from the log");
     // The log continues after the installed snapshot, also across a restart.
@@ -42,5 +45,7 @@ fn a_member_that_lags_behind_the_compacted_log_gets_a_snapshot() {
     back.abort();
     back.join().expect("a clean exit");
     drop(back);
-    assert_eq!(start(3, false).read(|visits| visits.0["home"]), Ok(2));
+    let again = start(3, false);
+    wait_until("it serves reads", || again.read(|_| ()).is_ok());
+    assert_eq!(again.read(|visits| visits.0["home"]), Ok(2));
 }

@@ -5,7 +5,6 @@ use std::process::{Command, Stdio};
 
 use rustix::process::Signal;
 
-use super::QUICK;
 use crate::common::hosts::{Hosts, Lines, Node, Process, said};
 use crate::common::skip::skip;
 
@@ -46,7 +45,7 @@ impl Network {
     fn start(&self, id: u64, words: &str) -> Node {
         let mut command = self.command(RAFT, words);
         command.args([format!("--id={id}"), format!("--state-dir={id}")]);
-        command.args(["--auto", "--key-file=key", QUICK]);
+        command.args(["--auto", "--key-file=key", self.hosts.election_timeout]);
         Node::spawn(command, id, self.hosts.path(id))
     }
 }

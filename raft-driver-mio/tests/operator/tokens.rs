@@ -7,13 +7,7 @@ use crate::common::hosts::{Hosts, Node, raft, ready, said};
 use crate::common::redis::responses;
 
 fn start(hosts: &Hosts, id: u64) -> Node {
-    let node = hosts.start(
-        id,
-        &[
-            &format!("--kv={}", hosts.address(id)),
-            "--election-timeout=300ms",
-        ],
-    );
+    let node = hosts.start(id, &[&format!("--kv={}", hosts.address(id))]);
     node.line(&["kv_ready"]);
     node
 }

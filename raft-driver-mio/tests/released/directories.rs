@@ -14,7 +14,7 @@ use crate::common::{PATIENCE, directory, wait_until};
 /// Starts a member. `--peer` replaces every address in the log by an address of this test.
 fn start(hosts: &Hosts, id: u64) -> Node {
     let kv = format!("--kv={}", hosts.address(id));
-    let node = hosts.start(id, &[&kv, "--election-timeout=300ms"]);
+    let node = hosts.start(id, &[&kv, "--election-timeout=1s"]);
     node.wait_for_log("kv_ready");
     node
 }
@@ -239,7 +239,7 @@ fn an_old_copy_is_recognized_by_the_stored_counters() {
         release.unpack("marks/1", &hosts.state_dir(1));
         release.unpack("marks/old-copy-of-3", &hosts.state_dir(3));
         let _peer = start(&hosts, 1);
-        let old_copy = hosts.start(3, &["--election-timeout=300ms"]);
+        let old_copy = hosts.start(3, &["--election-timeout=1s"]);
         old_copy.wait_for_log("a peer has seen it in a later state");
     }
 }

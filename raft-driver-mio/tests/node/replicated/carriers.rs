@@ -24,6 +24,7 @@ fn replicate_large_commands(first_host: &str) {
             let mut settings = Settings::new("test", NodeId(id.into()), address(host, id), dir);
             let peer = |id: u16| (NodeId(id.into()), address("127.0.0.1", id).into());
             settings.peers = (1..=3).map(peer).collect();
+            settings.options = crate::common::options();
             settings.tcp = carrier == Carrier::Tcp;
             settings.keys = raft_driver_mio::Keyring::read(&key).ok();
             replicate(settings.with_start(Start::Found), Visits::default()).expect("a member")
