@@ -38,7 +38,7 @@ struct Node {
     /// When the current process had its latest turn, and when its status was last checked.
     turn: Option<Time>,
     checked: Time,
-    /// Its applied index at that check, and the first check that has seen that index.
+    /// Its applied index at that check, and when it was last seen to apply a command.
     applied: LogIndex,
     applied_at: Time,
     /// The latest term that it has led, and the lowest applied index of each node since shortly before that term.
@@ -60,6 +60,11 @@ impl Health {
         for (_, lowest) in self.nodes.values_mut().flat_map(|it| &mut it.led) {
             lowest.remove(&node);
         }
+    }
+
+    /// A node's state machine has applied a command in the middle of a job.
+    pub(super) fn applies(&mut self, node: NodeId, now: Time) {
+        self.nodes.entry(node).or_default().applied_at = now;
     }
 
     /// Call this after each output, because a leader may announce an entry and crash within its turn.

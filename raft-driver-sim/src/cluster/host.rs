@@ -251,6 +251,14 @@ impl Host {
         self.ends[lane] = now + Duration::from_nanos(duration) + self.apply_time * bytes as u32;
     }
 
+    /// Whether the state machine is working through the commands of a job, as opposed to being idle or stuck in one call.
+    pub(super) fn is_applying(&self) -> bool {
+        let lane = Lane::Apply as usize;
+        !self.apply_time.is_zero()
+            && !self.stalled[lane]
+            && matches!(self.jobs[lane].front(), Some(LaneItem::Job(it)) if it.applied_bytes() > 0)
+    }
+
     /// Removes an item whose time has elapsed. The caller runs a job, so all its effects happen at this instant.
     pub(super) fn pop_job(&mut self, now: Time) -> Option<LaneItem> {
         let lane = (0..LANES.len()).find(|it| self.ends[*it] <= now && !self.stalled[*it])?;

@@ -316,6 +316,10 @@ impl<'a> Hosts<'a> {
     pub(super) fn turn(&mut self, node: NodeId, process: &mut dyn Process) {
         let (index, now) = (node.0 as usize, self.local_time(node));
         self.turns += 1;
+        if self.hosts[index].is_applying() {
+            process.member().simulate_apply();
+            self.health.applies(node, self.wires.now);
+        }
         self.deliver(index, process);
         while self.hosts[index].runs() {
             self.outputs += 1;

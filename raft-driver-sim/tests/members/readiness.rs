@@ -225,6 +225,33 @@ fn a_leader_stays_ready_while_no_voter_keeps_up_and_so_does_its_successor() {
 }
 
 #[test]
+fn a_leader_stays_ready_inside_a_long_job_until_its_state_machine_hangs() {
+    let (mut cluster, former) = ready_cluster(&Setup::default());
+    let [successor, importer] = others(former);
+    slow_down(&mut cluster, &VOTERS);
+    // These take 40 s.
+    for _ in 0..800 {
+        let write = Write::pad(IMPORT_BYTES);
+        cluster.propose(importer, &write).unwrap();
+    }
+    cluster.run_for(3_000 * MILLISECOND).unwrap();
+    for leader in [former, successor] {
+        lead(&mut cluster, leader);
+        cluster.run_for(T).unwrap();
+        let applied = log_status(&cluster, leader).applied;
+        for _ in 0..40 {
+            cluster.run_for(200 * MILLISECOND).unwrap();
+            assert!(is_ready(&cluster, leader));
+            assert_eq!(stats(&cluster, leader).conditions, [].into());
+        }
+        assert_eq!(log_status(&cluster, leader).applied, applied);
+    }
+    cluster.set_stalled(successor, Lane::Apply, true);
+    cluster.run_for(6_100 * MILLISECOND).unwrap();
+    assert!(!is_ready(&cluster, successor));
+}
+
+#[test]
 fn a_backlog_that_holds_back_requests_is_not_blamed_on_the_connection() {
     let mut cluster =
         bootstrap_with(|it| (it.limits.backlog, it.limits.uncommitted) = (10_000, 40_000));

@@ -11,6 +11,7 @@ use raft_core::{LogIndex, Message, NodeId, Role, Round, Term};
 
 use crate::member::context::Context;
 use crate::member::invariants::{Violation, ensure};
+use crate::member::replication::applier::Applier;
 use crate::member::report::stats::{FEW_ENTRIES, MemberStatus};
 use crate::member::times;
 use crate::member::wire::handshake::Level;
@@ -41,8 +42,8 @@ pub(crate) struct Lag {
     silent_at: Option<(Term, Round)>,
     /// On a leader: its last index in the previous turn.
     last: LogIndex,
-    /// The last applied entry, and when it was first seen.
-    progress: (LogIndex, Duration),
+    /// The last applied entry and the number of calls of `apply`, and when they were first seen. One entry can hold minutes of commands.
+    progress: ((LogIndex, u64), Duration),
     has_ever_caught_up: bool,
 }
 
@@ -68,10 +69,13 @@ impl Lag {
     }
 
     /// Called in each turn, except while the disk hangs.
-    pub(crate) fn poll(&mut self, cx: &Context, applied: LogIndex) {
+    pub(crate) fn poll(&mut self, cx: &Context, applier: &Applier) {
         self.notice_absence(cx);
-        if self.progress.0 != applied {
-            self.progress = (applied, cx.now);
+        let applied = applier.applied().through;
+        let progress = (applied, cx.activity.commands());
+        // A database without space repeats its commands in vain.
+        if self.progress.0 != progress && !applier.awaits_space() {
+            self.progress = (progress, cx.now);
         }
         self.has_ever_caught_up = self.has_ever_caught_up || self.is_caught_up(cx, applied);
         let served_at = std::mem::replace(&mut self.served_at, cx.now);
@@ -214,7 +218,7 @@ impl Lag {
     }
 
     /// Whether this member leads and keeps applying, while no voter has caught up. It then stays ready, because a load balancer would have
-    /// no target. A replay after a start does not count. One job may apply seconds of commands, so a hang shows only after the longest age.
+    /// no target. A replay after a start does not count. A single command may take as long as the greatest age of a state.
     pub(super) fn is_overloaded_leader(&self, cx: &Context, members: &[MemberStatus]) -> bool {
         let mut voters = members.iter().filter(|it| it.votes);
         cx.leads()

@@ -56,7 +56,7 @@ use drain::Drain;
 
 /// A complete Raft node without I/O. See the [module](super) for the loop that drives it.
 pub struct Member {
-    cx: Stepper,
+    pub(super) cx: Stepper,
     inbox: Inbox,
     state_writer: StateWriter,
     leadership: LeadershipState,
