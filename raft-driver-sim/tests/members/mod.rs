@@ -9,6 +9,7 @@ mod healing;
 mod helpers;
 mod history;
 mod large_states;
+mod last_writes;
 mod limits;
 mod lost_data;
 mod on_disk;

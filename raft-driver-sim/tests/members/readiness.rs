@@ -228,13 +228,15 @@ fn a_leader_stays_ready_while_no_voter_keeps_up_and_so_does_its_successor() {
 fn a_leader_stays_ready_inside_a_long_job_until_its_state_machine_hangs() {
     let (mut cluster, former) = ready_cluster(&Setup::default());
     let [successor, importer] = others(former);
-    slow_down(&mut cluster, &VOTERS);
-    // These take 40 s.
+    for node in VOTERS {
+        cluster.set_apply_time(node, MILLISECOND);
+    }
+    // Each of these takes a second.
     for _ in 0..800 {
         let write = Write::pad(IMPORT_BYTES);
         cluster.propose(importer, &write).unwrap();
     }
-    cluster.run_for(3_000 * MILLISECOND).unwrap();
+    cluster.run_for(8_000 * MILLISECOND).unwrap();
     for leader in [former, successor] {
         lead(&mut cluster, leader);
         cluster.run_for(T).unwrap();

@@ -136,6 +136,9 @@ pub enum News {
     Pipelining(bool),
     /// The request of this many bytes fits on no leader's disk.
     TooLarge(usize),
+    /// Whether this leader accepts writes although its disk may be [full](News::Full), so that its work can save its progress while it is
+    /// being stopped.
+    LastWrites(bool),
 }
 
 impl News {
@@ -146,6 +149,8 @@ impl News {
             News::Alarm(time) => caller.ring(time, now),
             News::Repeat => caller.repeat(),
             News::Full => caller.disk_is_full(now),
+            News::LastWrites(true) => caller.accept_last_writes(),
+            News::LastWrites(false) => caller.refuse_last_writes(now),
             News::TooLarge(bytes) => caller.request_is_too_large(bytes, now),
             News::Stopping => caller.drain(),
             News::Pipelining(pipelines) => caller.pipelines = pipelines,

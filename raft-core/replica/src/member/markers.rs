@@ -58,6 +58,7 @@ markers! {
     DeletionUsesReserve,
     FollowerUsesReserve,
     FullLeaderTransfers,
+    FullLeaderStopsProgram,
     RequestFitsNowhere,
     FollowerStarved,
     FollowerIsTight,

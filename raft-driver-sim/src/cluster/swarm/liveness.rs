@@ -100,6 +100,7 @@ impl Run<'_> {
             Check::LastDatabase(node) => self.expect_leader_with_last_database(node),
             Check::SmallReplacement(node) => self.expect_no_eviction(node),
             Check::FilledDisks => self.expect_service_on_filled_disks(),
+            Check::LastSave(node) => self.expect_last_save(node),
             Check::Idle => self.expect_idle_cluster(),
             Check::ExportWarnings => self.expect_export_warnings(),
         }

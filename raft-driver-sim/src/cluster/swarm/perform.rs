@@ -94,7 +94,7 @@ impl Run<'_> {
             | Step::Expect(
                 Check::SlowLeader(_) | Check::BlockedExport(..) | Check::LastDatabase(_),
             ) => (Exemption::NoChoiceOfLeader, self.may_differ()),
-            Step::Expect(Check::FilledDisks) => (
+            Step::Expect(Check::FilledDisks | Check::LastSave(_)) => (
                 Exemption::UnprotectedReserve,
                 self.plan.state != State::InMemory || self.plan.has_quota,
             ),
@@ -204,6 +204,12 @@ impl Run<'_> {
             }
             // The limits of the other plans are too small for a reserve.
             Check::FilledDisks => self.plan.disks == Disks::Small,
+            Check::LastSave(node) => {
+                self.plan.disks == Disks::Small
+                    && self.healthy().contains(&node)
+                    && operator.voters.contains(&node)
+                    && operator.change.is_none()
+            }
             Check::FreeSpace => minority.slow.is_empty(),
             Check::SlowDisks(Syncs::About(percent) | Syncs::UpTo(percent), _) => {
                 percent <= MAX_SYNC_PERCENT

@@ -16,7 +16,7 @@ use crate::cluster::{Failure, Promise, Write};
 /// The time in which a write that fits nowhere must end, in election timeouts. It is retried on each voter, with growing pauses.
 const OVERSIZED_TIMEOUTS: u32 = 500;
 /// The time in which a member notices that its free space has changed.
-const MEASURE_TIME: Duration = Duration::from_secs(2);
+pub(super) const MEASURE_TIME: Duration = Duration::from_secs(2);
 
 impl Run<'_> {
     /// A replacement disk that cannot hold the state never becomes a voter, so the operator deletes data. That needs a majority, which may

@@ -377,6 +377,8 @@ pub(super) enum Check {
     Divergence(NodeId),
     /// Another program slowly fills the disks of all members. They still serve reads and a deletion, also after an election.
     FilledDisks,
+    /// This voter leads and runs a program, and another program fills its disk. The first one saves its progress while it is stopped.
+    LastSave(NodeId),
     /// Without load, the members release their results, and activate a version that nobody holds back.
     Idle,
 }

@@ -1,4 +1,5 @@
-//! The invariants of an orderly stop: it leaves no command in doubt before its time limit, and it ends.
+//! The invariants of an orderly stop: it leaves no command in doubt before its time limit, it lets a program save its progress, and it
+//! ends.
 
 use core::time::Duration;
 
@@ -6,9 +7,11 @@ use raft_core::NodeId;
 use raft_replica::Storage;
 use raft_replica::member::{Admin, Work};
 
+use super::liveness::RESPONSE_TIMEOUTS;
 use super::run::{Phase, Run};
-use super::step::Check;
-use crate::cluster::{Cluster, Failure, Promise};
+use super::small_disks::MEASURE_TIME;
+use super::step::{Check, Load};
+use crate::cluster::{Cluster, Crash, Failure, Promise, Write};
 
 /// How many election timeouts a member waits for its commands.
 const DRAIN_TIMEOUTS: u32 = 10;
@@ -99,6 +102,59 @@ impl Run<'_> {
             self.pass(pause)?;
         }
         self.check(Check::Responses)
+    }
+
+    pub(super) fn expect_last_save(&mut self, node: NodeId) -> Result<(), Failure> {
+        let stop_time = self.plan.timeout() * PROGRAM_TIMEOUTS;
+        self.restart_with_stop_timeout(node, Some(2 * stop_time));
+        self.cluster.run_program(node, stop_time);
+        self.settle()?;
+        if let Some(leader) = self.leader() {
+            self.cluster.admin(leader, Admin::Transfer(Some(node)));
+        }
+        self.settle()?;
+        self.set_load(Load::None);
+        self.finish_commands()?;
+        self.expect_compaction(node)?;
+        self.pass(MEASURE_TIME)?;
+        let is_full = self.healthy().iter().any(|id| self.reports_full_disk(*id));
+        if self.leader() == Some(node) && !is_full {
+            self.fill_leader_and_save(node)?;
+        }
+        self.restart_with_stop_timeout(node, None);
+        self.phase = Phase::Recovering;
+        Ok(())
+    }
+
+    fn restart_with_stop_timeout(&mut self, node: NodeId, stop_timeout: Option<Duration>) {
+        self.cluster.crash(node, Crash::Kill);
+        self.cluster.settings_mut(node).stop_timeout = stop_timeout;
+        self.revive(node);
+    }
+
+    fn fill_leader_and_save(&mut self, leader: NodeId) -> Result<(), Failure> {
+        let (disk, timeout) = (self.cluster.disk(leader), self.plan.timeout());
+        let snapshot: u64 = disk.files("snapshots/").iter().map(|it| it.1).sum();
+        // That is too little for another snapshot and the reserve, but enough for a write.
+        let reserve = self.cluster.host(leader).settings.limits.segment();
+        disk.take_free_space(snapshot + reserve / 2);
+        let stops = |it: &Self| it.cluster.view(leader).is_some_and(|it| it.handing_over);
+        let end = self.cluster.now() + MEASURE_TIME + timeout * PROGRAM_TIMEOUTS;
+        // A leader without a successor does not stop its program.
+        while !stops(self) && self.cluster.now() < end {
+            self.pass(timeout / 4)?;
+        }
+        if stops(self) {
+            let before = self.clients.count;
+            self.clients.write(&mut self.cluster, leader, Write::pad(0));
+            self.wait(Promise::Answers, RESPONSE_TIMEOUTS, &mut |it| {
+                (it.clients.count == before)
+                    .then(|| format!("node {leader} has not stored its program's last write"))
+            })?;
+        }
+        let capacity = self.plan.capacity(leader);
+        self.cluster.disk(leader).set_capacity(capacity);
+        Ok(())
     }
 
     /// Waits for the members that are stopping, so that none exits during a later check.

@@ -260,6 +260,7 @@ syntax! {
         (Check::LastDatabase(node)) = ["leader" "with-last-database" "on" node],
         (Check::SmallReplacement(node)) = ["no-eviction" "by-small-disk" "of" node],
         (Check::Divergence(node)) = ["report" "of-diverging" node],
+        (Check::LastSave(node)) = ["last-save" "on" node],
         (Check::FilledDisks) = ["deletion" "on-slowly-filled-disks"],
         (Check::Idle) = ["idle-cluster"],
         (Check::ExportWarnings) = ["export-warnings"],

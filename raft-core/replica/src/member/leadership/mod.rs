@@ -32,7 +32,7 @@ use super::invariants::{Violation, ensure};
 use super::markers::Marker;
 use super::peers::liveness::Willingness;
 use super::report::names::LogName;
-use super::report::view::Tenure;
+use super::report::view::{Permit, Tenure};
 use super::settings::Settings;
 use super::wire::condition::Condition;
 use candidacy::Candidacy;
@@ -234,6 +234,12 @@ impl LeadershipState {
 
     pub(crate) fn waits_for_host(&self) -> bool {
         self.requested.is_some()
+    }
+
+    /// Whether this leader's driver is to stop its work in order.
+    pub(crate) fn stops_work(&self, cx: &Context) -> bool {
+        self.tenure.is_some()
+            && (self.waits_for_host() || self.departures.permit(cx) == Permit::Stop)
     }
 
     pub(crate) fn is_under_way(&self) -> bool {

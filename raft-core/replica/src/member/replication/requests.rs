@@ -325,7 +325,12 @@ impl Requests {
             let is_deletion = || (self.checks.shrinks)(&request.bytes);
             match space.admit_request(cx, batched, bytes as u64, is_deletion, is_hang_unnoticed) {
                 Verdict::Propose => {}
-                Verdict::Reject => continue,
+                Verdict::Reject => {
+                    if from == cx.id {
+                        space.announcements.end_last_writes(cx);
+                    }
+                    continue;
+                }
                 Verdict::TooLarge => {
                     report_too_large(cx, links, from, bytes);
                     continue;

@@ -22,6 +22,19 @@ pub(crate) struct Announcements {
     full_leader: Option<(Duration, Duration)>,
     next_announcement: Duration,
     next_tightness: Duration,
+    last_writes: LastWrites,
+}
+
+/// A full leader transfers its leadership, and stops its program for that. A program that could not save its progress then would lose it,
+/// or retry until it is killed. So the leader's own clients may write during the stop, for as long as the leader admits their requests.
+#[derive(Clone, Copy, Default, PartialEq, Eq)]
+enum LastWrites {
+    /// No program is being stopped.
+    #[default]
+    NotDue,
+    Accepted,
+    /// They would not fit, so the clients refuse them for the rest of this stop.
+    Refused,
 }
 
 impl Announcements {
@@ -29,6 +42,10 @@ impl Announcements {
         ensure(
             cx.leads() || !cx.peers().is_any_full(),
             "only the leader counts full followers",
+        )?;
+        ensure(
+            self.last_writes != LastWrites::Accepted || !self.is_majority_full,
+            "no client may write while a majority is full",
         )?;
         ensure(
             !self.is_majority_full || cx.peers().is_any_full(),
@@ -76,17 +93,48 @@ impl Announcements {
         let can_store = |it: &Peer<'_>| !is_full_follower(it) && it.is_in_touch();
         self.is_majority_full = cx.voters().any(|it| is_full_follower(&it))
             && cx.voters().filter(can_store).count() < cx.state().membership().majority();
+        if self.is_majority_full {
+            self.end_last_writes(cx);
+        }
         if !is_full && !self.is_majority_full || cx.now < self.next_announcement {
             return;
         }
         self.next_announcement = cx.now + times::FULL_REPORT_INTERVAL;
-        cx.notify(Notice::Caller(News::Full));
+        if self.last_writes != LastWrites::Accepted {
+            cx.notify(Notice::Caller(News::Full));
+        }
         if cx.leads() {
             for follower in cx.state().membership().peers_of(cx.id).collect::<Vec<_>>() {
                 links.send_control(cx, follower, ControlMessage::Full);
             }
         } else if let Some(leader) = cx.known_leader() {
             links.send_control(cx, leader, ControlMessage::FollowerIsFull);
+        }
+    }
+
+    /// Call this before the driver learns that it must stop the leader's program. `has_headroom` says whether a small write would fit.
+    pub(super) fn follow_program(
+        &mut self,
+        cx: &mut Context,
+        is_stopping: bool,
+        has_headroom: bool,
+    ) {
+        self.last_writes = match self.last_writes {
+            _ if !is_stopping => LastWrites::NotDue,
+            LastWrites::NotDue if has_headroom && !self.is_majority_full => {
+                cx.notify(Notice::Caller(News::LastWrites(true)));
+                LastWrites::Accepted
+            }
+            LastWrites::NotDue => LastWrites::Refused,
+            unchanged => unchanged,
+        };
+    }
+
+    /// Makes the leader's own clients refuse writes again, because it rejects their requests.
+    pub(crate) fn end_last_writes(&mut self, cx: &mut Context) {
+        if self.last_writes == LastWrites::Accepted {
+            self.last_writes = LastWrites::Refused;
+            cx.notify(Notice::Caller(News::LastWrites(false)));
         }
     }
 

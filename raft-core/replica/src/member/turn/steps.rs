@@ -49,6 +49,8 @@ impl Member {
         if let Some(leader) = self.leadership.departures.poll(&self.cx) {
             log.admission.request_handshake(leader);
         }
+        let is_stopping = self.leadership.stops_work(&self.cx);
+        (log.components.space).follow_program(&mut self.cx, is_stopping);
         if self.leadership.departures.report() != self.cx.peers().own.health.departure {
             self.announce_conditions();
         }

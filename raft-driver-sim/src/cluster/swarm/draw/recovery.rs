@@ -69,6 +69,10 @@ impl Draw<'_, '_> {
         if self.run.plan.disks == Disks::Small && self.dice.one_in(3) {
             self.run.perform(Step::Expect(Check::FilledDisks))?;
         }
+        if self.run.plan.disks == Disks::Small && self.dice.one_in(3) {
+            let node = self.dice.pick(&self.run.healthy());
+            self.run.perform(Step::Expect(Check::LastSave(node)))?;
+        }
         if self.run.plan.upgrades {
             self.run.perform(Step::Expect(Check::Idle))?;
         }
