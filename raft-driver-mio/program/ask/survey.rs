@@ -32,6 +32,8 @@ fn report(status: &Status) -> Report {
         term: status.term,
         leader: status.leader,
         may_lead: !status.paused && status.fit && !status.witness,
+        paused: status.paused,
+        witness: status.witness,
         voters_reachable: status.voters_reachable,
         commit: status.log.as_ref().map(|log| log.commit),
     }

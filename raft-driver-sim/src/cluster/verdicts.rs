@@ -63,11 +63,14 @@ impl<S: Storage> Cluster<'_, S> {
             .member();
         let (view, stats) = (member.view(), member.stats());
         let is_heard = |id| self.is_heard(self.wires.names.machine(machine, id), machine);
+        let witness = member.settings().config.witness();
         Some(Report {
             role: view.role,
             term: view.term,
             leader: view.leader,
-            may_lead: !stats.paused && stats.fit && !member.settings().config.witness(),
+            may_lead: !stats.paused && stats.fit && !witness,
+            paused: stats.paused,
+            witness,
             voters_reachable: member.voters_reachable(is_heard),
             commit: stats.log.map(|log| log.commit),
         })

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use raft_core::NodeId;
+use raft_core::{Config, NodeId};
 use raft_driver_sim::cluster::{Crash, Setup, Write, address};
 use raft_replica::member::{Admin, Condition, DriverHealth, Lane, MemberChange, ProgramState};
 
@@ -376,6 +376,39 @@ fn a_node_that_is_stopping_is_no_spare() {
     assert!(!log_status(&cluster, node).is_ready(node));
     transfer(&mut cluster, node, followers[0]);
     assert_verdicts(&mut cluster, &expected);
+}
+
+#[test]
+fn a_witness_that_leads_names_the_paused_voter_that_could_run_the_program() {
+    let (mut cluster, first, followers) = healthy(3);
+    let (paused, witness) = (followers[0], followers[1]);
+    let mut options = Setup::default().options;
+    options.witness = true;
+    cluster.crash(witness, Crash::Kill);
+    cluster.settings_mut(witness).config = Config::new(witness, options).unwrap();
+    cluster.start(witness);
+    // The witness has an entry that the paused voter lacks, so only the witness can be elected.
+    cluster.crash(paused, Crash::Kill);
+    write(&mut cluster, first);
+    cluster.crash(first, Crash::Kill);
+    cluster.start(paused);
+    cluster.admin(paused, Admin::SetPaused(true));
+    report(&mut cluster, paused, None, Some(ProgramState::Idle));
+    run_until(&mut cluster, |it| it.leader() == Some(witness));
+    cluster.run_for(8 * T).unwrap();
+    let expected = format!(
+        "degraded, tolerates no failure: node {first} does not respond; the program runs nowhere while node {witness}, a witness, leads; \
+         node {paused} is paused (use Handle::unpause there)"
+    );
+    for node in [paused, witness] {
+        assert_eq!(verdict(&cluster, node), expected);
+    }
+    cluster.admin(paused, Admin::SetPaused(false));
+    run_until(&mut cluster, |it| it.leader() == Some(paused));
+    report(&mut cluster, paused, None, Some(ProgramState::Working));
+    cluster.run_for(8 * T).unwrap();
+    let expected = format!("degraded, tolerates no failure: node {first} does not respond");
+    assert_eq!(verdict(&cluster, witness), expected);
 }
 
 #[test]

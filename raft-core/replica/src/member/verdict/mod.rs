@@ -115,6 +115,7 @@ impl Voters<'_> {
             }
         }
         problems.extend(self.conditions(Scope::Announced));
+        problems.extend(self.reasons_for_no_program());
         let second = |id| {
             format!(
                 "a node with the id {id} belongs to a second cluster (stop one of the two clusters, and keep its files)"
@@ -137,12 +138,35 @@ impl Voters<'_> {
         problems
     }
 
+    fn is_witness(&self, id: NodeId) -> bool {
+        self.survey.report(id).is_some_and(|it| it.witness)
+    }
+
+    /// A node without the program keeps the leadership while no other voter takes it, which a forgotten pause can cause.
+    fn reasons_for_no_program(&self) -> Vec<String> {
+        let lacks_program = |id: &NodeId| {
+            (self.survey.member(*id))
+                .is_some_and(|it| it.conditions.contains(&Condition::NoProgram))
+        };
+        let Some(leader) = self.survey.leader().map(|it| it.0).filter(lacks_program) else {
+            return Vec::new();
+        };
+        let witness = (self.is_witness(leader))
+            .then(|| format!("the program runs nowhere while node {leader}, a witness, leads"));
+        let is_paused = |id: &&NodeId| self.survey.report(**id).is_some_and(|it| it.paused);
+        let paused = (self.voters.iter().filter(is_paused))
+            .filter(|id| **id != leader && !self.is_witness(**id))
+            .map(|id| format!("node {id} is paused (use Handle::unpause there)"));
+        witness.into_iter().chain(paused).collect()
+    }
+
     /// A sentence for each such condition. A member with a [`HealthProblem`] is left out, because that may be the cause.
     fn conditions(&self, scope: Scope) -> Vec<String> {
         let mut nodes = BTreeMap::<_, Vec<_>>::new();
         for member in self.survey.log.iter().flat_map(|log| &log.members) {
             let mut conditions = member.conditions.clone();
             conditions.retain(|_| self.survey.problem(member.id).is_none());
+            conditions.retain(|it| *it != Condition::NoProgram || !self.is_witness(member.id));
             // Earlier releases report only this one.
             conditions.extend(member.cannot_export.then_some(Condition::CannotExport));
             for condition in conditions.into_iter().filter(|it| it.scope() == scope) {

@@ -17,6 +17,10 @@ pub struct Report {
     pub leader: Option<NodeId>,
     /// Whether it campaigns, because it is neither paused, unfit nor a witness.
     pub may_lead: bool,
+    /// Whether the operator has paused it.
+    pub paused: bool,
+    /// Whether it is a witness.
+    pub witness: bool,
     /// How many voters it hears, including itself.
     pub voters_reachable: usize,
     /// Its [commit index](LogStatus::commit), if it has a log.
