@@ -16,8 +16,8 @@ from engine import (
     wait_until,
 )
 
-# An image with systemd. It stays for the next run.
-DEBIAN = "raft-test-debian"
+# An image with systemd and nginx. It stays for the next run.
+DEBIAN = "raft-test-debian-nginx"
 # systemd needs a hierarchy of control groups that it can write, of the host's version.
 BOOT = """
 cd /sys/fs
@@ -68,7 +68,7 @@ def boot_hosts(directory: Path, cleanup: ExitStack) -> list[list[str]]:
         run(
             "debootstrap",
             "--variant=minbase",
-            "--include=systemd,libnss-systemd",
+            "--include=systemd,libnss-systemd,nginx,curl",
             "bookworm",
             directory / "root",
         )

@@ -17,15 +17,18 @@ sys.dont_write_bytecode = True
 
 from debian import boot_hosts, raft_on
 from engine import (
+    DEPLOY,
     MEMBERS,
     PACKAGES,
     USER,
+    attempt,
     main,
     need,
     new_network,
     project,
     require,
     run,
+    wait_until,
 )
 
 
@@ -119,6 +122,46 @@ def deb(directory: Path, cleanup: ExitStack) -> None:
     run(*hosts[1], "ls", "/var/lib/raft/state")
 
 
+def nginx(directory: Path, cleanup: ExitStack) -> None:
+    """Follows the recipe for the packaged unit."""
+    recipe = (DEPLOY.parent / "docs/reference/services.md").read_text().split("\n## ")[1]
+    commands, drop_in = re.findall(r"```\w+\n(.*?)```", recipe, flags=re.DOTALL)
+    (directory / "drop-in").write_text(drop_in)
+    hosts = boot_hosts(directory, cleanup)
+    install = f"""
+        dpkg -i /mnt/raft.deb
+        cp /mnt/key /etc/raft/key
+        {commands}
+        cp /mnt/drop-in {drop_in.split()[1]}
+        sed -i 's|^\\sserver_name _;|& location /upload {{ proxy_pass http://127.0.0.1/; }}|' /etc/nginx/sites-available/default
+        systemctl daemon-reload
+        systemctl restart raft || {{ journalctl -u raft; false; }}
+    """
+    for host in hosts:
+        run(*host, "sh", "-ec", install)
+    check_cluster([raft_on(host) for host in hosts])
+
+    def wait_for_server(former: list[str] | None) -> list[str]:
+        def servers() -> list[list[str]]:
+            return [it for it in hosts if attempt(*it, "curl", "-f", "http://127.0.0.1/").returncode == 0]
+
+        wait_until("one other host serves", lambda: len(now := servers()) == 1 and now != [former])
+        return servers()[0]
+
+    first = wait_for_server(None)
+    # nginx stores a large body in a temporary file, and fails with 500 if it cannot.
+    upload = "head -c 500000 /dev/zero | curl -so /dev/null -w '%{http_code}' --data-binary @- http://127.0.0.1/upload"
+    require(run(*first, "sh", "-c", upload) == "405", "nginx cannot write its temporary files")
+    wait_until("the journal has the request", lambda: "POST /upload" in run(*first, "journalctl", "-u", "raft"))
+    run(*raft_on(first), "step-down")
+    second = wait_for_server(first)
+    run(*second, "systemctl", "stop", "raft")
+    wait_for_server(second)
+    for host in hosts:
+        log = run(*host, "journalctl", "-u", "raft")
+        require(not re.search(r"program_(unkillable|survived)|\[(emerg|alert)\]|Failed with", log), log)
+
+
 def documents(directory: Path, _cleanup: ExitStack) -> None:
     [package] = PACKAGES.glob("raft_*.deb")
     run("dpkg-deb", "--extract", package, directory)
@@ -154,4 +197,4 @@ def policy(_directory: Path, _cleanup: ExitStack) -> None:
 
 
 if __name__ == "__main__":
-    main(__doc__, binary, image, deb, documents, policy)
+    main(__doc__, binary, image, deb, nginx, documents, policy)
