@@ -4,17 +4,19 @@ use std::process::ExitCode;
 use std::time::Duration;
 
 use raft_core::Config;
-use raft_driver_mio::duration;
 use raft_driver_mio::{Settings, StartError, kill_budget, takeover_wait};
 
 use crate::ask::{self, Failure};
+#[cfg(target_os = "linux")]
+use crate::exec::options::ChildOptions;
+use crate::hooks::HookOptions;
 use crate::input::path::requires_systemd;
 use crate::member::options::Options;
 use crate::member::{self, EX_CONFIG, config};
 
 /// Check a configuration without starting a node
 ///
-/// Validates the options, the key file, and every node in a shared file. Then prints the resulting timings, such as the failover
+/// Validates the options of both raft node and raft exec, the key file, the hooks, and every node in a shared file. Then prints the resulting timings, such as the failover
 /// time. A key that is a systemd credential is checked only when this command runs inside the service.
 #[derive(Debug, clap::Args)]
 #[command(after_help = "\
@@ -50,12 +52,19 @@ All hosts can share one file. Its keys are options of raft node and raft exec:
 pub(crate) struct Args {
     #[command(flatten)]
     options: Options,
-    /// Time between SIGTERM and SIGKILL when raft exec loses the lease
-    #[arg(long, value_name = "DURATION", value_parser = duration::parse, env = "RAFT_GRACE", default_value = "0s")]
-    grace: Duration,
-    #[cfg(target_os = "linux")]
     #[command(flatten)]
-    health: crate::exec::options::HealthOptions,
+    hooks: HookOptions,
+    #[command(flatten)]
+    program: ChildOptions,
+}
+
+// `raft exec` needs Linux, but this option is accepted on every system. A doc comment would become the subcommand's description.
+#[cfg(not(target_os = "linux"))]
+#[derive(Debug, clap::Args)]
+struct ChildOptions {
+    /// Time between SIGTERM and SIGKILL when raft exec loses the lease
+    #[arg(long, value_name = "DURATION", value_parser = raft_driver_mio::duration::parse, env = "RAFT_GRACE", default_value = "0s")]
+    grace: Duration,
 }
 
 pub(crate) fn run(args: Args) -> ExitCode {
@@ -84,6 +93,9 @@ fn check(options: &Options) -> Result<String, String> {
 /// Validates the options of one node, which [`config::read`] selects.
 fn check_node(node: Option<u64>) -> Result<String, String> {
     let (mut args, _) = config::read::<Args>(node)?;
+    #[cfg(target_os = "linux")]
+    args.program.check()?;
+    args.hooks.check()?;
     let options = &mut args.options;
     let encrypted = options.key_file.is_some();
     // These paths are defined, and credentials are readable, only inside the systemd service.
@@ -102,7 +114,7 @@ fn check_node(node: Option<u64>) -> Result<String, String> {
     let settings = options.settings()?;
     let config = settings.validate().map_err(StartError::Settings);
     let config = config.map_err(|error| member::explain(&error))?;
-    member::time_to_kill(&config, settings.kill_delay, args.grace)?;
+    member::time_to_kill(&config, settings.kill_delay, args.program.grace)?;
     Ok(describe(&settings, &config, encrypted))
 }
 

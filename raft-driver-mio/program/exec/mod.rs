@@ -149,11 +149,7 @@ fn supervise() -> Result<u8, Refusal> {
     })?;
     let descendants = Descendants::adopt().map_err(|error: io::Error| error.to_string())?;
     let (args, raw_options) = config::read::<Args>(None)?;
-    if args.program.restart && args.program.once {
-        return Err("restart: conflicts with `once`: remove one of them"
-            .to_owned()
-            .into());
-    }
+    args.program.check()?;
     let mut settings = args.options.settings()?;
     // The supervisor enforces its own timeout for stopping the child.
     settings.stop_timeout = Some(Duration::MAX);

@@ -41,6 +41,16 @@ pub(crate) struct ChildOptions {
     pub(crate) health: HealthOptions,
 }
 
+impl ChildOptions {
+    /// Checks what the parsers of the single options cannot.
+    pub(crate) fn check(&self) -> Result<(), String> {
+        match self.restart && self.once {
+            true => Err("restart: conflicts with `once`: remove one of them".to_owned()),
+            false => Ok(()),
+        }
+    }
+}
+
 #[derive(
     Clone, Copy, Debug, PartialEq, Eq, clap::ValueEnum, serde::Serialize, serde::Deserialize,
 )]

@@ -314,16 +314,99 @@ fn an_open_store_is_refused_before_there_is_state() {
     assert_eq!(check("check-config", &right).0, Some(0));
 }
 
+/// The options that a file can set, according to the help of a subcommand.
+#[cfg(target_os = "linux")]
+fn keys_of(subcommand: &str) -> Vec<String> {
+    let help = said(&mut raft(["help", subcommand])).1;
+    let options = help.split("\n      --").filter(|it| it.contains("[env: "));
+    let names = options.filter_map(|it| Some(it.split_whitespace().next()?.to_owned()));
+    names.filter(|it| it != "config").collect()
+}
+
+/// Whether a command gets past its configuration. To make `raft exec` exit after that, give it a file as its data directory.
+#[cfg(target_os = "linux")]
+fn is_accepted(hosts: &Hosts, command: &[&str]) -> bool {
+    let mut command = raft(command);
+    command.env("RAFT_CONFIG", hosts.path("node.toml"));
+    let (status, _, words) = said(command.current_dir(hosts.dir.path()));
+    assert!(matches!(status, Some(0 | 1 | 78 | 125)), "{words}");
+    status != Some(78)
+}
+
 #[test]
 #[cfg(target_os = "linux")]
-fn check_config_refuses_a_health_check_that_exec_refuses() {
-    let hosts = Hosts::new(3);
-    let file = for_all(&hosts);
-    let keys = format!("health-retries = 0\nstate-dir = {:?}\n", hosts.path(1));
-    fs::write(&file, keys + &fs::read_to_string(&file).expect("a file")).expect("a file");
-    let (code, _, words) = said(&mut raft(["check-config", "--config", &file]));
-    assert_eq!(code, Some(78), "{words}");
-    assert!(words.contains("health-retries"), "{words}");
+#[ignore = "slow: .ci/run runs it"]
+fn check_config_refuses_just_the_values_that_node_or_exec_refuses_in_ci() {
+    let hosts = Hosts::new(1);
+    let mut keys = [keys_of("node"), keys_of("exec")].concat();
+    keys.sort();
+    keys.dedup();
+    assert!(keys.len() > 40, "{keys:?}");
+    let [file, directory] = ["key", "1"].map(|it| format!("--state-dir={}", hosts.path(it)));
+    let mut wrong = Vec::new();
+    for key in keys.iter().filter(|it| *it != "state-dir") {
+        let start = if key == "auto" { "--init" } else { "--auto" };
+        for value in ["60", "0", "true", "\"KILL\"", "\"no/such thing\"", "[1, 1]"] {
+            let listen = format!("{:?}", hosts.address(1));
+            let usual = [("id", "1"), ("alone", "true"), ("listen", &listen)];
+            let lines = usual.into_iter().filter(|it| it.0 != key);
+            let lines = lines.chain([("restart", "true"), (key, value)]);
+            let lines: std::collections::BTreeMap<&str, &str> = lines.collect();
+            let text = String::from_iter(lines.iter().map(|(key, it)| format!("{key} = {it}\n")));
+            fs::write(hosts.path("node.toml"), &text).expect("a file");
+            let passes = is_accepted(&hosts, &["check-config", start, &directory]);
+            let starts = is_accepted(&hosts, &["exec", start, &file, "--", "true"])
+                && is_accepted(&hosts, &["node", start, &directory, "--exit"]);
+            // A node accepts a preferred leader that is not listed, because that may have joined later.
+            if passes != starts && (passes || key != "prefer") {
+                wrong.push(format!("{key} = {value}: passes {passes}, starts {starts}"));
+            }
+            if hosts.state_dir(1).exists() {
+                fs::remove_dir_all(hosts.state_dir(1)).expect("a directory");
+            }
+        }
+    }
+    assert!(wrong.is_empty(), "{wrong:#?}");
+}
+
+#[test]
+#[cfg(target_os = "linux")]
+fn check_config_refuses_what_only_one_command_uses_but_the_other_still_starts() {
+    let hosts = Hosts::new(1);
+    let (address, state_dir) = (hosts.address(1), hosts.path("key"));
+    let (node, exec) = (&["node"][..], &["exec", "--", "true"][..]);
+    for (line, refuses, accepts) in [
+        ("stop-timeout = 60", exec, node),
+        ("health-retries = 0", exec, node),
+        ("once = true\nrestart = true", exec, node),
+        ("on-leader = \"./missing\"", node, exec),
+    ] {
+        let text = format!(
+            "id = 1\nalone = true\nlisten = {address:?}\nstate-dir = {state_dir:?}\n{line}\n"
+        );
+        fs::write(hosts.path("node.toml"), text).expect("a file");
+        let results = [&["check-config"], refuses, accepts].map(|it| is_accepted(&hosts, it));
+        assert_eq!(results, [false, false, true], "{line}");
+    }
+}
+
+#[test]
+#[cfg(target_os = "linux")]
+fn a_program_finds_the_password_of_the_store_through_the_configuration_file() {
+    let hosts = Hosts::new(1);
+    let (file, password) = (hosts.path("node.toml"), hosts.path("password"));
+    fs::write(&password, "secret").expect("a file");
+    let store = hosts.nth_address(1, 1);
+    fs::write(
+        &file,
+        format!("kv = {store:?}\nkv-password-file = {password:?}\n"),
+    )
+    .expect("a file");
+    let binary = env!("CARGO_BIN_EXE_raft");
+    let mut command = hosts.member("exec", 1, &["--once"]);
+    command.args(["--", binary, "kv", "set", "progress", "saved"]);
+    let (status, _, words) = said(command.env("RAFT_CONFIG", &file));
+    assert_eq!(status, Some(0), "{words}");
 }
 
 #[test]
