@@ -1,4 +1,4 @@
-//! Deprecated aliases that keep older code compiling. `raft-driver-mio/docs/reference/upgrading.md` lists the changes that have no alias.
+//! Deprecated aliases that keep older code compiling. `raft-driver-mio/docs/reference/archive.md` lists the changes that have no alias.
 
 use crate::{Actions, Config, MemberSet, Membership};
 

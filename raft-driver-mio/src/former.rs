@@ -1,4 +1,4 @@
-//! Deprecated aliases that keep older code compiling. `docs/reference/upgrading.md` lists the names that could not be kept.
+//! Deprecated aliases that keep older code compiling. `docs/reference/archive.md` lists the names that could not be kept.
 
 use crate::status::Status;
 

@@ -1,4 +1,4 @@
-//! Deprecated aliases, which keep code for earlier releases compiling. `raft-driver-mio/docs/reference/upgrading.md` lists the names that
+//! Deprecated aliases, which keep code for earlier releases compiling. `raft-driver-mio/docs/reference/archive.md` lists the names that
 //! could not be kept.
 #![allow(deprecated, reason = "the former names refer to each other")]
 #![allow(
