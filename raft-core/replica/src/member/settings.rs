@@ -73,6 +73,8 @@ pub struct Settings {
 pub enum CompareSchedule {
     /// Every hour for a state in memory, unless the leader finds it slow to clone. Never for a state on disk,
     /// because a comparison reads all its data.
+    ///
+    /// `raft-rusqlite` replaces this schedule with a daily one.
     #[default]
     Default,
     /// Ten seconds after the member's start, or as soon as it has caught up, and then at this interval, however long a clone takes.
