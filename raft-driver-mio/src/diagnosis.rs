@@ -7,10 +7,17 @@ use crate::handle::Handle;
 use crate::status::Status;
 
 impl Handle {
-    /// Says why calls to this node fail or time out, as a sentence with the remedy. Show it beside the error of such a call.
+    /// Says why calls to this node fail or time out, as a sentence with the remedy. Show it beside the error of such a call, because a
+    /// timeout is [`Refusal::NoLeader`] or [`CommandError::Unknown`](crate::CommandError::Unknown), whatever has caused it.
     ///
-    /// It names the [error that has stopped the node](Handle::failure), a state machine that has been busy in one call for seconds, or the
-    /// problem in the [latest status](Handle::latest), such as a missing initial member or any of its [conditions](Status::conditions).
+    /// | cause | what it names | log event |
+    /// |---|---|---|
+    /// | an error has stopped the node | that [error](Handle::failure). For a panic, it has the method and the message | `node_failed` |
+    /// | the state machine has been busy in one call for three seconds | the method and the entry, or a closure of `read` or `peek` | `state_machine_busy` |
+    /// | the node is bootstrapping or rejoining | what it waits for, such as an initial member that is not running | |
+    /// | the cluster cannot commit | the [`Cause`], and its remedy | `cannot_commit` |
+    /// | the [latest status](Handle::latest) has another problem | its [conditions](Status::conditions) | |
+    ///
     /// This never blocks. The text is for people, and may change in any release.
     #[must_use]
     pub fn diagnosis(&self) -> String {

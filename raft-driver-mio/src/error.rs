@@ -26,6 +26,9 @@ macro_rules! debug_as_display {
 debug_as_display!(StartError, SettingsError, NodeError, Stopped, ReplaceError);
 
 /// Why a node failed to start. Nothing was changed on disk, except that a first start may have created the state.
+///
+/// A retry can help if the port or the data directory is still in use, or if the system is short of a resource. Otherwise correct what the
+/// message names.
 #[derive(thiserror::Error)]
 #[non_exhaustive]
 pub enum StartError {
@@ -168,33 +171,50 @@ impl From<String> for SettingsError {
     }
 }
 
-/// The error that stopped a running node. Its lease has ended. You can restart the node from its data directory.
+/// The error that stopped a running node, as [`join`](crate::Handle::join) and [`failure`](crate::Handle::failure) return it. The node's
+/// lease has ended. Each variant says whether a restart from its data directory helps.
 #[derive(thiserror::Error)]
 #[non_exhaustive]
 pub enum NodeError {
     /// The state could not be written. The disk holds the old or the new state, and the node can start from either.
+    ///
+    /// A restart helps once the disk works.
     #[error("the state cannot be written: {0}")]
     Persist(StoreError),
     /// The log could not be read or written. The node can restart from what is on disk.
+    ///
+    /// A restart helps once the disk works.
     #[error("the log cannot be read or written: {0}; {remedy}",
         remedy = file_system_remedy(.0).unwrap_or("check the data directory and its disk"))]
     Log(io::Error),
     /// A snapshot or the state machine's own storage failed, or the state machine panicked outside of `apply`.
+    ///
+    /// A restart helps once that cause is fixed.
     #[error("the state machine or its storage has failed: {0}")]
     State(io::Error),
     /// A committed entry cannot be applied.
+    ///
+    /// Whether a restart helps depends on the [`ApplyError`](raft_replica::ApplyError).
     #[error("{0}")]
     Apply(raft_replica::ApplyError),
     /// Waiting for events failed.
+    ///
+    /// A restart usually helps.
     #[error("epoll_wait, which the node needs to wait for events: {0}")]
     Poll(io::Error),
     /// The node's thread panicked, which is a bug.
+    ///
+    /// Please report it. A restart usually helps.
     #[error("the node's thread panicked: please report this bug")]
     Panicked,
     /// The cluster has detected that this node's data directory must never vote again.
+    ///
+    /// Follow the message, and read this crate's `docs/reference/irreversible.md` before you delete anything.
     #[error("{0}")]
     Lost(StoreError),
     /// A bug in this library was about to corrupt the log or the vote. The write was not made, so the files are intact.
+    ///
+    /// Please report it. A restart usually helps.
     #[error("{}", Failure::Violation(*.0))]
     Violation(raft_replica::member::Violation),
 }

@@ -11,32 +11,44 @@ use crate::outcome::Ticket;
 /// Why a command has no result. The variants differ in what the client may conclude.
 #[derive(Clone, Copy, PartialEq, Eq, Error)]
 pub enum CommandError {
-    /// The command has not run, and never will.
+    /// The command has not run, and never will. It is safe to propose it again, and the [`Refusal`] says whether that can succeed.
     #[error("the command has not run: {0}")]
     Refused(Refusal),
-    /// The command may or may not have run. Use the ticket to ask for its [result](crate::Session::answer) later. There is no ticket if the
-    /// result can no longer be learned, for example because the session has expired after an idle hour, or because it has
-    /// arrived in a snapshot from a binary with another [`Answer`](crate::StateMachine::Answer) type.
+    /// The command may have run, or may still run, so proposing it again could apply it twice.
+    ///
+    /// With a ticket, ask the same member for its [result](crate::Session::answer) later, as `Replicated::resume` in `raft-driver-mio` does.
+    ///
+    /// There is no ticket if the result can no longer be learned: the command was abandoned, as by `propose_async`, its session has expired
+    /// after an idle hour, or the result has arrived in a snapshot from a binary with another [`Answer`](crate::StateMachine::Answer) type.
+    /// Then propose it again only if it has an idempotency key, or is harmless to repeat.
     #[error("the command may have run or not: see Handle::diagnosis for the cause")]
     Unknown(Option<Ticket>),
 }
 
-/// Why a command was rejected. It has not run and never will.
+/// Why a command or a read was rejected. It has not run and never will, so a retry is always safe. Each variant says whether it helps.
 #[derive(Clone, Copy, PartialEq, Eq, Error)]
 #[non_exhaustive]
 pub enum Refusal {
     /// The client stopped waiting. Usually no leader was available, but the state machine may also have been busy.
+    ///
+    /// Retry on any member.
     #[error(
         "this member could not serve it in time: see Handle::diagnosis, which finds the cause in its status"
     )]
     NoLeader,
     /// The command failed to serialize.
+    ///
+    /// No retry helps, so change its type. The warning `command_not_readable` in the log names the field.
     #[error("it failed to serialize: the log event `command_not_readable` names the field")]
     NotWritable,
     /// Too many commands are already pending.
+    ///
+    /// Retry after a pause.
     #[error("too many commands wait: try again later")]
     Busy,
     /// The command exceeds the size limit.
+    ///
+    /// No retry helps, so split it.
     #[error(
         "it has {size} bytes, and at most {limit} are possible: split it, or use `serde_bytes` for binary data inside `tag`, `untagged` or `flatten`"
     )]
@@ -47,15 +59,21 @@ pub enum Refusal {
         limit: usize,
     },
     /// The disk of this member or of the leader is full.
+    ///
+    /// Retry once there is space.
     #[error("the disk of this member or of the leader is full: free it")]
     Full,
     /// This member has stopped, or is stopping. Use another one.
     #[error("this member has stopped: see Handle::failure for any error")]
     Stopped,
     /// This node has been removed from the cluster.
+    ///
+    /// Use another member.
     #[error("this node was removed from the cluster: stop it")]
     Removed,
     /// The command needs a version that some members do not support yet.
+    ///
+    /// Retry once that version is active.
     #[error(
         "it needs version {needs}, but the binary or the `max_version` of a member allows only version {version}"
     )]
@@ -66,22 +84,31 @@ pub enum Refusal {
         version: u32,
     },
     /// The command would change or fail when the members deserialize it. See [Types](crate#types).
+    ///
+    /// No retry helps, so change its type. The warning `command_not_readable` in the log names the field. A field that serde skips is
+    /// not checked, and arrives as its default.
     #[error(
         "serde does not read it back unchanged: replace nested options with an enum, and do not use `tag`, `untagged` or `flatten` around an IP address or a 128-bit integer; the log event `command_not_readable` names the field"
     )]
     NotReadable,
     /// The command is nested too deeply.
+    ///
+    /// No retry helps, so flatten it.
     #[error("it is nested more than {limit} levels deep: keep its parts in a flat list")]
     TooDeep {
         /// The maximum depth.
         limit: usize,
     },
     /// The call would wait for the state machine, but comes from one of its methods, or from a closure that reads it.
+    ///
+    /// Repeat it after that method or closure has returned.
     #[error(
         "the call could deadlock, because it comes from inside `apply`, `read` or `peek` of the same member: make it after that has returned"
     )]
     Nested,
     /// A local read has come before this member has the cluster's state.
+    ///
+    /// The member is new or has lost its files. Retry later, or on another member.
     #[error(
         "this member has no data yet, because it is new or has lost its files: try again later, or use another member"
     )]
@@ -121,6 +148,8 @@ pub enum ApplyError {
         reason: String,
     },
     /// The cluster has activated a version that this binary does not support.
+    ///
+    /// A restart helps only with a binary that does.
     #[error(
         "the cluster has activated version {version}, which this binary does not support: upgrade it"
     )]
@@ -129,6 +158,8 @@ pub enum ApplyError {
         version: u32,
     },
     /// The entry cannot be decoded.
+    ///
+    /// A restart helps only with a binary that understands the entry.
     #[error("entry {index} is not readable: {reason}")]
     Unreadable {
         /// The index of the entry.
@@ -137,6 +168,8 @@ pub enum ApplyError {
         reason: String,
     },
     /// A command has a field or variant that this binary would silently ignore. None of the entry's commands has run.
+    ///
+    /// A restart helps only with a binary that understands the entry.
     #[error(
         "a command in entry {index} has the field or variant {name:?}, which this binary does not support: upgrade it"
     )]
@@ -147,6 +180,8 @@ pub enum ApplyError {
         name: String,
     },
     /// This replica's initial state differs from the one that the cluster was bootstrapped with. No command has run on this replica.
+    ///
+    /// A restart does not help. The replica keeps its state, so you can bootstrap the cluster again from it.
     #[error(
         "the initial state of this member differs from that of member {member}, on which the log is based: {CHOOSE_INITIAL_STATE}"
     )]
@@ -155,6 +190,8 @@ pub enum ApplyError {
         member: NodeId,
     },
     /// A [`Database`](crate::Database) has returned an error instead of a result.
+    ///
+    /// A restart helps once the cause is fixed.
     #[error("the database has failed: {reason}")]
     Database {
         /// The kind of the error.

@@ -5,6 +5,17 @@ use std::fmt;
 use raft_core::{Membership, NodeId};
 
 /// Why a membership change has failed. Steps that it has already taken remain, and leave the cluster safe.
+///
+/// Repeating a call resumes its change. Whether that helps depends on the error:
+///
+/// | error | retry |
+/// |---|---|
+/// | `TimedOut` | yes. The text says what the change was waiting for |
+/// | `Stopped`, `Removed` | on another member |
+/// | `ShortPeerList` | after you have extended that node's peer list |
+/// | `NoPermanentMajority` | after you have stopped an extra node, or made one permanent |
+/// | `Refused` | after you have removed the cause that the text names |
+/// | any other | no: the request does not fit this cluster |
 #[derive(Clone, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum ChangeError {
