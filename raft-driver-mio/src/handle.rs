@@ -24,6 +24,20 @@ use raft_replica::member::{MemberChange, Step};
 /// A handle to a running node. It can be cloned, and used from any thread.
 ///
 /// Dropping the last handle stops the node as [`abort`](Handle::abort) does. Once the node has stopped, methods return [`Stopped`].
+///
+/// # Stopping
+///
+/// Call [`shutdown`](Handle::shutdown) or [`abort`](Handle::abort), and then [`join`](Handle::join). You can then restart the node in the
+/// same process. A start waits for up to two seconds if its port or its data directory is in use, because a child process holds both from
+/// its `fork` until its `exec`.
+///
+/// | | `shutdown` | `abort` |
+/// |---|---|---|
+/// | a leader | transfers leadership | is replaced after an election timeout |
+/// | [`active`](Handle::active) | returns `None` from this call on | the same |
+/// | new commands | fail with [`Refusal::Stopped`](crate::Refusal::Stopped): retry them on another member | the same, once the node has stopped |
+/// | accepted commands | get their results, for 5 s with the default election timeout, or for up to 23 s on slow disks | fail with [`CommandError::Unknown`](crate::CommandError::Unknown) if they were sent |
+/// | an edit of `apply` before the next start | is [reported](crate::StateMachine::DROPPED) | may go unnoticed |
 #[derive(Clone, Debug)]
 #[must_use = "the node stops when its last handle is dropped"]
 pub struct Handle {
