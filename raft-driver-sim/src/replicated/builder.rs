@@ -67,7 +67,25 @@ type DatabaseRuns<'a, C> =
 /// # Ok::<(), raft_driver_sim::CheckFailure>(())
 /// ```
 ///
-/// `P` is the place of one node's files, for a state on disk.
+/// `P` is the place of one node's files, for a state on disk. To share a check between tests, return a `Check<'static, Shop>` from a
+/// function.
+///
+/// # Kinds of check
+///
+/// | your state is | begin with | shorthand |
+/// |---|---|---|
+/// | in memory | [`Check::new`] | [`check`](crate::check) |
+/// | in a [`Database`] | [`Check::database`] | [`check_database`](crate::check_database) |
+/// | in other files | [`Check::on_disk`] | [`check_on_disk`](crate::check_on_disk) |
+///
+/// | to test | end with | shorthand |
+/// |---|---|---|
+/// | random faults | [`run`](Check::run) | as above |
+/// | every single fault in short scenarios, for a state in memory; use `--release` | [`run_every_fault`](Check::run_every_fault) | [`check_every_fault`](crate::check_every_fault) |
+/// | an upgrade | [`run_upgrade_from`](Check::run_upgrade_from) | [`check_upgrade`](crate::check_upgrade), [`check_database_upgrade`](crate::check_database_upgrade) |
+///
+/// A shorthand has no invariants, and its generator does not see the state. It prints the [`Coverage`], which `cargo test -- --nocapture`
+/// shows.
 #[must_use = "a check does nothing until it is run"]
 pub struct Check<'a, S: Storage, P = ()> {
     pub(super) open: Box<dyn Fn(&mut P) -> S + 'a>,
@@ -169,6 +187,8 @@ impl<'a, S: Storage, P: Default> Check<'a, S, P> {
     /// Adds a condition that must hold after every command. It may also panic, as `assert_eq!` does, to add its own message.
     ///
     /// It applies once the state machine's [`VERSION`](StateMachine::VERSION) is active, so it can rely on a migration.
+    ///
+    /// It sees only the state, so to check a rule about time, store `at.time` there.
     pub fn invariant(mut self, name: impl Into<String>, holds: impl Fn(&S) -> bool + 'a) -> Self {
         self.invariants.push((name.into(), Box::new(holds)));
         self
@@ -189,8 +209,16 @@ impl<'a, S: Storage, P: Default> Check<'a, S, P> {
         self
     }
 
-    /// For each seed, runs a cluster with faults, as [`check`](crate::check) describes. Then it applies 500 more commands without a cluster,
-    /// while up to months pass, so that timers fire. Two copies of the state apply those, and one of them often loads a snapshot.
+    /// Runs two parts for each seed:
+    ///
+    /// 1. A cluster gets 200 commands while nodes crash and packets are lost, as [`check`](crate::check) describes. All members must have
+    ///    equal states and results.
+    /// 2. Two copies of the state get 500 commands without a cluster, and one of them often loads a snapshot. Up to months pass, so timers
+    ///    fire.
+    ///
+    /// The second part also stops its clients five times, and lets up to 60 alarms fire, each an hour late. It fails if an alarm stays due
+    /// while its command changes nothing 30 times in a row, because a leader would propose that command for ever. It misses such an alarm
+    /// if the command always changes something else, such as a counter. Storing `at.time` or `at.index` does not hide it.
     ///
     /// # Errors
     ///

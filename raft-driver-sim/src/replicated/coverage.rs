@@ -14,6 +14,9 @@ const ANY_COMMAND: &str = "command";
 ///
 /// Variants have the names that serde stores, and an `alias` appears as a variant that never ran. A struct counts by its field whose enum has
 /// the most variants. Any other type has the single variant `command`.
+///
+/// Any change of the state counts, so that number says little if every command stores the time or increments a counter. In an upgrade, the
+/// migration counts for the command that runs it.
 #[derive(Clone, Default, PartialEq, Eq)]
 pub struct Coverage {
     variants: BTreeMap<String, Counts>,

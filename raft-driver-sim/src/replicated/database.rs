@@ -26,8 +26,17 @@ use rules::Rules;
 /// in which members also find their disks full, and import an export while they run. A check that passes takes at least a second, so that
 /// it notices a database that reads the clock.
 ///
-/// It cannot cut the power or crash inside one call. So it does not notice a [`sync`](Database::sync) that does nothing, or a
-/// [`commit`](Database::commit) that stores the batch and the progress in two transactions.
+/// # Limits
+///
+/// The check cannot see:
+///
+/// - a [`sync`](Database::sync) that does nothing, because it cannot cut the power;
+/// - a [`commit`](Database::commit) or an [`import`](Database::import) that is not atomic, because it cannot crash inside a call. An example
+///   is a commit that stores the batch and the progress in two transactions;
+/// - how you report and survive errors of the engine, such as a real full disk;
+/// - data that the fingerprint leaves out, or a dependence on the date, the time zone or the engine's version.
+///
+/// Review those yourself, or kill real processes as `raft-driver-mio/rusqlite/tests/processes.rs` does.
 ///
 /// # Errors
 ///

@@ -62,10 +62,20 @@ use crate::random::Random;
 /// assert!(failure.to_string().contains("`sum`") && failure.to_string().contains("At::version"), "{failure}");
 /// ```
 ///
-/// It sees only what the generators produce, so let them produce every variant, and values other than the default in every field. Before
-/// the activation, a run has 100 commands, and every twentieth has 1,250, so test larger limits with smaller values.
-/// The type of the results may change. Results that neither binary can decode from the other are not compared. Run
-/// [`check`](crate::check) on the new version too, because this injects no faults.
+/// # Limits
+///
+/// - It sees only what the generators produce, so let them produce every variant, and values other than the default in every field. Read
+///   the [`Coverage`].
+/// - It finds a narrowed integer even if your values are small, except in a database or in a state with `Some(None)` or a similar value.
+///   For a widened one, generate the additional values.
+/// - Before the activation, a run has 100 commands, and every twentieth run has 1,250. Expiry and deletions keep collections much smaller
+///   than that, so another run in twenty has 400 commands that avoid both. To test a limit above about 100, give both versions a smaller
+///   one, or replay real data with `raft_driver_mio::History`.
+/// - The type of the results may change. Results that neither binary can decode from the other are not compared.
+/// - If you branch on version 2 and forget to raise `VERSION`, the upgrade is safe and passes, but the branch never runs. An invariant that
+///   states the new behaviour finds that.
+/// - Another initial value for an existing field passes too. It affects only new clusters, so change an existing one in a migration.
+/// - It injects no faults, so run [`check`](crate::check) on the new version too.
 ///
 /// # Errors
 ///
