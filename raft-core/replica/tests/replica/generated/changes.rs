@@ -101,7 +101,7 @@ impl Type {
         self.contains(|it| it.has_cache(None))
     }
 
-    /// Whether the checks may count a cache together with other values, as `versions.md` says.
+    /// Whether the checks may count a cache together with other values, as the documentation of `DROPPED` says.
     pub(super) fn has_ambiguous_cache(&mut self, value: &Value) -> bool {
         let has_namesake = draw::FIELDS.into_iter().any(|name| {
             let has_field =
@@ -322,7 +322,7 @@ impl Change {
         }
     }
 
-    /// Each condition is an item in the list of misses in `versions.md`.
+    /// Each condition is an item in the list of misses at `StateMachine::DROPPED`.
     fn may_be_missed(self, old: &mut Type, path: &[Step], lost: &Lost<'_>) -> bool {
         // A new field or a cache may have a variant as its default.
         let has_defaults =

@@ -1,6 +1,6 @@
 //! Checks for lost data with generated types. Each case has a schema, a value and one change of the schema.
 //!
-//! No correct change may be reported, and every loss must be. The only exceptions are those that `versions.md` lists.
+//! No correct change may be reported, and every loss must be. The only exceptions are those listed at `StateMachine::DROPPED`.
 
 mod changes;
 mod draw;
