@@ -78,7 +78,7 @@ fn stop(node: &Replicated<impl Storage>, is_reported: bool) {
 #[test]
 fn the_guide_shows_the_tested_code() {
     super::assert_shows(
-        include_str!("../../docs/manual/upgrades.md"),
+        include_str!("../../docs/reference/versions.md"),
         &[include_str!("kept_data.rs")],
     );
 }
