@@ -29,8 +29,8 @@ use super::backup::{self, BackupError};
 ///    from the start, and print [`next_index`](Replay::next_index) before each [`step`](Replay::step). If no step fails, do not restore.
 /// 4. Write a [`backup`](Replay::backup) from before the entry that fails, read its warnings, and [`restore`](crate::restore) it.
 ///
-/// This crate's `docs/manual/failures.md` has the code for these steps. A migration that fails needs other steps, which are there too,
-/// because it would run again after the restore.
+/// This crate's `docs/reference/replay.md` has the code for these steps. A migration that fails needs other steps, which are there
+/// too, because it would run again after the restore.
 #[derive(Debug)]
 pub struct History(member::History);
 

@@ -46,6 +46,6 @@ fn the_guides_show_the_tested_code() {
     super::assert_shows(include_str!("../../docs/manual/testing.md"), &code);
     let fuzzing = include_str!("../../docs/manual/verification.md");
     assert!(fuzzing.contains(include_str!("seats_fuzz.rs")));
-    let failures = include_str!("../../docs/manual/failures.md");
-    super::assert_shows(failures, &[include_str!("hotfix.rs")]);
+    let replay = include_str!("../../docs/reference/replay.md");
+    super::assert_shows(replay, &[include_str!("hotfix.rs")]);
 }

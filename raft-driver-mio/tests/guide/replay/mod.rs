@@ -111,12 +111,11 @@ fn the_document_shows_the_tested_code() {
         include_str!("find.rs"),
         include_str!("stack.rs"),
         include_str!("back_up.rs"),
+        include_str!("compare.rs"),
     ];
-    super::assert_shows(include_str!("../../../docs/manual/failures.md"), &code);
+    super::assert_shows(include_str!("../../../docs/reference/replay.md"), &code);
     let upgrades = include_str!("../../../docs/manual/upgrades.md");
     super::assert_shows(upgrades, &[include_str!("try_activation.rs")]);
-    let reference = include_str!("../../../docs/reference/replay.md");
-    super::assert_shows(reference, &[include_str!("compare.rs")]);
 }
 
 #[test]
