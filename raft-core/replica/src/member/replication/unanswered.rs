@@ -2,6 +2,8 @@
 //!
 //! A stream can lose everything without breaking. No entry then waits in any log, so the cluster would look healthy while the follower's
 //! clients hang. One request at a time is watched. A leader may drop a single one, so only several in a row count.
+//!
+//! The report ends with the next response or leader, or [`times::LAST_RETRY_TIMEOUTS`] after the last attempt.
 
 use std::time::Duration;
 
