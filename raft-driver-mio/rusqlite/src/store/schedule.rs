@@ -1,9 +1,13 @@
 //! Decides when to checkpoint the write-ahead log (WAL), how long writes may wait for that, and when to return free pages. It sees only
-//! sizes in bytes and a time, so tests can drive it. The reference states the numbers that are defined here.
+//! sizes in bytes and a time, so tests can drive it.
 //!
 //! SQLite starts the WAL over only at a moment when no query uses it. Overlapping queries leave no such moment, so the member has to make
 //! one, by holding writes and new queries back. It must not do that again and again for a read that outlasts the wait. A series
 //! of such reads leaves a moment between two of them, so the caller of a long read waits for the checkpoint instead of everybody else.
+//!
+//! With the full limit, the WAL is checkpointed once it has 4 MiB, or 32 MiB under continuous writes, and is truncated when the writes stop.
+//! Calls wait for [`BRIEF_WAIT`] from 16 MiB, and for [`MAX_WAIT`] at 64 MiB, in addition to the checkpoint's own writes and syncs. The
+//! caller of a long read waits if the WAL has half of its limit. On a small disk, all these sizes shrink with the limit.
 
 use std::{ops::Range, time::Duration};
 
