@@ -40,6 +40,7 @@ pub(super) enum Decision {
     /// The disk is admitted with this identity, and needs an empty log.
     CreateLog(DiskIdentity),
     /// Another disk has a higher rank for this node id, so start over with a later attempt.
+    /// This happens only while the log has no entries, so nothing is lost. The member keeps its initial state.
     Outranked { attempt: u32 },
     /// This directory must never vote again.
     GiveUpDisk(Unfit),

@@ -8,6 +8,8 @@
 //!
 //! The waiting times protect only availability: replacing a live disk is safe, because the removal needs a majority.
 //! So does the check that the replacement can hold the state: the previous disk may still return, and the replacement would never vote.
+//!
+//! The removal loses nothing either: the removed disk keeps its files, and can rejoin.
 
 use std::collections::BTreeMap;
 use std::time::Duration;

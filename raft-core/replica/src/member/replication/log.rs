@@ -1,6 +1,9 @@
 //! The log as the member sees it: the entries in memory, and the queue of jobs that write, read and delete its files.
 //!
 //! One job runs at a time. A job that finds no space leaves the files unchanged and is retried, so a full disk never loses an entry.
+//!
+//! Only a leader with this member's cluster id makes it truncate entries, and those were never committed. If the member knows that they
+//! were, it exits instead.
 
 use std::collections::VecDeque;
 use std::time::Duration;

@@ -1,5 +1,7 @@
 //! Writes snapshots of this member's own state, one at a time, and tracks the newest one. [`triggers`] decides when,
 //! [`attempts`] has the steps, and [`exporting`] decides which snapshot other members get.
+//!
+//! Entries and older snapshots are deleted only once a newer snapshot that includes them is synced and read back, or the database is synced.
 
 mod attempts;
 mod exporting;
