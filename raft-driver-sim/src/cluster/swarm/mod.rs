@@ -1,5 +1,5 @@
-//! Random clusters of complete members under random faults. `raft-core/docs/internals/campaign.md` describes the method and gives the
-//! bounds.
+//! Random clusters of complete members under random faults. `raft-core/docs/internals/campaign.md` describes the method and its
+//! limits, and [`Promise`](crate::cluster::Promise) gives the bounds.
 //!
 //! A run alternates between a *fault phase*, in which any fault may happen, and a *recovery phase*, in which only a minority has faults
 //! and the others must make progress.

@@ -33,6 +33,9 @@ const ROUND_BYTES: u64 = 256;
 const SEND_BUFFER: usize = 104 << 10;
 
 /// Sizes are in bytes. The default is the simplest cluster, which the shrinker aims for.
+///
+/// A seed chooses 1 to 5 initial members, the election timeout, the bandwidth, and size limits of a few KiB. It also enables any combination
+/// of membership changes, read replicas, self-healing, automatic scaling, small disks or quotas, large writes and a preferred leader.
 #[derive(Clone, Debug, PartialEq, Eq, Deserialize, Serialize)]
 #[serde(default, deny_unknown_fields)]
 pub(super) struct Plan {
@@ -44,8 +47,10 @@ pub(super) struct Plan {
     /// Whether spare machines join and leave by themselves. The operator then adds no voters.
     pub(super) scales: bool,
     pub(super) healing: Healing,
+    /// Half of the runs have a simulated `Database`, on all members or on some.
     pub(super) state: State,
     /// Whether the databases do not tell their size.
+    /// A third of the runs with databases have this.
     pub(super) hides_size: bool,
     pub(super) disks: Disks,
     /// The only node that has such a disk, if the others have ample ones.
@@ -55,10 +60,15 @@ pub(super) struct Plan {
     /// Whether leaders transfer leadership to node 0.
     pub(super) prefers_node_0: bool,
     /// Whether each process gets other values for the settings that may differ.
+    /// A third of the runs have this, as during a rollout.
     pub(super) unequal_settings: bool,
     /// Whether the operator upgrades the application and rolls it back.
+    /// A third of the runs have this.
     pub(super) upgrades: bool,
+    /// Half of the runs have this.
     pub(super) newest_first: bool,
+    /// In some runs, the new binary renames a field of the state with an alias, and no member may report lost data. In others it drops that
+    /// field, so that members preserve their files under faults.
     pub(super) release: Release,
     /// The next seven settings need this one.
     pub(super) real_transport: bool,
@@ -103,6 +113,9 @@ pub(super) enum Healing {
 }
 
 /// Where the members keep their ledgers.
+///
+/// At a power cut, a database falls back to a commit since its last sync. It shares the faults of its disk. It refuses progress records
+/// above a packet's size, and some commands have larger results.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Deserialize, Serialize)]
 #[serde(rename_all = "kebab-case")]
 pub(super) enum State {

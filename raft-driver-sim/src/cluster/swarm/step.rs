@@ -34,6 +34,10 @@ pub(super) enum Step {
     /// Recovers a copy of a node's directory at a site that nobody reaches, and puts the resulting directories on the shelf.
     RecoverCopy(NodeId, Recovering),
     /// Runs a node for a while on the directory with this number on the shelf.
+    ///
+    /// That can be any data directory that the run has had: a copy from any moment, a wiped or replaced disk, one from a former cluster, any
+    /// node of a rehearsal, or an interrupted recovery. The host often runs alone at first, and the leader may restart beside it. It then
+    /// gets its own directory back.
     Attach(NodeId, u64),
     /// Switches the replaced hosts and the other strays on.
     PowerOnStrays,
@@ -42,18 +46,23 @@ pub(super) enum Step {
     /// The nodes in this bit set list only a majority of the voters, until the cluster is complete again.
     ShortenLists(u64),
     /// All listed nodes get empty disks, which ends the run. One of them starts long before the others if this is true.
+    /// The disks that are left may be damaged. That may lose commands, so the history starts anew.
     Rebuild(bool),
     Database(NodeId, DatabaseFault),
     /// Restarts a node that behaved like a release without handshakes.
     Upgrade(NodeId),
     /// Restarts a node with this binary of the application.
+    /// That is the old one, the new one, or the new one with a limit. A version limit stands in for the old binary. Neither binary can
+    /// decode the other's results.
     Install(NodeId, Binary),
     /// The twin's disk replaces that of this node, and the twin is switched off.
     KeepTwin(NodeId),
     /// From this step on, all voters but the first may lose their disks, so no progress is expected until [`Step::Recover`].
+    /// The disks that are left may be damaged. That may lose commands, so the history starts anew.
     RiskMajority,
     /// Ends the faults of one node, and starts it.
     Repair(NodeId),
+    /// The operator adds, promotes, removes and replaces members through the same plans as an application.
     AddMember,
     AddLearner,
     Promote(NodeId),
@@ -65,6 +74,7 @@ pub(super) enum Step {
     /// The operator adds a removed node again. It keeps its directory, and its process if that still runs.
     Readmit(NodeId),
     /// With automatic scaling, starts a spare machine, or stops it again.
+    /// A machine keeps its disk.
     ScaleUp(NodeId),
     ScaleDown(NodeId, Crash),
     /// Starts an extra node that has left, at a new IP address.
@@ -72,6 +82,7 @@ pub(super) enum Step {
     /// The operator repeats the pending membership change at this node.
     RequestChange(NodeId),
     /// Stops as many voters as any member's verdict allows, expects the rest to commit, and starts them again.
+    /// It follows a fault phase, or only a few faults. The reports are read directly from the peers that are reachable.
     Verdict(Trial),
     /// Runs the program of `raft exec`, stops all members in a random order and at most this far apart, and starts them again.
     StopAll(Duration),
@@ -81,6 +92,9 @@ pub(super) enum Step {
     Lasting(NodeId, Lasting),
     Expect(Check),
     /// Cuts the power of all machines, and runs `recover` on the longest log. Its first attempt dies after this many file calls.
+    ///
+    /// After the second attempt, that member must serve alone, with every applied command. The other nodes must rejoin if self-healing is
+    /// enabled.
     Recover(u64, OtherHosts),
     /// A new cluster is bootstrapped from the database of this node alone, which ends the run.
     Salvage(NodeId, Restoring),
@@ -174,6 +188,7 @@ pub(super) enum Load {
 /// The names of the variants of this and the next enums are keys in the JSON report.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Fault {
+    /// A kill or a power cut.
     Crash(Crash),
     /// After this many file calls.
     CrashInJob(Crash, Lane, u64),
@@ -184,23 +199,29 @@ pub(super) enum Fault {
     KillThenPowerCut(Lane, u64, Duration),
     PowerCutOfAll,
     Restart(Crash),
+    /// The process is suspended.
     Pause,
     /// The clock rate in percent.
+    /// A drawn one is at most 1 % off.
     Drift(u32),
     Partition(NodeId),
     OneWayCut(NodeId),
     /// Packets to that node take this much longer, in percent of the election timeout.
     OneWayDelay(NodeId, u32),
+    /// Breaks the connection to that node.
     Disconnect(NodeId),
     /// A frame of more than this many bytes breaks its connection.
     PacketLimit(u64),
     /// Restores all links, and leaves the other faults.
     Reconnect,
+    /// The disk hangs.
     DiskStall,
     /// Appending to the log works, but the jobs that replace a file hang.
     RenameStall,
     LaneStall(Lane),
+    /// The jobs of that lane are slow, as with a slow state machine.
     SlowLane(Lane),
+    /// Syncs take up to four election timeouts, on this node or on all.
     SlowSyncs(Syncs),
     SlowSyncsOfAll(Syncs),
     /// The round trips grow by this percentage of the election timeout.
@@ -215,10 +236,14 @@ pub(super) enum Fault {
     InodesUsedUp(u64),
     /// After this many file calls.
     DiskError(u64),
+    /// The exports of the node's database fail.
     ExportError(ExportError),
     ExportHang,
+    /// A bit of a snapshot flips.
     SnapshotDamage,
+    /// A bit of that file flips.
     FileDamage(File),
+    /// A transfer of leadership.
     HandOver(Transfer, Option<NodeId>),
     /// `None` aborts.
     ShutDown(Option<Work>),
@@ -235,6 +260,7 @@ pub(super) enum Fault {
     /// The operator asks for a comparison.
     Compare,
     /// A command that has another effect on this node than on the others.
+    /// Members are compared in all runs, on schedule and on request.
     Diverge,
     /// Commands in separate requests that are in flight together. The first is large and the last is a deletion, if this is true.
     Pipeline(bool),
@@ -267,6 +293,7 @@ pub(super) enum Network {
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Loss {
+    /// The data directory is emptied.
     Wipe,
     DamageAndRestart(File),
     /// A second machine with an empty disk starts under the same node id. The senders in this bit set reach it.
@@ -277,6 +304,9 @@ pub(super) enum Loss {
 }
 
 /// All but `Copy` restart the node. Only a minority loses its data.
+///
+/// Any database may also report damage. In a recovery phase, a follower that lags must catch up although the leader is damaged, whether that
+/// knows of it or not.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum DatabaseFault {
     Copy,
