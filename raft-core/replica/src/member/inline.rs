@@ -26,6 +26,31 @@ use crate::{Caller, CommandError, Prepared, Refusal, StateMachine, Storage, Tick
 ///
 /// Each job runs at once, so a long one delays heartbeats. [Split off](Inline::split_off) [`Lane::Image`] for a large state, and
 /// [`Lane::Log`] for a slow disk.
+///
+/// # Rules for the transport
+///
+/// A packet travels as [`to_bytes`](super::Packet::to_bytes) on its [`channel`](super::Packet::channel), and
+/// [`Packet::from_bytes`](super::Packet::from_bytes) reads it. `raft-net` implements these rules for UDP and TCP.
+///
+/// 1. Authenticate both ends, because the member trusts `from`.
+/// 2. Never queue [`Channel::Datagram`](super::Channel::Datagram) packets behind the other channels. Datagrams may be lost. The other two
+///    channels are *streams*, and each must keep its order.
+/// 3. Respond to [`LinkOrder::Connect`](super::LinkOrder::Connect) with [`LinkEvent::Room`](super::LinkEvent::Room) (send credit) once the
+///    earlier packets have been sent.
+/// 4. Report [`LinkEvent::Broken`](super::LinkEvent::Broken) whenever a stream may have lost a packet, including when it cannot connect.
+///    Pause for about 50 ms before that, because the member may retry at once.
+/// 5. **Time out dead streams.** A partition can kill a connection without any error, while writes to it still succeed. If the peer has
+///    acknowledged nothing for several election timeouts, close the stream and report `Broken`.
+/// 6. **On [`LinkOrder::Reset`](super::LinkOrder::Reset), close the streams to that peer**, and drop their queued packets. The next packet
+///    opens a new connection.
+/// 7. Carry packets of up to [`Limits::largest_packet`](super::Limits::largest_packet), which is 5 MiB + 64 KiB by default. Datagrams have
+///    at most 4 KiB and one byte. If a packet is too large, report `Broken`. The member then retries once per election timeout, and its
+///    status says `cannot_commit`.
+/// 8. Stop reading a channel while [`Member::takes`] is false for it, which applies backpressure.
+/// 9. Report [`LinkEvent::Receiving`](super::LinkEvent::Receiving) while a large packet arrives, so that a slow link does not cause an
+///    election.
+/// 10. If members can be added, take the addresses from [`LinkOrder::Peers`](super::LinkOrder::Peers). Report a packet from any other node
+///     as [`LinkEvent::Called`](super::LinkEvent::Called), because that node may have been added while this member was down.
 pub struct Inline<S: StateMachine> {
     member: Member,
     disk: Disk,

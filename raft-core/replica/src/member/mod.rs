@@ -1,7 +1,7 @@
 //! A complete Raft node without I/O: request forwarding, reads, snapshots, membership changes, self-healing and full disks.
 //!
-//! Use this module to run a node in your own runtime. Start with [`Inline`], which runs the other four parts on the calling thread. The manual has
-//! a complete driver and the rules for its transport, in `raft-driver-mio/docs/manual/runtime.md`.
+//! Use this module to run a node in your own runtime. Start with [`Inline`], which runs the other four parts on the calling thread, and
+//! lists the rules for a transport. The manual explains a complete driver, in `raft-driver-mio/docs/manual/runtime.md`.
 //!
 //! | part | purpose |
 //! |---|---|
