@@ -23,7 +23,7 @@ use serde::de::{self, SeqAccess, Visitor};
 const VISITS: TableDefinition<&str, u64> = TableDefinition::new("visits");
 /// The member's progress.
 const RECORDS: TableDefinition<u64, &[u8]> = TableDefinition::new("records");
-/// The progress of an earlier version of this program, which implemented `Storage`.
+/// The progress of an earlier version of this program, which implemented `Storage`. Omit it in a new program.
 const SAVED: TableDefinition<(), &[u8]> = TableDefinition::new("progress");
 
 pub(crate) struct Visits {

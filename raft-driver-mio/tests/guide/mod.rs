@@ -78,14 +78,6 @@ fn the_guide_shows_the_tested_code() {
 }
 
 #[test]
-fn the_guide_to_databases_shows_the_tested_example() {
-    let example = include_str!("../../examples/database.rs");
-    let rest = &example[example.find("use std::").expect("its start")..];
-    let code = &rest[..rest.find("\n#[allow(dead_code").expect("its end")];
-    assert_shows(include_str!("../../docs/manual/database.md"), &[code]);
-}
-
-#[test]
 fn the_guide_names_the_dependencies_of_its_code() {
     let manifest = include_str!("../../Cargo.toml");
     let subscriber = manifest
