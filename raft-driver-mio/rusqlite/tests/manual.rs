@@ -213,7 +213,7 @@ fn the_documents_show_this_code() {
     let code = words(concat!(
         include_str!("manual.rs"),
         include_str!("../examples/notes.rs"),
-        include_str!("../../testbed/service/tests/printed/notes.rs")
+        include_str!("../../testbed/service/examples/notes.rs")
     ));
     let code = code.replace("_in_ci()", "()");
     let section = |text: &'static str, title| {

@@ -1,22 +1,12 @@
 //! The service in the chapter "Replicate SQLite".
 
-use crate::processes::{NODES, RUN_SERVICE, Service, until};
-
-mod printed {
-    include!("printed/notes.rs");
-
-    #[test]
-    #[ignore = "another test runs it as a process"]
-    fn process() -> Result<(), Box<dyn std::error::Error>> {
-        std::env::var(super::RUN_SERVICE).map_or(Ok(()), |_| main())
-    }
-}
+use crate::processes::{NODES, Service, until};
 
 #[test]
 fn a_note_is_found_on_the_other_members_after_a_crash() {
-    let service = Service::new("notes::printed::process");
+    let service = Service::new(env!("CARGO_BIN_EXE_notes-service"));
     // As in the manual, the members have no key, and find their addresses among the peers.
-    let start = |id| service.start(id, &[("RAFT_KEY_FILE", ""), ("RAFT_LISTEN", "")]);
+    let start = |id| service.start(id, &[], &[("RAFT_KEY_FILE", ""), ("RAFT_LISTEN", "")]);
     let [first, _second, _third] = NODES.map(start);
     let call = |id, path, body| until(|| service.call(id, path, body).ok());
     assert_eq!(call(1, "/notes", "green tea"), (200, "1".into()));

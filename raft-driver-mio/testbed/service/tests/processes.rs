@@ -10,8 +10,6 @@ use rustix::process::{Pid, Signal, kill_process};
 use tempfile::TempDir;
 
 pub const NODES: [u16; 3] = [1, 2, 3];
-/// Set in the processes that run a service, to its arguments.
-pub const RUN_SERVICE: &str = "TEST_MANUAL_SERVICE";
 /// Only a test that has already failed waits this long.
 const PATIENCE: Duration = Duration::from_secs(300);
 
@@ -30,20 +28,24 @@ pub fn until<T>(mut attempt: impl FnMut() -> Option<T>) -> T {
 
 pub struct Service {
     pub root: TempDir,
-    /// The test that runs the program.
-    test: &'static str,
+    /// The path of its binary.
+    program: &'static str,
     /// Its port makes the loopback address of this cluster unique.
     claim: UdpSocket,
 }
 
 impl Service {
-    pub fn new(test: &'static str) -> Service {
+    pub fn new(program: &'static str) -> Service {
         let (root, claim) = (
             TempDir::new().unwrap(),
             UdpSocket::bind("127.0.0.1:0").unwrap(),
         );
         Keyring::write_new(&root.path().join("key")).unwrap();
-        Service { root, test, claim }
+        Service {
+            root,
+            program,
+            claim,
+        }
     }
 
     fn address(&self, id: u16) -> String {
@@ -51,15 +53,11 @@ impl Service {
         format!("127.{high}.{low}.1:{}", 7500 + id)
     }
 
-    pub fn start(&self, id: u16, changes: &[(&str, &str)]) -> Process {
+    pub fn start(&self, id: u16, args: &[&str], changes: &[(&str, &str)]) -> Process {
         let peers = NODES.map(|id| format!("{id}={}", self.address(id)));
-        let child = Command::new(std::env::current_exe().unwrap())
-            .args(["--ignored", "--exact", self.test])
-            .envs([
-                (RUN_SERVICE, ""),
-                ("RAFT_KEY_FILE", "key"),
-                ("BACKUP_DIR", "."),
-            ])
+        let child = Command::new(self.program)
+            .args(args)
+            .envs([("RAFT_KEY_FILE", "key"), ("BACKUP_DIR", ".")])
             .envs(["RAFT_ID", "RAFT_STATE_DIR"].map(|name| (name, id.to_string())))
             .envs(["RAFT_LISTEN", "HTTP"].map(|name| (name, self.address(id))))
             .env("RAFT_PEER", peers.join(","))

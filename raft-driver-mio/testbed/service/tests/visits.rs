@@ -5,20 +5,7 @@ use std::path::{Path, PathBuf};
 
 use rustix::process::Signal;
 
-use crate::processes::{NODES, RUN_SERVICE, Service, until};
-
-mod printed {
-    include!("printed/visits.rs");
-
-    #[test]
-    #[ignore = "another test runs it as a process"]
-    fn process() -> Result<(), Box<dyn Error>> {
-        // `main` would see the arguments of the test harness.
-        let _ = main;
-        let words = |it: String| Vec::from_iter(it.lines().map(str::to_owned));
-        std::env::var(super::RUN_SERVICE).map_or(Ok(()), |it| serve(&words(it)))
-    }
-}
+use crate::processes::{NODES, Service, until};
 
 /// Waits for `N` backups of node 1, and returns them by date.
 fn backups<const N: usize>(folder: &Path) -> [PathBuf; N] {
@@ -33,14 +20,20 @@ fn backups<const N: usize>(folder: &Path) -> [PathBuf; N] {
 #[test]
 fn the_manual_shows_the_tested_code() {
     let chapter = include_str!("../../../docs/manual/service.md");
-    let code = include_str!("printed/visits.rs");
-    assert!(chapter.contains(&format!("```rust,ignore\n{code}```")));
+    let code = include_str!("../examples/visits.rs");
+    let blocks = chapter.split("```");
+    let blocks = Vec::from_iter(blocks.filter_map(|it| it.strip_prefix("rust,ignore\n")));
+    assert!(!blocks.is_empty());
+    let words = |text: &str| Vec::from_iter(text.split_whitespace()).join(" ");
+    for block in blocks {
+        assert!(words(code).contains(&words(block)), "{block}");
+    }
 }
 
 #[test]
 fn the_service_becomes_ready_serves_takes_backups_and_stops_in_order() {
-    let service = Service::new("visits::printed::process");
-    let start = |id| service.start(id, &[]);
+    let service = Service::new(env!("CARGO_BIN_EXE_visits-service"));
+    let start = |id| service.start(id, &[], &[]);
     let get = |id, path| until(|| service.call(id, path, "").ok());
     let await_readiness = |id, code| until(|| (get(id, "/readyz").0 == code).then_some(()));
     let visit = |id| service.call(id, "/visits/home", "{}").unwrap();
@@ -62,14 +55,13 @@ fn the_service_becomes_ready_serves_takes_backups_and_stops_in_order() {
     let first = start(1);
     let [_, latest] = backups(service.root.path());
     for (id, backup, count) in [(4, empty, "0"), (5, latest, "2")] {
-        let args = format!("restore\n{}", backup.display());
+        let args = ["restore", backup.to_str().unwrap()];
         let alone = [
-            (RUN_SERVICE, &*args),
             ("RAFT_CLUSTER", "restored"),
             ("RAFT_PEER", ""),
             ("RAFT_ALONE", "true"),
         ];
-        let _restored = service.start(id, &alone);
+        let _restored = service.start(id, &args, &alone);
         assert_eq!(get(id, "/visits/home"), (200, count.into()));
     }
 

@@ -1,3 +1,8 @@
+//! Counts page visits behind HTTP, with readiness, metrics, scheduled backups and an orderly stop.
+//!
+//! The manual's chapter "A complete service" lists the dependencies, and shows how to start three nodes. In a clone, run
+//! `cargo run --bin visits-service` in this package, with the same variables.
+
 use std::collections::BTreeMap;
 use std::error::Error;
 use std::path::PathBuf;
@@ -107,18 +112,14 @@ fn start(args: &[String]) -> Result<Node, Box<dyn Error>> {
     }
 }
 
-fn main() -> Result<(), Box<dyn Error>> {
-    serve(&Vec::from_iter(std::env::args().skip(1)))
-}
-
 #[tokio::main]
-async fn serve(args: &[String]) -> Result<(), Box<dyn Error>> {
+async fn main() -> Result<(), Box<dyn Error>> {
     tracing_subscriber::fmt().init();
     let mut terminate = signal(SignalKind::terminate())?;
     let mut interrupt = signal(SignalKind::interrupt())?;
     let backups = PathBuf::from(variable("BACKUP_DIR")?);
     let listener = tokio::net::TcpListener::bind(variable("HTTP")?).await?;
-    let node = start(args)?;
+    let node = start(&Vec::from_iter(std::env::args().skip(1)))?;
 
     let routes = Router::new()
         .route("/visits/{page}", get(count).post(visit))
