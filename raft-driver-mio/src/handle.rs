@@ -99,76 +99,6 @@ impl Handle {
         self.inner.shared.active()
     }
 
-    /// Like [`active`](Handle::active), but also returns `None` while the child process reported by [`set_program`](Handle::set_program) is
-    /// not running, and while the application is [idle](Handle::set_idle). This is what "active" means in the status, the metrics and the
-    /// `raft` commands.
-    #[must_use]
-    pub fn serving(&self) -> Option<(Term, Duration)> {
-        self.inner.shared.serving()
-    }
-
-    /// Reports that the application's child process has started or exited. The status shows it, with
-    /// [`since_seconds`](ProgramStatus::since_seconds) measured from this call. Never blocks.
-    pub fn set_program(&self, program: ProgramStatus) {
-        self.inner.shared.set_program(program);
-        // Notify watchers immediately. A stopped node has none, so the error does not matter.
-        let _ = self.inner.requests.wake();
-    }
-
-    /// For the `raft` binary, which checks the health of its child process.
-    #[doc(hidden)]
-    pub fn set_program_health(&self, health: crate::ProgramHealth) {
-        self.inner.shared.set_program_health(health);
-    }
-
-    /// For the `raft` binary: adds one of the [`Status::conditions`], or ends it. Never blocks.
-    #[doc(hidden)]
-    pub fn set_condition(&self, condition: crate::Condition, holds: bool) {
-        self.inner.shared.set_condition(condition, holds);
-    }
-
-    /// For raft-rusqlite: [`set_condition`](Handle::set_condition) as a function. Unlike a handle, it does not keep the node running.
-    #[doc(hidden)]
-    pub fn condition_setter(&self) -> impl Fn(crate::Condition, bool) + Send + Sync + use<> {
-        let shared = Arc::clone(&self.inner.shared);
-        move |condition, holds| shared.set_condition(condition, holds)
-    }
-
-    /// For the `raft` binary, whose voters stay until the leader's program has stopped. Never blocks.
-    #[doc(hidden)]
-    pub fn supervise(&self, news: Supervision) {
-        // Nobody waits for a node that has stopped.
-        let _ = self.send(Admin::Supervise(news).into());
-    }
-
-    /// For `raft exec`. A change wakes the [subscribers](Handle::subscribe).
-    #[doc(hidden)]
-    #[must_use]
-    pub fn permit(&self) -> Permit {
-        self.inner.shared.with_view(|view, _| view.permit)
-    }
-
-    /// For the `raft` binary: sets [`Status::restoring`].
-    #[doc(hidden)]
-    pub fn set_restoring(&self, restoring: bool) {
-        self.inner.shared.set_restoring(restoring);
-    }
-
-    /// Reports that the application is stopping its work as leader (`true`), or starting it (`false`). Never blocks.
-    ///
-    /// Set it before you stop the work, so that a job that checks [`serving`](Handle::serving) cannot start and overlap with the
-    /// successor's work.
-    pub fn set_idle(&self, idle: bool) {
-        self.inner.shared.set_idle(idle);
-        let _ = self.inner.requests.wake();
-    }
-
-    /// The child process's status, as last reported with [`set_program`](Handle::set_program).
-    #[must_use]
-    pub fn program(&self) -> Option<ProgramStatus> {
-        self.inner.shared.program()
-    }
-
     /// Returns the term of the current lease, and the time left unless it is extended. No other node can be leader during the lease.
     ///
     /// After the lease expires, no other node can be leader for the rest of the election timeout: by default a fifth of it, minus clock
@@ -177,18 +107,6 @@ impl Handle {
     #[must_use]
     pub fn lease(&self) -> Option<(Term, Duration)> {
         self.inner.shared.lease()
-    }
-
-    /// Returns the term and expiry of the latest lease, which may be in the past. Use it to keep another process on this machine informed
-    /// of when it must stop.
-    ///
-    /// Blocks for at most `timeout` until the result differs from `seen`, because the lease was extended or revoked.
-    pub fn wait_lease(
-        &self,
-        seen: Option<(Term, Instant)>,
-        timeout: Duration,
-    ) -> Option<(Term, Instant)> {
-        self.inner.shared.wait_lease(seen, timeout)
     }
 
     /// This node's current leadership, from winning an election until it steps down.
@@ -240,13 +158,6 @@ impl Handle {
         self.request_status()?.recv().map_err(|_| Stopped)
     }
 
-    /// Requests a fresh status without waiting for it. The node's thread responds, so this also works as a liveness check.
-    pub fn request_status(&self) -> Result<Receiver<Status>, Stopped> {
-        let (reply, response) = sync_channel(1);
-        self.send(Command::Status(reply))?;
-        Ok(response)
-    }
-
     /// Transfers leadership to `to`, or with `None` to the healthiest voter. Returns the successor.
     ///
     /// When this returns, the lease has ended, and this node will not lead again in this term. The successor is told to campaign after the
@@ -272,58 +183,6 @@ impl Handle {
         self.transfer(None)
     }
 
-    /// Completes a leadership transfer, after the application has stopped its work or has tried to. Returns the successor. If `to` is
-    /// `None`, that is the voter requested earlier, or else the healthiest one.
-    ///
-    /// When this returns, the lease has ended. With [`Work::Ended`], the successor campaigns and starts its work without delay.
-    ///
-    /// # Errors
-    ///
-    /// The transfer did not start. Any pending transfer request is cancelled, so if this node is still leader, it may resume its work.
-    #[doc(alias = "transfer_leadership")]
-    pub fn hand_over(&self, to: Option<NodeId>, work: Work) -> Result<NodeId, TransferError> {
-        self.find_successor(Admin::HandOver(to, work))
-    }
-
-    /// Advances a membership change by one step, and returns its progress. Repeat it until the change is [done](Step::Done) or
-    /// [refused](Step::Refused).
-    #[cfg(feature = "replication")]
-    #[deprecated(
-        since = "0.1.3",
-        note = "use `add_voter` or `remove_member`, which finish the change"
-    )]
-    pub fn change_members(&self, change: MemberChange) -> Result<Step, Stopped> {
-        self.step_of(Admin::ChangeMembers(change))
-    }
-
-    /// As [`change_members`](Handle::change_members), to add a read replica that listens at `address`.
-    #[cfg(feature = "replication")]
-    #[deprecated(
-        since = "0.1.3",
-        note = "use `add_read_replica`, which finishes the change"
-    )]
-    pub fn add_learner(&self, id: NodeId, address: impl Into<String>) -> Result<Step, Stopped> {
-        self.step_of(Admin::AddLearner(id, address.into()))
-    }
-
-    /// As [`change_members`](Handle::change_members), to make a read replica a voter.
-    #[cfg(feature = "replication")]
-    #[deprecated(
-        since = "0.1.3",
-        note = "use `promote_member`, which finishes the change"
-    )]
-    pub fn promote(&self, id: NodeId) -> Result<Step, Stopped> {
-        self.step_of(Admin::Promote(id))
-    }
-
-    #[cfg(feature = "replication")]
-    fn step_of(&self, request: Admin) -> Result<Step, Stopped> {
-        match self.ask(|reply| Command::Admin(request, reply))? {
-            Reply::Step(step) => Ok(step),
-            _ => Err(Stopped),
-        }
-    }
-
     /// Stops the node from campaigning until [`unpause`](Handle::unpause) or a restart, for example during maintenance. It still votes. A
     /// leader remains leader, so also call [`step_down`](Handle::step_down).
     pub fn pause(&self) -> Result<(), Stopped> {
@@ -333,39 +192,6 @@ impl Handle {
     /// Lets the node campaign again after [`pause`](Handle::pause). After `raft pause --persist`, it still starts paused until `raft resume`.
     pub fn unpause(&self) -> Result<(), Stopped> {
         self.send(Admin::SetPaused(false).into())
-    }
-
-    /// The same as [`unpause`](Handle::unpause).
-    #[deprecated(
-        since = "0.1.3",
-        note = "use `unpause`, which `Replicated::resume` does not hide"
-    )]
-    pub fn resume(&self) -> Result<(), Stopped> {
-        self.unpause()
-    }
-
-    /// Reports whether the application is able to do a leader's work. An unfit node votes, but does not campaign, and is not chosen for a
-    /// leadership transfer. A leader remains leader, so also call [`transfer`](Handle::transfer).
-    ///
-    /// An unfit leader chooses the next healthy voter in the order of ids, so that every host gets a try before any gets a second.
-    ///
-    /// A node is fit when it starts. This setting is independent of [`pause`](Handle::pause).
-    pub fn set_fit(&self, fit: bool) -> Result<(), Stopped> {
-        self.send(Admin::SetFit(fit).into())
-    }
-
-    /// Starts or stops dropping all incoming and outgoing datagrams. This is for tests and demonstrations.
-    pub fn isolate(&self, on: bool) -> Result<(), Stopped> {
-        self.send(Command::Isolate(on))
-    }
-
-    /// Reports the last durable entry of a log that the application replicates itself. Elections favour the voter with the most up-to-date
-    /// log (section 5.4.1 of the Raft paper). The node processes only the latest report, so frequent calls are cheap.
-    pub fn log_tail_moved(&self, last_log: LogPosition) -> Result<(), Stopped> {
-        if self.inner.shared.set_log_tail(last_log)? {
-            self.inner.requests.wake()?;
-        }
-        Ok(())
     }
 
     /// Replaces the keys. The new ones are in use when this returns. See [`Keyring`] for how to rotate the key of a running cluster.
@@ -479,6 +305,186 @@ impl Handle {
         let (reply, response) = sync_channel(1);
         self.send(command(reply))?;
         response.recv().map_err(|_| Stopped)
+    }
+}
+
+/// # Low-level methods
+///
+/// An application that replicates a state machine needs none of these. They are for a supervisor such as `raft exec`, which runs work
+/// under the lease, for an application that replicates its own log, and for tests. The deprecated methods are here too.
+impl Handle {
+    /// Like [`active`](Handle::active), but also returns `None` while the child process reported by [`set_program`](Handle::set_program) is
+    /// not running, and while the application is [idle](Handle::set_idle). This is what "active" means in the status, the metrics and the
+    /// `raft` commands.
+    #[must_use]
+    pub fn serving(&self) -> Option<(Term, Duration)> {
+        self.inner.shared.serving()
+    }
+
+    /// Reports that the application's child process has started or exited. The status shows it, with
+    /// [`since_seconds`](ProgramStatus::since_seconds) measured from this call. Never blocks.
+    pub fn set_program(&self, program: ProgramStatus) {
+        self.inner.shared.set_program(program);
+        // Notify watchers immediately. A stopped node has none, so the error does not matter.
+        let _ = self.inner.requests.wake();
+    }
+
+    /// For the `raft` binary, which checks the health of its child process.
+    #[doc(hidden)]
+    pub fn set_program_health(&self, health: crate::ProgramHealth) {
+        self.inner.shared.set_program_health(health);
+    }
+
+    /// For the `raft` binary: adds one of the [`Status::conditions`], or ends it. Never blocks.
+    #[doc(hidden)]
+    pub fn set_condition(&self, condition: crate::Condition, holds: bool) {
+        self.inner.shared.set_condition(condition, holds);
+    }
+
+    /// For raft-rusqlite: [`set_condition`](Handle::set_condition) as a function. Unlike a handle, it does not keep the node running.
+    #[doc(hidden)]
+    pub fn condition_setter(&self) -> impl Fn(crate::Condition, bool) + Send + Sync + use<> {
+        let shared = Arc::clone(&self.inner.shared);
+        move |condition, holds| shared.set_condition(condition, holds)
+    }
+
+    /// For the `raft` binary, whose voters stay until the leader's program has stopped. Never blocks.
+    #[doc(hidden)]
+    pub fn supervise(&self, news: Supervision) {
+        // Nobody waits for a node that has stopped.
+        let _ = self.send(Admin::Supervise(news).into());
+    }
+
+    /// For `raft exec`. A change wakes the [subscribers](Handle::subscribe).
+    #[doc(hidden)]
+    #[must_use]
+    pub fn permit(&self) -> Permit {
+        self.inner.shared.with_view(|view, _| view.permit)
+    }
+
+    /// For the `raft` binary: sets [`Status::restoring`].
+    #[doc(hidden)]
+    pub fn set_restoring(&self, restoring: bool) {
+        self.inner.shared.set_restoring(restoring);
+    }
+
+    /// Reports that the application is stopping its work as leader (`true`), or starting it (`false`). Never blocks.
+    ///
+    /// Set it before you stop the work, so that a job that checks [`serving`](Handle::serving) cannot start and overlap with the
+    /// successor's work.
+    pub fn set_idle(&self, idle: bool) {
+        self.inner.shared.set_idle(idle);
+        let _ = self.inner.requests.wake();
+    }
+
+    /// The child process's status, as last reported with [`set_program`](Handle::set_program).
+    #[must_use]
+    pub fn program(&self) -> Option<ProgramStatus> {
+        self.inner.shared.program()
+    }
+
+    /// Returns the term and expiry of the latest lease, which may be in the past. Use it to keep another process on this machine informed
+    /// of when it must stop.
+    ///
+    /// Blocks for at most `timeout` until the result differs from `seen`, because the lease was extended or revoked.
+    pub fn wait_lease(
+        &self,
+        seen: Option<(Term, Instant)>,
+        timeout: Duration,
+    ) -> Option<(Term, Instant)> {
+        self.inner.shared.wait_lease(seen, timeout)
+    }
+
+    /// Requests a fresh status without waiting for it. The node's thread responds, so this also works as a liveness check.
+    pub fn request_status(&self) -> Result<Receiver<Status>, Stopped> {
+        let (reply, response) = sync_channel(1);
+        self.send(Command::Status(reply))?;
+        Ok(response)
+    }
+
+    /// Completes a leadership transfer, after the application has stopped its work or has tried to. Returns the successor. If `to` is
+    /// `None`, that is the voter requested earlier, or else the healthiest one.
+    ///
+    /// When this returns, the lease has ended. With [`Work::Ended`], the successor campaigns and starts its work without delay.
+    ///
+    /// # Errors
+    ///
+    /// The transfer did not start. Any pending transfer request is cancelled, so if this node is still leader, it may resume its work.
+    #[doc(alias = "transfer_leadership")]
+    pub fn hand_over(&self, to: Option<NodeId>, work: Work) -> Result<NodeId, TransferError> {
+        self.find_successor(Admin::HandOver(to, work))
+    }
+
+    /// Advances a membership change by one step, and returns its progress. Repeat it until the change is [done](Step::Done) or
+    /// [refused](Step::Refused).
+    #[cfg(feature = "replication")]
+    #[deprecated(
+        since = "0.1.3",
+        note = "use `add_voter` or `remove_member`, which finish the change"
+    )]
+    pub fn change_members(&self, change: MemberChange) -> Result<Step, Stopped> {
+        self.step_of(Admin::ChangeMembers(change))
+    }
+
+    /// As [`change_members`](Handle::change_members), to add a read replica that listens at `address`.
+    #[cfg(feature = "replication")]
+    #[deprecated(
+        since = "0.1.3",
+        note = "use `add_read_replica`, which finishes the change"
+    )]
+    pub fn add_learner(&self, id: NodeId, address: impl Into<String>) -> Result<Step, Stopped> {
+        self.step_of(Admin::AddLearner(id, address.into()))
+    }
+
+    /// As [`change_members`](Handle::change_members), to make a read replica a voter.
+    #[cfg(feature = "replication")]
+    #[deprecated(
+        since = "0.1.3",
+        note = "use `promote_member`, which finishes the change"
+    )]
+    pub fn promote(&self, id: NodeId) -> Result<Step, Stopped> {
+        self.step_of(Admin::Promote(id))
+    }
+
+    #[cfg(feature = "replication")]
+    fn step_of(&self, request: Admin) -> Result<Step, Stopped> {
+        match self.ask(|reply| Command::Admin(request, reply))? {
+            Reply::Step(step) => Ok(step),
+            _ => Err(Stopped),
+        }
+    }
+
+    /// The same as [`unpause`](Handle::unpause).
+    #[deprecated(
+        since = "0.1.3",
+        note = "use `unpause`, which `Replicated::resume` does not hide"
+    )]
+    pub fn resume(&self) -> Result<(), Stopped> {
+        self.unpause()
+    }
+
+    /// Reports whether the application is able to do a leader's work. An unfit node votes, but does not campaign, and is not chosen for a
+    /// leadership transfer. A leader remains leader, so also call [`transfer`](Handle::transfer).
+    ///
+    /// An unfit leader chooses the next healthy voter in the order of ids, so that every host gets a try before any gets a second.
+    ///
+    /// A node is fit when it starts. This setting is independent of [`pause`](Handle::pause).
+    pub fn set_fit(&self, fit: bool) -> Result<(), Stopped> {
+        self.send(Admin::SetFit(fit).into())
+    }
+
+    /// Starts or stops dropping all incoming and outgoing datagrams. This is for tests and demonstrations.
+    pub fn isolate(&self, on: bool) -> Result<(), Stopped> {
+        self.send(Command::Isolate(on))
+    }
+
+    /// Reports the last durable entry of a log that the application replicates itself. Elections favour the voter with the most up-to-date
+    /// log (section 5.4.1 of the Raft paper). The node processes only the latest report, so frequent calls are cheap.
+    pub fn log_tail_moved(&self, last_log: LogPosition) -> Result<(), Stopped> {
+        if self.inner.shared.set_log_tail(last_log)? {
+            self.inner.requests.wake()?;
+        }
+        Ok(())
     }
 }
 
