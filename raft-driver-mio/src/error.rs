@@ -1,4 +1,6 @@
 //! Errors from starting a node, from a running node, and from requests to it.
+//!
+//! A command fails with a [`CommandError`](crate::CommandError) instead, and a read with a [`Refusal`](crate::Refusal).
 
 use std::fmt;
 use std::io;
@@ -7,10 +9,21 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use raft_core::{Config, ConfigError, NodeId, RestoreError};
-use raft_replica::files::{StoreError, file_system_remedy};
-use raft_replica::member::{Conflict, Failure, OpenError};
+use raft_replica::files::file_system_remedy;
+use raft_replica::member::{Failure, OpenError};
 
 use crate::settings::{MAX_CLUSTER_NAME, MIN_SCALING_TIMEOUTS};
+
+pub use raft_replica::ApplyError;
+pub use raft_replica::files::StoreError;
+#[cfg(feature = "replication")]
+pub use raft_replica::member::{ChangeError, CompactError, CompareError};
+pub use raft_replica::member::{Conflict, TransferError};
+
+pub use crate::address::PeerAddressError;
+pub use crate::keys::KeyError;
+#[cfg(feature = "replication")]
+pub use crate::replicate::BackupError;
 
 /// `main` prints a returned error with `Debug`. Forwarding to `Display` shows the user the message and its remedy.
 macro_rules! debug_as_display {
@@ -194,9 +207,9 @@ pub enum NodeError {
     State(io::Error),
     /// A committed entry cannot be applied.
     ///
-    /// Whether a restart helps depends on the [`ApplyError`](raft_replica::ApplyError).
+    /// Whether a restart helps depends on the [`ApplyError`].
     #[error("{0}")]
-    Apply(raft_replica::ApplyError),
+    Apply(ApplyError),
     /// Waiting for events failed.
     ///
     /// A restart usually helps.

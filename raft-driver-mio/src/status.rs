@@ -1,15 +1,27 @@
 //! The status of a running node, and its JSON representation.
+//!
+//! [`Handle::latest`](crate::Handle::latest) returns a [`Status`], and a [`Subscription`] waits for its changes. The other items are its
+//! parts.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
 
-use raft_core::{LogIndex, NodeId, RoleKind, Round, Term};
+use raft_core::{LogIndex, NodeId, Round, Term};
 use serde::{Deserialize, Serialize};
 
 use crate::clock::Instant;
-use crate::health::ProgramHealth;
 use raft_net::PeerReport;
-use raft_replica::member::{Condition, Elections, LogStatus, Timings};
+
+pub use raft_core::RoleKind;
+pub use raft_net::Carrier;
+pub use raft_replica::member::{
+    Cause, Condition, Elections, LogStatus, MemberStatus as Member, TIMING_BOUNDS, Timings,
+};
+#[cfg(feature = "replication")]
+pub use raft_replica::member::{Compared, ComparedMember, Comparison};
+
+pub use crate::health::{HealthState, ProgramHealth};
+pub use crate::subscription::Subscription;
 
 /// The schema version of [`Status`] in JSON. It increases when a field is removed or changes its meaning, but not when one is added.
 pub const STATUS_SCHEMA: u32 = 1;
@@ -311,7 +323,7 @@ pub struct PeerStatus {
     pub address: Option<SocketAddr>,
     /// The protocol by which this node sends to it.
     #[serde(default)]
-    pub carrier: crate::Carrier,
+    pub carrier: Carrier,
     /// The time since its last authenticated datagram that was not a replay.
     pub last_received_seconds: Option<f64>,
     /// The time since it last acknowledged a heartbeat from this node.
