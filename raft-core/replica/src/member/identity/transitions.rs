@@ -20,7 +20,7 @@ use crate::member::markers::Marker;
 use crate::member::settings::Start;
 use crate::member::state_writer::StateWriter;
 
-/// The evidence for a lost disk is the member's own checksums, or the word of a trusted peer. Its files move to `aside/` only after its
+/// A member learns that its disk is lost from its own checksums, or from a trusted peer. Its files move to `aside/` only after its
 /// admission as a new disk. Until then, a recovery accepts the directory unless it is corrupt.
 pub(crate) fn log_disk_lost(node: NodeId, error: &StoreError) {
     warn!(
