@@ -8,7 +8,8 @@
 //! - A voter that has failed to take over is the last choice the next time.
 //!
 //! The first pause is [`times::HEALTHY_TIME`], or [`times::TAKEOVER_TIMEOUTS`] after a full disk, a damaged database or a state that
-//! differs. It doubles up to [`times::LONGEST_BACKOFF`], until the member has led for [`times::HEALTHY_TIME`] without being slow.
+//! differs. It doubles up to [`times::LONGEST_BACKOFF`]. After a transfer for slowness, it starts over once the member has led for
+//! [`times::HEALTHY_TIME`] without being slow. After any other, it starts over once the successor has led.
 
 use std::cmp::Reverse;
 use std::mem::discriminant;
@@ -42,16 +43,20 @@ pub(crate) enum Reason {
     /// An export hangs if it has written nothing for [`times::MIN_EXPORT_HANG`], and for at least [`times::HANG_TIMEOUTS`]. It keeps failing
     /// after three errors in a row, not counting a lack of space.
     BlockedExport,
-    /// Most of the leader's syncs were slow, for at least [`times::MIN_SLOW_TIME`] and three syncs. It reports a commit only after its own
-    /// sync. A sync is slow if it takes more than four times as long as those of a majority, plus [`times::SLOW_SYNC_MARGIN`], and also more
+    /// For at least [`times::MIN_SLOW_TIME`], the leader's slow syncs have outnumbered its others, by three or more. That delays all
+    /// writes, because a leader reports a commit only after its own sync.
+    ///
+    /// A sync is slow if it takes more than four times as long as those of a majority, plus [`times::SLOW_SYNC_MARGIN`], and also more
     /// than twice that majority's response time, which includes the network.
     SlowDisk,
     /// The leader has not caught up for [`times::MIN_SLOW_TIME`], half of `Limits::uncommitted` waits to be applied, and a follower has kept
     /// up for [`times::HEALTHY_TIME`]. A leader proposes nothing while too many commands wait to be applied.
     StuckStateMachine,
-    /// For [`times::CLOSER_PERIODS`], the leader's round trip to a majority was more than four times that of another voter, plus
-    /// [`times::SLOW_LINK_MARGIN`]. If its lease has gaps, any voter whose lease would work is enough. Every write waits for that link, and
-    /// the lease may end before it is renewed.
+    /// For [`times::CLOSER_PERIODS`] periods between surveys of the links, the leader's round trip to a majority was more than four times
+    /// that of another voter, plus [`times::SLOW_LINK_MARGIN`]. Every write waits for that link, and the lease may end before it is renewed.
+    ///
+    /// If the lease already has gaps, it is enough that the other voter's lease would work, and that the leader's round trip is more than an
+    /// eighth longer.
     SlowLink,
     /// The operator [prefers](super::preferred) another voter.
     Preferred,
