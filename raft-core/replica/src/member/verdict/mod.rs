@@ -8,9 +8,10 @@
 //! The node that was asked may run an earlier release, and so may its leader. Then the leader's assessment of the voters is missing, and the
 //! verdict rests on the reports alone.
 //!
-//! A voter does not count if it is stopping, takes `QUORUM_TIMEOUTS` to respond to the leader's heartbeats, or cannot replace a file as a
-//! vote requires. Two voters do not hear each other if their round trip exceeds `ELECTION_ROUND_TRIP_PERCENT`, or is not measured yet. Both
-//! constants are in `times.rs`. The leader's heartbeats say on which voters it counts. A fault shows within 16 election timeouts.
+//! A voter does not count if it is stopping, takes two election timeouts (`QUORUM_TIMEOUTS`) to respond to the leader's heartbeats, accepts no
+//! entries, has not stored and applied the recent commits, cannot replace a file as a vote requires, or does not hear another voter. A round
+//! trip of 1.5 election timeouts (`ELECTION_ROUND_TRIP_PERCENT`) counts as not hearing, and so does one that is not measured yet. The leader's
+//! heartbeats say on which voters it counts, so any member can give the verdict. A fault shows within 16 election timeouts.
 //!
 //! The leader promotes a replacement disk or an extra node as soon as it has caught up. Until then, nobody knows whether that node hears the
 //! other voters. So the verdict already uses the majority that will be needed afterwards.
