@@ -82,8 +82,8 @@ pub enum Promise {
     BoundedMemory,
     /// A member's files are bounded.
     ///
-    /// The bound is 4/3 (3.5 L + Q), plus a segment, plus one snapshot more than there are members. L and Q are as for
-    /// [`BoundedMemory`](Promise::BoundedMemory).
+    /// The bound is 4/3 (3.5 L + Q), plus a segment, plus one snapshot more than there are members, or two more in a run with databases.
+    /// L and Q are as for [`BoundedMemory`](Promise::BoundedMemory).
     BoundedDisk,
     /// Disk use shrinks when the state does.
     ///

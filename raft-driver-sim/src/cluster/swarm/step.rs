@@ -46,7 +46,7 @@ pub(super) enum Step {
     /// The nodes in this bit set list only a majority of the voters, until the cluster is complete again.
     ShortenLists(u64),
     /// All listed nodes get empty disks, which ends the run. One of them starts long before the others if this is true.
-    /// The disks that are left may be damaged. That may lose commands, so the history starts anew.
+    /// In that case, the disks that are left may also be damaged.
     Rebuild(bool),
     Database(NodeId, DatabaseFault),
     /// Restarts a node that behaved like a release without handshakes.
@@ -58,7 +58,7 @@ pub(super) enum Step {
     /// The twin's disk replaces that of this node, and the twin is switched off.
     KeepTwin(NodeId),
     /// From this step on, all voters but the first may lose their disks, so no progress is expected until [`Step::Recover`].
-    /// The disks that are left may be damaged. That may lose commands, so the history starts anew.
+    /// Acknowledged commands may then be lost, so the checks forget the earlier history at that recovery.
     RiskMajority,
     /// Ends the faults of one node, and starts it.
     Repair(NodeId),
@@ -93,8 +93,8 @@ pub(super) enum Step {
     Expect(Check),
     /// Cuts the power of all machines, and runs `recover` on the longest log. Its first attempt dies after this many file calls.
     ///
-    /// After the second attempt, that member must serve alone, with every applied command. The other nodes must rejoin if self-healing is
-    /// enabled.
+    /// An interrupted recovery is repeated. That member must then serve alone, with every applied command unless [`Step::RiskMajority`]
+    /// came before. The other nodes must rejoin if self-healing is enabled.
     Recover(u64, OtherHosts),
     /// A new cluster is bootstrapped from the database of this node alone, which ends the run.
     Salvage(NodeId, Restoring),
@@ -148,7 +148,7 @@ pub(super) enum OtherHosts {
     Returning,
 }
 
-/// The numbers are bit sets of the nodes that learn a new address at once.
+/// These faults need the real transport. The numbers are bit sets of the nodes that learn a new address at once.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum HostFault {
     /// The node restarts with its disk at a new address.
