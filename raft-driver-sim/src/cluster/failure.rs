@@ -6,10 +6,12 @@ use crate::time::Time;
 
 /// An invariant of a cluster.
 ///
-/// The bounds are those of the [swarm](crate::cluster::swarm), and T is the election timeout. A deadline holds in the recovery phase, in
-/// which only a minority of the voters has faults. Those for electing a leader, catching up, storing counters, responding, becoming ready,
-/// changing the membership and learning of a removal are extended by 3 s. They are also extended while an election runs or a member
-/// receives what it has missed, up to 600 T in total.
+/// The bounds are those of the [swarm](crate::cluster::swarm), and T is the election timeout. Unless a variant says otherwise, its
+/// deadlines apply in the recovery phase, in which only a minority of the voters has faults.
+///
+/// Some deadlines are extended by 3 s: those for electing a leader, catching up, storing counters, responding, becoming ready, changing the
+/// membership and learning of a removal. They are also extended while an election runs or a member receives what it has missed, up to
+/// 600 T in total.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 #[non_exhaustive]
 #[doc(alias = "Invariant")]
@@ -18,9 +20,9 @@ pub enum Promise {
     OneLeader,
     /// A restarted member still has its term, its vote and the entries that it acknowledged. Only a leader commits entries.
     ///
-    /// No checkpoint, export or announced counter claims more than was synced. Only a restored copy is taken for an old one, and no member
-    /// reports lost writes. A peer that knows a later counter accepts no message from a copy. In the recovery phase, each voter stores the
-    /// risen counters of its peers within 4 T.
+    /// Each disk announces a rising counter, by which its peers detect an old copy of it. No checkpoint, export or announced counter claims
+    /// more than was synced. Only a restored copy is taken for an old one, and no member reports lost writes. A peer that knows a later
+    /// counter accepts no message from a copy. In the recovery phase, each voter stores the new value of a peer's counter within 4 T.
     Durable,
     /// All members have the same state, members and incarnations after the same entry.
     ///
@@ -94,8 +96,8 @@ pub enum Promise {
     Expires,
     /// A self-healing cluster bootstraps, and regains all its voters. An intact disk is replaced only if a second disk uses its node id.
     ///
-    /// All members are back within 2,000 T, because each healing doubles the leader's wait. Empty nodes do not bootstrap after one has heard
-    /// of data, until it is restarted.
+    /// All members are back within 2,000 T. That is so long because the leader waits twice as long before each further replacement of a disk.
+    /// Once an empty node has heard of a node with data, the empty nodes do not bootstrap until it is restarted.
     Heals,
     /// A member that says it is ready has applied what was committed a bounded time ago, and one that is healthy and has caught up says so.
     /// No member reports a lag that does not exist, or fails to report a missing voter or a second cluster.
@@ -113,7 +115,7 @@ pub enum Promise {
     Latency,
     /// A command that gets its result was applied before all later commands of the same process, unless it allows any order.
     ///
-    /// It may also yield under `newest_first`. An abandoned command never runs after one that its process has accepted since.
+    /// Under `newest_first`, later commands may also overtake it. An abandoned command never runs after one that its process has accepted since.
     Ordered,
     /// A read replica becomes a voter only if the operator promotes it.
     ///

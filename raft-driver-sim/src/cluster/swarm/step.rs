@@ -82,7 +82,8 @@ pub(super) enum Step {
     /// The operator repeats the pending membership change at this node.
     RequestChange(NodeId),
     /// Stops as many voters as any member's verdict allows, expects the rest to commit, and starts them again.
-    /// It follows a fault phase, or only a few faults. The reports are read directly from the peers that are reachable.
+    /// A run takes this step after a whole fault phase, or after only a few faults. The reports for a verdict are read directly from the
+    /// peers that are reachable.
     Verdict(Trial),
     /// Runs the program of `raft exec`, stops all members in a random order and at most this far apart, and starts them again.
     StopAll(Duration),
@@ -201,8 +202,7 @@ pub(super) enum Fault {
     Restart(Crash),
     /// The process is suspended.
     Pause,
-    /// The clock rate in percent.
-    /// A drawn one is at most 1 % off.
+    /// The clock rate in percent. A random run chooses 99, 100 or 101.
     Drift(u32),
     Partition(NodeId),
     OneWayCut(NodeId),
@@ -219,7 +219,7 @@ pub(super) enum Fault {
     /// Appending to the log works, but the jobs that replace a file hang.
     RenameStall,
     LaneStall(Lane),
-    /// The jobs of that lane are slow, as with a slow state machine.
+    /// Each job of that lane takes up to an election timeout. That can simulate a slow state machine.
     SlowLane(Lane),
     /// Syncs take up to four election timeouts, on this node or on all.
     SlowSyncs(Syncs),
@@ -305,8 +305,8 @@ pub(super) enum Loss {
 
 /// All but `Copy` restart the node. Only a minority loses its data.
 ///
-/// Any database may also report damage. In a recovery phase, a follower that lags must catch up although the leader is damaged, whether that
-/// knows of it or not.
+/// Any database may also report damage. In a recovery phase, a follower that lags must catch up although the leader's database is damaged,
+/// whether or not the leader has noticed that.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum DatabaseFault {
     Copy,
