@@ -28,8 +28,8 @@ use raft_replica::member::{MemberChange, Step};
 /// # Stopping
 ///
 /// Call [`shutdown`](Handle::shutdown) or [`abort`](Handle::abort), and then [`join`](Handle::join). You can then restart the node in the
-/// same process. A start waits for up to two seconds if its port or its data directory is in use, because a child process holds both from
-/// its `fork` until its `exec`.
+/// same process. A start waits for up to two seconds if its port or its data directory is in use. That can happen after a stop, because
+/// any child process that your program is starting holds copies of the socket and the lock from its `fork` until its `exec`.
 ///
 /// | | `shutdown` | `abort` |
 /// |---|---|---|
