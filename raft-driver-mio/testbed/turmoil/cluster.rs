@@ -1,4 +1,4 @@
-//! Runs three members under turmoil, with the transport of the tokio example. That shows that the rules in the manual suffice in a
+//! Runs three members under turmoil, with the transport of the tokio example. That shows that the rules at `Inline` suffice in a
 //! runtime that is not ours. Turmoil is a hard test, because a partition kills its TCP streams without any error.
 
 #[path = "../../files/examples/tokio/transport.rs"]
