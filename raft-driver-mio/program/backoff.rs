@@ -1,6 +1,8 @@
-//! Exponential backoff before a child process or hook is restarted.
+//! Exponential backoff before a child process or hook is restarted. It reads no clock.
 
-use std::time::{Duration, Instant};
+use std::time::Duration;
+
+use raft_driver_mio::Instant;
 
 /// The initial delay, which doubles after each failure.
 const INITIAL_DELAY: Duration = Duration::from_secs(1);
@@ -10,7 +12,7 @@ const MAX_DELAY: Duration = Duration::from_secs(60);
 #[cfg(target_os = "linux")]
 const TURN_PERCENT: u32 = 150;
 
-#[derive(Debug, Default)]
+#[derive(Clone, Debug, Default)]
 pub(crate) struct Backoff {
     last: Option<Duration>,
     until: Option<Instant>,
@@ -18,29 +20,34 @@ pub(crate) struct Backoff {
 
 impl Backoff {
     /// Starts a delay after a run that lasted for `ran`, and returns the delay.
-    pub(crate) fn begin(&mut self, ran: Duration) -> Duration {
+    pub(crate) fn begin(&mut self, now: Instant, ran: Duration) -> Duration {
         let delay = match self.last {
             Some(last) if ran < MAX_DELAY => (last * 2).min(MAX_DELAY),
             Some(_) | None => INITIAL_DELAY,
         };
         self.last = Some(delay);
-        self.until = Some(Instant::now() + delay);
+        self.until = Some(now + delay);
         delay
     }
 
     /// The same after a run that never passed its health check. With a long start period, the usual delay ends while the next host is still
     /// trying, so two broken hosts would take turns for ever. A repeated failure therefore waits until the last other voter has had its turn.
     #[cfg(target_os = "linux")]
-    pub(crate) fn begin_after_failed_start(&mut self, ran: Duration, voters: usize) -> Duration {
+    pub(crate) fn begin_after_failed_start(
+        &mut self,
+        now: Instant,
+        ran: Duration,
+        voters: usize,
+    ) -> Duration {
         let turns = if self.last.is_some() {
             voters.saturating_sub(2)
         } else {
             0
         };
         let delay = self
-            .begin(Duration::ZERO)
+            .begin(now, Duration::ZERO)
             .max(ran * turns as u32 * TURN_PERCENT / 100);
-        self.until = Some(Instant::now() + delay);
+        self.until = Some(now + delay);
         delay
     }
 
@@ -60,8 +67,8 @@ impl Backoff {
     }
 
     /// Clears the delay if it has expired, and returns whether it did.
-    pub(crate) fn finish(&mut self) -> bool {
-        let over = self.until.is_some_and(|until| until <= Instant::now());
+    pub(crate) fn finish(&mut self, now: Instant) -> bool {
+        let over = self.until.is_some_and(|until| until <= now);
         if over {
             self.until = None;
         }
@@ -76,10 +83,11 @@ mod tests {
     #[test]
     #[cfg(target_os = "linux")]
     fn a_start_that_fails_again_outwaits_the_other_hosts() {
+        let now = Instant::at(Duration::ZERO);
         for (voters, expected) in [(1, [1, 2]), (3, [1, 105]), (5, [1, 315])] {
             let (mut backoff, ran) = (Backoff::default(), Duration::from_secs(70));
             assert_eq!(
-                [(); 2].map(|()| backoff.begin_after_failed_start(ran, voters).as_secs()),
+                [(); 2].map(|()| backoff.begin_after_failed_start(now, ran, voters).as_secs()),
                 expected
             );
         }
@@ -87,10 +95,10 @@ mod tests {
 
     #[test]
     fn delays_double_up_to_a_minute_and_a_long_run_resets_them() {
-        let mut backoff = Backoff::default();
-        let delays = [(); 8].map(|()| backoff.begin(Duration::ZERO).as_secs());
+        let (mut backoff, now) = (Backoff::default(), Instant::at(Duration::ZERO));
+        let delays = [(); 8].map(|()| backoff.begin(now, Duration::ZERO).as_secs());
         assert_eq!(delays, [1, 2, 4, 8, 16, 32, 60, 60]);
-        assert!(backoff.waiting() && !backoff.finish());
-        assert_eq!(backoff.begin(MAX_DELAY), INITIAL_DELAY);
+        assert!(backoff.waiting() && !backoff.finish(now));
+        assert_eq!(backoff.begin(now, MAX_DELAY), INITIAL_DELAY);
     }
 }

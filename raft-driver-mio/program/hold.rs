@@ -1,11 +1,12 @@
 //! The reasons for which a node runs no program although it may be the leader, and their remedies.
 
+use raft_core::NodeId;
 use raft_driver_mio::Status;
 use raft_replica::kv::restore::MARK;
 use raft_replica::member::RehearsalHold;
 use tracing::warn;
 
-#[derive(Clone, Copy, PartialEq)]
+#[derive(Clone, Copy, Debug, PartialEq)]
 pub(crate) enum Hold {
     Rehearsal(RehearsalHold),
     Restore,
@@ -39,13 +40,13 @@ impl Hold {
 }
 
 /// Replaces `known`, and logs a hold that has begun.
-pub(crate) fn update(known: &mut Option<Hold>, hold: Option<Hold>, status: &Status) {
+pub(crate) fn update(known: &mut Option<Hold>, hold: Option<Hold>, node: NodeId) {
     if std::mem::replace(known, hold) != hold
         && let Some(hold) = hold
     {
         warn!(
             event = "program_held",
-            node = status.node_id.0,
+            node = node.0,
             reason = hold.explain()
         );
     }

@@ -173,7 +173,7 @@ impl Supervisor {
             return None;
         }
         let status = self.handle.latest();
-        hold::update(&mut self.hold, Hold::of_program(&status), &status);
+        hold::update(&mut self.hold, Hold::of_program(&status), self.node);
         if self.run.is_some() {
             self.health.iter_mut().for_each(Health::advance);
             self.stop_if_needed();
@@ -209,7 +209,7 @@ impl Supervisor {
             error!(event = "keeper_not_started", node = self.node.0, %error);
             self.exit_with(FAILED, None);
         }
-        if self.backoff.finish() {
+        if self.backoff.finish(Instant::now()) {
             let _ = self.handle.set_fit(true);
         }
         if status.handing_over {
@@ -343,8 +343,10 @@ impl Supervisor {
         if restart {
             let (ran, voters) = (run.began.elapsed(), self.handle.latest().voters);
             let delay = match self.health.as_ref().is_some_and(|it| !it.has_passed) {
-                true => self.backoff.begin_after_failed_start(ran, voters),
-                false => self.backoff.begin(ran),
+                true => self
+                    .backoff
+                    .begin_after_failed_start(Instant::now(), ran, voters),
+                false => self.backoff.begin(Instant::now(), ran),
             };
             let remedy = match run.stop {
                 None => "find out why the child process exited: it must stay in the foreground",
@@ -496,7 +498,9 @@ impl Supervisor {
             at.saturating_duration_since(Instant::now())
         });
         let keeper = self.keepers.next_start().map(until);
-        let due = [may_start, keeper, self.backoff.until().map(until)];
+        let backoff = self.backoff.until();
+        let backoff = backoff.map(|at| at.saturating_duration_since(Instant::now()));
+        let due = [may_start, keeper, backoff];
         match due.into_iter().flatten().min() {
             // The lease is not there yet. It arrives with a status change, or after the next heartbeat.
             Some(Duration::ZERO) => self.handle.config().heartbeat_interval(),

@@ -6,7 +6,7 @@
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::mpsc::{Receiver, Sender, channel};
 use std::thread::{self, JoinHandle};
-use std::time::{Duration, Instant as StdInstant};
+use std::time::Duration;
 
 use raft_core::{NodeId, Term};
 use raft_driver_mio::{Condition, Handle, Instant, Status, Work};
@@ -124,7 +124,7 @@ impl Worker {
         loop {
             self.take_wakes(Duration::ZERO);
             let status = self.handle.latest();
-            hold::update(&mut self.hold, Hold::of_hooks(&status), &status);
+            hold::update(&mut self.hold, Hold::of_hooks(&status), status.node_id);
             if self.hold.is_some() && !self.has_started_work {
                 if status.stopped {
                     return true;
@@ -139,7 +139,8 @@ impl Worker {
                 self.state = State::Unclean;
             }
             let ending = status.stopped || self.stopping;
-            let may_clean = !self.follower_backoff.waiting() || self.follower_backoff.finish();
+            let may_clean =
+                !self.follower_backoff.waiting() || self.follower_backoff.finish(Instant::now());
             match self.state {
                 State::Unclean if may_clean || ending => {
                     self.clean(&status);
@@ -196,7 +197,7 @@ impl Worker {
     }
 
     fn when_clean(&mut self, status: &Status, active_term: Option<Term>) {
-        self.leader_backoff.finish();
+        self.leader_backoff.finish(Instant::now());
         self.set_fit(!self.leader_backoff.waiting());
         if status.stopped || self.shutting_down {
             return;
@@ -246,7 +247,7 @@ impl Worker {
             Outcome::Failed(_) => {
                 self.set_fit(false);
                 self.handle.set_condition(Condition::ProgramDown, true);
-                let delay = self.leader_backoff.begin(Duration::ZERO);
+                let delay = self.leader_backoff.begin(Instant::now(), Duration::ZERO);
                 let (node, seconds) = (self.handle.id().0, delay.as_secs_f64());
                 warn!(event = "leadership_given_up", node, term = term.0, seconds);
             }
@@ -269,7 +270,7 @@ impl Worker {
             }
             Outcome::Outdated | Outcome::Failed(_) => {
                 self.set_fit(false);
-                self.follower_backoff.begin(Duration::ZERO);
+                self.follower_backoff.begin(Instant::now(), Duration::ZERO);
             }
         }
     }
@@ -372,14 +373,11 @@ impl Worker {
 
     /// The time until the next deadline.
     fn timeout(&self) -> Duration {
-        let now = StdInstant::now();
-        let until = |at: StdInstant| at.saturating_duration_since(now);
+        let now = Instant::now();
+        let until = |at: Instant| at.saturating_duration_since(now);
         let by_state = match self.state {
             State::Leading(_) => Some(self.handle.lease().map_or(Duration::ZERO, |(_, left)| left)),
-            State::Clean => self.handle.leadership().map(|leadership| {
-                let at = leadership.may_start;
-                at.saturating_duration_since(Instant::now())
-            }),
+            State::Clean => self.handle.leadership().map(|it| until(it.may_start)),
             State::Unclean => self.follower_backoff.until().map(until),
         };
         let backoff = self.leader_backoff.until().map(until);
