@@ -10,14 +10,15 @@ use raft_driver_mio::{Handle, Work};
 use signal_hook::iterator::Signals;
 
 use super::link::Link;
-use super::protocol::{Notice, Order};
+use super::protocol::{Notice, Order, nanoseconds};
 use crate::member::Restores;
 use crate::member::background::Task;
 
 /// Timeout when nothing is due.
 pub(super) const IDLE_TIMEOUT: Duration = Duration::from_secs(3600);
 
-pub(super) enum Event {
+/// What wakes the driver.
+pub(super) enum Input {
     /// The state of the node changed.
     Changed,
     Signal(i32),
@@ -32,33 +33,33 @@ pub(super) enum Event {
 /// The connection to the current keeper, shared with the thread that extends the lease.
 pub(super) type SharedLink = Arc<Mutex<Option<Link>>>;
 
-pub(super) fn report_changes(handle: &Handle, restores: &Restores, events: &Sender<Event>) {
+pub(super) fn report_changes(handle: &Handle, restores: &Restores, events: &Sender<Input>) {
     let sender = events.clone();
     restores
         .on_change
-        .get_or_init(|| Box::new(move || _ = sender.send(Event::Changed)));
+        .get_or_init(|| Box::new(move || _ = sender.send(Input::Changed)));
     let (mut states, events) = (handle.subscribe(), events.clone());
     thread::spawn(move || {
-        while states.wait_changed(Duration::MAX).is_some() && events.send(Event::Changed).is_ok() {}
+        while states.wait_changed(Duration::MAX).is_some() && events.send(Input::Changed).is_ok() {}
     });
 }
 
-pub(super) fn report_signals(mut signals: Signals, events: &Sender<Event>) {
+pub(super) fn report_signals(mut signals: Signals, events: &Sender<Input>) {
     let events = events.clone();
     thread::spawn(move || {
         for signal in &mut signals {
-            let _ = events.send(Event::Signal(signal));
+            let _ = events.send(Input::Signal(signal));
         }
     });
 }
 
 /// Starts the task that transfers leadership after the child has exited.
-pub(super) fn start_transfer_task(handle: &Handle, events: &Sender<Event>) -> io::Result<Task> {
+pub(super) fn start_transfer_task(handle: &Handle, events: &Sender<Input>) -> io::Result<Task> {
     let (handle, events) = (handle.clone(), events.clone());
     Task::start("raft-hand-over", move || {
         // This fails if no other node can take over, or if this one is not the leader.
         let _ = handle.hand_over(None, Work::Ended);
-        let _ = events.send(Event::TransferFinished);
+        let _ = events.send(Input::TransferFinished);
     })
 }
 
@@ -82,8 +83,4 @@ pub(super) fn extend_lease(handle: &Handle, link: &SharedLink) {
 
 pub(super) fn lock(link: &Mutex<Option<Link>>) -> MutexGuard<'_, Option<Link>> {
     link.lock().unwrap_or_else(PoisonError::into_inner)
-}
-
-pub(super) fn nanoseconds(duration: Duration) -> u64 {
-    u64::try_from(duration.as_nanos()).unwrap_or(u64::MAX)
 }

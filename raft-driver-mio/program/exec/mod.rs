@@ -1,13 +1,14 @@
 //! `raft exec` runs a command, called the child, on one host of the cluster at a time. The child must be dead before another node can start
 //! its own, even if any of the processes involved is killed or stopped.
 //!
-//! - The *supervisor* (this process) is a member of the cluster.
+//! - The *supervisor* (this process) is a member of the cluster. Its decisions are in [`supervisor`], and its I/O in [`driver`].
 //! - The *keeper* is the child's parent. It knows when the lease expires, and kills the child and all its descendants then, or when the
 //!   supervisor exits.
 //! - The *shim* asks the kernel to kill it when the keeper dies, and then executes the command, becoming the child.
 
 mod cgroup;
 mod descendants;
+mod driver;
 mod events;
 mod exit;
 mod health;
@@ -17,7 +18,6 @@ mod link;
 pub(crate) mod options;
 mod permissions;
 mod protocol;
-mod run;
 mod shim;
 mod signals;
 mod stop;
@@ -170,12 +170,12 @@ fn supervise() -> Result<u8, Refusal> {
         },
     })?;
     member.restores.gate().allow_for(args.program.stop_timeout);
-    let plan = supervisor::Plan {
+    let plan = driver::Plan {
         command: args.command,
         options: args.program,
         time_to_kill,
         descendants,
         notifier,
     };
-    supervisor::run(member, signals, plan)
+    driver::run(member, signals, plan)
 }

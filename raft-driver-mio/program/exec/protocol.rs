@@ -1,8 +1,13 @@
 //! The messages between supervisor and keeper, sent over a socket as one JSON object per line.
 
+use std::time::Duration;
+
 use serde::{Deserialize, Serialize};
 
 use super::options::Recipients;
+
+/// A process that is still there this long after SIGKILL is reported. The kill is then repeated at the same interval.
+pub(crate) const KILL_TIME: Duration = Duration::from_secs(1);
 
 /// From the supervisor. Points in time are readings of CLOCK_BOOTTIME, in nanoseconds.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -48,6 +53,11 @@ pub(crate) enum End {
     LeaseOver,
     /// It could not be started, for this reason.
     Failed(String),
+}
+
+/// A duration, or a reading of the clock, as an order carries it.
+pub(crate) fn nanoseconds(duration: Duration) -> u64 {
+    u64::try_from(duration.as_nanos()).unwrap_or(u64::MAX)
 }
 
 /// Encodes a message as a line.

@@ -8,16 +8,16 @@ mod schedule;
 use std::io;
 use std::process::Stdio;
 use std::sync::mpsc::Sender;
-use std::time::{Duration, Instant as StdInstant};
+use std::time::Duration;
 
 use raft_driver_mio::{Handle, HealthState, Instant};
 use rustix::process::{Pid, Signal, kill_process_group};
 use tracing::{error, info, warn};
 
-use super::events::{Event, nanoseconds};
+use super::events::Input;
 use super::link::Keeper;
 use super::options::{HealthOptions, Recipients};
-use super::protocol::{End, Notice, Order};
+use super::protocol::{End, Notice, Order, nanoseconds};
 use schedule::{Due, Failure, Schedule};
 
 /// What the keeper of the checks is doing.
@@ -35,7 +35,7 @@ pub(super) struct Health {
     schedule: Schedule,
     /// The variables of the child's current run.
     environment: Vec<(String, String)>,
-    events: Sender<Event>,
+    events: Sender<Input>,
     keeper: Option<Keeper>,
     /// The number of keepers dropped so far, which identifies the current one.
     number: u64,
@@ -55,7 +55,7 @@ impl Health {
     pub(super) fn new(
         options: &HealthOptions,
         handle: &Handle,
-        events: &Sender<Event>,
+        events: &Sender<Input>,
     ) -> Option<Health> {
         let command = options.health_cmd.clone();
         let mut health = Health {
@@ -99,8 +99,8 @@ impl Health {
     }
 
     /// When to call [`advance`](Health::advance).
-    pub(super) fn deadline(&self) -> Option<StdInstant> {
-        StdInstant::now().checked_add(self.schedule.deadline()?.saturating_sub(now()))
+    pub(super) fn deadline(&self) -> Option<Instant> {
+        self.schedule.deadline().map(Instant::at)
     }
 
     pub(super) fn advance(&mut self) {
@@ -137,7 +137,7 @@ impl Health {
 
     fn keeper(&mut self) -> io::Result<&Keeper> {
         let (number, events) = (self.number, self.events.clone());
-        let report = move |notice| drop(events.send(Event::HealthKeeper(number, notice)));
+        let report = move |notice| drop(events.send(Input::HealthKeeper(number, notice)));
         let command = ["/bin/sh", "-c", &self.command].map(Into::into);
         let keeper = match self.keeper.take() {
             Some(keeper) => keeper,
