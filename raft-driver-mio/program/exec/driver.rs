@@ -121,6 +121,7 @@ impl Driver {
                     Break(exit) => return exit,
                 }
             }
+            debug_assert_eq!(supervisor.check(), Ok(()));
             event = result.unwrap_or_else(|| self.wait(supervisor.deadline(&seen)));
         }
     }

@@ -32,7 +32,7 @@ pub(crate) enum Order {
 }
 
 /// From the keeper.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub(crate) enum Notice {
     /// The child is running, as the leader of its own process group.
@@ -44,7 +44,7 @@ pub(crate) enum Notice {
 }
 
 /// Why the child is not running.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub(crate) enum End {
     /// It exited by itself or after [`Order::Stop`], with this status, which is 128+N for signal N.

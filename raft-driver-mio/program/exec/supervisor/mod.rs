@@ -11,6 +11,8 @@
 mod io;
 mod life;
 mod run;
+#[cfg(test)]
+mod search;
 
 use std::time::Duration;
 
@@ -107,7 +109,6 @@ impl Supervisor {
             Life::Orphaned(_) => {}
             Life::Survived(_) => self.kill_orphans(None, Duration::ZERO),
         }
-        debug_assert_eq!(self.check(), Ok(()));
         std::mem::take(&mut self.actions)
     }
 
@@ -138,7 +139,7 @@ impl Supervisor {
     }
 
     /// Returns the invariant that does not hold after a step, if there is one.
-    fn check(&self) -> Result<(), &'static str> {
+    pub(super) fn check(&self) -> Result<(), &'static str> {
         let ensure = |holds: bool, invariant| holds.then_some(()).ok_or(invariant);
         let (is_idle, is_kept) = (matches!(self.life, Life::Idle), self.life.kept().is_some());
         ensure(

@@ -1,0 +1,261 @@
+//! A model of the keeper, of its connection, and of the processes that it starts. Times are in seconds.
+
+use std::collections::VecDeque;
+
+use crate::exec::protocol::{End, Notice, Order};
+
+/// After this time, lease extensions have filled the connection of a keeper that does not read them, which closes it.
+pub(super) const LINK_FULL: u64 = 4;
+
+/// The status of a program that exits by itself. After the stop signal it is 0.
+pub(super) const CRASHED: u8 = 3;
+pub(super) const KILLED: u8 = 137;
+
+#[derive(Clone, Copy, Debug, Default, PartialEq, Hash)]
+pub(super) enum Process {
+    #[default]
+    Dead,
+    Alive,
+    /// It ignores the stop signal.
+    Hung,
+    Unkillable,
+    /// It has outlived SIGKILL.
+    Survivor,
+}
+
+#[derive(Clone, Copy, Debug, Default, PartialEq, Hash)]
+pub(super) enum Keeper {
+    #[default]
+    Dead,
+    Working,
+    Hung,
+}
+
+#[derive(Clone, Copy, Debug, Default, PartialEq, Hash)]
+enum Job {
+    #[default]
+    None,
+    Running,
+    Stopping {
+        left: u64,
+    },
+    /// It reads no orders until all processes are dead.
+    Killing {
+        lease_over: bool,
+    },
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Hash)]
+enum Command {
+    Start,
+    GiveUp,
+    Stop { timeout: u64 },
+}
+
+#[derive(Clone, Debug, Default, PartialEq, Hash)]
+pub(super) struct Host {
+    pub(super) keeper: Keeper,
+    job: Job,
+    /// Whether the lease of the latest start has ended, although no process of it may be dead yet.
+    pub(super) has_lapsed: bool,
+    is_connected: bool,
+    orders: VecDeque<Command>,
+    /// For how long lease extensions have gone unread.
+    unread: u64,
+    /// `None` is the end of the connection.
+    pub(super) notices: VecDeque<Option<Notice>>,
+    pub(super) main: Process,
+    pub(super) worker: Process,
+    /// A process of a health check, which is not the keeper's descendant.
+    pub(super) check: Process,
+    status: Option<u8>,
+}
+
+impl Process {
+    fn kill(&mut self) {
+        *self = match self {
+            Process::Dead | Process::Alive | Process::Hung => Process::Dead,
+            Process::Unkillable | Process::Survivor => Process::Survivor,
+        }
+    }
+}
+
+impl Host {
+    pub(super) fn has(&self, process: Process) -> bool {
+        self.main == process || self.worker == process || self.check == process
+    }
+
+    fn is_program_dead(&self) -> bool {
+        self.main == Process::Dead && self.worker == Process::Dead
+    }
+
+    /// Whether no process is alive, or about to be started.
+    pub(super) fn is_empty(&self) -> bool {
+        self.is_program_dead() && self.check == Process::Dead && !self.has_start_order()
+    }
+
+    pub(super) fn has_start_order(&self) -> bool {
+        self.orders.front() == Some(&Command::Start)
+    }
+
+    pub(super) fn start_keeper(&mut self) {
+        (self.keeper, self.is_connected) = (Keeper::Working, true);
+    }
+
+    pub(super) fn order_start(&mut self) {
+        self.has_lapsed = false;
+        self.send(Command::Start);
+    }
+
+    pub(super) fn order(&mut self, order: &Order) {
+        self.send(match order {
+            Order::GiveUp => Command::GiveUp,
+            Order::Stop { timeout, .. } => Command::Stop {
+                timeout: timeout / 1_000_000_000,
+            },
+            _ => panic!("only the driver sends {order:?}"),
+        });
+    }
+
+    fn send(&mut self, command: Command) {
+        if self.is_connected {
+            self.orders.push_back(command);
+        }
+    }
+
+    fn notify(&mut self, notice: Notice) {
+        if self.is_connected {
+            self.notices.push_back(Some(notice));
+        }
+    }
+
+    fn disconnect(&mut self) {
+        if std::mem::take(&mut self.is_connected) {
+            self.notices.push_back(None);
+        }
+    }
+
+    pub(super) fn keeper_has_work(&self) -> bool {
+        let is_woken = !self.orders.is_empty() || self.unread > 0;
+        self.keeper == Keeper::Working
+            && match self.job {
+                Job::Killing { .. } => self.is_program_dead(),
+                _ => is_woken || self.must_kill(),
+            }
+    }
+
+    fn must_kill(&self) -> bool {
+        match self.job {
+            Job::None | Job::Killing { .. } => false,
+            Job::Running => self.has_lapsed || self.main == Process::Dead,
+            Job::Stopping { left } => self.has_lapsed || left == 0 || self.is_program_dead(),
+        }
+    }
+
+    /// One turn of the keeper's loop.
+    pub(super) fn run_keeper(&mut self) {
+        if !matches!(self.job, Job::Killing { .. }) {
+            self.unread = 0;
+            while let Some(command) = self.orders.pop_front() {
+                self.execute(command);
+            }
+        }
+        if self.must_kill() {
+            self.main.kill();
+            self.worker.kill();
+            self.job = Job::Killing {
+                lease_over: self.has_lapsed,
+            };
+        }
+        if let Job::Killing { lease_over } = self.job
+            && self.is_program_dead()
+        {
+            let status = self.status.take().unwrap_or(KILLED);
+            self.job = Job::None;
+            self.notify(Notice::Ended(match lease_over {
+                true => End::LeaseOver,
+                false => End::Status(status),
+            }));
+        }
+    }
+
+    fn execute(&mut self, command: Command) {
+        match (command, self.job) {
+            (Command::Start, Job::None) if self.has_lapsed => {
+                self.notify(Notice::Ended(End::LeaseOver));
+            }
+            (Command::Start, Job::None) => {
+                (self.job, self.main, self.worker) = (Job::Running, Process::Alive, Process::Alive);
+                self.notify(Notice::Started { pid: 2 });
+            }
+            (Command::GiveUp, Job::Running | Job::Stopping { .. }) => self.has_lapsed = true,
+            (Command::Stop { timeout }, Job::Running) => self.job = Job::Stopping { left: timeout },
+            (Command::Stop { timeout }, Job::Stopping { left }) => {
+                let left = left.min(timeout);
+                self.job = Job::Stopping { left };
+            }
+            _ => {}
+        }
+    }
+
+    pub(super) fn fail_to_start(&mut self) {
+        self.orders.pop_front();
+        self.notify(Notice::Ended(End::Failed(String::new())));
+    }
+
+    pub(super) fn may_obey(&self) -> bool {
+        matches!(self.job, Job::Stopping { .. }) && self.has(Process::Alive)
+    }
+
+    /// The processes that handle the stop signal exit.
+    pub(super) fn obey(&mut self) {
+        if self.main == Process::Alive {
+            self.exit(0);
+        }
+        if self.worker == Process::Alive {
+            self.worker = Process::Dead;
+        }
+    }
+
+    pub(super) fn exit(&mut self, status: u8) {
+        self.main = Process::Dead;
+        self.status = (self.job != Job::None).then_some(status);
+    }
+
+    /// The kernel kills the child with it, but not the child's descendants.
+    pub(super) fn kill_keeper(&mut self) {
+        self.disconnect();
+        self.main.kill();
+        self.orders.clear();
+        (self.keeper, self.job, self.unread, self.status) = (Keeper::Dead, Job::None, 0, None);
+    }
+
+    /// The driver ignores any further notice of this keeper.
+    pub(super) fn kill_orphans(&mut self) {
+        self.kill_keeper();
+        self.notices.clear();
+        self.worker.kill();
+        self.check.kill();
+    }
+
+    pub(super) fn end_survivors(&mut self) {
+        for process in [&mut self.main, &mut self.worker, &mut self.check] {
+            if *process == Process::Survivor {
+                *process = Process::Dead;
+            }
+        }
+    }
+
+    pub(super) fn tick(&mut self, is_lease_extended: bool) {
+        if let Job::Stopping { left } = &mut self.job {
+            *left = left.saturating_sub(1);
+        }
+        let reads = self.keeper == Keeper::Working && !matches!(self.job, Job::Killing { .. });
+        if is_lease_extended && self.is_connected && !reads {
+            self.unread += 1;
+        }
+        if self.unread == LINK_FULL {
+            self.disconnect();
+        }
+    }
+}
