@@ -253,8 +253,8 @@ impl Supervisor {
 
     /// Retries the transfer of a leader whose child failed, in case another member has become able to take over.
     fn retry_transfer(&mut self, seen: &Observation) {
-        let has_no_run = matches!(self.life, Life::Idle | Life::Survived(None));
-        let is_free = has_no_run && self.exit.is_none() && !self.awaits_transfer;
+        let is_idle = matches!(self.life, Life::Idle);
+        let is_free = is_idle && self.exit.is_none() && !self.awaits_transfer;
         if is_free && self.backoff.waiting() && seen.may_start.is_some() {
             self.transfer();
         }
