@@ -29,7 +29,7 @@ use super::descendants::Descendants;
 use super::exit::FAILED;
 use super::link::{CURRENT_EXE, SPAWN};
 use super::options::Recipients;
-use super::protocol::{End, Notice, Order, line, next_line};
+use super::protocol::{End, KILL_TIME, Notice, Order, line, next_line};
 use super::stop::{self, Stopping};
 use crate::system_call::failed;
 
@@ -275,12 +275,7 @@ impl Keeper {
         {}
         loop {
             match (wait(WaitOptions::NOHANG), &mut self.program) {
-                (Ok(Some((child, status))), Some(program)) if program.pid == child => {
-                    program.status.get_or_insert(status);
-                }
-                (Ok(Some((orphan, _))), Some(program)) => {
-                    program.stopping.iter_mut().for_each(|it| it.reaped(orphan));
-                }
+                (Ok(Some((child, status))), Some(program)) => program.reaped(child, status),
                 (Ok(Some(_)), None) => {}
                 // This process adopts all orphans, so it has a child for as long as it has a descendant.
                 (result, _) => return !matches!(result, Err(Errno::CHILD)),
@@ -320,16 +315,15 @@ impl Keeper {
         let Some(mut program) = self.program.take() else {
             return self.descendants.kill(None, |_, _| {});
         };
-        self.descendants.kill(program.group, |child, status| {
-            if child == program.pid {
-                program.status.get_or_insert(status);
-            }
-        });
-        self.notify(&Notice::Ended(if program.lease_over {
-            End::LeaseOver
-        } else {
-            End::Status(program.status.map_or(FAILED, exit_status))
-        }));
+        let (group, deadline) = (program.group, std::time::Instant::now() + KILL_TIME);
+        let reaped = |child, status| program.reaped(child, status);
+        if !self.descendants.kill_until(Some(deadline), group, reaped) {
+            // Otherwise the supervisor would take the child for running for as long as any process lives.
+            self.notify(&Notice::Survived(program.end()));
+            let reaped = |child, status| program.reaped(child, status);
+            self.descendants.kill(None, reaped);
+        }
+        self.notify(&Notice::Ended(program.end()));
     }
 
     fn notify(&mut self, notice: &Notice) {
@@ -339,6 +333,20 @@ impl Keeper {
 }
 
 impl ChildProcess {
+    fn reaped(&mut self, process: Pid, status: WaitStatus) {
+        if process == self.pid {
+            self.status.get_or_insert(status);
+        } else if let Some(stopping) = &mut self.stopping {
+            stopping.reaped(process);
+        }
+    }
+
+    /// A child that has outlived its kill has no status, and counts as killed.
+    fn end(&self) -> End {
+        let status = self.status.filter(|_| !self.lease_over);
+        status.map_or(End::LeaseOver, |it| End::Status(exit_status(it)))
+    }
+
     /// The next deadline.
     fn due(&self) -> Instant {
         let lease_end = (!self.lease_over).then_some(self.lease_end);

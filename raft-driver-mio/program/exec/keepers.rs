@@ -61,9 +61,9 @@ impl Keepers {
         self.current.as_ref().map(Keeper::pid)
     }
 
-    /// Whether the keeper with this number is the current one.
+    /// Whether the keeper with this number is the current one. What an earlier one still reports is out of date.
     pub(super) fn is_current(&self, number: u64) -> bool {
-        number == self.number
+        number == self.number && self.current.is_some()
     }
 
     /// Sends an order to the keeper, if there is one.

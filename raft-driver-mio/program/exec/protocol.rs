@@ -39,6 +39,8 @@ pub(crate) enum Notice {
     Started { pid: i32 },
     /// The timeout of [`Order::Stop`] has passed, so the remaining processes are killed.
     StopCutShort,
+    /// A process has outlived its kill by [`KILL_TIME`]. The keeper reads no orders until all are dead, and then reports that.
+    Survived(End),
     /// The child and all its descendants are dead, or were never started.
     Ended(End),
 }

@@ -3,7 +3,7 @@
 use std::process::Command;
 
 use raft_driver_mio::Condition;
-use rustix::process::{Signal, kill_process};
+use rustix::process::{Pid, Signal, kill_process};
 
 use crate::common::hosts::{Hosts, Node, leader, raft, said, stderr};
 use crate::common::skip::skip;
@@ -62,16 +62,32 @@ fn a_second_signal_ends_the_wait_and_the_lease_ends_as_usual() {
     leader.wait_for_log("event=program_killed");
 }
 
+const OTHER_USER: &str = "setpriv --reuid=65532 --regid=65532 --clear-groups";
+
 /// Starts a node that may not signal the first instance of the cluster's program. `None` without root.
 fn without_kill(hosts: &Hosts, id: u64) -> Option<Node> {
-    let other_user = "setpriv --reuid=65532 --regid=65532 --clear-groups";
+    let first = format!("echo $$ > \"$0\"; exec {OTHER_USER} sleep 300 >&- 2>&-");
+    start_without_kill(hosts, id, &[], &first)
+}
+
+/// The same, but only a worker of that instance changes its user. The file `pid` then lists the instance and the worker.
+fn with_unkillable_worker(hosts: &Hosts, id: u64, options: &[&str]) -> Option<Node> {
+    let first = format!(
+        "{OTHER_USER} sleep 300 >&- 2>&- & until grep -q '^Uid:.65532' /proc/$!/status; do sleep 0.01; done; \
+         printf '%s\\n' $$ $! > \"$0\"; exec sleep 300"
+    );
+    start_without_kill(hosts, id, options, &first)
+}
+
+/// The first instance runs the script `first`, which must create the file `$0`.
+fn start_without_kill(hosts: &Hosts, id: u64, options: &[&str], first: &str) -> Option<Node> {
     let restricted = || {
         let mut command = Command::new("setpriv");
         command.args(["--bounding-set=-kill", "--inh-caps=-kill"]);
         command
     };
     restricted()
-        .args(other_user.split(' '))
+        .args(OTHER_USER.split(' '))
         .arg("true")
         .status()
         .ok()
@@ -80,10 +96,9 @@ fn without_kill(hosts: &Hosts, id: u64) -> Option<Node> {
         hosts.exec(id, &["--stop-timeout=10ms", "--kv", &hosts.address(id)]),
         restricted(),
     );
-    let script = format!(
-        "[ -e \"$0\" ] && exec sleep 300; echo $$ > \"$0\"; exec {other_user} sleep 300 >&- 2>&-"
-    );
+    let script = format!("[ -e \"$0\" ] && exec sleep 300; {first}");
     command.arg(exec.get_program()).args(exec.get_args());
+    command.args(options);
     command.args(["--", "sh", "-c", &script, &hosts.path("pid")]);
     Some(Node::spawn(command, id, hosts.state_dir(id)))
 }
@@ -110,6 +125,52 @@ fn a_program_that_cannot_be_killed_is_reported_before_and_after_the_kill() {
             assert_eq!(member.wait(), Some(0));
         }
     }
+}
+
+/// Kills the program of `leader`, and waits until it reports the worker that is left.
+fn crash(leader: &Node, program: Pid, worker: Pid) {
+    kill_process(program, Signal::KILL).expect("a process");
+    leader.line(&["event=program_survived", &worker.to_string()]);
+    leader.wait_for_condition(Condition::ProgramSurvived, true);
+    let status = leader.status().expect("a status");
+    let shown = status.program.expect("a program");
+    assert_eq!(
+        (status.active, shown.pid, shown.last_status),
+        (false, None, Some(137))
+    );
+}
+
+#[test]
+fn a_program_that_exits_and_leaves_a_survivor_makes_its_node_inactive() {
+    let hosts = Hosts::new(1);
+    let Some(mut member) = with_unkillable_worker(&hosts, 1, &["--once"]) else {
+        return skip("root");
+    };
+    let pids = hosts.pids("pid", 2);
+    crash(&member, pids[0], pids[1]);
+    kill_process(pids[1], Signal::KILL).expect("a process");
+    assert_eq!(member.wait(), Some(137));
+}
+
+#[test]
+#[ignore = "slow: .ci/run runs it"]
+fn the_program_moves_once_its_survivor_is_dead_in_ci() {
+    let hosts = Hosts::new(3);
+    let start = |id| with_unkillable_worker(&hosts, id, &[]);
+    let Some(nodes) = (1..=3).map(start).collect::<Option<Vec<_>>>() else {
+        return skip("root");
+    };
+    let pids = hosts.pids("pid", 2);
+    let old = &nodes[leader(&nodes) as usize - 1];
+    crash(old, pids[0], pids[1]);
+    assert_eq!(old.status().and_then(|it| Some(it.leader?.0)), Some(old.id));
+    kill_process(pids[1], Signal::KILL).expect("a process");
+    wait_until("another node runs the program", || {
+        let mut others = nodes.iter().filter(|it| it.id != old.id);
+        others.any(|it| it.status().is_some_and(|it| it.active))
+    });
+    old.wait_for_condition(Condition::ProgramSurvived, false);
+    old.wait_for_condition(Condition::Unfit, false);
 }
 
 #[test]

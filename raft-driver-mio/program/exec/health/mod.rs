@@ -157,7 +157,7 @@ impl Health {
         match notice {
             _ if number != self.number => {}
             Some(Notice::Started { pid }) => self.group = Pid::from_raw(pid),
-            Some(Notice::StopCutShort) => {}
+            Some(Notice::StopCutShort | Notice::Survived(_)) => {}
             Some(Notice::Ended(end)) => self.check_ended(match end {
                 End::Status(0) => Ok(()),
                 End::Status(status) => Err(Failure::Status(status)),

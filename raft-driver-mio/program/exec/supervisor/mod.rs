@@ -147,8 +147,8 @@ impl Supervisor {
             "a run has a keeper, and orphans have none",
         )?;
         ensure(
-            !is_idle || self.program.pid.is_none(),
-            "no pid is shown between two runs",
+            is_kept || self.program.pid.is_none(),
+            "only the child of a keeper is shown as running",
         )?;
         let is_leaving = self.awaits_transfer || self.exit.is_some_and(|it| it.is_shutting_down);
         ensure(

@@ -1,7 +1,7 @@
 //! Takes a run from its start to the death of its last process.
 //!
-//! The keeper does the killing, and the supervisor gives it a deadline. If the keeper misses that or dies, the supervisor inherits the
-//! processes and kills them itself.
+//! The keeper does the killing, and the supervisor gives it a deadline. If the keeper misses that, dies, or reports a process that has
+//! outlived its kill, the supervisor inherits the processes and kills them itself.
 
 use std::time::Duration;
 
@@ -12,6 +12,9 @@ use tracing::{error, info, warn};
 use super::life::{Cause, Ending, Life, Run};
 use super::{Action, Observation, Supervisor};
 use crate::exec::protocol::{End, KILL_TIME, Notice, Order, nanoseconds};
+
+/// The survivors that a keeper reports have had their [`KILL_TIME`]. This is for a health check, which is killed only afterwards.
+const ADOPTION_TIME: Duration = Duration::from_millis(100);
 
 impl Supervisor {
     /// Stops the child if it must not run any longer, and kills a keeper that has not done so in time.
@@ -102,6 +105,11 @@ impl Supervisor {
                 let remedy = "make every process exit on --stop-signal (see also --stop-signal-to), or increase --stop-timeout";
                 warn!(event = "stop_cut_short", node, remedy);
             }
+            Notice::Survived(end) => {
+                self.adopt_orphans(end, seen);
+                // The keeper has killed the child's group, whose id may belong to another process by now.
+                self.kill_orphans(None, ADOPTION_TIME);
+            }
             Notice::Ended(end) => {
                 if let Some(ending) = self.life.ending(end, seen.now) {
                     self.life = Life::Idle;
@@ -123,11 +131,18 @@ impl Supervisor {
 
     /// The kernel kills the child of a dead keeper, but the child's descendants are reparented to this process.
     pub(super) fn on_keeper_lost(&mut self, seen: &Observation) {
+        let group = self.program.pid;
         // That is not the child's fault, so if this member is still leader, the next keeper restarts it without a backoff.
-        self.life = Life::Orphaned(self.life.ending(End::LeaseOver, seen.now));
-        self.has_keeper = false;
+        self.adopt_orphans(End::LeaseOver, seen);
+        self.kill_orphans(group, KILL_TIME);
+    }
+
+    /// The orphans may never die, so the node becomes inactive now.
+    fn adopt_orphans(&mut self, end: End, seen: &Observation) {
+        let ending = self.life.ending(end, seen.now);
+        ending.iter().for_each(|it| self.show_end(it));
+        (self.life, self.has_keeper) = (Life::Orphaned(ending), false);
         self.act(Action::EndHealthChecks);
-        self.kill_orphans(self.program.pid, KILL_TIME);
     }
 
     pub(super) fn kill_orphans(&mut self, group: Option<u32>, patience: Duration) {

@@ -2,7 +2,7 @@
 
 use std::collections::VecDeque;
 
-use crate::exec::protocol::{End, Notice, Order};
+use crate::exec::protocol::{End, KILL_TIME, Notice, Order};
 
 /// After this time, lease extensions have filled the connection of a keeper that does not read them, which closes it.
 pub(super) const LINK_FULL: u64 = 4;
@@ -42,6 +42,8 @@ enum Job {
     /// It reads no orders until all processes are dead.
     Killing {
         lease_over: bool,
+        /// The time until it reports survivors. `None` once it has.
+        left: Option<u64>,
     },
 }
 
@@ -139,7 +141,7 @@ impl Host {
         let is_woken = !self.orders.is_empty() || self.unread > 0;
         self.keeper == Keeper::Working
             && match self.job {
-                Job::Killing { .. } => self.is_program_dead(),
+                Job::Killing { left, .. } => left == Some(0) || self.is_program_dead(),
                 _ => is_woken || self.must_kill(),
             }
     }
@@ -165,17 +167,23 @@ impl Host {
             self.worker.kill();
             self.job = Job::Killing {
                 lease_over: self.has_lapsed,
+                left: Some(KILL_TIME.as_secs()),
             };
         }
-        if let Job::Killing { lease_over } = self.job
-            && self.is_program_dead()
-        {
-            let status = self.status.take().unwrap_or(KILLED);
-            self.job = Job::None;
-            self.notify(Notice::Ended(match lease_over {
-                true => End::LeaseOver,
-                false => End::Status(status),
-            }));
+        let Job::Killing { lease_over, left } = self.job else {
+            return;
+        };
+        let end = match lease_over || self.main != Process::Dead {
+            true => End::LeaseOver,
+            false => End::Status(self.status.unwrap_or(KILLED)),
+        };
+        if self.is_program_dead() {
+            (self.job, self.status) = (Job::None, None);
+            self.notify(Notice::Ended(end));
+        } else if left == Some(0) {
+            let left = None;
+            self.job = Job::Killing { lease_over, left };
+            self.notify(Notice::Survived(end));
         }
     }
 
@@ -247,7 +255,11 @@ impl Host {
     }
 
     pub(super) fn tick(&mut self, is_lease_extended: bool) {
-        if let Job::Stopping { left } = &mut self.job {
+        if let Job::Stopping { left }
+        | Job::Killing {
+            left: Some(left), ..
+        } = &mut self.job
+        {
             *left = left.saturating_sub(1);
         }
         let reads = self.keeper == Keeper::Working && !matches!(self.job, Job::Killing { .. });

@@ -36,6 +36,7 @@ pub(super) const LIMITS: &[Limit] = &[
     },
     Limit {
         situation: "a survivor is not reported, although the keeper works",
+        // A keeper may be killed just before its own report.
         seconds: 2 * KILL,
         applies: |w| {
             let is_reported = w.node.reports_survivor && w.node.is_unfit;

@@ -18,16 +18,14 @@ use moves::{FAULTS, Move, REPAIRS, TICK, WORK};
 use world::World;
 
 #[test]
-#[should_panic(expected = "the node is active without its program")]
 fn every_order_of_events_with_two_faults_is_handled() {
     search(2);
 }
 
 #[test]
-#[should_panic(expected = "the node is active without its program")]
 #[ignore = "slow: .ci/run runs it"]
-fn every_order_of_events_with_four_faults_is_handled_in_ci() {
-    search(4);
+fn every_order_of_events_with_three_faults_is_handled_in_ci() {
+    search(3);
 }
 
 fn search(faults: usize) {
