@@ -179,7 +179,7 @@ pub(super) fn of(ancestor: Pid) -> io::Result<Vec<Process>> {
 }
 
 /// `None` if the process has exited, has no parent, or is hidden from this user.
-fn process(pid: Pid) -> io::Result<Option<Process>> {
+pub(super) fn process(pid: Pid) -> io::Result<Option<Process>> {
     let stat = match crate::input::file::read_proc(format!("/proc/{pid}/stat")) {
         Ok(stat) => stat,
         Err(error) if error.kind() == ErrorKind::NotFound => return Ok(None),

@@ -237,7 +237,7 @@ impl Driver {
             recipients: self.options.stop_signal_to,
         });
         let keeper = self.keepers.pid();
-        self.permissions = keeper.and_then(|it| permissions::watch(self.handle.id(), it));
+        self.permissions = keeper.and_then(|it| permissions::watch(&self.handle, it));
         if let Some(health) = &mut self.health {
             health.begin(notification.variables());
         }

@@ -5,6 +5,7 @@ use std::process::Command;
 use raft_driver_mio::Condition;
 use rustix::process::{Pid, Signal, kill_process};
 
+use super::members::runs;
 use crate::common::hosts::{Hosts, Node, leader, raft, said, stderr};
 use crate::common::skip::skip;
 use crate::common::wait_until;
@@ -127,6 +128,33 @@ fn a_program_that_cannot_be_killed_is_reported_before_and_after_the_kill() {
     }
 }
 
+#[test]
+#[ignore = "slow: .ci/run runs it"]
+fn an_unkillable_worker_is_a_condition_while_it_lives_in_ci() {
+    let hosts = Hosts::new(3);
+    let start = |id| with_unkillable_worker(&hosts, id, &[]);
+    let Some(nodes) = (1..=3).map(start).collect::<Option<Vec<_>>>() else {
+        return skip("root");
+    };
+    let pids = hosts.pids("pid", 2);
+    let leader = &nodes[leader(&nodes) as usize - 1];
+    let verdict_of_follower = || {
+        let (_, members, _) = hosts.ask(leader.id % 3 + 1, &["members"]);
+        members.lines().last().unwrap_or_default().to_owned()
+    };
+    wait_until("the verdict names it", || {
+        let verdict = verdict_of_follower();
+        verdict.contains("may not kill") && !verdict.starts_with("healthy")
+    });
+    let status = leader.status().expect("a status");
+    assert!(status.active && status.is_ready(), "{status:?}");
+    kill_process(pids[1], Signal::KILL).expect("a process");
+    wait_until("it is healthy", || {
+        verdict_of_follower().starts_with("healthy")
+    });
+    assert!(runs(pids[0]));
+}
+
 /// Kills the program of `leader`, and waits until it reports the worker that is left.
 fn crash(leader: &Node, program: Pid, worker: Pid) {
     kill_process(program, Signal::KILL).expect("a process");
@@ -162,6 +190,7 @@ fn the_program_moves_once_its_survivor_is_dead_in_ci() {
     };
     let pids = hosts.pids("pid", 2);
     let old = &nodes[leader(&nodes) as usize - 1];
+    old.wait_for_condition(Condition::ProgramUnkillable, true);
     crash(old, pids[0], pids[1]);
     assert_eq!(old.status().and_then(|it| Some(it.leader?.0)), Some(old.id));
     kill_process(pids[1], Signal::KILL).expect("a process");
@@ -170,6 +199,7 @@ fn the_program_moves_once_its_survivor_is_dead_in_ci() {
         others.any(|it| it.status().is_some_and(|it| it.active))
     });
     old.wait_for_condition(Condition::ProgramSurvived, false);
+    old.wait_for_condition(Condition::ProgramUnkillable, false);
     old.wait_for_condition(Condition::Unfit, false);
 }
 
