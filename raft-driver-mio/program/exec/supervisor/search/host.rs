@@ -58,7 +58,7 @@ enum Command {
 pub(super) struct Host {
     pub(super) keeper: Keeper,
     job: Job,
-    /// Whether the lease of the latest start has ended, although no process of it may be dead yet.
+    /// Whether the lease of the latest start has ended, which the keeper notices by itself.
     pub(super) has_lapsed: bool,
     is_connected: bool,
     orders: VecDeque<Command>,

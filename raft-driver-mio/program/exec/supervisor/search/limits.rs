@@ -30,9 +30,9 @@ pub(super) const LIMITS: &[Limit] = &[
         applies: |w| w.host.main == Process::Dead && w.node.shows_pid,
     },
     Limit {
-        situation: "a process that can be killed runs without a lease",
+        situation: "a process that can be killed runs without a lease of its term",
         seconds: SETTINGS.time_to_kill.as_secs() / 2,
-        applies: |w| w.host.has_lapsed && !w.node.has_lease && can_kill(w),
+        applies: |w| can_kill(w) && !w.has_lease_of_run(),
     },
     Limit {
         situation: "a survivor is not reported, although the keeper works",

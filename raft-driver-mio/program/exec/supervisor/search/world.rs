@@ -36,6 +36,8 @@ pub(super) struct World {
     pub(super) host: Host,
     now: Instant,
     term: Term,
+    /// The term of the latest start.
+    run_term: Term,
     deadline: Option<Instant>,
     /// While the driver waits for the death of orphans, the seconds until it gives up.
     patience: Option<u64>,
@@ -62,6 +64,7 @@ impl World {
             host: Host::default(),
             now: Instant::at(Duration::ZERO),
             term: Term(0),
+            run_term: Term(0),
             deadline: None,
             patience: None,
             is_frozen: false,
@@ -90,6 +93,10 @@ impl World {
 
     pub(super) fn node_runs(&self) -> bool {
         !self.is_frozen && self.node.phase < Phase::ShuttingDown
+    }
+
+    pub(super) fn has_lease_of_run(&self) -> bool {
+        self.node.has_lease && self.term == self.run_term
     }
 
     pub(super) fn is_backing_off(&self) -> bool {
@@ -189,8 +196,7 @@ impl World {
             0 => self.signals > 0,
             143 => self.signals > 1,
             FAILED => self.may_fail,
-            UNHEALTHY => self.is_used_up && self.is_unhealthy,
-            KILLED => self.is_used_up && self.is_unhealthy,
+            UNHEALTHY | KILLED => self.is_used_up && self.is_unhealthy,
             CRASHED | LEADERSHIP_LOST => self.is_used_up,
             _ => false,
         }
@@ -208,7 +214,8 @@ impl World {
             Action::Start { .. } if self.node.is_reading || self.node.is_restoring => {
                 return Some(Event::StartRefused);
             }
-            Action::Start { .. } => {
+            Action::Start { term, .. } => {
+                self.run_term = *term;
                 self.host.order_start();
                 (self.node.blocks_restore, self.is_checked, self.is_unhealthy) =
                     (true, true, false);
@@ -334,6 +341,7 @@ impl Hash for World {
         (&self.node, &self.host, self.patience, self.signals).hash(hasher);
         self.deadline.map(|at| self.seconds_until(at)).hash(hasher);
         [
+            self.host.is_empty() || self.term == self.run_term,
             self.is_frozen,
             self.is_checked,
             self.is_unhealthy,
