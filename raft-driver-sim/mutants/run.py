@@ -85,6 +85,7 @@ LAYERS = {
     "exec-restore": (DRIVER, "all", ["exec::restore::"]),
     "backups": (DRIVER, "all", ["operator::backups::", "operator::tokens::"]),
     "memory": (DRIVER, "all", ["operator::memory::"]),
+    "supervisor": (DRIVER, "raft", ["exec::supervisor::"]),
     "health-schedule": (DRIVER, "raft", ["exec::health::"]),
     "sockets": (DRIVER, "raft_driver_mio", ["node::"]),
     "environment": (DRIVER, "raft_driver_mio", ["environment::"]),
