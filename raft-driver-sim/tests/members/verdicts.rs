@@ -412,6 +412,19 @@ fn a_witness_that_leads_names_the_paused_voter_that_could_run_the_program() {
 }
 
 #[test]
+fn a_paused_leader_whose_program_does_not_start_is_named_as_paused() {
+    let (mut cluster, leader, _) = healthy(3);
+    for node in VOTERS {
+        report(&mut cluster, node, None, Some(ProgramState::Idle));
+    }
+    cluster.admin(leader, Admin::SetPaused(true));
+    cluster.run_for(8 * T).unwrap();
+    let down = degraded(leader, Condition::ProgramDown);
+    let expected = format!("{down}; node {leader} is paused (use Handle::unpause there)");
+    assert_verdicts(&mut cluster, &expected);
+}
+
+#[test]
 fn a_cluster_with_a_program_is_healthy_only_while_that_works_or_starts() {
     use ProgramState::{Idle, Starting, Working};
     let (mut cluster, former, followers) = healthy(3);

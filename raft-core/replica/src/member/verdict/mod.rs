@@ -150,20 +150,22 @@ impl Voters<'_> {
         self.survey.report(id).is_some_and(|it| it.witness)
     }
 
-    /// A node without the program keeps the leadership while no other voter takes it, which a forgotten pause can cause.
+    /// A witness or a paused node leads if no other voter can, but starts no program. A forgotten pause makes that last.
     fn reasons_for_no_program(&self) -> Vec<String> {
-        let lacks_program = |id: &NodeId| {
-            (self.survey.member(*id))
-                .is_some_and(|it| it.conditions.contains(&Condition::NoProgram))
-        };
-        let Some(leader) = self.survey.leader().map(|it| it.0).filter(lacks_program) else {
+        let Some((leader, report)) = self.survey.leader() else {
             return Vec::new();
         };
-        let witness = (self.is_witness(leader))
+        let member = self.survey.member(leader);
+        let has = |condition| member.is_some_and(|it| it.conditions.contains(&condition));
+        let lacks_program = has(Condition::NoProgram);
+        if !(lacks_program || report.paused && has(Condition::ProgramDown)) {
+            return Vec::new();
+        }
+        let witness = (report.witness)
             .then(|| format!("the program runs nowhere while node {leader}, a witness, leads"));
         let is_paused = |id: &&NodeId| self.survey.report(**id).is_some_and(|it| it.paused);
         let paused = (self.voters.iter().filter(is_paused))
-            .filter(|id| **id != leader && !self.is_witness(**id))
+            .filter(|id| !self.is_witness(**id) && (**id != leader || !lacks_program))
             .map(|id| format!("node {id} is paused (use Handle::unpause there)"));
         witness.into_iter().chain(paused).collect()
     }
