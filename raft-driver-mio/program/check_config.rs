@@ -48,7 +48,7 @@ All hosts can share one file. Its keys are options of raft node and raft exec:
   id = 3
   address = \"host3.example:7400\"
   listen = \"10.0.0.3:7400\"    # needed if `address` is a host name
-  witness = true              # votes, but never leads")]
+  witness = true              # votes, but runs no program")]
 pub(crate) struct Args {
     #[command(flatten)]
     options: Options,
