@@ -22,7 +22,7 @@ use super::health::Health;
 use super::keepers::Keepers;
 use super::options::ChildOptions;
 use super::permissions;
-use super::protocol::{Order, nanoseconds};
+use super::protocol::{KILL_TIME, Order, nanoseconds};
 use super::supervisor::{Action, Event, Observation, Settings, Supervisor};
 use super::throttling::Monitor;
 use crate::hold::Hold;
@@ -195,9 +195,7 @@ impl Driver {
             Action::Order(order) => self.keepers.send(&order),
             Action::KillKeeper => self.keepers.kill(),
             Action::KillOrphans { group, patience } => {
-                // This kills and reaps every child of this process, so no handle to one may outlive it.
-                self.health.iter_mut().for_each(Health::drop_keeper);
-                let result = self.keepers.kill_orphans(group, patience);
+                let result = self.kill_orphans(group, patience);
                 return Continue(Some(Event::OrphansKilled(result)));
             }
             Action::EndHealthChecks => self.health.iter_mut().for_each(Health::end),
@@ -216,7 +214,11 @@ impl Driver {
             Action::Transfer => self.transfer.request(),
             Action::ShutDown => self.handle.shutdown(Work::Ended),
             Action::Finish(status) => return Break(self.finish(status)),
-            Action::Abort(status) => return Break(Ok(status)),
+            Action::Abort(status) => {
+                // A suspended keeper would not notice the exit, and its death would leave the child's descendants running.
+                let _ = self.kill_orphans(None, KILL_TIME);
+                return Break(Ok(status));
+            }
         }
         Continue(None)
     }
@@ -242,6 +244,12 @@ impl Driver {
             health.begin(notification.variables());
         }
         None
+    }
+
+    fn kill_orphans(&mut self, group: Option<u32>, patience: Duration) -> Result<(), String> {
+        // This kills and reaps every child of this process, so no handle to one may outlive it.
+        self.health.iter_mut().for_each(Health::drop_keeper);
+        self.keepers.kill_orphans(group, patience)
     }
 
     fn finish(&self, status: Option<u8>) -> Result<u8, Refusal> {

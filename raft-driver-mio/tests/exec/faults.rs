@@ -149,6 +149,20 @@ fn a_killed_keeper_takes_the_grandchildren_with_it_and_the_child_restarts() {
     assert_ne!(member.keeper(), keeper);
 }
 
+#[test]
+fn a_repeated_signal_kills_the_grandchildren_that_a_stopped_keeper_would_leave() {
+    let hosts = Hosts::new(1);
+    let (mut member, processes) = family(&hosts, &["--stop-timeout=1h"]);
+    kill_process(member.keeper(), Signal::STOP).expect("it runs");
+    // Pending signals of one kind count as one.
+    wait_until("the supervisor exits", || {
+        member.signal(Signal::TERM);
+        !runs(member.pid())
+    });
+    assert_eq!(member.wait(), Some(143));
+    assert!(!processes.iter().any(|pid| runs(*pid)));
+}
+
 // A shell may have started them before it executed raft.
 #[test]
 fn earlier_children_of_the_supervisor_are_spared() {

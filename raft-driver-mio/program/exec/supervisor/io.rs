@@ -101,6 +101,6 @@ pub(crate) enum Action {
     ShutDown,
     /// The node has stopped. Exit with its error, or else with this status. `None` if nobody asked it to stop.
     Finish(Option<u8>),
-    /// Exit with this status, whatever still runs.
+    /// Kill every descendant, and exit with this status even if one survives.
     Abort(u8),
 }

@@ -135,7 +135,9 @@ impl SnapshotKind {
 
     pub(crate) fn full_disk_remedy(self) -> &'static str {
         match self.0 {
-            Images => "free some space or delete data; the disk must hold the state twice, and a reserve for the log",
+            Images => {
+                "free some space or delete data; the disk must hold the state twice, and a reserve for the log"
+            }
             Database { .. } => {
                 "free some space, or delete data in small parts: a large deletion needs much space itself"
             }
