@@ -25,8 +25,13 @@ pub(super) enum Life {
         run: Run,
         cause: Cause,
     },
-    /// The keeper is gone, and the supervisor is killing what it has left behind. `None` if that happened between two runs.
-    Orphaned(Option<Ending>),
+    /// The keeper is gone, and the supervisor is killing what it has left behind.
+    Orphaned {
+        /// `None` between two runs.
+        ending: Option<Ending>,
+        /// If not, it has reported a survivor, and the supervisor has taken over.
+        is_keeper_lost: bool,
+    },
     /// A process has outlived its kill, which is repeated until it is dead.
     Survived(Option<Ending>),
 }
@@ -71,7 +76,7 @@ impl Life {
             Life::Stopping { run, cause, .. } | Life::Overdue { run, cause } => {
                 Some((run, Some(cause)))
             }
-            Life::Idle | Life::Orphaned(_) | Life::Survived(_) => None,
+            Life::Idle | Life::Orphaned { .. } | Life::Survived(_) => None,
         }
     }
 

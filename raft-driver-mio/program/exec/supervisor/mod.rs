@@ -106,7 +106,7 @@ impl Supervisor {
             _ if must_wait => {}
             Life::Idle => self.when_idle(seen),
             Life::Running(_) | Life::Stopping { .. } | Life::Overdue { .. } => self.when_kept(seen),
-            Life::Orphaned(_) => {}
+            Life::Orphaned { .. } => {}
             Life::Survived(_) => self.kill_orphans(None, Duration::ZERO),
         }
         std::mem::take(&mut self.actions)
@@ -134,7 +134,7 @@ impl Supervisor {
                 cause, deadline, ..
             } => Some(lease_end(Some(cause)).map_or(deadline, |at| at.min(deadline))),
             Life::Overdue { cause, .. } => lease_end(Some(cause)),
-            Life::Orphaned(_) | Life::Survived(_) => Some(seen.now + KILL_TIME),
+            Life::Orphaned { .. } | Life::Survived(_) => Some(seen.now + KILL_TIME),
         }
     }
 

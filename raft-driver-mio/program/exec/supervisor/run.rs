@@ -106,7 +106,7 @@ impl Supervisor {
                 warn!(event = "stop_cut_short", node, remedy);
             }
             Notice::Survived(end) => {
-                self.adopt_orphans(end, seen);
+                self.adopt_orphans(end, false, seen);
                 // The keeper has killed the child's group, whose id may belong to another process by now.
                 self.kill_orphans(None, ADOPTION_TIME);
             }
@@ -133,15 +133,19 @@ impl Supervisor {
     pub(super) fn on_keeper_lost(&mut self, seen: &Observation) {
         let group = self.program.pid;
         // That is not the child's fault, so if this member is still leader, the next keeper restarts it without a backoff.
-        self.adopt_orphans(End::LeaseOver, seen);
+        self.adopt_orphans(End::LeaseOver, true, seen);
         self.kill_orphans(group, KILL_TIME);
     }
 
     /// The orphans may never die, so the node becomes inactive now.
-    fn adopt_orphans(&mut self, end: End, seen: &Observation) {
+    fn adopt_orphans(&mut self, end: End, is_keeper_lost: bool, seen: &Observation) {
         let ending = self.life.ending(end, seen.now);
         ending.iter().for_each(|it| self.show_end(it));
-        (self.life, self.has_keeper) = (Life::Orphaned(ending), false);
+        self.life = Life::Orphaned {
+            ending,
+            is_keeper_lost,
+        };
+        self.has_keeper = false;
         self.act(Action::EndHealthChecks);
     }
 
@@ -152,11 +156,19 @@ impl Supervisor {
     pub(super) fn on_orphans_killed(&mut self, result: Result<(), String>, seen: &Observation) {
         let node = self.settings.node.0;
         match (std::mem::replace(&mut self.life, Life::Idle), result) {
-            (Life::Orphaned(ending), Ok(())) => {
-                error!(event = "keeper_lost", node);
+            (
+                Life::Orphaned {
+                    ending,
+                    is_keeper_lost,
+                },
+                Ok(()),
+            ) => {
+                if is_keeper_lost {
+                    error!(event = "keeper_lost", node);
+                }
                 ending.inspect(|it| self.after_run(it, seen));
             }
-            (Life::Orphaned(ending), Err(pids)) => {
+            (Life::Orphaned { ending, .. }, Err(pids)) => {
                 let remedy = "two instances may run: kill these processes and their descendants before you restart this node, whose stop \
                               waits for them; unless they were blocked on a device, then run raft exec as their user, or give it CAP_KILL";
                 error!(event = "program_survived", node, pids, remedy);

@@ -309,7 +309,7 @@ impl World {
         .hash(hasher);
         match life {
             Life::Stopping { deadline, .. } => self.seconds_until(*deadline).hash(hasher),
-            Life::Orphaned(ending) | Life::Survived(ending) => {
+            Life::Orphaned { ending, .. } | Life::Survived(ending) => {
                 ending.as_ref().map(|it| (it.cause, &it.end)).hash(hasher);
             }
             Life::Idle | Life::Running(_) | Life::Overdue { .. } => {}
