@@ -19,6 +19,9 @@ const PROC_RETRY_DELAY: Duration = Duration::from_millis(10);
 /// How often a kill with a deadline looks whether its processes have died.
 const REAP_INTERVAL: Duration = Duration::from_millis(1);
 
+/// The position of the number of threads in /proc/PID/stat, among the fields after the name.
+const THREAD_COUNT_FIELD: usize = 17;
+
 /// The descendants of this process, which adopts their orphans.
 pub(crate) struct Descendants {
     /// The kernel's list of the main thread's children, including adopted orphans. It is opened at startup, because the process may be out
@@ -143,6 +146,7 @@ pub(super) struct Process {
     pub(super) group: Option<Pid>,
     /// Whether a signal such as SIGSTOP has suspended it.
     pub(super) is_suspended: bool,
+    /// Whether all its threads have exited.
     pub(super) is_zombie: bool,
 }
 
@@ -199,7 +203,9 @@ pub(super) fn process(pid: Pid) -> io::Result<Option<Process>> {
         parent,
         group,
         is_suspended,
-        is_zombie: after_name.trim_start().starts_with('Z'),
+        // The state is that of the main thread, which may exit before the others.
+        is_zombie: after_name.trim_start().starts_with('Z')
+            && after_name.split_whitespace().nth(THREAD_COUNT_FIELD) == Some("1"),
     }))
 }
 
@@ -210,6 +216,8 @@ fn parse(text: &str) -> Option<Pid> {
 
 #[cfg(test)]
 mod tests {
+    use rustix::process::{WaitId, WaitIdOptions, waitid};
+
     use super::*;
 
     #[test]
@@ -220,7 +228,12 @@ mod tests {
             .expect("a child");
         let pid = Pid::from_child(&child);
         assert!(children_among_all().expect("/proc").contains(&pid));
+        let is_zombie = || process(pid).expect("/proc").expect("a child").is_zombie;
+        assert!(!is_zombie());
         child.kill().expect("it runs");
+        let exited = WaitIdOptions::EXITED | WaitIdOptions::NOWAIT;
+        waitid(WaitId::Pid(pid), exited).expect("it exits");
+        assert!(is_zombie());
         child.wait().expect("it ends");
         assert!(!children_among_all().expect("/proc").contains(&pid));
     }
