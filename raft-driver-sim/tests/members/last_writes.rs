@@ -92,13 +92,15 @@ fn other_writers_on_the_leader_are_refused_at_the_limit_of_its_admission() {
 }
 
 #[test]
-fn a_save_fails_at_once_without_headroom_and_while_a_majority_is_full() {
+fn a_save_is_refused_without_headroom_and_while_a_majority_is_full() {
     let leader = VOTERS[0];
     let mut cluster = cluster(leader);
+    // The zeros at the end of the log would count as free space.
+    cluster.admin(leader, Admin::Compact);
+    cluster.run_for(T).unwrap();
     fill(&mut cluster, leader, 0);
     await_stop(&mut cluster, leader);
-    let began = cluster.now();
-    assert!(save(&mut cluster, leader, 100).is_err() && cluster.now().since(began) < T);
+    assert_eq!(save(&mut cluster, leader, 100), REFUSED);
 
     let mut cluster = self::cluster(leader);
     for follower in others(leader) {

@@ -113,6 +113,15 @@ impl Usage {
         }
     }
 
+    /// Whether a leader would accept a small write, at the latest after its next snapshot.
+    pub(crate) fn has_headroom(&self) -> bool {
+        match self.decide(Role::Leader, 0) {
+            Decision::Accept => true,
+            Decision::Wait => self.spare() >= self.reserve.throttle(Role::Leader),
+            Decision::AcceptIfEssential | Decision::Reject => false,
+        }
+    }
+
     /// Accounts for a database that can grow by only `free` bytes, which the free space may not show. It may share a quota with the log
     /// and the exports, so this counts like a disk with that much free space.
     pub(crate) fn limit_by_database(&mut self, free: u64) {
