@@ -66,12 +66,8 @@ impl Draw<'_, '_> {
             let node = self.dice.pick(&self.run.healthy());
             self.run.perform(Step::Expect(Check::Divergence(node)))?;
         }
-        if self.run.plan.disks == Disks::Small && self.dice.one_in(3) {
-            self.run.perform(Step::Expect(Check::FilledDisks))?;
-        }
-        if self.run.plan.disks == Disks::Small && self.dice.one_in(3) {
-            let node = self.dice.pick(&self.run.healthy());
-            self.run.perform(Step::Expect(Check::LastSave(node)))?;
+        if self.run.plan.disks == Disks::Small {
+            self.filled_disks()?;
         }
         if self.run.plan.upgrades {
             self.run.perform(Step::Expect(Check::Idle))?;
@@ -83,6 +79,17 @@ impl Draw<'_, '_> {
         }
         if self.run.plan.state != State::InMemory {
             self.exports()?;
+        }
+        Ok(())
+    }
+
+    fn filled_disks(&mut self) -> Result<(), Failure> {
+        if self.dice.one_in(3) {
+            self.run.perform(Step::Expect(Check::FilledDisks))?;
+        }
+        if self.dice.one_in(2) {
+            let node = self.dice.pick(&self.run.healthy());
+            self.run.perform(Step::Expect(Check::LastSave(node)))?;
         }
         Ok(())
     }
