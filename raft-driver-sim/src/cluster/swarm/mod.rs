@@ -12,6 +12,7 @@
 //! ```
 
 mod aim;
+mod bounds;
 mod clients;
 mod comparisons;
 mod coverage;

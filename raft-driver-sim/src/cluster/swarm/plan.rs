@@ -1,4 +1,4 @@
-//! The cluster and the load of a run, and the resource bounds that follow from them.
+//! The cluster and the load of a run.
 
 use core::time::Duration;
 
@@ -483,31 +483,5 @@ impl Plan {
             Disks::Small => 2 * self.state() + 2 * segment,
             Disks::TooSmall => self.state() / 2 + 2 * segment,
         }
-    }
-
-    /// The bytes in a member's queues. Each may exceed its limit by one request.
-    fn queues(&self) -> u64 {
-        let limits = self.limits();
-        let request =
-            MAX_PENDING_COMMANDS as u64 * (self.value() + ENTRY_OVERHEAD) + self.large_write();
-        (4 * limits.backlog + 2 * limits.uncommitted) as u64 + QUEUED_REQUESTS * request
-    }
-
-    /// The bound on a member's memory, if no snapshot is larger than this.
-    pub(super) fn memory(&self, snapshot: u64) -> u64 {
-        2 * self.limits().log_after(snapshot) + self.queues()
-    }
-
-    /// The most that a leader keeps on disk for a follower: two and a half intervals between snapshots, and their headers.
-    pub(super) fn retained_log(&self, snapshot: u64) -> u64 {
-        self.limits().log_after(snapshot) * 5 / 2 * 4 / 3
-    }
-
-    /// The bound on a member's disk use. An additional third covers the headers of small entries.
-    pub(super) fn disk(&self, snapshot: u64, members: u64) -> u64 {
-        let limits = self.limits();
-        (limits.log_after(snapshot) * 7 / 2 + self.queues()) * 4 / 3
-            + limits.segment()
-            + (1 + members + u64::from(self.state != State::InMemory)) * snapshot
     }
 }

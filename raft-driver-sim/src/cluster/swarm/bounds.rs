@@ -1,0 +1,31 @@
+//! The bounds on memory and disk space that follow from a plan.
+
+use super::plan::{ENTRY_OVERHEAD, MAX_PENDING_COMMANDS, Plan, QUEUED_REQUESTS, State};
+
+impl Plan {
+    /// The bytes in a member's queues. Each may exceed its limit by one request.
+    fn queues(&self) -> u64 {
+        let limits = self.limits();
+        let request =
+            MAX_PENDING_COMMANDS as u64 * (self.value() + ENTRY_OVERHEAD) + self.large_write();
+        (4 * limits.backlog + 2 * limits.uncommitted) as u64 + QUEUED_REQUESTS * request
+    }
+
+    /// The bound on a member's memory, if no snapshot is larger than this.
+    pub(super) fn memory(&self, snapshot: u64) -> u64 {
+        2 * self.limits().log_after(snapshot) + self.queues()
+    }
+
+    /// The most that a leader keeps on disk for a follower: two and a half intervals between snapshots, and their headers.
+    pub(super) fn retained_log(&self, snapshot: u64) -> u64 {
+        self.limits().log_after(snapshot) * 5 / 2 * 4 / 3
+    }
+
+    /// The bound on a member's disk use. An additional third covers the headers of small entries.
+    pub(super) fn disk(&self, snapshot: u64, members: u64) -> u64 {
+        let limits = self.limits();
+        (limits.log_after(snapshot) * 7 / 2 + self.queues()) * 4 / 3
+            + limits.segment()
+            + (1 + members + u64::from(self.state != State::InMemory)) * snapshot
+    }
+}
