@@ -22,6 +22,7 @@ type Outcome = Result<(), ChangeError>;
 ///
 /// Call these on any node that is a member already. Each returns a [`PendingChange`]: await it, or block on it with
 /// [`wait`](PendingChange::wait).
+/// # Changing the members
 impl Handle {
     /// Makes the node `id`, which listens at `address`, a voter. It first catches up as a learner, so commands do not wait for it.
     ///
