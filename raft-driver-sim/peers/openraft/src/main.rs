@@ -1,18 +1,13 @@
 //! Proposals a second through three members in one process, without disk or network.
 
-mod memory;
 mod ours;
 mod theirs;
 
 use std::time::{Duration, Instant};
 
+use proposals::{COMMAND, Result};
 use rustix::time::{ClockId, clock_gettime};
 use tokio::runtime::Builder;
-
-type Result<T> = std::result::Result<T, Box<dyn std::error::Error>>;
-
-/// The command of both sides: 16 bytes, which the state machine adds to its sum.
-const COMMAND: u128 = 1 << 64 | 1;
 
 /// For how long a turn makes new proposals.
 const TURN: Duration = Duration::from_secs(1);
