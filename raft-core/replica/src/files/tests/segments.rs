@@ -183,6 +183,24 @@ fn short_frames_replace_zeros_and_long_ones_are_written_once() {
 }
 
 #[test]
+fn zeros_are_written_only_while_frames_are_usually_short() {
+    let (_, mut files) = one_empty_segment();
+    files.zero_up_to(16 << 20);
+    let mut end = 0;
+    let mut has_zeros_after = |lengths: &[usize]| {
+        files.trim().unwrap();
+        for &length in lengths {
+            files.append(1, end, &vec![1; length]).unwrap();
+            end += length as u64;
+        }
+        files.zeros() > 0
+    };
+    assert!(has_zeros_after(&[1 << 20, 10]));
+    assert!(!has_zeros_after(&[100_000, 100_000, 100_000, 100_000, 10]));
+    assert!(has_zeros_after(&[10; 8]));
+}
+
+#[test]
 fn a_frame_that_replaces_zeros_may_lose_any_sectors() {
     let (memory, mut disk, mut log) = create();
     disk.files_mut().zero_up_to(64_000);
