@@ -5,6 +5,8 @@
 
 use rmp::Marker;
 
+use crate::value::value_length;
+
 /// The unread bytes. After a method has returned `None`, the position is arbitrary.
 #[derive(Clone, Copy)]
 pub(super) struct Cursor<'a>(pub(super) &'a [u8]);
@@ -49,5 +51,15 @@ impl<'a> Cursor<'a> {
             _ => return None,
         };
         self.0.split_off(..length)
+    }
+
+    /// Reads the header of a list, and returns the number of its items.
+    pub(super) fn list(&mut self) -> Option<usize> {
+        Some(rmp::decode::read_array_len(&mut self.0).ok()? as usize)
+    }
+
+    /// Returns the encoding of the next value, whatever its type.
+    pub(super) fn value(&mut self) -> Option<&'a [u8]> {
+        self.0.split_off(..value_length(self.0)?)
     }
 }

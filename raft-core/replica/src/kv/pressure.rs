@@ -93,7 +93,7 @@ pub(super) struct Shortage {
 impl Shortage {
     /// The shortage that `command` reports, if it is a report.
     pub(super) fn reported_by(command: &Command, time: Duration) -> Option<Shortage> {
-        let is_report = command.writes.is_empty() && command.memory == 0 && command.value > 0;
+        let is_report = command.answers() == 0 && command.memory == 0 && command.value > 0;
         is_report.then(|| Shortage {
             node: NodeId(command.value - 1),
             until: time.saturating_add(REPORT_LIFETIME),

@@ -27,7 +27,7 @@ impl Capacities {
 
     /// Records the capacity if `command` is an announcement.
     pub(super) fn record(&mut self, command: &Command) {
-        if !command.writes.is_empty() || command.memory == 0 {
+        if command.answers() > 0 || command.memory == 0 {
             return;
         }
         let node = NodeId(command.value);
