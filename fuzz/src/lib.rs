@@ -38,7 +38,7 @@ pub struct Target {
 }
 
 /// All targets.
-pub const TARGETS: [Target; 14] = [
+pub const TARGETS: [Target; 15] = [
     scene::<node::Run>("node"),
     scene::<cluster::Run>("cluster"),
     scene::<figure2::Run>("figure2"),
@@ -49,6 +49,7 @@ pub const TARGETS: [Target; 14] = [
     other("protocol", kv::protocol::check),
     other("commands", kv::commands::check),
     other("scripts", kv::scripts::check),
+    other("decoders", kv::decoders::check),
     other("backup", backup::check),
     other("image", image::check),
     other("loss", loss::check),

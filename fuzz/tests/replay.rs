@@ -138,7 +138,7 @@ macro_rules! tests {
     };
 }
 
-tests! { node cluster figure2 frame tcp state_file log protocol commands scripts backup image loss member }
+tests! { node cluster figure2 frame tcp state_file log protocol commands scripts decoders backup image loss member }
 
 /// When the format of an input changes, the committed ones may do nothing any more.
 #[test]
