@@ -3,6 +3,7 @@
 mod ours;
 mod theirs;
 
+use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use std::time::{Duration, Instant};
 
 use proposals::{COMMAND, Result};
@@ -13,6 +14,21 @@ use tokio::runtime::Builder;
 const TURN: Duration = Duration::from_secs(1);
 
 const TURNS: usize = 3;
+
+/// Another thread ends each turn, so that neither side reads the clock for that. A reading costs 4 % of a proposal.
+static IS_RUNNING: AtomicBool = AtomicBool::new(false);
+
+fn begin_turn() {
+    IS_RUNNING.store(true, Relaxed);
+    std::thread::spawn(|| {
+        std::thread::sleep(TURN);
+        IS_RUNNING.store(false, Relaxed);
+    });
+}
+
+fn is_running() -> bool {
+    IS_RUNNING.load(Relaxed)
+}
 
 /// The CPU time of all threads.
 fn cpu_time() -> Duration {

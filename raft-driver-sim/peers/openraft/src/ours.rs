@@ -4,13 +4,14 @@ use std::time::Instant;
 
 use proposals::{Cluster, Result};
 
-use crate::{Sample, TURN, cpu_time};
+use crate::{Sample, begin_turn, cpu_time, is_running};
 
 pub(crate) fn run(in_flight: u64) -> Result<Sample> {
     let started = Instant::now();
     let mut cluster = Cluster::start(|| started.elapsed())?;
+    begin_turn();
     let (began, cpu) = (Instant::now(), cpu_time());
-    while began.elapsed() < TURN {
+    while is_running() {
         cluster.round(in_flight - cluster.in_flight())?;
     }
     while cluster.in_flight() > 0 {

@@ -21,7 +21,7 @@ use openraft::type_config::alias::{
 };
 use openraft::{Config, EntryPayload, Raft, SnapshotPolicy, StoredMembership};
 
-use crate::{COMMAND, Sample, TURN, cpu_time};
+use crate::{COMMAND, Sample, begin_turn, cpu_time, is_running};
 
 openraft::declare_raft_types!(Types: D = u128, R = (), Node = ());
 
@@ -287,10 +287,10 @@ pub(crate) async fn run(in_flight: u64, tuning: Tuning) -> crate::Result<Sample>
         .applied_index_at_least(Some(1), "a leader")
         .await?;
 
+    begin_turn();
     let (began, mut answered) = (Instant::now(), 0);
     let (cpu, batch) = (cpu_time(), tuning.commands_per_call);
-    let clients =
-        (0..in_flight / batch).map(|_| tokio::spawn(client(nodes[0].clone(), batch, began)));
+    let clients = (0..in_flight / batch).map(|_| tokio::spawn(client(nodes[0].clone(), batch)));
     for client in clients.collect::<Vec<_>>() {
         answered += client.await?;
     }
@@ -304,9 +304,9 @@ pub(crate) async fn run(in_flight: u64, tuning: Tuning) -> crate::Result<Sample>
 }
 
 /// Returns the number of its responses.
-async fn client(leader: Raft<Types, Sum>, batch: u64, began: Instant) -> u64 {
+async fn client(leader: Raft<Types, Sum>, batch: u64) -> u64 {
     let mut answered = 0;
-    while began.elapsed() < TURN {
+    while is_running() {
         if batch == 1 {
             let response = leader.client_write(COMMAND).await;
             response.expect("the leader stays");
