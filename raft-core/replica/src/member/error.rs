@@ -5,9 +5,9 @@ use std::io;
 use raft_core::{ConfigError, LogError, RestoreError};
 
 use super::conflict::Conflict;
-use super::invariants::Violation;
 use crate::ApplyError;
 use crate::files::StoreError;
+use crate::invariants::Violation;
 
 /// Why a member does not start.
 #[derive(Debug, thiserror::Error)]

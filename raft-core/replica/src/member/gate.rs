@@ -11,7 +11,7 @@ use bytes::Buf;
 use raft_core::{LogPosition, NodeId, wire};
 
 use crate::files::disk_identity::DiskIdentity;
-use crate::member::invariants::{Violation, ensure};
+use crate::invariants::{Violation, ensure};
 use crate::member::wire::header::Header;
 use crate::member::wire::incarnations::Incarnations;
 use crate::member::wire::packet::Packet;

@@ -2,9 +2,9 @@
 
 use std::collections::VecDeque;
 
-use super::invariants::{MAX_RECOUNTED, Violation, ensure};
 use super::io::{Checked, Input};
 use super::wire::packet::{Channel, LinkEvent};
+use crate::invariants::{MAX_RECOUNTED, Violation, ensure};
 
 /// How many datagrams wait at most, as in the buffer of a socket.
 const MAX_DATAGRAMS: usize = 1024;

@@ -4,8 +4,8 @@ use std::collections::{BTreeMap, VecDeque};
 
 use raft_core::NodeId;
 
+use crate::invariants::{Violation, ensure};
 use crate::member::context::Context;
-use crate::member::invariants::{Violation, ensure};
 use crate::member::io::Output;
 use crate::member::markers::Marker;
 use crate::member::times::UNUSED_LINK_TIMEOUTS;

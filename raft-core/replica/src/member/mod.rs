@@ -31,7 +31,6 @@ mod history;
 mod identity;
 mod inbox;
 mod inline;
-pub(crate) mod invariants;
 mod io;
 mod jobs;
 mod leadership;
@@ -58,6 +57,7 @@ mod turn;
 pub mod verdict;
 mod wire;
 
+pub use crate::invariants::Violation;
 pub use admin::{Admin, CompactError, MemberChange, Reply, Token, TransferError, Work};
 #[doc(hidden)]
 pub use admin::{DriverHealth, ProgramState, Supervision};
@@ -72,7 +72,6 @@ pub use history::warnings::ReplayWarning;
 #[doc(hidden)]
 pub use history::{History, replay::Replay};
 pub use inline::Inline;
-pub use invariants::Violation;
 pub use io::{Checked, Input, News, Notice, Output};
 pub use jobs::disk::Disk;
 pub use jobs::machine::{Machine, Outcomes};

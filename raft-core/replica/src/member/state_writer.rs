@@ -10,8 +10,8 @@ use raft_core::{HardState, LogPosition, Term};
 use super::jobs::Task;
 use super::report::timings::Timings;
 use crate::files::disk_identity::DiskIdentity;
+use crate::invariants::{Violation, ensure};
 use crate::member::context::Context;
-use crate::member::invariants::{Violation, ensure};
 
 pub(crate) struct StateWriter {
     state: HardState,

@@ -14,9 +14,9 @@ use bytes::Bytes;
 use raft_core::{LogIndex, LogPosition, Membership, NodeId};
 
 use crate::files::snapshots::Snapshot;
+use crate::invariants::{Violation, ensure};
 use crate::log::Outline;
 use crate::member::context::Context;
-use crate::member::invariants::{Violation, ensure};
 use crate::member::wire::incarnations::{Incarnation, Incarnations, Leaving, Origin, Purpose};
 use crate::member::wire::packet::Peer;
 use crate::member::wire::record::{Addresses, Record, Update, read};

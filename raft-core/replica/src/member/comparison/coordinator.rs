@@ -12,8 +12,8 @@ use tracing::warn;
 
 use super::Outbox;
 use super::clone_time::Cost;
+use crate::invariants::{Violation, ensure};
 use crate::member::context::Context;
-use crate::member::invariants::{Violation, ensure};
 use crate::member::markers::Marker;
 use crate::member::times;
 use crate::member::wire::compared::{Compared, Comparison};

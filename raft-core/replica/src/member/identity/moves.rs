@@ -11,10 +11,10 @@ use std::time::Duration;
 
 use raft_core::NodeId;
 
+use crate::invariants::{Violation, ensure};
 use crate::member::address_book::AddressBook;
 use crate::member::context::Context;
 use crate::member::gate::Gate;
-use crate::member::invariants::{Violation, ensure};
 use crate::member::markers::Marker;
 use crate::member::times;
 use crate::member::wire::handshake::{Handshake, Successor};

@@ -9,8 +9,8 @@
 use std::time::Duration;
 
 use super::Admission;
+use crate::invariants::{Violation, ensure};
 use crate::member::context::Context;
-use crate::member::invariants::{Violation, ensure};
 use crate::member::report::stats::RehearsalHold;
 use crate::member::times;
 

@@ -9,8 +9,8 @@ use std::time::Duration;
 use raft_core::{HardState, LogPosition, NodeId};
 
 use crate::files::disk_record::{DiskRecord, Sighting, TermStart};
+use crate::invariants::{Violation, ensure};
 use crate::member::context::Context;
-use crate::member::invariants::{Violation, ensure};
 use crate::member::jobs::Task;
 use crate::member::times;
 use crate::member::wire::handshake::Counter;

@@ -15,9 +15,9 @@ use super::rules::{Decision, Unfit};
 use super::{Admission, Pending, Route, successors};
 use crate::files::StoreError;
 use crate::files::disk_identity::{DiskId, DiskIdentity};
+use crate::invariants::{Violation, ensure};
 use crate::member::address_book::AddressBook;
 use crate::member::context::Context;
-use crate::member::invariants::{Violation, ensure};
 use crate::member::markers::Marker;
 use crate::member::wire::incarnations::{Incarnation, Origin};
 

@@ -12,9 +12,9 @@ use std::time::Duration;
 
 use raft_core::{NodeId, Round, Term};
 
+use crate::invariants::{Violation, ensure};
 use crate::member::admin::Supervision;
 use crate::member::context::Context;
-use crate::member::invariants::{Violation, ensure};
 use crate::member::peers::Peer;
 use crate::member::report::view::Permit;
 use crate::member::times;

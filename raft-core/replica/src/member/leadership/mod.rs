@@ -28,13 +28,13 @@ use tracing::info;
 
 use super::admin::{Reply, Token, TransferError, Work};
 use super::context::Context;
-use super::invariants::{Violation, ensure};
 use super::markers::Marker;
 use super::peers::liveness::Willingness;
 use super::report::names::LogName;
 use super::report::view::{Permit, Tenure};
 use super::settings::Settings;
 use super::wire::condition::Condition;
+use crate::invariants::{Violation, ensure};
 use candidacy::Candidacy;
 use departure::Departures;
 use preferred::PreferredLeaders;

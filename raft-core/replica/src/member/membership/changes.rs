@@ -10,11 +10,11 @@ use raft_core::{Change, ChangeRefusal, ProposalRefusal, TransferRefusal};
 
 use super::goals::{self, state_of};
 use super::transition::{ChangeBlocked, Transition};
+use crate::invariants::{Violation, ensure};
 use crate::member::address_book::AddressBook;
 use crate::member::admin::TransferError;
 use crate::member::change_error::ChangeError;
 use crate::member::context::Context;
-use crate::member::invariants::{Violation, ensure};
 use crate::member::leadership::Successor;
 use crate::member::links::Links;
 use crate::member::markers::Marker;

@@ -8,7 +8,7 @@ use raft_core::{Config, Message, NodeId, Round, Term};
 use super::liveness::Willingness;
 use super::window::Window;
 use super::{Peer, Peers};
-use crate::member::invariants::{Violation, ensure};
+use crate::invariants::{Violation, ensure};
 use crate::member::report::timings::Timings;
 use crate::member::times;
 use crate::member::wire::handshake::Level;

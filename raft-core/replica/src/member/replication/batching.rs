@@ -10,8 +10,8 @@ use std::time::Duration;
 use raft_core::{AppendEntries, LogIndex, NodeId, SendMode};
 
 use super::batch_delay::BatchDelay;
+use crate::invariants::{Violation, ensure};
 use crate::member::context::Context;
-use crate::member::invariants::{Violation, ensure};
 
 #[derive(Default)]
 pub(crate) struct Batching {

@@ -14,8 +14,8 @@ use raft_core::{LogIndex, NodeId, Term};
 
 use super::applier::Applier;
 use super::log::Log;
+use crate::invariants::{Violation, ensure};
 use crate::member::context::Context;
-use crate::member::invariants::{Violation, ensure};
 use crate::member::io::Notice;
 use crate::member::times;
 use crate::member::wire::handshake::Level;

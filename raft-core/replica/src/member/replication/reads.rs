@@ -7,9 +7,9 @@ use std::collections::{BTreeMap, VecDeque};
 
 use raft_core::{LogIndex, NodeId, Read};
 
+use crate::invariants::{Violation, ensure};
 use crate::member::admin::Token;
 use crate::member::context::Context;
-use crate::member::invariants::{Violation, ensure};
 use crate::member::io::Notice;
 use crate::member::links::Links;
 use crate::member::wire::frames::ControlMessage;

@@ -5,7 +5,7 @@ use std::collections::VecDeque;
 use bytes::Bytes;
 use raft_core::{Append, Entry, LogIndex, LogPosition};
 
-use crate::member::invariants::{MAX_RECOUNTED, Violation, ensure};
+use crate::invariants::{MAX_RECOUNTED, Violation, ensure};
 use crate::member::wire::frames::Contents;
 
 #[derive(Default)]

@@ -4,8 +4,8 @@ use raft_core::{LogIndex, LogPosition};
 
 use super::applier::Applier;
 use super::log::Log;
+use crate::invariants::{Violation, ensure};
 use crate::member::context::Context;
-use crate::member::invariants::{Violation, ensure};
 
 #[derive(Default)]
 pub(crate) struct Replay {

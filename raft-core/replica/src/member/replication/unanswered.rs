@@ -9,8 +9,8 @@ use std::time::Duration;
 
 use tracing::warn;
 
+use crate::invariants::{Violation, ensure};
 use crate::member::context::Context;
-use crate::member::invariants::{Violation, ensure};
 use crate::member::times;
 
 const MAX_MISSES: u32 = 2;

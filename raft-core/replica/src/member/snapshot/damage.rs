@@ -12,9 +12,9 @@ use tracing::warn;
 
 use super::Snapshots;
 use crate::files::snapshots::{Kind, Snapshot};
+use crate::invariants::{Violation, ensure};
 use crate::member::context::Context;
 use crate::member::context::snapshot_kind::SnapshotKind;
-use crate::member::invariants::{Violation, ensure};
 use crate::member::jobs::{Task, TransferTask};
 use crate::member::markers::Marker;
 

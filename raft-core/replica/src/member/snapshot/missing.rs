@@ -17,9 +17,9 @@ use std::time::Duration;
 use raft_core::{Fact, LogPosition, NodeId, Term};
 
 use crate::backoff::Backoff;
+use crate::invariants::{Violation, ensure};
 use crate::member::comparison::divergence::Divergence;
 use crate::member::context::Context;
-use crate::member::invariants::{Violation, ensure};
 use crate::member::links::Links;
 use crate::member::markers::Marker;
 use crate::member::times;

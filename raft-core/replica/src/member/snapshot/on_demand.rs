@@ -8,9 +8,9 @@ use std::collections::VecDeque;
 use raft_core::LogIndex;
 
 use super::Snapshots;
+use crate::invariants::{Violation, ensure};
 use crate::member::admin::{CompactError, MAX_WAITING, Reply, Token};
 use crate::member::context::Context;
-use crate::member::invariants::{Violation, ensure};
 use crate::member::io::Notice;
 use crate::member::markers::Marker;
 use crate::member::replication::log::Log;

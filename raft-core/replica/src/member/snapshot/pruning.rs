@@ -5,8 +5,8 @@ use std::time::Duration;
 
 use raft_core::{LogPosition, Membership};
 
+use crate::invariants::{Violation, ensure};
 use crate::member::context::Context;
-use crate::member::invariants::{Violation, ensure};
 use crate::member::jobs::ImageTask;
 use crate::member::times;
 

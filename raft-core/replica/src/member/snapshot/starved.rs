@@ -8,8 +8,8 @@ use std::collections::BTreeMap;
 use raft_core::{NodeId, SendMode};
 use tracing::warn;
 
+use crate::invariants::{Violation, ensure};
 use crate::member::context::Context;
-use crate::member::invariants::{Violation, ensure};
 use crate::member::markers::Marker;
 use crate::member::wire::cause::Cause;
 

@@ -4,8 +4,8 @@ use std::time::Duration;
 
 use raft_core::{LogIndex, NodeId};
 
+use crate::invariants::{Violation, ensure};
 use crate::member::context::Context;
-use crate::member::invariants::{Violation, ensure};
 use crate::member::io::{News, Notice};
 use crate::member::links::Links;
 use crate::member::peers::Peer;

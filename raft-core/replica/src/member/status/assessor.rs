@@ -4,8 +4,8 @@ use std::time::Duration;
 
 use raft_core::{Message, NodeId, Round, Term};
 
+use crate::invariants::{Violation, ensure};
 use crate::member::context::Context;
-use crate::member::invariants::{Violation, ensure};
 use crate::member::report::stats::LogStatus;
 use crate::member::times;
 use crate::member::wire::assessment::{Assessment, Impairment};

@@ -9,8 +9,8 @@ use std::time::Duration;
 
 use raft_core::{LogIndex, Message, NodeId, Role, Round, Term};
 
+use crate::invariants::{Violation, ensure};
 use crate::member::context::Context;
-use crate::member::invariants::{Violation, ensure};
 use crate::member::replication::applier::Applier;
 use crate::member::report::stats::{FEW_ENTRIES, MemberStatus};
 use crate::member::times;

@@ -3,8 +3,8 @@
 use raft_core::{HardState, LogPosition, Term};
 
 use super::counters::Counters;
+use crate::invariants::{Violation, ensure};
 use crate::member::context::Context;
-use crate::member::invariants::{Violation, ensure};
 use crate::member::io::Output;
 use crate::member::leadership::LeadershipState;
 use crate::member::report::view::View;

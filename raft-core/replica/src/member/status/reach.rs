@@ -6,8 +6,8 @@
 use raft_core::NodeId;
 use tracing::{info, warn};
 
+use crate::invariants::{Violation, ensure};
 use crate::member::context::Context;
-use crate::member::invariants::{Violation, ensure};
 use crate::member::times;
 
 #[derive(Default)]

@@ -4,7 +4,7 @@ use raft_core::trace::What;
 use raft_core::{Action, DropReason, Leadership, LogAction, Message, Next, Report};
 
 use super::Member;
-use crate::member::invariants::Violation;
+use crate::invariants::Violation;
 use crate::member::wire::frames::Contents;
 use crate::member::wire::packet::Packet;
 

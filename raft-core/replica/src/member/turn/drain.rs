@@ -8,8 +8,8 @@ use std::time::Duration;
 
 use tracing::warn;
 
+use crate::invariants::{Violation, ensure};
 use crate::member::context::Context;
-use crate::member::invariants::{Violation, ensure};
 use crate::member::io::{News, Notice};
 use crate::member::times;
 

@@ -16,8 +16,8 @@ use super::cost::Cost;
 use super::exports::Exports;
 use crate::files::StoreError;
 use crate::files::snapshots::Snapshot;
+use crate::invariants::{Violation, ensure};
 use crate::member::context::Context;
-use crate::member::invariants::{Violation, ensure};
 use crate::member::markers::Marker;
 use crate::member::space::Space;
 

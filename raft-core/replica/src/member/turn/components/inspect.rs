@@ -5,9 +5,9 @@ use std::time::Duration;
 use raft_core::{LogIndex, NodeId};
 
 use super::Components;
+use crate::invariants::{Violation, ensure};
 use crate::member::context::Context;
 use crate::member::identity::OwnLog;
-use crate::member::invariants::{Violation, ensure};
 use crate::member::leadership::slow::Fitness;
 use crate::member::replication::activation;
 use crate::member::report::stats::LogStatus;
