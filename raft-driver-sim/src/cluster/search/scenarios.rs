@@ -356,6 +356,23 @@ pub(super) const SCENARIOS: &[Scenario] = &[
         ],
         ..RUNNING
     },
+    // The leader's disk fills up while its program stops. The first writes fit, and the last one does not.
+    Scenario {
+        name: "last-save",
+        before: PROGRAM,
+        steps: &[
+            Terminate(B),
+            Terminate(C),
+            Shrink(A, 6_500),
+            Submit(A, SMALL),
+            Wait(1),
+            Submit(A, SMALL),
+            Submit(A, 2_500),
+            Terminate(A),
+            AwaitExits,
+        ],
+        ..RUNNING
+    },
     Scenario {
         name: "recovery",
         steps: &[Write(A, SMALL), Recover, Write(A, SMALL), Settle],
