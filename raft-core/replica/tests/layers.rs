@@ -13,7 +13,6 @@ const LAYERS: &[&[&str]] = &[
     &[
         "change_error",
         "conflict",
-        "invariants",
         "markers",
         "random",
         "reserve",
