@@ -124,7 +124,8 @@ def deb(directory: Path, cleanup: ExitStack) -> None:
 
 def nginx(directory: Path, cleanup: ExitStack) -> None:
     """Follows the recipe for the packaged unit."""
-    recipe = (DEPLOY.parent / "docs/reference/services.md").read_text().split("\n## ")[1]
+    sections = (DEPLOY.parent / "docs/reference/services.md").read_text().split("\n## ")
+    [recipe] = [it for it in sections if it.startswith("Run nginx")]
     commands, drop_in = re.findall(r"```\w+\n(.*?)```", recipe, flags=re.DOTALL)
     (directory / "drop-in").write_text(drop_in)
     hosts = boot_hosts(directory, cleanup)
