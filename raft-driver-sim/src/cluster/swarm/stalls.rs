@@ -44,7 +44,8 @@ impl Run<'_> {
         }
     }
 
-    /// A deadline has passed. If a member reports a full disk, and that is true, this enlarges all disks, and the caller waits once more.
+    /// A deadline has passed. If a member reports a disk that is full, or too full for an export that the majority needs, and that is true,
+    /// this enlarges all disks, and the caller waits once more.
     pub(super) fn enlarge_disks_or_fail(&mut self, mut failure: Failure) -> Result<(), Failure> {
         if self.stalls.is_pending {
             failure.explanation += ", although the disks were enlarged";
@@ -55,8 +56,10 @@ impl Run<'_> {
             .members()
             .iter()
             .any(|id| self.lacks_space(*id, 0));
+        let awaits_export = self.majority_awaits_export() == Some(true);
         let reports_full_disk = |id: &NodeId| {
             self.is_full_for_now(*id)
+                || awaits_export && self.log_status(*id).cannot_export.is_some()
                 || is_any_full && self.log_status(*id).cannot_commit == Some(Cause::DiskFull)
         };
         if !self.healthy().iter().any(reports_full_disk) {
