@@ -1,7 +1,7 @@
-//! Reads MessagePack of a known layout from memory, several times as fast as serde.
+//! Reads MessagePack of a known layout from memory, without the overhead of serde.
 //!
-//! The readers that use it accept only the forms that serde writes, and leave everything else to serde. So they never decide that an input
-//! is invalid. The fuzz target `decoders` checks that they agree with serde on what they do accept.
+//! The readers that use it accept only the forms that serde writes, and leave a log entry or a snapshot's key of any other form to serde.
+//! The fuzz target `decoders` checks that they agree with serde on what they do accept.
 
 use rmp::Marker;
 
