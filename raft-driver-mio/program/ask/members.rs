@@ -76,7 +76,7 @@ pub(crate) struct AddArgs {
     /// A new or removed node id, and the address at which the other nodes reach that node
     #[arg(value_name = "ID=HOST:PORT", value_parser = parse_peer)]
     node: Peer,
-    /// Add a read replica, which serves clients but does not vote until you run raft promote. All members must run 0.1.2 or later
+    /// Add a read replica, which serves clients but does not vote until you run raft promote
     #[arg(long)]
     learner: bool,
     #[command(flatten)]
