@@ -145,3 +145,19 @@ fn a_write_from_before_the_stop_waits_for_the_successor() {
     let answer = cluster.next_answer(leader).unwrap();
     assert!(answer.0 == ticket && answer.1.is_ok());
 }
+
+/// If it waited for the successor, its program would hold up the transfer until the stop timeout.
+#[test]
+fn a_save_that_is_the_first_write_not_to_fit_ends_during_the_stop() {
+    let leader = VOTERS[0];
+    let mut cluster = cluster(leader);
+    let disk = cluster.disk(leader);
+    disk.set_capacity(disk.used() + 2 * RESERVE);
+    cluster.run_for(4 * T).unwrap();
+    cluster.admin(leader, Admin::Transfer(None));
+    await_stop(&mut cluster, leader);
+    assert!(log_status(&cluster, leader).has_room);
+    assert_eq!(save(&mut cluster, leader, 100), Ok(()));
+    assert!(save(&mut cluster, leader, RESERVE as usize).is_err());
+    assert!(cluster.view(leader).unwrap().handing_over);
+}
