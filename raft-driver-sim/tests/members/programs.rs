@@ -136,6 +136,29 @@ fn a_successor_does_not_start_the_program_if_its_majority_is_leaving() {
     assert_eq!((cluster.leader(), runs(&cluster)), (Some(B), (1, 1)));
 }
 
+#[test]
+fn a_late_handshake_does_not_make_the_leader_count_on_a_released_voter() {
+    const DELAY: Duration = Duration::from_millis(10);
+    for (leader, first) in [(A, B), (B, A)] {
+        // The leader counts on the first voter only until its next round of heartbeats.
+        for phase in [Duration::ZERO, 2 * DELAY] {
+            let mut cluster = running(3, None, MOMENT);
+            lead(&mut cluster, leader);
+            cluster.run_for(4 * T + phase).unwrap();
+            // A new stop time is announced at once.
+            cluster.set_link_delay(first, DELAY);
+            cluster.run_program(first, 2 * MOMENT);
+            cluster.run_for(DELAY / 10).unwrap();
+            cluster.set_link_delay(first, Duration::ZERO);
+            assert!(stop(&mut cluster, first) < DELAY);
+            cluster.run_for(DELAY).unwrap();
+            assert!(stop(&mut cluster, C) >= MOMENT);
+            let (started, finished) = runs(&cluster);
+            assert_eq!(started, finished);
+        }
+    }
+}
+
 /// A cluster in which `B` is waiting for the program.
 fn waiting() -> Nodes {
     let mut cluster = running(3, None, STOP_TIME);

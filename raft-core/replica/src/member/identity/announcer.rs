@@ -38,7 +38,9 @@ impl Announcer {
     pub(super) fn received(&mut self, cx: &mut Context, from: NodeId, handshake: Handshake) {
         self.waiting_peers
             .extend(handshake.wants_response.then_some(from));
-        cx.handshakes.insert(from, (handshake, cx.now));
+        if !is_overtaken(cx, from, &handshake) {
+            cx.handshakes.insert(from, (handshake, cx.now));
+        }
     }
 
     pub(super) fn request(&mut self, peer: NodeId) {
@@ -109,6 +111,17 @@ impl Announcer {
         }
         is_urgent.then_some(self.last_request + heartbeat)
     }
+}
+
+/// Whether this process has since said that it is leaving. If the older handshake replaced that one, the leader would count on a voter
+/// that it has already released. A process that stays for longer is a clone of its memory, and is believed again.
+fn is_overtaken(cx: &Context, from: NodeId, handshake: &Handshake) -> bool {
+    cx.handshakes.get(&from).is_some_and(|(known, at)| {
+        known.is_leaving()
+            && !handshake.is_leaving()
+            && known.process_id() == handshake.process_id()
+            && cx.since(*at) < cx.election_timeout()
+    })
 }
 
 fn handshake_for(cx: &Context, local: &LocalNode<'_>, book: &AddressBook, to: NodeId) -> Handshake {

@@ -49,8 +49,7 @@ impl Peer<'_> {
 
     /// Whether it waits only for the leader's release before it exits, or has exited in order.
     pub(crate) fn is_leaving(self) -> bool {
-        let process = self.recent_handshake().and_then(|it| it.process.as_ref());
-        process.is_some_and(|it| it.is_stopping || it.health.departure.is_leaving)
+        self.recent_handshake().is_some_and(|it| it.is_leaving())
     }
 
     /// This holds while it is down, because the cluster still needs the program then.
