@@ -38,7 +38,7 @@ const NORMAL_DROPS: [&str; 17] = [
 ];
 
 /// The conditions that other lines of the output describe in detail.
-const DETAILED: [Condition; 13] = [
+const DETAILED: [Condition; 12] = [
     Condition::DiskFull,
     Condition::CannotExport,
     Condition::Restoring,
@@ -51,7 +51,6 @@ const DETAILED: [Condition; 13] = [
     Condition::SlowLinks,
     Condition::JoinRefused,
     Condition::NoClusterKey,
-    Condition::MemberImpaired,
 ];
 
 /// Show the status of a running node, or of the whole cluster

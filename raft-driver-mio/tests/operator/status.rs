@@ -266,6 +266,10 @@ fn each_member_gives_the_same_verdict_as_the_cluster_shrinks_in_ci() {
     nodes[third as usize - 1].kill();
     let degraded = format!("degraded, tolerates no failure: node {third} does not respond");
     expect(&[first, second, 4], &degraded, 1);
+    wait_until("the leader names the remedy for member_impaired", || {
+        let has_remedy = |id| hosts.ask(id, &["status"]).1.contains("see raft members");
+        has_remedy(first) || has_remedy(second)
+    });
     nodes[second as usize - 1].kill();
     let lost = "unavailable, no majority: this node reaches 1 of 3 voters, and needs 2";
     expect(&[first, 4], lost, 2);
