@@ -58,10 +58,12 @@ pub enum Refusal {
         /// The maximum size in bytes.
         limit: usize,
     },
-    /// The disk of this member or of the leader is full.
+    /// The disk of this member, of the leader, or of a follower that the majority needs is full.
     ///
     /// Retry once there is space.
-    #[error("the disk of this member or of the leader is full: free it")]
+    #[error(
+        "the disk of this member or of the leader is full, or one that the majority needs: free it"
+    )]
     Full,
     /// This member has stopped, or is stopping. Use another one.
     #[error("this member has stopped: see Handle::failure for any error")]

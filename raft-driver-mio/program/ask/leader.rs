@@ -100,7 +100,7 @@ fn test(args: &IsLeaderArgs) -> Result<u8, Failure> {
     } else if status.leader == Some(status.node_id) {
         let why = match &status.program {
             _ if status.lease_remaining_seconds == 0.0 => "it does not hold the lease",
-            Some(_) => "its child process is not running (see raft status)",
+            Some(_) => "its child process is being stopped, or is not running (see raft status)",
             None => "earlier work may still be running (--kill-delay, --on-follower)",
         };
         (format!("no: this node is the leader, but {why}"), NO)
