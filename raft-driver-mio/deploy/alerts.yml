@@ -16,7 +16,7 @@ groups:
         expr: sum by (cluster) (raft_is_leader) < 1
         for: 1m
         labels: {severity: critical}
-        annotations: {summary: No member is the active leader. `raft status --all` names the cause.}
+        annotations: {summary: 'No member is the active leader. Run `raft status --all`, on the leader if there is one.'}
       - alert: RaftCannotCommit
         # A node that is joining, or that was removed, may have nothing to complain about. So the leader's report is enough.
         expr: |
