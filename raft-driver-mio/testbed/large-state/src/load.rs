@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use raft_driver_mio::raft_replica::{At, Replica, StateMachine};
+use raft_driver_mio::raft_replica::{At, Replica, StateMachine, Storage};
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
@@ -16,6 +16,22 @@ struct State<T> {
 }
 
 impl<T> StateMachine for State<T> {
+    type Command = ();
+    type Answer = ();
+
+    fn apply(&mut self, (): (), _: &At) {}
+}
+
+/// A later version of `State`.
+#[derive(Clone, Default, Serialize, Deserialize)]
+struct Extended<T> {
+    data: T,
+    form: Option<Option<u8>>,
+    #[serde(default)]
+    added: u8,
+}
+
+impl<T> StateMachine for Extended<T> {
     type Command = ();
     type Answer = ();
 
@@ -46,25 +62,33 @@ fn cpu<T>(work: impl Fn() -> T) -> f64 {
     (0..RUNS).map(once).fold(f64::MAX, f64::min)
 }
 
+/// The replica, the time for decoding the image, and the factor by which the check lengthens the load.
+fn load<S: Storage + Default>(image: &[u8]) -> (Replica<S>, f64, f64) {
+    let decode = || {
+        let mut replica = Replica::open(S::default()).unwrap();
+        replica.restore(image).unwrap();
+        replica
+    };
+    let (replica, unchecked) = (decode(), cpu(decode));
+    let check = cpu(|| assert!(replica.lost_fields(&|| Ok(Box::new(image))).is_empty()));
+    (replica, unchecked, 1.0 + check / unchecked)
+}
+
 fn measure<T>(name: &str, data: T, form: Option<Option<u8>>)
 where
     T: Clone + Default + Serialize + DeserializeOwned + Send + Sync + 'static,
 {
     let (original, mut image) = (Replica::open(State { data, form }).unwrap(), Vec::new());
     original.backup(None).unwrap()(&mut image).unwrap();
-    let load = || {
-        let mut replica = Replica::open(State::<T>::default()).unwrap();
-        replica.restore(&*image).unwrap();
-        replica
-    };
-    let (replica, unchecked) = (load(), cpu(load));
-    let check = cpu(|| assert!(replica.lost_fields(&|| Ok(Box::new(&*image))).is_empty()));
-    let (size, ratio) = (image.len() as f64 / 1e6, 1.0 + check / unchecked);
+    let (replica, unchecked, ratio) = load::<State<T>>(&image);
+    let (.., changed) = load::<Extended<T>>(&image);
+    let size = image.len() as f64 / 1e6;
     let stop = cpu(|| replica.summary());
     let replay = replica
         .summary()
         .map_or(0.0, |it| cpu(|| replica.changed_fields(&it)));
     println!(
-        "{name}, {size:.1} MB: load {unchecked:.0} ms, with the check {ratio:.2} times that; stop {stop:.0} ms; replay {replay:.0} ms"
+        "{name}, {size:.1} MB: load {unchecked:.0} ms, with the check {ratio:.2} times that, or {changed:.2} with a new field; \
+         stop {stop:.0} ms; replay {replay:.0} ms"
     );
 }
