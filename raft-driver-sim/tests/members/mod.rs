@@ -112,6 +112,7 @@ scripts! {
     an_export_that_a_full_member_asks_for_makes_way_for_a_newer_one_in_ci: "export-for-a-full-disk" reaches ExportDeleted,
     a_comparison_during_a_replay_skips_no_entry: "comparison-during-replay" reaches ComparisonSplitsReplay,
     a_rejected_export_of_the_initial_state_is_replaced: "rejected-initial-export" reaches ExportRejected,
+    the_only_sender_is_asked_again_after_a_rejected_export: "rejected-export-on-small-disks" reaches ExportRejected,
     an_export_with_unnoticed_damage_is_replaced_by_that_of_a_follower: "unnoticed-damage" reaches ExportRejected,
     large_results_fit_into_the_records_of_a_database: "large-results" reaches LargeResults,
     #[ignore = "slow: .ci/run runs it"]

@@ -38,6 +38,9 @@ impl Run<'_> {
             self.repair_all();
             self.elect()?;
             self.delete_all()?;
+            // A member that has rejected an export pauses for longer than it may take to catch up.
+            self.set_load(QUIET_LOAD);
+            self.expect_databases()?;
             self.catch_up(QUIET_LOAD)?;
         }
         self.expect_databases()?;
