@@ -60,7 +60,7 @@ exemptions! {
     /// `ExactlyOnce`: the state machine submits commands of its own, so more may run than clients have sent.
     AlarmCommands,
     /// `ToleratesFailures`: a fault that nothing had touched has struck just before the verdict or after it, so that a member has exited, given
-    /// up its disk, or run out of space.
+    /// up its disk, run out of space, or sent a packet that is too large for its link.
     LateFault,
     /// `ToleratesFailures`: the leader's state machine hangs, and the operator has told it to keep the leadership when it is slow.
     KeptSlowLeader,

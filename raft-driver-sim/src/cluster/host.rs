@@ -133,6 +133,8 @@ pub(super) struct Host {
     pub(super) cpu_quota: Option<CpuQuota>,
     /// A larger packet to or from this machine breaks its connection.
     pub(super) largest_packet: usize,
+    /// When it has last sent a packet that was too large for either end.
+    pub(super) oversized_packet_at: Option<Time>,
     /// Whether the current process was told that its database is damaged.
     pub(super) knows_damage: bool,
     /// `None` unless the current process acts as the `raft` binary.
@@ -173,6 +175,7 @@ impl Host {
             apply_time: Duration::ZERO,
             cpu_quota: None,
             largest_packet: usize::MAX,
+            oversized_packet_at: None,
             knows_damage: false,
             supervisor: None,
             jobs: Default::default(),

@@ -62,6 +62,7 @@ impl Hosts<'_> {
             .largest_packet
             .min(self.host(to).largest_packet);
         if matches!(packet, Packet::Frame(_)) && packet.size() > limit {
+            self.host_mut(from).oversized_packet_at = Some(self.now());
             return self.disconnect(from, to);
         }
         // The real transport gets these faults in its own datagrams.
