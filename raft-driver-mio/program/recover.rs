@@ -66,7 +66,7 @@ pub(crate) struct Args {
     /// Recover a copy, to rehearse a recovery or to make a test cluster
     ///
     /// The new cluster stops no member of the original one, even if one of its volumes is later attached to a host of that cluster, and its
-    /// status says that it is a rehearsal. Start it with another key all the same, because older releases ignore this mark. A later
+    /// status says that it is a rehearsal. Start it with another key all the same, because some older releases ignore this mark. A later
     /// recovery without this option removes the mark.
     #[arg(long, conflicts_with = "term_only")]
     rehearsal: bool,
