@@ -146,9 +146,9 @@ fn a_write_from_before_the_stop_waits_for_the_successor() {
     assert!(answer.0 == ticket && answer.1.is_ok());
 }
 
-/// If it waited for the successor, its program would hold up the transfer until the stop timeout.
+/// While it waits, its program holds up the transfer.
 #[test]
-fn a_save_that_is_the_first_write_not_to_fit_ends_during_the_stop() {
+fn a_save_that_is_the_first_write_not_to_fit_ends_at_once() {
     let leader = VOTERS[0];
     let mut cluster = cluster(leader);
     let disk = cluster.disk(leader);
@@ -158,6 +158,7 @@ fn a_save_that_is_the_first_write_not_to_fit_ends_during_the_stop() {
     await_stop(&mut cluster, leader);
     assert!(log_status(&cluster, leader).has_room);
     assert_eq!(save(&mut cluster, leader, 100), Ok(()));
+    let began = cluster.now();
     assert!(save(&mut cluster, leader, RESERVE as usize).is_err());
-    assert!(cluster.view(leader).unwrap().handing_over);
+    assert!(cluster.now().since(began) < T);
 }
