@@ -45,8 +45,15 @@ struct Claim {
     counted: Vec<NodeId>,
 }
 
-/// What shows that a fault has struck a running machine: its starts, its disk id, whether it has free space, and whether its packets fit.
-type Signs = BTreeMap<NodeId, (u32, Option<u64>, bool, bool)>;
+/// What shows that a fault has struck a running machine.
+struct Vitals {
+    starts: u32,
+    disk_id: Option<u64>,
+    has_free_space: bool,
+    do_packets_fit: bool,
+}
+
+type Signs = BTreeMap<NodeId, Vitals>;
 
 impl Run<'_> {
     pub(super) fn may_try_verdict(&self, trial: Trial) -> bool {
@@ -168,28 +175,29 @@ impl Run<'_> {
 
     fn signs(&self) -> Signs {
         let of = |id| {
-            let disk = self.cluster.member(id).and_then(|it| it.member().disk());
-            let starts = self.cluster.counts(id).starts;
             let is_recent =
                 |at| self.cluster.now().since(at) < self.plan.timeout() * QUIET_TIMEOUTS;
-            let fit = !(self.cluster.host(id).oversized_packet_at).is_some_and(is_recent);
-            (id, (starts, disk, !self.reports_full_disk(id), fit))
+            let vitals = Vitals {
+                starts: self.cluster.counts(id).starts,
+                disk_id: self.cluster.member(id).and_then(|it| it.member().disk()),
+                has_free_space: !self.reports_full_disk(id),
+                do_packets_fit: !(self.cluster.host(id).oversized_packet_at).is_some_and(is_recent),
+            };
+            (id, vitals)
         };
         self.running().into_iter().map(of).collect()
     }
 
     /// Whether a machine has since exited, given up its disk, run out of space, or begun to send packets that are too large.
     fn is_struck_since(&self, before: &Signs) -> bool {
-        let now = self.signs();
-        before
-            .iter()
-            .any(|(id, &(starts, disk, had_space, did_fit))| {
-                (now.get(id)).is_none_or(|it| {
-                    (it.0, it.1) != (starts, disk)
-                        || had_space && self.is_full_for_now(*id)
-                        || did_fit && !it.3
-                })
+        let signs = self.signs();
+        before.iter().any(|(id, then)| {
+            signs.get(id).is_none_or(|now| {
+                (now.starts, now.disk_id) != (then.starts, then.disk_id)
+                    || then.has_free_space && self.is_full_for_now(*id)
+                    || then.do_packets_fit && !now.do_packets_fit
             })
+        })
     }
 
     /// Sends a command through each member that has none pending. Those that have waited for long are abandoned first.
