@@ -83,7 +83,8 @@ pub fn beside_a_query() {
         let db = systems::leader(dir.path());
         let (system, load) = (System::Ours(db.clone()), LOADS[1]);
         let query = async |statements: usize| {
-            let sql = "SELECT sum(length(a.body)) FROM t a, t b WHERE a.id < 1000 AND b.id < 1000";
+            // With cheap steps, a fast machine would exceed the limit for the steps of one call.
+            let sql = "SELECT sum(length(hex(hex(a.body)))) FROM t a, t b WHERE a.id < 1000 AND b.id < 100";
             let began = Instant::now();
             let all = move |db: &rusqlite::Connection| (0..statements).try_for_each(|_| db.query_row(sql, [], |_| Ok(())));
             db.read_async(all).await.unwrap();
