@@ -166,17 +166,21 @@ fn reaches_every_place(option: &str) {
 }
 
 #[test]
-fn the_timeout_and_the_lease_bound_the_wait_for_descendants() {
-    let are_dead = |hosts: &Hosts| !hosts.pids("ledger.pids", 3).into_iter().any(runs);
+fn the_timeout_bounds_the_wait_for_descendants() {
     let hosts = Hosts::new(1);
     let mut member = stopping_script(&hosts, "--stop-timeout=100ms");
     assert_eq!(member.wait(), Some(0));
-    assert!(are_dead(&hosts) && member.log().contains("event=stop_cut_short"));
+    assert!(!hosts.pids("ledger.pids", 3).into_iter().any(runs));
+    assert!(member.log().contains("event=stop_cut_short"));
+}
 
+#[test]
+fn the_lease_bounds_the_wait_for_descendants() {
     let hosts = Hosts::new(1);
     let member = stopping_script(&hosts, "--stop-timeout=1h");
     member.signal(Signal::STOP);
-    wait_until("the lease ends", || are_dead(&hosts));
+    let pids = hosts.pids("ledger.pids", 3);
+    wait_until("the lease ends", || !pids.iter().any(|pid| runs(*pid)));
 }
 
 /// Each process records every SIGTERM, and exits on SIGUSR1. The main one starts a process in its group, a worker in a new session, and an
