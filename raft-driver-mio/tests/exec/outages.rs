@@ -181,6 +181,23 @@ fn a_program_that_exits_and_leaves_a_survivor_makes_its_node_inactive() {
 }
 
 #[test]
+fn the_orphan_of_a_survivor_is_killed() {
+    let hosts = Hosts::new(1);
+    let first = format!(
+        "(setsid sleep 300 & echo $! > \"$0.orphan\"; exec {OTHER_USER} sleep 300) >&- 2>&- & \
+         until grep -q '^Uid:.65532' /proc/$!/status; do sleep 0.01; done; printf '%s\\n' $$ $! > \"$0\"; exec sleep 300"
+    );
+    let Some(mut member) = start_without_kill(&hosts, 1, &["--once"], &first) else {
+        return skip("root");
+    };
+    let (pids, orphan) = (hosts.pids("pid", 2), hosts.pids("pid.orphan", 1)[0]);
+    crash(&member, pids[0], pids[1]);
+    kill_process(pids[1], Signal::KILL).expect("a process");
+    wait_until("the orphan is dead", || !runs(orphan));
+    assert_eq!(member.wait(), Some(137));
+}
+
+#[test]
 #[ignore = "slow: .ci/run runs it"]
 fn the_program_moves_once_its_survivor_is_dead_in_ci() {
     let hosts = Hosts::new(3);
