@@ -494,3 +494,20 @@ fn results_are_released_after_a_command_has_waited_for_its_version() {
     let cached = log.replica.fingerprint().unwrap().0.len();
     assert!(cached < 1_000, "{cached} bytes");
 }
+
+#[test]
+fn results_are_released_after_a_command_that_overtook_another_is_abandoned() {
+    let mut log = Log::<Verbose>::new();
+    let mut session = log.session(1);
+    let (_held, lost) = (session.submit(2), session.submit(1));
+    assert!(session.request().is_some());
+    assert_eq!(session.abandon(lost), CommandError::Unknown(Some(lost)));
+    session.repeat();
+    for _ in 0..100 {
+        let ticket = session.submit(1);
+        log.run(&mut session, at(0));
+        assert!(session.answer(ticket).unwrap().is_ok());
+    }
+    let cached = log.replica.fingerprint().unwrap().0.len();
+    assert!(cached < 1_000, "{cached} bytes");
+}
