@@ -81,7 +81,7 @@ LAYERS = {
     "reload-model": (DRIVER, "raft", ["reload::secret::"]),
     "hooks": (DRIVER, "raft", ["hooks::"]),
     "http": (DRIVER, "all", ["operator::http::"]),
-    "exec": (DRIVER, "all", ["exec::faults::", "exec::health::", "exec::orderly::"]),
+    "exec": (DRIVER, "all", ["exec::faults::", "exec::health::", "exec::orderly::", "exec::outages::"]),
     "exec-restore": (DRIVER, "all", ["exec::restore::"]),
     "backups": (DRIVER, "all", ["operator::backups::", "operator::tokens::"]),
     "memory": (DRIVER, "all", ["operator::memory::"]),
