@@ -180,21 +180,36 @@ fn a_program_that_exits_and_leaves_a_survivor_makes_its_node_inactive() {
     assert_eq!(member.wait(), Some(137));
 }
 
-#[test]
-fn the_orphan_of_a_survivor_is_killed() {
+/// A survivor has a child in another session, which can be found only once the survivor is dead. `fault` gets the program and the survivor.
+fn kills_the_orphan_of_a_survivor(fault: impl FnOnce(&mut Node, Pid, Pid)) {
     let hosts = Hosts::new(1);
     let first = format!(
         "(setsid sleep 300 & echo $! > \"$0.orphan\"; exec {OTHER_USER} sleep 300) >&- 2>&- & \
          until grep -q '^Uid:.65532' /proc/$!/status; do sleep 0.01; done; printf '%s\\n' $$ $! > \"$0\"; exec sleep 300"
     );
-    let Some(mut member) = start_without_kill(&hosts, 1, &["--once"], &first) else {
+    let Some(mut member) = start_without_kill(&hosts, 1, &[], &first) else {
         return skip("root");
     };
     let (pids, orphan) = (hosts.pids("pid", 2), hosts.pids("pid.orphan", 1)[0]);
-    crash(&member, pids[0], pids[1]);
+    fault(&mut member, pids[0], pids[1]);
     kill_process(pids[1], Signal::KILL).expect("a process");
     wait_until("the orphan is dead", || !runs(orphan));
-    assert_eq!(member.wait(), Some(137));
+}
+
+#[test]
+fn the_supervisor_kills_the_orphan_of_a_survivor() {
+    kills_the_orphan_of_a_survivor(|member, program, survivor| crash(member, program, survivor));
+}
+
+#[test]
+fn the_keeper_of_a_dead_supervisor_kills_the_orphan_of_a_survivor() {
+    kills_the_orphan_of_a_survivor(|member, _, _| {
+        let sleeps_in = format!("/proc/{}/wchan", member.keeper());
+        member.signal(Signal::KILL);
+        wait_until("the keeper waits for the survivor", || {
+            std::fs::read_to_string(&sleeps_in).is_ok_and(|it| it.starts_with("do_wait"))
+        });
+    });
 }
 
 #[test]
