@@ -413,6 +413,44 @@ fn a_leader_with_a_stuck_state_machine_gives_way_before_it_blocks_for_long_in_ci
     assert_ne!(cluster.leader(), Some(first));
 }
 
+/// Its backlog stays small, so the leader would otherwise remain, and only one of three voters would apply commands.
+#[test]
+fn a_stuck_leader_that_is_cut_off_from_a_voter_is_replaced() {
+    let mut cluster = settled(&Setup::default(), 1);
+    // The successor gets the same fault.
+    for _ in 0..2 {
+        let (stuck, _) = leader(&mut cluster);
+        let [bridge, cut_off] = others(stuck)[..] else {
+            panic!("three voters");
+        };
+        cluster.set_stalled(stuck, Lane::Apply, true);
+        cluster.set_cut(cut_off, stuck, true);
+        write_for(&mut cluster, bridge, 10 * SECOND);
+        assert_eq!(cluster.leader(), Some(bridge));
+        assert!(latency(&mut cluster, cut_off, 10) < SECOND);
+        cluster.heal(stuck);
+        cluster.partition(&VOTERS);
+        cluster.run_for(15 * SECOND).unwrap();
+    }
+}
+
+#[test]
+fn a_leader_stays_if_a_majority_applies_or_no_successor_would_reach_one() {
+    for is_down in [false, true] {
+        let mut cluster = settled(&Setup::default(), 1);
+        let (first, term) = leader(&mut cluster);
+        let (client, silent) = (others(first)[0], others(first)[1]);
+        if is_down {
+            cluster.set_stalled(first, Lane::Apply, true);
+            cluster.crash(silent, Crash::Kill);
+        } else {
+            cluster.set_cut(silent, first, true);
+        }
+        write_for(&mut cluster, client, 15 * SECOND);
+        assert_eq!(lease_term(&cluster, first), Some(term), "{is_down}");
+    }
+}
+
 #[test]
 #[ignore = "slow: .ci/run runs it"]
 fn a_throttled_cluster_keeps_its_leader_if_the_period_is_short_in_ci() {

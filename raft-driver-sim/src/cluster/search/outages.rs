@@ -24,6 +24,8 @@ pub(super) enum Outage {
     BadExports(NodeId, ExportError),
     /// These nodes are cut off from the rest.
     Split(Nodes),
+    /// The link from the first node to the second is cut.
+    Cut(NodeId, NodeId),
     Stalled(NodeId, Lane),
     /// Each sync of these nodes takes longer than an election timeout.
     SlowDisks(Nodes),
@@ -93,7 +95,7 @@ impl Outages {
                 }
             }
             Outage::SlowLink(node) => hosts.set_link_delay(node, T * 2 / 5 * u32::from(lasts)),
-            Outage::Split(_) => {
+            Outage::Split(_) | Outage::Cut(..) => {
                 for from in hosts.node_ids() {
                     for to in hosts.node_ids() {
                         hosts.set_cut(from, to, self.separates(from, to));
@@ -106,6 +108,6 @@ impl Outages {
     fn separates(&self, a: NodeId, b: NodeId) -> bool {
         let separates =
             |it| matches!(it, Outage::Split(side) if side.contains(a) != side.contains(b));
-        self.0.iter().any(|it| separates(it.1))
+        self.0.iter().any(|it| separates(it.1)) || self.contains(Outage::Cut(a, b))
     }
 }

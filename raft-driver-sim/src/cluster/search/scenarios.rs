@@ -7,7 +7,7 @@ use raft_replica::member::Lane;
 
 use super::fault::Nodes;
 use super::outages::Outage::{
-    BadExports, Down, Full, Moved, Paused, SlowDisks, SlowLink, Split, Stalled,
+    BadExports, Cut, Down, Full, Moved, Paused, SlowDisks, SlowLink, Split, Stalled,
 };
 use super::scenario::Scenario;
 use super::step::Step::{
@@ -328,6 +328,19 @@ pub(super) const SCENARIOS: &[Scenario] = &[
         name: "slow-link",
         before: &[Lead(A), Write(B, SMALL), Begin(SlowLink(A)), Wait(14)],
         steps: &[Write(B, SMALL), Write(A, SMALL), Write(B, SMALL)],
+        ..RUNNING
+    },
+    // Only `B` applies the commits of `A`, until `A` transfers leadership to it.
+    Scenario {
+        name: "cut-off-leader",
+        before: &[
+            Lead(A),
+            Begin(Stalled(A, Lane::Apply)),
+            Begin(Cut(C, A)),
+            Write(B, SMALL),
+            Wait(14),
+        ],
+        steps: &[Submit(B, SMALL), Wait(2), Write(C, SMALL)],
         ..RUNNING
     },
     Scenario {

@@ -340,6 +340,7 @@ impl LeadershipState {
             [
                 self.slow.watch_exports(cx, it),
                 self.slow.tick(cx, it),
+                self.slow.count_appliers(cx, it),
                 self.slow.compare_links(cx, &self.quorum_rtts),
             ]
         });

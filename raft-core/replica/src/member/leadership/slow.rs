@@ -16,6 +16,7 @@ use super::quorum_rtt::QuorumRtts;
 use super::slow_link::{self, SLOW_FACTOR};
 use super::succession::Reason;
 use crate::member::context::Context;
+use crate::member::peers::Peer;
 use crate::member::times;
 
 /// The slow syncs must outnumber the others by this many. Anything less is a hiccup.
@@ -42,6 +43,8 @@ pub(crate) struct SlowLeader {
     streak: Option<Streak>,
     /// Since when the state machine has not kept up.
     behind_since: Option<Duration>,
+    /// Since when no majority of the voters has applied the commits.
+    minority_since: Option<Duration>,
     /// The voters that would lead better because of their links: since when, and their latest quorum RTT.
     closer: BTreeMap<NodeId, (Duration, Duration)>,
     /// Since when this leader has shown no sign of slowness.
@@ -90,10 +93,26 @@ pub(super) fn has_kept_up(cx: &Context, id: NodeId) -> bool {
     cx.peer(id).report().is_some() && cx.peer(id).record().lagged_at.is_none_or(is_over)
 }
 
+/// Whether a voter receives this leader's commits, and keeps up with them.
+fn applies(cx: &Context, fitness: &impl Fitness, voter: Peer<'_>) -> bool {
+    match voter.id == cx.id {
+        true => fitness.is_caught_up(cx),
+        false => voter.responds() && !voter.is_behind(),
+    }
+}
+
+/// Whether a majority of the voters would apply the commits if this follower led.
+pub(super) fn reaches_majority(cx: &Context, fitness: &impl Fitness, follower: Peer<'_>) -> bool {
+    let would_apply =
+        |it: &Peer<'_>| applies(cx, fitness, *it) || it.id != cx.id && follower.bridges_to(*it);
+    cx.voters().filter(would_apply).count() >= cx.state().membership().majority()
+}
+
 impl SlowLeader {
     pub(super) fn leadership_gained(&mut self, now: Duration) {
         self.streak = None;
         self.behind_since = None;
+        self.minority_since = None;
         self.closer.clear();
         self.healthy_since = now;
     }
@@ -132,6 +151,23 @@ impl SlowLeader {
         let has_lasted = cx.since(*self.behind_since.get_or_insert(cx.now)) >= times::MIN_SLOW_TIME;
         (has_lasted && fitness.backlog() >= cx.settings.limits.uncommitted / 2)
             .then_some(Reason::StuckStateMachine)
+    }
+
+    /// Checks that a majority of the voters applies the commits. A voter whose state machine is stuck still votes and stores entries, so
+    /// it can keep a leader in office that is cut off from the healthy ones.
+    pub(super) fn count_appliers(
+        &mut self,
+        cx: &Context,
+        fitness: &impl Fitness,
+    ) -> Option<Reason> {
+        let appliers = cx.voters().filter(|it| applies(cx, fitness, *it));
+        if appliers.count() >= cx.state().membership().majority() {
+            self.minority_since = None;
+            return None;
+        }
+        self.healthy_since = cx.now;
+        let since = *self.minority_since.get_or_insert(cx.now);
+        (cx.since(since) >= times::MIN_SLOW_TIME).then_some(Reason::CutOff)
     }
 
     /// Compares the leader's links with those of the other voters. Called once per election timeout.

@@ -52,6 +52,9 @@ pub(crate) enum Reason {
     /// The leader has not caught up for [`times::MIN_SLOW_TIME`], half of `Limits::uncommitted` waits to be applied, and a follower has kept
     /// up for [`times::HEALTHY_TIME`]. A leader proposes nothing while too many commands wait to be applied.
     StuckStateMachine,
+    /// For [`times::MIN_SLOW_TIME`], no majority of the voters has applied the commits, and a follower hears enough voters that this
+    /// leader does not. Their clients would otherwise wait for as long as the link is cut, although the verdict has counted on them.
+    CutOff,
     /// For [`times::CLOSER_PERIODS`] periods between surveys of the links, the leader's round trip to a majority was more than four times
     /// that of another voter, plus [`times::SLOW_LINK_MARGIN`]. Every write waits for that link, and the lease may end before it is renewed.
     ///
@@ -124,6 +127,10 @@ impl Reason {
             Reason::StuckStateMachine => (
                 Marker::SlowStateMachineTransfers,
                 "its state machine does not keep up with the log",
+            ),
+            Reason::CutOff => (
+                Marker::SlowLinkTransfers,
+                "it is cut off from voters that another one hears, and too few of the rest keep up with the log",
             ),
             Reason::SlowLink => (
                 Marker::SlowLinkTransfers,
@@ -290,6 +297,9 @@ impl LeadershipState {
             Reason::SlowDisk => (latency <= cx.latency_without_leader(|id| cx.latency_of(id))?)
                 .then_some((0, latency)),
             Reason::StuckStateMachine => slow::has_kept_up(cx, id).then_some((0, latency)),
+            Reason::CutOff => (slow::has_kept_up(cx, id)
+                && slow::reaches_majority(cx, fitness?, peer))
+            .then_some((0, latency)),
             Reason::SlowLink => {
                 let quorum_rtt = self.slow.lasting_advantage(cx, &self.quorum_rtts, id)?;
                 Some((slow_link::rank(cx, id), quorum_rtt))
