@@ -1,7 +1,5 @@
 //! The reader of `raft restore`.
 
-#[path = "../../raft-driver-mio/program/input/encoding.rs"]
-mod encoding;
 #[path = "../../raft-driver-mio/program/kv/format.rs"]
 mod format;
 

@@ -59,7 +59,8 @@ Example:
   raft fence --state /srv/billing/fence -- psql -c 'update job set owner = 1'")]
 pub(crate) struct Args {
     /// File that stores the highest term. It is created on first use, but its directory must exist
-    #[arg(long, value_name = "FILE", value_parser = crate::input::path::parser())]
+    // As with a data directory, a wrong path would silently start from nothing.
+    #[arg(long, value_name = "FILE", value_parser = crate::input::path::data_parser())]
     state: PathBuf,
     /// Term of the leader that runs CMD
     #[arg(long, value_name = "TERM", env = "RAFT_TERM")]

@@ -13,13 +13,11 @@ use rustls::crypto::ring::default_provider;
 use rustls::{ClientConfig, RootCertStore};
 use zeroize::Zeroizing;
 
-use crate::input::{encoding, file, path};
-
-const KEY_OPTION: &str = "kv-tls-key-file";
+use crate::input::{file, path};
 
 pub(crate) fn serve(access: &mut Access, chain: &Path, key: &Path) -> Result<(), String> {
     let certificates = read("kv-tls-cert-file", chain)?;
-    let set = access.set_certificate(&certificates, &read(KEY_OPTION, key)?);
+    let set = access.set_certificate(&certificates, &read("kv-tls-key-file", key)?);
     set.map_err(|error| format!("kv: {} and {}: {error}", chain.display(), key.display()))
 }
 
@@ -49,40 +47,9 @@ fn read(option: &str, path: &Path) -> Result<Zeroizing<String>, String> {
     };
     let bytes = file::read_bytes(&path::expand(option, path)?).map(Zeroizing::new);
     let bytes = bytes.map_err(|error| unusable(&error))?;
-    let text = Zeroizing::new(String::from_utf8_lossy(&bytes).into_owned());
-    if text.contains("-----BEGIN ") || str::from_utf8(&bytes).is_ok() {
-        return Ok(text);
-    }
-    Err(match conversion(&bytes, option == KEY_OPTION) {
-        Some((format, command)) => {
-            let remedy = format!("convert it with `openssl {command} -in FILE -out NEW.pem`");
-            wrong(
-                option,
-                path,
-                format!("the file is {format}, not PEM: {remedy}"),
-            )
-        }
-        None => unusable(&encoding::not_utf8(&bytes)),
-    })
-}
-
-/// The name of a binary format, and the OpenSSL command that extracts the key or the certificates from it.
-fn conversion(bytes: &[u8], is_key: bool) -> Option<(&'static str, &'static str)> {
-    // Each of them is an ASN.1 sequence, whose first element tells them apart.
-    let content = match bytes {
-        [0x30, 0..=0x80, rest @ ..] => rest,
-        [0x30, length @ 0x81..=0x84, rest @ ..] => rest.get(usize::from(length - 0x80)..)?,
-        _ => return None,
-    };
-    Some(match (content, is_key) {
-        // The version number 3.
-        ([2, 1, 3, ..], true) => ("PKCS #12", "pkcs12 -nocerts -nodes"),
-        ([2, 1, 3, ..], false) => ("PKCS #12", "pkcs12 -nokeys"),
-        // An object identifier.
-        ([6, ..], false) => ("PKCS #7", "pkcs7 -inform der -print_certs"),
-        (_, true) => ("DER", "pkey -inform der"),
-        (_, false) => ("DER", "x509 -inform der"),
-    })
+    let problem = "the file is not PEM text: convert it with `openssl x509`, `openssl pkey` or `openssl pkcs12`";
+    let text = str::from_utf8(&bytes).map_err(|_| wrong(option, path, problem))?;
+    Ok(Zeroizing::new(text.to_owned()))
 }
 
 fn wrong(option: &str, path: &Path, problem: impl Display) -> String {

@@ -44,7 +44,7 @@ Examples:
   raft verify /var/lib/raft")]
 pub(crate) struct Args {
     /// Backup or data directory, or `-` for a backup on standard input [default: --state-dir]
-    #[arg(value_parser = path::parser())]
+    #[arg(value_parser = path::data_parser())]
     path: Option<PathBuf>,
     #[command(flatten)]
     target: Target,

@@ -54,7 +54,7 @@ impl Target {
             (dir, _) => dir.clone(),
         };
         options::required(dir, "state-dir")
-            .and_then(|dir| path::expand("state-dir", &dir))
+            .and_then(|dir| path::state_dir(&dir))
             .map_err(wrong)
     }
 }

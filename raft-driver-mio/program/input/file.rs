@@ -10,8 +10,6 @@ use std::sync::{Mutex, PoisonError};
 
 use rustix::fs::OFlags;
 
-use super::encoding::not_utf8;
-
 const MAX_LENGTH: usize = 1 << 20;
 const BYTE_ORDER_MARK: &[u8] = "\u{feff}".as_bytes();
 
@@ -41,8 +39,7 @@ fn open(path: &Path) -> io::Result<File> {
 
 /// Reads a file or a pipe as text, and removes any byte order mark.
 pub(crate) fn read(path: &Path) -> io::Result<String> {
-    String::from_utf8(read_bytes(path)?)
-        .map_err(|error| io::Error::other(not_utf8(error.as_bytes())))
+    String::from_utf8(read_bytes(path)?).map_err(|_| io::Error::other("the file is not UTF-8 text"))
 }
 
 /// Like [`read`], for any content.
@@ -70,21 +67,4 @@ pub(crate) fn read_bytes(path: &Path) -> io::Result<Vec<u8>> {
 /// Reads a file in `/proc`. It may show any name of a mount or a process, and those need not be UTF-8.
 pub(crate) fn read_proc(path: impl AsRef<Path>) -> io::Result<String> {
     Ok(String::from_utf8_lossy(&std::fs::read(path)?).into_owned())
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn only_text_is_told_to_be_saved_as_utf8() {
-        for (bytes, part) in [
-            (&b"\xff\xfea\0"[..], "UTF-16: save it as UTF-8"),
-            (b"caf\xe9\r\n", "save a copy as UTF-8"),
-            (b"\x1f\x8b\x08\0", "decompress"),
-            (b"\x30\x82\x01\x02", "binary"),
-        ] {
-            assert!(not_utf8(bytes).contains(part), "{bytes:?}");
-        }
-    }
 }

@@ -1,7 +1,6 @@
 //! Parsers for option values, which tolerate the variations that people and editors produce.
 
 pub(crate) mod address;
-pub(crate) mod encoding;
 pub(crate) mod file;
 pub(crate) mod path;
 

@@ -15,6 +15,15 @@ pub(crate) fn expand(option: &str, path: &Path) -> Result<PathBuf, String> {
     path::expand(path).map_err(|error| format!("{option}: {}: {error}", path.display()))
 }
 
+/// A value parser with the stricter rules of a data directory.
+pub(crate) fn data_parser() -> impl TypedValueParser<Value = PathBuf> {
+    PathBufValueParser::new().try_map(|path| path::data_directory(&path))
+}
+
+pub(crate) fn state_dir(path: &Path) -> Result<PathBuf, String> {
+    path::data_directory(path).map_err(|error| format!("state-dir: {error}"))
+}
+
 /// Whether the path starts with a variable that systemd sets for services, and that is not set in this process.
 pub(crate) fn requires_systemd(path: &Path) -> bool {
     ["CREDENTIALS", "STATE", "LOGS", "RUNTIME", "CONFIGURATION"]
@@ -22,6 +31,6 @@ pub(crate) fn requires_systemd(path: &Path) -> bool {
         .any(|kind| {
             let name = format!("{kind}_DIRECTORY");
             (path.starts_with(format!("${name}")) || path.starts_with(format!("${{{name}}}")))
-                && variable(&name).is_none()
+                && variable(&name).is_err()
         })
 }

@@ -231,9 +231,8 @@ impl<R: BufRead> Reader<R> {
                 self.term = summary.term;
                 return Ok(None);
             }
-            // A wrong encoding or a compression shows in the first line. Later, such bytes are damage.
-            None if self.lines == 1 && str::from_utf8(&line).is_err() => {
-                super::encoding::not_utf8(&line)
+            None if self.lines == 1 => {
+                "expected a key with a value; a backup must be uncompressed UTF-8 text"
             }
             None => "expected a key with a value",
         };

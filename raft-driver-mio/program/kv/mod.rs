@@ -20,7 +20,6 @@ use std::time::Duration;
 use raft_driver_mio::duration;
 
 use crate::ask::{self, Failure, NO};
-use crate::input::encoding;
 use client::Target;
 
 const STATUSES: &str = "\

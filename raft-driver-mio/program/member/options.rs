@@ -153,7 +153,7 @@ impl Options {
             ));
         };
         let listen = self.listen(id, &peers)?.socket_address();
-        let state_dir = path::expand("state-dir", required(self.state_dir.as_ref(), "state-dir")?)?;
+        let state_dir = path::state_dir(required(self.state_dir.as_ref(), "state-dir")?)?;
         let mut settings = Settings::new(self.cluster.clone(), id, listen, state_dir);
         settings.peers = peers;
         settings.learners = self

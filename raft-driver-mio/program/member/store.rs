@@ -116,7 +116,12 @@ pub(super) fn bind(name: &str, address: Option<&Listen>) -> Result<Option<TcpLis
 pub(crate) fn read_password(path: &Path) -> Result<String, String> {
     let path = path::expand("kv-password-file", path)?;
     let password = input::file::read(&path);
-    let error = |error| format!("kv-password-file: {}: {error}", path.display());
+    let error = |error| {
+        format!(
+            "kv-password-file: {}: {error}: specify a readable text file",
+            path.display()
+        )
+    };
     let password = password.map_err(error)?.trim_end().to_owned();
     if password.is_empty() {
         return Err("kv-password-file: the file is empty: write a password into it".to_owned());

@@ -67,22 +67,18 @@ fn values_mean_the_same_as_flags_variables_and_keys() {
 }
 
 #[test]
-fn a_path_in_quotes_is_refused_as_a_flag_a_variable_and_a_key() {
+fn a_quoted_or_padded_data_directory_is_refused_as_a_flag_a_variable_and_a_key() {
     let check = || raft(["check-config", "--id=1", "--listen=127.0.0.1:1", "--alone"]);
-    for name in ["state-dir", "trace", "key-file"] {
+    for dir in ["\"/none\"", " /none", "/none\r"] {
         let (mut flag, mut variable, mut key) = (check(), check(), check());
-        flag.arg(format!("--{name}=\"/none\""));
-        variable.env(
-            format!("RAFT_{}", name.replace('-', "_").to_uppercase()),
-            "\"/none\"",
-        );
+        flag.arg(format!("--state-dir={dir}"));
+        variable.env("RAFT_STATE_DIR", dir);
         key.arg("--config=/dev/stdin")
-            .stdin(pipe(&format!("{name} = '\"/none\"'")));
+            .stdin(pipe(&format!("state-dir = {dir:?}")));
         for mut command in [flag, variable, key] {
-            command.args((name != "state-dir").then_some("--state-dir=none"));
             let (code, _, error) = said(&mut command);
             assert!(
-                code != Some(0) && error.contains(name) && error.contains("a quote"),
+                code == Some(78) && error.contains("state-dir: the path has quotes or white space"),
                 "{command:?}: {error}"
             );
         }
@@ -133,6 +129,8 @@ fn keys_passwords_and_backups_survive_an_editor_and_a_pipe() {
     let value = "\u{feff} $HOME\r\n";
     succeeds(&mut client(&["kv", "set", "a", value]));
     succeeds(client(&["backup", "~/backup"]).env("HOME", hosts.dir.path()));
+    succeeds(client(&["backup", "before #42.jsonl"]).current_dir(hosts.dir.path()));
+    succeeds(&mut raft(["verify", &hosts.path("before #42.jsonl")]));
     let text = saved(&read(&backup));
     fs::write(&backup, &text).expect("a file");
     for source in [&backup, "-", "/dev/stdin"] {
@@ -152,7 +150,7 @@ fn keys_passwords_and_backups_survive_an_editor_and_a_pipe() {
 }
 
 #[test]
-fn paths_are_expanded_unless_they_exist_as_written() {
+fn a_data_directory_is_expanded_unless_it_exists_as_written() {
     for name in ["~", "$HOME", "${HOME}"] {
         let hosts = Hosts::new(1);
         let dir = hosts.dir.path();

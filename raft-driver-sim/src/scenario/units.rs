@@ -11,14 +11,6 @@ use super::ScenarioError;
 use crate::random::Chance;
 use crate::time::nanos;
 
-/// The units, and the nanoseconds of each.
-const UNITS: [(&str, u64); 5] = [
-    ("ns", 1),
-    ("us", 1_000),
-    ("ms", 1_000_000),
-    ("s", 1_000_000_000),
-    ("m", 60_000_000_000),
-];
 const MAX_DECIMALS: usize = 9;
 /// Millionths in one percent.
 const PERCENT: u32 = 10_000;
@@ -66,26 +58,15 @@ fn quotient(value: u64, unit: u64) -> String {
     text.trim_end_matches('0').trim_end_matches('.').to_owned()
 }
 
-/// The nanoseconds of `1m30s` or `2 hours`. Single numbers are left to [`times`], because humantime refuses a
-/// fraction that it cannot divide exactly.
-fn compound(text: &str) -> Option<u64> {
-    // For humantime, `5M` is five months.
-    let duration = humantime::parse_duration(&text.to_ascii_lowercase()).ok()?;
-    u64::try_from(duration.as_nanos()).ok()
-}
-
 impl FromStr for Span {
     type Err = ScenarioError;
 
     fn from_str(text: &str) -> Result<Self, ScenarioError> {
-        let digits = text.find(|c: char| !c.is_ascii_digit() && c != '.');
-        let (number, unit) = text.split_at(digits.unwrap_or(text.len()));
-        UNITS
-            .iter()
-            .find(|(name, _)| *name == unit)
-            .and_then(|(_, nanos)| times(number, *nanos))
-            .or_else(|| compound(text))
-            .map(|nanos| Span(Duration::from_nanos(nanos)))
+        // For humantime, `5M` is five months.
+        humantime::parse_duration(&text.to_ascii_lowercase())
+            .ok()
+            .filter(|duration| u64::try_from(duration.as_nanos()).is_ok())
+            .map(Span)
             .ok_or_else(|| {
                 ScenarioError(format!(
                     "`{text}` is not a duration: write a number and a unit (ns, us, ms, s, m, h), as in 50ms, 1.5s or 1m30s"
@@ -97,9 +78,9 @@ impl FromStr for Span {
 impl fmt::Display for Span {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let (name, unit) = if self.0 < Duration::from_secs(1) {
-            UNITS[2]
+            ("ms", 1_000_000)
         } else {
-            UNITS[3]
+            ("s", 1_000_000_000)
         };
         write!(f, "{}{name}", quotient(nanos(self.0), unit))
     }

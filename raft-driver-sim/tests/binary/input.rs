@@ -88,7 +88,7 @@ fn every_file_is_read_as_windows_saves_it_and_found_in_the_home_directory() {
 }
 
 #[test]
-fn an_existing_name_and_a_name_that_is_no_variable_stay_literal() {
+fn only_a_variable_that_is_set_is_expanded() {
     let files = Files::new();
     let written = |typed: &str, found: &str| {
         files.run(&format!("NAME=b raft-sim view trace '--trace={typed}'"));
@@ -98,11 +98,7 @@ fn an_existing_name_and_a_name_that_is_no_variable_stay_literal() {
     written("~/a", "home/a");
     written("home/$NAME", "home/b");
     written("a$NO_VARIABLE", "a$NO_VARIABLE");
-    for directory in ["~", "$HOME"] {
-        files.write(&format!("{directory}/scenario"), SCENARIO);
-        files.run(&format!("raft-sim run --scenario '{directory}/scenario'"));
-        written(&format!("{directory}/c"), &format!("{directory}/c"));
-    }
+    written("a$$NAME", "a$NAME");
 }
 
 #[test]

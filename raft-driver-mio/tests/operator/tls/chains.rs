@@ -103,45 +103,17 @@ fn a_chain_is_read_completely_or_refused() {
 
 #[test]
 #[cfg_attr(target_os = "macos", ignore = "it needs OpenSSL, not LibreSSL")]
-fn a_binary_file_is_refused_with_the_command_that_converts_it() {
+fn a_binary_file_is_refused_with_the_commands_that_convert_it() {
     let hosts = Hosts::new(1);
     certify(&hosts, "own", 1);
-    for words in [
-        "x509 -in own.crt -outform der -out crt.der",
-        "pkey -in own.key -outform der -out key.der",
-        "crl2pkcs7 -nocrl -certfile own.crt -outform der -out crt.p7b",
-        "pkcs12 -export -in own.crt -inkey own.key -passout pass: -out both.pfx",
-    ] {
-        openssl(&hosts, words);
-    }
-    let check_config = |[certificate, key]: [&str; 2]| {
-        let mut command = hosts.member("check-config", 1, &["--kv", &hosts.address(1)]);
-        command.args(["--kv-tls-cert-file", certificate, "--kv-tls-key-file", key]);
-        said(command.current_dir(hosts.dir.path()))
-    };
-    for (place, name) in [
-        (0, "crt.der"),
-        (1, "key.der"),
-        (0, "crt.p7b"),
-        (0, "both.pfx"),
-        (1, "both.pfx"),
-    ] {
-        let mut files = ["own.crt", "own.key"];
-        files[place] = name;
-        let (_, _, error) = check_config(files);
-        assert!(!error.contains("UTF-8"), "{error}");
-        let command = error.split('`').find_map(|it| it.strip_prefix("openssl "));
-        let command = command.expect(&error).replace("FILE", name);
-        let password = if name == "both.pfx" {
-            " -passin pass:"
-        } else {
-            ""
-        };
-        openssl(&hosts, &(command + password));
-        files[place] = "NEW.pem";
-        let (status, _, error) = check_config(files);
-        assert_eq!(status, Some(0), "{name}: {error}");
-    }
+    openssl(&hosts, "x509 -in own.crt -outform der -out own.der");
+    let mut command = hosts.member("check-config", 1, &["--kv", &hosts.address(1)]);
+    command.args(["--kv-tls-cert-file=own.der", "--kv-tls-key-file=own.key"]);
+    let (_, _, error) = said(command.current_dir(hosts.dir.path()));
+    assert!(
+        error.contains("own.der: the file is not PEM") && error.contains("openssl x509"),
+        "{error}"
+    );
 }
 
 #[test]

@@ -11,28 +11,20 @@ pub(crate) fn path() -> impl TypedValueParser<Value = PathBuf> {
     PathBufValueParser::new().map(|path| expanded(&path))
 }
 
-/// Expands `~` and `$NAME`, which a shell leaves unexpanded in `--html=~/out.html` and inside quotes. The longest prefix of the path that
-/// exists is used literally, and so is a `$NAME` that is not set.
+/// Expands `~` and `$NAME`, which a shell leaves unexpanded in `--html=~/out.html` and inside quotes. A `$NAME` that is not set stays.
 fn expanded(path: &Path) -> PathBuf {
-    let existing = path
-        .ancestors()
-        .find(|start| start.symlink_metadata().is_ok());
-    let literal = existing.unwrap_or(Path::new(""));
-    let rest = path.strip_prefix(literal).ok().and_then(Path::to_str);
-    let Some((whole, rest)) = path.to_str().zip(rest) else {
+    let Some(text) = path.to_str() else {
         return path.to_owned();
     };
-    let (start, rest) = whole.split_at(whole.rfind(rest).unwrap_or(0));
     let variable = |name: &str| std::env::var(name).ok();
-    let home = || variable("HOME").filter(|_| start.is_empty());
-    let rest = shellexpand::full_with_context_no_errors(rest, home, variable);
-    format!("{start}{rest}").into()
+    let text = shellexpand::full_with_context_no_errors(text, || variable("HOME"), variable);
+    text.as_ref().into()
 }
 
-/// Quotes a path so that a printed command can be pasted into a shell.
+/// Quotes a path so that a printed command can be pasted into a shell, and is not expanded again.
 pub(crate) fn quoted(path: &Path) -> String {
-    let mut text = path.display().to_string();
-    if text.starts_with('-') {
+    let mut text = path.display().to_string().replace('$', "$$");
+    if text.starts_with(['-', '~']) {
         text.insert_str(0, "./");
     }
     // Only a zero byte cannot be quoted, and no argument has one.
