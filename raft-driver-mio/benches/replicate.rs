@@ -1,4 +1,4 @@
-//! Measures proposal throughput and latency for three members on this machine, with 1, 50 and 1,000 calling threads, and with 1, 64 and
+//! Measures proposal throughput and latency for three members on this machine, with 1, 50 and 1,000 calling th and with 1, 64 and
 //! 4,096 futures on one thread.
 //!
 //! ```sh
@@ -92,17 +92,6 @@ fn main() {
         for futures in [1, 64, 4096] {
             measure_futures(leader, futures);
         }
-    }
-    if is_chosen("reads") {
-        let (began, time, mut reads) = (Instant::now(), row_time(), 0.0);
-        while began.elapsed() < time {
-            leader.read(|register| register.0.len()).expect("a leader");
-            reads += 1.0;
-        }
-        println!(
-            "{:>8.0} linearizable reads/s, one caller",
-            reads / time.as_secs_f64()
-        );
     }
     if is_chosen("catch-up") {
         let is_follower = |member: &&Replicated<Register>| member.id() != leader.id();

@@ -16,7 +16,6 @@ use raft_core::{LogIndex, StoredLog};
 mod actions;
 mod cluster;
 mod messages;
-#[path = "../../benches/units/split_mix.rs"]
 pub(crate) mod split_mix;
 
 pub(crate) use actions::*;

@@ -62,18 +62,3 @@ fn encryption_overhead_is_counted_for_each_request_and_response() {
         "{printed}"
     );
 }
-
-#[test]
-fn the_benchmark_counts_the_same_events_with_and_without_the_checker() {
-    let output = raft_sim(&words("bench --seconds 2 --repeat 1"));
-    let text = String::from_utf8_lossy(&output.stdout);
-    let count = |line: &str| line.split_whitespace().nth_back(2)?.parse().ok();
-    let events: Vec<u64> = text.lines().filter_map(count).collect();
-    assert_eq!(events.len(), 8, "{text}");
-    assert!(
-        events
-            .chunks(2)
-            .all(|pair| pair[0] > 0 && pair[0] == pair[1]),
-        "{text}"
-    );
-}

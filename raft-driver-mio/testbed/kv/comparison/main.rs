@@ -16,9 +16,8 @@ use rustix::process::{Resource, getrlimit, setrlimit};
 type Result<T> = std::result::Result<T, Box<dyn std::error::Error>>;
 
 /// The name of each part with a size, its keys, and whether it also measures times. A key counts 442 bytes.
-const SIZES: [(&str, usize, bool); 4] = [
+const SIZES: [(&str, usize, bool); 3] = [
     ("100k", 100_000, true),
-    ("50MB", 113_000, false),
     ("1M", 1_000_000, true),
     ("1GiB", 2_425_000, false),
 ];

@@ -1,12 +1,14 @@
 //! Proposals a second through three members in one process, without disk or network.
 
+mod cluster;
+mod memory;
 mod ours;
 mod theirs;
 
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use std::time::{Duration, Instant};
 
-use proposals::{COMMAND, Result};
+use cluster::{COMMAND, Result};
 use rustix::time::{ClockId, clock_gettime};
 use tokio::runtime::Builder;
 

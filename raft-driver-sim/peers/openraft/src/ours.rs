@@ -2,8 +2,7 @@
 
 use std::time::Instant;
 
-use proposals::{Cluster, Result};
-
+use crate::cluster::{Cluster, Result};
 use crate::{Sample, begin_turn, cpu_time, is_running};
 
 pub(crate) fn run(in_flight: u64) -> Result<Sample> {

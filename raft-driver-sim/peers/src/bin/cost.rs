@@ -1,6 +1,6 @@
 //! `cost ours|theirs UNIT COUNT`: does a unit of work, for callgrind to count. `cost [UNIT]`: nanoseconds.
 
-#[path = "../../../../raft-core/benches/units/mod.rs"]
+#[path = "../ours/mod.rs"]
 mod ours;
 #[path = "../theirs.rs"]
 mod theirs;
@@ -13,9 +13,8 @@ fn main() -> ExitCode {
     let arguments: Vec<&str> = arguments.iter().map(String::as_str).collect();
     match arguments[..] {
         [] | [_] => {
-            // Crate `raft` has no counterpart of some units.
-            let units = ours::UNITS.iter().filter(|(unit, _)| theirs::run(unit, 0));
-            let chosen: Vec<_> = units
+            let chosen: Vec<_> = ours::UNITS
+                .iter()
                 .filter(|(unit, _)| arguments.iter().all(|it| it == unit))
                 .collect();
             if chosen.is_empty() {

@@ -7,7 +7,6 @@ macro_rules! say {
     };
 }
 
-mod bench;
 mod explore;
 mod files;
 mod lab;
@@ -67,9 +66,6 @@ enum Command {
     Scenarios(scenarios::Arguments),
     /// Benchmark elections: failover time, spurious leader changes, message counts and partial partitions.
     Scorecard(scorecard::Arguments),
-    /// Measure how many events per second the simulator processes on this machine.
-    #[command(hide = true)]
-    Bench(bench::Arguments),
 }
 
 const EXIT_STATUS: &str =
@@ -89,7 +85,6 @@ fn main() -> ExitCode {
         Command::View(arguments) => view::run(&arguments),
         Command::Scenarios(arguments) => scenarios::run(&arguments),
         Command::Scorecard(arguments) => scorecard::run(&arguments),
-        Command::Bench(arguments) => bench::run(&arguments),
     }
 }
 

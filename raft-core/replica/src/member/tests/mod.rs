@@ -27,7 +27,7 @@ use raft_core::{Config, NodeId, Options};
 use super::*;
 use crate::files::tests::{Memory, Text};
 
-#[path = "../../../../benches/units/split_mix.rs"]
+#[path = "../../../../tests/common/split_mix.rs"]
 mod split_mix;
 
 const T: Duration = Duration::from_millis(500);

@@ -1,7 +1,6 @@
 //! The measurements of raft-driver-mio/docs/reference/performance.md. Build with `cargo build --release`, and run:
 //!
 //! - `raft-sqlite-bench inserts [ROUNDS]` compares the rates of all systems.
-//! - `raft-sqlite-bench query` measures writes beside a long query.
 //! - `raft-sqlite-bench service [SECONDS]` measures a mixed load, and the size of the write-ahead log.
 //! - `raft-sqlite-bench costs MB...` measures disk usage, restarts and healing at each size.
 //! - `raft-sqlite-bench memory MB` measures the peak memory at one size.
@@ -19,7 +18,6 @@ fn main() {
     let number = |text: &&str| text.parse().expect("a number");
     match &arguments[..] {
         ["inserts", rounds @ ..] => rates::compare(rounds.first().map_or(3, number)),
-        ["query"] => rates::beside_a_query(),
         ["service", seconds @ ..] => service::measure(seconds.first().map_or(30, number)),
         ["costs", sizes @ ..] => costs::measure(sizes.iter().map(number)),
         ["memory", size] => memory::measure(number(size)),
@@ -27,7 +25,7 @@ fn main() {
         ["system", name, dir] => rates::measure(name, dir.as_ref()),
         _ => {
             eprintln!(
-                "usage: raft-sqlite-bench inserts [ROUNDS] | query | service [SECONDS] | costs MB... | memory MB"
+                "usage: raft-sqlite-bench inserts [ROUNDS] | service [SECONDS] | costs MB... | memory MB"
             );
             std::process::exit(2);
         }

@@ -12,14 +12,13 @@ use tokio::task::JoinSet;
 use tokio::time::sleep;
 
 use crate::median;
-use crate::systems::{self, NAMES, System};
+use crate::systems::{NAMES, System};
 
 /// The number of clients, and the bytes in each row.
 const LOADS: [(usize, usize); 3] = [(1, 100), (64, 100), (64, 4096)];
 const DURATION: Duration = Duration::from_secs(2);
-const QUERY_DURATION: Duration = Duration::from_secs(10);
 
-async fn rate(system: &System, (clients, bytes): (usize, usize), during: impl Future) -> f64 {
+async fn rate(system: &System, (clients, bytes): (usize, usize)) -> f64 {
     static NEXT: AtomicI64 = AtomicI64::new(0);
     let (began, first) = (Instant::now(), NEXT.load(Relaxed));
     let is_over = Arc::new(AtomicBool::new(false));
@@ -33,7 +32,7 @@ async fn rate(system: &System, (clients, bytes): (usize, usize), during: impl Fu
     let clients: JoinSet<_> = (0..clients)
         .map(|_| client(system.clone(), Arc::clone(&is_over)))
         .collect();
-    during.await;
+    sleep(DURATION).await;
     is_over.store(true, Relaxed);
     clients.join_all().await;
     (NEXT.load(Relaxed) - first) as f64 / began.elapsed().as_secs_f64()
@@ -44,7 +43,7 @@ pub fn measure(name: &str, dir: &Path) {
     Runtime::new().unwrap().block_on(async {
         let system = System::start(name, dir).await;
         for load in LOADS {
-            println!("{:.0}", rate(&system, load, sleep(DURATION)).await);
+            println!("{:.0}", rate(&system, load).await);
         }
         process::exit(0)
     })
@@ -74,32 +73,4 @@ pub fn compare(rounds: usize) {
             rates[0] / rates[1]
         );
     }
-}
-
-/// The query keeps one core busy, and one state of the table open.
-pub fn beside_a_query() {
-    let dir = TempDir::new().unwrap();
-    Runtime::new().unwrap().block_on(async {
-        let db = systems::leader(dir.path());
-        let (system, load) = (System::Ours(db.clone()), LOADS[1]);
-        let query = async |statements: usize| {
-            // With cheap steps, a fast machine would exceed the limit for the steps of one call.
-            let sql = "SELECT sum(length(hex(hex(a.body)))) FROM t a, t b WHERE a.id < 1000 AND b.id < 100";
-            let began = Instant::now();
-            let all = move |db: &rusqlite::Connection| (0..statements).try_for_each(|_| db.query_row(sql, [], |_| Ok(())));
-            db.read_async(all).await.unwrap();
-            began.elapsed()
-        };
-        let before = rate(&system, load, sleep(QUERY_DURATION / 2)).await;
-        let mut statements = 0;
-        let calibrate = async { statements = (10.0 * QUERY_DURATION.div_duration_f64(query(10).await)) as usize };
-        rate(&system, load, calibrate).await;
-        let long = async { println!("the query took {:.1?}", query(statements).await) };
-        let beside = rate(&system, load, long).await;
-        let after = rate(&system, load, sleep(QUERY_DURATION / 2)).await;
-        let share = 200.0 * beside / (before + after);
-        println!("inserts per second: {before:.0} before, {beside:.0} beside it, {after:.0} after: {share:.0} %");
-        drop(dir);
-        process::exit(0)
-    })
 }

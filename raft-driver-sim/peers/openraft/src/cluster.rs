@@ -1,8 +1,4 @@
 //! Three whole members on one thread, with sessions, encoding, checksums and snapshots.
-//!
-//! This uses only interfaces that 0.1.7 has, so that `run.sh` can measure that release too.
-
-mod memory;
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -11,7 +7,7 @@ use raft_core::{Config, NodeId, Options};
 use raft_replica::member::{Inline, Input, LinkEvent, LinkOrder, Output, Settings, Start};
 use raft_replica::{At, StateMachine};
 
-use memory::Memory;
+use crate::memory::Memory;
 
 pub type Result<T> = std::result::Result<T, Box<dyn std::error::Error>>;
 

@@ -1,30 +1,26 @@
 //! The units of work to measure: groups of nodes in memory, with all messages delivered at once and in order.
-//! The comparison with crate `raft` includes this file too.
 //!
 //! The functions that step a node are never inlined into the measuring loop, because a driver would not inline them.
 
 mod replicate;
+#[path = "../../../../raft-core/tests/common/split_mix.rs"]
 mod split_mix;
 
 use std::collections::VecDeque;
 use std::hint::black_box;
-use std::time::Duration;
 
 use raft_core::{
-    Action, Actions, Config, Deadlines, Event, HardState, Heartbeat, Lease, LogPosition,
-    Membership, Message, Next, Node as Loop, NodeId, Options, Raft, Role, Round, State, Timer,
+    Action, Actions, Config, Event, HardState, Heartbeat, LogPosition, Membership, Message, NodeId,
+    Options, Raft, Role, Round, State, Timer,
 };
 
-#[allow(unused_imports, reason = "for the comparison")]
 pub(crate) use replicate::{Applied, COMPACT_AFTER, KEEP, payload};
 pub(crate) use split_mix::SplitMix64;
 
 /// The units and their descriptions. A number at the end is the number of nodes, or of entries.
-pub(crate) const UNITS: [(&str, &str); 19] = [
+pub(crate) const UNITS: [(&str, &str); 17] = [
     ("input", "build a heartbeat"),
     ("heartbeat", "input, and step it into a follower of 3"),
-    ("parts", "heartbeat, with the driver's timers and lease"),
-    ("loop", "the same, with `Node` as the driver loop"),
     ("round3", "start a round, acknowledge it and confirm it"),
     ("round5", "the same, 5 nodes"),
     ("restore3", "restore and drop a group"),
@@ -70,8 +66,6 @@ pub(crate) fn run(unit: &str, count: u64) -> bool {
                 group.step_follower(black_box(event));
             }
         }
-        "parts" => Group::led(nodes).heartbeats_by_parts(count),
-        "loop" => Group::led(nodes).heartbeats_by_loop(count),
         "round" => rounds(nodes, count),
         "restore" => repeat(Group::restored),
         "build" => repeat(Group::leaderless),
@@ -201,51 +195,6 @@ impl Group {
         for action in &self.actions {
             if let Action::Send { to, message } = action {
                 black_box((to, message));
-            }
-        }
-    }
-
-    /// Heartbeats for node 2, with `Deadlines` and `Lease`.
-    fn heartbeats_by_parts(mut self, count: u64) {
-        let (mut deadlines, mut lease) = (Deadlines::new(), Lease::new(None));
-        let mut round = self.newest_round();
-        for now in (0..count).map(Duration::from_nanos) {
-            let event = black_box(self.heartbeat(&mut round));
-            self.nodes[1].raft.step_into(event, &mut self.actions);
-            for action in &self.actions {
-                match action {
-                    Action::Timer(timer) => deadlines.carry_out(timer, now),
-                    Action::Leadership(change) => lease.carry_out(change, || now),
-                    Action::Persist(_)
-                    | Action::Send { .. }
-                    | Action::Log(_)
-                    | Action::Report(_) => {
-                        black_box(action);
-                    }
-                }
-            }
-            black_box(deadlines.expire(now));
-            // How long the loop waits.
-            black_box(deadlines.earliest().map(|due| due - now));
-        }
-    }
-
-    /// The same heartbeats, with `raft_core::Node`.
-    fn heartbeats_by_loop(self, count: u64) {
-        let state = self.state(1);
-        let mut node = Loop::restore(
-            self.nodes[1].raft.config().clone(),
-            state.membership().clone(),
-            state.hard_state(),
-            state.last_log(),
-            SplitMix64(2),
-        )
-        .expect("a state that a node wrote");
-        let mut round = self.newest_round();
-        for now in (0..count).map(Duration::from_nanos) {
-            node.step(black_box(self.heartbeat(&mut round)));
-            while let Next::CarryOut(action) = &node.next(|| now) {
-                black_box(action);
             }
         }
     }

@@ -1,4 +1,5 @@
-//! SplitMix64, a random generator with eight bytes of state. The tests use this file too.
+//! SplitMix64, a random generator with eight bytes of state. The tests of the member and the comparison with crate `raft` use this
+//! file too.
 
 use std::convert::Infallible;
 
