@@ -1,7 +1,7 @@
 //! A cluster and a backup that each release has written (`testbed/sqlite/freeze.py`). Member 3 has yet to apply the end of its log. If one
 //! of those entries had another result now, an upgrade would make the members differ.
 //!
-//! 0.1.6 has refused each write with `ANALYZE`. In 0.1.7, all members have applied one, and member 3 has more of them in its log.
+//! 0.1.6 has refused each write with `ANALYZE`. In later releases, all members have applied one, and member 3 has more of them in its log.
 
 #[path = "../../tests/released/archive.rs"]
 mod archive;
@@ -19,7 +19,10 @@ use crate::member::rows;
 /// Never regenerate an archive: a test that fails on it has found an incompatibility.
 const V0_1_6: &[u8] = include_bytes!("released/0.1.6.tar");
 const V0_1_7: &[u8] = include_bytes!("released/0.1.7.tar");
-const ALL: [&[u8]; 2] = [V0_1_6, V0_1_7];
+const V0_1_8: &[u8] = include_bytes!("released/0.1.8.tar");
+const ALL: [&[u8]; 3] = [V0_1_6, V0_1_7, V0_1_8];
+/// The database and the WAL of a killed node of the SQLite example, which 0.1.8 has last contained. All rows are in the WAL.
+const EXAMPLE: &[u8] = include_bytes!("released/example.tar");
 
 /// The procedures of the program that wrote the archives.
 #[derive(Clone, Serialize, Deserialize)]
@@ -85,6 +88,7 @@ fn assert_complete(release: &[u8], members: [Db<App>; 3]) {
 fn each_entry_keeps_its_result() {
     assert_same_results(V0_1_6, 1);
     assert_same_results(V0_1_7, 2);
+    assert_same_results(V0_1_8, 2);
 }
 
 /// Replays the log of member 3 on its database, which has this revision of the rules.
@@ -146,4 +150,23 @@ fn the_backup_starts_a_cluster() {
             NODES.map(|id| Db::with_procedures(cluster.settings(id), Some(&backup)).unwrap()),
         );
     }
+}
+
+/// Follows the changelog's steps.
+#[test]
+fn the_database_of_the_example_starts_a_cluster() {
+    let cluster = Cluster::new();
+    let file = cluster.path("app.db");
+    fs::write(&file, archive::read(EXAMPLE, "0.sqlite")).unwrap();
+    let wal = archive::read(EXAMPLE, "0.sqlite-wal");
+    fs::write(cluster.path("app.db-wal"), wal).unwrap();
+    let members = NODES.map(|id| Db::open_from(cluster.settings(id), &file).unwrap());
+    let insert = "INSERT INTO notes(body) VALUES('new')";
+    members[1].execute(insert, ()).unwrap();
+    let notes = "SELECT id, body, name FROM notes LEFT JOIN tags ON note = id ORDER BY id";
+    for db in &members {
+        let found = db.read(|it| rows(it, notes)).unwrap();
+        assert_eq!(found, "5|only in the WAL|NULL 7|old|red 8|new|NULL");
+    }
+    members.into_iter().for_each(stop);
 }

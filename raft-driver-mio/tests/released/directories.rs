@@ -7,7 +7,7 @@ use std::path::Path;
 
 use raft_driver_mio::raft_core::{NodeId, Term};
 
-use super::{ALL, Release, V0_1_0, V0_1_1, V0_1_2, V0_1_3, V0_1_4, V0_1_5, V0_1_6, V0_1_7};
+use super::{ALL, Release, V0_1_0, V0_1_2, V0_1_3, V0_1_4, V0_1_5, V0_1_6, V0_1_7, V0_1_8};
 use crate::common::hosts::{Hosts, Node, leader, raft, said};
 use crate::common::{PATIENCE, directory, wait_until};
 
@@ -131,67 +131,51 @@ fn opens_whole(release: Release, name: &str, ever: u64, voters: &[u64]) {
 
 #[test]
 fn a_log_opens_whole() {
-    opens_whole(V0_1_7, "log", 1, &[1]);
+    opens_whole(V0_1_8, "log", 1, &[1]);
 }
 
 #[test]
 #[ignore = "slow: .ci/run runs it"]
-fn the_logs_of_earlier_releases_open_whole_in_ci() {
-    opens_whole(V0_1_0, "log", 1, &[1]);
-    opens_whole(V0_1_1, "log", 1, &[1]);
-    opens_whole(V0_1_2, "log", 1, &[1]);
-    opens_whole(V0_1_3, "log", 1, &[1]);
-    opens_whole(V0_1_4, "log", 1, &[1]);
-    opens_whole(V0_1_5, "log", 1, &[1]);
-    opens_whole(V0_1_6, "log", 1, &[1]);
+fn the_logs_of_all_releases_open_whole_in_ci() {
+    for release in &ALL {
+        opens_whole(*release, "log", 1, &[1]);
+    }
 }
 
 #[test]
 fn a_snapshot_and_the_log_after_it_open_whole() {
-    opens_whole(V0_1_7, "snapshot", 2, &[1]);
+    opens_whole(V0_1_8, "snapshot", 2, &[1]);
 }
 
 #[test]
 #[ignore = "slow: .ci/run runs it"]
-fn the_snapshots_of_earlier_releases_open_whole_in_ci() {
-    opens_whole(V0_1_0, "snapshot", 2, &[1]);
-    opens_whole(V0_1_1, "snapshot", 2, &[1]);
-    opens_whole(V0_1_2, "snapshot", 2, &[1]);
-    opens_whole(V0_1_3, "snapshot", 2, &[1]);
-    opens_whole(V0_1_4, "snapshot", 2, &[1]);
-    opens_whole(V0_1_5, "snapshot", 2, &[1]);
-    opens_whole(V0_1_6, "snapshot", 2, &[1]);
+fn the_snapshots_of_all_releases_open_whole_in_ci() {
+    for release in &ALL {
+        opens_whole(*release, "snapshot", 2, &[1]);
+    }
 }
 
 /// Member 4 received a snapshot when it replaced 1. In 0.1.0, member 2 took a snapshot and 3 has only its log.
 #[test]
 #[ignore = "slow: .ci/run runs it"]
 fn a_cluster_with_changed_members_opens_whole_in_ci() {
-    opens_whole(V0_1_0, "members", 4, &[2, 3, 4]);
-    opens_whole(V0_1_1, "members", 4, &[2, 3, 4]);
-    opens_whole(V0_1_2, "members", 4, &[2, 3, 4]);
-    opens_whole(V0_1_3, "members", 4, &[2, 3, 4]);
-    opens_whole(V0_1_4, "members", 4, &[2, 3, 4]);
-    opens_whole(V0_1_5, "members", 4, &[2, 3, 4]);
-    opens_whole(V0_1_6, "members", 4, &[2, 3, 4]);
-    opens_whole(V0_1_7, "members", 4, &[2, 3, 4]);
+    for release in &ALL {
+        opens_whole(*release, "members", 4, &[2, 3, 4]);
+    }
 }
 
 /// Member 2 was wiped and has rejoined, so it is in its second incarnation.
 #[test]
 fn a_cluster_with_a_healed_member_opens_whole() {
-    opens_whole(V0_1_7, "healed", 3, &[1, 2, 3]);
+    opens_whole(V0_1_8, "healed", 3, &[1, 2, 3]);
 }
 
 #[test]
 #[ignore = "slow: .ci/run runs it"]
-fn the_healed_clusters_of_earlier_releases_open_whole_in_ci() {
-    opens_whole(V0_1_1, "healed", 3, &[1, 2, 3]);
-    opens_whole(V0_1_2, "healed", 3, &[1, 2, 3]);
-    opens_whole(V0_1_3, "healed", 3, &[1, 2, 3]);
-    opens_whole(V0_1_4, "healed", 3, &[1, 2, 3]);
-    opens_whole(V0_1_5, "healed", 3, &[1, 2, 3]);
-    opens_whole(V0_1_6, "healed", 3, &[1, 2, 3]);
+fn the_healed_clusters_of_all_releases_open_whole_in_ci() {
+    for release in &ALL[1..] {
+        opens_whole(*release, "healed", 3, &[1, 2, 3]);
+    }
 }
 
 #[test]
@@ -218,7 +202,7 @@ fn stored_directories_and_backups_pass_verification() {
             "{text}"
         );
     };
-    for release in [V0_1_2, V0_1_3, V0_1_4, V0_1_5, V0_1_6, V0_1_7] {
+    for release in [V0_1_2, V0_1_3, V0_1_4, V0_1_5, V0_1_6, V0_1_7, V0_1_8] {
         for name in ["log/1", "snapshot/1", "members/4", "healed/2", "marks/5"] {
             let hosts = Hosts::new(1);
             release.unpack(name, &hosts.state_dir(1));
@@ -234,7 +218,7 @@ fn stored_directories_and_backups_pass_verification() {
 /// Member 3 ran on after the copy was taken. There is no leader, so the counters in the files `disk` are the only evidence.
 #[test]
 fn an_old_copy_is_recognized_by_the_stored_counters() {
-    for release in [V0_1_2, V0_1_3, V0_1_4, V0_1_5, V0_1_6, V0_1_7] {
+    for release in [V0_1_2, V0_1_3, V0_1_4, V0_1_5, V0_1_6, V0_1_7, V0_1_8] {
         let hosts = Hosts::new(5);
         release.unpack("marks/1", &hosts.state_dir(1));
         release.unpack("marks/old-copy-of-3", &hosts.state_dir(3));
@@ -256,6 +240,7 @@ fn a_stored_difference_is_reported() {
         // Its report has the fingerprints of protocol level 6.
         (V0_1_6, 3),
         (V0_1_7, 3),
+        (V0_1_8, 3),
     ] {
         let hosts = Hosts::new(3);
         release.unpack(&format!("differences/{id}"), &hosts.state_dir(id));
@@ -283,7 +268,7 @@ fn verify_and_recover_say_that_a_state_differs() {
 
 #[test]
 fn the_marks_of_a_rehearsal_and_of_a_pause_are_read() {
-    for release in [V0_1_5, V0_1_6, V0_1_7] {
+    for release in [V0_1_5, V0_1_6, V0_1_7, V0_1_8] {
         let hosts = Hosts::new(1);
         release.unpack("paused-rehearsal/1", &hosts.state_dir(1));
         let node = start(&hosts, 1);
@@ -296,7 +281,7 @@ fn the_marks_of_a_rehearsal_and_of_a_pause_are_read() {
 
 #[test]
 fn the_mark_of_an_interrupted_restore_is_read() {
-    for release in [V0_1_6, V0_1_7] {
+    for release in [V0_1_6, V0_1_7, V0_1_8] {
         let hosts = Hosts::new(1);
         release.unpack("interrupted-restore/1", &hosts.state_dir(1));
         let node = start(&hosts, 1);

@@ -1,7 +1,8 @@
-//! Replays the packets that member 2 of a released cluster exchanged after a restart.
+//! Replays the packets that a follower of the previous release has exchanged. A cluster rolls from that release and back, so this one must
+//! read and write the same.
 //!
-//! Each line of `packets.txt` has a sender, a receiver and the result of `Packet::to_bytes`. Of the packets that member 2 sent, only
-//! the datagrams are included.
+//! In `packets.txt`, member 2 of the [stored databases](super::database) restarts under leader 1, and its clock stands still. A line has
+//! a sender, a receiver and the result of `Packet::to_bytes`, or it names a call on member 2. At the end, member 3 stops in order.
 
 use std::convert::Infallible;
 use std::path::Path;
@@ -10,14 +11,15 @@ use std::time::Duration;
 use raft_driver_mio::raft_core::{Config, NodeId, Options};
 use raft_driver_mio::raft_replica::Storage;
 use raft_driver_mio::raft_replica::member::{
-    Admin, Inline, Input, OpenError, Output, Packet, Settings, Start, Token,
+    Admin, ChangeError, Inline, Input, LinkEvent, LinkOrder, Notice, OpenError, Output, Packet,
+    Reply, Settings, Start, Step, Token,
 };
 use raft_files::StateDir;
 
-use super::{Release, V0_1_1, V0_1_3, V0_1_4};
+use super::V0_1_8;
+use super::database::{copy_of, database};
 
-/// The random number of member 2's process in the recordings.
-pub(super) const PROCESS: u64 = u64::from_le_bytes([0x5a; 8]);
+const NOW: Duration = Duration::from_millis(10);
 
 /// A constant makes the order of the draws irrelevant.
 struct Constant(u64);
@@ -39,22 +41,12 @@ impl rand_core::TryRng for Constant {
     }
 }
 
-/// One of three members on one thread, with the data directory `raft` in `folder`. It is paused, as in the recordings.
+/// One of three members on one thread, with the data directory `raft` in `folder`. It is paused, as in the recording.
 pub(super) fn open_inline<S: Storage>(
     id: u64,
     start: Start,
     folder: &Path,
     state: S,
-) -> Result<Inline<S>, OpenError> {
-    open_with_random(id, start, folder, state, PROCESS)
-}
-
-pub(super) fn open_with_random<S: Storage>(
-    id: u64,
-    start: Start,
-    folder: &Path,
-    state: S,
-    random: u64,
 ) -> Result<Inline<S>, OpenError> {
     // The stored packets contain this timeout.
     let options = Options {
@@ -70,89 +62,101 @@ pub(super) fn open_with_random<S: Storage>(
         settings,
         dir,
         state,
-        Box::new(Constant(random)),
+        Box::new(Constant(u64::from_le_bytes([0x5a; 8]))),
         Duration::ZERO,
     )?;
     member.handle(Input::Admin(Token(0), Admin::SetPaused(true)));
     Ok(member)
 }
 
-/// Runs a member until it waits, and returns the packets that it has sent.
-pub(super) fn run<S: Storage>(member: &mut Inline<S>) -> Vec<(NodeId, Vec<u8>)> {
-    let mut sent = Vec::new();
+/// What a member has sent and replied.
+#[derive(Default)]
+pub(super) struct Outputs {
+    sent: Vec<(NodeId, Vec<u8>)>,
+    replies: Vec<Reply>,
+}
+
+/// Runs a member until it waits.
+pub(super) fn run<S: Storage>(member: &mut Inline<S>, outputs: &mut Outputs) {
     loop {
-        match member.next(|| Duration::from_millis(10)) {
-            Output::Send { to, packet } => sent.push((to, packet.to_bytes())),
+        match member.next(|| NOW) {
+            Output::Send { to, packet } => outputs.sent.push((to, packet.to_bytes())),
+            Output::Link(LinkOrder::Connect(peer, channel)) => {
+                let event = LinkEvent::Room(channel, 1 << 20);
+                member.handle(Input::Link { peer, event });
+            }
+            Output::Notice(Notice::Reply(_, reply)) => outputs.replies.push(reply),
             Output::Stop(end) => panic!("the member stops: {end:?}"),
-            Output::Wait(_) => return sent,
+            Output::Wait(_) => return,
             _ => {}
         }
     }
 }
 
-pub(super) fn recording(release: Release) -> Vec<(NodeId, NodeId, Vec<u8>)> {
-    let text = release.text("packets.txt");
-    let packet = |line: &str| {
-        let words: Vec<&str> = line.split(' ').collect();
-        let id = |word: &str| NodeId(word.parse().expect("a node id"));
-        let byte = |at| u8::from_str_radix(&words[2][at..at + 2], 16).expect("hex digits");
-        let bytes = (0..words[2].len()).step_by(2).map(byte).collect();
-        (id(words[0]), id(words[1]), bytes)
-    };
-    text.lines().map(packet).collect()
+fn parse(line: &str) -> (NodeId, NodeId, Vec<u8>) {
+    let words: Vec<&str> = line.split(' ').collect();
+    let id = |word: &str| NodeId(word.parse().expect("a node id"));
+    let byte = |at| u8::from_str_radix(&words[2][at..at + 2], 16).expect("hex digits");
+    let bytes = (0..words[2].len()).step_by(2).map(byte).collect();
+    (id(words[0]), id(words[1]), bytes)
 }
 
-/// Whether a release reads `sent` as it read `recorded`. A packet may grow at its end, but since 0.1.2 a handshake ends with a checksum.
-fn is_read_as(release: Release, sent: &[u8], recorded: &[u8]) -> bool {
-    let is_handshake = matches!(
-        Packet::from_bytes(recorded.to_vec()),
-        Some(Packet::Hello(_))
-    );
-    if release == V0_1_1 || !is_handshake {
-        return sent.starts_with(recorded);
+/// Whether the previous release reads `sent` as it read `recorded`. A datagram may grow at its end, and a handshake before its checksum.
+fn is_read_as(sent: &[u8], recorded: &[u8]) -> bool {
+    match Packet::from_bytes(recorded.to_vec()).expect("a packet") {
+        Packet::Hello(_) => sent.split_last_chunk().is_some_and(|(content, checksum)| {
+            content.starts_with(&recorded[..recorded.len() - checksum.len()])
+                && crc32fast::hash(&content[1..]).to_le_bytes() == *checksum
+        }),
+        Packet::Datagram(_) => sent.starts_with(recorded),
+        _ => sent == recorded,
     }
-    let mut expected = recorded[..recorded.len() - 4].to_vec();
-    // From 0.1.3 on, a handshake states its level, which may rise. In the recordings, some fields of one byte follow it.
-    let stated = match release {
-        V0_1_3 => Some((3, 7)),
-        V0_1_4 => Some((5, 9)),
-        _ => None,
-    };
-    if let Some((level, later_fields)) = stated {
-        let at = expected.len() - later_fields - 1;
-        assert_eq!(expected[at], level);
-        expected[at] = sent.get(at).map_or(level, |it| level.max(*it));
-    }
-    sent.split_last_chunk().is_some_and(|(content, checksum)| {
-        content.starts_with(&expected) && crc32fast::hash(&content[1..]).to_le_bytes() == *checksum
-    })
 }
 
-/// Gives member 2 the packets that it received, and checks that it sends those that it sent.
-pub(super) fn replay<S: Storage>(member: &mut Inline<S>, release: Release) {
-    let mut sent = run(member);
-    let mut packets = recording(release);
-    // Releases before 0.1.3 responded to a heartbeat that had overtaken the leader's handshake. Now the handshake must come first.
-    let from_leader = |(from, ..): &(NodeId, NodeId, Vec<u8>)| *from == NodeId(1);
-    let is_handshake =
-        |bytes: &[u8]| matches!(Packet::from_bytes(bytes.to_vec()), Some(Packet::Hello(_)));
-    let first = packets.iter().position(from_leader).expect("a packet");
-    let handshake = packets
-        .iter()
-        .position(|it| from_leader(it) && is_handshake(&it.2));
-    packets[first..=handshake.expect("a handshake")].rotate_right(1);
-    for (from, to, bytes) in packets {
-        if to == NodeId(2) {
-            let packet = Packet::from_bytes(bytes).expect("a packet");
-            member.handle(Input::Packet { from, packet });
-            sent.extend(run(member));
-            continue;
+#[test]
+fn a_follower_exchanges_the_packets_of_the_previous_release() {
+    let (_temporary, folder) = copy_of("2");
+    let mut member = open_inline(2, Start::Restart, &folder, database(&folder)).expect("a member");
+    let promote = || Input::Admin(Token(2), Admin::Promote(NodeId(9)));
+    let (mut outputs, mut ticket, mut read) = (Outputs::default(), None, None);
+    for line in V0_1_8.text("packets.txt").lines() {
+        run(&mut member, &mut outputs);
+        match line {
+            "propose" => {
+                let command = ("wire".to_owned(), b"sent by 0.1.8".to_vec());
+                ticket = member.propose(&command, NOW).ok();
+            }
+            "read" => read = Some(member.begin_read(NOW)),
+            "compare" => member.handle(Input::Admin(Token(1), Admin::Compare)),
+            "promote" => member.handle(promote()),
+            _ => match parse(line) {
+                (from, NodeId(2), bytes) => {
+                    let packet = Packet::from_bytes(bytes).expect("a packet");
+                    member.handle(Input::Packet { from, packet });
+                }
+                (_, to, bytes) => {
+                    let mut sent = outputs.sent.iter();
+                    assert!(
+                        sent.any(|(peer, sent)| *peer == to && is_read_as(sent, &bytes)),
+                        "node {to} expects {bytes:02x?}, but the member sent {:02x?}",
+                        outputs.sent
+                    );
+                }
+            },
         }
-        let is_it =
-            |(peer, sent): &(NodeId, Vec<u8>)| *peer == to && is_read_as(release, sent, &bytes);
-        assert!(
-            sent.iter().any(is_it),
-            "node {to} expects {bytes:02x?}, but the member sent {sent:02x?}"
-        );
     }
+    assert_eq!(member.take_answer(ticket.expect("a ticket")), Some(Ok(6)));
+    let state = member.read(read.expect("a read")).expect("a read index");
+    assert_eq!(
+        state.expect("a state").rows.values["wire"],
+        b"sent by 0.1.8"
+    );
+    member.handle(promote());
+    run(&mut member, &mut outputs);
+    let [Reply::Compared(Ok(comparison)), _, Reply::Step(step)] = &outputs.replies[..] else {
+        panic!("{:?}", outputs.replies);
+    };
+    assert_eq!(comparison.members.len(), 3);
+    let refusal = ChangeError::NotAMember(NodeId(9));
+    assert_eq!(*step, Step::Refused(refusal.to_string()));
 }
