@@ -6,13 +6,14 @@ use rusqlite::{Connection, OptionalExtension, Result, StatementStatus::FullscanS
 use crate::error::sql_error;
 
 /// A table for [`check_deferred`]. Its name hides it from clients.
-pub const SETUP: &str = "CREATE TEMP TABLE raft_progress_probe(
+pub(crate) const SETUP: &str = "CREATE TEMP TABLE raft_progress_probe(
         k INTEGER PRIMARY KEY, parent REFERENCES raft_progress_probe DEFERRABLE INITIALLY DEFERRED);
     INSERT INTO raft_progress_probe(k) VALUES(1), (2), (3)";
 /// Has a row if the schema may have a deferred key.
-pub const MAY_DEFER: &str = "SELECT 1 FROM sqlite_schema WHERE sql LIKE '%deferred%'";
+pub(crate) const MAY_DEFER: &str = "SELECT 1 FROM sqlite_schema WHERE sql LIKE '%deferred%'";
 /// Has a row if a key refers to the given table.
-pub const IS_PARENT: &str = "SELECT 1 FROM sqlite_schema t, pragma_foreign_key_list(t.name) k
+pub(crate) const IS_PARENT: &str =
+    "SELECT 1 FROM sqlite_schema t, pragma_foreign_key_list(t.name) k
     WHERE t.type = 'table' AND k.[table] = ?1 COLLATE NOCASE";
 const ORPHANS: &str = "SELECT 'FOREIGN KEY constraint failed: rows of ' || t.name || ' refer to '
     || k.parent || ': rebuild that table in the same request, or delete those rows first'
@@ -22,7 +23,7 @@ const DEFERRED: &str = "FOREIGN KEY constraint failed: satisfy a deferred key in
 /// SQLite counts the violations of deferred keys, but only unsafe code can read the counter. When a
 /// key changes, SQLite scans for children of the old value, and unless the counter is zero, also
 /// for those of the new one. So this counts the scans, which takes constant time.
-pub fn check_deferred(db: &Connection) -> Result<()> {
+pub(crate) fn check_deferred(db: &Connection) -> Result<()> {
     let mut probe = db.prepare_cached("UPDATE raft_progress_probe SET k = 1 WHERE k = 1")?;
     probe.execute([])?;
     // One scan of three rows takes two steps.
@@ -31,7 +32,7 @@ pub fn check_deferred(db: &Connection) -> Result<()> {
 }
 
 /// Reads every row that has a foreign key, which is needed after a statement has run without them.
-pub fn check_all(db: &Connection) -> Result<()> {
+pub(crate) fn check_all(db: &Connection) -> Result<()> {
     match db
         .query_row(ORPHANS, [], |row| row.get::<_, String>(0))
         .optional()?

@@ -3,10 +3,12 @@
 
 use std::{collections::BTreeMap, sync::Arc, sync::Mutex};
 
+use rand_core::Rng;
 use rusqlite::functions::{Context, FunctionFlags};
 use rusqlite::types::{ToSqlOutput::Borrowed, Value, Value::Blob, ValueRef};
 use rusqlite::{Connection, Error, Result, params_from_iter};
 
+use super::state::{MAX_VALUE, Run, State};
 use crate::store::select;
 
 /// The date functions count as deterministic, but some arguments read the clock or the time zone.
@@ -16,23 +18,11 @@ const TIME_ZONE: &str = "a write cannot use the host's time zone: use an offset,
 /// How many results of date functions are kept, and the size of the largest call among them.
 const MAX_CALLS: usize = 256;
 const MAX_CALL: usize = 1024;
-
-/// What the current command uses in place of the host's clock and random numbers. With `None`, their functions are refused.
-pub trait Environment: Send + 'static {
-    /// Which of the functions that are not deterministic to replace, as a condition on `pragma_function_list`.
-    const REPLACED: &str;
-    /// The largest result of `randomblob()`.
-    const MAX_BLOB: usize;
-    /// The milliseconds since 1970.
-    fn now(&self) -> Option<u64>;
-    /// The generator.
-    fn random(&mut self) -> Option<impl FnMut() -> u64>;
-    /// Learns why a call was refused.
-    fn refused(&mut self, _reason: String) {}
-}
+/// Which of the functions that are not deterministic to replace, as a condition on `pragma_function_list`.
+const REPLACED: &str = "builtin AND name NOT IN ('last_insert_rowid', 'changes') OR name IN ('fts3_tokenizer', 'fts5_locale')";
 
 /// Replaces the functions on one connection.
-pub fn replace<E: Environment>(db: &Connection, environment: &Arc<Mutex<E>>) -> Result<()> {
+pub(super) fn replace(db: &Connection, state: &Arc<Mutex<State>>) -> Result<()> {
     let dates = Arc::new(Mutex::new(Dates {
         originals: Connection::open_in_memory()?,
         millis: None,
@@ -41,17 +31,16 @@ pub fn replace<E: Environment>(db: &Connection, environment: &Arc<Mutex<E>>) -> 
         key: Vec::new(),
     }));
     let impure = format!(
-        "SELECT name, narg FROM pragma_function_list WHERE type = 's' AND NOT flags & {} AND ({}) OR name IN ({DATES})",
+        "SELECT name, narg FROM pragma_function_list WHERE type = 's' AND NOT flags & {} AND ({REPLACED}) OR name IN ({DATES})",
         FunctionFlags::SQLITE_DETERMINISTIC.bits(),
-        E::REPLACED,
     );
     for (name, arity) in select::<(String, i32)>(db, &impure, |row| row.try_into())? {
-        let (key, environment, dates) = (name.clone(), environment.clone(), dates.clone());
+        let (key, state, dates) = (name.clone(), state.clone(), dates.clone());
         let function = move |call: &Context| {
-            let environment = &mut *environment.lock().unwrap();
-            let result = evaluate(environment, &mut dates.lock().unwrap(), &name, call);
+            let run = &mut state.lock().unwrap().run;
+            let result = evaluate(run, &mut dates.lock().unwrap(), &name, call);
             if let Err(Error::UserFunctionError(reason)) = &result {
-                environment.refused(reason.to_string());
+                run.refusal.get_or_insert(reason.to_string());
             }
             result
         };
@@ -61,19 +50,17 @@ pub fn replace<E: Environment>(db: &Connection, environment: &Arc<Mutex<E>>) -> 
     Ok(())
 }
 
-fn evaluate<E: Environment>(
-    environment: &mut E,
-    dates: &mut Dates,
-    name: &str,
-    call: &Context,
-) -> Result<Value> {
-    let now = environment.now();
+/// Uses the command's clock and random numbers in place of the host's. Without them, their functions are refused.
+fn evaluate(run: &mut Run, dates: &mut Dates, name: &str, call: &Context) -> Result<Value> {
+    let now = run.inputs.map(|it| it.0);
     let mut date = |name, now| dates.call(name, call, now);
-    match (name, environment.random(), now) {
+    match (name, run.generator(), now) {
         // As in SQLite, `abs(random())` cannot overflow.
-        ("random", Some(mut random), _) => Ok((random() as i64).max(-i64::MAX).into()),
-        ("randomblob", Some(mut random), _) => match call.get::<f64>(0)?.max(1.0) as usize {
-            size if size <= E::MAX_BLOB => Ok(Blob((0..size).map(|_| random() as u8).collect())),
+        ("random", Some(random), _) => Ok((random.next_u64() as i64).max(-i64::MAX).into()),
+        ("randomblob", Some(random), _) => match call.get::<f64>(0)?.max(1.0) as usize {
+            size if size <= MAX_VALUE => {
+                Ok(Blob((0..size).map(|_| random.next_u64() as u8).collect()))
+            }
             _ => refuse("string or blob too big"),
         },
         ("current_timestamp", _, Some(now)) => date("datetime", now),

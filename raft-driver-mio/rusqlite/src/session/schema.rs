@@ -114,7 +114,7 @@ pub(crate) fn stored_tables(db: &Connection) -> Result<Vec<Table>> {
 
 /// Hashes whatever can affect a later result, which includes rowids, statistics and the order of the schema. Members of different releases
 /// compare this hash, so it must not change: XXH64 over each value's type, its length and its bytes, with numbers in little-endian order.
-pub(super) fn fingerprint(db: &Connection) -> Result<u64> {
+pub(crate) fn fingerprint(db: &Connection) -> Result<u64> {
     let mut hasher = XxHash64::with_seed(0);
     // With `sums`, this also returns a hash that does not depend on the order of the rows.
     let scan = |hasher: &mut XxHash64, sql: &str, sums: bool| {

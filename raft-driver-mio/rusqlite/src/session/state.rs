@@ -3,10 +3,10 @@
 use std::sync::{Arc, Mutex};
 
 use chacha20::ChaCha20Rng;
-use rand_core::{Rng, SeedableRng};
+use rand_core::SeedableRng;
 use rusqlite::{Connection, Result, hooks::AuthContext};
 
-use super::{functions::Environment, host, query::Cancellation, rules, schema::Schema};
+use super::{host, query::Cancellation, rules, schema::Schema};
 use crate::command::Inputs;
 
 /// How many steps of a statement pass between two calls of the progress handler.
@@ -79,30 +79,13 @@ impl Run {
     }
 
     /// The key is the seed followed by zeros.
-    fn generator(&mut self) -> Option<&mut ChaCha20Rng> {
+    pub(super) fn generator(&mut self) -> Option<&mut ChaCha20Rng> {
         let Inputs(_, seed) = self.inputs?;
         let key = || std::array::from_fn(|index| seed.get(index).copied().unwrap_or(0));
         Some(
             self.generator
                 .get_or_insert_with(|| Box::new(ChaCha20Rng::from_seed(key()))),
         )
-    }
-}
-
-impl Environment for State {
-    const REPLACED: &str = "builtin AND name NOT IN ('last_insert_rowid', 'changes') OR name IN ('fts3_tokenizer', 'fts5_locale')";
-    const MAX_BLOB: usize = MAX_VALUE;
-
-    fn now(&self) -> Option<u64> {
-        self.run.inputs.map(|it| it.0)
-    }
-
-    fn random(&mut self) -> Option<impl FnMut() -> u64> {
-        self.run.generator().map(|it| || it.next_u64())
-    }
-
-    fn refused(&mut self, reason: String) {
-        self.run.refusal.get_or_insert(reason);
     }
 }
 
@@ -122,7 +105,8 @@ pub(super) fn watch(db: &Connection, shared: &Arc<Mutex<State>>) -> Result<()> {
     let state = Arc::clone(shared);
     db.update_hook(Some(move |_, _: &str, _: &str, rowid| {
         if rowid == i64::MAX {
-            state.lock().unwrap().refused(LAST_ROWID.into());
+            let run = &mut state.lock().unwrap().run;
+            run.refusal.get_or_insert(LAST_ROWID.into());
         }
     }))?;
     let state = Arc::clone(shared);

@@ -71,7 +71,7 @@ pub(super) fn check(sql: &str, limit: usize) -> Result<(), Error> {
 }
 
 /// Whether a statement is empty, or begins with `DELETE` or `DROP`.
-pub fn only_deletes(sql: &str) -> bool {
+pub(crate) fn only_deletes(sql: &str) -> bool {
     skip_comments(sql).is_empty() || begins_with(sql, "delete") || begins_with(sql, "drop")
 }
 

@@ -9,12 +9,12 @@ use rusqlite::{Error, ffi};
 const NO_CAUSE: errno::Errno = errno::Errno(2);
 
 /// Forgets the errors of this thread's earlier system calls.
-pub fn reset_cause() {
+pub(crate) fn reset_cause() {
     errno::set_errno(NO_CAUSE);
 }
 
 /// Whether no system call has failed since [`reset_cause`].
-pub fn has_no_cause() -> bool {
+pub(crate) fn has_no_cause() -> bool {
     errno::errno() == NO_CAUSE
 }
 
@@ -29,7 +29,7 @@ pub(crate) fn host_cause() -> Option<io::Error> {
 }
 
 /// Converts an error of this host.
-pub fn failure(error: Error) -> io::Error {
+pub(crate) fn failure(error: Error) -> io::Error {
     let kind = match error.sqlite_extended_error_code() {
         Some(ffi::SQLITE_FULL | ffi::SQLITE_IOERR_SHMSIZE) => StorageFull,
         Some(ffi::SQLITE_IOERR_WRITE | ffi::SQLITE_CANTOPEN) => {
