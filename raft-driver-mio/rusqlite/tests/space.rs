@@ -1,4 +1,4 @@
-//! The write-ahead log and free pages return their space. Each test has a disk of 200 MiB.
+//! The write-ahead log and free pages return their space. A test that enters a container has a disk of 200 MiB.
 #![cfg(target_os = "linux")]
 
 use std::sync::atomic::{AtomicBool, Ordering::SeqCst};
@@ -8,7 +8,7 @@ use futures_lite::future::block_on;
 use raft_driver_mio::{Condition, Database, Refusal};
 use raft_rusqlite::{Db, Error, Sqlite};
 
-use crate::cluster::{has, settings, until};
+use crate::cluster::{Cluster, has, settings, until};
 use crate::member::{App, Member, at, rows, series, statements};
 use crate::processes::{enter_container, fill, fixed_address};
 
@@ -240,6 +240,27 @@ fn a_backup_that_does_not_fit_leaves_no_file_in_ci() {
         let length = filler.metadata().unwrap().len();
         filler.set_len(length - MIB / 16).unwrap();
     }
+}
+
+/// The caller of a long query waits for a checkpoint. Its own connection must be released by then, or the checkpoint stays incomplete.
+#[test]
+fn the_first_write_after_a_long_query_starts_the_wal_over() {
+    /// From this duration on, a query counts as long.
+    const LONG: Duration = Duration::from_secs(2);
+    let cluster = Cluster::new();
+    let db = Db::open(cluster.alone("member")).unwrap();
+    db.migrate(&[SCHEMA]).unwrap();
+    db.execute(&insert(), ()).unwrap();
+    // SQLite changes the salt in the header whenever it starts over.
+    let salt = || fs::read(cluster.path("member/db/0.sqlite-wal")).unwrap()[16..24].to_vec();
+    let pinned = db.peek(|_| {
+        // The caller waits only if the WAL has reached half of its limit of 64 MiB.
+        (0..34).for_each(|_| _ = db.execute(UPDATE, ()).unwrap());
+        thread::sleep(LONG);
+        Ok(salt())
+    });
+    db.execute(UPDATE, ()).unwrap();
+    assert_ne!(salt(), pinned.unwrap());
 }
 
 #[test]

@@ -144,3 +144,24 @@ fn an_unknown_command_or_field_stops_a_member_unless_the_field_is_empty() {
         Err(ApplyError::Unreadable { .. })
     ));
 }
+
+/// A later version may give a known command another meaning, so a member that applied it would diverge.
+#[test]
+fn a_known_command_of_a_later_version_stops_a_member() {
+    let apply = |version| {
+        let stamp = Stamp {
+            version,
+            ..Stamp::default()
+        };
+        let position = LogPosition {
+            term: Term(1),
+            index: LogIndex(1),
+        };
+        let mut replica = Replica::open(Store::default()).unwrap();
+        let entry = stamp.entry(&request_with("S", &[]));
+        replica.apply(position, &entry).map(drop)
+    };
+    assert_eq!(apply(Store::VERSION), Ok(()));
+    let version = Store::VERSION + 1;
+    assert_eq!(apply(version), Err(ApplyError::TooOld { version }));
+}

@@ -164,6 +164,27 @@ fn the_backlog_of_a_full_database_is_limited_even_if_a_deletion_needs_that_follo
     test.expect_rows(follower, MANY);
 }
 
+/// An overloaded leader stays ready because it makes progress. Retrying a batch that cannot commit is no progress.
+#[test]
+fn a_leader_whose_database_stays_full_is_neither_ready_nor_overloaded() {
+    let mut test = Test::with_rows(1);
+    let leader = test.hosts.leader().unwrap();
+    // With every database full, a transfer of the leadership cannot end the retries.
+    for node in VOTERS {
+        test.place(node).0.borrow_mut().commit_error = Some(ErrorKind::StorageFull);
+    }
+    test.hosts.propose(leader, &1).unwrap();
+    test.hosts.run_for(3 * SETTLE).unwrap();
+    // The retries are periodic, so one sample could fall between two of them.
+    for _ in 0..SETTLE.div_duration_f64(T) as u32 {
+        for (node, status) in VOTERS.map(|node| (node, test.status(node))) {
+            let shown = (status.is_ready(node), status.overloaded_leader);
+            assert_eq!(shown, (false, None), "{node:?}");
+        }
+        test.hosts.run_for(T).unwrap();
+    }
+}
+
 /// A cluster with this many initial rows, whose log can be larger than an export.
 fn with_long_log(rows: usize, wire: bool) -> Test {
     let (mut setup, places) = (setup(), initial_places());

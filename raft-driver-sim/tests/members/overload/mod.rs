@@ -322,32 +322,39 @@ fn retries_sustain_an_overload_unless_the_newest_commands_go_first_in_ci() {
     }
 }
 
+/// Offers `load` times the capacity.
+fn assert_capacity_is_used(load: u32, retries: u32, place: Place, timeouts: &'static [Duration]) {
+    let policy = Policy {
+        retries,
+        ..NEWEST_FIRST
+    };
+    let mut service = Service::new(place, timeouts, policy);
+    service.offer(load * CAPACITY, 10);
+    let served = service.offer(load * CAPACITY, 25);
+    let row = format!("{load} times the capacity, {place:?}, {timeouts:?}: {served} per second");
+    println!("{row}");
+    let percent = if timeouts == EQUAL { 75 } else { 50 };
+    assert!(served >= CAPACITY * percent / 100, "{row}");
+    assert!(
+        !service.clients.failures.contains(&LONGEST_TIMEOUT),
+        "{row}"
+    );
+}
+
 #[test]
 #[ignore = "slow: .ci/run runs it"]
 fn most_of_the_capacity_serves_clients_that_still_wait_and_all_patient_ones_in_ci() {
     for (load, retries) in [(2, 2), (10, 0)] {
         for (place, timeouts) in PLACES.into_iter().flat_map(|it| [(it, EQUAL), (it, MIXED)]) {
-            let mut service = Service::new(
-                place,
-                timeouts,
-                Policy {
-                    retries,
-                    ..NEWEST_FIRST
-                },
-            );
-            service.offer(load * CAPACITY, 10);
-            let served = service.offer(load * CAPACITY, 25);
-            let row =
-                format!("{load} times the capacity, {place:?}, {timeouts:?}: {served} per second");
-            println!("{row}");
-            let percent = if timeouts == EQUAL { 75 } else { 50 };
-            assert!(served >= CAPACITY * percent / 100, "{row}");
-            assert!(
-                !service.clients.failures.contains(&LONGEST_TIMEOUT),
-                "{row}"
-            );
+            assert_capacity_is_used(load, retries, place, timeouts);
         }
     }
+}
+
+/// A member that took this queue for a slow network would keep its window open, and most results would come too late.
+#[test]
+fn the_queue_of_other_members_commands_does_not_count_as_a_round_trip() {
+    assert_capacity_is_used(2, 2, Place::AllMembers, EQUAL);
 }
 
 /// Here a request takes a third of the timeout however small it is, and the load needs hundreds of commands in flight.
