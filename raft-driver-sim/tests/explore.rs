@@ -77,8 +77,7 @@ fn two_rounds(bounds: Bounds) -> Bounds {
 }
 
 #[test]
-#[ignore = "slow: .ci/run runs it"]
-fn plain_raft_has_no_violation_in_ci() {
+fn plain_raft_has_no_violation() {
     for nodes in 1..=5 {
         compare(Bounds::plain(nodes, 1));
     }
@@ -126,8 +125,7 @@ fn slow_log(bounds: Bounds) -> Bounds {
 }
 
 #[test]
-#[ignore = "slow: .ci/run runs it"]
-fn a_replicated_log_has_no_violation_in_ci() {
+fn a_replicated_log_has_no_violation() {
     compare(log(Bounds::plain(1, 2), 2));
     compare(log(Bounds::plain(2, 2), 1));
     compare(log(Bounds::plain(3, 1), 0));
@@ -162,8 +160,7 @@ fn compare_facts(bounds: Bounds) {
 }
 
 #[test]
-#[ignore = "slow: .ci/run runs it"]
-fn raised_terms_and_learned_commits_cause_no_violation_in_ci() {
+fn raised_terms_and_learned_commits_cause_no_violation() {
     compare_facts(Bounds::standard(2, 2));
     compare_facts(log(Bounds::plain(2, 2), 1));
     compare_facts(log(Bounds::plain(2, 3), 0));

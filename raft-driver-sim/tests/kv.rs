@@ -8,8 +8,7 @@ use raft_replica::{At, StateMachine};
 use serde::{Deserialize, Serialize};
 
 #[test]
-#[ignore = "slow: .ci/run runs it"]
-fn replies_are_linearizable_and_keys_expire_in_time_in_ci() {
+fn replies_are_linearizable_and_keys_expire_in_time() {
     for seed in 2..=7 {
         let (totals, result) = StoreSwarm::new(seed).run(None);
         assert_eq!(result, Ok(()));
@@ -40,8 +39,7 @@ impl StateMachine for FirstStore {
 }
 
 #[test]
-#[ignore = "slow: .ci/run runs it"]
-fn the_store_can_be_upgraded_from_version_1_and_go_back_in_ci() {
+fn the_store_can_be_upgraded_from_version_1_and_go_back() {
     let command = |random: &mut Random| {
         let (key, value) = (random.below(4), random.below(100));
         let line = match random.below(5) {

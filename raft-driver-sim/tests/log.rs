@@ -46,8 +46,7 @@ fn every_node_applies_every_command() {
 }
 
 #[test]
-#[ignore = "slow: .ci/run runs it"]
-fn logs_survive_crashes_loss_and_slow_disks_in_ci() {
+fn logs_survive_crashes_loss_and_slow_disks() {
     for seed in 0..20 {
         let conditions = Conditions::default()
             .with_loss(Chance::percent(5))

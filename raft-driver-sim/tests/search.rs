@@ -71,8 +71,7 @@ fn the_documentation_lists_every_scenario() {
 }
 
 #[test]
-#[ignore = "slow: .ci/run runs it"]
-fn a_sound_state_machine_passes_every_scenario_in_ci() {
+fn a_sound_state_machine_passes_every_scenario() {
     for search in Search::all() {
         let command = |random: &mut raft_driver_sim::Random| random.below(100);
         search

@@ -8,8 +8,7 @@ use raft_driver_sim::swarm::Swarm;
 const SEEDS: std::ops::RangeInclusive<u64> = 1..=200;
 
 #[test]
-#[ignore = "slow: .ci/run runs it"]
-fn clusters_keep_the_invariants_and_recover_from_all_faults_in_ci() {
+fn clusters_keep_the_invariants_and_recover_from_all_faults() {
     let mut leaderships = 0;
     for seed in SEEDS {
         match Swarm::new(seed).run() {

@@ -202,8 +202,7 @@ fn logs_agree_in_any_order_of_events() {
 }
 
 #[test]
-#[ignore = "slow: .ci/run runs it"]
-fn logs_agree_while_members_change_in_ci() {
+fn logs_agree_while_members_change() {
     for seed in 0..400 {
         run(seed, true);
     }

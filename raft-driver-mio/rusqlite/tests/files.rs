@@ -254,8 +254,7 @@ fn a_start_and_an_import_delete_only_their_own_files() {
 }
 
 #[test]
-#[ignore = "slow: .ci/run runs it"]
-fn an_export_keeps_its_state_while_writes_and_checkpoints_continue_in_ci() {
+fn an_export_keeps_its_state_while_writes_and_checkpoints_continue() {
     let (mut member, mut receiver) = (
         Member::new("CREATE TABLE t(id INTEGER PRIMARY KEY, v)"),
         Member::new(""),

@@ -84,8 +84,7 @@ fn an_errno_that_the_application_leaves_changes_no_result() {
 }
 
 #[test]
-#[ignore = "slow: .ci/run runs it"]
-fn a_failure_that_a_procedure_hides_is_never_its_result_in_ci() {
+fn a_failure_that_a_procedure_hides_is_never_its_result() {
     let Some(root) = enter_container() else {
         return;
     };

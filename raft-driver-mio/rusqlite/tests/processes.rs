@@ -274,8 +274,7 @@ fn every_acknowledged_row_exists_once_on_every_node_in_ci() {
 }
 
 #[test]
-#[ignore = "slow: .ci/run runs it"]
-fn a_full_disk_fails_the_batch_even_if_a_procedure_ignores_it_in_ci() {
+fn a_full_disk_fails_the_batch_even_if_a_procedure_ignores_it() {
     let Some(root) = enter_container() else {
         return;
     };

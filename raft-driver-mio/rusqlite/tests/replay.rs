@@ -43,8 +43,7 @@ fn process() {
 }
 
 #[test]
-#[ignore = "slow: .ci/run runs it"]
-fn nothing_is_lost_after_a_panic_an_abort_or_an_endless_loop_in_ci() {
+fn nothing_is_lost_after_a_panic_an_abort_or_an_endless_loop() {
     for bug in ["panic", "abort", "loop"] {
         assert_nothing_is_lost::<OnDisk<Sqlite<App>>>(bug);
     }

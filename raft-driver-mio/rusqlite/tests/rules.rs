@@ -88,8 +88,7 @@ fn careless(sql: &str) -> Command<App> {
 }
 
 #[test]
-#[ignore = "slow: .ci/run runs it"]
-fn no_write_reaches_the_connection_or_the_host_in_ci() {
+fn no_write_reaches_the_connection_or_the_host() {
     let cases = [REFUSED_EVERYWHERE, REFUSED_IN_WRITES].concat();
     assert_all_refused(&cases, |sql| statements(&["DELETE FROM child", sql]));
     assert_all_refused(&cases, |sql| {

@@ -308,8 +308,7 @@ fn deleting_in_parts_keeps_the_list_of_free_pages_short_in_ci() {
 
 /// The upkeep cuts the WAL to its committed part, and a batch that it has to wait for adds to that part.
 #[test]
-#[ignore = "slow: .ci/run runs it"]
-fn making_space_for_a_checkpoint_keeps_the_open_batch_in_ci() {
+fn making_space_for_a_checkpoint_keeps_the_open_batch() {
     let Some(root) = enter_container() else {
         return;
     };

@@ -178,8 +178,7 @@ fn count(visits: &Visits) -> u64 {
 }
 
 #[test]
-#[ignore = "slow: .ci/run runs it"]
-fn concurrent_clients_see_a_linearizable_history_in_ci() {
+fn concurrent_clients_see_a_linearizable_history() {
     let (_cluster, members) = three();
     check_under_faults(&members, |writer, reader| {
         let (writer, reader) = (&members[writer], &members[reader]);

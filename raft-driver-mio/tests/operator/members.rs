@@ -156,8 +156,7 @@ fn a_wrong_id_changes_nothing_in_ci() {
 
 /// Otherwise the cluster would be left with one dead node, and one that has no majority on its own.
 #[test]
-#[ignore = "slow: .ci/run runs it"]
-fn a_member_stays_while_the_others_have_no_majority_in_ci() {
+fn a_member_stays_while_the_others_have_no_majority() {
     let hosts = Hosts::new(3);
     let mut nodes = hosts.start_all();
     let first = leader(&nodes);
@@ -231,8 +230,7 @@ fn a_survivor_continues_alone_and_others_join_it_in_ci() {
 }
 
 #[test]
-#[ignore = "slow: .ci/run runs it"]
-fn a_rehearsal_at_the_address_of_a_member_says_what_it_is_and_stops_nobody_in_ci() {
+fn a_rehearsal_at_the_address_of_a_member_says_what_it_is_and_stops_nobody() {
     let hosts = Hosts::new(3);
     let mut nodes = hosts.start_all();
     leader(&nodes);

@@ -167,8 +167,7 @@ fn the_time_stops_without_a_leader() {
 
 /// The other two nodes forget a minute, and then commit a command. Continuing from the third one's time would end its timer early.
 #[test]
-#[ignore = "slow: .ci/run runs it"]
-fn a_time_from_before_the_last_command_is_ignored_although_it_is_later_in_ci() {
+fn a_time_from_before_the_last_command_is_ignored_although_it_is_later() {
     let mut clocked = Clocked::new(&Setup::default(), None);
     clocked.run(MINUTE);
     let leader = clocked.leader();
@@ -197,8 +196,7 @@ fn until(cluster: &mut Cluster<'_, Timer>, holds: impl Fn(&Cluster<'_, Timer>) -
 /// A leader that has forgotten a minute stores a request alone. The next one remembers it, and crashes before its first commit. If
 /// the first one returned and continued from that time, a lock in its request would expire at once.
 #[test]
-#[ignore = "slow: .ci/run runs it"]
-fn a_leader_without_a_commit_does_not_spread_its_time_in_ci() {
+fn a_leader_without_a_commit_does_not_spread_its_time() {
     let leads = |it: &Cluster<'_, Timer>, node| it.view(node).unwrap().tenure.is_some();
     let mut clocked = Clocked::new(&Setup::default(), None);
     clocked.run(MINUTE);

@@ -167,8 +167,7 @@ fn a_node_that_joins_keeps_the_files_of_another_cluster_and_overwrites_those_of_
 }
 
 #[test]
-#[ignore = "slow: .ci/run runs it"]
-fn a_node_that_heals_overwrites_its_former_files_even_if_it_crashes_before_the_load_in_ci() {
+fn a_node_that_heals_overwrites_its_former_files_even_if_it_crashes_before_the_load() {
     let foreign = foreign();
     for crashes in [false, true] {
         let (mut hosts, files) = cluster(1);

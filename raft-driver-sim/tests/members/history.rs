@@ -37,8 +37,7 @@ fn compact(cluster: &mut Nodes, node: NodeId) -> u64 {
 }
 
 #[test]
-#[ignore = "slow: .ci/run runs it"]
-fn a_replay_has_the_states_and_sessions_of_the_members_across_retries_and_leader_changes_in_ci() {
+fn a_replay_has_the_states_and_sessions_of_the_members_across_retries_and_leader_changes() {
     let mut cluster = Ledger::cluster(&Setup::default(), 1).unwrap();
     let states = Rc::new(RefCell::new(BTreeMap::new()));
     let seen = Rc::clone(&states);

@@ -410,8 +410,7 @@ fn with_outdated_follower() -> Result<(Cluster<'static, Ledger>, NodeId, NodeId)
 }
 
 #[test]
-#[ignore = "slow: .ci/run runs it"]
-fn a_follower_deletes_its_outdated_state_only_for_a_snapshot_that_it_can_keep_in_ci() -> Result {
+fn a_follower_deletes_its_outdated_state_only_for_a_snapshot_that_it_can_keep() -> Result {
     let (mut cluster, leader, small) = with_outdated_follower()?;
     let outdated = cluster.disk(small).files("snapshots/");
     cluster.call(leader, &Write::put(0, LEFT), WITHIN)??;
@@ -428,9 +427,8 @@ fn a_follower_deletes_its_outdated_state_only_for_a_snapshot_that_it_can_keep_in
 }
 
 #[test]
-#[ignore = "slow: .ci/run runs it"]
-fn a_follower_that_has_deleted_its_state_restarts_votes_and_gets_one_from_the_next_leader_in_ci()
--> Result {
+fn a_follower_that_has_deleted_its_state_restarts_votes_and_gets_one_from_the_next_leader() -> Result
+{
     for (crash, wait) in [
         (Crash::Kill, 0),
         (Crash::PowerCut, 0),
@@ -472,8 +470,7 @@ fn a_follower_that_has_deleted_its_state_restarts_votes_and_gets_one_from_the_ne
 }
 
 #[test]
-#[ignore = "slow: .ci/run runs it"]
-fn no_crash_keeps_an_outdated_follower_from_catching_up_in_ci() -> Result {
+fn no_crash_keeps_an_outdated_follower_from_catching_up() -> Result {
     for seed in 0..9 {
         let (mut cluster, leader, small) = with_outdated_follower()?;
         cluster.call(leader, &Write::put(0, 0), WITHIN)??;
@@ -527,8 +524,7 @@ fn a_restarted_leader_does_not_overfill_the_followers_that_it_needs_in_ci() -> R
 }
 
 #[test]
-#[ignore = "slow: .ci/run runs it"]
-fn a_removal_does_not_leave_the_commits_to_a_follower_that_turns_out_to_be_full_in_ci() -> Result {
+fn a_removal_does_not_leave_the_commits_to_a_follower_that_turns_out_to_be_full() -> Result {
     let (mut cluster, leader, small) = after_absence(100 << 10, 200)?;
     let other = NodeId((leader.0 + 2) % 3);
     cluster.set_stalled(small, Lane::Transfer, true);
@@ -755,8 +751,7 @@ fn a_removal_waits_while_a_full_follower_would_be_needed() -> Result {
 }
 
 #[test]
-#[ignore = "slow: .ci/run runs it"]
-fn a_former_leader_with_a_long_uncommitted_tail_deletes_its_state_and_catches_up_in_ci() -> Result {
+fn a_former_leader_with_a_long_uncommitted_tail_deletes_its_state_and_catches_up() -> Result {
     for restarts in [false, true] {
         let (mut cluster, small) = with_small_disks(0)?;
         cluster.call(small, &Write::put(0, LEFT), WITHIN)??;

@@ -251,8 +251,7 @@ fn a_stop_before_the_replay_has_ended_hides_no_loss() {
 }
 
 #[test]
-#[ignore = "slow: .ci/run runs it"]
-fn a_loss_is_reported_at_every_start_until_a_rollback_in_ci() {
+fn a_loss_is_reported_at_every_start_until_a_rollback() {
     for release in [Release::RenamedField, Release::EditedApply] {
         let mut site = Site::after(release, 1);
         assert!(site.append(1, 0));
@@ -266,8 +265,7 @@ fn a_loss_is_reported_at_every_start_until_a_rollback_in_ci() {
 }
 
 #[test]
-#[ignore = "slow: .ci/run runs it"]
-fn the_files_are_kept_once_across_leaders_and_restarts_until_they_are_deleted_in_ci() {
+fn the_files_are_kept_once_across_leaders_and_restarts_until_they_are_deleted() {
     for release in [Release::RenamedField, Release::EditedApply] {
         let mut site = Site::after(release, 1);
         for leader in [B, C] {
@@ -287,8 +285,7 @@ fn the_files_are_kept_once_across_leaders_and_restarts_until_they_are_deleted_in
 }
 
 #[test]
-#[ignore = "slow: .ci/run runs it"]
-fn the_files_are_kept_before_a_snapshot_is_installed_in_ci() {
+fn the_files_are_kept_before_a_snapshot_is_installed() {
     let mut site = Site::after(Release::RenamedField, 1);
     site.0.crash(C, Crash::Kill);
     site.0.run_for(TIMEOUT).unwrap();
@@ -303,8 +300,7 @@ fn the_files_are_kept_before_a_snapshot_is_installed_in_ci() {
 }
 
 #[test]
-#[ignore = "slow: .ci/run runs it"]
-fn a_download_waits_for_the_check_of_the_replay_across_a_leader_change_in_ci() {
+fn a_download_waits_for_the_check_of_the_replay_across_a_leader_change() {
     let mut site = Site::after(Release::Original, 1);
     site.0.admin(C, Admin::ShutDown(Work::Ended));
     site.0.run_for(TIMEOUT).unwrap();
@@ -361,8 +357,7 @@ fn the_copy_of_a_failed_snapshot_is_renewed_after_a_rollback_has_stored_more() {
 }
 
 #[test]
-#[ignore = "slow: .ci/run runs it"]
-fn a_crash_at_any_step_loses_neither_the_copy_nor_the_report_in_ci() {
+fn a_crash_at_any_step_loses_neither_the_copy_nor_the_report() {
     for crash in [Crash::Kill, Crash::TornPowerCut] {
         for step in 0..=MAX_COPY_STEPS {
             let mut site = Site::after(Release::RenamedField, 1);
@@ -450,8 +445,7 @@ fn writes_resume_after_each_remedy_for_a_copy_that_does_not_fit_in_ci() {
 }
 
 #[test]
-#[ignore = "slow: .ci/run runs it"]
-fn a_later_loss_of_the_same_field_gets_its_own_copy_up_to_a_limit_in_ci() {
+fn a_later_loss_of_the_same_field_gets_its_own_copy_up_to_a_limit() {
     let mut site = Site::after(Release::RenamedField, 1);
     for copies in [1, 2, 3, 3] {
         site.compact(&VOTERS);
@@ -502,8 +496,7 @@ fn the_least_disk_holds_the_kept_log_beside_three_snapshots_and_the_reserve_in_c
 }
 
 #[test]
-#[ignore = "slow: .ci/run runs it"]
-fn a_lagging_follower_keeps_its_files_even_if_the_majority_needs_it_in_ci() {
+fn a_lagging_follower_keeps_its_files_even_if_the_majority_needs_it() {
     let mut site = without_space_for_a_copy(&[]);
     let before = site.snapshot(C);
     site.0.crash(C, Crash::Kill);

@@ -125,8 +125,7 @@ scripts! {
     a_replaced_node_notices_that_its_quota_is_gone_in_ci: "replacement-after-a-quota" reaches QuotaFound,
     #[ignore = "slow: .ci/run runs it"]
     a_database_without_a_hint_is_exported_again_for_a_full_follower_in_ci: "full-follower-without-hint" reaches DownloadFailed,
-    #[ignore = "slow: .ci/run runs it"]
-    a_read_replica_stays_one_whatever_its_settings_in_ci: "rollout" reaches PowerCutOfAll,
+    a_read_replica_stays_one_whatever_its_settings: "rollout" reaches PowerCutOfAll,
     #[cfg(feature = "wire")]
     #[ignore = "slow: .ci/run runs it"]
     a_recovered_read_replica_takes_part_in_a_bootstrap_in_ci: "rebuild-with-a-former-replica" reaches Rebuild,
@@ -204,8 +203,7 @@ fn the_next_leader_finishes_an_interrupted_promotion_in_ci() {
 }
 
 #[test]
-#[ignore = "slow: .ci/run runs it"]
-fn a_cluster_is_restored_from_one_database_and_no_member_runs_without_the_backup_in_ci() {
+fn a_cluster_is_restored_from_one_database_and_no_member_runs_without_the_backup() {
     for restoring in ["restore-all", "restore-all-but 0", "restore-all-but 2"] {
         let script = include_str!("scripts/salvage.toml").replace("restore-all-but 2", restoring);
         assert_eq!(replay(&script).faults["Salvage"], 1);

@@ -420,8 +420,7 @@ fn a_database_that_is_ahead_of_a_recovered_log_is_refused() {
 }
 
 #[test]
-#[ignore = "slow: .ci/run runs it"]
-fn a_follower_imports_one_export_which_survives_a_power_cut_and_is_then_deleted_in_ci() {
+fn a_follower_imports_one_export_which_survives_a_power_cut_and_is_then_deleted() {
     let mut test = Test::with_rows(1);
     let [follower, writer] = others(test.hosts.leader().unwrap());
     test.hosts.crash(follower, Crash::Kill);

@@ -133,8 +133,7 @@ fn a_member_that_lags_behind_the_compacted_log_gets_a_snapshot() {
 
 #[test]
 #[cfg(feature = "wire")]
-#[ignore = "slow: .ci/run runs it"]
-fn a_follower_that_has_lost_its_leader_does_not_keep_an_abandoned_command_for_it_in_ci() {
+fn a_follower_that_has_lost_its_leader_does_not_keep_an_abandoned_command_for_it() {
     for timeouts in [0, 6, 24] {
         let mut setup = Setup::default();
         setup.wire = true;

@@ -87,8 +87,7 @@ fn stop_in_orders(voters: usize, witness: Option<NodeId>, nth: usize) {
 }
 
 #[test]
-#[ignore = "slow: .ci/run runs it"]
-fn the_program_gets_its_time_in_every_order_of_the_signals_in_ci() {
+fn the_program_gets_its_time_in_every_order_of_the_signals() {
     stop_in_orders(3, Some(C), 1);
 }
 
@@ -113,8 +112,7 @@ fn a_rolling_restart_moves_the_program_once_and_delays_no_follower() {
 }
 
 #[test]
-#[ignore = "slow: .ci/run runs it"]
-fn the_last_voter_of_a_majority_waits_for_the_program_which_returns_with_the_majority_in_ci() {
+fn the_last_voter_of_a_majority_waits_for_the_program_which_returns_with_the_majority() {
     for since_crash in [T / 2, 20 * T] {
         let mut cluster = running(3, None, STOP_TIME);
         cluster.crash(C, Crash::Kill);

@@ -134,8 +134,7 @@ fn members_vote_although_another_program_takes_the_space_that_they_have_released
 }
 
 #[test]
-#[ignore = "slow: .ci/run runs it"]
-fn the_log_does_not_fill_a_quota_that_holds_the_state_in_ci() {
+fn the_log_does_not_fill_a_quota_that_holds_the_state() {
     const KEYS: u64 = 40;
     let mut cluster = cluster();
     for node in VOTERS {

@@ -58,8 +58,7 @@ fn a_member_with_hundreds_of_entries_in_flight_stays_ready_in_ci() {
 }
 
 #[test]
-#[ignore = "slow: .ci/run runs it"]
-fn a_follower_with_a_slow_disk_is_not_ready_until_it_has_caught_up_in_ci() {
+fn a_follower_with_a_slow_disk_is_not_ready_until_it_has_caught_up() {
     let (mut cluster, leader) = ready_cluster(&Setup::default());
     let [slow, fast] = others(leader);
     set_sync_time(&mut cluster, slow, 1_200 * MILLISECOND);

@@ -51,8 +51,7 @@ fn files(disk: &SimDir) -> BTreeMap<String, Vec<u8>> {
 }
 
 #[test]
-#[ignore = "slow: .ci/run runs it"]
-fn terms_repeat_unless_they_are_raised_after_each_restore_in_ci() {
+fn terms_repeat_unless_they_are_raised_after_each_restore() {
     let mut last = first_term(&mut restored(), &VOTERS);
     assert_eq!(first_term(&mut restored(), &VOTERS), last);
     for unix in [NOW, NOW + 60 * T] {
@@ -76,8 +75,7 @@ fn terms_repeat_unless_they_are_raised_after_each_restore_in_ci() {
 }
 
 #[test]
-#[ignore = "slow: .ci/run runs it"]
-fn a_raised_majority_is_enough_whichever_nodes_start_in_ci() {
+fn a_raised_majority_is_enough_whichever_nodes_start() {
     for forgotten in VOTERS {
         for partner in others(forgotten) {
             let mut cluster = restored();
@@ -113,8 +111,7 @@ fn only_the_state_file_changes() {
 }
 
 #[test]
-#[ignore = "slow: .ci/run runs it"]
-fn an_interrupted_raise_can_be_repeated_in_ci() {
+fn an_interrupted_raise_can_be_repeated() {
     let node = VOTERS[0];
     for crash in [Crash::Kill, Crash::PowerCut, Crash::TornPowerCut] {
         for calls in 0.. {

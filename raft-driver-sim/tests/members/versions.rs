@@ -123,8 +123,7 @@ fn a_leader_that_has_not_applied_a_committed_limit_respects_it() {
 }
 
 #[test]
-#[ignore = "slow: .ci/run runs it"]
-fn a_new_leader_respects_a_limit_that_it_has_inherited_and_not_applied_in_ci() {
+fn a_new_leader_respects_a_limit_that_it_has_inherited_and_not_applied() {
     for request in [
         Admin::Transfer(Some(B)),
         Admin::ShutDown(Work::Ended),
@@ -155,8 +154,7 @@ fn with_a_vacant_id() -> Nodes {
 }
 
 #[test]
-#[ignore = "slow: .ci/run runs it"]
-fn a_member_that_heals_holds_the_version_back_until_it_is_removed_in_ci() {
+fn a_member_that_heals_holds_the_version_back_until_it_is_removed() {
     let mut cluster = with_a_vacant_id();
     cluster.start(C);
     assert_eq!(version(&mut cluster, C), 1);
@@ -167,8 +165,7 @@ fn a_member_that_heals_holds_the_version_back_until_it_is_removed_in_ci() {
 }
 
 #[test]
-#[ignore = "slow: .ci/run runs it"]
-fn an_extra_node_holds_the_version_back_while_it_heals_and_not_after_it_has_left_in_ci() {
+fn an_extra_node_holds_the_version_back_while_it_heals_and_not_after_it_has_left() {
     let (mut setup, extra) = (Setup::default(), NodeId(3));
     (setup.heals, setup.auto_scale) = (true, Some(40 * T));
     let mut cluster = Cluster::new(&setup, 1, |_| Mean::default(), None).unwrap();

@@ -125,8 +125,7 @@ impl Cluster {
 }
 
 #[test]
-#[ignore = "slow: .ci/run runs it"]
-fn whatever_happens_to_requests_each_command_keeps_the_order_that_it_was_guaranteed_in_ci() {
+fn whatever_happens_to_requests_each_command_keeps_the_order_that_it_was_guaranteed() {
     fn holds(newest_first: bool, steps: Vec<(u8, usize)>) {
         let mut it = Cluster::new(newest_first).with_session();
         // For each abandoned command: the next command and the next request at that time.

@@ -166,8 +166,7 @@ mod tests {
     }
 
     #[test]
-    #[ignore = "slow: .ci/run runs it"]
-    fn sessions_of_any_size_read_back_from_bounded_records_and_leave_none_behind_in_ci() {
+    fn sessions_of_any_size_read_back_from_bounded_records_and_leave_none_behind() {
         fn holds(steps: Vec<(bool, u8, bool)>) {
             let (mut progress, mut stored) = (AppliedState::new(), BTreeMap::new());
             progress.track_all_sessions();

@@ -211,8 +211,7 @@ fn cluster_time_continues_across_leaders_at_the_rate_of_their_clocks() {
 }
 
 #[test]
-#[ignore = "slow: .ci/run runs it"]
-fn a_restored_image_behaves_like_the_original_including_its_sessions_in_ci() {
+fn a_restored_image_behaves_like_the_original_including_its_sessions() {
     let mut log = Log::<List>::new();
     let mut session = log.session(1);
     for number in 0..30_000 {

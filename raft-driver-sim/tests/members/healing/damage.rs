@@ -43,8 +43,7 @@ fn damage_on_every_host_causes_no_bootstrap_and_changes_no_file() {
 }
 
 #[test]
-#[ignore = "slow: .ci/run runs it"]
-fn damaged_files_are_kept_whole_through_a_power_cut_at_any_call_in_ci() {
+fn damaged_files_are_kept_whole_through_a_power_cut_at_any_call() {
     for calls in 0..32 {
         let mut hosts = bootstrapped(3, Start::Auto);
         corrupt(&mut hosts, C, "log/0000000001");
@@ -124,8 +123,7 @@ fn a_survivor_whose_state_file_is_older_than_its_log_can_be_recovered() {
 }
 
 #[test]
-#[ignore = "slow: .ci/run runs it"]
-fn a_disk_with_an_old_state_file_joins_no_other_cluster_even_without_its_log_in_ci() {
+fn a_disk_with_an_old_state_file_joins_no_other_cluster_even_without_its_log() {
     for has_log in [true, false] {
         // A crash between an admission and the new log leaves the same state file.
         let mut hosts = with_old_state_file(|hosts, node| {
@@ -146,8 +144,7 @@ fn a_disk_with_an_old_state_file_joins_no_other_cluster_even_without_its_log_in_
 }
 
 #[test]
-#[ignore = "slow: .ci/run runs it"]
-fn a_damaged_disk_joins_no_other_cluster_even_with_a_state_file_from_before_its_first_term_in_ci() {
+fn a_damaged_disk_joins_no_other_cluster_even_with_a_state_file_from_before_its_first_term() {
     for has_snapshot in [false, true] {
         let mut hosts = started(3, Start::Auto);
         hosts.waive(Promise::OneLeader);

@@ -22,8 +22,7 @@ fn holds(settings: &str, steps: &[&str], fault: &str) {
 }
 
 #[test]
-#[ignore = "slow: .ci/run runs it"]
-fn a_clone_gets_no_vote_in_a_partition_in_ci() {
+fn a_clone_gets_no_vote_in_a_partition() {
     let steps = [
         "load none",
         "wait 8s",
@@ -37,8 +36,7 @@ fn a_clone_gets_no_vote_in_a_partition_in_ci() {
 }
 
 #[test]
-#[ignore = "slow: .ci/run runs it"]
-fn a_copy_from_before_an_orderly_stop_does_not_take_the_place_of_its_original_in_ci() {
+fn a_copy_from_before_an_orderly_stop_does_not_take_the_place_of_its_original() {
     for copy in ["clone", "copy-settings"] {
         let steps = [
             "load none",
@@ -56,8 +54,7 @@ fn a_copy_from_before_an_orderly_stop_does_not_take_the_place_of_its_original_in
 }
 
 #[test]
-#[ignore = "slow: .ci/run runs it"]
-fn a_replaced_host_does_not_evict_its_successor_in_ci() {
+fn a_replaced_host_does_not_evict_its_successor() {
     let steps = [
         "host of 1 replace known-to 7",
         "expect responses",
@@ -103,8 +100,7 @@ fn an_extra_node_that_has_left_returns_at_a_new_address_in_ci() {
 }
 
 #[test]
-#[ignore = "slow: .ci/run runs it"]
-fn a_former_site_stops_when_it_reaches_the_survivor_in_ci() {
+fn a_former_site_stops_when_it_reaches_the_survivor() {
     for (site, fault) in [
         ("unreachable-site", "Unreachable"),
         ("returning-site", "Returning"),
@@ -143,8 +139,7 @@ fn listed_voters_heal_one_after_the_other_in_ci() {
 }
 
 #[test]
-#[ignore = "slow: .ci/run runs it"]
-fn rebuilt_hosts_wait_for_a_survivor_that_one_has_heard_and_report_a_second_cluster_in_ci() {
+fn rebuilt_hosts_wait_for_a_survivor_that_one_has_heard_and_report_a_second_cluster() {
     for rebuild in ["rebuild-listed-hosts one-first", "rebuild-listed-hosts"] {
         for settings in ["initial_members = 5", BY_ADDRESS] {
             holds(settings, &["shorten-lists on 31", rebuild], "Rebuild");
@@ -153,8 +148,7 @@ fn rebuilt_hosts_wait_for_a_survivor_that_one_has_heard_and_report_a_second_clus
 }
 
 #[test]
-#[ignore = "slow: .ci/run runs it"]
-fn a_rehearsal_is_reported_and_neither_stops_a_member_nor_takes_a_wiped_one_in_ci() {
+fn a_rehearsal_is_reported_and_neither_stops_a_member_nor_takes_a_wiped_one() {
     let steps = [
         "rehearse-recovery on-copy-of 2",
         "wait 10s",
@@ -168,8 +162,7 @@ fn a_rehearsal_is_reported_and_neither_stops_a_member_nor_takes_a_wiped_one_in_c
 }
 
 #[test]
-#[ignore = "slow: .ci/run runs it"]
-fn the_recovery_of_a_removed_node_stops_no_member_in_ci() {
+fn the_recovery_of_a_removed_node_stops_no_member() {
     let steps = [
         "remove-member 3",
         "expect change at 0",

@@ -129,8 +129,7 @@ fn inline_repeats_an_addition_and_a_promotion_by_itself() {
 }
 
 #[test]
-#[ignore = "slow: .ci/run runs it"]
-fn a_read_replica_stays_one_after_a_snapshot_a_restart_and_the_loss_of_its_disk_in_ci() {
+fn a_read_replica_stays_one_after_a_snapshot_a_restart_and_the_loss_of_its_disk() {
     let mut hosts = with_read_replica();
     compact(&mut hosts);
     for node in [A, B, C, D] {
@@ -353,8 +352,7 @@ fn a_slow_read_replica_delays_no_write_and_no_change_in_ci() {
 }
 
 #[test]
-#[ignore = "slow: .ci/run runs it"]
-fn empty_nodes_do_not_bootstrap_beside_a_damaged_read_replica_in_ci() {
+fn empty_nodes_do_not_bootstrap_beside_a_damaged_read_replica() {
     let mut hosts = with_read_replica();
     assert_eq!(write(&mut hosts, D), 2);
     for node in [A, B, C] {

@@ -27,8 +27,7 @@ fn leave_one_copy_of_a_write(mut hosts: Hosts, b_knows: bool) -> Hosts {
 }
 
 #[test]
-#[ignore = "slow: .ci/run runs it"]
-fn a_peer_that_has_seen_a_later_disk_keeps_an_old_copy_from_voting_in_ci() {
+fn a_peer_that_has_seen_a_later_disk_keeps_an_old_copy_from_voting() {
     for (first, second) in [(B, C), (C, B)] {
         let mut hosts = with_one_copy_of_a_write(true);
         hosts.start(first);
@@ -91,8 +90,7 @@ fn an_old_copy_is_noticed_after_it_has_counted_past_the_value_that_a_peer_rememb
 }
 
 #[test]
-#[ignore = "slow: .ci/run runs it"]
-fn a_crash_at_any_point_of_a_counter_update_is_no_old_copy_in_ci() {
+fn a_crash_at_any_point_of_a_counter_update_is_no_old_copy() {
     let mut hosts = bootstrapped(3, Start::Auto);
     let disk = member(&hosts, C).disk();
     for crash in [Crash::Kill, Crash::PowerCut, Crash::TornPowerCut] {
@@ -234,8 +232,7 @@ fn writes_that_a_second_leader_of_their_term_has_replaced_are_reported() {
 }
 
 #[test]
-#[ignore = "slow: .ci/run runs it"]
-fn lost_writes_are_reported_after_the_cluster_has_compacted_past_them_in_ci() {
+fn lost_writes_are_reported_after_the_cluster_has_compacted_past_them() {
     // The lost write is the last entry of `A`, and has the index at which the next term starts. If the handshakes come late,
     // the snapshot must wait for them.
     for delay in [0, 8] {

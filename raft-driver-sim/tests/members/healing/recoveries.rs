@@ -29,8 +29,7 @@ fn stops_the_former_majority(hosts: &mut Hosts) {
 }
 
 #[test]
-#[ignore = "slow: .ci/run runs it"]
-fn a_recovery_of_an_old_copy_stops_the_former_majority_even_if_that_has_refused_the_copy_in_ci() {
+fn a_recovery_of_an_old_copy_stops_the_former_majority_even_if_that_has_refused_the_copy() {
     for (was_refused, has_healed) in [(false, false), (true, false), (true, true)] {
         let mut hosts = before_two_histories();
         if has_healed {
@@ -101,8 +100,7 @@ fn a_rehearsal_says_what_it_is_until_it_is_recovered_in_earnest() {
 }
 
 #[test]
-#[ignore = "slow: .ci/run runs it"]
-fn an_interrupted_recovery_refuses_to_start_and_can_be_repeated_in_ci() {
+fn an_interrupted_recovery_refuses_to_start_and_can_be_repeated() {
     let mut refusals = 0;
     for calls in 0.. {
         let mut hosts = before_two_histories();

@@ -55,8 +55,7 @@ fn a_disk_gets_no_incarnation_that_another_leader_could_give_again() {
 }
 
 #[test]
-#[ignore = "slow: .ci/run runs it"]
-fn a_second_wipe_or_a_new_leader_at_any_step_ends_with_three_voters_in_ci() {
+fn a_second_wipe_or_a_new_leader_at_any_step_ends_with_three_voters() {
     for (steps, wipes) in (1..=3).flat_map(|steps| [(steps, false), (steps, true)]) {
         let mut hosts = bootstrapped(3, Start::Auto);
         wipe(&mut hosts, C, Start::Auto);
@@ -107,8 +106,7 @@ fn a_second_disk_is_not_admitted_while_the_first_responds_or_has_the_address() {
 }
 
 #[test]
-#[ignore = "slow: .ci/run runs it"]
-fn two_disks_with_one_node_id_evict_each_other_ever_more_slowly_in_ci() {
+fn two_disks_with_one_node_id_evict_each_other_ever_more_slowly() {
     let mut hosts = bootstrapped(3, Start::Auto);
     hosts.make_twin(TWIN, C);
     hosts.start(TWIN);
@@ -122,8 +120,7 @@ fn two_disks_with_one_node_id_evict_each_other_ever_more_slowly_in_ci() {
 }
 
 #[test]
-#[ignore = "slow: .ci/run runs it"]
-fn a_removed_host_does_not_add_itself_but_its_id_may_be_added_again_in_ci() {
+fn a_removed_host_does_not_add_itself_but_its_id_may_be_added_again() {
     for start in [Start::Auto, Start::Join] {
         let mut hosts = bootstrapped(3, Start::Auto);
         // The leader keeps a snapshot from before `D` was ever a member.

@@ -140,8 +140,7 @@ fn an_extra_leader_that_stops_passes_over_the_other_extra_node() {
 }
 
 #[test]
-#[ignore = "slow: .ci/run runs it"]
-fn a_new_node_votes_only_when_it_has_caught_up_in_ci() {
+fn a_new_node_votes_only_when_it_has_caught_up() {
     let mut hosts = scaling();
     hosts.start(D);
     until(&mut hosts, 10, |it| member(it, D).identity().is_some());
@@ -186,8 +185,7 @@ fn a_node_that_was_cut_off_returns_in_the_same_process() {
 }
 
 #[test]
-#[ignore = "slow: .ci/run runs it"]
-fn a_node_that_an_operator_has_removed_stays_out_until_it_is_added_again_in_ci() {
+fn a_node_that_an_operator_has_removed_stays_out_until_it_is_added_again() {
     for has_left in [false, true] {
         let mut hosts = five();
         if has_left {
@@ -298,8 +296,7 @@ fn both_the_leader_and_the_new_node_must_opt_in_in_ci() {
 }
 
 #[test]
-#[ignore = "slow: .ci/run runs it"]
-fn a_node_that_has_left_returns_only_while_both_still_opt_in_in_ci() {
+fn a_node_that_has_left_returns_only_while_both_still_opt_in() {
     for without in [&[A, B, C, D][..], &[E]] {
         let mut hosts = five();
         hosts.crash(E, Crash::Kill);
@@ -391,8 +388,7 @@ fn extra_nodes_stay_extra_through_a_lost_disk_and_a_recovery_in_ci() {
 }
 
 #[test]
-#[ignore = "slow: .ci/run runs it"]
-fn empty_bootstrap_nodes_start_no_cluster_while_an_extra_node_has_the_data_in_ci() {
+fn empty_bootstrap_nodes_start_no_cluster_while_an_extra_node_has_the_data() {
     let mut hosts = five();
     hosts.partition(&[D, E]);
     for node in [A, B, C] {
@@ -410,8 +406,7 @@ fn empty_bootstrap_nodes_start_no_cluster_while_an_extra_node_has_the_data_in_ci
 
 /// Otherwise the extra nodes could continue beside a second cluster, after the one permanent voter has lost its disk too.
 #[test]
-#[ignore = "slow: .ci/run runs it"]
-fn extra_nodes_get_no_majority_while_the_bootstrap_nodes_rejoin_in_ci() {
+fn extra_nodes_get_no_majority_while_the_bootstrap_nodes_rejoin() {
     let has_extra_majority = |hosts: &Hosts| {
         let voters = voters(hosts);
         2 * voters.iter().filter(|id| **id >= D).count() > voters.len()
@@ -457,8 +452,7 @@ fn empty_bootstrap_nodes_rejoin_a_recovered_extra_node_that_they_do_not_list() {
 }
 
 #[test]
-#[ignore = "slow: .ci/run runs it"]
-fn empty_bootstrap_nodes_keep_waiting_while_the_survivor_is_stopped_for_its_recovery_in_ci() {
+fn empty_bootstrap_nodes_keep_waiting_while_the_survivor_is_stopped_for_its_recovery() {
     let mut hosts = five();
     let count = write(&mut hosts, D);
     for node in [A, B, C] {
@@ -495,8 +489,7 @@ fn an_extra_node_waits_for_its_vote_so_that_a_permanent_voter_can_always_heal_in
 
 /// With or without scaling, A, B and C could otherwise bootstrap beside D and E.
 #[test]
-#[ignore = "slow: .ci/run runs it"]
-fn unlisted_voters_get_no_majority_while_the_listed_ones_rejoin_in_ci() {
+fn unlisted_voters_get_no_majority_while_the_listed_ones_rejoin() {
     let mut hosts = five();
     for node in [D, E] {
         hosts.settings_mut(node).auto_scale = None;

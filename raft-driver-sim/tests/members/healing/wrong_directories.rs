@@ -41,15 +41,13 @@ fn survives(settings: &str, steps: &[&str]) -> u64 {
 }
 
 #[test]
-#[ignore = "slow: .ci/run runs it"]
-fn an_old_copy_that_has_elected_itself_stops_nobody_in_ci() {
+fn an_old_copy_that_has_elected_itself_stops_nobody() {
     let steps = [GROWTH, &["node 0 attach-directory 0"]].concat();
     assert!(survives("initial_members = 1\nspares = 2", &steps) > 0);
 }
 
 #[test]
-#[ignore = "slow: .ci/run runs it"]
-fn nor_does_it_after_its_node_was_replaced_or_removed_in_ci() {
+fn nor_does_it_after_its_node_was_replaced_or_removed() {
     let replaced = ["node 0 wipe", "expect responses"];
     let removed = ["remove-member 0", "expect change at 1"];
     for (settings, change) in [(HEALS, replaced), ("", removed)] {
@@ -60,8 +58,7 @@ fn nor_does_it_after_its_node_was_replaced_or_removed_in_ci() {
 }
 
 #[test]
-#[ignore = "slow: .ci/run runs it"]
-fn no_directory_of_a_declared_rehearsal_stops_a_member_in_ci() {
+fn no_directory_of_a_declared_rehearsal_stops_a_member() {
     let steps = [
         "recover-copy of 2 as-rehearsal",
         "node 2 attach-directory 2",
@@ -76,8 +73,7 @@ fn no_directory_of_a_declared_rehearsal_stops_a_member_in_ci() {
 }
 
 #[test]
-#[ignore = "slow: .ci/run runs it"]
-fn nor_does_one_that_has_joined_an_undeclared_rehearsal_in_ci() {
+fn nor_does_one_that_has_joined_an_undeclared_rehearsal() {
     let steps = ["recover-copy of 2 undeclared", "node 1 attach-directory 1"];
     survives(HEALS, &steps);
     #[cfg(feature = "wire")]
@@ -116,8 +112,7 @@ fn the_survivor_of_an_undeclared_rehearsal_stops_the_cluster_which_loses_nothing
 }
 
 #[test]
-#[ignore = "slow: .ci/run runs it"]
-fn a_copy_that_has_counted_past_its_original_stops_the_cluster_which_loses_nothing_in_ci() {
+fn a_copy_that_has_counted_past_its_original_stops_the_cluster_which_loses_nothing() {
     let mut hosts = bootstrapped(3, Start::Auto);
     allow_two_histories(&mut hosts);
     [B, C].into_iter().for_each(|node| _ = hosts.wipe(node));

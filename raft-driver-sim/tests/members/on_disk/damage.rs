@@ -200,8 +200,7 @@ fn a_damaged_member_is_asked_last_for_an_export() {
 }
 
 #[test]
-#[ignore = "slow: .ci/run runs it"]
-fn a_rejected_export_is_replaced_by_that_of_another_member_in_ci() {
+fn a_rejected_export_is_replaced_by_that_of_another_member() {
     for need in NEEDS {
         for changes_leader in [false, true] {
             let mut test = Test::led_by_a();
@@ -223,8 +222,7 @@ fn a_rejected_export_is_replaced_by_that_of_another_member_in_ci() {
 }
 
 #[test]
-#[ignore = "slow: .ci/run runs it"]
-fn a_member_backs_off_and_serves_no_read_while_every_export_is_damaged_in_ci() {
+fn a_member_backs_off_and_serves_no_read_while_every_export_is_damaged() {
     for need in NEEDS {
         let mut test = Test::led_by_a();
         test.damage_unnoticed(A);
@@ -246,8 +244,7 @@ fn a_member_backs_off_and_serves_no_read_while_every_export_is_damaged_in_ci() {
 }
 
 #[test]
-#[ignore = "slow: .ci/run runs it"]
-fn a_restart_before_or_after_a_rejection_stops_nothing_in_ci() {
+fn a_restart_before_or_after_a_rejection_stops_nothing() {
     for has_rejected in [false, true] {
         let mut test = Test::before_rejection();
         test.hosts.crash(B, Crash::Kill);

@@ -56,8 +56,7 @@ fn a_trace_shows_the_term_that_is_offered_with_an_export() {
 
 /// Only the database shows that this disk has had entries.
 #[test]
-#[ignore = "slow: .ci/run runs it"]
-fn no_other_cluster_replaces_a_database_whose_state_file_is_from_before_its_first_term_in_ci() {
+fn no_other_cluster_replaces_a_database_whose_state_file_is_from_before_its_first_term() {
     let mut test = Test::new(1);
     test.hosts.waive(Promise::OneLeader);
     test.hosts.waive(Promise::EqualStates);

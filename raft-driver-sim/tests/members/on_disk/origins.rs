@@ -41,8 +41,7 @@ impl Test {
 }
 
 #[test]
-#[ignore = "slow: .ci/run runs it"]
-fn a_node_that_has_lost_only_its_directory_heals_each_time_in_ci() {
+fn a_node_that_has_lost_only_its_directory_heals_each_time() {
     for saves_cluster_id in [true, false] {
         let mut test = Test::with_rows(3);
         for rows in 3..5 {
@@ -62,8 +61,7 @@ fn a_node_that_has_lost_only_its_directory_heals_each_time_in_ci() {
 }
 
 #[test]
-#[ignore = "slow: .ci/run runs it"]
-fn an_import_saves_the_cluster_id_in_ci() {
+fn an_import_saves_the_cluster_id() {
     let mut test = Test::with_rows(3);
     test.wipe_beside(C, Tables::default());
     let place = test.place(C).clone();
@@ -85,8 +83,7 @@ fn the_database_of_another_member_may_be_overwritten() {
 }
 
 #[test]
-#[ignore = "slow: .ci/run runs it"]
-fn the_database_of_another_cluster_is_kept_however_its_node_starts_in_ci() {
+fn the_database_of_another_cluster_is_kept_however_its_node_starts() {
     let mut other = Test::new(2);
     other.insert(C, MANY);
     let foreign = other.place(C).get();
@@ -120,8 +117,7 @@ fn a_database_that_is_swapped_during_a_healing_is_kept() {
 }
 
 #[test]
-#[ignore = "slow: .ci/run runs it"]
-fn a_database_from_before_a_recovery_is_kept_in_ci() {
+fn a_database_from_before_a_recovery_is_kept() {
     for saves_cluster_id in [true, false] {
         let mut test = Test::with_rows(3);
         let mut former = test.place(C).get();
@@ -178,8 +174,7 @@ fn bootstrap_with_one_precious_database(misses_first_request: bool) -> Test {
 }
 
 #[test]
-#[ignore = "slow: .ci/run runs it"]
-fn a_database_that_has_lost_a_bootstrap_is_kept_and_can_start_a_new_cluster_in_ci() {
+fn a_database_that_has_lost_a_bootstrap_is_kept_and_can_start_a_new_cluster() {
     for misses_first_request in [false, true] {
         let mut test = bootstrap_with_one_precious_database(misses_first_request);
         let own = test.place(C).get();

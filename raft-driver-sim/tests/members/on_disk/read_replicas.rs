@@ -95,8 +95,7 @@ fn survives_each_loss<S: Storage<Command = u8, Answer = usize> + 'static>(wrap: 
 }
 
 #[test]
-#[ignore = "slow: .ci/run runs it"]
-fn a_replica_survives_the_loss_of_its_database_or_its_directory_in_ci() {
+fn a_replica_survives_the_loss_of_its_database_or_its_directory() {
     survives_each_loss(OnDisk::new);
     survives_each_loss(Saving);
 }
@@ -161,8 +160,7 @@ fn restores_a_backup<S: Storage<Command = u8, Answer = usize> + 'static>(wrap: f
 }
 
 #[test]
-#[ignore = "slow: .ci/run runs it"]
-fn a_backup_of_a_replica_bootstraps_a_cluster_which_that_replica_joins_in_ci() {
+fn a_backup_of_a_replica_bootstraps_a_cluster_which_that_replica_joins() {
     restores_a_backup(OnDisk::new);
     restores_a_backup(Saving);
 }

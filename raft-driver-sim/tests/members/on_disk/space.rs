@@ -35,8 +35,7 @@ fn expect_admission_only_with_space(mut test: Test, limit: impl Fn(&Test, NodeId
 
 /// The last hint is that of a database that compresses its files.
 #[test]
-#[ignore = "slow: .ci/run runs it"]
-fn an_intact_disk_is_not_removed_for_one_that_cannot_import_the_database_in_ci() {
+fn an_intact_disk_is_not_removed_for_one_that_cannot_import_the_database() {
     for hint in [Some(SIZE), None, Some(SIZE * 2 / 3)] {
         expect_admission_only_with_space(with_hint(hint), |test, node, bytes| {
             test.hosts.disk(node).set_capacity(bytes)
@@ -150,8 +149,7 @@ fn a_follower_whose_database_is_full_receives_an_export_despite_its_backlog_in_c
 }
 
 #[test]
-#[ignore = "slow: .ci/run runs it"]
-fn the_backlog_of_a_full_database_is_limited_even_if_a_deletion_needs_that_follower_in_ci() {
+fn the_backlog_of_a_full_database_is_limited_even_if_a_deletion_needs_that_follower() {
     let (mut test, follower) = with_blocked_follower(Some(ExportError::Pin));
     let (leader, last) = (test.hosts.leader().unwrap(), test.status(follower).last);
     let third = others(leader).into_iter().find(|it| *it != follower);
@@ -259,8 +257,7 @@ fn a_follower_that_restarts_without_a_free_byte_still_compacts_its_log_in_ci() {
 }
 
 #[test]
-#[ignore = "slow: .ci/run runs it"]
-fn a_follower_that_has_deleted_its_log_restarts_with_or_without_its_database_in_ci() {
+fn a_follower_that_has_deleted_its_log_restarts_with_or_without_its_database() {
     let log = |it: &SimDir| it.files("log/").iter().map(|it| it.1).sum::<u64>();
     for loses_database in [false, true] {
         let (mut test, follower) = with_follower_without_a_byte(true, false);
@@ -284,8 +281,7 @@ fn a_follower_that_has_deleted_its_log_restarts_with_or_without_its_database_in_
 }
 
 #[test]
-#[ignore = "slow: .ci/run runs it"]
-fn a_former_leader_deletes_its_uncommitted_entries_for_an_export_in_ci() {
+fn a_former_leader_deletes_its_uncommitted_entries_for_an_export() {
     // The spare files alone must not make enough space for the export.
     let mut test = with_long_log(4_000, false);
     let former = test.hosts.leader().unwrap();

@@ -6,7 +6,7 @@
 //! | trap | test |
 //! |---|---|
 //! | A sync fails, the next one succeeds, and the cache shows what the disk never took | `a_failed_sync_is_not_forgotten` |
-//! | Damage is taken for a torn write, and a committed entry is cut off | replica, `only_damage_to_the_last_write_looks_like_a_torn_one_in_ci` |
+//! | Damage is taken for a torn write, and a committed entry is cut off | replica, `only_damage_to_the_last_write_looks_like_a_torn_one` |
 //! | The two are told apart by sectors of zeros | replica, `damage_to_an_entry_of_zeros_is_noticed` |
 //! | Several writes are under way at a crash | exec, `the_log_is_synced_after_each_write` |
 //! | What a killed process wrote is acknowledged, and lost with the power | `what_a_killed_process_wrote_is_synced_before_it_is_read` |

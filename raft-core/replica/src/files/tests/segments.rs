@@ -272,8 +272,7 @@ fn flipped(memory: &Memory, segment: u64, offset: u64) -> Memory {
 }
 
 #[test]
-#[ignore = "slow: .ci/run runs it"]
-fn a_snapshot_stands_in_for_any_byte_of_its_frames_and_no_later_entry_is_lost_in_ci() {
+fn a_snapshot_stands_in_for_any_byte_of_its_frames_and_no_later_entry_is_lost() {
     let (memory, ends) = five_frames();
     for segment in 1..=ends[4].0 {
         for offset in 0..memory.files()[&name(segment)].len() as u64 {

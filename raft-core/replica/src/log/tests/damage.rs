@@ -6,8 +6,7 @@ use super::{Both, OpenError, Step, all_steps, open, write};
 /// Flips every bit of every file, after each step. Without the checksum chain, damage to an early entry would be mistaken for a torn write,
 /// and a committed entry would be lost.
 #[test]
-#[ignore = "slow: .ci/run runs it"]
-fn only_damage_to_the_last_write_looks_like_a_torn_one_in_ci() {
+fn only_damage_to_the_last_write_looks_like_a_torn_one() {
     let steps = all_steps();
     for count in 1..=steps.len() {
         let before = Both::after(&steps[..count - 1]);
@@ -68,8 +67,7 @@ const FRAME: usize = 25;
 
 /// The system may write the sectors of a frame in any order. A sector that is missing holds zeros, or what an earlier file left there.
 #[test]
-#[ignore = "slow: .ci/run runs it"]
-fn a_write_with_missing_sectors_is_cut_off_in_ci() {
+fn a_write_with_missing_sectors_is_cut_off() {
     let zeros = Some(vec![0; 3_000]);
     let commands = vec![zeros, Some(vec![1; 1_500]), None];
     let mut both = Both::after(&[write(0, 1, &["a"])]);

@@ -87,8 +87,7 @@ fn a_term_that_no_cluster_can_reach_is_dropped_on_every_path() {
 }
 
 #[test]
-#[ignore = "slow: .ci/run runs it"]
-fn a_snapshot_with_an_impossible_position_is_not_received_in_ci() {
+fn a_snapshot_with_an_impossible_position_is_not_received() {
     for (term, index, is_received) in [
         (1u64, 900, true),
         (1 << 63, 900, false),
@@ -114,8 +113,7 @@ fn a_snapshot_with_an_impossible_position_is_not_received_in_ci() {
 }
 
 #[test]
-#[ignore = "slow: .ci/run runs it"]
-fn a_flipped_bit_in_a_handshake_makes_no_member_give_up_its_disk_in_ci() {
+fn a_flipped_bit_in_a_handshake_makes_no_member_give_up_its_disk() {
     let mut hosts = Hosts::bootstrap(&[1, 2, 3]);
     hosts.pass(8 * T);
     let latest = hosts.host(1).outputs.iter().rev().find_map(|it| match it {

@@ -33,8 +33,7 @@ fn auto(id: u64) -> Settings {
 }
 
 #[test]
-#[ignore = "slow: .ci/run runs it"]
-fn foreign_files_survive_a_bootstrap_a_compaction_and_a_healing_in_ci() {
+fn foreign_files_survive_a_bootstrap_a_compaction_and_a_healing() {
     let mut hosts = Hosts::default();
     for id in [1, 2, 3] {
         let memory = Memory::default();

@@ -74,8 +74,7 @@ fn a_stop_does_not_record_an_uncommitted_entry_as_committed() {
 }
 
 #[test]
-#[ignore = "slow: .ci/run runs it"]
-fn a_full_follower_keeps_its_state_if_its_log_reaches_the_offered_snapshot_in_ci() {
+fn a_full_follower_keeps_its_state_if_its_log_reaches_the_offered_snapshot() {
     let mut hosts = Hosts::bootstrap(&[1, 2, 3, 4, 5]);
     hosts.write(1, &"x".repeat(5_000));
     hosts.pass(8 * T);
@@ -222,8 +221,7 @@ fn damage_to_entries_that_wait_for_the_state_machine_stops_the_member() {
 }
 
 #[test]
-#[ignore = "slow: .ci/run runs it"]
-fn a_damaged_snapshot_is_set_aside_in_ci() {
+fn a_damaged_snapshot_is_set_aside() {
     for has_later_entries in [false, true] {
         let mut hosts = Hosts::with_one_far_behind();
         if has_later_entries {

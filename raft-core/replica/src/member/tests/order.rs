@@ -52,8 +52,7 @@ fn a_snapshot_is_not_acknowledged_before_the_log_begins_after_it() {
 }
 
 #[test]
-#[ignore = "slow: .ci/run runs it"]
-fn no_entry_is_deleted_before_its_snapshot_and_a_late_snapshot_replaces_no_newer_one_in_ci() {
+fn no_entry_is_deleted_before_its_snapshot_and_a_late_snapshot_replaces_no_newer_one() {
     let mut hosts = Hosts::bootstrap(&[1, 2, 3]);
     hosts.host(3).held = Some(Lane::Image);
     hosts.compact(1);

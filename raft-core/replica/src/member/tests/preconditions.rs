@@ -78,8 +78,7 @@ fn a_member_stops_before_it_writes_an_entry_of_a_term_that_it_has_not_stored() {
 }
 
 #[test]
-#[ignore = "slow: .ci/run runs it"]
-fn a_member_stops_before_it_lowers_its_term_or_changes_its_vote_in_ci() {
+fn a_member_stops_before_it_lowers_its_term_or_changes_its_vote() {
     for (term, vote) in [(0, None), (1, None), (1, Some(NodeId(3)))] {
         assert_stops("a stored vote never changes", |state| {
             assert_eq!(state.voted_for(), Some(NodeId(1)));
@@ -91,8 +90,7 @@ fn a_member_stops_before_it_lowers_its_term_or_changes_its_vote_in_ci() {
 }
 
 #[test]
-#[ignore = "slow: .ci/run runs it"]
-fn a_member_stops_before_it_installs_a_snapshot_from_before_its_commit_index_in_ci() {
+fn a_member_stops_before_it_installs_a_snapshot_from_before_its_commit_index() {
     let mut hosts = settled();
     hosts.compact(2);
     hosts.write(2, "later");
@@ -256,8 +254,7 @@ fn forge(hosts: &mut Hosts, forger: &Forger, to: u64, rng: &mut impl Rng) {
 
 /// A member may still stop for another reason: a peer that contradicts a committed entry is evidence of lost writes.
 #[test]
-#[ignore = "slow: .ci/run runs it"]
-fn no_packet_breaks_a_precondition_whichever_member_leads_and_whichever_job_is_late_in_ci() {
+fn no_packet_breaks_a_precondition_whichever_member_leads_and_whichever_job_is_late() {
     let (mut votes, mut truncations) = (0, 0);
     for seed in 0..60 {
         let (mut hosts, mut rng) = (settled(), split_mix::SplitMix64(seed));
@@ -292,8 +289,7 @@ fn no_packet_breaks_a_precondition_whichever_member_leads_and_whichever_job_is_l
 
 /// The entries overtake the snapshot while it is verified, so its file stays although the core ignores it.
 #[test]
-#[ignore = "slow: .ci/run runs it"]
-fn a_snapshot_that_contradicts_a_committed_entry_is_also_ignored_after_a_restart_in_ci() {
+fn a_snapshot_that_contradicts_a_committed_entry_is_also_ignored_after_a_restart() {
     let mut hosts = Hosts::bootstrap(&[1, 2, 3]);
     hosts.compact(1);
     let own = Snapshots(hosts.host(1).memory.dir());

@@ -36,8 +36,7 @@ fn a_removed_member_learns_it_from_any_member_that_has_forgotten_its_address() {
 
 /// The leader's snapshot is older than the promotion. With it, the node would vote without the entries that it had acknowledged.
 #[test]
-#[ignore = "slow: .ci/run runs it"]
-fn an_added_voter_that_was_wiped_cannot_join_under_its_id_in_ci() {
+fn an_added_voter_that_was_wiped_cannot_join_under_its_id() {
     for (changes_leader, drops_handshakes) in
         [(false, false), (true, false), (false, true), (true, true)]
     {

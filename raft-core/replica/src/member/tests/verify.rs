@@ -55,8 +55,7 @@ fn changed(files: &Files, name: &str, change: impl FnOnce(&mut Vec<u8>)) -> File
 }
 
 #[test]
-#[ignore = "slow: .ci/run runs it"]
-fn every_changed_byte_is_reported_and_refused_exactly_if_a_start_refuses_it_in_ci() {
+fn every_changed_byte_is_reported_and_refused_exactly_if_a_start_refuses_it() {
     let (mut refused, mut survived) = (0, 0);
     for files in histories() {
         assert_eq!(findings(&files, "intact"), Ok(Vec::new()));
@@ -77,8 +76,7 @@ fn every_changed_byte_is_reported_and_refused_exactly_if_a_start_refuses_it_in_c
 }
 
 #[test]
-#[ignore = "slow: .ci/run runs it"]
-fn short_missing_and_outdated_files_are_refused_exactly_if_a_start_refuses_them_in_ci() {
+fn short_missing_and_outdated_files_are_refused_exactly_if_a_start_refuses_them() {
     let [early, files] = histories();
     let mut refused = BTreeSet::new();
     for (name, bytes) in &files {

@@ -23,8 +23,7 @@ fn every_order_of_events_with_two_faults_is_handled() {
 }
 
 #[test]
-#[ignore = "slow: .ci/run runs it"]
-fn every_order_of_events_with_three_faults_is_handled_in_ci() {
+fn every_order_of_events_with_three_faults_is_handled() {
     search(3);
 }
 
