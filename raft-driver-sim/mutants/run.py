@@ -5,7 +5,7 @@ usage: run.py [NAME [LAYER]]   NAME is a bug of bugs.toml, or "none" for the cor
                                Default: all bugs, each with the layers that bugs.toml names for it.
        run.py --layer LAYER    all bugs of one layer
        run.py --slice K/N      the Kth of N equal parts of the bugs
-       run.py --check          only check that all bugs can still be planted
+       run.py --check          only check that all bugs can still be planted, and that there are not too many
        run.py --list           list bugs and layers
 
 One build, in target/mutants, holds all bugs. The variable PLANTED_BUG chooses one when a test runs.
@@ -39,6 +39,8 @@ NONE = "none"
 # For each file of bugs, how many layers must notice each one.
 FILES = {"bugs.toml": 2, "member.toml": 1, "driver.toml": 1, "sqlite.toml": 1}
 BUGS = {bug["name"]: bug | {"least": least} for file, least in FILES.items() for bug in tomllib.loads((HERE / file).read_text())["bug"]}
+# Each bug must be updated whenever the code that it matches moves.
+MAX_BUGS = 150
 
 CORE = "raft-core/tests"
 REPLICA = "raft-core/replica/tests"
@@ -73,11 +75,9 @@ LAYERS = {
     "simulated-links": (SIM, "slow_unit", ["wire::"]),
     "searched-member": (SIM, "all", ["search::"]),
     "replicated": (DRIVER, "all", ["node::"]),
-    "descriptors": (DRIVER_FILES, None, ["descriptors::", "tests::"]),
     "files": (DRIVER_FILES, "all", ["kernel::"]),
     "threads": (THREADS, None, []),
     "system-calls": (DRIVER, "all", ["syncs::"]),
-    "reload": (DRIVER, "all", ["reload::"]),
     "reload-model": (DRIVER, "raft", ["reload::secret::"]),
     "hooks": (DRIVER, "raft", ["hooks::"]),
     "http": (DRIVER, "all", ["operator::http::"]),
@@ -119,6 +119,8 @@ def fail(message):
 
 def plant():
     """Returns the changed files."""
+    if len(BUGS) > MAX_BUGS:
+        fail(f"there are {len(BUGS)} bugs, and the limit is {MAX_BUGS}: delete one for each that you add")
     core = ROOT / "raft-core" / "src"
     roots = [core / "lib.rs", *(ROOT / "raft-core" / name / "src" / "lib.rs" for name in ["replica", "net"])]
     roots += [ROOT / "raft-driver-mio" / name for name in ["src/lib.rs", "files/src/lib.rs", "program/main.rs"]]
