@@ -7,12 +7,11 @@ use std::time::{Duration, Instant};
 
 use rustix::process::{Pid, Signal, kill_process};
 
-use crate::common::{ELECTION_TIMEOUT, directory};
+use crate::common::directory;
 
 fn demo(directory: &Path, arguments: &[&str]) -> Command {
     let mut command = Command::new(env!("CARGO_BIN_EXE_raft"));
-    let timeout = format!("--election-timeout={ELECTION_TIMEOUT:?}");
-    command.args(["demo", &timeout]).args(arguments);
+    command.arg("demo").args(arguments);
     command.env("TMPDIR", directory);
     command
 }

@@ -55,15 +55,7 @@ fn literals(source: &str) -> Vec<String> {
         });
         let (literal, after) = rest.split_at(end.expect("a closing quote"));
         rest = &after[1..];
-        let attributes = [
-            "deprecated = ",
-            "note = ",
-            "from = ",
-            "into = ",
-            "with = ",
-            "_if = ",
-            "default = ",
-        ];
+        let attributes = ["from = ", "into = ", "with = ", "_if = ", "default = "];
         if !attributes.iter().any(|it| before.ends_with(it)) {
             let words = literal.split_whitespace().filter(|word| *word != "\\");
             literals.push(words.collect::<Vec<_>>().join(" "));

@@ -14,17 +14,16 @@ const PROGRAM: &str = r#"
     while :; do sleep 0.05; done"#;
 
 /// The limits put each key into a batch of its own, and let a large value interrupt a restore.
-fn start(hosts: &Hosts, id: u64, option: &str) -> Node {
+fn start(hosts: &Hosts, id: u64, more: &[&str]) -> Node {
     let options = [
         "--kv-max-request=1024",
         "--kv-max-value=1024",
         &format!("--kv={}", hosts.address(id)),
         "--stop-timeout=1h",
-        option,
     ];
     hosts.start_program(
         id,
-        &options,
+        &[&options, more].concat(),
         &["sh", "-c", PROGRAM, env!("CARGO_BIN_EXE_raft")],
     )
 }
@@ -52,7 +51,7 @@ fn wait_for_line(hosts: &Hosts, line: &str) {
 fn an_interrupted_restore_holds_the_program_across_leaders_until_it_is_repeated_or_released_in_ci()
 {
     let hosts = Hosts::new(3);
-    let mut nodes = Vec::from_iter((1..=3).map(|id| start(&hosts, id, "--restart")));
+    let mut nodes = Vec::from_iter((1..=3).map(|id| start(&hosts, id, &[])));
     wait_for_line(&hosts, "found ");
     let file = hosts.path("backup");
     for remedy in [&["restore", &file][..], &["kv", "del", "__raft_restore__"]] {
@@ -63,7 +62,7 @@ fn an_interrupted_restore_holds_the_program_across_leaders_until_it_is_repeated_
         assert!(written.ends_with("saved\n"), "{written}");
 
         nodes.clear();
-        nodes.extend((1..=3).map(|id| start(&hosts, id, "--restart")));
+        nodes.extend((1..=3).map(|id| start(&hosts, id, &[])));
         nodes
             .iter()
             .for_each(|it| it.wait_for_log("event=program_held"));
@@ -101,7 +100,7 @@ fn an_interrupted_restore_holds_the_program_across_leaders_until_it_is_repeated_
 #[test]
 fn with_once_the_node_exits_after_the_restore() {
     let hosts = Hosts::new(1);
-    let mut node = start(&hosts, 1, "--once");
+    let mut node = start(&hosts, 1, &["--once"]);
     wait_for_line(&hosts, "found ");
     assert_eq!(run(&hosts, 1, &["restore", &backup(&hosts, 1)]).0, Some(0));
     assert_eq!(
@@ -139,7 +138,7 @@ fn the_backup_of_a_full_store_fits_beside_the_mark() {
 #[test]
 fn a_restore_needs_no_lease() {
     let hosts = Hosts::new(1);
-    let _node = start(&hosts, 1, "--restart");
+    let _node = start(&hosts, 1, &[]);
     wait_for_line(&hosts, "found ");
     assert_eq!(hosts.ask(1, &["pause"]).0, Some(0));
     let (code, _, error) = run(&hosts, 1, &["restore", &backup(&hosts, 1)]);

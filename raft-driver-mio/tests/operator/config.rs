@@ -350,7 +350,7 @@ fn check_config_refuses_just_the_values_that_node_or_exec_refuses_in_ci() {
             let listen = format!("{:?}", hosts.address(1));
             let usual = [("id", "1"), ("alone", "true"), ("listen", &listen)];
             let lines = usual.into_iter().filter(|it| it.0 != key);
-            let lines = lines.chain([("restart", "true"), (key, value)]);
+            let lines = lines.chain([(key.as_str(), value)]);
             let lines: std::collections::BTreeMap<&str, &str> = lines.collect();
             let text = String::from_iter(lines.iter().map(|(key, it)| format!("{key} = {it}\n")));
             fs::write(hosts.path("node.toml"), &text).expect("a file");

@@ -453,7 +453,7 @@ fn wait_ends_when_its_condition_holds_or_after_its_timeout() {
     });
     let mut at_once = hosts.command(first as u64, &["wait", "--leader", "--timeout", "1h"]);
     assert_eq!(said(&mut at_once).0, Some(0));
-    hosts.ask(first as u64, &["transfer", "--to", &follower.to_string()]);
+    hosts.ask(first as u64, &["transfer", &follower.to_string()]);
     assert_eq!(to_lead[follower as usize - 1].wait(), Some(0));
     wait_until("all follow", || leader(&nodes) == follower);
 }

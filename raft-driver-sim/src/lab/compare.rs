@@ -9,7 +9,7 @@ use serde::Serialize;
 use super::{Lab, Summary, Test};
 
 /// The variants of the comparison, in the order of the table.
-pub(crate) const VARIANTS: [(&str, Source); 5] = [
+const VARIANTS: [(&str, Source); 5] = [
     ("postponed, the document (Go)", Source::Document(0)),
     ("postponed, plain Raft", Source::Ours(Protocol::Plain, true)),
     (

@@ -53,7 +53,6 @@ use crate::time::Time;
 use crate::timeline::{Recorder, Recording, header_of};
 use crate::world::Observer;
 
-pub(crate) use compare::VARIANTS;
 pub use compare::{Comparison, Row};
 pub use outcome::Outcome;
 pub use summary::{Distribution, FailedRun, Summary};

@@ -2,12 +2,12 @@
 
 use core::time::Duration;
 
-use raft_core::{Config, Membership, NodeId, Options, Protocol, Term};
+use raft_core::{Config, Membership, NodeId, Options, Protocol};
 use serde::Deserialize;
 
 use super::fault::check_script;
 use super::units::{Percent, Span, Spans};
-use super::{Fault, NodeFault, Run, Scenario, ScenarioError, Step};
+use super::{Run, Scenario, ScenarioError, Step};
 use crate::lab::{Lab, Test};
 use crate::settings::{Conditions, DiskOptions, LogOptions, Settings};
 use crate::time::nanos;
@@ -36,27 +36,7 @@ struct File {
     disk: Option<Spans>,
     log: Option<LogTable>,
     #[serde(default)]
-    script: Vec<Line>,
-}
-
-/// A step, plus the term if it uses the older form `log WHO TERM.INDEX`. The public [`NodeFault::Log`] has no field for the term.
-#[derive(Deserialize)]
-#[serde(try_from = "String")]
-struct Line(Step, Option<Term>);
-
-impl TryFrom<String> for Line {
-    type Error = ScenarioError;
-
-    fn try_from(text: String) -> Result<Line, ScenarioError> {
-        let former = || {
-            let (start, position) = text.trim().rsplit_once(' ')?;
-            let (term, index) = position.split_once('.')?;
-            let step: Step = format!("{start} {index}").parse().ok()?;
-            let is_log = matches!(step.fault, Fault::Node(_, NodeFault::Log(_)));
-            is_log.then_some(Line(step, Some(Term(term.parse().ok()?))))
-        };
-        former().map_or_else(|| Ok(Line(text.parse()?, None)), Ok)
-    }
+    script: Vec<Step>,
 }
 
 const fn one() -> u64 {
@@ -146,14 +126,12 @@ fn script(file: &File) -> Result<Run, ScenarioError> {
     let Some(Span(duration)) = file.duration else {
         return invalid("duration is missing: set it to the length of the run, such as \"5s\"");
     };
-    let lines = file.script.iter();
-    let (script, terms): (Vec<_>, _) = lines.map(|Line(step, term)| (step.clone(), *term)).unzip();
+    let script = file.script.clone();
     check_script(&script, &settings)?;
     Ok(Run::Script {
         settings,
         duration,
         script,
-        terms,
     })
 }
 

@@ -1,6 +1,6 @@
 //! Injects faults into a world.
 
-use raft_core::{LogPosition, NodeId, RoleKind, Term};
+use raft_core::{LogPosition, NodeId, RoleKind};
 
 use super::fault::{Fault, NodeFault, Nodes, Step};
 use crate::checker::Violation;
@@ -72,16 +72,6 @@ impl<O: Observer> World<O> {
             Fault::Duplication(chance) => {
                 self.change_conditions(|conditions| conditions.with_duplication(*chance));
             }
-        }
-    }
-
-    /// With a term, [`NodeFault::Log`] sets the end of the log to exactly this term and its index.
-    pub(super) fn inject_in_term(&mut self, fault: &Fault, term: Option<Term>) {
-        let (&Fault::Node(ref nodes, NodeFault::Log(index)), Some(term)) = (fault, term) else {
-            return self.inject(fault);
-        };
-        for node in self.resolve(nodes) {
-            self.set_log_tail(node, LogPosition { term, index });
         }
     }
 

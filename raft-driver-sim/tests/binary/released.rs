@@ -1,4 +1,4 @@
-//! Tests that `raft-sim` keeps every option and JSON field that was ever released. The lists must only grow.
+//! No option or JSON field of `raft-sim` may disappear unnoticed. To remove one from the lists, add its upgrade step to the changelog.
 
 use crate::{json, raft_sim};
 
@@ -38,27 +38,4 @@ fn every_released_json_field_is_still_printed_in_ci() {
             assert!(printed.pointer(field).is_some(), "{command}: {field}");
         }
     }
-}
-
-#[test]
-fn a_former_kind_of_network_is_searched_alone() {
-    let status = |kind| {
-        let search =
-            format!("explore --plain --no-crash --sip-hash --trace=/dev/null --network={kind}");
-        raft_sim(&words(&search)).status.code().expect("an end")
-    };
-    // Plain Raft survives a node that is cut off, but no chain. A ring of three has no broken link.
-    assert_eq!(["cut", "chain", "ring"].map(status), [0, 1, 2]);
-}
-
-#[test]
-fn encryption_overhead_is_counted_for_each_request_and_response() {
-    let printed = json(&words("lab3a --test initial --json"));
-    let field = |name| printed["tests"][0][name].as_u64().expect("a number");
-    // The last two responses may still be in flight.
-    let most = 2 * 40 * field("rpcs");
-    assert!(
-        (most - 80..=most).contains(&field("seal_bytes")),
-        "{printed}"
-    );
 }
