@@ -1,19 +1,24 @@
 """Clients that increment one key through every pod, and check what they were told."""
 
-import socket
 import subprocess
+import sys
 import threading
 import time
-from contextlib import suppress
+from contextlib import closing, suppress
 from itertools import pairwise
+from pathlib import Path
 from typing import NamedTuple, Self
+
+sys.path.append(str(Path(__file__).resolve().parents[2] / "testbed"))
+
+from harness.client import Client
 
 PODS = 5
 # In seconds.
 INTERVAL = 0.02
 RESPONSE_TIMEOUT = 5
 # Before each increment, so that the log is compacted and new pods need a snapshot.
-LOAD = "".join(f"SET load:{n} {'x' * 1000}\r\n" for n in range(20))
+LOAD = [f"SET load:{n} {'x' * 1000}" for n in range(20)]
 
 
 class Write(NamedTuple):
@@ -69,22 +74,15 @@ class Counter:
             self.stop.wait(2)
 
     def count(self, port: int) -> None:
-        with socket.create_connection(
-            ("127.0.0.1", port), RESPONSE_TIMEOUT
-        ) as connection:
-            responses = connection.makefile("rb")
-            connection.sendall(f"AUTH {self.password}\r\n".encode())
-            if responses.readline() != b"+OK\r\n":
+        with closing(Client("127.0.0.1", port, RESPONSE_TIMEOUT)) as client:
+            if client.ask(f"AUTH {self.password}") != b"+OK\r\n":
                 return
             while not self.stop.wait(INTERVAL):
                 began = time.monotonic()
                 with self.lock:
                     self.unknown += 1
-                connection.sendall(f"{LOAD}INCR {self.KEY}\r\n".encode())
-                if any(responses.readline() != b"+OK\r\n" for _ in LOAD.splitlines()):
-                    return
-                response = responses.readline()
-                if not response.startswith(b":") or not response.endswith(b"\r\n"):
+                *loaded, response = client.ask_all([*LOAD, f"INCR {self.KEY}"])
+                if set(loaded) != {b"+OK\r\n"} or not response.startswith(b":"):
                     return
                 with self.lock:
                     self.unknown -= 1

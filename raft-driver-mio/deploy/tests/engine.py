@@ -5,69 +5,35 @@ import json
 import os
 import secrets
 import shutil
-import subprocess
-import time
+import sys
 from collections.abc import Callable, Iterator
 from contextlib import ExitStack, contextmanager
-from functools import cache
+from functools import cache, partial
 from pathlib import Path
 from tempfile import TemporaryDirectory
 from typing import Any
 
+sys.path.append(str(Path(__file__).resolve().parents[2] / "testbed"))
+
+from harness import checks
+from harness.checks import Failure, attempt, require, run
+from harness.processes import TARGET
+
+__all__ = ["Failure", "attempt", "require", "run"]
+
 DEPLOY = Path(__file__).resolve().parent.parent
-PACKAGES = Path(
-    os.environ.get("CARGO_TARGET_DIR", DEPLOY / "../../target"), "packages"
-).resolve()
+PACKAGES = (TARGET / "packages").resolve()
 MEMBERS = (1, 2, 3)
 # The user and the group of the image.
 USER = 65532
-# In seconds. No machine that works takes so long.
-PATIENCE = 120
 
-
-class Failure(Exception):
-    pass
-
-
-def require(condition: object, failure: str) -> None:
-    if not condition:
-        raise Failure(failure)
-
-
-def wait_until(
-    goal: str,
-    condition: Callable[[], object],
-    pause: float = 1,
-    patience: float = PATIENCE,
-) -> None:
-    deadline = time.monotonic() + patience
-    while not condition():
-        require(time.monotonic() < deadline, f"never: {goal}")
-        time.sleep(pause)
-
-
-def attempt(*command: str | Path) -> subprocess.CompletedProcess[str]:
-    return subprocess.run(
-        command, stdin=subprocess.DEVNULL, capture_output=True, text=True, check=False
-    )
-
-
-def run(*command: str | Path) -> str:
-    ran = attempt(*command)
-    require(
-        ran.returncode == 0, f"{' '.join(map(str, command))}: {ran.stdout}{ran.stderr}"
-    )
-    return ran.stdout.strip()
+wait_until = partial(checks.wait_until, pause=1)
 
 
 def need(*programs: str) -> None:
-    """Ends with status 77 if this machine cannot run the test."""
-    missing = [name for name in ("docker", *programs) if not shutil.which(name)]
-    if missing or os.geteuid() != 0 or attempt("docker", "info").returncode != 0:
-        print(
-            "This needs root and a Docker engine on this host", *programs, sep=", and "
-        )
-        raise SystemExit(77)
+    checks.need("docker", *programs)
+    if os.geteuid() != 0 or attempt("docker", "info").returncode != 0:
+        checks.skip("this needs root and a Docker engine on this host")
 
 
 @cache
@@ -155,14 +121,14 @@ def project(network: str) -> Iterator[Project]:
 
 def main(description: str, *functions: Callable[[Path, ExitStack], None]) -> None:
     """Runs the checks that the command line selects, each in a directory of its own."""
-    checks = {check.__name__: check for check in functions}
+    named = {check.__name__: check for check in functions}
     parser = argparse.ArgumentParser(description=description)
-    parser.add_argument("--only", choices=checks, action="append")
-    for name in parser.parse_args().only or checks:
+    parser.add_argument("--only", choices=named, action="append")
+    for name in parser.parse_args().only or named:
         try:
             require((PACKAGES / "raft").exists(), f"run {DEPLOY}/build first")
             with TemporaryDirectory() as directory, ExitStack() as cleanup:
-                checks[name](Path(directory), cleanup)
+                named[name](Path(directory), cleanup)
         except Failure as failure:
-            raise SystemExit(f"{name}: FAILED: {failure}") from None
+            raise SystemExit(f"{name}: {failure}") from None
         print(f"{name}: passed", flush=True)

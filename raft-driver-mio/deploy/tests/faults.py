@@ -7,7 +7,6 @@ only Docker, HTTP and the store. Exit status 77: this machine cannot run it.
 
 import argparse
 import json
-import socket
 import statistics
 import sys
 import time
@@ -22,6 +21,7 @@ from threading import Event
 from typing import Any
 
 sys.dont_write_bytecode = True
+sys.path.append(str(Path(__file__).resolve().parents[2] / "testbed"))
 
 from engine import (
     DEPLOY,
@@ -35,6 +35,7 @@ from engine import (
     run,
     wait_until,
 )
+from harness.client import Client, number
 
 
 class Trial:
@@ -62,18 +63,9 @@ class Trial:
 
     def ask(self, member: int, command: str) -> int | None:
         """The number that the store answers, if it does."""
-        with (
-            suppress(OSError),
-            socket.create_connection((self.ips[member], 6379), 1) as link,
-        ):
-            link.sendall(
-                f"AUTH {self.cluster.password}\r\n{command}\r\nQUIT\r\n".encode()
-            )
-            match link.makefile().read().split():
-                case ["+OK", "$-1", "+OK"]:
-                    return 0
-                case ["+OK", number, "+OK"] | ["+OK", _, number, "+OK"]:
-                    return int(number.removeprefix(":"))
+        with suppress(OSError), closing(Client(self.ips[member], 6379, 1)) as client:
+            login, answer = client.ask_all([f"AUTH {self.cluster.password}", command])
+            return number(answer) if login == b"+OK\r\n" else None
         return None
 
     def count_up(self) -> None:
@@ -213,7 +205,7 @@ def one_run(number: int, job: Path) -> list[float]:
             trial.finish()
             starts = len(trial.starts())
     except Failure as failure:
-        print(f"run {number}: FAILED: {failure}", flush=True)
+        print(f"run {number}: {failure}", flush=True)
         return []
     wipes = ", ".join(f"{seconds:.1f} s" for seconds in times)
     print(

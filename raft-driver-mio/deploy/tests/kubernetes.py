@@ -48,13 +48,8 @@ class StatefulSet:
         self.password = secrets.token_hex(16)
         self.replicas = 3
 
-    def attempt(
-        self, *arguments: str, stdin: str = ""
-    ) -> "subprocess.CompletedProcess[str]":
-        command = [*self.command, *arguments]
-        return subprocess.run(
-            command, input=stdin, text=True, capture_output=True, check=False
-        )
+    def attempt(self, *arguments: str, stdin: str = "") -> "subprocess.CompletedProcess[str]":
+        return engine.attempt(*self.command, *arguments, stdin=stdin)
 
     def kubectl(self, *arguments: str, stdin: str = "") -> str:
         result = self.attempt(*arguments, stdin=stdin)
@@ -239,9 +234,9 @@ def run_in_namespace(test: Callable[[StatefulSet], None], description: str | Non
             "pod-security.kubernetes.io/enforce=restricted",
         )
         test(cluster)
-    except Failure as failure:
+    except Failure:
         cluster.print_logs()
-        sys.exit(f"FAILED: {failure}")
+        raise
     finally:
         cluster.attempt("delete", "namespace", cluster.namespace)
 

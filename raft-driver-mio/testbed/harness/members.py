@@ -1,81 +1,18 @@
-"""Members of the program `raft` on loopback, and a client of their store. For `freeze`, `manual` and `upgrade`."""
+"""Members of the program `raft` on loopback, with their store."""
 
-import os
 import shutil
 import signal
-import socket
-import subprocess
-import time
-from collections.abc import Callable
 
+from .checks import PATIENCE, attempt, require, run, wait_until
+from .client import PORT, Client
 from .processes import Cluster
 
-# In seconds. No machine that works takes so long.
-PATIENCE = 120
-PORT = 7400
-STORE_VERSION = b"store_version:2\r\n"
-
-
-def require(condition: bool, failure: str) -> None:
-    if not condition:
-        raise SystemExit(f"FAILED: {failure}")
-
-
-def wait_until(goal: str, condition: Callable[[], bool], patience: float = PATIENCE) -> None:
-    deadline = time.monotonic() + patience
-    while not condition():
-        require(time.monotonic() < deadline, f"never: {goal}")
-        time.sleep(0.02)
-
-
-class Client:
-    """Sends inline commands, and returns each answer as the bytes that arrived."""
-
-    def __init__(self, host: str) -> None:
-        with socket.create_connection((host, PORT), PATIENCE) as connection:
-            self.stream = connection.makefile("rwb")
-
-    def ask(self, command: str) -> bytes:
-        return self.ask_all([command])[0]
-
-    def ask_all(self, commands: list[str]) -> list[bytes]:
-        answers: list[bytes] = []
-        # In parts, so that neither side waits for the other to read.
-        for start in range(0, len(commands), 500):
-            part = commands[start : start + 500]
-            self.stream.write("".join(f"{line}\r\n" for line in part).encode())
-            self.stream.flush()
-            answers += [self.answer() for _ in part]
-        return answers
-
-    def answer(self) -> bytes:
-        line = self.stream.readline()
-        if not line.endswith(b"\r\n"):
-            raise ConnectionError("the member closed the connection")
-        if line.startswith(b"*"):
-            return line + b"".join(self.answer() for _ in range(int(line[1:])))
-        if line.startswith(b"$") and int(line[1:]) >= 0:
-            return line + self.stream.read(int(line[1:]) + 2)
-        return line
-
-    def has_latest_version(self) -> bool:
-        return STORE_VERSION in self.ask("INFO server")
-
-    def questions(self) -> list[str]:
-        """The reads that show the whole store. No key may contain a line break."""
-        keys = sorted(self.ask("KEYS *").split(b"\r\n")[2::2])
-        names = [repr(key)[2:-1] for key in keys]
-        reads = ["GET", "PEXPIRETIME", "RAFT INDEX"]
-        each = [f'{read} "{name}"' for name in names for read in reads]
-        return ["DBSIZE", "RAFT LAST", *each]
+__all__ = ["PATIENCE", "Client", "Members", "require", "wait_until"]
 
 
 class Members(Cluster):
     heals = False
-
-    def host(self, member: int) -> str:
-        """A loopback address that no other process derives."""
-        return f"127.{os.getpid() >> 8 & 255}.{os.getpid() & 255}.{member + 1}"
+    election_timeout = "1s"
 
     def address(self, member: int) -> str:
         return f"{self.host(member)}:{PORT}"
@@ -86,7 +23,7 @@ class Members(Cluster):
     def arguments(self, member: int) -> list[str]:
         address = self.address(member)
         words = ["node", f"--id={member}", f"--key-file={self.key_file(member)}"]
-        words += [f"--listen={address}", f"--kv={address}", "--election-timeout=1s"]
+        words += [f"--listen={address}", f"--kv={address}", f"--election-timeout={self.election_timeout}"]
         words += [f"--state-dir={self.state(member)}", *self.options]
         peers = [peer for peer in self.initial_nodes if peer != member]
         words += [f"--peer={n}={self.address(n)}" for n in peers] or ["--alone"]
@@ -111,17 +48,18 @@ class Members(Cluster):
         return f"event={event}" in self.log(member).read_text()
 
     def stop(self, member: int, by: signal.Signals = signal.SIGTERM) -> None:
-        self.processes[member].send_signal(by)
-        status = self.processes[member].wait(PATIENCE)
-        del self.processes[member]
+        status = self.end(member, by)
         require(status in (0, -by), f"member {member} ended with {status}")
 
+    def command(self, member: int, *arguments: str) -> list[str]:
+        """A subcommand that asks a running member."""
+        return [self.programs[member], *arguments, f"--state-dir={self.state(member)}"]
+
     def succeeds(self, member: int, *arguments: str) -> bool:
-        """Runs a subcommand that asks a running member."""
-        state = f"--state-dir={self.state(member)}"
-        command = [self.programs[member], *arguments, state]
-        ran = subprocess.run(command, env=self.environment, capture_output=True, check=False)
-        return ran.returncode == 0
+        return attempt(*self.command(member, *arguments), env=self.environment).returncode == 0
+
+    def output(self, member: int, *arguments: str) -> str:
+        return run(*self.command(member, *arguments), env=self.environment)
 
     def wait_until_ready(self, member: int) -> None:
         is_ready = self.succeeds(member, "wait", "--ready", f"--timeout={PATIENCE}s")

@@ -1,18 +1,21 @@
 """Starts the processes of a cluster, and cleans up after them. For the checks and benchmarks that run real nodes."""
 
 import os
-import shutil
+import signal
 import subprocess
 import sys
-import tempfile
 from abc import ABC, abstractmethod
-from collections.abc import Iterable, Iterator
-from contextlib import AbstractContextManager, contextmanager, nullcontext
+from collections.abc import Iterable, Iterator, Sequence
+from contextlib import ExitStack, contextmanager
 from pathlib import Path
-from typing import Self
+from tempfile import TemporaryDirectory
+from typing import Any, Self
+
+from .checks import PATIENCE, run
 
 ROOT = Path(__file__).resolve().parents[3]
 TARGET = ROOT / os.environ.get("CARGO_TARGET_DIR", "target")
+DEBUG_RAFT = str(TARGET / "debug/raft")
 ENVIRONMENT = {name: value for name, value in os.environ.items() if not name.startswith(("RAFT_", "ETCD_"))}
 
 
@@ -36,57 +39,91 @@ def etcd_arguments(node: int, state: Path, peers: dict[int, str], clients: str) 
     return [*words, "--initial-cluster=" + ",".join(f"{peer}=http://{address}" for peer, address in peers.items())]
 
 
-class Cluster(ABC):
-    """One process for each node. Their data and logs are in a temporary directory."""
+class Processes:
+    """At most one process for each node. Their data and logs are in a temporary directory."""
 
     scratch: Path | None = None
     environment = ENVIRONMENT
+    patience: float = PATIENCE
+
+    def __init__(self) -> None:
+        self.cleanup = ExitStack()
+        self.directory = Path(self.cleanup.enter_context(TemporaryDirectory(dir=self.scratch, ignore_cleanup_errors=True)))
+        self.processes: dict[int, subprocess.Popen[bytes]] = {}
+
+    def host(self, node: int) -> str:
+        """A loopback address that no other process derives."""
+        return f"127.{os.getpid() >> 8 & 255}.{os.getpid() & 255}.{node + 1}"
+
+    def state(self, node: int) -> Path:
+        return self.directory / str(node)
+
+    def log(self, name: int | str) -> Path:
+        return self.directory / f"{name}.log"
+
+    def spawn(self, name: int | str, command: Sequence[str], **options: Any) -> subprocess.Popen[bytes]:
+        """Starts a process that writes to the log with this name, and is killed at the end. The options are those of Popen."""
+        with self.log(name).open("ab") as log:
+            defaults: dict[str, Any] = {"stdin": subprocess.DEVNULL, "stdout": log, "stderr": log, "env": self.environment}
+            process = self.cleanup.enter_context(subprocess.Popen(command, **defaults | options))
+        self.cleanup.callback(process.kill)
+        return process
+
+    def launch(self, node: int, command: Sequence[str], **options: Any) -> None:
+        self.processes[node] = self.spawn(node, command, **options)
+
+    def end(self, node: int, by: signal.Signals | None = signal.SIGTERM) -> int:
+        """Sends a node the signal, if any, and returns its exit status."""
+        process = self.processes.pop(node)
+        if by:
+            process.send_signal(by)
+        return process.wait(self.patience)
+
+    def print_logs(self) -> None:
+        for log in sorted(self.directory.glob("*.log")):
+            print(log.name, *log.read_text(errors="replace").splitlines()[-15:], sep="\n  ", file=sys.stderr)
+
+    @contextmanager
+    def running(self) -> Iterator[Self]:
+        """Afterwards, kills all processes and deletes the directory. After a failure, it first prints the last lines of all logs."""
+        with self.cleanup:
+            try:
+                yield self
+            except BaseException:
+                self.print_logs()
+                raise
+
+
+class Cluster(Processes, ABC):
+    """Nodes that each run a version of one program."""
 
     def __init__(self, program: str, nodes: Iterable[int], *options: str) -> None:
+        super().__init__()
         self.initial_nodes, self.options = list(nodes), options
         self.programs = dict.fromkeys(self.initial_nodes, program)
-        self.directory = Path(tempfile.mkdtemp(dir=self.scratch))
-        self.processes: dict[int, subprocess.Popen[bytes]] = {}
 
     @abstractmethod
     def arguments(self, node: int) -> list[str]:
         """The command line of a node, after the binary."""
 
-    def on(self, node: int) -> AbstractContextManager[None]:
-        """Enters the node's network namespace, if it has one."""
-        return nullcontext()
-
-    def state(self, node: int) -> Path:
-        return self.directory / str(node)
-
-    def log(self, node: int) -> Path:
-        return self.directory / f"{node}.log"
+    def prefix(self, node: int) -> list[str]:
+        """The command that enters the node's network namespace, if it has one."""
+        return []
 
     def key_file(self, node: int) -> Path:
         key = self.directory / "key"
         if not key.exists():
-            subprocess.run([self.programs[node], "keygen", key], check=True, capture_output=True)
+            run(self.programs[node], "keygen", key)
         return key
 
     def start(self, node: int, program: str) -> None:
         self.programs[node] = program
-        command = [program, *self.arguments(node)]
-        with self.on(node), self.log(node).open("ab") as log:
-            self.processes[node] = subprocess.Popen(command, stdin=subprocess.DEVNULL, stdout=log, stderr=log, env=self.environment)
+        self.launch(node, [*self.prefix(node), program, *self.arguments(node)])
 
     @contextmanager
     def running(self) -> Iterator[Self]:
-        """Starts the initial nodes. After a failure, prints the last lines of all logs."""
-        try:
+        """Also starts the initial nodes."""
+        with super().running():
             for node in self.initial_nodes:
                 self.start(node, self.programs[node])
             yield self
-        except BaseException:
-            for log in sorted(self.directory.glob("*.log")):
-                print(log.name, *log.read_text().splitlines()[-15:], sep="\n  ", file=sys.stderr)
-            raise
-        finally:
-            for process in self.processes.values():
-                process.kill()
-                process.wait()
-            shutil.rmtree(self.directory)

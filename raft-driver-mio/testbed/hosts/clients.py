@@ -3,12 +3,16 @@
 import collections
 import math
 import signal
-import socket
-import subprocess
 import sys
 import time
+from contextlib import closing
+from pathlib import Path
+
+sys.path.append(str(Path(__file__).resolve().parents[1]))
 
 from cluster import HOSTS, KV_PORT, wait_until
+from harness.client import Client, number
+from harness.namespaces import inside
 
 # Seconds until a client gives up a command and connects again.
 PATIENCE = 2
@@ -27,13 +31,13 @@ class Clients:
         self.past = [Operation("INCR", 0, 0, 0)]
 
     def path(self, host):
-        return f"{self.cluster.base}/{host}.history"
+        return f"{self.cluster.directory}/{host}.history"
 
     def start(self):
         for host in HOSTS:
             open(self.path(host), "w").close()
-            command = [*self.cluster.network.inside(host), sys.executable, "-B", __file__, self.path(host)]
-            self.running[host] = subprocess.Popen(command)
+            command = [*inside(host), sys.executable, "-B", __file__, self.path(host)]
+            self.running[host] = self.cluster.spawn(f"client-{host}", command)
         self.must_write()
 
     def history(self, host):
@@ -116,27 +120,13 @@ def pause(operations):
     return max((later - earlier for earlier, later in zip(ends, ends[1:])), default=0)
 
 
-def ask(stream, command):
-    """Runs a command on the counter. Returns its value, or an error of the store."""
-    stream.write(f"{command} count\r\n")
-    stream.flush()
-    answer = stream.readline()
-    if answer.startswith("$") and answer != "$-1\n":
-        answer = ":" + stream.readline()
-    if not answer.endswith("\n"):
-        raise ConnectionError("closed")
-    if answer.startswith("-"):
-        return answer
-    return 0 if answer == "$-1\n" else int(answer[1:])
-
-
-def operate(stream, command, history):
+def operate(client, command, history):
     done = Operation(command, time.monotonic(), math.inf, None)
     try:
-        answer = ask(stream, command)
-        if isinstance(answer, int):
-            done = done._replace(end=time.monotonic(), value=answer)
-        elif answer.startswith("-TRYAGAIN "):
+        answer = client.ask(f"{command} count")
+        if (value := number(answer)) is not None:
+            done = done._replace(end=time.monotonic(), value=value)
+        elif answer.startswith(b"-TRYAGAIN "):
             # It has not run.
             done = None
     finally:
@@ -152,11 +142,10 @@ def serve(path):
     with open(path, "a", buffering=1) as history:
         while not ends:
             try:
-                with socket.create_connection(("127.0.0.1", KV_PORT), PATIENCE) as connection:
-                    stream = connection.makefile("rw")
+                with closing(Client("127.0.0.1", KV_PORT, PATIENCE)) as client:
                     while not ends:
                         for command in ("GET", "INCR"):
-                            operate(stream, command, history)
+                            operate(client, command, history)
                             time.sleep(PACE)
             except OSError:
                 time.sleep(PACE)

@@ -6,11 +6,13 @@ import re
 import secrets
 import shutil
 import signal
-import subprocess
 import time
+from pathlib import Path
 
+from harness import checks
+from harness.namespaces import inside
+from harness.processes import Processes
 from ledger import Ledger
-from net import run
 
 PORT = 7400
 KV_PORT = 7401
@@ -25,50 +27,49 @@ PATIENCE = 60
 
 
 def wait_until(what, condition, pace=0.005):
-    deadline = time.monotonic() + PATIENCE
-    while True:
-        found = condition()
-        if found:
-            return found
-        if time.monotonic() > deadline:
-            raise RuntimeError(f"never: {what}")
-        time.sleep(pace)
+    return checks.wait_until(what, condition, PATIENCE, pace)
 
 
-class Cluster:
+class Cluster(Processes):
     """Times are in seconds."""
 
-    def __init__(self, base, network, raft, instance, heartbeat, election_timeout, faketime, tcp=False):
-        self.base, self.raft, self.instance = base, raft, instance
+    scratch, patience = Path("/run"), PATIENCE
+
+    def __init__(self, network, raft, instance, heartbeat, election_timeout, faketime, tcp=False):
+        super().__init__()
+        base = self.directory
+        self.raft, self.instance = raft, instance
         self.heartbeat, self.election_timeout = heartbeat, election_timeout
         self.network, self.tcp = network, tcp
         self.ledger = Ledger(f"{base}/ledger")
-        self.members, self.faketime = {}, faketime
+        self.faketime = faketime
         # The number of the member on each host.
         self.ids = {host: host for host in HOSTS}
         self.keys = {1: secrets.token_hex(32)}
         self.set_clock("+0")
         for host in (*HOSTS, SPARE):
             os.makedirs(f"{base}/{host}")
-            run("mount", "-t", "tmpfs", "-o", f"size={DISK}", "none", f"{base}/{host}")
+            checks.run("mount", "-t", "tmpfs", "-o", f"size={DISK}", "none", f"{base}/{host}")
+            self.cleanup.callback(checks.run, "umount", "--lazy", f"{base}/{host}")
             self.write_keys(host, [1])
         for host in HOSTS:
             self.write_config(host)
             self.start(host, "--init")
+        self.cleanup.callback(network.heal)
 
     def write_config(self, host):
         peers = [f'"{self.ids[peer]}={self.address(peer)}"' for peer in self.ids if peer != host]
-        with open(f"{self.base}/{host}.toml", "w") as file:
+        with open(f"{self.directory}/{host}.toml", "w") as file:
             file.write(
                 f'cluster = "{CLUSTER}"\nid = {self.ids[host]}\nlisten = "{self.address(host)}"\n'
                 f'peer = [{", ".join(peers)}]\nstate-dir = "{self.state_dir(host)}"\n'
-                f'key-file = "{self.base}/{host}.key"\nheartbeat = "{self.heartbeat * 1000:.0f}ms"\n'
+                f'key-file = "{self.directory}/{host}.key"\nheartbeat = "{self.heartbeat * 1000:.0f}ms"\n'
                 f'kv = "127.0.0.1:{KV_PORT}"\ntcp = {json.dumps(self.tcp)}\n'
                 f'election-timeout = "{self.election_timeout * 1000:.0f}ms"\n'
             )
 
     def write_keys(self, host, ids):
-        path = f"{self.base}/{host}.key"
+        path = f"{self.directory}/{host}.key"
         with open(os.open(path, os.O_WRONLY | os.O_CREAT | os.O_TRUNC, 0o600), "w") as file:
             file.writelines(f"{id}:{self.keys[id]}\n" for id in ids)
 
@@ -76,42 +77,36 @@ class Cluster:
         return f"{self.network.address(host)}:{PORT}"
 
     def state_dir(self, host):
-        return f"{self.base}/{host}/state"
+        return f"{self.directory}/{host}/state"
 
-    def log(self, host):
-        with open(f"{self.base}/{host}.log") as file:
-            return file.read()
+    def logged(self, host):
+        return self.log(host).read_text()
 
     def start(self, host, *more, script=None):
         """`script` is a shell script that gets the instance's command as its arguments."""
-        command = self.network.inside(host) + [self.raft, "exec", "--config", f"{self.base}/{host}.toml"]
+        command = inside(host) + [self.raft, "exec", "--config", f"{self.directory}/{host}.toml"]
         command += [*more, "--", *(["sh", "-c", script, "sh"] if script else [])]
         command += [self.instance, "instance", self.ledger.path, str(host)]
         environment = {name: os.environ[name] for name in ("PATH", "HOME") if name in os.environ}
         if self.faketime:
-            environment |= {"LD_PRELOAD": self.faketime, "FAKETIME_TIMESTAMP_FILE": f"{self.base}/clock"}
+            environment |= {"LD_PRELOAD": self.faketime, "FAKETIME_TIMESTAMP_FILE": f"{self.directory}/clock"}
             environment |= {"FAKETIME_NO_CACHE": "1", "FAKETIME_DONT_FAKE_MONOTONIC": "1"}
-        with open(f"{self.base}/{host}.log", "a") as log:
-            self.members[host] = subprocess.Popen(
-                command, env=environment, stdin=subprocess.DEVNULL, stdout=log, stderr=log
-            )
+        self.launch(host, command, env=environment)
 
     def restart(self, host, *more, script=None):
-        self.signal(host, signal.SIGTERM)
-        self.ended(host)
+        self.end(host)
         self.start(host, *more, script=script)
 
     def signal(self, host, which):
-        self.members[host].send_signal(which)
+        self.processes[host].send_signal(which)
 
     def ended(self, host):
         """Waits for the end of a member, and returns its exit status."""
-        return self.members[host].wait(timeout=PATIENCE)
+        return self.end(host, None)
 
     def ask(self, host, *command, status=0):
         """Runs a raft command for a member. Returns its output, or None if it fails."""
-        command = [self.raft, *command, "--state-dir", self.state_dir(host)]
-        done = subprocess.run(command, capture_output=True, text=True)
+        done = checks.attempt(self.raft, *command, "--state-dir", self.state_dir(host))
         return done.stdout if done.returncode == status else None
 
     def status(self, host):
@@ -140,9 +135,9 @@ class Cluster:
         wait_until(f"an instance after that of term {old.term}", other, 0.002)
 
     def reload(self, host):
-        seen = self.log(host).count("event=reloaded")
+        seen = self.logged(host).count("event=reloaded")
         self.signal(host, signal.SIGHUP)
-        wait_until("the member reloads", lambda: self.log(host).count("event=reloaded") > seen)
+        wait_until("the member reloads", lambda: self.logged(host).count("event=reloaded") > seen)
 
     def replace(self, old, new):
         """The member on host `old` loses its place to a new one on host `new`, which may be the same host.
@@ -157,13 +152,12 @@ class Cluster:
         self.start(new, "--join")
         other = next(host for host in self.ids if host != new)
         change = [str(gone), f"{self.ids[new]}={self.address(new)}"]
-        if self.ask(other, "replace", *change) is None:
-            raise RuntimeError(f"member {gone} was not replaced")
+        checks.require(self.ask(other, "replace", *change) is not None, f"member {gone} was not replaced")
         return " ".join(change)
 
     def fill(self, host, room=0):
         """Fills a disk until only `room` bytes are left."""
-        disk = f"{self.base}/{host}"
+        disk = f"{self.directory}/{host}"
         with open(f"{disk}/filling", "ab", buffering=0) as file:
             try:
                 while (free := os.statvfs(disk)).f_bavail * free.f_bsize > room:
@@ -173,21 +167,15 @@ class Cluster:
                 pass
 
     def make_room(self, host):
-        os.remove(f"{self.base}/{host}/filling")
+        os.remove(f"{self.directory}/{host}/filling")
 
     def set_clock(self, offset):
         """Sets the time of day of the members. libfaketime reads it from a file."""
-        with open(f"{self.base}/clock.new", "w") as file:
+        with open(f"{self.directory}/clock.new", "w") as file:
             file.write(f"{offset}\n")
-        os.rename(f"{self.base}/clock.new", f"{self.base}/clock")
+        os.rename(f"{self.directory}/clock.new", f"{self.directory}/clock")
 
     def time_of_day(self, host):
         """The time of the latest line in the log of a member, in minutes of the day."""
-        stamps = re.findall(r"\d{4}-\d\d-\d\dT(\d\d):(\d\d):", self.log(host))
+        stamps = re.findall(r"\d{4}-\d\d-\d\dT(\d\d):(\d\d):", self.logged(host))
         return int(stamps[-1][0]) * 60 + int(stamps[-1][1])
-
-    def end(self):
-        self.network.heal()
-        for member in self.members.values():
-            member.kill()
-            member.wait()

@@ -3,10 +3,11 @@
 import json
 import os
 import signal
-import subprocess
 import time
 
 from cluster import CLUSTER, SPARE, wait_until
+from harness.checks import require as check, run
+from harness.namespaces import inside
 
 FAULTS = []
 
@@ -24,11 +25,6 @@ def fault(title, moves=True, lasts=0):
         return function
 
     return add
-
-
-def check(holds, what):
-    if not holds:
-        raise RuntimeError(what)
 
 
 @fault("none, for ten election timeouts", moves=False, lasts=10)
@@ -91,12 +87,12 @@ def child_hung(cluster, leader):
 @fault("`raft transfer` with a start script, whose child saves its work")
 def script_stopped(cluster, leader):
     old = lead_with(cluster, leader, script='setsid "$@" 250; exit')
-    mark = len(cluster.log(old.host))
+    mark = len(cluster.logged(old.host))
     cluster.ask(old.host, "transfer")
     cluster.moved_from(old)
     yield
     # On a busy machine the lease may have ended meanwhile.
-    check(has_written(cluster, old, "stop") or "event=program_killed" in cluster.log(old.host)[mark:], "the stop was cut short")
+    check(has_written(cluster, old, "stop") or "event=program_killed" in cluster.logged(old.host)[mark:], "the stop was cut short")
     cluster.restart(old.host)
 
 
@@ -195,7 +191,7 @@ def disk_full(cluster, leader):
         (other,) = cluster.ids.keys() - {leader.host, active.host}
         check(cluster.ask(active.host, "transfer", str(cluster.ids[other])) is not None, "the transfer was refused")
         wait_until("the successor is active", lambda: (now := cluster.ledger.active()) and now.host == other)
-    check(cluster.members[leader.host].poll() is None, "a member whose disk is full has exited")
+    check(cluster.processes[leader.host].poll() is None, "a member whose disk is full has exited")
     cluster.make_room(leader.host)
 
 
@@ -255,7 +251,7 @@ def log_damaged(cluster, leader):
     cluster.start(leader.host)
     status = cluster.ended(leader.host)
     check(status == 78, f"a member with a damaged log ended with status {status}")
-    error = cluster.log(leader.host).splitlines()[-1]
+    error = cluster.logged(leader.host).splitlines()[-1]
     change = cluster.replace(leader.host, leader.host)
     check(path in error and f"`raft replace {change} --state-dir " in error, f"no file or no remedy: {error}")
 
@@ -321,9 +317,8 @@ def flooded(cluster, leader):
     peer = next(id for host, id in cluster.ids.items() if host != leader.host)
     forged = [CLUSTER, *map(str, (cluster.ids[leader.host], peer, *cluster.keys))]
     command = [cluster.instance, "flood", cluster.address(leader.host), "50000", seconds, *forged]
-    done = subprocess.run(cluster.network.inside(SPARE) + command, capture_output=True, text=True)
-    check(done.returncode == 0, done.stderr)
+    sent = run(*inside(SPARE), *command)
     yield
     refused = dropped() - before
     check(refused > 0, "no forged datagram arrived")
-    cluster.notes.append(f"refused {refused} of {done.stdout.strip()} forged datagrams")
+    cluster.notes.append(f"refused {refused} of {sent} forged datagrams")

@@ -4,20 +4,15 @@ import heapq
 import random
 import select
 import socket
-import subprocess
 import threading
 import time
+
+from harness.checks import run
+from harness.namespaces import bridge
 
 SOL_PACKET, PACKET_VNET_HDR = 263, 15
 ETH_P_ALL = 3
 PACKET_OUTGOING = 4
-
-
-def run(*command):
-    """Runs a command that must succeed."""
-    done = subprocess.run(command, capture_output=True, text=True)
-    if done.returncode:
-        raise RuntimeError(f"{' '.join(command)}: {done.stderr.strip()}")
 
 
 class Network:
@@ -25,16 +20,7 @@ class Network:
 
     def __init__(self, count):
         self.hosts = range(1, count + 1)
-        run("ip", "link", "set", "lo", "up")
-        run("ip", "link", "add", "br0", "type", "bridge")
-        run("ip", "link", "set", "br0", "up")
-        for host in self.hosts:
-            run("ip", "netns", "add", f"h{host}")
-            run("ip", "link", "add", self.port(host), "type", "veth", "peer", "name", "eth0", "netns", f"h{host}")
-            run("ip", "link", "set", self.port(host), "master", "br0", "up")
-            run("ip", "-n", f"h{host}", "addr", "add", f"{self.address(host)}/24", "dev", "eth0")
-            run("ip", "-n", f"h{host}", "link", "set", "eth0", "up")
-            run("ip", "-n", f"h{host}", "link", "set", "lo", "up")
+        bridge({host: self.address(host) for host in self.hosts})
         self.switch = None
 
     @staticmethod
@@ -44,11 +30,6 @@ class Network:
     @staticmethod
     def address(host):
         return f"10.77.0.{host}"
-
-    @staticmethod
-    def inside(host):
-        """The prefix of a command that runs on a host."""
-        return ["nsenter", f"--net=/run/netns/h{host}", "--"]
 
     def block_udp(self, port: int) -> None:
         """Drops the datagrams that any host sends from this port."""

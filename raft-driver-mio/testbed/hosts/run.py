@@ -11,16 +11,18 @@ import argparse
 import glob
 import os
 import re
-import shutil
 import signal
 import statistics
-import subprocess
 import sys
 import time
+from pathlib import Path
 
-HERE = os.path.dirname(os.path.abspath(__file__))
-MISSING = 77
-INSIDE = "RAFT_HOSTS_INSIDE"
+sys.dont_write_bytecode = True
+sys.path.append(str(Path(__file__).resolve().parents[1]))
+
+from harness.checks import Failure, skip
+from harness.namespaces import enter
+
 # Seconds for one run of one fault.
 LIMIT = 120
 
@@ -36,37 +38,6 @@ def options():
     parse.add_argument("--bin", default="target/release", metavar="DIR", help="where cargo put raft (default: target/release)")
     parse.add_argument("--list", action="store_true", help="print the names of the faults")
     return parse.parse_args()
-
-
-def missing(what):
-    print(f"hosts: {what}", file=sys.stderr)
-    sys.exit(MISSING)
-
-
-def enter():
-    """Runs this program again in new namespaces, as their first process."""
-    for tool in ("ip", "unshare", "nsenter", "mount"):
-        if not shutil.which(tool):
-            missing(f"{tool} is missing: install iproute2, util-linux and mount")
-    namespaces = ["unshare", "--mount", "--net", "--pid", "--fork", "--kill-child", "--mount-proc"]
-    if os.geteuid():
-        namespaces += ["--user", "--map-root-user"]
-    if subprocess.run([*namespaces, "true"], capture_output=True).returncode:
-        missing("no privilege to make namespaces: run this as root")
-    os.environ[INSIDE] = "1"
-    os.execvp("unshare", [*namespaces, sys.executable, os.path.abspath(__file__), *sys.argv[1:]])
-
-
-def reap():
-    """The first process of a namespace adopts orphans and must reap them. A child does the work."""
-    child = os.fork()
-    if child == 0:
-        return
-    signal.signal(signal.SIGINT, signal.SIG_IGN)
-    while True:
-        pid, status = os.wait()
-        if pid == child:
-            os._exit(os.waitstatus_to_exitcode(status) & 0xFF)
 
 
 def faketime():
@@ -101,7 +72,7 @@ def happen(cluster, fault, row):
     if not leader or leader.pid != cluster.leader.pid:
         # On a busy machine the lease may have ended since the last fault.
         leader = cluster.settle()
-    marks = {host: len(cluster.log(host)) for host in cluster.members}
+    marks = {host: len(cluster.logged(host)) for host in cluster.processes}
     harm = fault(cluster, leader)
     next(harm)
     if fault.moves:
@@ -126,7 +97,7 @@ def happen(cluster, fault, row):
     if moved and not fault.moves:
         # The log says why.
         for host, mark in marks.items():
-            for line in cluster.log(host)[mark:].splitlines():
+            for line in cluster.logged(host)[mark:].splitlines():
                 if re.search("event=(lease_lost|leadership_lost) ", line):
                     cluster.notes.append(line.split(" level=")[-1])
     row.gaps.append(max(gaps(lines), default=0))
@@ -154,17 +125,17 @@ def all_faults(arguments, faults):
         network = Network(SPARE)
         if arguments.tcp:
             network.block_udp(PORT)
-    except RuntimeError as error:
-        missing(f"no network can be made here: {error}")
-    os.makedirs("/run/hosts")
+    except Failure as error:
+        skip(f"no network can be made here: {error}")
     binary = os.path.abspath(arguments.bin)
     cluster = Cluster(
-        "/run/hosts", network, f"{binary}/raft", f"{binary}/examples/hosts",
+        network, f"{binary}/raft", f"{binary}/examples/hosts",
         arguments.heartbeat / 1000, arguments.election_timeout / 1000, faketime(), arguments.tcp,
     )
     cluster.clients, cluster.notes, rows = Clients(cluster), [], []
     signal.signal(signal.SIGALRM, too_long)
-    try:
+    with cluster.running():
+        cluster.cleanup.callback(signal.alarm, 0)
         cluster.leader = cluster.settle()
         for fault in faults:
             row = Row(fault)
@@ -178,9 +149,6 @@ def all_faults(arguments, faults):
             print(" | ".join(row.cells()), *cluster.notes, sep="; ", flush=True)
             cluster.notes.clear()
         return rows, any(row.overlaps or row.backwards or row.wrong for row in rows)
-    finally:
-        signal.alarm(0)
-        cluster.end()
 
 
 def attempt(cluster, fault, row):
@@ -193,18 +161,15 @@ def attempt(cluster, fault, row):
         cluster.clients.finish()
         row.skipped = str(reason)
         return True
-    except Exception as error:
+    except (Exception, Failure) as error:
         print(f"hosts: {fault.__name__}: {error}", file=sys.stderr)
-        for host in cluster.members:
-            print(f"--- host {host}", *cluster.log(host).splitlines()[-15:], sep="\n", file=sys.stderr)
+        cluster.print_logs()
         print("--- ledger", *cluster.ledger.read()[-5:], sep="\n", file=sys.stderr)
         return False
 
 
 def main():
     arguments = options()
-    sys.path.insert(0, HERE)
-    sys.dont_write_bytecode = True
     from faults import FAULTS
 
     names = {fault.__name__: fault for fault in FAULTS}
@@ -221,12 +186,7 @@ def main():
             print(f"hosts: {arguments.bin}/{program} is missing: run "
                   "cargo build --release -p raft-driver-mio --bin raft --example hosts", file=sys.stderr)
             return 2
-    if INSIDE not in os.environ:
-        enter()
-    reap()
-    if subprocess.run(["mount", "-t", "tmpfs", "none", "/run"]).returncode:
-        missing("nothing can be mounted here")
-    os.makedirs("/run/netns")
+    enter()
     if arguments.nice:
         os.setpriority(os.PRIO_PROCESS, 0, arguments.nice)
     rows, failed = all_faults(arguments, faults)

@@ -12,12 +12,19 @@ import os
 import re
 import shutil
 import signal
-import subprocess
 import sys
 import threading
 import time
 from collections.abc import Callable
+from functools import partial
 from pathlib import Path
+
+sys.dont_write_bytecode = True
+sys.path.append(str(Path(__file__).resolve().parents[1]))
+
+from harness import checks
+from harness.namespaces import bridge, enter, inside
+from harness.processes import DEBUG_RAFT, Processes
 
 HERE = Path(__file__).resolve().parent
 DOCUMENTS = "".join((HERE.parents[1] / "docs" / name).read_text() for name in ("reference/services.md", "manual/exec.md"))
@@ -27,24 +34,12 @@ CLIENT = 4
 NOBODY = ("setpriv", "--reuid=65534", "--regid=65534", "--clear-groups")
 PATIENCE = 90
 
-
-def run(*command: str) -> str:
-    return subprocess.check_output(command, text=True, timeout=PATIENCE)
-
-
-def inside(host: int) -> list[str]:
-    return ["nsenter", f"--net=/run/netns/h{host}", "--"]
+run = partial(checks.run, timeout=PATIENCE)
+wait_until = partial(checks.wait_until, patience=PATIENCE, pause=0.05)
 
 
 def succeeds(*command: str) -> bool:
-    return subprocess.run(command, capture_output=True, timeout=PATIENCE, check=False).returncode == 0
-
-
-def wait_until(what: str, condition: Callable[[], object]) -> None:
-    deadline = time.monotonic() + PATIENCE
-    while not condition():
-        assert time.monotonic() < deadline, f"never: {what}"
-        time.sleep(0.05)
+    return checks.attempt(*command, timeout=PATIENCE).returncode == 0
 
 
 def family(pid: int) -> list[int]:
@@ -110,10 +105,22 @@ Service = Address | Nginx | Postgres
 SERVICES: dict[str, Callable[[], Service]] = {"address": Address, "nginx": Nginx, "postgres": Postgres}
 
 
-class Cluster:
-    def __init__(self, service: Service) -> None:
+class Unprivileged(Processes):
+    """Its directory belongs to the servers' user, and becomes the working directory."""
+
+    scratch, patience = Path("/run"), PATIENCE
+
+    def __init__(self) -> None:
+        super().__init__()
+        os.chdir(self.directory)
+        os.chown(".", 65534, 65534)
+
+
+class Cluster(Unprivileged):
+    def __init__(self, name: str) -> None:
+        super().__init__()
+        service = SERVICES[name]()
         self.service, self.samples, self.overlaps = service, 0, 0
-        self.members: dict[int, subprocess.Popen[bytes]] = {}
         self.done = threading.Event()
         # In the document, each script is followed by its command.
         place = next(place for place, block in enumerate(BLOCKS) if f"./{service.script}" in block)
@@ -126,9 +133,7 @@ class Cluster:
         peers = ",".join(f"{it}=10.0.0.{it}:7400" for it in HOSTS)
         options = {"AUTO": "true", "ID": host, "PEER": peers, "STATE_DIR": host, "KEY_FILE": "key", "ELECTION_TIMEOUT": "1s"}
         environment = os.environ | {f"RAFT_{name}": str(value) for name, value in options.items()}
-        command = [*inside(host), *self.service.user, "sh", "-c", f"exec {self.command}"]
-        with open("log", "a") as log:
-            self.members[host] = subprocess.Popen(command, env=environment, stdout=log, stderr=log)
+        self.launch(host, [*inside(host), *self.service.user, "sh", "-c", f"exec {self.command}"], env=environment)
 
     def holders(self) -> list[int]:
         return [host for host in HOSTS if self.service.is_on(host)]
@@ -146,7 +151,7 @@ class Cluster:
     def settle(self) -> tuple[int, int]:
         """Returns the leader and the pid of its script, once all members could take over."""
         for host in HOSTS:
-            if host not in self.members or self.members[host].poll() is not None:
+            if host not in self.processes or self.processes[host].poll() is not None:
                 self.start(host)
         for host in HOSTS:
             run("raft", "wait", "--ready", f"--state-dir={host}")
@@ -161,13 +166,13 @@ class Cluster:
 
     def move(self, fault: str) -> None:
         leader, script = self.settle()
-        member, began, logged = self.members[leader], time.monotonic(), Path("log").stat().st_size
+        member, began = self.processes[leader], time.monotonic()
+        marks = {host: self.log(host).stat().st_size for host in HOSTS}
         match fault:
             case "transfer":
                 run("raft", "transfer", f"--state-dir={leader}")
             case "stop the node":
-                member.terminate()
-                assert member.wait(PATIENCE) == 0
+                assert self.end(leader) == 0
             case "freeze the server":
                 for pid in family(script):
                     with contextlib.suppress(ProcessLookupError):
@@ -185,7 +190,7 @@ class Cluster:
         member.send_signal(signal.SIGCONT)
         run("ip", "link", "set", f"port{leader}", "master", "br0")
         if fault in ORDERLY:
-            log = Path("log").read_bytes()[logged:]
+            log = b"".join(self.log(host).read_bytes()[mark:] for host, mark in marks.items())
             assert b"stop_cut_short" not in log and b"not properly shut down" not in log, "the stop was not orderly"
 
 
@@ -194,61 +199,34 @@ ABRUPT = ("kill the script", "kill the node", "freeze the node", "cut off the ho
 
 
 def exercise(name: str) -> None:
-    os.mkdir(f"/run/{name}")
-    os.chdir(f"/run/{name}")
-    os.chown(".", 65534, 65534)
-    cluster = Cluster(SERVICES[name]())
-    watcher = threading.Thread(target=cluster.watch)
-    watcher.start()
-    try:
-        for fault in ORDERLY + ABRUPT:
-            if fault != "freeze the server" or "--health-cmd" in cluster.command:
-                cluster.move(fault)
-        print(f"{cluster.service.script:15} on two hosts in {cluster.overlaps} of {cluster.samples} samples", flush=True)
-        assert watcher.is_alive() and not cluster.overlaps
-    except (AssertionError, subprocess.SubprocessError):
-        print(run("tail", "-n40", "log"), file=sys.stderr)
-        raise
-    finally:
-        cluster.done.set()
-        watcher.join()
-        for member in cluster.members.values():
-            member.kill()
-            member.wait()
-
-
-def connect_hosts() -> None:
-    run("ip", "link", "add", "br0", "up", "type", "bridge")
-    for host in (*HOSTS, CLIENT):
-        run("ip", "netns", "add", f"h{host}")
-        run("ip", "link", "add", f"port{host}", "up", "master", "br0", "type", "veth", "peer", "name", "eth0", "netns", f"h{host}")
-        run(*inside(host), "sh", "-ec", f"ip address add 10.0.0.{host}/24 dev eth0; ip link set eth0 up; ip link set lo up")
+    with Cluster(name).running() as cluster:
+        watcher = threading.Thread(target=cluster.watch)
+        watcher.start()
+        try:
+            for fault in ORDERLY + ABRUPT:
+                if fault != "freeze the server" or "--health-cmd" in cluster.command:
+                    cluster.move(fault)
+            print(f"{cluster.service.script:15} on two hosts in {cluster.overlaps} of {cluster.samples} samples", flush=True)
+            assert watcher.is_alive() and not cluster.overlaps
+        finally:
+            cluster.done.set()
+            watcher.join()
 
 
 def isolate(raft: str, folders: list[str], programs: list[str], variables: dict[str, str]) -> None:
     """Starts this script again in new namespaces, with `folders` and a copy of `raft` in its PATH."""
-    if "SERVICES_INSIDE" not in os.environ:
-        path = ":".join(["/run/bin", *folders, os.environ["PATH"]])
-        unshare = ["unshare", "--mount", "--net", "--ipc", "--pid", "--fork", "--kill-child", "--mount-proc"]
-        missing = [it for it in ("unshare", "ip", *programs) if not shutil.which(it, path=path)]
-        if missing or not succeeds(*unshare, *NOBODY, "true"):
-            print(f"missing: {', '.join(missing) or 'root'}")
-            sys.exit(77)
-        # The shell is process 1, and reaps orphans.
-        command = [*unshare, "sh", "-c", '"$@"; exit', "sh", sys.executable, *sys.argv]
-        os.execvpe("unshare", command, {"PATH": path, "SERVICES_INSIDE": "1", **variables})
-    for place in ("/run", "/dev/shm"):
-        run("mount", "-t", "tmpfs", "none", place)
+    enter(*programs, environment={"PATH": ":".join(["/run/bin", *folders, os.environ["PATH"]]), **variables}, probe=[*NOBODY, "true"])
+    run("mount", "-t", "tmpfs", "none", "/dev/shm")
     # The servers' user may be unable to reach the original.
     os.mkdir("/run/bin")
     shutil.copy(raft, "/run/bin/raft")
 
 
-def main(raft: str = f"{HERE.parents[2]}/target/debug/raft", *names: str) -> int:
+def main(raft: str = DEBUG_RAFT, *names: str) -> int:
     if not SERVICES.keys() >= set(names):
         sys.exit(f"the services are: {' '.join(SERVICES)}")
     isolate(raft, glob.glob("/usr/lib/postgresql/*/bin"), ["arping", "curl", "nginx", "postgres"], {})
-    connect_hosts()
+    bridge({host: f"10.0.0.{host}" for host in (*HOSTS, CLIENT)})
     for name in names or SERVICES:
         exercise(name)
     return 0

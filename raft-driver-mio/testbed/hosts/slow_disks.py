@@ -14,9 +14,7 @@ import http.client
 import json
 import os
 import re
-import shutil
 import signal
-import socket
 import statistics
 import subprocess
 import sys
@@ -30,10 +28,12 @@ from typing import Any, NamedTuple, Self
 sys.dont_write_bytecode = True
 sys.path.append(str(Path(__file__).resolve().parents[1]))
 
+from harness.checks import Failure, need, skip, wait_until
+from harness.client import Client
 from harness.processes import ROOT, Cluster, etcd_arguments
 
 NODES = (1, 2, 3)
-HOST = "127.0.0.1"
+PEER_PORT, CLIENT_PORT, HTTP_PORT = 7400, 7401, 7402
 VALUE = b"v" * 100
 SYNCS = "fsync,fdatasync"
 # All times are in seconds.
@@ -56,18 +56,10 @@ class Write(NamedTuple):
 
 def wait_for(condition: Callable[[], object]) -> float | None:
     """Returns the time at which the condition holds, or None if that takes too long."""
-    deadline = time.monotonic() + PATIENCE
-    while not condition():
-        if time.monotonic() > deadline:
-            return None
-        time.sleep(RETRY_DELAY)
-    return time.monotonic()
-
-
-def free_ports(count: int) -> list[int]:
-    with contextlib.ExitStack() as stack:
-        servers = [stack.enter_context(socket.create_server((HOST, 0))) for _ in range(count)]
-        return [server.getsockname()[1] for server in servers]
+    with contextlib.suppress(Failure):
+        wait_until("it holds", condition, PATIENCE, RETRY_DELAY)
+        return time.monotonic()
+    return None
 
 
 def request(connection: http.client.HTTPConnection, path: str, body: object = None) -> dict[str, Any]:
@@ -87,10 +79,7 @@ class System(Cluster):
         super().__init__(binary, NODES)
         # Variables such as ETCD_UNSUPPORTED_ARCH reach the nodes.
         self.environment = dict(os.environ)
-        self.cleanup = contextlib.ExitStack()
         self.tracers: list[subprocess.Popen[bytes]] = []
-        ports = iter(free_ports(3 * len(NODES)))
-        self.peer_ports, self.client_ports, self.http_ports = ({node: next(ports) for node in NODES} for _ in range(3))
 
     @abstractmethod
     def leads(self, node: int) -> bool:
@@ -102,9 +91,8 @@ class System(Cluster):
 
     @contextlib.contextmanager
     def running(self) -> Iterator[Self]:
-        with super().running(), self.cleanup:
-            if not wait_for(lambda: all(map(self.can_write, NODES))):
-                sys.exit(f"{self.name} did not start")
+        with super().running():
+            wait_until(f"{self.name} starts", lambda: all(map(self.can_write, NODES)), PATIENCE, RETRY_DELAY)
             yield self
 
     def can_write(self, node: int) -> bool:
@@ -136,14 +124,11 @@ class System(Cluster):
         pid = self.processes[node].pid
         inject = f"--inject={SYNCS}:delay_enter={round(delay * 1e6)}"
         command = ["strace", "-f", "-qq", "-o/dev/null", f"--trace={SYNCS}", inject, f"-p{pid}"]
-        tracer = subprocess.Popen(command, stdin=subprocess.DEVNULL, stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL)
-        self.cleanup.callback(tracer.wait)
-        self.cleanup.callback(tracer.kill)
+        tracer = self.spawn("strace", command)
         status = Path(f"/proc/{pid}/status")
         wait_for(lambda: tracer.poll() is not None or f"TracerPid:\t{tracer.pid}\n" in status.read_text())
         if tracer.poll() is not None:
-            print("SKIPPED: strace cannot attach to a node; run as root")
-            sys.exit(77)
+            skip("strace cannot attach to a node: run this as root")
         self.tracers.append(tracer)
 
     def check_delays(self) -> None:
@@ -178,22 +163,20 @@ class Raft(System):
     name = "raft"
 
     def arguments(self, node: int) -> list[str]:
-        peers = [f"--peer={peer}={HOST}:{self.peer_ports[peer]}" for peer in NODES if peer != node]
-        ports = {"listen": self.peer_ports, "kv": self.client_ports, "http": self.http_ports}
-        addresses = [f"--{flag}={HOST}:{port[node]}" for flag, port in ports.items()]
+        peers = [f"--peer={peer}={self.host(peer)}:{PEER_PORT}" for peer in NODES if peer != node]
+        ports = {"listen": PEER_PORT, "kv": CLIENT_PORT, "http": HTTP_PORT}
+        addresses = [f"--{flag}={self.host(node)}:{port}" for flag, port in ports.items()]
         return ["node", "--auto", f"--id={node}", f"--state-dir={self.state(node)}", *addresses, *peers]
 
     def leads(self, node: int) -> bool:
-        with contextlib.closing(http.client.HTTPConnection(HOST, self.http_ports[node], timeout=1)) as connection:
+        with contextlib.closing(http.client.HTTPConnection(self.host(node), HTTP_PORT, timeout=1)) as connection:
             status = request(connection, "/leader")
         return bool(status["leader"] == node)
 
     def writes(self, node: int, key: bytes) -> Iterator[None]:
-        with socket.create_connection((HOST, self.client_ports[node]), PATIENCE) as connection, connection.makefile("rb") as responses:
+        with contextlib.closing(Client(self.host(node), CLIENT_PORT, PATIENCE)) as client:
             while True:
-                connection.sendall(b"SET %s %s\r\n" % (key, VALUE))
-                if responses.readline() != b"+OK\r\n":
-                    return
+                client.put(key, VALUE)
                 yield
 
 
@@ -203,17 +186,17 @@ class Etcd(System):
     name = "etcd"
 
     def arguments(self, node: int) -> list[str]:
-        peers = {peer: f"{HOST}:{port}" for peer, port in self.peer_ports.items()}
-        return etcd_arguments(node, self.state(node), peers, f"{HOST}:{self.client_ports[node]}")
+        peers = {peer: f"{self.host(peer)}:{PEER_PORT}" for peer in NODES}
+        return etcd_arguments(node, self.state(node), peers, f"{self.host(node)}:{CLIENT_PORT}")
 
     def leads(self, node: int) -> bool:
-        with contextlib.closing(http.client.HTTPConnection(HOST, self.client_ports[node], timeout=1)) as connection:
+        with contextlib.closing(http.client.HTTPConnection(self.host(node), CLIENT_PORT, timeout=1)) as connection:
             status = request(connection, "/v3/maintenance/status", {})
         return bool(status["leader"] == status["header"]["member_id"])
 
     def writes(self, node: int, key: bytes) -> Iterator[None]:
         body = {"key": base64.b64encode(key).decode(), "value": base64.b64encode(VALUE).decode()}
-        with contextlib.closing(http.client.HTTPConnection(HOST, self.client_ports[node], timeout=PATIENCE)) as connection:
+        with contextlib.closing(http.client.HTTPConnection(self.host(node), CLIENT_PORT, timeout=PATIENCE)) as connection:
             while "header" in request(connection, "/v3/kv/put", body):
                 yield
 
@@ -243,9 +226,7 @@ def all_disks_slow(cluster: System, delay: float, clients: int, seconds: int) ->
         row = [f"{delay} s", cluster.name, f"{len(times) / seconds:.1f}", median(times), str(cluster.term() - first_term + 1)]
         if (leader := cluster.leader()) is None:
             return [*row, "no leader to kill", "-"]
-        victim = cluster.processes.pop(leader)
-        victim.kill()
-        cluster.cleanup.callback(victim.wait)
+        cluster.processes.pop(leader).kill()
         killed = time.monotonic()
         if cluster.leader() is None:
             return [*row, since(killed, None), "-"]
@@ -298,10 +279,7 @@ def main() -> None:
     options = parser.parse_args()
     if options.clients < 1 or options.seconds < SETTLE:
         parser.error(f"--clients must be at least 1, and --seconds at least {SETTLE}")
-    for tool in (options.raft, options.etcd, "strace"):
-        if not shutil.which(tool):
-            print(f"SKIPPED: {tool} is missing")
-            sys.exit(77)
+    need(options.raft, options.etcd, "strace")
     # Exit through the cleanup, so that no node is left running.
     signal.signal(signal.SIGTERM, lambda *_: sys.exit(1))
     systems: list[Callable[[], System]] = [lambda: Raft(options.raft), lambda: Etcd(options.etcd)]

@@ -20,10 +20,14 @@ from functools import partial
 from pathlib import Path
 
 sys.dont_write_bytecode = True
+sys.path.append(str(Path(__file__).resolve().parents[1]))
 
-from services import HERE, HOSTS, NOBODY, PATIENCE, isolate, run, succeeds, wait_until
+from harness.processes import TARGET
+from services import HOSTS, NOBODY, Unprivileged, isolate, run, succeeds, wait_until
 
 ROUNDS = 10
+# The host of the server that runs without raft.
+PLAIN = 0
 # A stop begins once the load has printed this many lines.
 LOAD_LINES = 3
 
@@ -110,13 +114,16 @@ class Stop(Enum):
     ALL_IN_TURN = auto()
 
 
-class Trial:
+class Trial(Unprivileged):
     """Each run of the server has a log of its own."""
 
     def __init__(self, server: Server) -> None:
+        super().__init__()
         self.server = server
         self.command = ["sh", "-c", f'exec {server.command} >> "run-$RAFT_TERM" 2>&1']
-        self.members: dict[int, subprocess.Popen[bytes]] = {}
+
+    def terminate(self, host: int, by: signal.Signals | None = signal.SIGTERM) -> None:
+        assert self.end(host, by) == 0
 
     def stop_under_load(self, term: str, stop: Callable[[], object]) -> set[str]:
         """Returns the lines that the server logs during the stop, without their numbers."""
@@ -134,19 +141,18 @@ class Trial:
         return {re.sub(r"\d[\dA-F/]*", "#", line) for line in lines if not re.search(self.server.incidental, line)}
 
     def stop_without_raft(self, number: int) -> set[str]:
-        process = subprocess.Popen([*NOBODY, *self.command], env=os.environ | {"RAFT_TERM": f"plain-{number}"})
-        return self.stop_under_load(f"plain-{number}", partial(terminate, process, self.server.stop_signal))
+        self.launch(PLAIN, [*NOBODY, *self.command], env=os.environ | {"RAFT_TERM": f"plain-{number}"})
+        return self.stop_under_load(f"plain-{number}", partial(self.terminate, PLAIN, self.server.stop_signal))
 
     def start(self, host: int) -> None:
         peers = ",".join(f"{it}=127.0.0.1:{7400 + it}" for it in HOSTS)
         options = f"--auto --id={host} --peer={peers} --state-dir={host} --election-timeout=2s --stop-timeout=1m {self.server.options}"
         command = [*NOBODY, "raft", "exec", *shlex.split(options), f"--stop-signal={self.server.stop_signal.name}", "--", *self.command]
-        with open("log", "a") as log:
-            self.members[host] = subprocess.Popen(command, stderr=log)
+        self.launch(host, command)
 
     def stop_with_raft(self, how: Stop) -> set[str]:
         for host in HOSTS:
-            if host not in self.members:
+            if host not in self.processes:
                 self.start(host)
         for host in HOSTS:
             run("raft", "wait", "--ready", f"--state-dir={host}")
@@ -154,7 +160,7 @@ class Trial:
         run("raft", "wait", "--leader", f"--state-dir={leader}")
         term = run("raft", "is-leader", f"--state-dir={leader}").split()[-1]
         if how is Stop.LEADER:
-            return self.stop_under_load(term, partial(terminate, self.members.pop(leader), signal.SIGTERM))
+            return self.stop_under_load(term, partial(self.terminate, leader))
         if how is Stop.TRANSFER:
             return self.stop_under_load(term, partial(run, "raft", "transfer", f"--state-dir={leader}"))
         return self.stop_under_load(term, partial(self.stop_all, how, leader))
@@ -163,27 +169,18 @@ class Trial:
         runs = set(Path().glob("run-*"))
         if how is Stop.ALL_IN_TURN:
             for host in set(HOSTS) - {leader}:
-                terminate(self.members.pop(host), signal.SIGTERM)
+                self.terminate(host)
             assert not succeeds("raft", "is-leader", f"--state-dir={leader}"), "the server has outlasted its majority"
-        for member in self.members.values():
+        for member in self.processes.values():
             member.terminate()
-        while self.members:
-            assert self.members.popitem()[1].wait(PATIENCE) == 0
+        while self.processes:
+            self.terminate(min(self.processes), None)
         assert set(Path().glob("run-*")) == runs, "the server has started on another node"
 
 
-def terminate(process: subprocess.Popen[bytes], by: signal.Signals) -> None:
-    process.send_signal(by)
-    assert process.wait(PATIENCE) == 0
-
-
-def exercise(name: str) -> bool:
-    os.mkdir(f"/run/{name}")
-    os.chdir(f"/run/{name}")
-    os.chown(".", 65534, 65534)
+def exercise(name: str, trial: Trial) -> bool:
     for file, text in FILES.items():
         Path(file).write_text(text)
-    trial = Trial(SERVERS[name])
     run(*NOBODY, "sh", "-c", trial.server.setup)
     plain = [trial.stop_without_raft(number) for number in range(ROUNDS)]
     always, ever = set.intersection(*plain), set.union(*plain)
@@ -195,20 +192,21 @@ def exercise(name: str) -> bool:
     for label, lines in ("only with raft", set.union(*logs) - ever), ("missing", always - set.intersection(*logs)):
         for line in sorted(lines):
             print(f"  {label}: {line}")
-    return equal == len(logs) and not re.search("stop_cut_short|program_killed", Path("log").read_text())
+    return equal == len(logs) and not re.search("stop_cut_short|program_killed", "".join(trial.log(host).read_text() for host in HOSTS))
 
 
 def main(raft: str = "", *names: str) -> int:
     if not raft or not SERVERS.keys() >= set(names):
         sys.exit(__doc__)
-    target = os.environ.get("CARGO_TARGET_DIR", HERE.parents[2] / "target")
-    postgres = os.environ.get("POSTGRES", f"{target}/tools/postgres")
+    postgres = os.environ.get("POSTGRES", f"{TARGET}/tools/postgres")
     variables = {"POSTGRES": postgres, "PGHOST": "127.0.0.1", "PGUSER": "postgres"}
     isolate(raft, ["/run/pg/bin"], [f"{postgres}/bin/postgres", "supervisord", "gunicorn", "dumb-init", "curl", "pgrep"], variables)
-    run("ip", "link", "set", "lo", "up")
     # The servers' user may be unable to reach the original.
     run("mount", "--mkdir", "--bind", postgres, "/run/pg")
-    results = [exercise(name) for name in names or SERVERS]
+    results = []
+    for name in names or SERVERS:
+        with Trial(SERVERS[name]).running() as trial:
+            results.append(exercise(name, trial))
     return 0 if all(results) else 1
 
 

@@ -7,8 +7,6 @@ import ctypes
 import fcntl
 import math
 import os
-import shutil
-import signal
 import socket
 import struct
 import subprocess
@@ -16,13 +14,16 @@ import sys
 from collections.abc import Iterator
 from contextlib import contextmanager
 from pathlib import Path
-from typing import NamedTuple, NoReturn
+from typing import NamedTuple
+
+sys.path.append(str(Path(__file__).resolve().parents[1]))
+
+from harness import namespaces
 
 HERE = Path(__file__).resolve().parent
 HOSTS = (1, 2, 3)
 # A tmpfs that only this run sees. Disks would add their own delays.
 SCRATCH = Path("/run")
-INSIDE = "RAFT_LINKS_INSIDE"
 TUNSETIFF, IFF_TUN, IFF_NO_PI, CLONE_NEWNET = 0x400454CA, 0x1, 0x1000, 0x40000000
 LIBC = ctypes.CDLL(None, use_errno=True)
 LINK_SYNTAX = "RTT,MBIT,BUFFER[,REORDER[,LOSS%]]"
@@ -57,25 +58,8 @@ class Link(NamedTuple):
 UNLIMITED = Link(0, math.inf, 0)
 
 
-def skip(reason: str) -> NoReturn:
-    print(f"SKIPPED: {reason}", file=sys.stderr)
-    sys.exit(77)
-
-
 def enter() -> None:
-    """Runs this script again as the first process of new namespaces, so that no process, mount or device outlives it."""
-    if INSIDE in os.environ:
-        # The first process has no default action for signals.
-        signal.signal(signal.SIGTERM, lambda number, _: os._exit(128 + number))
-        return
-    for tool in ("ip", "unshare", "mount", "rustc"):
-        if not shutil.which(tool):
-            skip(f"{tool} is missing")
-    unshare = ["unshare", "--mount", "--net", "--pid", "--fork", "--kill-child", "--mount-proc"]
-    unshare += ["--map-root-user"] if os.geteuid() else []
-    if subprocess.run([*unshare, "true"], check=False).returncode or not os.access("/dev/net/tun", os.W_OK):
-        skip("no privilege to create namespaces and a TUN device: run this as root")
-    os.execvpe("unshare", [*unshare, sys.executable, *sys.argv], os.environ | {INSIDE: "1"})
+    namespaces.enter("rustc", probe=["test", "-w", "/dev/net/tun"])
 
 
 def address(host: int) -> str:
@@ -90,7 +74,7 @@ def switch_namespace(descriptor: int) -> None:
 @contextmanager
 def on(host: int) -> Iterator[None]:
     """Sockets and processes that this thread creates in the block belong to the host."""
-    with open("/proc/thread-self/ns/net", "rb") as previous, open(f"/run/netns/{host}", "rb") as namespace:
+    with open("/proc/thread-self/ns/net", "rb") as previous, open(f"/run/netns/h{host}", "rb") as namespace:
         switch_namespace(namespace.fileno())
         try:
             yield
@@ -108,7 +92,6 @@ def sysctl(name: str, value: int) -> None:
 
 class Network:
     def __init__(self) -> None:
-        subprocess.run(["mount", "-t", "tmpfs", "none", SCRATCH], check=True)
         subprocess.run(["rustc", "--edition=2024", "-O", "-Dwarnings", "--out-dir", SCRATCH, HERE / "relay.rs"], check=True)
         # Packets return from the TUN device with a source that is routed elsewhere.
         sysctl("conf/all/rp_filter", 0)
@@ -119,10 +102,9 @@ class Network:
         ip("link set relay txqueuelen 20000 up", "route add default dev relay table 1")
         for host in HOSTS:
             port, router = f"port{host}", f"10.78.{host}.1"
-            ip(f"netns add {host}", f"link add {port} type veth peer name eth0 netns /run/netns/{host}")
-            ip(f"address add {router}/24 dev {port}", f"link set {port} up", f"rule add iif {port} table 1")
+            namespaces.add_host(host, address(host))
+            ip(f"address add {router}/24 dev {port}", f"rule add iif {port} table 1")
             with on(host):
-                ip("link set lo up", f"address add {address(host)}/24 dev eth0", "link set eth0 up")
                 # All TCP uses CUBIC, whatever the kernel's default is, and learns nothing from earlier links.
                 ip(f"route add default via {router} congctl cubic")
                 sysctl("tcp_no_metrics_save", 1)

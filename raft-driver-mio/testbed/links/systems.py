@@ -4,16 +4,18 @@ import http.client
 import json
 import os
 import shutil
-import socket
 import sys
 import time
 from collections.abc import Callable
-from contextlib import AbstractContextManager, closing, suppress
+from contextlib import closing, suppress
 from pathlib import Path
 from typing import Any
 
 sys.path.append(str(Path(__file__).resolve().parents[1]))
 
+from harness import checks
+from harness.client import Client
+from harness.namespaces import inside
 from harness.processes import ROOT, Cluster, build
 from network import HOSTS, SCRATCH, address, on
 
@@ -30,13 +32,12 @@ def binary(variable: str, profile: str, source: Callable[[], Path] = lambda: ROO
 
 
 def wait_until(goal: str, condition: Callable[[], object]) -> None:
-    deadline = time.monotonic() + PATIENCE
-    while time.monotonic() < deadline:
+    def holds() -> object:
         with suppress(ConnectionError, TimeoutError):
-            if condition():
-                return
-        time.sleep(0.02)
-    sys.exit(f"FAILED: waited {PATIENCE} s until {goal}")
+            return condition()
+        return False
+
+    checks.wait_until(goal, holds, PATIENCE)
 
 
 def request(host: int, port: int, path: str) -> tuple[bool, bytes]:
@@ -48,42 +49,10 @@ def request(host: int, port: int, path: str) -> tuple[bool, bytes]:
         return response.status == 200, response.read()
 
 
-class RedisClient:
-    """One connection with one request in flight. A request that fails raises OSError."""
-
+class RedisClient(Client):
     def __init__(self, host: int) -> None:
         with on(host):
-            self.socket = socket.create_connection(("127.0.0.1", CLIENT_PORT), PATIENCE)
-        self.socket.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
-        self.input = self.socket.makefile("rb")
-
-    def read(self, length: int) -> bytes:
-        data = self.input.read(length)
-        if len(data) < length:
-            raise ConnectionError("the node closed the connection")
-        return data
-
-    def close(self) -> None:
-        self.input.close()
-        self.socket.close()
-
-    def call(self, *words: bytes) -> list[bytes]:
-        self.socket.sendall(b"".join([b"*%d\r\n" % len(words), *(b"$%d\r\n%b\r\n" % (len(word), word) for word in words)]))
-        return self.response()
-
-    def response(self) -> list[bytes]:
-        """The values in a response. A missing key reads as empty."""
-        kind, line = self.read(1), self.input.readline().strip()
-        if kind == b"-":
-            raise ConnectionError(line.decode())
-        if kind == b"*":
-            return [value for _ in range(int(line)) for value in self.response()]
-        if kind == b"$":
-            return [self.read(int(line) + 2)[:-2] if int(line) >= 0 else b""]
-        return [line]
-
-    def put(self, key: bytes, value: bytes) -> None:
-        self.call(b"SET", key, value)
+            super().__init__("127.0.0.1", CLIENT_PORT, PATIENCE)
 
 
 class Raft(Cluster):
@@ -94,8 +63,8 @@ class Raft(Cluster):
     def __init__(self, program: str, *options: str) -> None:
         super().__init__(program, HOSTS, *options)
 
-    def on(self, host: int) -> AbstractContextManager[None]:
-        return on(host)
+    def prefix(self, host: int) -> list[str]:
+        return inside(host)
 
     def leader(self) -> int:
         """Waits for a leader whose write has reached all nodes."""

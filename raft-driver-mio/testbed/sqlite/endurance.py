@@ -28,7 +28,8 @@ from service import NODES, Service, build
 from shop import SERIES, Client, Shop
 
 # isort: split
-from harness.members import require, wait_until
+from harness.checks import require, wait_until
+from harness.namespaces import enter
 
 MIB = 1 << 20
 DISK = 256 * MIB
@@ -44,7 +45,6 @@ GROWTH = {"MiB of disk without the WAL and free pages": 5, "MiB of memory": 6, "
 SHORTEST_JUDGED_MINUTES = 10
 # A leader waits twice as long each time that it heals the same member, which reaches 160 s at the sixth time.
 HEALING_PATIENCE = 300
-INSIDE = "ENDURANCE_INSIDE"
 
 
 def unused_bytes(database: Path) -> int:
@@ -149,14 +149,8 @@ def endure(cluster: Service, minutes: float) -> None:
 
 
 def main(minutes: float) -> None:
-    if INSIDE not in os.environ:
-        unshare = ["unshare", "--map-root-user", "--mount", "--net", "sh", "-ec", 'ip link set lo up; exec "$@"', "sh"]
-        if not shutil.which("unshare") or subprocess.call([*unshare, "true"]):
-            print("this needs unshare, iproute2 and the privilege to create namespaces")
-            sys.exit(77)
-        # Cargo may need the network.
-        program = os.environ.get("SERVICE") or build()
-        os.execvpe("unshare", [*unshare, sys.executable, *sys.argv], os.environ | {INSIDE: "1", "SERVICE": program})
+    # Cargo may need the network.
+    enter(environment=os.environ | {"SERVICE": os.environ.get("SERVICE") or build()})
     with small_disks(os.environ["SERVICE"]) as cluster:
         endure(cluster, minutes)
     print("PASS")

@@ -17,7 +17,7 @@ from service import NODES, Service, build, cargo, generate
 from shop import Shop, check_rows
 
 # isort: split
-from harness.members import require, wait_until
+from harness.checks import require, wait_until
 from harness.processes import ROOT
 
 # This release of libsqlite3-sys contains the amalgamation of SQLite 3.55.0.

@@ -4,6 +4,7 @@
 import json
 import os
 import shutil
+import signal
 import socket
 import subprocess
 import sys
@@ -15,7 +16,7 @@ HERE = Path(__file__).resolve().parent
 sys.dont_write_bytecode = True
 sys.path.append(str(HERE.parent))
 
-from harness.members import PATIENCE, require, wait_until
+from harness.checks import PATIENCE, require, wait_until
 from harness.processes import ROOT, TARGET, Cluster
 
 NODES = (1, 2, 3)
@@ -71,8 +72,7 @@ class Service(Cluster):
         return self.directory / f"{node}.socket"
 
     def arguments(self, node: int) -> list[str]:
-        # No other process derives these loopback addresses.
-        nodes = {it: f"127.{os.getpid() >> 8 & 255}.{os.getpid() & 255}.{it + 1}:7400" for it in self.initial_nodes}
+        nodes = {it: f"{self.host(it)}:7400" for it in self.initial_nodes}
         config = {"id": node, "nodes": nodes, "state_dir": self.state(node), "socket": self.socket(node), "backup": self.backup}
         return [json.dumps(config, default=str)]
 
@@ -119,14 +119,11 @@ class Service(Cluster):
     def stop(self, node: int) -> None:
         with suppress(Unavailable):
             self.ask_once(node, stop=None)
-        require(self.processes[node].wait(PATIENCE) == 0, f"member {node} has failed to stop")
-        del self.processes[node]
+        require(self.end(node, None) == 0, f"member {node} has failed to stop")
 
     def kill(self, node: int) -> None:
         self.check_alive()
-        process = self.processes.pop(node)
-        process.kill()
-        process.wait()
+        self.end(node, signal.SIGKILL)
 
     def crash(self, *nodes: int) -> None:
         for node in nodes:

@@ -15,7 +15,7 @@ from threading import Event
 from service import NODES, Failed, Service, Unavailable
 
 # isort: split
-from harness.members import require, wait_until
+from harness.checks import require, wait_until
 
 CUSTOMERS, SESSIONS, ORDERS = 200, 1000, 300
 SESSION_COLUMNS = "id INTEGER PRIMARY KEY, customer INTEGER REFERENCES customers, visits INTEGER, data TEXT"
