@@ -1,6 +1,6 @@
 //! `raft pause` and `raft resume`.
 //!
-//! A persistent pause is an empty file in the data directory, which older releases ignore. These commands create and delete it themselves,
+//! A persistent pause is an empty file in the data directory. These commands create and delete it themselves,
 //! so that the node's event loop does not wait for the disk.
 
 use std::fs::{self, File};

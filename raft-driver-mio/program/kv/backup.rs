@@ -162,7 +162,7 @@ fn stream(target: &Target) -> Result<(), Failure> {
     Ok(())
 }
 
-/// A member of 0.1.4 or earlier does not report it.
+/// `None` until the cluster has an id.
 fn cluster_id(client: &mut Client) -> Result<Option<u64>, Failure> {
     Ok(fencing::field(client, "raft_cluster_id:")?.filter(|it| *it != 0))
 }

@@ -22,27 +22,27 @@ impl Mark {
         let random = || RandomState::new().hash_one(());
         // The election would kill a program that still runs, so stop it in an orderly way first.
         finish(client, &mut Request::temporary(random()))?;
-        // Only warn: the keys matter more, and a restore must work during an upgrade.
+        // Only warn: the keys matter more.
         if !fencing::raise(client, known)? {
             print_error(
                 "restore",
-                "terms and fencing tokens were not raised, because a member runs an older release or has never started: start or \
-                 upgrade all members, and restore again before clients take locks",
+                "terms and fencing tokens were not raised, because a member has never started: start all \
+                 members, and restore again before clients take locks",
             );
         }
         let mut request = Request::permanent(random());
         let cause = match finish(client, &mut request)? {
-            Outcome::Ignored => "the leader is not a raft binary of 0.1.6 or later".to_owned(),
+            Outcome::Ignored => "the leader is not a raft binary".to_owned(),
             Outcome::StoppedExcept(ids) => {
-                format!("some voters do not respond, or run a release before 0.1.6 (ids: {ids})")
+                format!("some voters do not respond (ids: {ids})")
             }
             Outcome::Stopped | Outcome::Displaced | Outcome::TimedOut => return Ok(Mark(request)),
         };
         print_error(
             "restore",
             format!(
-                "warning: {cause}, so a program of raft exec may run during this restore, and overwrite its keys: if you have one, upgrade \
-             all members or start them with raft node, and restore again"
+                "warning: {cause}, so a program of raft exec may run during this restore, and overwrite its keys: if you have one, start \
+             all members, or run them with raft node, and restore again"
             ),
         );
         Ok(Mark(request))
@@ -91,7 +91,7 @@ fn timed_out(client: &mut Client) -> Failure {
     };
     let error = format!(
         "timed out waiting for the leader to confirm that no program runs{earlier}: kill the program on the node for which raft members \
-         reports it; a leader of 0.1.6 also needs a lease, so run raft resume, or start it without its hooks"
+         reports it"
     );
     Failure::new(error, UNREACHABLE)
 }

@@ -18,7 +18,7 @@ pub(super) struct Backup {
 
 fn may_be_from_another_cluster(previous: Backup, new: Backup) -> bool {
     match (previous.cluster_id, new.cluster_id) {
-        // A member of an earlier release never names its cluster, and keeping each of its backups would fill the disk.
+        // A cluster without an id cannot name itself, and keeping each of its backups would fill the disk.
         (None, None) => new.length < previous.length / 2,
         (before, now) => before != now && previous.length > 0,
     }

@@ -46,9 +46,6 @@ exemptions! {
     SharedNodeId,
     /// `ReportsHealth`: this member or its leader has just resumed, and cannot tell the age of the packets that have waited.
     Suspension,
-    /// `ReportsHealth`: without a cluster id, the leader may be of a release whose heartbeats have no commit index.
-    /// `ToleratesFailures`: a voter may be of a release that reports nothing about itself to the leader.
-    NoClusterId,
     /// `BoundedMemory`, `BoundedDisk`: this member has lost its database, and has not compacted its log with a new one yet.
     MissingDatabase,
     /// `BoundedDisk`: the snapshots of this member hang, or have hung since it was last within the bound, so it cannot compact its log.

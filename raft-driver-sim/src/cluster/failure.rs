@@ -159,8 +159,7 @@ pub enum Promise {
     /// If a member says that the cluster tolerates a number of failures, the other voters commit after that many have stopped.
     ///
     /// The run injects its faults, sends a command, and gives the members 16 T to notice. It then asks them for their verdicts, and stops
-    /// that many voters. A majority of the voters must apply a new command within 300 T. If the fault is a hung disk, the verdict must also
-    /// be right without the leader's assessment, because a leader of 0.1.4 sends none.
+    /// that many voters. A majority of the voters must apply a new command within 300 T.
     ///
     /// A verdict cannot foresee a fault that takes effect only later, so it is excused if a member then exits, gives up its disk or runs out
     /// of space. It is also excused if the leader's state machine hangs, and `keep_slow_leader` forbids the transfer.

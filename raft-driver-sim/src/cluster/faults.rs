@@ -98,7 +98,7 @@ impl Hosts<'_> {
         (self.transport).restart_proxy(&mut self.wires, node.0 as usize, how, until);
     }
 
-    /// Drops all handshakes to and from a node, so that it looks like an older release that does not send them.
+    /// Drops all handshakes to and from a node.
     #[doc(alias = "handshake")]
     pub fn set_drops_hellos(&mut self, node: NodeId, drops: bool) {
         self.host_mut(node).drops_handshakes = drops;

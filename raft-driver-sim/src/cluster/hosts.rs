@@ -430,11 +430,6 @@ impl<'a> Hosts<'a> {
         self.check_announced_counter(from, &packet);
         let to = self.wires.names.machine(from, to);
         if to.0 < self.hosts.len() as u64 {
-            if self.host(to).drops_handshakes && is_numbered_request(&packet) {
-                let text =
-                    format!("node {from} sends a frame that the release of {to} does not know");
-                self.fail(Promise::Runs, text);
-            }
             self.transmit(from, to, packet);
         }
         let host = self.host_mut(from);
@@ -464,9 +459,4 @@ impl<'a> Hosts<'a> {
             _ => {}
         }
     }
-}
-
-/// Whether a packet without a header has the kind of frame that 0.1.2 has added.
-fn is_numbered_request(packet: &Packet) -> bool {
-    matches!(packet, Packet::Frame(parts) if parts[0].starts_with(&[3]))
 }

@@ -248,17 +248,8 @@ fn a_restart_of_all_nodes_delays_an_alarm_by_little_in_ci() {
 
 #[test]
 #[ignore = "slow: .ci/run runs it"]
-fn an_idle_cluster_writes_only_for_an_alarm_and_rarely_unless_a_voter_is_older_in_ci() {
+fn an_idle_cluster_writes_only_for_an_alarm_and_rarely_in_ci() {
     let entries = |alarm| Clocked::new(&Setup::default(), alarm).entries_in(4 * MINUTE);
     assert_eq!(entries(None), 0);
     assert!((2..=4).contains(&entries(Some(60 * MINUTE))));
-
-    let mut cluster = Cluster::new(&Setup::default(), 1, |_| Timer::default(), None).unwrap();
-    cluster.set_drops_hellos(VOTERS[2], true);
-    let mut clocked = Clocked {
-        cluster,
-        latest: Default::default(),
-    };
-    clocked.lost_after(Some(60 * MINUTE));
-    assert!((38..=41).contains(&clocked.entries_in(10 * SECOND)));
 }

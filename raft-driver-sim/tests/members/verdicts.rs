@@ -106,7 +106,6 @@ fn a_follower_whose_state_machine_is_stuck_does_not_count() {
     );
 }
 
-/// That is all that a member of 0.1.4 learns about it.
 #[test]
 fn a_follower_reports_only_the_commits_that_its_disk_has_stored() {
     let (mut cluster, leader, followers) = healthy(3);

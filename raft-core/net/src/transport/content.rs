@@ -15,14 +15,14 @@ use crate::address::PeerAddress;
 /// The maximum length of a datagram, in bytes. Every IPv6 path carries it without fragmentation.
 pub const MAX_DATAGRAM: usize = 1200;
 
-/// Precedes the frame of a call. A release that does not support calls mistakes the datagram for an unknown QUIC version, and drops it
-/// without a warning.
+/// Precedes the frame of a call. This prefix and the next two look like an unknown version of QUIC, which a receiver drops without a
+/// warning.
 pub(super) const CALL_PREFIX: &[u8] = b"\xc0call";
 /// The first two bytes of a call's payload: its kind and its version.
 const CALL: [u8; 2] = [0x82, 1];
-/// Precedes handshakes and probes, and hides them from older releases in the same way.
+/// Precedes handshakes and probes.
 pub(super) const DISGUISE_PREFIX: &[u8] = b"\xc0more";
-/// Precedes a referral, and hides it from releases before 0.1.2.
+/// Precedes a referral.
 pub(super) const REFERRAL_PREFIX: &[u8] = b"\xc0near";
 const DATAGRAM: u8 = 0x83;
 const HANDSHAKE: u8 = 0x84;

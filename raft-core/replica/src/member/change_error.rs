@@ -63,7 +63,7 @@ pub enum ChangeError {
     /// The node to remove is the only voter.
     #[error("the last voter cannot be removed")]
     LastVoter,
-    /// The change was refused for another reason, such as a member whose release is too old.
+    /// The change was refused for another reason, which the text names.
     #[error("{0}")]
     Refused(String),
     /// The change was still waiting for this when the caller's time was up. Repeat the call to resume it.

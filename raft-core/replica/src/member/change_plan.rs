@@ -18,8 +18,7 @@ use super::wire::goal::{ChangeState, Goal};
 ///
 /// Until it [is done](ChangePlan::is_done), periodically pass it to a member as [`Admin::Change`](super::Admin::Change).
 ///
-/// The `raft` binary sends it to a node that may run another release. A node rejects a plan that it cannot read completely, and the binary
-/// then sends single goals.
+/// The `raft` binary sends it to a node that may run another release. A node rejects a plan that it cannot read completely.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct ChangePlan {

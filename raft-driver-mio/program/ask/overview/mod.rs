@@ -56,7 +56,7 @@ pub(super) fn of(survey: &Survey) -> String {
     )
 }
 
-/// `None` for a node of a release before 0.1.4.
+/// `None` until a version is active.
 pub(super) fn describe_versions(log: &LogStatus) -> Option<String> {
     let active = Some(log.active_version).filter(|it| *it > 0)?;
     let mut text = format!("state machine: version {active} is active");

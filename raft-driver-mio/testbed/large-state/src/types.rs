@@ -393,12 +393,12 @@ fn empty_json_values_differ_except_for_earlier_releases() {
         let distinct =
             |hashing| BTreeSet::from_iter(states.iter().map(|it| fingerprint(it, hashing))).len();
         assert_eq!(distinct(Hashing::Ordered), values.len());
-        assert_eq!(distinct(Hashing::Portable), 1);
+        assert_eq!(distinct(Hashing::Bitwise), 1);
     }
 }
 
 #[test]
-fn another_crates_list_hashes_as_a_vec_but_as_a_set_for_earlier_releases() {
+fn another_crates_list_hashes_as_a_vec_but_as_a_set_in_the_initial_state() {
     types! { struct Queue<T>(T); }
 
     impl<T> StateMachine for Queue<T> {
@@ -409,13 +409,13 @@ fn another_crates_list_hashes_as_a_vec_but_as_a_set_for_earlier_releases() {
     }
 
     let queue = Queue(imbl::vector![2, 1]);
-    let [ordered, portable] = [Hashing::Ordered, Hashing::Portable];
+    let [ordered, bitwise] = [Hashing::Ordered, Hashing::Bitwise];
     assert_eq!(
         fingerprint(&queue, ordered),
         fingerprint(&Queue(vec![2, 1]), ordered)
     );
     assert_eq!(
-        fingerprint(&queue, portable),
-        fingerprint(&Queue(imbl::ordset![1, 2]), portable)
+        fingerprint(&queue, bitwise),
+        fingerprint(&Queue(imbl::ordset![1, 2]), bitwise)
     );
 }

@@ -104,7 +104,7 @@ impl Run<'_> {
         | DatabaseFault::WipeBesideUnreplicated
         | DatabaseFault::WipeBesideOtherCluster = fault
         {
-            self.upgrade(node);
+            self.enable_healing(node);
             self.wipe(node);
         }
         self.add_victim(node);

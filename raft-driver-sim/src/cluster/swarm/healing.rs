@@ -51,7 +51,7 @@ impl Run<'_> {
 
     pub(super) fn lose_disk(&mut self, node: NodeId, loss: Loss) {
         self.add_victim(node);
-        self.upgrade(node);
+        self.enable_healing(node);
         let mut twin_machines = self
             .cluster
             .node_ids()
@@ -65,7 +65,6 @@ impl Run<'_> {
                     self.cluster.make_twin(twin, node);
                     self.cloned.push(node);
                     self.plan.limit(self.cluster.disk(twin), node);
-                    self.cluster.set_drops_hellos(twin, false);
                     self.twins.extend(existing.is_none().then_some(twin));
                 }
                 self.repair(twin);
@@ -135,15 +134,21 @@ impl Run<'_> {
         }
     }
 
-    /// Restarts a node that behaved like a release without handshakes, and enables self-healing on it.
-    pub(super) fn upgrade(&mut self, node: NodeId) {
-        if self.cluster.host(node).drops_handshakes {
+    pub(super) fn may_enable_healing(&self, node: NodeId) -> bool {
+        self.plan.healing == Healing::AfterInit
+            && self.cluster.host(node).settings.start != Start::Auto
+    }
+
+    /// Restarts a node with self-healing, if it has begun without.
+    pub(super) fn enable_healing(&mut self, node: NodeId) {
+        if self.may_enable_healing(node) {
             let was_up = self.cluster.view(node).is_some();
+            // Without a cluster id, no peer may have recorded the disk that its database names.
+            if self.cluster_id(node).is_none() {
+                let disk = self.cluster.disk(node);
+                disk.with_database(|it| it.allow_refusal());
+            }
             self.cluster.crash(node, Crash::Kill);
-            self.cluster.set_drops_hellos(node, false);
-            // Without handshakes, no peer has recorded the disk that its database names.
-            let disk = self.cluster.disk(node);
-            disk.with_database(|it| it.allow_refusal());
             self.cluster.settings_mut(node).start = Start::Auto;
             self.list_all_peers(node);
             if was_up {
@@ -162,7 +167,7 @@ impl Run<'_> {
     /// Ends all faults and switches the twins off. The cluster must then get all its members back by itself.
     pub(super) fn expect_healing(&mut self) -> Result<(), Failure> {
         // A disk that was replaced before it learned the cluster id waits for an operator.
-        let had_no_id = self.plan.healing == Healing::AfterUpgrade && self.disks.is_empty();
+        let had_no_id = self.plan.healing == Healing::AfterInit && self.disks.is_empty();
         for node in self.node_ids() {
             self.remove_twin(node, had_no_id);
             // A corrupt directory never bootstraps, so in a cluster that has never run the operator empties it.
@@ -172,7 +177,7 @@ impl Run<'_> {
                 self.wipe(node);
             }
         }
-        self.node_ids().for_each(|node| self.upgrade(node));
+        self.node_ids().for_each(|node| self.enable_healing(node));
         self.wait_until_complete()?;
         if had_no_id {
             self.victims
@@ -252,7 +257,7 @@ impl Run<'_> {
 
     /// Such files do not count as free space, so a small disk may not be admitted with them, and then never moves them aside.
     fn delete_files_without_cluster_id(&mut self) {
-        let had_no_id = self.plan.healing == Healing::AfterUpgrade && self.disks.is_empty();
+        let had_no_id = self.plan.healing == Healing::AfterInit && self.disks.is_empty();
         for node in self.victims.clone() {
             let waits =
                 self.cluster.view(node).is_some() && self.log_status(node).members.is_empty();

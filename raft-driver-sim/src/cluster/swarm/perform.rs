@@ -2,8 +2,6 @@
 
 use core::fmt::Debug;
 
-use raft_core::NodeId;
-
 use super::operator::Change;
 use super::plan::{Disks, State};
 use super::round_trips::{DISTANT_PERCENT, LEASELESS_PERCENT, MAX_ROUND_TRIP_PERCENT};
@@ -52,7 +50,7 @@ impl Run<'_> {
             Step::ShortenLists(owners) => self.shorten_lists(owners)?,
             Step::Rebuild(listens) => self.rebuild(listens)?,
             Step::Database(node, fault) => self.change_database(node, fault)?,
-            Step::Upgrade(node) => self.upgrade(node),
+            Step::EnableHealing(node) => self.enable_healing(node),
             Step::Install(node, binary) => self.install(node, binary),
             Step::KeepTwin(node) => self.remove_twin(node, true),
             Step::RiskMajority => self.risk_majority(),
@@ -139,8 +137,8 @@ impl Run<'_> {
             Step::CopyDirectory(node) => self.may_copy(node),
             Step::OldCopy(node, _) | Step::LateOldCopy(node) => self.may_restore_copy(node),
             Step::Database(node, fault) => self.may_change_database(node, fault),
-            Step::Upgrade(node) => {
-                self.machines().contains(&node) && self.cluster.host(node).drops_handshakes
+            Step::EnableHealing(node) => {
+                self.machines().contains(&node) && self.may_enable_healing(node)
             }
             Step::KeepTwin(node) => self.twin_of(node).is_some(),
             Step::RiskMajority => self.plan.heals() && is_live,
@@ -188,16 +186,12 @@ impl Run<'_> {
                 operator.removed.contains(&node) && !minority.faulty.contains(&node)
             }
             Check::Compaction(node) => self.healthy().contains(&node),
-            // A comparison needs two members. All must have shown that they support it, as they have once the cluster has an id. And
-            // the commands need space.
+            // A comparison needs two members, and the commands need space.
             Check::Divergence(node) => {
-                let is_old = |id: &NodeId| self.cluster.host(*id).drops_handshakes;
                 self.healthy().contains(&node)
                     && self.healthy().len() > 1
-                    && self.cluster_id(node).is_some()
                     && operator.change.is_none()
                     && self.plan.disks == Disks::Ample
-                    && !self.machines().iter().any(is_old)
             }
             Check::OversizedWrite(node) => {
                 self.healthy().contains(&node) && self.plan.disks == Disks::TooSmall
@@ -283,7 +277,7 @@ impl Run<'_> {
             Step::Database(..)
             | Step::OldCopy(..)
             | Step::RecoverCopy(..)
-            | Step::Upgrade(_)
+            | Step::EnableHealing(_)
             | Step::Install(..)
             | Step::LateOldCopy(_)
             | Step::Split(_)

@@ -108,8 +108,8 @@ pub(super) enum Healing {
     Off,
     /// The nodes begin with empty disks and bootstrap by themselves.
     FromBootstrap,
-    /// The nodes begin like a release without handshakes.
-    AfterUpgrade,
+    /// The nodes begin without a cluster id, as with `--init`, and get self-healing at a later restart.
+    AfterInit,
 }
 
 /// Where the members keep their ledgers.
@@ -183,11 +183,11 @@ impl Plan {
     /// Draws each feature independently of the others. Only the sizes depend on the disks, which must be able to fill up.
     pub(super) fn draw(dice: &mut Dice) -> Plan {
         use Disks::{Ample, Small, TooSmall};
-        use Healing::{AfterUpgrade, FromBootstrap};
+        use Healing::{AfterInit, FromBootstrap};
         use State::{Database, InMemory, Mixed};
 
         let disks = dice.pick(&[Small, TooSmall, Ample, Ample, Ample, Ample, Ample, Ample]);
-        let healing = dice.pick(&[FromBootstrap, FromBootstrap, AfterUpgrade]);
+        let healing = dice.pick(&[FromBootstrap, FromBootstrap, AfterInit]);
         let initial_members = dice.pick(&[1, 2, 3, 3, 3, 3, 3, 3, 4, 5, 5]);
         let (spares, has_learners) = dice.pick(&[(4, true), (4, false), (0, false), (0, false)]);
         let mut plan = Plan {

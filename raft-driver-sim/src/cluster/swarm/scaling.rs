@@ -29,7 +29,7 @@ impl Run<'_> {
         self.operator.spares.retain(|id| *id != node);
         self.operator.gone.retain(|id| *id != node);
         self.operator.voters.push(node);
-        self.upgrade(node);
+        self.enable_healing(node);
         self.repair(node);
     }
 

@@ -49,8 +49,8 @@ pub(super) enum Step {
     /// In that case, the disks that are left may also be damaged.
     Rebuild(bool),
     Database(NodeId, DatabaseFault),
-    /// Restarts a node that behaved like a release without handshakes.
-    Upgrade(NodeId),
+    /// Restarts a node with self-healing, if it has begun without.
+    EnableHealing(NodeId),
     /// Restarts a node with this binary of the application.
     /// That is the old one, the new one, or the new one with a limit. A version limit stands in for the old binary. Neither binary can
     /// decode the other's results.
@@ -124,8 +124,6 @@ pub(super) enum Trial {
     AsItIs(Load),
     /// The same without load. The disk of this node fills up after that command, so it does not lag.
     BesideFullDisk(NodeId),
-    /// All faults end, and the disk of this voter hangs. The followers get no assessment, as from a leader of 0.1.4.
-    UnderEarlierLeader(NodeId),
     /// All faults end, and this voter cannot write a snapshot. No member may call that healthy.
     BesideFailingSnapshots(NodeId),
     /// The same, but its driver reports a shortage of memory.

@@ -76,15 +76,9 @@ impl Run<'_> {
     pub(super) fn stop_all(&mut self, pause: Duration) -> Result<(), Failure> {
         self.check(Check::Responses)?;
         let mut members = self.operator.members();
-        // A release without handshakes does not wait.
-        if members
-            .iter()
-            .all(|id| !self.cluster.host(*id).drops_handshakes)
-        {
-            for node in &members {
-                let stop_time = self.dice.up_to(self.plan.timeout() * PROGRAM_TIMEOUTS);
-                self.cluster.run_program(*node, stop_time);
-            }
+        for node in &members {
+            let stop_time = self.dice.up_to(self.plan.timeout() * PROGRAM_TIMEOUTS);
+            self.cluster.run_program(*node, stop_time);
         }
         self.pass(self.plan.timeout() * ANNOUNCE_TIMEOUTS)?;
         self.phase = Phase::Faults;

@@ -6,7 +6,7 @@ use core::time::Duration;
 use std::collections::{BTreeMap, BTreeSet};
 
 use raft_core::{LogIndex, NodeId};
-use raft_replica::member::{Admin, CompactError, Condition, DriverHealth, Lane, Reply, Stats};
+use raft_replica::member::{Admin, CompactError, Condition, DriverHealth, Lane, Reply};
 
 use super::plan::Disks;
 use super::run::{Phase, Run};
@@ -27,14 +27,6 @@ const PATIENCE_TIMEOUTS: u32 = 30;
 const QUIET_TIMEOUTS: u32 = 8;
 /// For how long `raft members` repeats its survey.
 const SURVEY_TIME: Duration = Duration::from_secs(1);
-
-/// The release of the leader, as far as its heartbeats show.
-#[derive(Clone, Copy, PartialEq)]
-enum Leader {
-    Current,
-    /// It sends no assessment of the voters.
-    Earlier,
-}
 
 /// A verdict that promises to tolerate a failure.
 struct Claim {
@@ -62,26 +54,18 @@ impl Run<'_> {
                 Trial::AsItIs(_) => true,
                 Trial::BesideFullDisk(node) => self.machines().contains(&node),
                 // The reports alone do not show a full disk.
-                Trial::UnderEarlierLeader(node)
-                | Trial::BesideFailingSnapshots(node)
-                | Trial::BesideMemoryShortage(node) => {
+                Trial::BesideFailingSnapshots(node) | Trial::BesideMemoryShortage(node) => {
                     self.plan.disks == Disks::Ample && self.operator.voters.contains(&node)
                 }
             }
     }
 
     pub(super) fn try_verdict(&mut self, trial: Trial) -> Result<(), Failure> {
-        let (load, leader) = match trial {
+        let load = match trial {
             Trial::BesideFailingSnapshots(node) => return self.fail_snapshots(node),
             Trial::BesideMemoryShortage(node) => return self.run_short_of_memory(node),
-            Trial::AsItIs(load) => (load, Leader::Current),
-            Trial::BesideFullDisk(_) => (Load::None, Leader::Current),
-            Trial::UnderEarlierLeader(node) => {
-                self.check(Check::Responses)?;
-                self.phase = Phase::Faults;
-                self.cluster.stall_disk(node);
-                (Load::None, Leader::Earlier)
-            }
+            Trial::AsItIs(load) => load,
+            Trial::BesideFullDisk(_) => Load::None,
         };
         let former_load = self.load;
         self.expose_hung_votes();
@@ -94,13 +78,9 @@ impl Run<'_> {
         }
         let before = self.signs();
         self.pass(self.plan.timeout() * NOTICE_TIMEOUTS)?;
-        if let Some(claim) = self.boldest_claim(leader)? {
+        if let Some(claim) = self.boldest_claim()? {
             let is_recent = self.is_struck_since(&before);
-            let is_old = |id: &NodeId| self.cluster_id(*id).is_none();
-            let has_old = claim.counted.iter().any(is_old);
-            if !self.cluster.exempts(Exemption::LateFault, is_recent)
-                && !self.cluster.exempts(Exemption::NoClusterId, has_old)
-            {
+            if !self.cluster.exempts(Exemption::LateFault, is_recent) {
                 self.test_claim(&claim)?;
             }
         }
@@ -138,9 +118,6 @@ impl Run<'_> {
 
     /// The leadership moves, and all members must notice that the service does not work.
     fn expect_unhealthy(&mut self, node: NodeId, condition: Condition) -> Result<(), Failure> {
-        if (self.cluster).exempts(Exemption::NoClusterId, self.cluster_id(node).is_none()) {
-            return Ok(());
-        }
         let before = self.signs();
         if let Some(leader) = self.cluster.leader() {
             self.cluster.admin(leader, Admin::Transfer(None));
@@ -239,30 +216,16 @@ impl Run<'_> {
         indexes.max().unwrap_or_default()
     }
 
-    fn stats_under(&self, machine: NodeId, leader: Leader) -> Option<Stats> {
-        let member = self.cluster.member(machine)?.member();
-        let mut stats = member.stats();
-        if leader == Leader::Earlier {
-            let log = stats
-                .log
-                .as_mut()
-                .filter(|_| member.view().tenure.is_none())?;
-            log.spare_voters = None;
-            log.members.iter_mut().for_each(|it| it.doubt = None);
-        }
-        Some(stats)
-    }
-
     /// Asks every machine as `raft members` does, and returns the verdict that promises most.
-    fn boldest_claim(&mut self, leader: Leader) -> Result<Option<Claim>, Failure> {
+    fn boldest_claim(&mut self) -> Result<Option<Claim>, Failure> {
         let goal = |id| {
-            let stats = self.stats_under(id, leader)?;
+            let stats = self.cluster.member(id)?.member().stats();
             Some((id, self.cluster.survey(id, &stats, None)?.next_goal()))
         };
         let goals: Vec<_> = self.machines().into_iter().filter_map(goal).collect();
         self.pass(SURVEY_TIME)?;
         let claim = |(machine, goal)| {
-            let stats = self.stats_under(machine, leader)?;
+            let stats = self.cluster.member(machine)?.member().stats();
             let mut survey = self.cluster.survey(machine, &stats, goal)?;
             survey.goal = survey.next_goal();
             let counts = |id: &NodeId| {

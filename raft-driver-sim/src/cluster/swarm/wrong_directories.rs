@@ -35,8 +35,7 @@ impl Run<'_> {
         let mut ids =
             (running.filter(|id| !self.victims.contains(id))).map(|id| self.cluster_id(id));
         let first = ids.next()??;
-        let is_old = |id: NodeId| self.cluster.host(id).drops_handshakes;
-        (ids.all(|id| id == Some(first)) && !self.node_ids().any(is_old)).then_some(first)
+        ids.all(|id| id == Some(first)).then_some(first)
     }
 
     /// A host that a second machine stands in for, or that some nodes look for elsewhere, is a case of [`hosts`](super::hosts).

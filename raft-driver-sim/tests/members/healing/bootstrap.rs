@@ -94,22 +94,26 @@ fn members_without_a_cluster_id_ignore_each_other_if_they_know_different_disks()
 
 #[test]
 fn a_wiped_and_a_lagging_voter_erase_nothing() {
-    // Beside a member that sends no handshakes there is no cluster id, and only the provisional bootstrap record protects.
-    for is_mixed in [false, true] {
-        let mut hosts = started(3, Start::Found);
-        hosts.set_drops_hellos(A, is_mixed);
+    // While an initial member has never run, there is no cluster id, and only the provisional bootstrap record protects.
+    for has_id in [true, false] {
+        let mut hosts = started(5, Start::Found);
+        if !has_id {
+            hosts.crash(E, Crash::Kill);
+        }
         let_a_lead(&mut hosts);
-        assert_eq!(member(&hosts, B).identity().is_none(), is_mixed);
+        assert_eq!(member(&hosts, B).identity().is_some(), has_id);
+        hosts.crash(E, Crash::Kill);
         hosts.crash(B, Crash::Kill);
         write(&mut hosts, A);
-        hosts.crash(A, Crash::Kill);
-        hosts.crash(C, Crash::Kill);
+        for node in [A, C, D] {
+            hosts.crash(node, Crash::Kill);
+        }
         pass(&mut hosts, 1);
         hosts.start(B);
         hosts.expect_error(C, "it is empty");
         wipe(&mut hosts, C, Start::Found);
         stops(&mut hosts, C, "it is empty");
-        hosts.start(A);
+        [A, D].into_iter().for_each(|node| hosts.start(node));
         assert_eq!(write(&mut hosts, B), 3);
     }
 }
@@ -132,36 +136,6 @@ fn only_auto_heals_and_only_init_cannot_be_repeated() {
     }
     restart(&mut hosts, C, Start::Auto);
     until(&mut hosts, 18, |it| is_ready(it, C));
-}
-
-#[test]
-#[ignore = "slow: .ci/run runs it"]
-fn an_upgrade_cuts_nobody_off_and_then_heals_in_ci() {
-    for wipes_last in [false, true] {
-        let mut hosts = started(3, Start::Found);
-        [A, B, C]
-            .into_iter()
-            .for_each(|node| hosts.set_drops_hellos(node, true));
-        let_a_lead(&mut hosts);
-        for node in [A, B] {
-            hosts.set_drops_hellos(node, false);
-            restart(&mut hosts, node, Start::Auto);
-            pass(&mut hosts, 15);
-            write(&mut hosts, C);
-            assert_eq!(member(&hosts, A).identity(), None);
-        }
-        hosts.set_drops_hellos(C, false);
-        if wipes_last {
-            hosts.wipe(C);
-        }
-        restart(&mut hosts, C, Start::Auto);
-        until(&mut hosts, 20, |it| {
-            is_ready(it, C) && member(it, C).identity().is_some()
-        });
-        wipe(&mut hosts, A, Start::Auto);
-        until(&mut hosts, 18, |it| is_ready(it, A));
-        assert_eq!(write(&mut hosts, A), 4);
-    }
 }
 
 #[test]

@@ -276,40 +276,6 @@ fn nodes_that_are_listed_as_learners_never_bootstrap() {
     stops(&mut hosts, D, "listed as a read replica");
 }
 
-#[test]
-fn a_read_replica_is_refused_until_all_members_are_upgraded() {
-    let mut hosts = started(3, Start::Found);
-    hosts.set_drops_hellos(C, true);
-    let_a_lead(&mut hosts);
-    hosts.start(D);
-    for node in [A, B] {
-        let step = request(&mut hosts, node, add_learner(D));
-        is_refused(step, "node 2 runs a release before 0.1.2");
-    }
-    assert_eq!(votes(&hosts, A, D), None);
-    hosts.set_drops_hellos(C, false);
-    restart(&mut hosts, C, Start::Restart);
-    pass(&mut hosts, 2);
-    assert_eq!(request(&mut hosts, B, add_learner(D)), Step::Done);
-}
-
-#[test]
-fn only_the_first_read_replica_waits_for_a_member_of_an_unknown_release() {
-    let mut hosts = bootstrapped(3, Start::Auto);
-    for (learner, is_first) in [(D, true), (E, false)] {
-        hosts.crash(C, Crash::Kill);
-        restart(&mut hosts, A, Start::Auto);
-        restart(&mut hosts, B, Start::Auto);
-        hosts.start(learner);
-        hosts.elect(20 * T).unwrap();
-        let step = request(&mut hosts, A, add_learner(learner));
-        let waits = matches!(&step, Step::Waiting(text) if text.contains("node 2 has not"));
-        assert_eq!(waits, is_first, "{step:?}");
-        hosts.start(C);
-        assert_eq!(request(&mut hosts, A, add_learner(learner)), Step::Done);
-    }
-}
-
 /// The longest of many writes, which together cause several snapshots.
 fn slowest_write(hosts: &mut Hosts) -> Duration {
     let time = |_| {

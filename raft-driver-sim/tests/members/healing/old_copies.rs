@@ -147,27 +147,28 @@ fn a_damaged_counter_refuses_the_start_but_not_a_recovery() {
 fn a_member_whose_committed_entries_were_replaced_stops_and_keeps_its_files() {
     // With few new entries only handshakes show the conflict. Without handshakes only the leader's entries do.
     for (writes, drops_handshakes) in [(0, false), (8, false), (8, true)] {
-        let mut hosts = started(
-            3,
-            if drops_handshakes {
-                Start::Found
-            } else {
-                Start::Auto
-            },
-        );
-        for node in [A, B, C] {
-            hosts.set_drops_hellos(node, drops_handshakes);
-        }
+        let mut hosts = started(3, Start::Auto);
         let_a_lead(&mut hosts);
         let mut hosts = leave_one_copy_of_a_write(hosts, false);
         hosts.waive(Promise::EqualStates);
         hosts.expect_error(A, "may hold the only copy");
         [B, C].into_iter().for_each(|node| hosts.start(node));
+        if drops_handshakes {
+            // The only ones that arrive precede the election.
+            hosts.start(A);
+            hosts.run_for(T / 2).unwrap();
+            hosts.set_drops_hellos(A, true);
+            hosts.partition(&[A]);
+        }
         pass(&mut hosts, 8);
         (0..writes).for_each(|_| _ = write(&mut hosts, B));
         let log = contents(hosts.disk(A), "log/");
-        hosts.start(A);
+        match drops_handshakes {
+            true => hosts.partition(&[]),
+            false => hosts.start(A),
+        }
         stops(&mut hosts, A, "may hold the only copy");
+        hosts.set_drops_hellos(A, false);
         hosts.start(A);
         stops(&mut hosts, A, "may hold the only copy");
         assert_eq!(hosts.disk(A).files("aside"), []);

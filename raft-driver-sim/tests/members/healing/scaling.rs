@@ -348,23 +348,6 @@ fn listed_voters_read_replicas_and_nodes_that_stop_scaling_are_not_removed_in_ci
 
 #[test]
 #[ignore = "slow: .ci/run runs it"]
-fn no_node_joins_before_every_member_has_shown_its_release_in_ci() {
-    let mut hosts = scaling();
-    hosts.set_drops_hellos(C, true);
-    [A, B]
-        .into_iter()
-        .for_each(|id| restart(&mut hosts, id, Start::Auto));
-    hosts.admin(C, Admin::SetPaused(true));
-    hosts.start(D);
-    pass(&mut hosts, 2 * SILENCE);
-    assert_eq!(votes(&hosts, A, D), None);
-    assert!(waits_for(&hosts, D).contains("node 2 has not responded"));
-    hosts.set_drops_hellos(C, false);
-    reaches(&mut hosts, 20, &[A, B, C, D]);
-}
-
-#[test]
-#[ignore = "slow: .ci/run runs it"]
 fn extra_nodes_stay_extra_through_a_lost_disk_and_a_recovery_in_ci() {
     let mut hosts = five();
     let before = hosts.counts(E).snapshots;

@@ -53,7 +53,7 @@ fn a_path_blocked_in_either_direction_is_reported_until_it_recovers_in_ci() {
 }
 
 #[test]
-fn idle_slow_old_or_dead_peers_losses_and_pauses_raise_no_false_alarm() {
+fn idle_slow_filtered_or_dead_peers_losses_and_pauses_raise_no_false_alarm() {
     let changes: [fn(&mut Pair); 6] = [
         |_| {},
         |pair| {

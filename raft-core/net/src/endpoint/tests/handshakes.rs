@@ -80,7 +80,7 @@ fn a_handshake_arrives_whichever_fragments_of_the_previous_one_were_lost() {
 }
 
 #[test]
-fn a_release_without_handshakes_mistakes_them_for_quic_and_still_gets_challenges() {
+fn handshakes_look_like_quic_and_do_not_replace_the_challenges() {
     let mut pair = Pair::connected();
     pair.a.sent.clear();
     for _ in 0..12 {

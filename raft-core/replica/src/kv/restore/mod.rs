@@ -33,7 +33,7 @@ pub const MARK: &str = "__raft_restore__";
 /// How many bytes of the mark do not count towards the store's memory limit.
 pub const MAX_MARK_BYTES: u64 = 256;
 
-/// Ends the id of a request whose response may have `SECONDS`. A restore of 0.1.6 would take that for the mark of another one.
+/// Ends the id of a request whose response may have `SECONDS`.
 const ACCEPTS_SECONDS: char = '+';
 
 fn key() -> Key {

@@ -12,8 +12,6 @@ const POLL_INTERVAL: Duration = Duration::from_millis(50);
 const MAX_UNANSWERED_POLLS: u32 = 100;
 /// How much longer than the leader's stop time a request waits.
 const PATIENCE: Duration = Duration::from_secs(30);
-/// Stands for the stop time of a leader of 0.1.6, which does not say it.
-const UNKNOWN_STOP_TIME: Duration = Duration::from_secs(600);
 
 /// Has the program stopped. Send each [command](Request::command), and pass on its [reply](Request::replied) until there is an outcome.
 #[derive(Debug)]
@@ -151,11 +149,7 @@ impl Request {
     /// `None` unless this value says that an instance may still run.
     fn stop_time_in(&self, value: &str) -> Option<Duration> {
         let seconds = value.strip_prefix(&self.value("stopping"))?.trim();
-        Some(
-            seconds
-                .parse()
-                .map_or(UNKNOWN_STOP_TIME, Duration::from_secs),
-        )
+        Some(Duration::from_secs(seconds.parse().unwrap_or_default()))
     }
 
     fn outcome(&mut self, value: &str) -> Option<Outcome> {

@@ -6,7 +6,7 @@
 //! - Each handshake names one committed entry, which the receiver compares with its log.
 //! - Each handshake lists the latest [`TermStart`]s. They outlive compaction, and their checksums distinguish the entries of two leaders
 //!   of the same term, which look alike to Raft.
-//! - The core reports a leader's message that contradicts a committed entry. A leader of 0.1.1 gives no other evidence.
+//! - The core reports a leader's message that contradicts a committed entry.
 //!
 //! Only committed entries are compared, and those never change. So a handshake that is late or repeated cannot cause a false alarm.
 

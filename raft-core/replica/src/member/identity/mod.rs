@@ -39,7 +39,7 @@
 //!    campaign. From then on, the previous disk's log is too short to win an election.
 //! 7. A member keeps the files of a refused directory at least until their own cluster has admitted it again, and never heals one that
 //!    may hold the only copy of acknowledged writes.
-//! 8. The core sees no message of a process whose handshake this member has not checked. Only 0.1.0, which sends none, is exempt.
+//! 8. The core sees no message of a process whose handshake this member has not checked, and none of an [`outdated`] release.
 //!    Frames do not name their process, so there the sender waits: no leader is elected, and an only voter serves no peer, without handshakes.
 //! 9. A process at an unconfigured address takes part only if it [succeeds](moves) one that has stopped in order.
 //! 10. A member with entries stops or gives up its disk only on the word of a disk that it [trusts](trust). A
@@ -57,6 +57,7 @@ mod clocks;
 mod history;
 pub(super) mod lost_writes;
 mod moves;
+pub(super) mod outdated;
 pub(super) mod overwrite;
 mod receive;
 mod rehearsal;
@@ -95,6 +96,7 @@ use capacity::Capacity;
 use clocks::Clocks;
 use lost_writes::Conflicts;
 use moves::Moves;
+use outdated::OutdatedPeers;
 use overwrite::StateOrigin;
 use rehearsal::Isolation;
 use reset::DiskReset;
@@ -120,6 +122,7 @@ pub(crate) struct Admission {
     pub(crate) restart: RestartWait,
     pub(crate) clocks: Clocks,
     moves: Moves,
+    outdated: OutdatedPeers,
     own: OwnLog,
     conflicts: Conflicts,
     warnings: Warnings,
@@ -203,6 +206,7 @@ impl Admission {
             },
             clocks: Clocks::default(),
             moves: Moves::default(),
+            outdated: OutdatedPeers::default(),
             own: OwnLog::default(),
             conflicts: Conflicts::default(),
             warnings: Warnings::default(),
@@ -217,6 +221,10 @@ impl Admission {
 
     pub(crate) fn check(&self, cx: &Context) -> Result<(), Violation> {
         self.rollback.check()?;
+        ensure(
+            cx.handshakes.values().all(|(it, _)| !it.is_outdated()),
+            "no decision rests on the handshake of an outdated release",
+        )?;
         self.check_trust(cx)?;
         self.check_isolation(cx)?;
         let is_admitted = self.disk_identity.is_admitted();
@@ -400,6 +408,8 @@ impl Admission {
 
     fn reason_to_wait(&self, cx: &Context, book: &AddressBook) -> Option<waiting::Reason> {
         let own = (&self.disk_identity, self.origin);
-        waiting::reason(cx, own, &self.survivors, book)
+        let outdated = (self.outdated.find(cx)).filter(|_| cx.known_leader().is_none());
+        (outdated.map(waiting::Reason::OutdatedPeer))
+            .or_else(|| waiting::reason(cx, own, &self.survivors, book))
     }
 }

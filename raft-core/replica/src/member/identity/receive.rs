@@ -12,6 +12,7 @@ use crate::member::membership::healer::{RejoinRequest, RejoinRequests};
 use crate::member::membership::scaling;
 use crate::member::state_writer::StateWriter;
 use crate::member::wire::handshake::Handshake;
+use crate::member::wire::packet::Packet;
 
 impl Admission {
     /// Handles a handshake.
@@ -27,7 +28,8 @@ impl Admission {
             cx.warn_of_drop("malformed", Some(from));
             return None;
         };
-        if matches!(self.pending, Pending::Reset(_) | Pending::Stop(_)) {
+        self.outdated.greeted(cx, from, handshake.is_outdated());
+        if handshake.is_outdated() || matches!(self.pending, Pending::Reset(_) | Pending::Stop(_)) {
             return None;
         }
         if route == Route::Detour || !self.is_routine(cx, book, from, &handshake) {
@@ -83,6 +85,19 @@ impl Admission {
         self.carry_out(cx, state_writer, book, decision)
     }
 
+    /// Returns any other packet without its header, or the reason under which its drop is counted.
+    pub(crate) fn admit(
+        &mut self,
+        cx: &mut Context,
+        from: NodeId,
+        packet: Packet,
+    ) -> Result<Packet, &'static str> {
+        match self.outdated.refuses(cx, from, &packet) {
+            Some(reason) => Err(reason),
+            None => cx.gate.admit(from, packet),
+        }
+    }
+
     /// Whether a handshake to or from a read replica only shows that its sender still runs, so that the next step can wait for the
     /// next election timeout. A step looks at all members, so taking one for each handshake would cost the square of their number.
     fn is_routine(&self, cx: &Context, book: &AddressBook, from: NodeId, new: &Handshake) -> bool {
@@ -135,7 +150,7 @@ impl Admission {
         let request = |handshake: &Handshake| RejoinRequest {
             disk: handshake.disk_identity.disk_id(),
             heals: handshake.configured_ids.is_some() && !handshake.disk_identity.is_admitted(),
-            capacity: handshake.history.as_ref().map(|it| it.capacity),
+            capacity: handshake.history.as_ref().map_or(0, |it| it.capacity),
         };
         cx.handshakes
             .iter()

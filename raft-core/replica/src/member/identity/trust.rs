@@ -93,7 +93,7 @@ impl Admission {
         is_recorded && cx.gate.is_newest(from, theirs.incarnation)
     }
 
-    /// The same for a claim in a packet that has passed the gate. A node of 0.1.0 sends no handshake.
+    /// The same for a claim in a packet that has passed the gate. A frame may arrive before its sender's handshake.
     pub(crate) fn trusts_sender(&self, cx: &Context, book: &AddressBook, from: NodeId) -> bool {
         let handshake = cx.handshakes.get(&from);
         handshake.is_none_or(|(it, _)| self.trusts(cx, book, from, &it.disk_identity))

@@ -9,8 +9,8 @@ use tracing::{info, warn};
 
 use super::overwrite::StateOrigin;
 use super::rules::may_belong_to;
-use super::successors;
 use super::survivors::Survivors;
+use super::{outdated, successors};
 use crate::files::disk_identity::{DiskIdentity, DiskStatus};
 use crate::member::address_book::AddressBook;
 use crate::member::context::Context;
@@ -26,6 +26,7 @@ const CHOOSE_CLUSTER: &str = "stop the nodes of the cluster that your clients sh
 
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum Reason {
+    OutdatedPeer(NodeId),
     ForeignPeer(NodeId),
     /// The listed nodes do not [vouch](super::successors::may_join) for the recovered cluster of this node.
     UnconfirmedRecovery(NodeId),
@@ -52,6 +53,7 @@ pub(super) enum Reason {
 impl fmt::Display for Reason {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
+            Reason::OutdatedPeer(id) => write!(f, "node {id} is refused: {}", outdated::REMEDY),
             Reason::ForeignPeer(id) => write!(f, "node {id} belongs to a separately bootstrapped or recovered cluster: {CHOOSE_CLUSTER}"),
             Reason::UnconfirmedRecovery(id) => write!(f, "node {id} belongs to a recovered cluster, which may be a rehearsal: to join it, \
                  list that node in Settings::peers, and stop the nodes of the former cluster. Otherwise stop that node"),
@@ -70,7 +72,7 @@ impl fmt::Display for Reason {
             Reason::ReplicaNotAdded(id) => write!(f, "no leader has admitted read replica {id}: add it with Handle::add_read_replica, \
                  or start a majority of the voters"),
             Reason::NoClusterId => f.write_str(
-                "self-healing begins when all members have run this release: upgrade and start them, or remove those that are \
+                "self-healing begins when all members have run: start them, or remove those that are \
                  gone (see LogStatus::members)",
             ),
             Reason::NoLeader => f.write_str(
@@ -229,7 +231,7 @@ pub(super) struct Warnings {
     log_at: Option<Duration>,
 }
 
-fn is_remembered(cx: &Context, heard: Duration) -> bool {
+pub(super) fn is_remembered(cx: &Context, heard: Duration) -> bool {
     cx.since(heard) <= times::STRANGER_TIMEOUTS * cx.election_timeout()
 }
 

@@ -161,12 +161,8 @@ impl Snapshots {
 fn is_history_compared(cx: &Context, leader: NodeId) -> bool {
     let (commit, term) = (cx.state().commit(), cx.state().current_term());
     let is_compared = |history: &History| history.leads >= Some(term) && history.commit >= commit;
-    match cx.handshakes.get(&leader) {
-        _ if commit == LogIndex(0) => true,
-        // A leader of 0.1.1 sends no history, and one of 0.1.0 no handshake.
-        Some((handshake, _)) => handshake.history.as_ref().is_none_or(is_compared),
-        None => !cx.gate.uses_headers(leader),
-    }
+    let history = (cx.handshakes.get(&leader)).and_then(|(it, _)| it.history.as_ref());
+    commit == LogIndex(0) || history.is_some_and(is_compared)
 }
 
 /// Whether a log that ends with this entry is more up to date than this member's. It may be shorter, if this member has a tail of

@@ -72,7 +72,7 @@ pub fn recover(
 }
 
 /// As [`recover`], for a copy of a member's directory. The new cluster is a [rehearsal](crate::member::LogStatus::rehearsal), which stops
-/// no member of the original cluster. Releases before 0.1.5 ignore that mark, so also give it another key.
+/// no member of the original cluster.
 ///
 /// # Errors
 ///

@@ -21,7 +21,7 @@ pub(crate) struct Assessor {
 struct Dated {
     round: (Term, Round),
     at: Duration,
-    /// `None` from a leader of 0.1.4 or earlier.
+    /// `None` if the heartbeat had none.
     assessment: Option<Assessment>,
 }
 

@@ -12,6 +12,7 @@ mod health;
 mod links;
 mod log;
 mod order;
+mod outdated;
 mod preconditions;
 mod probes;
 mod progress;
@@ -24,6 +25,7 @@ use std::time::Duration;
 
 use raft_core::{Config, NodeId, Options};
 
+use super::wire::handshake::Handshake;
 use super::*;
 use crate::files::tests::{Memory, Text};
 
@@ -69,6 +71,9 @@ struct Host {
     end: Option<Result<(), Failure>>,
 }
 
+/// What an early release would send instead of a handshake.
+type Release = fn(Handshake) -> Option<Handshake>;
+
 #[derive(Default)]
 struct Hosts {
     all: BTreeMap<u64, Host>,
@@ -79,19 +84,14 @@ struct Hosts {
     without_streams: BTreeSet<u64>,
     /// No entry with a request reaches these hosts, as if their disks were full.
     without_entries: BTreeSet<u64>,
-    /// As among members of 0.1.0, the cluster then gets no cluster id.
-    drops_handshakes: bool,
-    /// The handshakes to and from this host are those of 0.1.2.
-    older: Option<NodeId>,
+    /// The handshakes that reach this host pass through this function.
+    outdated_for: Option<(NodeId, Release)>,
 }
 
 impl Hosts {
     /// A cluster that node 1 leads.
     fn bootstrap(voters: &[u64]) -> Hosts {
-        Hosts::bootstrap_on(Hosts::default(), voters)
-    }
-
-    fn bootstrap_on(mut hosts: Hosts, voters: &[u64]) -> Hosts {
+        let mut hosts = Hosts::default();
         for id in voters {
             hosts.start(Memory::default(), settings(*id, voters, Start::Found));
             hosts.ask(*id, Admin::SetPaused(*id != 1));
@@ -213,16 +213,12 @@ impl Hosts {
 
     fn poll(&mut self, id: u64) {
         loop {
-            let (now, drops_handshakes, host) = (self.now, self.drops_handshakes, self.host(id));
+            let (now, host) = (self.now, self.host(id));
             host.jobs
                 .extract_if(.., |job| Some(job.lane()) != host.held)
                 .for_each(|job| _ = host.member.run(job));
             match host.member.next(|| now) {
                 Output::Wait(_) => return,
-                Output::Send {
-                    packet: Packet::Hello(_),
-                    ..
-                } if drops_handshakes => {}
                 Output::Run(job) => host.jobs.push(job),
                 Output::Stop(end) => host.end = Some(end),
                 Output::Link(LinkOrder::Peers(peers)) => host.peers = peers,
@@ -255,10 +251,11 @@ impl Hosts {
 
     fn deliver(&mut self, from: NodeId, to: NodeId, mut packet: Packet) {
         if let Packet::Hello(bytes) = &mut packet
-            && [Some(from), Some(to)].contains(&self.older)
+            && let Some((_, release)) = self.outdated_for.filter(|it| it.0 == to)
         {
-            let mut handshake = wire::handshake::Handshake::decode(bytes).unwrap();
-            handshake.process = None;
+            let Some(handshake) = release(Handshake::decode(bytes).unwrap()) else {
+                return;
+            };
             *bytes = handshake.encode();
         }
         let knows = |host: &Host, id| host.peers.iter().any(|peer| peer.id == id);

@@ -12,21 +12,16 @@ fn probes(hosts: &Hosts, from: u64, peer: u64) -> usize {
 }
 
 #[test]
-fn probes_are_sent_only_when_needed_and_never_to_an_older_release() {
-    let hosts = Hosts {
-        older: Some(NodeId(3)),
-        ..Hosts::default()
-    };
-    let mut hosts = Hosts::bootstrap_on(hosts, &[1, 2, 3, 4]);
+fn probes_are_sent_only_when_needed() {
+    let mut hosts = Hosts::bootstrap(&[1, 2, 3, 4]);
     hosts.host(2).outputs.clear();
     hosts.pass(20 * T);
-    // A follower sends five requests and five responses to the other one.
-    assert_eq!([1, 3, 4].map(|peer| probes(&hosts, 2, peer)), [0, 0, 10]);
+    // A follower sends five requests and five responses to each other one.
+    assert_eq!([1, 3, 4].map(|peer| probes(&hosts, 2, peer)), [0, 10, 10]);
 
     // Members without a leader probe each other.
     (1..=4).for_each(|id| hosts.ask(id, Admin::SetPaused(true)));
     hosts.cut.insert(1);
     hosts.pass(20 * T);
     assert!(probes(&hosts, 2, 1) > 0 && probes(&hosts, 2, 4) > 10);
-    assert_eq!(probes(&hosts, 2, 3), 0);
 }

@@ -37,16 +37,8 @@ fn a_removed_member_learns_it_from_any_member_that_has_forgotten_its_address() {
 /// The leader's snapshot is older than the promotion. With it, the node would vote without the entries that it had acknowledged.
 #[test]
 fn an_added_voter_that_was_wiped_cannot_join_under_its_id() {
-    for (changes_leader, drops_handshakes) in
-        [(false, false), (true, false), (false, true), (true, true)]
-    {
-        let mut hosts = Hosts::bootstrap_on(
-            Hosts {
-                drops_handshakes,
-                ..Hosts::default()
-            },
-            &[1, 2, 3],
-        );
+    for changes_leader in [false, true] {
+        let mut hosts = Hosts::bootstrap(&[1, 2, 3]);
         add_fourth(&mut hosts);
         hosts.all.remove(&4);
         for (from, to) in [(1, 2), (2, 1)].into_iter().filter(|_| changes_leader) {
@@ -56,11 +48,7 @@ fn an_added_voter_that_was_wiped_cannot_join_under_its_id() {
         hosts.start(Memory::default(), settings(4, &[1, 2], Start::Join));
         hosts.until(|hosts| hosts.host(4).end.is_some());
         let error = hosts.host(4).end.take().unwrap().unwrap_err().to_string();
-        let reason = if drops_handshakes {
-            "has lost its state"
-        } else {
-            "knows another disk under its id"
-        };
+        let reason = "knows another disk under its id";
         assert!(error.contains(reason), "{error}");
         assert!(
             hosts

@@ -3,6 +3,7 @@
 use raft_core::{HardState, Membership, Term};
 
 use super::*;
+use crate::files::disk_identity::{DiskIdentity, DiskStatus};
 use crate::files::tests::at;
 use crate::files::{Identity, StateFile};
 
@@ -167,6 +168,10 @@ fn the_state_file_is_written_before_the_log_gets_an_earlier_end() {
     let mut hosts = Hosts::default();
     hosts.start(Memory::default(), settings(1, &[1, 2, 3], Start::Found));
     let append = |hosts: &mut Hosts, leader, term, entry_term, count| {
+        // This handshake names no disk of the cluster, so the frame needs no header.
+        let handshake = Handshake::without_process(DiskIdentity::new(DiskStatus::Empty, leader));
+        let (from, packet) = (NodeId(leader), Packet::Hello(handshake.encode()));
+        hosts.host(1).member.handle(Input::Packet { from, packet });
         // Term, round, lease, entry before, term and number of entries, change, commit, compacted, sizes.
         let mut frame = vec![0, term, 1, 0, 0, 0, entry_term, count, 0, 0, 0, count];
         frame.resize(frame.len() + usize::from(count), 0);

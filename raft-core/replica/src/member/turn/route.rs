@@ -98,7 +98,7 @@ impl Member {
             _ if phase == Phase::NotAdmitted || log.admission.protects_state(cx) => {
                 return cx.count_drop("other_disk");
             }
-            _ => match cx.gate.admit(from, packet) {
+            _ => match log.admission.admit(cx, from, packet) {
                 Ok(packet) => packet,
                 Err(reason) => {
                     if reason == gate::UNCHECKED {
@@ -168,7 +168,7 @@ impl Member {
 
     fn receive_message(&mut self, from: NodeId, mut message: Message, trailer: Option<Trailer>) {
         let cx = &mut self.cx;
-        // Every choice of a successor looks at this flag. The sender may have missed the comparison, or run 0.1.3.
+        // Every choice of a successor looks at this flag. The sender may have missed the comparison.
         if let (Message::HeartbeatResponse(response), Some(log)) = (&mut message, &self.log) {
             response.can_campaign &= !log.components.should_not_lead(cx, from);
         }

@@ -5,9 +5,6 @@
 //! responded, follows the leader, responds to its heartbeats, accepts entries, has caught up, and hears the other voters. The simulator
 //! checks that by stopping as many voters as a verdict allows.
 //!
-//! The node that was asked may run an earlier release, and so may its leader. Then the leader's assessment of the voters is missing, and the
-//! verdict rests on the reports alone.
-//!
 //! A voter does not count if it is stopping, takes two election timeouts (`QUORUM_TIMEOUTS`) to respond to the leader's heartbeats, accepts no
 //! entries, has not stored and applied the recent commits, cannot replace a file as a vote requires, or does not hear another voter. A round
 //! trip of 1.5 election timeouts (`ELECTION_ROUND_TRIP_PERCENT`) counts as not hearing, and so does one that is not measured yet. The leader's
@@ -177,8 +174,6 @@ impl Voters<'_> {
             let mut conditions = member.conditions.clone();
             conditions.retain(|_| self.survey.problem(member.id).is_none());
             conditions.retain(|it| *it != Condition::NoProgram || !self.is_witness(member.id));
-            // Earlier releases report only this one.
-            conditions.extend(member.cannot_export.then_some(Condition::CannotExport));
             for condition in conditions.into_iter().filter(|it| it.scope() == scope) {
                 nodes
                     .entry(condition)

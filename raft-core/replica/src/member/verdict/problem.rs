@@ -89,7 +89,7 @@ impl Survey<'_> {
             _ if is_behind => Some(HealthProblem::Behind),
             Some(Impairment::MissesVoters) => Some(HealthProblem::MissesVoters),
             Some(Impairment::CannotVote) => Some(HealthProblem::CannotVote),
-            // A count shows a broken link sooner than handshakes do, and earlier releases report nothing else. For a moment, the leader still
+            // A count shows a broken link sooner than handshakes do. For a moment, the leader still
             // counts a voter that has stopped.
             None => {
                 let responding = self.voters().filter(|id| self.report(*id).is_some());

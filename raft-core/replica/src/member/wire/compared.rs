@@ -78,11 +78,6 @@ pub enum CompareError {
     /// This member has not reached a leader that can commit, within 60 election timeouts.
     #[error("this member reaches no leader that can commit: try again when it is ready")]
     NoLeader,
-    /// This member is not known to support comparisons.
-    #[error(
-        "node {0} runs a release before 0.1.3, or has never been started: upgrade and start it, or remove it"
-    )]
-    OldMember(NodeId),
     /// The node only elects a leader.
     #[error("this node has no log, so it has no state to compare")]
     NoLog,

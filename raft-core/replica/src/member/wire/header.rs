@@ -1,6 +1,6 @@
 //! The first bytes of every packet except a handshake. They name the cluster, the incarnations of both ends, and the sending process.
 
-/// No frame without a header begins with one of these bytes. Releases before 0.1.3 know only the first.
+/// No frame without a header begins with one of these bytes.
 const MARK: u8 = 0xf5;
 const MARK_WITH_PROCESS: u8 = 0xf6;
 
@@ -10,7 +10,7 @@ pub(crate) struct Header {
     /// The incarnations of the sender and of the receiver.
     pub(crate) from: u32,
     pub(crate) to: u32,
-    /// Only datagrams have it, and only for a receiver with the [level](super::handshake::Level::PROCESS).
+    /// Only datagrams have it, once the receiver's handshake has been checked.
     pub(crate) process: Option<u64>,
 }
 

@@ -17,7 +17,7 @@ pub(crate) struct Incarnations {
     pub(crate) bootstrap: BootstrapRecord,
     /// The latest incarnation of each node id. Removed ids stay, because their numbers must not repeat.
     pub(crate) all: BTreeMap<NodeId, Incarnation>,
-    /// Releases before 0.1.2 do not read this far.
+    /// The entries of early releases end before this field.
     pub(crate) marks: Marks,
 }
 
@@ -28,7 +28,7 @@ pub(crate) struct Marks {
     pub(crate) read_replicas: BTreeSet<NodeId>,
     /// See [`scaling`](crate::member::membership::scaling).
     pub(crate) extra_nodes: BTreeSet<NodeId>,
-    /// 0.1.2 does not read this far.
+    /// The entries of early releases end before this field too.
     pub(crate) permanent: BTreeSet<NodeId>,
 }
 

@@ -1,6 +1,4 @@
 //! The datagram with which members measure their round trips, and tell each other the results.
-//!
-//! Releases before 0.1.3 would count it as malformed, so only a peer whose handshake shows a later release gets one.
 
 use std::time::Duration;
 

@@ -34,25 +34,11 @@ impl Recovery {
         }
         let mut bootstrap = own.bootstrap.clone();
         bootstrap.0.retain(|id, _| Some(*id) == own.survivor());
-        // All releases with handshakes understand this.
-        let response = Handshake {
-            disk_identity: DiskIdentity {
-                bootstrap,
-                former_cluster_ids: Vec::from_iter(
-                    is_former.then(|| theirs.effective_cluster_id()),
-                ),
-                ..own.clone()
-            },
-            configured_ids: None,
-            asks_to_join: false,
-            wants_response: false,
-            echo: DiskId::NONE,
-            leader: None,
-            incarnation: None,
-            fenced: None,
-            history: None,
-            process: None,
-        };
+        let response = Handshake::without_process(DiskIdentity {
+            bootstrap,
+            former_cluster_ids: Vec::from_iter(is_former.then(|| theirs.effective_cluster_id())),
+            ..own.clone()
+        });
         Some(response.encode()).filter(|it| it.len() <= handshake.len())
     }
 }

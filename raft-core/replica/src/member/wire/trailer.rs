@@ -2,7 +2,6 @@
 //! cluster's time.
 //!
 //! A follower that lags also lags in reading its stream, so the stream cannot tell it how far behind it is. Heartbeats are never queued.
-//! Releases before 0.1.2 drop a datagram with a trailer, so only a peer whose handshake shows a later release gets one.
 
 use std::time::Duration;
 
@@ -21,15 +20,14 @@ pub(crate) enum Trailer {
         commit: LogIndex,
         /// How long the leader has recently taken to commit an entry.
         commit_time: Duration,
-        /// It follows the other fields, where releases before 0.1.4 ignore it.
+        /// It follows the other fields.
         #[serde(skip)]
         reading: Option<Reading>,
-        /// It follows the reading, where releases before 0.1.5 ignore it. Without a reading it is left out, because it would pass for one.
+        /// It follows the reading. Without a reading it is left out, because it would pass for one.
         #[serde(skip)]
         assessment: Option<Assessment>,
     },
     Follower(FollowerReport),
-    /// No release before 0.1.4 gets this one.
     Voter(Reading),
 }
 
@@ -57,7 +55,7 @@ pub(crate) struct FollowerReport {
     pub(crate) applied: LogIndex,
     pub(crate) lag: Option<u64>,
     pub(crate) is_caught_up: bool,
-    /// It follows the other fields, where releases before 0.1.5 ignore it, and is left out if it is the default.
+    /// It follows the other fields, and is left out if it is the default.
     #[serde(skip)]
     pub(crate) election_health: ElectionHealth,
 }

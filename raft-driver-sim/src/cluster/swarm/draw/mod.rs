@@ -227,7 +227,7 @@ impl<'r, 'a> Draw<'r, 'a> {
                 self.run.perform(Step::Fault(Target::Node(other), fault))?;
             }
             if self.run.plan.heals() && self.dice.one_in(4) {
-                self.run.perform(Step::Upgrade(node))?;
+                self.run.perform(Step::EnableHealing(node))?;
                 self.loss()?;
             } else if self.kinds >> kind & 1 == 1 {
                 let step = self.fault(kind, node, other);

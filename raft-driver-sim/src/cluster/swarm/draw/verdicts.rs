@@ -20,10 +20,6 @@ impl Draw<'_, '_> {
             return Ok(());
         }
         if self.dice.one_in(4) {
-            let trial = Trial::UnderEarlierLeader(self.dice.pick(&voters));
-            self.run.perform(Step::Verdict(trial))?;
-        }
-        if self.dice.one_in(4) {
             self.run.perform(Step::EndFaults)?;
             let trial = Trial::BesideFullDisk(self.dice.pick(&voters));
             self.run.perform(Step::Verdict(trial))?;
