@@ -4,7 +4,7 @@ use alloc::boxed::Box;
 
 use crate::membership::{Change, Membership};
 use crate::message::Message;
-use crate::types::{LogIndex, LogPosition, NodeId};
+use crate::types::{LogIndex, LogPosition, NodeId, Term};
 
 /// An input for [`Raft::step`](crate::Raft::step), which accepts events in any order, from any sender and with any field values.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
@@ -80,6 +80,24 @@ pub enum Event {
     Pause,
     /// Undo [`Event::Pause`].
     Resume,
+    /// Raise the term, unless it is already that high. Use it when a cluster replaces an earlier one whose terms served as fencing tokens.
+    ///
+    /// The node behaves as if a message had carried the term, so leases do not overlap: a leader steps down and refuses votes for one
+    /// election timeout, and a follower keeps refusing them for the rest of its own. Give this to every member, because a majority that has
+    /// not seen the term can still elect a leader in a lower one.
+    RaiseTerm {
+        /// The lowest acceptable term. Values above `u64::MAX / 4` are clamped to that limit.
+        at_least: Term,
+    },
+    /// An entry is committed, for example because another member has a snapshot that includes it. A node whose log does not have that
+    /// entry ignores this.
+    LearnCommit {
+        /// The entry.
+        position: LogPosition,
+        /// The entry was committed in this term or an earlier one, and the node raises its term to it. If that is unknown, only a leader
+        /// commits the entry, and only if it is from an earlier term than its own.
+        term: Option<Term>,
+    },
 }
 
 impl Event {

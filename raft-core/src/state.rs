@@ -26,10 +26,6 @@ pub struct State {
     pub(crate) pre_vote_nonce: u64,
     pub(crate) role: Role,
     pub(crate) paused: bool,
-    /// Set only in the copy that a trace holds: see [`Fact::record`](crate::Fact::record).
-    #[cfg(feature = "serde")]
-    #[serde(skip)]
-    pub(crate) follows_fact: bool,
 }
 
 impl State {

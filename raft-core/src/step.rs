@@ -7,7 +7,7 @@ use rand_core::Rng;
 use crate::action::Actions;
 use crate::config::{Config, Protocol};
 use crate::event::{Event, Timer};
-use crate::fact::Fact;
+use crate::facts;
 use crate::log::Log;
 use crate::log_error::LogError;
 use crate::membership::{Change, ChangeRefusal, Membership};
@@ -20,7 +20,7 @@ use crate::role::{Follower, Part, Role};
 use crate::state::State;
 use crate::stored_log::{RestoreError, StoredLog, check_hard_state};
 use crate::timers::Timers;
-use crate::types::{HardState, LogIndex, LogPosition, NodeId, Round, Term};
+use crate::types::{HardState, LogIndex, LogPosition, NodeId, Round};
 use crate::{
     append_entries, changes, election, removed, replication, rounds, snapshots, transfer, votes,
 };
@@ -111,8 +111,6 @@ impl<R: Rng> Raft<R> {
                 part: Part::LeaderLost,
             }),
             paused: false,
-            #[cfg(feature = "serde")]
-            follows_fact: false,
         };
         let mut raft = Raft {
             config,
@@ -174,16 +172,6 @@ impl<R: Rng> Raft<R> {
     /// The reason why the event would be refused.
     pub fn transfer_target(&self, to: Option<NodeId>) -> Result<NodeId, TransferRefusal> {
         transfer::transfer_target(self, to)
-    }
-
-    /// Raises the term to `at_least`, unless it is already that high. Use it when a cluster replaces an earlier one whose terms served as
-    /// fencing tokens. Values above `u64::MAX / 4` are clamped to that limit.
-    ///
-    /// The node behaves as if a message had carried the term, so leases do not overlap: a leader steps down and refuses votes for one
-    /// election timeout, and a follower keeps refusing them for the rest of its own. Call this on every member, because a majority that has
-    /// not seen the term can still elect a leader in a lower one.
-    pub fn raise_term(&mut self, at_least: Term) -> Actions {
-        self.learn(Fact::Term { at_least })
     }
 
     /// Handles a message, and appends the resulting actions to the list.
@@ -248,6 +236,10 @@ impl<R: Rng> Raft<R> {
             Event::LogTailMoved(last_log) => self.state.foreign_tail = last_log,
             Event::Pause => election::pause(self, actions),
             Event::Resume => election::resume(self, actions),
+            Event::RaiseTerm { at_least } => facts::raise_term(self, at_least, actions),
+            Event::LearnCommit { position, term } => {
+                facts::learn_commit(self, position, term, actions)
+            }
         }
     }
 

@@ -9,7 +9,7 @@ use std::sync::Mutex;
 
 use raft_core::{Event, LogIndex, NodeId, RoleKind};
 use raft_driver_sim::explore::{
-    Bounds, Network, Options, Report, Transition, explore, explore_with, explore_with_facts,
+    Bounds, Network, Options, Report, Transition, explore, explore_with,
 };
 
 const COUNTS: &str = include_str!("../explore-counts.txt");
@@ -148,15 +148,10 @@ fn no_crashes(bounds: Bounds) -> Bounds {
 
 /// Like `compare_safety`, with raised terms and learned commits.
 fn compare_facts(bounds: Bounds) {
-    let options = Options {
-        dead_ends: false,
-        ..Options::default()
-    };
-    let report = explore_with_facts(bounds, options).expect("the box can be searched");
-    assert_eq!(report.violation, None, "{bounds}");
-    let name = "safety of facts in";
-    let counted = format!("{name} {}", line(bounds, &report));
-    compare_line(&format!("{name} {bounds}: "), &counted);
+    compare_safety(Bounds {
+        facts: true,
+        ..bounds
+    });
 }
 
 #[test]

@@ -3,7 +3,7 @@
 use std::path::Path;
 use std::time::Duration;
 
-use raft_core::{Fact, LogIndex, MessageKind, NodeId, Options, RoleKind};
+use raft_core::{LogIndex, MessageKind, NodeId, Options, RoleKind};
 use raft_driver_sim::scenario::Scenario;
 use raft_driver_sim::timeline::{Lane, Recorder, Recording, RoleSpan, Timeline, header_of};
 use raft_driver_sim::{LogOptions, Observation, Observer, Settings, World};
@@ -277,22 +277,32 @@ fn replicating(seed: u64) -> World<Recorder> {
 }
 
 #[test]
-fn a_trace_file_keeps_a_learned_fact() {
+fn a_raised_term_is_read_from_a_trace_also_in_the_form_of_0_1_8() {
     let (settings, node) = (Settings::default(), NodeId(0));
     let world = World::new(&settings, 1).unwrap();
-    let (_, state) = Fact::record::<()>(world.state(node).unwrap());
-    let mut recorder = Recorder::default();
-    recorder.observe(world.now(), node, Observation::State(&state));
-    let recording = recorder.finish(header_of(&settings, 1), world.now());
+    let (mut recorder, at_least) = (Recorder::default(), raft_core::Term(7));
+    let event = raft_core::Event::RaiseTerm { at_least };
+    recorder.observe(world.now(), node, Observation::Event(&event));
+    recorder.observe(
+        world.now(),
+        node,
+        Observation::State(world.state(node).unwrap()),
+    );
     let mut file = Vec::new();
+    let recording = recorder.finish(header_of(&settings, 1), world.now());
     recording.write(&mut file).unwrap();
+    let first_moment = |text: &str| {
+        let read = Recording::read_all(text.as_bytes()).unwrap();
+        Timeline::new(&read[0]).moments[0].what.clone()
+    };
     let text = String::from_utf8(file).unwrap();
-    let keys = r#""learned":true,"dropped":{"count":0},"state":{"#;
-    assert!(text.contains(keys), "{text}");
-    let read = Recording::read_all(text.as_bytes()).unwrap();
-    assert_eq!(read, [recording]);
+    assert_eq!(first_moment(&text), "is asked to raise its term to 7");
+    let earlier = text.replace(
+        r#""event":{"RaiseTerm":{"at_least":7}}"#,
+        r#""learned":true,"dropped":{"count":0}"#,
+    );
     assert_eq!(
-        Timeline::new(&read[0]).moments[0].what,
+        first_moment(&earlier),
         "is told of a term or a commit, and is then in term 0 with commit index 0"
     );
 }

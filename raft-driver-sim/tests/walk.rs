@@ -1,6 +1,6 @@
 //! Random walks of the explorer.
 
-use raft_driver_sim::explore::{Bounds, Walk, Walked, walk, walk_with_facts};
+use raft_driver_sim::explore::{Bounds, Walk, Walked, walk};
 
 fn take(bounds: Bounds, options: Walk) -> Walked {
     walk(bounds, options, &|_| {}).expect("there is such a box")
@@ -51,9 +51,10 @@ fn a_short_walk_finds_no_violation_in_ci() {
 fn a_short_walk_with_raised_terms_and_learned_commits_finds_no_violation_in_ci() {
     let bounds = Bounds {
         entries: Some(3),
+        facts: true,
         ..far(Bounds::standard(3, 20))
     };
-    let walked = walk_with_facts(bounds, steps(100_000)).expect("there is such a box");
+    let walked = walk(bounds, steps(100_000), &|_| {}).expect("there is such a box");
     assert_eq!(walked.violation, None);
     assert!(walked.elections > 50, "{walked:?}");
 }

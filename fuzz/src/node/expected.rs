@@ -1,13 +1,11 @@
 //! A reference model for `Node`: a bare `Raft`, plus simple tables for its timers, its lease and the order of its actions.
 
-use core::fmt::Debug;
 use core::time::Duration;
 use std::collections::{BTreeMap, VecDeque};
 
 use raft_core::{
-    Action, Actions, Append, AppendEntries, AppendResult, Config, Event, Fact, Leadership,
-    LogAction, LogIndex, Membership, Message, NodeId, Protocol, Raft, RestoreError, Round, Term,
-    Timer, TimerAction,
+    Action, Append, AppendEntries, AppendResult, Config, Event, Leadership, LogAction, LogIndex,
+    Membership, Message, NodeId, Protocol, Raft, RestoreError, Round, Term, Timer, TimerAction,
 };
 use raft_driver_sim::Random;
 
@@ -78,33 +76,17 @@ impl Expected {
 
     /// Returns whether the step has actions.
     pub(super) fn step(&mut self, event: Event) -> bool {
-        self.handle(&event, |raft| raft.step(event.clone()))
-    }
-
-    /// Checks that a fact commits no other entry than the one that it names.
-    pub(super) fn learn(&mut self, fact: Fact) {
-        self.handle(&fact, |raft| {
-            let actions = raft.learn(fact);
-            for action in &actions {
-                if let Action::Log(LogAction::Commit { through }) = *action {
-                    let names_it =
-                        matches!(fact, Fact::Committed { position, .. } if position == through);
-                    assert!(names_it, "{fact:?} commits {through:?}");
-                }
-            }
-            actions
-        });
-    }
-
-    fn handle(
-        &mut self,
-        input: &dyn Debug,
-        step: impl FnOnce(&mut Raft<Random>) -> Actions,
-    ) -> bool {
         let before = (self.raft.state().current_term(), self.raft.state().commit());
-        let actions = step(&mut self.raft);
+        let actions = self.raft.step(event.clone());
+        for action in &actions {
+            if let Event::LearnCommit { position, .. } = event
+                && let Action::Log(LogAction::Commit { through }) = *action
+            {
+                assert_eq!(through, position, "{event:?} commits another entry");
+            }
+        }
         let state = self.raft.state();
-        assert_eq!(state.check(self.raft.config()), Ok(()), "after {input:?}");
+        assert_eq!(state.check(self.raft.config()), Ok(()), "after {event:?}");
         assert!(state.current_term() >= before.0, "the term fell");
         assert!(state.commit() >= before.1, "the commit index fell");
         assert!(actions.len() < MOST_ACTIONS, "{} actions", actions.len());

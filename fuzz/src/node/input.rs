@@ -3,8 +3,8 @@
 
 use arbitrary::Arbitrary;
 use raft_core::{
-    Event, Fact, LogIndex, Membership, Message, NodeId, RequestPreVoteResponse,
-    RequestVoteResponse, Role, State, Term,
+    Event, LogIndex, Membership, Message, NodeId, RequestPreVoteResponse, RequestVoteResponse,
+    Role, State, Term,
 };
 
 use crate::message::{Fields, LogFields, change, position};
@@ -233,11 +233,11 @@ pub(super) fn committed(
     index: Place,
     entry_term: Rare<Number>,
     term: Option<Number>,
-) -> Fact {
+) -> Event {
     let index = index.index(state);
     let own_term = term_at(state, index).0;
     let entry_term = entry_term.0.map_or(own_term, |term| term.near(own_term));
-    Fact::Committed {
+    Event::LearnCommit {
         position: position(entry_term, index.0),
         term: term.map(|term| Term(term.near(state.current_term().0))),
     }

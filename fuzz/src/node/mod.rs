@@ -13,7 +13,7 @@ use std::collections::BTreeMap;
 
 use arbitrary::Arbitrary;
 use raft_core::{
-    Action, Append, AppendResult, Config, Event, Fact, Leadership, LogAction, LogIndex, Membership,
+    Action, Append, AppendResult, Config, Event, Leadership, LogAction, LogIndex, Membership,
     Message, Next, Node, NodeId, ProposalRefusal, RestoreError, Role, Term, Timer,
 };
 use raft_driver_sim::timeline::Header;
@@ -191,13 +191,13 @@ impl<O: Observer> World<O> {
             Operation::Crash { seed } => self.crash(seed),
             Operation::RaiseTerm(term) => {
                 let at_least = Term(term.near(state.current_term().0));
-                self.learn(Fact::Term { at_least });
+                self.step(Event::RaiseTerm { at_least });
             }
             Operation::LearnCommit {
                 index,
                 entry_term,
                 term,
-            } => self.learn(input::committed(state, index, entry_term, term)),
+            } => self.step(input::committed(state, index, entry_term, term)),
         }
     }
 
@@ -206,13 +206,6 @@ impl<O: Observer> World<O> {
         self.node.step(event.clone());
         self.expected.step(event);
         self.observe_state();
-    }
-
-    fn learn(&mut self, fact: Fact) {
-        self.node.learn(fact);
-        self.expected.learn(fact);
-        let (_, state) = Fact::record::<()>(self.expected.raft.state());
-        self.observe(Observation::State(&state));
     }
 
     /// The election timeout passes, and all voters support the node. A follower needs two timers and two majorities.

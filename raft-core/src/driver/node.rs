@@ -11,12 +11,11 @@ use crate::config::Config;
 use crate::driver::writes::Writes;
 use crate::driver::{Deadlines, Lease, Next, Payload};
 use crate::event::Event;
-use crate::fact::Fact;
 use crate::membership::Membership;
 use crate::message::Message;
 use crate::raft::Raft;
 use crate::stored_log::{RestoreError, StoredLog};
-use crate::types::{HardState, LogPosition, NodeId, Term};
+use crate::types::{HardState, LogPosition, NodeId};
 
 /// While some actions are still pending, the executed ones are removed from the list only once there are this many.
 const DRAIN_THRESHOLD: usize = 64;
@@ -227,26 +226,6 @@ impl<R: Rng, I: Copy + Ord + Add<Duration, Output = I>, E: Payload> Node<R, I, E
             }
             self.queue_entries(if prev.is_some() { entries } else { E::blank() });
         }
-        self.actions.latest_step()
-    }
-
-    /// Raises the term as [`Raft::raise_term`] does, and returns the new actions as [`step`](Node::step) does.
-    pub fn raise_term(&mut self, at_least: Term) -> &[Action] {
-        self.learn(Fact::Term { at_least })
-    }
-
-    /// Informs a leader that an entry of an earlier term is committed, for example because another member has a snapshot that includes it.
-    /// The leader can then take such a snapshot itself, before it has committed an entry of its own term. Other roles ignore this call.
-    pub fn learn_commit(&mut self, position: crate::LogPosition) -> &[Action] {
-        let term = None;
-        self.learn(Fact::Committed { position, term })
-    }
-
-    /// For `raft-replica`: handles a fact, and returns the new actions as [`step`](Node::step) does. Not a stable interface.
-    #[doc(hidden)]
-    pub fn learn(&mut self, fact: Fact) -> &[Action] {
-        self.begin_step();
-        self.raft.learn_onto(fact, &mut self.actions);
         self.actions.latest_step()
     }
 

@@ -5,12 +5,11 @@ use alloc::string::String;
 use alloc::vec::Vec;
 use core::time::Duration;
 
-use serde::{Deserialize, Deserializer, Serialize, Serializer};
+use serde::{Deserialize, Serialize};
 
 use crate::action::Action;
 use crate::config::{Config, Protocol};
 use crate::event::Event;
-use crate::fact::Fact;
 use crate::message::Message;
 use crate::state::State;
 use crate::types::NodeId;
@@ -110,75 +109,18 @@ impl Header {
 }
 
 /// A line of a trace after the first.
-#[derive(Clone, Debug, PartialEq)]
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct Record<F = ()> {
     /// The time in nanoseconds since the trace began.
     pub t: u64,
     /// The node.
     pub node: NodeId,
     /// The event, action or fault.
-    pub what: What<F>,
-    /// The node's state after a start, an event, or a term or commit that it has learned of.
-    pub state: Option<State>,
-}
-
-/// A [`Record`] as it is stored. `W` and `S` are its content and its state, or references to them.
-#[derive(Serialize, Deserialize)]
-struct Line<W, S> {
-    t: u64,
-    node: NodeId,
-    #[serde(default, skip_serializing_if = "core::ops::Not::not")]
-    learned: bool,
     #[serde(flatten)]
-    what: W,
+    pub what: What<F>,
+    /// The node's state after a start or an event.
     #[serde(skip_serializing_if = "Option::is_none")]
-    state: Option<S>,
-}
-
-impl<F: Serialize> Serialize for Record<F> {
-    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
-        let state = self.state.as_ref();
-        let line = Line {
-            t: self.t,
-            node: self.node,
-            learned: state.is_some_and(Fact::is_recorded_in),
-            what: &self.what,
-            state,
-        };
-        line.serialize(serializer)
-    }
-}
-
-impl<'de, F: Deserialize<'de>> Deserialize<'de> for Record<F> {
-    fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
-        let line = Line::<What<F>, State>::deserialize(deserializer)?;
-        Ok(Record {
-            t: line.t,
-            node: line.node,
-            what: line.what,
-            state: line.state.map(|state| State {
-                follows_fact: line.learned,
-                ..state
-            }),
-        })
-    }
-}
-
-impl Fact {
-    /// The content and the state of the record of a fact, given the state after it, which shows what was learned.
-    ///
-    /// Neither [`What`] nor [`Record`] can grow without breaking their users, so the copy of the state is marked. The content says
-    /// that no record was dropped, which is harmless to a reader that does not know facts.
-    pub fn record<F>(after: &State) -> (What<F>, State) {
-        let mut state = after.clone();
-        state.follows_fact = true;
-        (What::Dropped { count: 0 }, state)
-    }
-
-    /// Whether a fact has led to the state of a record.
-    pub fn is_recorded_in(state: &State) -> bool {
-        state.follows_fact
-    }
+    pub state: Option<State>,
 }
 
 /// The content of a record.
@@ -213,7 +155,8 @@ pub enum What<F = ()> {
     Fault(F),
     /// Records were dropped, because the trace could not be written fast enough.
     Dropped {
-        /// The number of missing records. Zero marks the record of a term or commit that the node has learned of without an event.
+        /// The number of missing records. Traces of 0.1.8 and earlier have zero, with a state, in place of [`Event::RaiseTerm`] and
+        /// [`Event::LearnCommit`].
         count: u64,
     },
     /// The node was shut down on request.

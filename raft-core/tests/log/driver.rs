@@ -363,10 +363,10 @@ fn a_leader_that_raises_its_term_ends_its_lease_and_keeps_its_promise() {
     leader.carry_out();
     leader.synced();
     leader.confirm();
-    assert_eq!(leader.node.raise_term(Term(1)), []);
+    assert_eq!(leader.node.step(Event::RaiseTerm { at_least: Term(1) }), []);
     assert_eq!(leader.node.lease().valid_at(leader.now), Some(Term(1)));
     let raised = Term(1_800_000_000_000);
-    leader.node.raise_term(raised);
+    leader.node.step(Event::RaiseTerm { at_least: raised });
     assert!(matches!(
         leader.carry_out()[..],
         [Action::Leadership(Leadership::Lost { .. }), Action::Persist(state), ..] if state.current_term == raised
@@ -384,7 +384,9 @@ fn a_follower_that_raises_its_term_keeps_its_promise_and_terms_for_elections() {
     follower.receive(2, heartbeat(1));
     let mut raft = follower.node.raft().clone();
     assert!(matches!(
-        raft.raise_term(Term::MAX)[..],
+        raft.step(Event::RaiseTerm {
+            at_least: Term::MAX
+        })[..],
         [Action::Persist(_), Action::Report(_)]
     ));
     assert!(raft.state().in_part_one());

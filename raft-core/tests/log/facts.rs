@@ -1,7 +1,7 @@
 //! Commits that a driver has learned of without a Raft message.
 
 use raft_core::{
-    Action, AppendEntries, Change, Fact, LogAction, LogIndex, LogPosition, Message, NodeId,
+    Action, AppendEntries, Change, Event, LogAction, LogIndex, LogPosition, Message, NodeId,
     RoleKind, Term,
 };
 
@@ -26,12 +26,17 @@ fn leader() -> Driver {
 
 fn learn(driver: &mut Driver, position: LogPosition, term: u64) -> Vec<Action> {
     let term = Some(Term(term));
-    driver.node.learn(Fact::Committed { position, term });
+    driver.node.step(Event::LearnCommit { position, term });
     driver.carry_out()
 }
 
 fn commit(through: LogPosition) -> Action {
     Action::Log(LogAction::Commit { through })
+}
+
+fn without_term(position: LogPosition) -> Event {
+    let term = None;
+    Event::LearnCommit { position, term }
 }
 
 fn role(driver: &Driver) -> RoleKind {
@@ -52,7 +57,7 @@ fn a_learned_commit_of_an_entry_that_is_not_in_the_log_changes_nothing() {
     for mut driver in [follower(), leader()] {
         for position in [at(2, 2), at(1, 9)] {
             assert_eq!(learn(&mut driver, position, 9), []);
-            assert_eq!(driver.node.learn_commit(position), []);
+            assert_eq!(driver.node.step(without_term(position)), []);
         }
     }
 }
@@ -82,15 +87,18 @@ fn a_node_that_learns_a_commit_of_its_term_keeps_campaigning() {
 
 #[test]
 fn only_a_leader_learns_a_commit_without_its_term() {
-    assert_eq!(follower().node.learn_commit(at(1, 3)), []);
-    assert_eq!(leader().node.learn_commit(at(1, 3)), [commit(at(1, 3))]);
+    assert_eq!(follower().node.step(without_term(at(1, 3))), []);
+    assert_eq!(
+        leader().node.step(without_term(at(1, 3))),
+        [commit(at(1, 3))]
+    );
 }
 
 #[test]
 fn a_leader_learns_no_commit_of_its_own_term() {
     let mut leader = leader();
     assert_eq!(leader.node.raft().state().last_log(), at(3, 4));
-    assert_eq!(leader.node.learn_commit(at(3, 4)), []);
+    assert_eq!(leader.node.step(without_term(at(3, 4))), []);
     assert_eq!(learn(&mut leader, at(3, 4), 3), []);
 }
 
@@ -106,7 +114,7 @@ fn a_leader_that_learns_that_a_removal_is_committed_tells_the_removed_member() {
     driver.receive(2, Message::AppendEntries(removal));
     driver.synced();
     driver.elect();
-    assert_eq!(driver.node.learn_commit(at(1, 3)), [commit(at(1, 3))]);
-    let sent = sent_to(3, driver.node.learn_commit(at(2, 4)));
+    assert_eq!(driver.node.step(without_term(at(1, 3))), [commit(at(1, 3))]);
+    let sent = sent_to(3, driver.node.step(without_term(at(2, 4))));
     assert!(matches!(sent[..], [request] if request.change == change));
 }

@@ -27,7 +27,7 @@ use raft_core::{HardState, NodeId, Options, RestoreError, RoleKind, Round, State
 
 use self::rounds::Rounds;
 pub(crate) use self::single_step::check_alone;
-pub(crate) use self::step::{Cause, Step};
+pub(crate) use self::step::Step;
 use self::transfer::Transfer;
 use crate::settings::Settings;
 use crate::time::{LocalTime, Time};

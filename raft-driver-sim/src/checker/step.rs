@@ -1,23 +1,16 @@
 //! One step of a node, with the queries that several checks share.
 
 use raft_core::{
-    Action, Config, Event, Fact, Message, NodeId, Report, Role, RoleKind, Round, State, Term,
-    Timer, TimerAction, Transfer,
+    Action, Config, Event, Message, NodeId, Report, Role, RoleKind, Round, State, Term, Timer,
+    TimerAction, Transfer,
 };
 
 use super::Invariant;
 use crate::time::LocalTime;
 
-/// The input of a step.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Cause<'a> {
-    Event(&'a Event),
-    Fact(Fact),
-}
-
-/// An input, its actions, and the state after it.
+/// An event, its actions, and the state after it.
 pub(crate) struct Step<'a> {
-    pub(crate) cause: Cause<'a>,
+    pub(crate) event: &'a Event,
     pub(crate) actions: &'a [Action],
     pub(crate) state: &'a State,
     pub(crate) config: &'a Config,
@@ -27,8 +20,8 @@ pub(crate) struct Step<'a> {
 impl Step<'_> {
     /// The received message and its sender.
     pub(super) fn message(&self) -> Option<(NodeId, &Message)> {
-        match self.cause {
-            Cause::Event(Event::Receive { from, message }) => Some((*from, message)),
+        match self.event {
+            Event::Receive { from, message } => Some((*from, message)),
             _ => None,
         }
     }
@@ -43,11 +36,11 @@ impl Step<'_> {
     }
 
     pub(super) fn handles(&self, event: &Event) -> bool {
-        self.cause == Cause::Event(event)
+        self.event == event
     }
 
     pub(super) fn fired(&self, which: Timer) -> bool {
-        matches!(self.cause, Cause::Event(Event::TimerFired { timer, .. }) if *timer == which)
+        matches!(self.event, Event::TimerFired { timer, .. } if *timer == which)
     }
 
     /// Whether a leader steps down in this step because no majority accepts its entries.

@@ -9,7 +9,7 @@ use raft_core::{
 };
 
 use super::tests::{NOW, at, broken, checker, heartbeat, vote};
-use super::{Cause, Checker, Invariant, Step, transitions};
+use super::{Checker, Invariant, Step, transitions};
 use crate::random::{Random, Stream};
 use crate::time::LocalTime;
 
@@ -66,7 +66,7 @@ pub(super) fn show(
     now: LocalTime,
 ) -> Option<Invariant> {
     let step = Step {
-        cause: Cause::Event(&event),
+        event: &event,
         actions: &actions,
         state,
         config: raft.config(),
@@ -135,7 +135,7 @@ fn finds_an_old_round_that_sets_the_check_quorum_timer() {
     // The timer is set again after three rounds.
     let seen = receive(&mut raft, 1, heartbeat_response(1));
     let step = Step {
-        cause: Cause::Event(&seen.0),
+        event: &seen.0,
         actions: &seen.1,
         state: raft.state(),
         config: raft.config(),

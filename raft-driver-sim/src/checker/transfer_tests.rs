@@ -7,7 +7,7 @@ use raft_core::{
 
 use super::step_tests::{leader, take, watching};
 use super::tests::{NOW, at, broken, vote};
-use super::{Cause, Checker, Invariant, Step, history, leases, rounds, transitions};
+use super::{Checker, Invariant, Step, history, leases, rounds, transitions};
 
 /// Node 0 leads term 1. Its round of 0 ms is confirmed, and it begins a transfer to node 1 at 20 ms.
 fn start_transfer(stopped: bool) -> Checker {
@@ -28,7 +28,7 @@ fn start_transfer(stopped: bool) -> Checker {
     let to = Some(NodeId(1));
     let (event, actions) = take(&mut raft, Event::TransferLeadership { to, stopped });
     let step = Step {
-        cause: Cause::Event(&event),
+        event: &event,
         actions: &actions,
         state: raft.state(),
         config: raft.config(),

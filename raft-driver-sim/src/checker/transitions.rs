@@ -1,10 +1,8 @@
 //! Checks a single step: its state transition must have a legitimate cause, and its actions must be in a safe order.
 
-use raft_core::{
-    Action, Event, Fact, Leadership, Message, Options, Protocol, RoleKind, Term, Timer,
-};
+use raft_core::{Action, Event, Leadership, Message, Options, Protocol, RoleKind, Term, Timer};
 
-use super::step::{Broken, Cause, Step, ensure};
+use super::step::{Broken, Step, ensure};
 use super::timers::{
     check_postponing, check_timers, contact, heard, leader_responds, receives_new_round,
 };
@@ -38,7 +36,7 @@ pub(crate) fn stepped(checker: &mut Checker, time: Time, index: usize, step: &St
             format!(
                 "{what}: {:?} in term {} with vote {:?} becomes {:?} in term {} with vote {:?} by {:?}, which leads to {:?}",
                 before.kind, before.term, before.voted_for, after.kind, after.term, after.voted_for,
-                step.cause, step.actions
+                step.event, step.actions
             )
         });
     }
@@ -112,14 +110,12 @@ fn may_change(before: &NodeRecord, after: &NodeRecord, step: &Step<'_>) -> bool 
         let next = before.term.next() == Some(after.term);
         return match (before.kind, after.kind) {
             // A node adopts any higher term that it sees, except that of a pre-vote request, which no node has entered yet.
-            (_, Follower) => match (message, step.cause) {
+            (_, Follower) => match (message, step.event) {
                 (Some(Message::RequestPreVote(_)), _) => false,
                 (Some(message), _) => message.term() == after.term,
-                (None, Cause::Event(Event::SnapshotReceived { position, .. })) => {
-                    position.term == after.term
-                }
-                (None, Cause::Fact(Fact::Term { at_least })) => at_least == after.term,
-                (None, Cause::Fact(Fact::Committed { term, .. })) => term == Some(after.term),
+                (None, Event::SnapshotReceived { position, .. }) => position.term == after.term,
+                (None, Event::RaiseTerm { at_least }) => *at_least == after.term,
+                (None, Event::LearnCommit { term, .. }) => *term == Some(after.term),
                 (None, _) => false,
             },
             (_, Candidate) => match message {
@@ -136,7 +132,7 @@ fn may_change(before: &NodeRecord, after: &NodeRecord, step: &Step<'_>) -> bool 
     }
     let of_this_term = message.is_some_and(|message| message.term() == after.term);
     let heartbeat = of_this_term && step.leaders_round().is_some();
-    let snapshot = matches!(step.cause, Cause::Event(Event::SnapshotReceived { .. }));
+    let snapshot = matches!(step.event, Event::SnapshotReceived { .. });
     let first_vote =
         of_this_term && matches!(message, Some(Message::RequestVote(_))) && step.grants_a_vote();
     match (before.kind, after.kind) {

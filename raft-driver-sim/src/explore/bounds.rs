@@ -37,6 +37,10 @@ pub struct Bounds {
     /// Whether log writes are asynchronous, so that votes, heartbeats and timers can overtake them. Default: no.
     #[serde(default)]
     pub slow_log: bool,
+    /// Whether nodes also get [`RaiseTerm`](raft_core::Event::RaiseTerm) and any true [`LearnCommit`](raft_core::Event::LearnCommit).
+    /// Default: no.
+    #[serde(default)]
+    pub facts: bool,
 }
 
 impl Default for Bounds {
@@ -53,6 +57,7 @@ impl Default for Bounds {
             snapshots: false,
             changes: 0,
             slow_log: false,
+            facts: false,
         }
     }
 }
@@ -146,6 +151,7 @@ impl fmt::Display for Bounds {
             (self.changes == 1, " one change"),
             (self.changes == 2, " two changes"),
             (self.slow_log, " slow log"),
+            (self.facts, " facts"),
         ] {
             f.write_str(if shown { word } else { "" })?;
         }

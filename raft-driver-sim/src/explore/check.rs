@@ -8,7 +8,7 @@ use raft_core::{
 use super::bounds::Bounds;
 use super::ensure::ensure;
 use super::log::Log;
-use crate::checker::{Cause, Step, check_alone};
+use crate::checker::{Step, check_alone};
 use crate::settings::Settings;
 use crate::time::LocalTime;
 
@@ -17,7 +17,7 @@ pub(super) fn check_step(
     bounds: &Bounds,
     config: &Config,
     before: &State,
-    cause: Cause<'_>,
+    event: &Event,
     actions: &[Action],
     after: &State,
 ) -> Result<(), String> {
@@ -27,7 +27,7 @@ pub(super) fn check_step(
         ..Settings::default()
     };
     let step = Step {
-        cause,
+        event,
         actions,
         state: after,
         config,
@@ -38,20 +38,16 @@ pub(super) fn check_step(
     let first_vote = after
         .voted_for()
         .filter(|_| after.current_term() > before.current_term());
-    let caused = match (first_vote, cause) {
+    let caused = match (first_vote, event) {
         (None, _) => true,
-        (Some(vote), Cause::Event(Event::Receive { from, message }))
-            if is_vote_request(message) =>
-        {
-            vote == *from
-        }
+        (Some(vote), Event::Receive { from, message }) if is_vote_request(message) => vote == *from,
         (Some(vote), _) => {
             let campaigns = matches!(after.role(), Role::Candidate(_) | Role::Leader(_));
             campaigns && vote == config.id()
         }
     };
     ensure(caused, || {
-        format!("VoteImmutable: {cause:?} starts a term with a vote for {first_vote:?}")
+        format!("VoteImmutable: {event:?} starts a term with a vote for {first_vote:?}")
     })
 }
 

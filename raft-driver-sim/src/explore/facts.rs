@@ -1,11 +1,11 @@
-//! Models the [facts](Fact) that a member gives its core: a higher term, and a commit that a peer has reported.
+//! Models the facts that a member gives its core: a higher term, and a commit that a peer has reported.
 //!
 //! A node may be asked at any time to raise its term. A report of a commit must be true, so each node remembers what it has committed as
 //! leader, and its term at that time. From then on, any node may learn of such an entry, either with that term or a later one, or without a
 //! term. This covers reports that are late, repeated, or older than a crash of their sender. It also covers those of followers, whose term
 //! is at least that of the leader that told them.
 
-use raft_core::{Action, DropReason, Fact, LogIndex, LogPosition, Report, State, Term};
+use raft_core::{Action, DropReason, LogIndex, LogPosition, Report, State, Term};
 
 use super::bounds::Bounds;
 use super::ensure::ensure;
@@ -29,7 +29,7 @@ pub(super) fn remember(commits: &mut Commits, log: &Log, term: Term) {
 /// All facts within the bounds, whether they are true or not.
 pub(super) fn all(bounds: &Bounds) -> Vec<Input> {
     let terms = |first| (first..=bounds.terms).map(Term);
-    let mut facts: Vec<Fact> = terms(1).map(|at_least| Fact::Term { at_least }).collect();
+    let mut facts: Vec<Input> = terms(1).map(Input::RaiseTerm).collect();
     // Each term adds a no-op entry.
     let longest = bounds
         .entries
@@ -37,29 +37,29 @@ pub(super) fn all(bounds: &Bounds) -> Vec<Input> {
     for index in (1..=longest.unwrap_or(0)).map(LogIndex) {
         for position in terms(1).map(|term| LogPosition { term, index }) {
             let terms = terms(position.term.0).map(Some).chain([None]);
-            facts.extend(terms.map(|term| Fact::Committed { position, term }));
+            facts.extend(terms.map(|term| Input::LearnCommit(position, term)));
         }
     }
-    facts.into_iter().map(Input::Learn).collect()
+    facts
 }
 
 /// A true fact for a random walk, with a term near the lowest possible one.
-pub(super) fn draw(random: &mut Random, nodes: &[Key]) -> Option<Fact> {
+pub(super) fn draw(random: &mut Random, nodes: &[Key]) -> Option<Input> {
     let node = &nodes[random.below(nodes.len() as u64) as usize];
     let kind = random.below(8);
     if kind == 0 {
         let at_least = Term(node.term + random.below(3));
-        return Some(Fact::Term { at_least });
+        return Some(Input::RaiseTerm(at_least));
     }
     let mut newest_first = node.commits.iter().rev();
     let (position, term) = *newest_first.nth(random.below(4) as usize)?;
     let term = (kind > 3).then(|| Term(term.0 + random.below(2)));
-    Some(Fact::Committed { position, term })
+    Some(Input::LearnCommit(position, term))
 }
 
-/// Whether a member could learn this fact in a cluster of these nodes.
-pub(super) fn is_true<'a>(fact: Fact, nodes: impl Iterator<Item = &'a Key>) -> bool {
-    let Fact::Committed { position, term } = fact else {
+/// Whether an input states nothing false about a cluster of these nodes.
+pub(super) fn is_true<'a>(input: Input, nodes: impl Iterator<Item = &'a Key>) -> bool {
+    let Input::LearnCommit(position, term) = input else {
         return true;
     };
     let mut commits = nodes.flat_map(|key| &key.commits);
@@ -74,7 +74,7 @@ pub(super) fn check(
     actions: &[Action],
     after: &State,
 ) -> Result<(), String> {
-    if let Input::Learn(Fact::Committed { term, .. }) = *input {
+    if let Input::LearnCommit(_, term) = *input {
         let own = after.current_term();
         ensure(
             after.commit() == before.commit() || Some(own) >= term,

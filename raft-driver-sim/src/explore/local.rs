@@ -52,11 +52,7 @@ pub(super) struct Local {
 
 impl Local {
     /// The nodes of a new cluster.
-    pub(super) fn all(
-        bounds: &Bounds,
-        exact: bool,
-        facts: bool,
-    ) -> Result<Vec<Local>, ExploreError> {
+    pub(super) fn all(bounds: &Bounds, exact: bool) -> Result<Vec<Local>, ExploreError> {
         let (configs, members) = bounds.configs()?;
         let nodes = configs.iter();
         let log = bounds
@@ -68,7 +64,7 @@ impl Local {
                 holds: HardState::first_boot(),
                 log: log.clone(),
             };
-            let commits = facts.then(Vec::new);
+            let commits = bounds.facts.then(Vec::new);
             restore(config, &members, &disk).map(|local| Local { commits, ..local })
         });
         nodes.collect::<Result<_, _>>().map_err(ExploreError::Start)
@@ -105,12 +101,12 @@ impl Local {
                 let changes = self.log.as_ref().map_or(0, |log| log.in_memory().changes());
                 changes < bounds.changes && self.raft.check_change(change, None).is_ok()
             }
-            Input::Learn(_) => self.commits.is_some(),
+            Input::RaiseTerm(_) | Input::LearnCommit(..) => bounds.facts,
             Input::Snapshot { .. } | Input::Receive { .. } => true,
         }
     }
 
-    /// Converts an input to an event of the core. A crash, a completed write and a fact have no event.
+    /// Converts an input to an event of the core. A crash and a completed write have no event.
     ///
     /// A real node gives each pre-vote request a nonce, counting from a random number after each restart. That would make the state space
     /// infinite, so the explorer's network carries the requested term instead. A response for the term of the current request is delivered
@@ -121,7 +117,9 @@ impl Local {
     /// hold in those runs too, and the number of restarts needs no bound.
     pub(super) fn event(&self, input: &Input) -> Option<Event> {
         Some(match *input {
-            Input::Crash | Input::Write | Input::Learn(_) => return None,
+            Input::Crash | Input::Write => return None,
+            Input::RaiseTerm(at_least) => Event::RaiseTerm { at_least },
+            Input::LearnCommit(position, term) => Event::LearnCommit { position, term },
             Input::Pause => Event::Pause,
             Input::Resume => Event::Resume,
             Input::TimerFired { timer } => Event::TimerFired {

@@ -15,7 +15,6 @@ use super::key::{Lease, number};
 use super::local::Local;
 use super::log::{Log, appends};
 use super::step::{Crash, Input};
-use crate::checker::Cause;
 
 /// One possible outcome of a step.
 #[derive(Clone, Debug)]
@@ -92,12 +91,8 @@ impl Local {
             crashes: Vec::new(),
         };
         let event = self.event(input);
-        let (cause, actions) = match (&event, *input) {
-            (Some(event), _) => (
-                Cause::Event(event),
-                execution.after.raft.step(event.clone()),
-            ),
-            (None, Input::Learn(fact)) => (Cause::Fact(fact), execution.after.raft.learn(fact)),
+        let (event, actions) = match (&event, *input) {
+            (Some(event), _) => (event, execution.after.raft.step(event.clone())),
             (None, Input::Crash) => {
                 return Ok(vec![Outcome {
                     local: self.restarted(&execution.disk, lease)?,
@@ -118,8 +113,8 @@ impl Local {
         if exceeds_bounds(after, bounds) {
             return Ok(Vec::new());
         }
-        check_step(bounds, self.raft.config(), before, cause, &actions, after)?;
-        if self.commits.is_some() {
+        check_step(bounds, self.raft.config(), before, event, &actions, after)?;
+        if bounds.facts {
             facts::check(input, before, &actions, after)?;
         }
         let fired = matches!(input, Input::TimerFired { timer } if *timer == Timer::Election);

@@ -41,6 +41,7 @@ pub(super) fn check(
         let received =
             members(&state.sent).filter(|it| contains(tables.messages.received_by(node), *it));
         let own = tables.inputs(state.locals[node]).iter().copied();
+        let own = own.filter(|it| !tables.is_false(*it, state));
         for input in own.chain(received.map(|it| tables.message_number(it))) {
             for (piece, delivered) in (0..).zip(tables.pieces(input)) {
                 if let Some(event) = tables.local(state.locals[node]).event(&delivered) {

@@ -10,7 +10,6 @@ use super::step::{Input, Step};
 use super::trace::Trace;
 use crate::timeline::{Header, Record, Recording, What};
 use crate::world::ObservedFault;
-use raft_core::Fact;
 
 /// The time between two steps, in nanoseconds. It is arbitrary, because a search has no clock.
 const STEP_NANOS: u64 = 1_000_000;
@@ -22,7 +21,7 @@ impl Trace {
     ///
     /// Returns [`ExploreError`] if the bounds are invalid or a step cannot be executed.
     pub fn record(&self) -> Result<Recording, ExploreError> {
-        let mut run = Run::new(self.bounds, self.facts)?;
+        let mut run = Run::new(self.bounds)?;
         let voters: Vec<NodeId> = (0..self.bounds.nodes as u64).map(NodeId).collect();
         let header = Header {
             title: Some(format!(
@@ -95,7 +94,6 @@ fn stepped(t: u64, local: &Local, step: &Step, records: &mut Vec<Record>) {
             };
             (actions, (What::Event(seen), raft.state().clone()))
         }
-        (None, Input::Learn(fact)) => (raft.learn(fact), Fact::record(raft.state())),
         (None, _) => return,
     };
     records.push(Record {
@@ -146,7 +144,6 @@ mod tests {
         let timer = Timer::Election;
         let trace = Trace {
             bounds: Bounds::plain(2, 1),
-            facts: false,
             steps: vec![
                 step(0, Input::TimerFired { timer }),
                 step(1, receive(0, request)),

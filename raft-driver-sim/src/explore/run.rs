@@ -30,8 +30,6 @@ pub(super) enum Effect {
 #[derive(Clone)]
 pub(super) struct Run {
     pub(super) bounds: Bounds,
-    /// Whether the nodes learn [facts].
-    pub(super) facts: bool,
     pub(super) nodes: Vec<Local>,
     pub(super) keys: Vec<Key>,
     /// For each node, the distinct messages ever sent to it, oldest first.
@@ -41,11 +39,10 @@ pub(super) struct Run {
 
 impl Run {
     /// A run of new nodes.
-    pub(super) fn new(bounds: Bounds, facts: bool) -> Result<Run, ExploreError> {
-        let nodes = Local::all(&bounds, true, facts)?;
+    pub(super) fn new(bounds: Bounds) -> Result<Run, ExploreError> {
+        let nodes = Local::all(&bounds, true)?;
         Ok(Run {
             bounds,
-            facts,
             keys: nodes.iter().map(Local::key).collect(),
             received: vec![Vec::new(); nodes.len()],
             committed: Committed::default(),
@@ -118,7 +115,9 @@ impl Run {
                 let offers = |sent: &Envelope| snapshot(&sent.message) == Some(step.input);
                 return received.iter().any(offers);
             }
-            Input::Learn(fact) => return facts::is_true(fact, self.keys.iter()),
+            Input::RaiseTerm(_) | Input::LearnCommit(..) => {
+                return facts::is_true(step.input, self.keys.iter());
+            }
             _ => return true,
         };
         let stands = |sent: &Envelope| sent.message == message || covers(&sent.message, &message);

@@ -81,17 +81,13 @@ impl Level<'_> {
 }
 
 impl Search {
-    pub(super) fn new(
-        bounds: Bounds,
-        facts: bool,
-        options: Options,
-    ) -> Result<Search, ExploreError> {
+    pub(super) fn new(bounds: Bounds, options: Options) -> Result<Search, ExploreError> {
         if bounds.pauses && bounds.entries.is_some() {
             let message =
                 "pause: an exhaustive search does not support pauses with a log: use --walk";
             return Err(ExploreError::Bounds(message.to_owned()));
         }
-        let tables = Tables::new(bounds, facts, &options)?;
+        let tables = Tables::new(bounds, &options)?;
         let mut networks = Vec::new();
         if let Some(network) = options.network {
             networks = network.links(bounds.nodes);

@@ -33,7 +33,7 @@ pub(super) fn shrink(mut best: Trace) -> Trace {
 /// Executes those steps that are possible, and returns them if they violate the same invariant as `wanted`. Removing an election lowers all
 /// later terms, so a message that is no longer sent is replaced with the latest similar one.
 fn attempt<'a>(wanted: &Trace, steps: impl Iterator<Item = &'a Step>) -> Option<Trace> {
-    let mut run = Run::new(wanted.bounds, wanted.facts).ok()?;
+    let mut run = Run::new(wanted.bounds).ok()?;
     let mut taken = Vec::new();
     let mut violation = None;
     for step in steps {

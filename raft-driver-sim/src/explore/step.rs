@@ -2,7 +2,7 @@
 
 use core::fmt;
 
-use raft_core::{Change, Fact, LogPosition, Message, NodeId, Timer};
+use raft_core::{Change, LogPosition, Message, NodeId, Term, Timer};
 use serde::{Deserialize, Serialize};
 
 use super::bounds::Bounds;
@@ -25,8 +25,9 @@ pub(super) enum Input {
         position: LogPosition,
     },
     Change(Change),
-    /// The node learns of a term or a commit: see [`facts`](super::facts).
-    Learn(Fact),
+    /// This input and the next are the [facts](super::facts).
+    RaiseTerm(Term),
+    LearnCommit(LogPosition, Option<Term>),
     TimerFired {
         timer: Timer,
     },
@@ -88,7 +89,8 @@ impl Input {
             | Input::Compact
             | Input::Write
             | Input::Snapshot { .. }
-            | Input::Learn(_)
+            | Input::RaiseTerm(_)
+            | Input::LearnCommit(..)
             | Input::TimerFired { .. } => self,
         }
     }
@@ -156,7 +158,10 @@ impl fmt::Display for Step {
                 write!(f, "has received a snapshot up to {position:?}")?
             }
             Input::Change(change) => write!(f, "is asked for a change: {change:?}")?,
-            Input::Learn(fact) => write!(f, "learns: {fact:?}")?,
+            Input::RaiseTerm(term) => write!(f, "is asked to raise its term to {term}")?,
+            Input::LearnCommit(position, term) => {
+                write!(f, "learns that {position:?} was committed by {term:?}")?
+            }
             Input::TimerFired { timer } => write!(f, "{timer:?} timer fires")?,
             Input::Transfer { to } => write!(f, "is asked to transfer leadership to {to}")?,
             Input::Receive { from, message } => write!(f, "receives from {from}: {message:?}")?,

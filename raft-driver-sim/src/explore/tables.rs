@@ -67,8 +67,6 @@ struct Entry {
 
 pub(super) struct Tables {
     pub(super) bounds: Bounds,
-    /// Whether the nodes learn [facts].
-    pub(super) facts: bool,
     forget: bool,
     /// The number of an input is its index here. The number of a message follows these.
     inputs: Vec<Input>,
@@ -82,20 +80,15 @@ pub(super) struct Tables {
 }
 
 impl Tables {
-    pub(super) fn new(
-        bounds: Bounds,
-        facts: bool,
-        options: &Options,
-    ) -> Result<Tables, ExploreError> {
+    pub(super) fn new(bounds: Bounds, options: &Options) -> Result<Tables, ExploreError> {
         let recovers = options.dead_ends || options.network.is_some();
-        let first = Local::all(&bounds, recovers, facts)?;
+        let first = Local::all(&bounds, recovers)?;
         let mut inputs = Input::without_messages(&bounds);
-        if facts {
+        if bounds.facts {
             inputs.extend(facts::all(&bounds));
         }
         let mut tables = Tables {
             bounds,
-            facts,
             forget: options.forget,
             inputs,
             messages: Messages::new(bounds.nodes),
@@ -151,7 +144,7 @@ impl Tables {
     pub(super) fn is_false(&self, input: u32, state: &Global) -> bool {
         let nodes = state.locals[..self.bounds.nodes].iter();
         let keys = nodes.map(|local| self.key(*local));
-        matches!(self.inputs[input as usize], Input::Learn(fact) if !facts::is_true(fact, keys))
+        (self.inputs.get(input as usize)).is_some_and(|it| !facts::is_true(*it, keys))
     }
 
     /// The messages that have no effect, as far as known.

@@ -37,7 +37,7 @@ fn futures(
 
 /// All states within the bounds.
 fn states(bounds: Bounds, options: Options) -> (Tables, Vec<Global>) {
-    let mut search = Search::new(bounds, false, options).expect("the box can be searched");
+    let mut search = Search::new(bounds, options).expect("the box can be searched");
     assert!(matches!(search.run(None, &|_| {}), Ok(End::Exhausted)));
     let mut states = Vec::new();
     let mut rows = Vec::new();

@@ -23,9 +23,6 @@ use super::transitions::{Interrupt, Taken, successors};
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Trace {
     pub(super) bounds: Bounds,
-    /// Whether the nodes learn [facts](super::facts).
-    #[serde(default, skip_serializing_if = "core::ops::Not::not")]
-    pub(super) facts: bool,
     pub(super) steps: Vec<Step>,
     pub(super) violation: String,
     /// The links that work after the steps. `None` for all.
@@ -87,7 +84,6 @@ impl Trace {
         steps.extend(found.taken.map(|taken| taken.step(&tables)));
         let mut trace = Trace {
             bounds: tables.bounds,
-            facts: tables.facts,
             steps,
             violation: found.what.clone(),
             links: found.links,
@@ -110,7 +106,7 @@ impl Trace {
     ///
     /// Returns [`ExploreError`] if the bounds are invalid or a step cannot be executed.
     pub fn replay(&self) -> Result<Replayed, ExploreError> {
-        let mut run = Run::new(self.bounds, self.facts)?;
+        let mut run = Run::new(self.bounds)?;
         let mut lines = Vec::new();
         for (index, step) in self.steps.iter().enumerate() {
             let before = run.keys.clone();

@@ -86,16 +86,7 @@ pub fn walk(
     walk: Walk,
     progress: &(dyn Fn(&Walked) + Sync),
 ) -> Result<Walked, ExploreError> {
-    Ok(walk_from(Run::new(bounds, false)?, walk, progress))
-}
-
-/// For this project's tests: the random walk for [`explore_with_facts`](super::explore_with_facts). Not a stable interface.
-#[doc(hidden)]
-pub fn walk_with_facts(bounds: Bounds, walk: Walk) -> Result<Walked, ExploreError> {
-    Ok(walk_from(Run::new(bounds, true)?, walk, &|_| {}))
-}
-
-fn walk_from(first: Run, walk: Walk, progress: &(dyn Fn(&Walked) + Sync)) -> Walked {
+    let first = Run::new(bounds)?;
     let walker = Walker {
         walk,
         first,
@@ -113,7 +104,7 @@ fn walk_from(first: Run, walk: Walk, progress: &(dyn Fn(&Walked) + Sync)) -> Wal
     });
     let mut walked = walker.walked();
     walked.violation = lock(&walker.found).take().map(|(_, trace)| shrink(trace));
-    walked
+    Ok(walked)
 }
 
 /// The state that the threads share.
@@ -261,7 +252,6 @@ impl Part<'_> {
 fn trace(run: &Run, steps: &[Step], violation: String, links: Option<Links>) -> Box<Trace> {
     Box::new(Trace {
         bounds: run.bounds,
-        facts: run.facts,
         steps: steps.to_vec(),
         violation,
         links,
@@ -363,8 +353,8 @@ impl Weights {
             Some(Input::Receive { from, message })
         };
         let len = received.len() as u64;
-        if run.facts && random.below(STEPS_PER_FACT) == 0 {
-            return facts::draw(random, &run.keys).map(Input::Learn);
+        if run.bounds.facts && random.below(STEPS_PER_FACT) == 0 {
+            return facts::draw(random, &run.keys);
         }
         if !self.log_inputs.is_empty() && random.below(256) < self.log {
             let weights: Vec<u64> = self.log_inputs.iter().map(|(_, weight)| *weight).collect();

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use raft_core::{
-    Action, Event, Fact, LogAction, Message, NodeId, Report, RoleKind, State, Timer, TimerAction,
+    Action, Event, LogAction, Message, NodeId, Report, RoleKind, State, Timer, TimerAction,
 };
 
 use super::lease::LeaseTimes;
@@ -104,7 +104,7 @@ impl Builder<'_> {
                 self.fault(index, t, *fault);
             }
             What::Dropped { count } => {
-                let learned = record.state.as_ref().filter(|it| Fact::is_recorded_in(it));
+                let learned = record.state.as_ref();
                 let missing = || format!("{count} records are missing here");
                 self.moment(index, t, learned.map_or_else(missing, text::learned));
             }

@@ -227,9 +227,14 @@ pub(super) fn event(event: &Event) -> String {
         Event::LogTailMoved(last) => format!("its last log entry is {}", log(*last)),
         Event::Pause => "is asked not to campaign".to_owned(),
         Event::Resume => "may campaign again".to_owned(),
+        Event::RaiseTerm { at_least } => format!("is asked to raise its term to {at_least}"),
+        Event::LearnCommit { position, .. } => {
+            format!("is told that entry {} is committed", log(*position))
+        }
     }
 }
 
+/// For a trace that has no event for a raised term or a learned commit.
 pub(super) fn learned(after: &State) -> String {
     let (term, commit) = (after.current_term(), after.commit());
     format!("is told of a term or a commit, and is then in term {term} with commit index {commit}")

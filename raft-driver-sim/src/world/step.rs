@@ -4,7 +4,7 @@ use raft_core::{Action, Event, NodeId};
 
 use super::log::Batch;
 use super::{Observation, Observer, World};
-use crate::checker::{Cause, Step, rounds, transitions};
+use crate::checker::{Step, rounds, transitions};
 use crate::time::LocalTime;
 
 pub(super) fn step(
@@ -35,7 +35,7 @@ pub(super) fn stepped(
     let raft = process.node.raft();
     if world.settings.check {
         let step = Step {
-            cause: Cause::Event(event),
+            event,
             actions: process.node.latest_step(),
             state: raft.state(),
             config: raft.config(),

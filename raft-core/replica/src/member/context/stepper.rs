@@ -6,11 +6,10 @@ use std::ops::{Deref, DerefMut};
 use std::time::Duration;
 
 use raft_core::trace::What;
-use raft_core::{Action, Event, Fact, Message, Node, NodeId, ProposalRefusal, Timer};
+use raft_core::{Action, Event, Message, Node, NodeId, ProposalRefusal, Timer};
 use rand_core::Rng;
 
 use super::Context;
-use crate::member::io::Notice;
 use crate::member::peers::{Peers, Record};
 use crate::member::settings::Settings;
 use crate::member::wire::frames::Contents;
@@ -96,16 +95,6 @@ impl Stepper {
     pub(crate) fn step(&mut self, event: Event) -> &[Action] {
         self.core().step(event.clone());
         self.trace(|| What::Event(event));
-        self.node.latest_step()
-    }
-
-    /// Like [`step`](Self::step), for a term or a commit that no Raft message has carried.
-    pub(crate) fn learn(&mut self, fact: Fact) -> &[Action] {
-        self.core().learn(fact);
-        if self.settings.trace {
-            let (record, state) = Fact::record(self.state());
-            self.notify(Notice::Trace(Box::new((record, Some(state)))));
-        }
         self.node.latest_step()
     }
 

@@ -1,7 +1,7 @@
 //! Delivers each input to the component that owns it. This is the only place that routes packets.
 
 use bytes::Bytes;
-use raft_core::{Action, Event, Fact, Message, NodeId, Report};
+use raft_core::{Action, Event, Message, NodeId, Report};
 use tracing::info;
 
 use super::components::Components;
@@ -430,7 +430,7 @@ fn route_control(
         }
         ControlMessage::Committed(position) => {
             let term = None;
-            cx.learn(Fact::Committed { position, term });
+            cx.step(Event::LearnCommit { position, term });
         }
 
         ControlMessage::Full => space.leader_is_full(cx, links, from),

@@ -2,7 +2,7 @@
 
 use std::ops::ControlFlow;
 
-use raft_core::{Event, Fact, LogPosition, NodeId, Role, Term};
+use raft_core::{Event, LogPosition, NodeId, Role, Term};
 
 use super::Components;
 use crate::files::MAX_TERM;
@@ -44,7 +44,7 @@ impl Components {
             Role::Leader(_) => {
                 let next = cx.state().current_term().0.saturating_add(1);
                 let at_least = MAX_TERM.min(Term(next));
-                cx.learn(Fact::Term { at_least });
+                cx.step(Event::RaiseTerm { at_least });
             }
         }
         ControlFlow::Break(())

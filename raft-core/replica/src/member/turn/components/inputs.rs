@@ -3,8 +3,8 @@
 use std::time::Duration;
 
 use raft_core::{
-    Action, AppendEntries, AppendResult, Entries, Event, Fact, LogAction, LogPosition, Message,
-    NodeId, Term,
+    Action, AppendEntries, AppendResult, Entries, Event, LogAction, LogPosition, Message, NodeId,
+    Term,
 };
 
 use super::Components;
@@ -42,9 +42,9 @@ impl Components {
     ) {
         if self.has_state(cx)
             && accepts_term(cx, from, term)
-            && let Some(fact) = missing::commit_of_peer(cx, entry, term)
+            && let Some(event) = missing::commit_of_peer(cx, entry, term)
         {
-            cx.learn(fact);
+            cx.step(event);
         }
     }
 
@@ -61,7 +61,7 @@ impl Components {
         self.snapshots.search.responded(from);
         if missing::restores_database(cx, position) && accepts_term(cx, from, term) {
             // The export commits its entries here, and a leader of an earlier term may not have them.
-            cx.learn(Fact::Term { at_least: term });
+            cx.step(Event::RaiseTerm { at_least: term });
             self.snapshots.receiver.offered(cx, from, position);
         }
     }
