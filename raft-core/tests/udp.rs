@@ -4,24 +4,19 @@
 
 #[path = "../examples/udp.rs"]
 mod example;
-#[path = "../../raft-driver-mio/files/tests/ports.rs"]
-mod ports;
 
 use std::collections::BTreeMap;
 use std::fs;
 use std::io::{BufRead, BufReader, Read};
 use std::net::UdpSocket;
 use std::path::{Path, PathBuf};
-use std::process::{Child, Command, Stdio};
+use std::process::{Command, Stdio};
 use std::sync::mpsc::{Receiver, Sender, channel};
 use std::thread::{self, JoinHandle};
 use std::time::{Duration, Instant};
 
-use ports::Ports;
 use raft_core::{Heartbeat, Message, Round, Term, wire};
-
-/// Only a hung process reaches this.
-const TIMEOUT: Duration = Duration::from_secs(300);
+use testkit::{PATIENCE, Ports, Process, wait_for};
 
 /// Set in the processes that run the example.
 const RUN_EXAMPLE: &str = "TEST_UDP_EXAMPLE";
@@ -31,16 +26,6 @@ const RUN_EXAMPLE: &str = "TEST_UDP_EXAMPLE";
 fn node() {
     if std::env::var_os(RUN_EXAMPLE).is_some() {
         example::main();
-    }
-}
-
-/// A process, which is killed on drop.
-struct Process(Child);
-
-impl Drop for Process {
-    fn drop(&mut self) {
-        let _ = self.0.kill();
-        let _ = self.0.wait();
     }
 }
 
@@ -112,7 +97,7 @@ impl Cluster {
 
     /// Retries while the port is in use, because another test's child process can hold our sockets between fork and exec.
     fn start(&mut self, id: u16) -> Result<u64, String> {
-        retry(|| match self.try_start(id) {
+        wait_for("an attempt succeeds", || match self.try_start(id) {
             Err(error) if error.contains("cannot listen") => None,
             result => Some(result),
         })
@@ -149,7 +134,7 @@ impl Cluster {
 
     #[track_caller]
     fn wait_for<T>(&mut self, condition: impl Fn(&Cluster) -> Option<T>) -> T {
-        let deadline = Instant::now() + TIMEOUT;
+        let deadline = Instant::now() + PATIENCE;
         loop {
             if let Some(result) = condition(self) {
                 return result;
@@ -175,18 +160,6 @@ impl Drop for Cluster {
     }
 }
 
-#[track_caller]
-fn retry<T>(mut attempt: impl FnMut() -> Option<T>) -> T {
-    let deadline = Instant::now() + TIMEOUT;
-    loop {
-        if let Some(result) = attempt() {
-            return result;
-        }
-        assert!(Instant::now() < deadline, "no attempt has succeeded");
-        thread::sleep(Duration::from_millis(20));
-    }
-}
-
 #[test]
 fn a_killed_leader_is_replaced_and_restarts_as_a_follower() {
     let mut cluster = Cluster::new();
@@ -194,7 +167,7 @@ fn a_killed_leader_is_replaced_and_restarts_as_a_follower() {
         assert_eq!(cluster.start(id), Ok(0));
     }
     // After an extra election, the restarted node may lead again. Then it is killed again.
-    retry(|| {
+    wait_for("an attempt succeeds", || {
         let (old_term, old) = cluster.wait_for(Cluster::agreement);
         cluster.kill(old);
         let (new_term, _) = cluster.wait_for(Cluster::agreement);
@@ -224,7 +197,11 @@ fn a_leader_without_a_majority_says_that_it_steps_down() {
 fn bad_datagrams_are_dropped() {
     let mut cluster = Cluster::new();
     // The test plays node 2, and a stranger.
-    let [peer, stranger] = [2, 4].map(|id| retry(|| UdpSocket::bind(cluster.address(id)).ok()));
+    let [peer, stranger] = [2, 4].map(|id| {
+        wait_for("an attempt succeeds", || {
+            UdpSocket::bind(cluster.address(id)).ok()
+        })
+    });
     cluster.start(1).unwrap();
     let heartbeat = |term| {
         let message = Message::Heartbeat(Heartbeat {

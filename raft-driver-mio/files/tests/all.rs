@@ -3,17 +3,11 @@
 mod conformance;
 mod descriptors;
 mod kernel;
-mod ports;
 
-use std::io::{BufRead, BufReader, Write};
 use std::path::Path;
-use std::process::{Child, Command, Stdio};
-use std::sync::mpsc::{Receiver, channel};
-use std::time::{Duration, Instant};
+use std::process::Command;
 
-use ports::Ports;
-
-const TIMEOUT: Duration = Duration::from_secs(300);
+use testkit::{Lines, Ports, Process, wait_for};
 
 fn example(name: &str) -> Command {
     let test = std::env::current_exe().unwrap();
@@ -46,49 +40,30 @@ fn the_manual_shows_the_loop_on_one_thread() {
 /// A process of the tokio example, which is killed on drop.
 struct Member {
     id: u64,
-    process: Child,
-    lines: Receiver<String>,
+    process: Process,
+    lines: Lines,
 }
 
 impl Member {
     fn start(folder: &Path, ports: &Ports, id: u64, start: &str) -> Member {
-        let mut process = example("tokio")
-            .args([&id.to_string(), start])
-            .env("VISITS_BASE_PORT", ports.base().to_string())
-            .current_dir(folder)
-            .stdin(Stdio::piped())
-            .stdout(Stdio::piped())
-            .spawn()
-            .unwrap();
-        let output = BufReader::new(process.stdout.take().unwrap());
-        let (sender, lines) = channel();
-        std::thread::spawn(move || {
-            output
-                .lines()
-                .map_while(Result::ok)
-                .try_for_each(|line| sender.send(line))
-        });
+        let mut command = example("tokio");
+        command.args([&id.to_string(), start]).current_dir(folder);
+        command.env("VISITS_BASE_PORT", ports.base().to_string());
+        let (process, lines) = Process::interactive(&mut command);
         Member { id, process, lines }
-    }
-
-    fn send(&self, line: &str) {
-        writeln!(self.process.stdin.as_ref().unwrap(), "{line}").unwrap();
     }
 
     #[track_caller]
     fn result(&self) -> String {
-        let began = Instant::now();
-        loop {
-            let line = self.lines.recv_timeout(TIMEOUT).expect("a result");
-            if !line.starts_with("Waiting") || began.elapsed() > TIMEOUT {
-                return line;
-            }
-        }
+        wait_for("a result", || {
+            let line = self.lines.next().expect("a result");
+            (!line.starts_with("Waiting")).then_some(line)
+        })
     }
 
     #[track_caller]
     fn ask(&self, line: &str) -> String {
-        self.send(line);
+        self.process.tell(line);
         self.result()
     }
 
@@ -100,13 +75,6 @@ impl Member {
             .trim_matches(|it: char| !it.is_ascii_digit())
             .parse()
             .expect(&state)
-    }
-}
-
-impl Drop for Member {
-    fn drop(&mut self) {
-        let _ = self.process.kill();
-        let _ = self.process.wait();
     }
 }
 
@@ -139,11 +107,11 @@ fn tokio_members_are_killed_restarted_and_replaced() {
     // Exactly once: ten commands are in flight when the leader is killed.
     let leader = take_leader(&mut members);
     let (old, mut leader) = (leader.id, Some(leader));
-    (0..10).for_each(|_| members[0].send(&visit));
+    (0..10).for_each(|_| members[0].process.tell(&visit));
     for count in 4..=200 {
         assert_eq!(members[0].result(), format!("Ok({count})"));
         if count <= 190 {
-            members[0].send(&visit);
+            members[0].process.tell(&visit);
         }
         leader.take_if(|_| count == 20);
     }

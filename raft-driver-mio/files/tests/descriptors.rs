@@ -1,7 +1,6 @@
 //! A data directory in a process without free file descriptors. Windows has no such limit.
 #![cfg(unix)]
 
-use std::process::Command;
 use std::{env, fs, iter, thread};
 
 use raft_files::StateDir;
@@ -13,8 +12,7 @@ use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 fn files_are_written_while_something_takes_every_free_descriptor() {
     let Some(path) = env::var_os("DESCRIPTORS_TEST_DIR") else {
         let (dir, test) = (tempfile::tempdir().unwrap(), thread::current());
-        let mut child = Command::new(env::current_exe().unwrap());
-        child.args(["--exact", test.name().unwrap()]);
+        let mut child = testkit::child_test(test.name().unwrap());
         let output = child.env("DESCRIPTORS_TEST_DIR", dir.path()).output();
         let output = String::from_utf8(output.unwrap().stdout).unwrap();
         return assert!(output.contains(" 1 passed"), "{output}");

@@ -3,7 +3,7 @@
 //! The simulator replaces this crate, so it cannot notice a result that is dropped here.
 #![cfg(target_os = "linux")]
 
-use std::io::{self, ErrorKind, Write};
+use std::io::{self, ErrorKind};
 use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::sync::Arc;
@@ -129,16 +129,12 @@ impl Outcome {
     }
 }
 
-/// Reports a missing strace in the form that `.ci/skips` reads.
+/// Reports the test as skipped if strace is missing.
 fn lacks_strace() -> bool {
     let output = Command::new("strace").args(["-f", "true"]).output();
     let is_missing = !output.is_ok_and(|it| it.status.success());
     if is_missing {
-        let line = format!(
-            "SKIPPED: {} needs strace\n",
-            thread::current().name().unwrap()
-        );
-        io::stderr().write_all(line.as_bytes()).unwrap();
+        testkit::skip::skip("strace");
     }
     is_missing
 }

@@ -1,82 +1,47 @@
 //! The settings of real members.
 
-use std::net::{SocketAddr, UdpSocket};
-use std::path::{Path, PathBuf};
-use std::time::{Duration, Instant};
+#[allow(dead_code, reason = "the driver's tests use the rest")]
+#[path = "../../tests/common/cluster.rs"]
+mod nodes;
 
-use raft_driver_mio::Condition;
+use std::path::PathBuf;
+
+use raft_driver_mio::status::Condition;
 use raft_rusqlite::{Db, NodeId, Procedure, Settings, Start};
-use rustix::process::{Resource, getrlimit, setrlimit};
-use tempfile::TempDir;
+pub(crate) use testkit::PATIENCE;
 
 pub(crate) const NODES: [u64; 3] = [1, 2, 3];
-const OPEN_FILES: u64 = 4096;
-/// Only a test that has already failed waits this long.
-pub(crate) const PATIENCE: Duration = Duration::from_secs(120);
-/// A pause of two seconds, as on a busy machine, changes no leader.
-const ELECTION_TIMEOUT: Duration = Duration::from_secs(3);
+pub(crate) const MAX_LOG: u64 = 1 << 20;
 
 #[track_caller]
-pub(crate) fn until(mut condition: impl FnMut() -> bool) {
-    let began = Instant::now();
-    while !condition() {
-        assert!(began.elapsed() < PATIENCE, "the condition never held");
-        std::thread::sleep(Duration::from_millis(10));
-    }
+pub(crate) fn until(condition: impl FnMut() -> bool) {
+    testkit::wait_until("the condition holds", condition);
 }
 
-pub(crate) struct Cluster {
-    dir: TempDir,
-    /// They keep the ports while a member is down. Other loopback addresses do not exist on macOS.
-    sockets: [UdpSocket; 3],
-}
+pub(crate) struct Cluster(nodes::Cluster);
 
 impl Cluster {
     pub(crate) fn new() -> Cluster {
-        // The members of all tests share this process, and macOS begins with a limit of 256 files.
-        let mut limit = getrlimit(Resource::Nofile);
-        limit.current = limit.current.map(|it| it.max(OPEN_FILES));
-        let _ = setrlimit(Resource::Nofile, limit);
-        Cluster {
-            dir: TempDir::new().unwrap(),
-            sockets: NODES.map(|_| UdpSocket::bind("127.0.0.1:0").unwrap()),
-        }
+        // The databases are too large for a directory in memory.
+        let dir = tempfile::tempdir().unwrap();
+        Cluster(nodes::Cluster::bind_in(dir, 3, "127.0.0.1").unwrap())
     }
 
     pub(crate) fn path(&self, name: &str) -> PathBuf {
-        self.dir.path().join(name)
+        self.0.dir.path().join(name)
     }
 
     pub(crate) fn settings(&self, id: u64) -> Settings {
-        let socket = |id: u64| &self.sockets[id as usize - 1];
-        let mut settings = settings(self.dir.path(), id, |id| socket(id).local_addr().unwrap());
-        settings.listen = socket(id).try_clone().unwrap().into();
-        settings.options.election_timeout = ELECTION_TIMEOUT;
-        settings
+        let mut settings = self.0.member(NodeId(id)).settings(false);
+        settings.max_log = MAX_LOG;
+        settings.with_start(Start::Auto)
     }
 
     pub(crate) fn alone(&self, name: &str) -> Settings {
-        let mut settings = Settings::new(
-            "test",
-            NodeId(1),
-            SocketAddr::from(([127, 0, 0, 1], 0)),
-            self.path(name),
-        );
-        settings.alone = true;
-        let start = if self.path(name).join("raft").exists() {
-            Start::Restart
-        } else {
-            Start::Found
-        };
-        settings.with_start(start)
+        let exists = self.path(name).join("raft").exists();
+        let start = if exists { Start::Restart } else { Start::Found };
+        nodes::alone("test", self.path(name)).with_start(start)
     }
-}
-
-pub(crate) fn settings(dir: &Path, id: u64, address: impl Fn(u64) -> SocketAddr) -> Settings {
-    let mut settings = Settings::new("test", NodeId(id), address(id), dir.join(id.to_string()));
-    settings.peers = NODES.map(|id| (NodeId(id), address(id).into())).into();
-    settings.max_log = 1 << 20;
-    settings.with_start(Start::Auto)
 }
 
 pub(crate) fn has<P: Procedure>(db: &Db<P>, condition: Condition) -> bool {

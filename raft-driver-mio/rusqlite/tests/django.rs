@@ -1,6 +1,5 @@
 //! Django's built-in migrations, as an example of the SQL that frameworks generate.
 
-use std::io::{Write, stderr};
 use std::{path::Path, process};
 
 use rusqlite::Connection;
@@ -46,9 +45,7 @@ fn contents(db: &Connection) -> rusqlite::Result<Vec<String>> {
 #[ignore = "slow: .ci/run runs it"]
 fn the_migrations_of_django_give_the_same_database_as_plain_sqlite_in_ci() {
     let Some(migrations) = migrations() else {
-        // Unlike `eprintln`, this is shown for a test that passes.
-        let notice = "SKIPPED: the test of Django's migrations needs `pip install django`";
-        return writeln!(stderr(), "{notice}").unwrap();
+        return testkit::skip::skip("`pip install django`");
     };
     assert!(migrations.len() >= 15, "{migrations:?}");
     let (mut batched, mut restarted) = (Member::new(""), Member::new(""));

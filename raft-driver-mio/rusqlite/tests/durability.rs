@@ -1,9 +1,8 @@
 //! The rules that keep acknowledged writes through a power cut, a crash, a restore or a damaged file. Killing processes rarely or never
 //! shows that one of them is broken.
 
-use std::io::{self, Write};
 use std::task::{Context, Waker};
-use std::{collections::BTreeMap, env, fs, pin::pin, process, thread};
+use std::{collections::BTreeMap, env, fs, io, pin::pin, process};
 
 use futures_lite::future::block_on;
 use raft_driver_mio::Database;
@@ -37,13 +36,7 @@ fn sync_makes_the_write_ahead_log_durable() {
         .output()
         .is_ok_and(|it| it.status.success())
     {
-        // Unlike `eprintln!`, this is not captured.
-        let _ = writeln!(
-            io::stderr(),
-            "SKIPPED: {} needs strace",
-            thread::current().name().unwrap()
-        );
-        return;
+        return testkit::skip::skip("strace");
     }
     let output = strace()
         .args(["-f", "-y", "-e", "trace=write,fsync,fdatasync"])

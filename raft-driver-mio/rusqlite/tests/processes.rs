@@ -2,16 +2,16 @@
 //! root, only their own directories are writable.
 #![cfg(target_os = "linux")]
 
-use std::io::{self, Read, Write};
+use std::io::{self, Read};
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
-use std::process::{self, Child};
-use std::{collections::BTreeSet, env, fs, fs::File, thread, time::Duration};
+use std::{collections::BTreeSet, env, fs, fs::File, process, thread, time::Duration};
 
 use raft_driver_mio::Database;
-use raft_rusqlite::{Command, Connection, Db, Error, Sqlite, Statement};
+use raft_rusqlite::{Command, Connection, Db, Error, NodeId, Settings, Sqlite, Start, Statement};
+use testkit::{Process, child_test, skip::skip};
 
-use crate::cluster::{NODES, settings, until};
+use crate::cluster::{MAX_LOG, NODES, until};
 use crate::member::{App, at, owned, rows, series};
 
 const ROOT: &str = "SQLITE_TEST_ROOT";
@@ -48,8 +48,7 @@ pub(crate) fn enter_container() -> Option<PathBuf> {
         thread::current().name().unwrap().to_owned(),
     );
     if !unshare().arg("true").status().is_ok_and(|it| it.success()) {
-        // Unlike `eprintln!`, this is not captured.
-        let _ = writeln!(io::stderr(), "SKIPPED: {test} needs namespaces");
+        skip("namespaces");
         return None;
     }
     let mut command = unshare();
@@ -64,9 +63,13 @@ pub(crate) fn enter_container() -> Option<PathBuf> {
     None
 }
 
-/// A container has all ports to itself.
-pub(crate) fn fixed_address(id: u64) -> SocketAddr {
-    SocketAddr::from(([127, 0, 0, 1], 7500 + id as u16))
+/// The settings of a node in a container, which has all ports to itself.
+pub(crate) fn settings(root: &Path, id: u64) -> Settings {
+    let address = |id: u64| SocketAddr::from(([127, 0, 0, 1], 7500 + id as u16));
+    let mut settings = Settings::new("test", NodeId(id), address(id), root.join(id.to_string()));
+    settings.peers = NODES.map(|id| (NodeId(id), address(id).into())).into();
+    settings.max_log = MAX_LOG;
+    settings.with_start(Start::Auto)
 }
 
 pub(crate) fn fill(file: &Path) {
@@ -105,7 +108,7 @@ fn node() {
     tracing_subscriber::fmt().init();
     let root = PathBuf::from(env::var_os(ROOT).unwrap());
     let db = Db::with_procedures(
-        settings(&root, id.parse().unwrap(), fixed_address),
+        settings(&root, id.parse().unwrap()),
         Some(&root.join("app.db")),
     )
     .unwrap();
@@ -130,7 +133,7 @@ fn node() {
     }
 }
 
-struct Nodes(PathBuf, [Option<Child>; 4]);
+struct Nodes(PathBuf, [Option<Process>; 4]);
 
 impl Nodes {
     fn start(&mut self, id: u64) {
@@ -139,16 +142,13 @@ impl Nodes {
             .append(true)
             .open(self.0.join(format!("{id}.log")))
             .unwrap();
-        let mut command = process::Command::new(env::current_exe().unwrap());
-        command
-            .args(["--exact", "--ignored", "--nocapture", "processes::node"])
-            .env(NODE, id.to_string());
-        self.1[id as usize] = Some(command.stdout(log).spawn().unwrap());
+        let mut command = child_test("processes::node");
+        command.env(NODE, id.to_string()).stdout(log);
+        self.1[id as usize] = Some(Process(command.spawn().unwrap()));
     }
 
     fn kill(&mut self, id: u64) {
-        let mut process = self.1[id as usize].take().unwrap();
-        process.kill().and_then(|()| process.wait()).unwrap();
+        self.1[id as usize].take().unwrap().kill();
     }
 
     fn log(&self, id: u64) -> String {
@@ -162,7 +162,7 @@ impl Nodes {
                 self.1
                     .iter_mut()
                     .flatten()
-                    .all(|it| it.try_wait().unwrap().is_none()),
+                    .all(|it| it.0.try_wait().unwrap().is_none()),
                 "a node has exited"
             );
             condition(self)
@@ -180,7 +180,7 @@ impl Nodes {
     fn is_migrating(&self, id: u64) -> bool {
         let files = fs::read_dir(format!(
             "/proc/{}/fd",
-            self.1[id as usize].as_ref().unwrap().id()
+            self.1[id as usize].as_ref().unwrap().0.id()
         ))
         .unwrap();
         files

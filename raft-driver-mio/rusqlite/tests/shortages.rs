@@ -21,8 +21,7 @@ fn enter_process(prepare: fn(&mut process::Command, &Path)) -> bool {
         return true;
     }
     let (dir, test) = (tempfile::tempdir().unwrap(), thread::current());
-    let mut child = process::Command::new(env::current_exe().unwrap());
-    child.args(["--exact", "--include-ignored", test.name().unwrap()]);
+    let mut child = testkit::child_test(test.name().unwrap());
     child
         .env(CHILD, "")
         .env("TMPDIR", dir.path())

@@ -8,9 +8,9 @@ use futures_lite::future::block_on;
 use raft_driver_mio::{Condition, Database, Refusal};
 use raft_rusqlite::{Db, Error, Sqlite};
 
-use crate::cluster::{Cluster, has, settings, until};
+use crate::cluster::{Cluster, has, until};
 use crate::member::{App, Member, at, rows, series, statements};
-use crate::processes::{enter_container, fill, fixed_address};
+use crate::processes::{enter_container, fill, settings};
 
 const MIB: u64 = 1 << 20;
 const SCHEMA: &str = "CREATE TABLE t(id INTEGER PRIMARY KEY, n, body)";
@@ -38,7 +38,7 @@ fn write(db: &mut Sqlite<App>, sql: &str) {
 }
 
 fn start(root: &Path, mebibytes: u64) -> Db {
-    let mut settings = settings(root, 2, fixed_address);
+    let mut settings = settings(root, 2);
     settings.peers.clear();
     settings.alone = true;
     settings.max_log = 16 * MIB;

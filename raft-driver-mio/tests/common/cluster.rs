@@ -1,14 +1,36 @@
-//! Runs nodes inside the test process, on ephemeral loopback ports.
+//! Runs nodes inside the test process, on ephemeral loopback ports. The tests of raft-rusqlite include this file too.
 
 use std::fmt::Debug;
 use std::net::{SocketAddr, UdpSocket};
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
+use std::time::Duration;
 
-use raft_driver_mio::raft_core::{NodeId, Term};
-use raft_driver_mio::{Handle, Keyring, Settings, Start, StartError, Status, StoreError, start};
+use raft_driver_mio::error::{StartError, StoreError};
+use raft_driver_mio::raft_core::{NodeId, Options, Term};
+use raft_driver_mio::{Handle, Keyring, Settings, Start, Status, start};
 use tempfile::TempDir;
+use testkit::{directory, wait_for, wait_until};
 
-use super::wait_until;
+/// The election timeout of a test's nodes. Their leases outlast a pause of two seconds, so a busy machine changes no leader. A test may
+/// choose a shorter one only if it passes with any number of elections.
+pub(crate) const ELECTION_TIMEOUT: Duration = Duration::from_secs(3);
+/// The lease that goes with it.
+pub(crate) const LEASE_SECONDS: f64 = 2.4;
+
+pub(crate) fn options() -> Options {
+    Options {
+        election_timeout: ELECTION_TIMEOUT,
+        ..Options::default()
+    }
+}
+
+/// The settings of node 1 as a cluster of its own. Its timeouts are the default ones, because no other node can depose it.
+pub(crate) fn alone(cluster: &str, state_dir: impl AsRef<Path>) -> Settings {
+    let listen = SocketAddr::from(([127, 0, 0, 1], 0));
+    let mut settings = Settings::new(cluster, NodeId(1), listen, state_dir.as_ref());
+    settings.alone = true;
+    settings
+}
 
 /// One node of a cluster, which can be restarted.
 pub(crate) struct Member {
@@ -23,14 +45,18 @@ pub(crate) struct Member {
 /// The nodes of a cluster and their data directories.
 pub(crate) struct Cluster {
     pub(crate) members: Vec<Member>,
-    _dir: TempDir,
+    pub(crate) dir: TempDir,
 }
 
 impl Cluster {
     /// Binds the sockets of nodes 1, 2, ... before any of them starts, so that no other process takes their ports.
     pub(crate) fn bind(count: u64, ip: &str) -> Option<Cluster> {
-        let dir = super::directory();
-        let key = dir.path().join("key");
+        Cluster::bind_in(directory(), count, ip)
+    }
+
+    pub(crate) fn bind_in(dir: TempDir, count: u64, ip: &str) -> Option<Cluster> {
+        let secrets = directory();
+        let key = secrets.path().join("key");
         Keyring::write_new(&key).expect("a key");
         let keys = Keyring::read(&key).expect("a key");
         let sockets: Vec<UdpSocket> = (0..count)
@@ -50,7 +76,7 @@ impl Cluster {
             keys: keys.clone(),
         };
         let members = (1..).map(NodeId).zip(sockets).map(member).collect();
-        Some(Cluster { members, _dir: dir })
+        Some(Cluster { members, dir })
     }
 
     pub(crate) fn start(&self) -> Vec<Handle> {
@@ -69,6 +95,10 @@ impl Cluster {
 }
 
 impl Member {
+    pub(crate) fn address(&self) -> SocketAddr {
+        self.socket.local_addr().expect("an address")
+    }
+
     pub(crate) fn settings(&self, first_start: bool) -> Settings {
         let socket = self.socket.try_clone().expect("a socket");
         let mut settings = Settings::new("test", self.id, socket, &self.state_dir);
@@ -82,7 +112,7 @@ impl Member {
         if first_start {
             settings = settings.with_start(Start::Found);
         }
-        settings.options = super::options();
+        settings.options = options();
         settings
     }
 
@@ -107,14 +137,8 @@ pub(crate) fn when_free<T: Debug>(start: impl Fn() -> Result<T, StartError>) -> 
 
 /// Waits until one of `nodes` leads with a lease.
 pub(crate) fn leader(nodes: &[Handle]) -> (Handle, Term) {
-    let mut found = None;
-    wait_until("a leader with a lease", || {
-        found = nodes
-            .iter()
-            .find_map(|node| Some((node.clone(), led(node)?)));
-        found.is_some()
-    });
-    let (node, term) = found.expect("a leader");
+    let leads = |node: &Handle| Some((node.clone(), led(node)?));
+    let (node, term) = wait_for("a leader with a lease", || nodes.iter().find_map(leads));
     // The lease is published in the middle of a turn. A status request waits until that turn has published the rest.
     status(&node);
     (node, term)

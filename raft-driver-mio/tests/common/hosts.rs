@@ -3,16 +3,16 @@
 use std::ffi::OsStr;
 use std::io::Read;
 use std::path::PathBuf;
-use std::process::{Child, Command, Output, Stdio};
+use std::process::{Command, Output, Stdio};
 
 use raft_driver_mio::control::{Request, client};
 use raft_driver_mio::raft_core::Term;
 use raft_driver_mio::{Keyring, Member, Status};
-use rustix::process::{Pid, Signal, WaitOptions, kill_process, waitpid};
+use rustix::process::{Pid, Signal};
 use tempfile::TempDir;
 
-pub(crate) use super::lines::Lines;
-use super::{Ports, wait_until};
+pub(crate) use super::{Lines, Process};
+use super::{Ports, wait_for, wait_until};
 
 /// Node ids are below this. Three ports for each fill a block of [`Ports`].
 const ID_LIMIT: u64 = 10;
@@ -70,49 +70,6 @@ pub(crate) fn said(command: &mut Command) -> (Option<i32>, String, String) {
     (output.status.code(), stdout, stderr(&output))
 }
 
-/// A process that is killed on drop.
-pub(crate) struct Process(pub(crate) Child);
-
-impl Process {
-    pub(crate) fn pid(&self) -> Pid {
-        Pid::from_child(&self.0)
-    }
-
-    pub(crate) fn signal(&self, signal: Signal) {
-        kill_process(self.pid(), signal).expect("a running process");
-        // On a busy machine, a thread may keep running briefly after the signal is sent.
-        if signal == Signal::STOP {
-            waitpid(Some(self.pid()), WaitOptions::UNTRACED).expect("a child");
-        }
-    }
-
-    /// Waits for the process to exit, and returns its exit status.
-    pub(crate) fn wait(&mut self) -> Option<i32> {
-        self.wait_for_status().code()
-    }
-
-    fn wait_for_status(&mut self) -> std::process::ExitStatus {
-        let mut status = None;
-        wait_until("the process ends", || {
-            status = self.0.try_wait().expect("a child");
-            status.is_some()
-        });
-        status.expect("an end")
-    }
-
-    pub(crate) fn kill(&mut self) {
-        // This fails if the process has already exited.
-        let _ = self.0.kill();
-        let _ = self.0.wait();
-    }
-}
-
-impl Drop for Process {
-    fn drop(&mut self) {
-        self.kill();
-    }
-}
-
 /// What the nodes of one cluster have in common.
 pub(crate) struct Hosts {
     pub(crate) dir: TempDir,
@@ -143,10 +100,7 @@ impl Hosts {
     /// Each node has the addresses 0, 1 and 2.
     pub(crate) fn nth_address(&self, id: u64, n: u64) -> String {
         assert!((1..ID_LIMIT).contains(&id) && n <= 2);
-        format!(
-            "127.0.0.1:{}",
-            u64::from(self.ports.base()) + n * ID_LIMIT + id
-        )
+        self.ports.address(n * ID_LIMIT + id)
     }
 
     pub(crate) fn path(&self, name: impl ToString) -> String {
@@ -317,31 +271,23 @@ pub(crate) fn ready(nodes: impl Iterator<Item = Node>) -> Vec<Node> {
 
 /// Waits until one node is the active leader, and all others follow it and have caught up.
 pub(crate) fn leader(nodes: &[Node]) -> u64 {
-    let mut found = None;
-    wait_until("one leads and the others follow", || {
+    wait_for("one leads and the others follow", || {
         let all: Vec<Status> = nodes.iter().filter_map(Node::status).collect();
-        let active = all.iter().find(|status| status.active);
-        found = active.map(|status| status.node_id);
-        let members = active.and_then(|status| Some(&status.log.as_ref()?.members));
+        let active = all.iter().find(|status| status.active)?;
         let has_log = |member: &Member| member.lacks == Some(0);
-        members.is_some_and(|members| members.iter().all(has_log))
+        let follows = |status: &Status| status.leader == Some(active.node_id);
+        let is_settled = active.log.as_ref()?.members.iter().all(has_log)
             && all.len() == nodes.len()
-            && all.iter().all(|status| status.leader == found)
-    });
-    found.expect("a leader").0
+            && all.iter().all(follows);
+        is_settled.then_some(active.node_id.0)
+    })
 }
 
 /// Waits until one of `nodes` is the active leader, and removes it from the list.
 pub(crate) fn take_leader(nodes: &mut Vec<Node>) -> (Node, Term) {
-    let mut found = None;
-    wait_until("a leader", || {
+    let (index, term) = wait_for("a leader", || {
         let mut all = nodes.iter().map(Node::status).enumerate();
-        found = all.find_map(|(index, status)| {
-            let active = status.filter(|status| status.active)?;
-            Some((index, active.term))
-        });
-        found.is_some()
+        all.find_map(|(index, status)| Some((index, status.filter(|it| it.active)?.term)))
     });
-    let (index, term) = found.expect("a leader");
     (nodes.remove(index), term)
 }

@@ -8,10 +8,8 @@ mod storage;
 mod visits;
 
 use std::collections::BTreeMap;
-use std::io::{BufRead, BufReader, Read, Write};
 use std::net::SocketAddr;
 use std::path::Path;
-use std::process::{Child, ChildStdout, Command, Stdio};
 use std::time::Duration;
 
 use raft_driver_mio::raft_core::{LogIndex, NodeId, Term};
@@ -19,7 +17,7 @@ use raft_driver_mio::raft_replica::{At, Database, OnDisk};
 use raft_driver_mio::{Settings, Start, replicate};
 use tempfile::TempDir;
 
-use crate::common::{Ports, directory, options};
+use crate::common::{Lines, Ports, Process, child_test, directory, options};
 use database::Command::Visit;
 
 /// Passes the example's name and the node id to a member process.
@@ -44,40 +42,27 @@ fn member() {
 }
 
 struct Member {
-    process: Child,
-    output: BufReader<ChildStdout>,
+    process: Process,
+    output: Lines,
 }
 
 impl Member {
     fn start(example: &str, id: u64, ports: &Ports, directory: &Path) -> Member {
-        let mut command = Command::new(std::env::current_exe().expect("a path"));
+        let mut command = child_test("examples::member");
         command
-            .args(["--exact", "examples::member", "--nocapture"])
             .env(MEMBER, format!("{example}-{id}"))
             .env(BASE_PORT, ports.base().to_string())
-            .current_dir(directory)
-            .stdin(Stdio::piped())
-            .stdout(Stdio::piped());
-        let mut process = command.spawn().expect("it runs");
-        let output = BufReader::new(process.stdout.take().expect("a pipe"));
+            .current_dir(directory);
+        let (process, output) = Process::interactive(&mut command);
         Member { process, output }
     }
 
     /// Enters a page name, and returns the response.
     fn visit(&mut self, page: &str) -> String {
-        let input = self.process.stdin.as_mut().expect("a pipe");
-        writeln!(input, "{page}").expect("a reader");
-        let mut lines = self.output.by_ref().lines().map_while(Result::ok);
+        self.process.tell(page);
+        let mut lines = std::iter::from_fn(|| self.output.next());
         let response = lines.find(|line| line.starts_with(page));
         response.expect("a response")
-    }
-}
-
-impl Drop for Member {
-    fn drop(&mut self) {
-        // As `kill -9` does.
-        let _ = self.process.kill();
-        let _ = self.process.wait();
     }
 }
 

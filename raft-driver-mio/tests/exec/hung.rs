@@ -18,7 +18,7 @@ use rustix::process::{Pid, Signal, kill_process};
 use super::members::runs;
 use crate::common::hosts::{Hosts, Node, leader};
 use crate::common::redis::Client;
-use crate::common::wait_until;
+use crate::common::{wait_for, wait_until};
 
 /// The system calls in which the threads of a member wait for work.
 const WAITS: [i64; 3] = [
@@ -52,13 +52,8 @@ struct Stopped(NixPid);
 
 impl Stopped {
     fn new(process: Pid, thread: &str) -> Stopped {
-        let mut found = None;
         // A thread gets its name when it begins to run.
-        wait_until("the thread runs", || {
-            found = find_thread(process, thread);
-            found.is_some()
-        });
-        let task = found.expect("a thread").file_name();
+        let task = wait_for("the thread runs", || find_thread(process, thread)).file_name();
         let task = task.to_str().and_then(|name| name.parse().ok());
         let task = NixPid::from_raw(task.expect("a number"));
         ptrace::seize(task, ptrace::Options::empty()).expect("a descendant can be traced");

@@ -7,7 +7,7 @@ use rustix::process::Pid;
 
 use super::ledger::{self, Active, LEDGER};
 use crate::common::hosts::{Hosts, Node, finish};
-use crate::common::wait_until;
+use crate::common::{wait_for, wait_until};
 
 impl Hosts {
     /// `raft exec` for member `id`, without the program.
@@ -56,15 +56,9 @@ impl Hosts {
 
     /// Waits for an instance of a term above `term`.
     pub(crate) fn active_after(&self, term: u64) -> Active {
-        let mut found = None;
-        wait_until("an active instance", || {
-            found = self
-                .instances()
-                .into_iter()
-                .find(|active| active.term > term);
-            found.is_some()
-        });
-        found.expect("an instance")
+        wait_for("an active instance", || {
+            self.instances().into_iter().find(|it| it.term > term)
+        })
     }
 
     /// The text that programs wrote to the file of the ledger.

@@ -1,15 +1,14 @@
 //! Ships a renamed field, and follows "Get lost data back".
 
 use std::collections::BTreeMap;
-use std::net::UdpSocket;
 
 use raft_driver_mio::{
-    At, Condition, Handle, NodeId, Replicated, Settings, Start, StateMachine, Work, replicate,
-    restore,
+    At, Condition, Handle, Replicated, Settings, Start, StateMachine, Work, replicate, restore,
 };
 
 use super::replay::procedure::copy_folder;
 use super::upgrades::{Original, Visit};
+use crate::common::cluster::alone;
 use crate::common::{directory, wait_until};
 
 include!("kept_data.rs");
@@ -34,14 +33,7 @@ impl StateMachine for Renamed {
 }
 
 fn settings(dir: &Path) -> Settings {
-    let mut settings = Settings::new(
-        "visits",
-        NodeId(1),
-        UdpSocket::bind("127.0.0.1:0").unwrap(),
-        dir,
-    );
-    settings.alone = true;
-    settings.with_start(Start::Auto)
+    alone("visits", dir).with_start(Start::Auto)
 }
 
 fn visit() -> Visit {

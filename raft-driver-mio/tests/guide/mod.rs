@@ -1,6 +1,7 @@
 //! Runs the code of the guides to the library, which the other files here contain.
 
-use crate::common::{directory, wait_until};
+use crate::common::cluster::alone;
+use crate::common::{child_test, directory, wait_until};
 
 mod lost_data;
 mod recipes;
@@ -97,10 +98,8 @@ fn logging_process() {
 
 #[test]
 fn the_subscriber_prints_the_events_of_the_nodes() {
-    let mut process = std::process::Command::new(std::env::current_exe().expect("a path"));
-    process
-        .args(["--ignored", "--exact", "guide::logging_process"])
-        .env(LOG, "");
+    let mut process = child_test("guide::logging_process");
+    process.env(LOG, "");
     let output = process.output().expect("it runs");
     let log = String::from_utf8_lossy(&output.stderr);
     assert!(
@@ -184,12 +183,7 @@ fn three_nodes_grow_to_five_which_survive_the_loss_of_two() {
 #[test]
 fn a_backup_after_a_mistaken_deletion_leaves_the_earlier_one() {
     let dir = directory();
-    let settings = |name| {
-        let socket = UdpSocket::bind("127.0.0.1:0").expect("a port");
-        let mut settings = Settings::new(name, NodeId(1), socket, dir.path().join(name));
-        settings.alone = true;
-        settings.with_start(Start::Auto)
-    };
+    let settings = |name| alone(name, dir.path().join(name)).with_start(Start::Auto);
     let (mut state, key) = (Shop::default(), "receipt".to_owned());
     state.outbox.insert(key.clone(), "a@example.com".to_owned());
     let shop = replicate(settings("old"), state).expect("a node");

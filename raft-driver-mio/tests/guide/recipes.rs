@@ -1,11 +1,10 @@
 //! Runs the code of the recipes.
 
-use std::net::UdpSocket;
+use raft_driver_mio::{Start, Work, replicate};
 
-use raft_driver_mio::{NodeId, Settings, Start, Work, replicate};
-
+use crate::common::cluster::Cluster;
 use crate::common::executor::block_on;
-use crate::common::{directory, wait_until};
+use crate::common::wait_until;
 
 include!("timers.rs");
 include!("feed.rs");
@@ -35,31 +34,19 @@ where
     S::Command: Send,
     S::Answer: Send + Sync,
 {
-    let dir = directory();
-    let sockets = [(); 3].map(|()| UdpSocket::bind("127.0.0.1:0").expect("a port"));
-    let address = |id: u64| {
-        sockets[id as usize]
-            .local_addr()
-            .expect("an address")
-            .into()
-    };
-    let start = |id: u64, alone| {
-        let socket = sockets[id as usize].try_clone().expect("a socket");
-        let mut settings =
-            Settings::new("test", NodeId(id), socket, dir.path().join(id.to_string()));
+    let cluster = Cluster::bind(3, "127.0.0.1").expect("the loopback");
+    let start = |index: usize, alone| {
+        let mut settings = cluster.members[index].settings(false);
         settings.alone = alone;
-        settings.peers = (0..3)
-            .filter(|_| !alone)
-            .map(|id| (NodeId(id), address(id)))
-            .collect();
+        settings.peers.retain(|_| !alone);
         replicate(settings.with_start(Start::Auto), S::default()).expect("a node")
     };
     let only = start(0, true);
     only.read(|_| ()).expect("a cluster of one");
     stop(&only);
-    let nodes = [0, 1, 2].map(|id| start(id, false));
-    for id in [1, 2] {
-        let change = nodes[0].add_voter(NodeId(id), address(id));
+    let nodes = [0, 1, 2].map(|index| start(index, false));
+    for member in &cluster.members[1..] {
+        let change = nodes[0].add_voter(member.id, member.address().into());
         change.wait(Duration::from_secs(600)).expect("it votes");
     }
     test(&nodes);

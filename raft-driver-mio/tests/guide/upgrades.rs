@@ -1,7 +1,5 @@
 //! Runs the code of "Upgrade your application", and follows its steps on real nodes.
 
-use std::net::UdpSocket;
-use std::path::PathBuf;
 use std::sync::Mutex;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::SeqCst};
 
@@ -9,7 +7,8 @@ use raft_driver_mio::{
     CommandError, Handle, LogStatus, NodeId, Replicated, Settings, Start, Work, replicate, restore,
 };
 
-use crate::common::{directory, wait_until};
+use crate::common::cluster::{Cluster, alone};
+use crate::common::{Done, directory, wait_until};
 
 include!("version_1.rs");
 include!("version_2.rs");
@@ -60,23 +59,11 @@ impl Node {
     }
 }
 
-struct Hosts {
-    dir: PathBuf,
-    sockets: [UdpSocket; 3],
-}
+struct Hosts(Cluster);
 
 impl Hosts {
     fn settings(&self, index: usize) -> Settings {
-        let (id, socket) = (
-            NodeId(index as u64),
-            self.sockets[index].try_clone().expect("a socket"),
-        );
-        let mut settings = Settings::new("visits", id, socket, self.dir.join(id.to_string()));
-        let addresses = self
-            .sockets
-            .iter()
-            .map(|it| it.local_addr().expect("an address").into());
-        settings.peers = (0..).map(NodeId).zip(addresses).collect();
+        let mut settings = self.0.members[index].settings(false);
         // Frequent snapshots hold results of both versions.
         settings.max_log = 16 << 10;
         settings.with_start(Start::Auto)
@@ -93,23 +80,10 @@ impl Hosts {
     }
 }
 
-/// Ends the clients even if the test fails.
-struct Raise<'a>(&'a AtomicBool);
-
-impl Drop for Raise<'_> {
-    fn drop(&mut self) {
-        self.0.store(true, SeqCst);
-    }
-}
-
 #[test]
 fn a_cluster_goes_to_version_2_back_and_forward_again_without_losing_a_command() {
     let dir = directory();
-    let sockets = [(); 3].map(|()| UdpSocket::bind("127.0.0.1:0").expect("a port"));
-    let hosts = Hosts {
-        dir: dir.path().to_owned(),
-        sockets,
-    };
+    let hosts = Hosts(Cluster::bind(3, "127.0.0.1").expect("the loopback"));
     let nodes = [0, 1, 2].map(|index| Mutex::new(hosts.old(index)));
     let node = |index: usize| nodes[index].lock().expect("no panic").clone();
     let (is_over, counted, in_doubt) =
@@ -126,7 +100,7 @@ fn a_cluster_goes_to_version_2_back_and_forward_again_without_losing_a_command()
     };
     let backup = dir.path().join("backup");
     std::thread::scope(|scope| {
-        let _end = Raise(&is_over);
+        let _end = Done(&is_over);
         for index in 0..3 {
             let (node, is_over, counted, in_doubt) = (&node, &is_over, &counted, &in_doubt);
             scope.spawn(move || {
@@ -141,7 +115,7 @@ fn a_cluster_goes_to_version_2_back_and_forward_again_without_losing_a_command()
         }
         roll_out(&|index| hosts.upgraded(index, Some(1)));
         wait_until("the limit holds", || node(2).log().max_version == Some(1));
-        assert_eq!(node(2).log().version_held_by, [0, 1, 2].map(NodeId));
+        assert_eq!(node(2).log().version_held_by, [1, 2, 3].map(NodeId));
         let metrics = node(2).handle().metrics();
         assert!(metrics.contains("raft_version_held_by{"), "{metrics}");
         if let Node::New(node) = node(0) {
@@ -155,9 +129,7 @@ fn a_cluster_goes_to_version_2_back_and_forward_again_without_losing_a_command()
     assert!((counted..=counted + in_doubt.into_inner()).contains(&total));
     (0..3).for_each(|index| node(index).stop());
 
-    let socket = UdpSocket::bind("127.0.0.1:0").expect("a port");
-    let mut settings = Settings::new("restored", NodeId(0), socket, dir.path().join("restored"));
-    settings.alone = true;
+    let settings = alone("restored", dir.path().join("restored"));
     let restored = Node::Old(
         restore(settings, v1::Visits::default(), backup).expect("the old binary reads it"),
     );

@@ -15,7 +15,7 @@ use raft_driver_mio::{Handle, Proposal, Replicated, Subscription, replicate};
 use super::replicated::{Visits, start, three};
 use crate::common::cluster::Cluster;
 use crate::common::executor::block_on;
-use crate::common::{PATIENCE, wait_until};
+use crate::common::{PATIENCE, wait_for, wait_until};
 
 /// Polls a future once, and drops it.
 fn begin(future: impl Future) {
@@ -145,12 +145,9 @@ fn only_async_commands_lose_their_order_and_only_with_newest_first() {
 fn a_leader_crash_only_delays_pending_futures() {
     let (_cluster, members) = three();
     assert_eq!(members[0].propose("home".to_owned()), Ok(1));
-    let mut leader = None;
-    wait_until("a leader", || {
-        leader = members.iter().position(|member| member.lease().is_some());
-        leader.is_some()
+    let leader = wait_for("a leader", || {
+        members.iter().position(|member| member.lease().is_some())
     });
-    let leader = leader.expect("a leader");
     let (dead, alive) = (&members[leader], &members[(leader + 1) % 3]);
     let in_flight = alive.try_propose("home".to_owned()).expect("free space");
     dead.abort();

@@ -14,7 +14,7 @@ use raft_driver_mio::{
 use super::linearizable::Stall;
 use super::replicated::{Visits, three};
 use crate::common::cluster::Cluster;
-use crate::common::{PATIENCE, wait_until};
+use crate::common::{PATIENCE, wait_for, wait_until};
 
 /// Starts a new node that knows the address of one member, and returns it with its own address.
 pub(crate) fn join(cluster: &Cluster, id: u64) -> (Replicated<Visits>, PeerAddress) {
@@ -58,12 +58,9 @@ fn roles(member: &Replicated<Visits>) -> Vec<(u64, bool)> {
 /// Commits a command, and returns the leader and a follower.
 fn leader_and_follower(members: &[Replicated<Visits>]) -> [&Replicated<Visits>; 2] {
     assert_eq!(members[0].propose("home".to_owned()), Ok(1));
-    let mut leader = None;
-    wait_until("there is a leader", || {
-        leader = members.iter().position(|it| it.leadership().is_some());
-        leader.is_some()
+    let leader = wait_for("there is a leader", || {
+        members.iter().position(|it| it.leadership().is_some())
     });
-    let leader = leader.expect("a leader");
     [&members[leader], &members[(leader + 1) % members.len()]]
 }
 

@@ -193,8 +193,7 @@ fn the_binary_syncs_around_every_rename() {
 #[test]
 fn the_library_syncs_around_every_rename() {
     let Some(hosts) = host() else { return };
-    let mut process = Command::new(std::env::current_exe().expect("a path"));
-    process.args(["--ignored", "--exact", "operator::syncs::library_process"]);
+    let process = testkit::child_test("operator::syncs::library_process");
     let (status, text, error) = said(traced(&hosts, &process).env(TRACED, ""));
     assert_eq!(status, Some(0), "{text}{error}");
     check_trace(

@@ -1,9 +1,6 @@
 //! The same commands get the same replies from this store and from Redis. Requires `redis-server`, which needs Unix.
 #![cfg(unix)]
 
-#[path = "../../../tests/skip.rs"]
-mod skip;
-
 use std::cell::{Cell, RefCell};
 use std::io::{BufRead, BufReader, Write};
 use std::os::unix::net::UnixStream;
@@ -27,7 +24,7 @@ impl Redis {
         // Some distributions install Valkey under this name, and it words some errors differently.
         let version = Command::new("redis-server").arg("--version").output();
         if !version.is_ok_and(|it| it.stdout.starts_with(b"Redis")) {
-            skip::skip("the redis-server of Redis");
+            testkit::skip::skip("the redis-server of Redis");
             return None;
         }
         let file = format!("raft-kv-{name}-{}.sock", std::process::id());

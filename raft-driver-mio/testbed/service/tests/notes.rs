@@ -1,6 +1,8 @@
 //! The service in the chapter "Replicate SQLite".
 
-use crate::processes::{NODES, Service, until};
+use testkit::wait_for;
+
+use crate::processes::{NODES, Service};
 
 #[test]
 fn a_note_is_found_on_the_other_members_after_a_crash() {
@@ -8,7 +10,7 @@ fn a_note_is_found_on_the_other_members_after_a_crash() {
     // As in the manual, the members have no key, and find their addresses among the peers.
     let start = |id| service.start(id, &[], &[("RAFT_KEY_FILE", ""), ("RAFT_LISTEN", "")]);
     let [first, _second, _third] = NODES.map(start);
-    let call = |id, path, body| until(|| service.call(id, path, body).ok());
+    let call = |id, path, body| wait_for("a response", || service.call(id, path, body).ok());
     assert_eq!(call(1, "/notes", "green tea"), (200, "1".into()));
     for (id, path) in [(2, "/search/tea"), (3, "/search/%22Tea(%00")] {
         assert_eq!(call(id, path, ""), (200, r#"["green tea"]"#.into()));

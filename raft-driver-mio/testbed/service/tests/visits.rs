@@ -4,12 +4,13 @@ use std::fs;
 use std::path::{Path, PathBuf};
 
 use rustix::process::Signal;
+use testkit::{wait_for, wait_until};
 
-use crate::processes::{NODES, Service, until};
+use crate::processes::{NODES, Service, stop};
 
 /// Waits for `N` backups of node 1, and returns them by date.
 fn backups<const N: usize>(folder: &Path) -> [PathBuf; N] {
-    until(|| {
+    wait_for("the backups exist", || {
         let mut paths = Vec::from_iter(fs::read_dir(folder).unwrap().map(|it| it.unwrap().path()));
         paths.retain(|it| it.to_string_lossy().ends_with("Z-1.backup"));
         paths.sort();
@@ -34,8 +35,8 @@ fn the_manual_shows_the_tested_code() {
 fn the_service_becomes_ready_serves_takes_backups_and_stops_in_order() {
     let service = Service::new(env!("CARGO_BIN_EXE_visits-service"));
     let start = |id| service.start(id, &[], &[]);
-    let get = |id, path| until(|| service.call(id, path, "").ok());
-    let await_readiness = |id, code| until(|| (get(id, "/readyz").0 == code).then_some(()));
+    let get = |id, path| wait_for("a response", || service.call(id, path, "").ok());
+    let await_readiness = |id, code| wait_until("its readiness", || get(id, "/readyz").0 == code);
     let visit = |id| service.call(id, "/visits/home", "{}").unwrap();
 
     let first = start(1);
@@ -49,9 +50,9 @@ fn the_service_becomes_ready_serves_takes_backups_and_stops_in_order() {
     assert_eq!(get(2, "/visits/home"), (200, "1".into()));
     assert!(get(3, "/metrics").1.contains("raft_term"));
 
-    first.stop(Signal::TERM);
+    stop(first, Signal::TERM);
     assert_eq!(visit(2), (200, "2".into()));
-    until(|| (clock() > taken).then_some(()));
+    wait_until("the date has changed", || clock() > taken);
     let first = start(1);
     let [_, latest] = backups(service.root.path());
     for (id, backup, count) in [(4, empty, "0"), (5, latest, "2")] {
@@ -65,8 +66,8 @@ fn the_service_becomes_ready_serves_takes_backups_and_stops_in_order() {
         assert_eq!(get(id, "/visits/home"), (200, count.into()));
     }
 
-    second.stop(Signal::INT);
-    third.stop(Signal::TERM);
+    stop(second, Signal::INT);
+    stop(third, Signal::TERM);
     await_readiness(1, 503);
-    first.stop(Signal::TERM);
+    stop(first, Signal::TERM);
 }

@@ -3,6 +3,7 @@
 use raft_driver_mio::{ApplyError, History, LogIndex, ReplayError, Replicated, replicate};
 
 use super::{MIGRATING, Notes, finish, start};
+use crate::common::cluster::alone;
 use crate::common::{directory, wait_until};
 
 include!("try_activation.rs");
@@ -11,10 +12,7 @@ include!("back_up.rs");
 type New = Notes<MIGRATING>;
 
 fn settings(dir: &Path) -> Settings {
-    let socket = UdpSocket::bind("127.0.0.1:0").unwrap();
-    let mut settings = Settings::new("notes", NodeId(1), socket, dir);
-    settings.alone = true;
-    settings
+    alone("notes", dir)
 }
 
 #[test]

@@ -17,15 +17,15 @@ mod stack;
 #[cfg(any())]
 mod try_activation;
 
-use std::net::UdpSocket;
 use std::path::Path;
 
 use raft_driver_mio::{
-    At, History, LogIndex, NodeId, ReplayError, ReplayWarning, Replicated, Settings, Start,
-    StateMachine, Storage, Work, replicate,
+    At, History, LogIndex, ReplayError, ReplayWarning, Replicated, Start, StateMachine, Storage,
+    Work, replicate,
 };
 use serde::{Deserialize, Serialize};
 
+use crate::common::cluster::alone;
 use crate::common::directory;
 use procedure::{Texts, assert_nothing_is_lost, fail_on};
 
@@ -145,9 +145,7 @@ fn the_procedure_loses_nothing_after_a_command_that_makes_the_alarm_panic() {
 }
 
 fn start(dir: &Path) -> Replicated<Notes> {
-    let socket = UdpSocket::bind("127.0.0.1:0").unwrap();
-    let mut settings = Settings::new("notes", NodeId(1), socket, dir).with_start(Start::Found);
-    settings.alone = true;
+    let settings = alone("notes", dir).with_start(Start::Found);
     replicate(settings, Notes::default()).unwrap()
 }
 

@@ -1,14 +1,12 @@
 //! Follows the procedure for a command that stops every member, on real processes. The tests of SQLite use this file too.
 
 use std::collections::BTreeSet;
-use std::io::{BufRead, BufReader, Write};
 use std::net::{SocketAddr, UdpSocket};
-use std::process::{Child, Command, Stdio};
-use std::sync::mpsc::{Receiver, channel};
-use std::time::Duration;
+use std::process::Stdio;
 use std::{env, fs, thread};
 
 use raft_driver_mio::{NodeId, ReplayWarning, Settings, Start, replicate, restore};
+use testkit::{Lines, Process, child_test, wait_until};
 
 include!("list.rs");
 include!("find.rs");
@@ -16,8 +14,6 @@ include!("back_up.rs");
 
 /// A node id, or `find`.
 const ROLE: &str = "TEST_REPLAY_ROLE";
-/// Only a test that has already failed waits this long.
-const PATIENCE: Duration = Duration::from_secs(120);
 
 /// A list of texts. Its `apply` calls [`fail_on`] after it has added one.
 pub(crate) trait Texts:
@@ -83,76 +79,33 @@ pub(crate) fn process<S: Texts>() {
     }
 }
 
-struct Process {
-    child: Child,
-    output: Receiver<String>,
-    lines: Vec<String>,
+struct Member {
+    process: Process,
+    output: Lines,
 }
 
-impl Process {
-    fn spawn<S: Texts>(role: &str, dir: &Path) -> Process {
+impl Member {
+    fn spawn<S: Texts>(role: &str, dir: &Path) -> Member {
         fs::create_dir_all(dir).unwrap();
-        let mut command = Command::new(env::current_exe().unwrap());
-        command.args(["--exact", S::PROCESS, "--ignored", "--nocapture"]);
-        command
-            .env(ROLE, role)
-            .current_dir(dir)
-            .stderr(Stdio::null());
-        let mut child = command
-            .stdin(Stdio::piped())
-            .stdout(Stdio::piped())
-            .spawn()
-            .unwrap();
-        let ((sender, output), stdout) = (channel(), BufReader::new(child.stdout.take().unwrap()));
-        thread::spawn(move || {
-            stdout
-                .lines()
-                .map_while(Result::ok)
-                .try_for_each(|it| sender.send(it))
-        });
-        Process {
-            child,
-            output,
-            lines: Vec::new(),
-        }
-    }
-
-    fn tell(&self, order: &str) {
-        writeln!(self.child.stdin.as_ref().unwrap(), "{order}").unwrap();
+        let mut command = child_test(S::PROCESS);
+        command.env(ROLE, role).current_dir(dir);
+        let (process, output) = Process::interactive(command.stderr(Stdio::null()));
+        Member { process, output }
     }
 
     /// Returns the rest of the next line with this beginning.
-    fn expect(&mut self, prefix: &str) -> String {
-        loop {
-            let line = self.output.recv_timeout(PATIENCE).expect(prefix);
-            self.lines.push(line.clone());
-            if let Some(rest) = line.strip_prefix(prefix) {
-                return rest.to_owned();
-            }
-        }
-    }
-
-    fn has_failed(&mut self) -> bool {
-        self.lines
-            .extend(self.output.recv_timeout(Duration::from_millis(5)));
-        self.lines.extend(self.output.try_iter());
-        self.lines.iter().any(|it| it == "failing")
+    fn expect(&self, prefix: &str) -> String {
+        let mut lines = std::iter::from_fn(|| self.output.next());
+        let rest = lines.find_map(|it| Some(it.strip_prefix(prefix)?.to_owned()));
+        rest.expect(prefix)
     }
 
     /// Kills it, and returns the rests of all its lines with this beginning.
     fn finish(mut self, prefix: &str) -> Vec<String> {
-        self.child.kill().unwrap();
-        self.lines.extend(self.output.iter());
-        self.lines
-            .iter()
-            .filter_map(|it| Some(it.strip_prefix(prefix)?.to_owned()))
-            .collect()
-    }
-}
-
-impl Drop for Process {
-    fn drop(&mut self) {
-        let _ = (self.child.kill(), self.child.wait());
+        self.process.kill();
+        self.output.wait_for_end();
+        let rest = |line: &str| Some(line.strip_prefix(prefix)?.to_owned());
+        self.output.text().lines().filter_map(rest).collect()
     }
 }
 
@@ -168,27 +121,22 @@ pub(crate) fn copy_folder(from: &Path, to: &Path) {
 
 /// Sends the bad command while a client writes on each member. Returns the acknowledged texts.
 fn run_into<S: Texts>(bad: &str, root: &Path) -> Vec<String> {
-    let mut members = ["1", "2", "3"].map(|id| Process::spawn::<S>(id, &root.join(id)));
-    for address in members.each_mut().map(|it| it.expect("address ")) {
-        members.iter().for_each(|it| it.tell(&address));
+    let members = ["1", "2", "3"].map(|id| Member::spawn::<S>(id, &root.join(id)));
+    for address in members.each_ref().map(|it| it.expect("address ")) {
+        members.iter().for_each(|it| it.process.tell(&address));
     }
-    for member in &mut members {
+    for member in &members {
         member.expect("acknowledged ");
-        member.tell("compact");
+        member.process.tell("compact");
         member.expect("compacted ");
         (0..5).for_each(|_| drop(member.expect("acknowledged ")));
     }
-    members[0].tell(bad);
+    members[0].process.tell(bad);
     // The last member may never learn that the entry is committed.
-    let began = std::time::Instant::now();
-    while members
-        .iter_mut()
-        .map(|it| u32::from(it.has_failed()))
-        .sum::<u32>()
-        < 2
-    {
-        assert!(began.elapsed() < PATIENCE, "no majority has failed");
-    }
+    let has_failed = |member: &&Member| member.output.text().lines().any(|it| it == "failing");
+    wait_until("a majority has failed", || {
+        members.iter().filter(has_failed).count() >= 2
+    });
     members.map(|it| it.finish("acknowledged ")).concat()
 }
 
@@ -200,14 +148,9 @@ pub(crate) fn assert_nothing_is_lost<S: Texts>(bad: &str) {
     let last = |id: &&str| History::open(path(id).join("raft")).unwrap().last();
     let longest = ["1", "2", "3"].into_iter().max_by_key(last).unwrap();
     copy_folder(&path(longest), &path("copy"));
-    let mut search = Process::spawn::<S>("find", &path("copy"));
+    let search = Member::spawn::<S>("find", &path("copy"));
     search.expect("failing");
-    let listed = search
-        .lines
-        .iter()
-        .find(|it| it.contains(&format!("{bad:?}")))
-        .unwrap()
-        .clone();
+    let listed = search.output.take(&[&format!("{bad:?}")]);
     let index = LogIndex(search.finish("applying ").pop().unwrap().parse().unwrap());
     assert!(listed.starts_with(&format!("{index} ")), "{listed}");
 

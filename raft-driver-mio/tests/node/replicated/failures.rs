@@ -1,7 +1,7 @@
 //! What an application learns when its state machine panics or hangs, or when its calls fail.
 
 use std::io::{self, Read, Write};
-use std::process::{Command, Stdio};
+use std::process::Stdio;
 use std::time::Duration;
 
 use raft_driver_mio::raft_replica::{At, CommandError, Refusal, StateMachine, Storage, WriteImage};
@@ -137,9 +137,8 @@ fn member_that_hangs_and_panics() {
 /// A subscriber for the node's threads is global, so the member runs in a process of its own.
 #[test]
 fn a_hang_and_a_fatal_error_are_logged_with_their_entry() {
-    let mut command = Command::new(std::env::current_exe().expect("a path"));
     let name = "node::replicated::failures::member_that_hangs_and_panics";
-    command.args(["--exact", name, "--ignored", "--nocapture"]);
+    let mut command = testkit::child_test(name);
     command.env(RUN_MEMBER, "1").stdout(Stdio::null());
     command.stdin(Stdio::piped()).stderr(Stdio::piped());
     let mut process = command.spawn().expect("it runs");

@@ -1,9 +1,9 @@
 //! The helpers that differ between systems.
 
 #[cfg(unix)]
-pub(crate) use unix::*;
+pub use unix::*;
 #[cfg(windows)]
-pub(crate) use windows::*;
+pub use windows::*;
 
 #[cfg(unix)]
 mod unix {
@@ -16,7 +16,7 @@ mod unix {
     use tempfile::TempDir;
 
     /// macOS allows 256 open files by default, but a node holds about 20, and many tests run at once.
-    pub(crate) fn raise_file_limit() {
+    pub fn raise_file_limit() {
         /// The most that every version of macOS grants.
         const WANTED: u64 = 10_240;
         let limit = getrlimit(Resource::Nofile);
@@ -27,7 +27,7 @@ mod unix {
     }
 
     /// Returns `None` unless there is enough space, and hooks can be executed there.
-    pub(crate) fn directory_in_memory() -> Option<TempDir> {
+    pub fn directory_in_memory() -> Option<TempDir> {
         const MEMORY: &str = "/dev/shm";
         // Only Linux has that directory, and a name for this flag.
         const NO_EXEC: StatVfsMountFlags = StatVfsMountFlags::from_bits_retain(8);
@@ -38,28 +38,31 @@ mod unix {
         suits.then(|| tempfile::tempdir_in(MEMORY).ok()).flatten()
     }
 
-    pub(crate) fn mode(path: &Path) -> Option<u32> {
+    /// The permissions of a file, on systems that have them.
+    pub fn mode(path: &Path) -> Option<u32> {
         Some(path.metadata().expect("a file").permissions().mode() & 0o7777)
     }
 
-    pub(crate) fn set_mode(path: &Path, mode: u32) {
+    /// Sets the permissions of a file, on systems that have them.
+    pub fn set_mode(path: &Path, mode: u32) {
         fs::set_permissions(path, Permissions::from_mode(mode)).expect("a file");
     }
 }
 
 #[cfg(windows)]
+#[allow(missing_docs, reason = "they are those of Unix")]
 mod windows {
     use std::path::Path;
 
-    pub(crate) fn raise_file_limit() {}
+    pub fn raise_file_limit() {}
 
-    pub(crate) fn directory_in_memory() -> Option<tempfile::TempDir> {
+    pub fn directory_in_memory() -> Option<tempfile::TempDir> {
         None
     }
 
-    pub(crate) fn mode(_: &Path) -> Option<u32> {
+    pub fn mode(_: &Path) -> Option<u32> {
         None
     }
 
-    pub(crate) fn set_mode(_: &Path, _: u32) {}
+    pub fn set_mode(_: &Path, _: u32) {}
 }

@@ -6,10 +6,10 @@ use std::io::{BufRead, BufReader, Read};
 use std::sync::mpsc::{Receiver, RecvTimeoutError, channel};
 use std::time::Instant;
 
-use super::PATIENCE;
+use crate::PATIENCE;
 
 /// The lines that a process writes, which can be consumed one by one or inspected as a whole.
-pub(crate) struct Lines {
+pub struct Lines {
     pipe: Receiver<String>,
     all: RefCell<Vec<String>>,
     /// How many were read one by one.
@@ -19,7 +19,8 @@ pub(crate) struct Lines {
 }
 
 impl Lines {
-    pub(crate) fn of(pipe: impl Read + Send + 'static) -> Lines {
+    /// Reads the pipe on a thread of its own, so that it never blocks the process.
+    pub fn of(pipe: impl Read + Send + 'static) -> Lines {
         let (sender, receiver) = channel();
         std::thread::spawn(move || {
             for line in BufReader::new(pipe).lines().map_while(Result::ok) {
@@ -35,7 +36,7 @@ impl Lines {
     }
 
     /// The next line, or `None` after the last.
-    pub(crate) fn next(&self) -> Option<String> {
+    pub fn next(&self) -> Option<String> {
         self.next_until(Instant::now() + PATIENCE)
     }
 
@@ -58,7 +59,7 @@ impl Lines {
     }
 
     /// Waits for the next line that contains all of `parts`. Use it only where the order of the lines is certain.
-    pub(crate) fn find(&self, parts: &[&str]) -> String {
+    pub fn find(&self, parts: &[&str]) -> String {
         let deadline = Instant::now() + PATIENCE;
         let mut lines = std::iter::from_fn(|| self.next_until(deadline));
         let found = lines.find(|line| parts.iter().all(|part| line.contains(part)));
@@ -66,7 +67,7 @@ impl Lines {
     }
 
     /// Waits for a line that contains all of `parts` and has not been returned before. It may precede one that has.
-    pub(crate) fn take(&self, parts: &[&str]) -> String {
+    pub fn take(&self, parts: &[&str]) -> String {
         let read = self.read.replace(0);
         loop {
             let line = self.find(parts);
@@ -78,7 +79,7 @@ impl Lines {
     }
 
     /// Waits for the last line.
-    pub(super) fn wait_for_end(&self) {
+    pub fn wait_for_end(&self) {
         let mut all = self.all.borrow_mut();
         while let Ok(line) = self.pipe.recv_timeout(PATIENCE) {
             all.push(line);
@@ -86,7 +87,7 @@ impl Lines {
     }
 
     /// All lines so far.
-    pub(crate) fn text(&self) -> String {
+    pub fn text(&self) -> String {
         let mut all = self.all.borrow_mut();
         all.extend(self.pipe.try_iter());
         all.iter().map(|line| format!("{line}\n")).collect()
