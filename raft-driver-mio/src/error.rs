@@ -263,10 +263,8 @@ impl From<OpenError> for StartError {
             OpenError::Log(error) => StartError::Log(error),
             OpenError::Restore(error) => StartError::Restore(error),
             OpenError::State(error) => StartError::State(error),
-            other => StartError::Settings(match other.conflict() {
-                Some(conflict) => SettingsError::Conflict(conflict),
-                None => other.to_string().into(),
-            }),
+            OpenError::Conflict(it) => StartError::Settings(SettingsError::Conflict(it)),
+            other => StartError::Settings(other.to_string().into()),
         }
     }
 }

@@ -16,9 +16,9 @@ pub enum OpenError {
     /// The initial members are not a valid membership.
     #[error(transparent)]
     Config(#[from] ConfigError),
-    /// The settings contradict the files. The text names the remedy, and [`OpenError::conflict`] tells the cases apart.
-    #[error("{0}")]
-    Settings(String),
+    /// The settings contradict the files.
+    #[error(transparent)]
+    Conflict(#[from] Conflict),
     /// The files cannot be used.
     #[error(transparent)]
     Store(#[from] StoreError),
@@ -31,23 +31,6 @@ pub enum OpenError {
     /// The state machine cannot be opened, or cannot read its snapshot.
     #[error("the state cannot be opened: {0}")]
     State(io::Error),
-}
-
-impl OpenError {
-    /// How the settings contradict the files, if that is the error.
-    pub fn conflict(&self) -> Option<Conflict> {
-        match self {
-            OpenError::Settings(text) => Conflict::with_message(text),
-            _ => None,
-        }
-    }
-}
-
-/// Released programs match `Settings`, so a conflict has no variant of its own.
-impl From<Conflict> for OpenError {
-    fn from(conflict: Conflict) -> OpenError {
-        OpenError::Settings(conflict.to_string())
-    }
 }
 
 /// Why a member has stopped by itself. Start it again from its files.

@@ -182,7 +182,7 @@ fn read_as_start<S: Storage>(
 fn of_state_machine(error: OpenError) -> Result<String, OpenError> {
     match error {
         OpenError::State(reason) => Ok(reason.to_string()),
-        _ if error.conflict() == Some(Conflict::CheckpointWithoutDatabase) => {
+        OpenError::Conflict(Conflict::CheckpointWithoutDatabase) => {
             Ok("it is kept in a database".to_owned())
         }
         error => Err(error),
