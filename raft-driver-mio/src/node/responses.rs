@@ -24,16 +24,6 @@ impl Driver {
             Ok(Request::Compare) => return self.respond_with_reply(Admin::Compare),
             Ok(Request::Transfer { to }) => return self.respond_with_reply(Admin::Transfer(to)),
             #[cfg(feature = "replication")]
-            Ok(Request::ChangeMembers { change }) => {
-                return self.respond_with_reply(Admin::ChangeMembers(change));
-            }
-            #[cfg(feature = "replication")]
-            Ok(Request::AddLearner { id, address }) => {
-                return self.respond_with_reply(Admin::AddLearner(id, address));
-            }
-            #[cfg(feature = "replication")]
-            Ok(Request::Promote { id }) => return self.respond_with_reply(Admin::Promote(id)),
-            #[cfg(feature = "replication")]
             Ok(Request::ContinueChange { plan }) => {
                 return self.respond_with_reply(Admin::Change(plan));
             }
@@ -61,7 +51,6 @@ impl Driver {
 
     pub(super) fn response_to(&self, reply: Option<Reply>) -> String {
         match reply {
-            Some(Reply::Step(step)) => json!({ "ok": true, "step": step }).to_string(),
             Some(Reply::Change(Ok(rest))) => {
                 let mut plan = json!(rest);
                 plan["waits_for"] = rest.waits_for().into();

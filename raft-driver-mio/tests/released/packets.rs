@@ -11,8 +11,8 @@ use std::time::Duration;
 use raft_driver_mio::raft_core::{Config, NodeId, Options};
 use raft_driver_mio::raft_replica::Storage;
 use raft_driver_mio::raft_replica::member::{
-    Admin, ChangeError, Inline, Input, LinkEvent, LinkOrder, Notice, OpenError, Output, Packet,
-    Reply, Settings, Start, Step, Token,
+    Admin, ChangeError, Inline, Input, LinkEvent, LinkOrder, MemberChange, Notice, OpenError,
+    Output, Packet, Reply, Settings, Start, Step, Token,
 };
 use raft_files::StateDir;
 
@@ -117,7 +117,12 @@ fn is_read_as(sent: &[u8], recorded: &[u8]) -> bool {
 fn a_follower_exchanges_the_packets_of_the_previous_release() {
     let (_temporary, folder) = copy_of("2");
     let mut member = open_inline(2, Start::Restart, &folder, database(&folder)).expect("a member");
-    let promote = || Input::Admin(Token(2), Admin::Promote(NodeId(9)));
+    let promote = || {
+        Input::Admin(
+            Token(2),
+            Admin::ChangeMembers(MemberChange::Promote(NodeId(9))),
+        )
+    };
     let (mut outputs, mut ticket, mut read) = (Outputs::default(), None, None);
     for line in V0_1_8.text("packets.txt").lines() {
         run(&mut member, &mut outputs);
@@ -158,5 +163,5 @@ fn a_follower_exchanges_the_packets_of_the_previous_release() {
     };
     assert_eq!(comparison.members.len(), 3);
     let refusal = ChangeError::NotAMember(NodeId(9));
-    assert_eq!(*step, Step::Refused(refusal.to_string()));
+    assert_eq!(*step, Step::Refused(refusal));
 }

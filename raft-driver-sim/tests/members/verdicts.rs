@@ -185,7 +185,10 @@ fn a_path_between_followers_does_not_count_before_it_is_measured_in_ci() {
         let ((first, _), new) = (leader(&mut cluster), VOTERS[2]);
         cluster.start(new);
         for _ in 0..8 {
-            cluster.admin(first, Admin::AddLearner(new, address(new)));
+            cluster.admin(
+                first,
+                Admin::ChangeMembers(MemberChange::AddLearner(new, address(new))),
+            );
             cluster.run_for(T).unwrap();
         }
         let leader = NodeId(first.0 ^ u64::from(changes_leader));
@@ -193,7 +196,7 @@ fn a_path_between_followers_does_not_count_before_it_is_measured_in_ci() {
         cluster.set_link_delay(leader, Duration::ZERO);
         transfer(&mut cluster, first, leader);
         for _ in 0..320 {
-            cluster.admin(leader, Admin::Promote(new));
+            cluster.admin(leader, Admin::ChangeMembers(MemberChange::Promote(new)));
             cluster.run_for(T / 20).unwrap();
             assert_eq!(log_status(&cluster, leader).spare_voters, Some(0));
         }

@@ -12,7 +12,7 @@ use serde::{Deserialize, Serialize};
 
 use super::change_error::ChangeError;
 use super::report::stats::LogStatus;
-use super::wire::goal::{ChangeState, Goal};
+use super::wire::goal::{MemberChange, Step};
 
 /// The remaining parts of a membership change. This is public for the drivers only, and may change in any release.
 ///
@@ -22,11 +22,11 @@ use super::wire::goal::{ChangeState, Goal};
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct ChangePlan {
-    goals: VecDeque<Goal>,
+    goals: VecDeque<MemberChange>,
     /// A node and its replacement, until that has been given the same role.
     succession: Option<(NodeId, NodeId)>,
     /// The goal that the latest step has reached.
-    pub(super) reached: Option<Goal>,
+    reached: Option<MemberChange>,
     /// A request omits this, because its length is limited.
     #[serde(skip_serializing, default = "next_step")]
     waits_for: String,
@@ -39,7 +39,7 @@ fn next_step() -> String {
 }
 
 impl ChangePlan {
-    fn of<const N: usize>(goals: [Goal; N]) -> ChangePlan {
+    fn of<const N: usize>(goals: [MemberChange; N]) -> ChangePlan {
         ChangePlan {
             goals: goals.into(),
             succession: None,
@@ -51,29 +51,33 @@ impl ChangePlan {
 
     /// Makes a node a voter.
     pub fn add_voter(id: NodeId, address: String) -> ChangePlan {
-        ChangePlan::of([Goal::Add(id, address)])
+        ChangePlan::of([MemberChange::Add(id, address)])
     }
 
     /// Makes a node a read replica.
     pub fn add_read_replica(id: NodeId, address: String) -> ChangePlan {
-        ChangePlan::of([Goal::AddLearner(id, address)])
+        ChangePlan::of([MemberChange::AddLearner(id, address)])
     }
 
     /// Makes a member a permanent voter.
     pub fn promote(id: NodeId) -> ChangePlan {
-        ChangePlan::of([Goal::Promote(id)])
+        ChangePlan::of([MemberChange::Promote(id)])
     }
 
     /// Removes a member. It checks the id first, because the removal of a mistyped one would succeed.
     pub fn remove(id: NodeId) -> ChangePlan {
-        ChangePlan::of([Goal::Known(id), Goal::Remove(id)])
+        ChangePlan::of([MemberChange::Known(id), MemberChange::Remove(id)])
     }
 
     /// Adds `new`, and then removes `old`. In this order, the cluster never has fewer working voters than before.
     pub fn replace(old: NodeId, new: NodeId, address: String) -> ChangePlan {
         ChangePlan {
             succession: Some((old, new)),
-            ..ChangePlan::of([Goal::Known(old), Goal::Add(new, address), Goal::Remove(old)])
+            ..ChangePlan::of([
+                MemberChange::Known(old),
+                MemberChange::Add(new, address),
+                MemberChange::Remove(old),
+            ])
         }
     }
 
@@ -82,9 +86,14 @@ impl ChangePlan {
         self.goals.is_empty()
     }
 
+    /// The part of the plan that the latest step has completed.
+    pub fn completed(&self) -> Option<&MemberChange> {
+        self.reached.as_ref()
+    }
+
     /// Whether nothing but a removal is left.
     pub fn only_removes(&self) -> bool {
-        self.succession.is_none() && matches!(self.goals.front(), Some(Goal::Remove(_)))
+        self.succession.is_none() && matches!(self.goals.front(), Some(MemberChange::Remove(_)))
     }
 
     /// Why the change is not complete yet, as a sentence.
@@ -99,11 +108,11 @@ impl ChangePlan {
         own: NodeId,
         log: Option<&LogStatus>,
         responds: impl FnOnce(NodeId) -> bool,
-    ) -> Result<Option<Goal>, ChangeError> {
+    ) -> Result<Option<MemberChange>, ChangeError> {
         self.reached = None;
         let goal = self.first_goal(own, log)?;
         // For a while after a read replica has stopped, the leader still takes it for caught up. As a voter, it would use up a tolerated failure.
-        if let (Some(Goal::Promote(id)), Some(log)) = (&goal, log)
+        if let (Some(MemberChange::Promote(id)), Some(log)) = (&goal, log)
             && log.members.iter().any(|it| it.id == *id && !it.votes)
             && *id != own
             && !responds(*id)
@@ -118,12 +127,12 @@ impl ChangePlan {
         &mut self,
         own: NodeId,
         log: Option<&LogStatus>,
-    ) -> Result<Option<Goal>, ChangeError> {
+    ) -> Result<Option<MemberChange>, ChangeError> {
         let log = log.ok_or(ChangeError::NoLog)?;
         if log.removed {
             // The leader no longer responds to this member. But it learns of its removal only when that is committed.
             self.goals
-                .retain(|it| ![Goal::Known(own), Goal::Remove(own)].contains(it));
+                .retain(|it| ![MemberChange::Known(own), MemberChange::Remove(own)].contains(it));
             return self.is_done().then_some(None).ok_or(ChangeError::Removed);
         }
         if log.members.is_empty() {
@@ -138,22 +147,24 @@ impl ChangePlan {
         let find = |id| log.members.iter().find(|it| it.id == id);
         match self.goals.front() {
             // The addition would find the id in place, and the removal would leave the cluster without the node.
-            Some(Goal::Add(..)) if new == old => {
+            Some(MemberChange::Add(..)) if new == old => {
                 let highest = log.members.iter().map(|it| it.id).fold(old, NodeId::max);
                 return Err(ChangeError::ReplacesItself(NodeId(
                     highest.0.saturating_add(1),
                 )));
             }
             // When a change is repeated, the old node may be gone already.
-            Some(Goal::Add(_, address)) if find(old).or(find(new)).is_some_and(|it| it.learner) => {
-                self.goals[0] = Goal::AddLearner(new, address.clone());
+            Some(MemberChange::Add(_, address))
+                if find(old).or(find(new)).is_some_and(|it| it.learner) =>
+            {
+                self.goals[0] = MemberChange::AddLearner(new, address.clone());
             }
             // A member that lagged has caught up with the addition by now, so it knows the role of the old node. With automatic scaling,
             // the successor of a permanent voter would otherwise be an extra node.
-            Some(Goal::Remove(_)) => {
+            Some(MemberChange::Remove(_)) => {
                 self.succession = None;
                 if find(old).map_or(log.missing.contains(&old), |it| !it.extra && !it.learner) {
-                    self.goals.push_front(Goal::Promote(new));
+                    self.goals.push_front(MemberChange::Promote(new));
                 }
                 return Ok(None);
             }
@@ -163,20 +174,20 @@ impl ChangePlan {
     }
 
     /// Takes the state of the latest [`goal`](Self::goal).
-    pub(super) fn on_state(&mut self, state: ChangeState) -> Result<(), ChangeError> {
+    pub(super) fn on_state(&mut self, state: Step) -> Result<(), ChangeError> {
         match state {
-            ChangeState::Done => {
+            Step::Done => {
                 self.reached = self.goals.pop_front();
                 self.waits_for = next_step();
             }
-            ChangeState::Waiting(reason) => self.waits_for = reason,
+            Step::Waiting(reason) => self.waits_for = reason,
             // The remedy for an addition would have the operator empty a healthy voter.
-            ChangeState::Refused(ChangeError::IsVoter(id)) if self.succession.is_some() => {
+            Step::Refused(ChangeError::IsVoter(id)) if self.succession.is_some() => {
                 let text =
                     format!("node {id} is a voter already: give the new read replica an unused id");
                 return Err(ChangeError::Refused(text));
             }
-            ChangeState::Refused(error) => return Err(error),
+            Step::Refused(error) => return Err(error),
         }
         Ok(())
     }
@@ -223,7 +234,7 @@ mod tests {
     }
 
     /// The requests of a replacement, each of which has to wait once.
-    fn replacement(log: &LogStatus) -> Vec<Goal> {
+    fn replacement(log: &LogStatus) -> Vec<MemberChange> {
         let mut plan = ChangePlan::replace(OLD, NEW, "a".to_owned());
         let mut requests = Vec::new();
         while !plan.is_done() {
@@ -231,13 +242,10 @@ mod tests {
             if request == Ok(None) {
                 continue;
             }
-            assert_eq!(
-                plan.on_state(ChangeState::Waiting("a reason".to_owned())),
-                Ok(())
-            );
+            assert_eq!(plan.on_state(Step::Waiting("a reason".to_owned())), Ok(()));
             assert_eq!(plan.waits_for(), "a reason");
             assert_eq!(plan.first_goal(OWN, Some(log)), request);
-            assert_eq!(plan.on_state(ChangeState::Done), Ok(()));
+            assert_eq!(plan.on_state(Step::Done), Ok(()));
             requests.extend(request.expect("no error"));
         }
         requests
@@ -245,9 +253,9 @@ mod tests {
 
     #[test]
     fn a_replacement_gets_the_role_of_the_old_node_before_that_is_removed() {
-        let add = Goal::Add(NEW, "a".to_owned());
-        let as_permanent = vec![add.clone(), Goal::Promote(NEW)];
-        let as_replica = vec![Goal::AddLearner(NEW, "a".to_owned())];
+        let add = MemberChange::Add(NEW, "a".to_owned());
+        let as_permanent = vec![add.clone(), MemberChange::Promote(NEW)];
+        let as_replica = vec![MemberChange::AddLearner(NEW, "a".to_owned())];
         let extra = MemberStatus {
             extra: true,
             ..voter(OLD)
@@ -263,8 +271,8 @@ mod tests {
             (log(read_replica(OLD)), as_replica.clone()),
             (log(read_replica(NEW)), as_replica),
         ] {
-            expected.insert(0, Goal::Known(OLD));
-            expected.push(Goal::Remove(OLD));
+            expected.insert(0, MemberChange::Known(OLD));
+            expected.push(MemberChange::Remove(OLD));
             assert_eq!(replacement(&log), expected);
         }
     }
@@ -277,15 +285,15 @@ mod tests {
                 plan.first_goal(OWN, Some(&log(read_replica(OLD)))),
                 Ok(Some(_))
             ));
-            assert_eq!(plan.on_state(ChangeState::Done), Ok(()));
+            assert_eq!(plan.on_state(Step::Done), Ok(()));
         }
         let goals = [(); 2].map(|()| plan.first_goal(OWN, Some(&log(voter(OLD)))));
-        assert_eq!(goals, [Ok(None), Ok(Some(Goal::Promote(NEW)))]);
+        assert_eq!(goals, [Ok(None), Ok(Some(MemberChange::Promote(NEW)))]);
     }
 
     #[test]
     fn a_voter_that_is_named_as_a_replacement_is_not_to_be_emptied() {
-        let refusal = ChangeState::Refused(ChangeError::IsVoter(NEW));
+        let refusal = Step::Refused(ChangeError::IsVoter(NEW));
         let error = ChangePlan::replace(OLD, NEW, "a".to_owned()).on_state(refusal);
         assert!(error.is_err_and(|it| it.to_string().ends_with("an unused id")));
     }

@@ -7,7 +7,7 @@ use std::time::Duration;
 use raft_core::{NodeId, Term};
 use rand_core::Rng;
 
-use super::admin::{Admin, MemberChange, Reply, Token};
+use super::admin::{Admin, Reply, Token};
 use super::error::OpenError;
 use super::io::{Input, News, Notice, Output};
 use super::jobs::disk::Disk;
@@ -17,7 +17,7 @@ use super::replication::pending_reads::PendingReads;
 use super::settings::Settings;
 use super::startup::{Parts, open};
 use super::turn::Member;
-use super::wire::goal::Step;
+use super::wire::goal::{MemberChange, Step};
 use crate::files::Dir;
 use crate::numbered::Numbered;
 use crate::{Caller, CommandError, Prepared, Refusal, StateMachine, Storage, Ticket};
@@ -73,7 +73,7 @@ pub struct Inline<S: StateMachine> {
 /// An unfinished membership change.
 struct PendingChange {
     token: Token,
-    request: Admin,
+    request: MemberChange,
     /// When to request its next step.
     due: Duration,
 }
@@ -286,26 +286,22 @@ impl<S: Storage> Inline<S> {
     /// Adds or removes a member. Each heartbeat interval takes a step and produces a [`Reply::Step`] with this token, until the change is
     /// done or refused. A further call replaces this one, and needs another token. To remove this member, ask another one.
     pub fn change_members(&mut self, token: Token, change: MemberChange) {
-        self.begin_change(token, Admin::ChangeMembers(change));
+        self.change = Some(PendingChange {
+            token,
+            request: change,
+            due: Duration::ZERO,
+        });
     }
 
     /// As [`change_members`](Inline::change_members), to add a read replica: a member that serves clients, but stays a learner.
     #[doc(alias = "read_replica")]
     pub fn add_learner(&mut self, token: Token, id: NodeId, address: String) {
-        self.begin_change(token, Admin::AddLearner(id, address));
+        self.change_members(token, MemberChange::AddLearner(id, address));
     }
 
     /// As [`change_members`](Inline::change_members), to make a read replica a voter.
     pub fn promote(&mut self, token: Token, id: NodeId) {
-        self.begin_change(token, Admin::Promote(id));
-    }
-
-    fn begin_change(&mut self, token: Token, request: Admin) {
-        self.change = Some(PendingChange {
-            token,
-            request,
-            due: Duration::ZERO,
-        });
+        self.change_members(token, MemberChange::Promote(id));
     }
 
     /// Requests the next step of the change, or returns the time until it is due.
@@ -323,7 +319,8 @@ impl<S: Storage> Inline<S> {
             return Some(*due - now);
         }
         *due = now + self.member.settings().config.heartbeat_interval();
-        self.member.handle(Input::Admin(*token, request.clone()));
+        let request = Admin::ChangeMembers(request.clone());
+        self.member.handle(Input::Admin(*token, request));
         None
     }
 

@@ -58,7 +58,7 @@ pub mod verdict;
 mod wire;
 
 pub use crate::invariants::Violation;
-pub use admin::{Admin, CompactError, MemberChange, Reply, Token, TransferError, Work};
+pub use admin::{Admin, CompactError, Reply, Token, TransferError, Work};
 #[doc(hidden)]
 pub use admin::{DriverHealth, ProgramState, Supervision};
 pub use change_error::ChangeError;
@@ -102,6 +102,6 @@ pub use wire::assessment::Impairment;
 pub use wire::cause::Cause;
 pub use wire::compared::{CompareError, Compared, ComparedMember, Comparison};
 pub use wire::condition::Condition;
-pub use wire::goal::Step;
+pub use wire::goal::{MemberChange, Step};
 pub use wire::packet::{Channel, LinkEvent, LinkOrder, Packet, Peer};
 pub use wire::recovery::Recovery;

@@ -107,7 +107,7 @@ impl<S: Storage> Run<'_, S> {
             Step::AddLearner(node) => return Ok(self.add_learner(node, progress)),
             Step::Promote(node) => {
                 self.learners.remove(&node);
-                return Ok(self.change(Admin::Promote(node), progress));
+                return Ok(self.change(Admin::ChangeMembers(MemberChange::Promote(node)), progress));
             }
             Step::Remove(node) => return Ok(self.remove(node, progress)),
             Step::ScaleUp(node) => return Ok(self.scale_up(node)),
@@ -369,7 +369,10 @@ impl<S: Storage> Run<'_, S> {
         if self.members.insert(node) {
             self.restart_members();
         }
-        self.change(Admin::AddLearner(node, address(node)), progress)
+        self.change(
+            Admin::ChangeMembers(MemberChange::AddLearner(node, address(node))),
+            progress,
+        )
     }
 
     fn remove(&mut self, node: NodeId, progress: &mut Progress) -> Missing {

@@ -8,7 +8,7 @@ use raft_replica::member::{ChangePlan, Lane, Reply, Step, Token, recover};
 use super::*;
 
 fn add_learner(id: NodeId) -> Admin {
-    Admin::AddLearner(id, address(id))
+    Admin::ChangeMembers(MemberChange::AddLearner(id, address(id)))
 }
 
 fn add_voter(id: NodeId) -> Admin {
@@ -33,7 +33,7 @@ fn request(hosts: &mut Hosts, node: NodeId, request: Admin) -> Step {
 #[track_caller]
 fn is_refused(step: Step, reason: &str) {
     assert!(
-        matches!(&step, Step::Refused(text) if text.contains(reason)),
+        matches!(&step, Step::Refused(error) if error.to_string().contains(reason)),
         "{step:?}"
     );
 }
@@ -107,9 +107,23 @@ fn a_read_replica_serves_clients_and_only_a_promotion_makes_it_vote() {
         assert_eq!(request(&mut hosts, node, add_learner(D)), Step::Done);
     }
     is_refused(request(&mut hosts, A, add_learner(C)), "is a voter");
-    is_refused(request(&mut hosts, A, Admin::Promote(E)), "not a member");
+    is_refused(
+        request(
+            &mut hosts,
+            A,
+            Admin::ChangeMembers(MemberChange::Promote(E)),
+        ),
+        "not a member",
+    );
 
-    assert_eq!(request(&mut hosts, D, Admin::Promote(D)), Step::Done);
+    assert_eq!(
+        request(
+            &mut hosts,
+            D,
+            Admin::ChangeMembers(MemberChange::Promote(D))
+        ),
+        Step::Done
+    );
     assert_eq!(votes(&hosts, A, D), Some(true));
     // From now on it heals as a voter.
     wipe(&mut hosts, D, Start::Auto);
@@ -229,7 +243,14 @@ fn read_replicas_count_towards_no_majority() {
         // `A` lists only itself, which is no majority of the members.
         assert_eq!(request(&mut hosts, A, add_learner(node)), Step::Done);
     }
-    is_refused(request(&mut hosts, A, Admin::Promote(B)), "second cluster");
+    is_refused(
+        request(
+            &mut hosts,
+            A,
+            Admin::ChangeMembers(MemberChange::Promote(B)),
+        ),
+        "second cluster",
+    );
 
     hosts.crash(A, Crash::Kill);
     assert!(!hosts.run_until(20 * T, |it| it.leader().is_some()).unwrap());

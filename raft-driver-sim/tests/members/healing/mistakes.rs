@@ -69,7 +69,10 @@ fn empty_nodes_join_an_unlisted_survivor_only_when_all_of_them_are_empty() {
     hosts.settings_mut(D).learners.insert(D);
     restart(&mut hosts, D, Start::Auto);
     for _ in 0..20 {
-        hosts.admin(A, Admin::AddLearner(D, address(D)));
+        hosts.admin(
+            A,
+            Admin::ChangeMembers(MemberChange::AddLearner(D, address(D))),
+        );
         pass(&mut hosts, 1);
     }
     [A, B, C].into_iter().for_each(|node| _ = hosts.wipe(node));

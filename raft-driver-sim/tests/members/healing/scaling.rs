@@ -333,7 +333,10 @@ fn listed_voters_read_replicas_and_nodes_that_stop_scaling_are_not_removed_in_ci
     hosts.start(E);
     pass(&mut hosts, 10);
     assert_eq!(votes(&hosts, A, E), None);
-    hosts.admin(A, Admin::AddLearner(E, address(E)));
+    hosts.admin(
+        A,
+        Admin::ChangeMembers(MemberChange::AddLearner(E, address(E))),
+    );
     pass(&mut hosts, 10);
 
     [D, E, F]
@@ -547,7 +550,7 @@ fn a_promoted_extra_node_stays_a_voter_and_is_reported_while_it_is_missing() {
     let mut hosts = scaling();
     hosts.start(D);
     reaches(&mut hosts, 20, &[A, B, C, D]);
-    hosts.admin(A, Admin::Promote(D));
+    hosts.admin(A, Admin::ChangeMembers(MemberChange::Promote(D)));
     pass(&mut hosts, 10);
     hosts.crash(D, Crash::Kill);
     pass(&mut hosts, 2 * SILENCE);

@@ -165,7 +165,10 @@ fn an_old_copy_of_the_only_voter_does_not_serve_a_read_replica_before_their_hand
     allow_two_histories(&mut hosts);
     hosts.start(B);
     for _ in 0..12 {
-        hosts.admin(A, Admin::AddLearner(B, address(B)));
+        hosts.admin(
+            A,
+            Admin::ChangeMembers(MemberChange::AddLearner(B, address(B))),
+        );
         pass(&mut hosts, 1);
     }
     let copy = copy_of(&hosts, A);

@@ -21,7 +21,10 @@ fn idle_read_replicas_stay_connected_only_to_the_current_leader() {
         // Until it is added, it asks everyone for addresses.
         hosts.pass(2 * T);
         hosts.until(|hosts| {
-            hosts.ask(1, Admin::AddLearner(NodeId(id), id.to_string()));
+            hosts.ask(
+                1,
+                Admin::ChangeMembers(MemberChange::AddLearner(NodeId(id), id.to_string())),
+            );
             hosts.log(id).is_ready(NodeId(id))
         });
     }

@@ -29,7 +29,7 @@ use crate::member::snapshot::on_demand;
 use crate::member::times;
 use crate::member::wire::compared::CompareError;
 use crate::member::wire::frames::{ControlMessage, Frame};
-use crate::member::wire::goal::{ChangeState, Goal};
+use crate::member::wire::goal::{MemberChange, Step};
 use crate::member::wire::packet::{Channel, LinkEvent, Packet};
 use crate::member::wire::probe::Probe;
 use crate::member::wire::trailer::Trailer;
@@ -248,11 +248,10 @@ impl Member {
                 let rest = self.continue_plan(plan);
                 self.cx.notify(Notice::Reply(token, Reply::Change(rest)));
             }
-            Admin::ChangeMembers(change) => self.change_members(token, &change.into()),
-            Admin::AddLearner(id, address) => {
-                self.change_members(token, &Goal::AddLearner(id, address))
+            Admin::ChangeMembers(goal) => {
+                let step = self.pursue(&goal);
+                self.cx.notify(Notice::Reply(token, Reply::Step(step)));
             }
-            Admin::Promote(id) => self.change_members(token, &Goal::Promote(id)),
             Admin::Transfer(to) => {
                 let begun = transfers::request(cx, leadership, to);
                 leadership.reply(token, begun);
@@ -302,16 +301,11 @@ impl Member {
         }
     }
 
-    fn pursue(&mut self, goal: &Goal) -> ChangeState {
+    fn pursue(&mut self, goal: &MemberChange) -> Step {
         match &mut self.log {
             Some(log) => (log.components).change_members(&mut self.cx, &mut self.leadership, goal),
-            None => ChangeState::Refused(ChangeError::NoLog),
+            None => Step::Refused(ChangeError::NoLog),
         }
-    }
-
-    fn change_members(&mut self, token: Token, goal: &Goal) {
-        let step = self.pursue(goal).into();
-        self.cx.notify(Notice::Reply(token, Reply::Step(step)));
     }
 
     fn continue_plan(&mut self, mut plan: ChangePlan) -> Result<ChangePlan, ChangeError> {
@@ -453,12 +447,12 @@ fn route_control(
         ControlMessage::ChangeAt(change, age) => {
             components.change_members_for(cx, leadership, from, change, age);
         }
-        ControlMessage::ChangeIs(change, step) => components
-            .changes
-            .leader_responded(change, ChangeState::from_released(step)),
+        ControlMessage::ChangeIs(change, step) => {
+            components.changes.leader_responded(change, step.into())
+        }
         ControlMessage::ChangeRefused(change, refusal) => components
             .changes
-            .leader_responded(change, ChangeState::Refused(refusal.into())),
+            .leader_responded(change, Step::Refused(refusal.into())),
         ControlMessage::FindMembers => book.send_members(cx, links, from),
         ControlMessage::MembersAre(addresses) => book.hint(addresses),
         ControlMessage::Removed => book.removed(cx),
