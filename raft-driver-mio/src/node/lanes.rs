@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use raft_files::StateDir;
-use raft_replica::member::{Disk, Done, Job, Lane, Notice, View};
+use raft_replica::member::{Input, Disk, Done, Job, Lane, Notice, View};
 
 use crate::command::{Requests, Turn};
 use crate::error::{NodeError, StartError};
@@ -17,6 +17,8 @@ pub(crate) trait StateThread: Send {
     fn notify(&self, notice: Notice);
     /// Describes the call in which the state machine has been busy for seconds, if there is one.
     fn watch(&mut self, now: Duration) -> Option<String>;
+    /// An input for the member if a command has begun since the last call.
+    fn progress(&mut self) -> Option<Input>;
     fn publish(&mut self, view: &View);
 }
 

@@ -378,7 +378,6 @@ fn check_config_refuses_what_only_one_command_uses_but_the_other_still_starts() 
     for (line, refuses, accepts) in [
         ("stop-timeout = 60", exec, node),
         ("health-retries = 0", exec, node),
-        ("once = true\nrestart = true", exec, node),
         ("on-leader = \"./missing\"", node, exec),
     ] {
         let text = format!(

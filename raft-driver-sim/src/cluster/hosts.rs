@@ -317,7 +317,7 @@ impl<'a> Hosts<'a> {
         let (index, now) = (node.0 as usize, self.local_time(node));
         self.turns += 1;
         if self.hosts[index].is_applying() {
-            process.member().simulate_apply();
+            process.handle(Input::Applying);
             self.health.applies(node, self.wires.now);
         }
         self.deliver(index, process);

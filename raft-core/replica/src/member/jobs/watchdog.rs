@@ -12,6 +12,7 @@ use tracing::{info, warn};
 use super::machine::Machine;
 use crate::StateMachine;
 use crate::activity::Activity;
+use crate::member::io::Input;
 use crate::member::times::MIN_SLOW_TIME;
 
 /// The kind of call that is reported while the state machine waits for its lock.
@@ -22,6 +23,8 @@ const READ: &str = "read";
 pub struct Watchdog {
     node: NodeId,
     activity: Arc<Activity>,
+    /// The number of calls of `apply` that was last reported.
+    commands: u64,
     watched: Option<Watched>,
 }
 
@@ -39,8 +42,15 @@ impl Watchdog {
         Watchdog {
             node: machine.id,
             activity: Arc::clone(&machine.replica.activity),
+            commands: 0,
             watched: None,
         }
+    }
+
+    /// Call this regularly too. Returns an input for the member if the state machine has begun another command since the last call.
+    pub fn progress(&mut self) -> Option<Input> {
+        let commands = self.activity.commands();
+        (std::mem::replace(&mut self.commands, commands) != commands).then_some(Input::Applying)
     }
 
     /// Call this regularly. While a job waits for the application's readers, `blocked_job` is a number that identifies it.
@@ -104,9 +114,21 @@ mod tests {
         let watchdog = Watchdog {
             node: NodeId(1),
             activity: Arc::clone(&activity),
+            commands: 0,
             watched: None,
         };
         (watchdog, activity)
+    }
+
+    #[test]
+    fn only_a_new_command_is_progress() {
+        let (mut watchdog, activity) = watchdog();
+        activity.during(Method::Save, LogIndex(7), || ());
+        assert!(watchdog.progress().is_none());
+        activity.during(Method::Apply, LogIndex(7), || {
+            assert!(matches!(watchdog.progress(), Some(Input::Applying)));
+            assert!(watchdog.progress().is_none());
+        });
     }
 
     #[test]

@@ -65,6 +65,7 @@ impl Member {
             (Input::Done(Done(finished)), _) => return self.route_job_result(finished),
             (Input::Admin(token, admin), _) => self.execute(token, admin),
             (_, None) => {}
+            (Input::Applying, Some(components)) => components.applying(cx),
             // Reads and addresses outlast the wait for admission.
             (Input::Read(token), Some(components)) => components.read(cx, token),
             (Input::Link { peer, event }, Some(components)) => {
