@@ -47,9 +47,7 @@ fn read(option: &str, path: &Path) -> Result<Zeroizing<String>, String> {
     };
     let bytes = file::read_bytes(&path::expand(option, path)?).map(Zeroizing::new);
     let bytes = bytes.map_err(|error| unusable(&error))?;
-    let problem = "the file is not PEM text: convert it with `openssl x509`, `openssl pkey` or `openssl pkcs12`";
-    let text = str::from_utf8(&bytes).map_err(|_| wrong(option, path, problem))?;
-    Ok(Zeroizing::new(text.to_owned()))
+    Ok(Zeroizing::new(String::from_utf8_lossy(&bytes).into_owned()))
 }
 
 fn wrong(option: &str, path: &Path, problem: impl Display) -> String {

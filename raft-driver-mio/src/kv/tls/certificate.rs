@@ -42,7 +42,7 @@ impl Certificate {
     pub(in crate::kv) fn read(chain: &str, key: &str) -> Result<Certificate, String> {
         reject_other_formats(chain)?;
         let chain = read_certificates(chain)?;
-        let key = read_key(key).ok_or("no private key found: expected PEM without a passphrase")?;
+        let key = read_key(key).ok_or("no private key found: expected PEM without a passphrase; `openssl pkey` or `openssl pkcs12` converts other formats")?;
         let (provider, problem) = (rustls::crypto::ring::default_provider(), key_problem(&key));
         let server = ServerConfig::builder_with_provider(provider.into())
             .with_safe_default_protocol_versions()
@@ -139,7 +139,7 @@ pub(in crate::kv) fn read_certificates(pem: &str) -> Result<Vec<CertificateDer<'
     let markers = pem.lines().filter(is_marker).count();
     let last_line = pem.rsplit(['\n', '\u{feff}']).next().unwrap_or_default();
     match certificates.len() {
-        0 => Err("no certificate found: expected PEM with BEGIN CERTIFICATE".to_owned()),
+        0 => Err("no certificate found: expected PEM with BEGIN CERTIFICATE; `openssl x509` or `openssl pkcs12` converts other formats".to_owned()),
         read if !last_line.is_empty() && BEGIN.starts_with(last_line) => Err(corrupt(read + 1)),
         read if markers != 2 * read => Err(format!(
             "only {read} of the certificates can be read: each must be between {BEGIN} and {END}"

@@ -3,8 +3,8 @@
 use std::fs;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
-use raft_driver_mio::Condition;
 use raft_driver_mio::kv::Access;
+use raft_driver_mio::status::Condition;
 
 use super::{certify, check, openssl, serve};
 use crate::common::hosts::{Hosts, said};
@@ -111,7 +111,7 @@ fn a_binary_file_is_refused_with_the_commands_that_convert_it() {
     command.args(["--kv-tls-cert-file=own.der", "--kv-tls-key-file=own.key"]);
     let (_, _, error) = said(command.current_dir(hosts.dir.path()));
     assert!(
-        error.contains("own.der: the file is not PEM") && error.contains("openssl x509"),
+        error.contains("own.der: no certificate found") && error.contains("openssl x509"),
         "{error}"
     );
 }
