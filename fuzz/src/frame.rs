@@ -7,10 +7,11 @@ use core::time::Duration;
 
 use arbitrary::Arbitrary;
 use raft_core::{Config, Membership, Message, NodeId, Options, Term, wire};
+use raft_driver_mio::Status;
 use raft_driver_mio::raft_net::{
     Keyring, MAX_DATAGRAM, Opened, PeerAddress, PeerReport, Piece, Probe, TimingDigest, Transport,
 };
-use raft_driver_mio::{Identity, MAX_TERM, Status};
+use raft_driver_mio::raft_replica::files::{Identity, MAX_TERM};
 use raft_driver_sim::{Random, Stream};
 use rand_core::Rng;
 

@@ -8,7 +8,8 @@ use std::path::PathBuf;
 
 use arbitrary::Arbitrary;
 use raft_core::{HardState, Membership, NodeId, Term};
-use raft_driver_mio::{Identity, MAX_TERM, Store, StoreError};
+use raft_files::StateDir;
+use raft_replica::files::{Identity, MAX_TERM, StateFile, StoreError};
 use tempfile::TempDir;
 
 const CLUSTER: &str = "fuzz";
@@ -122,8 +123,15 @@ fn directory() -> TempDir {
         TempDir::new()
     };
     let made = made.expect("a temporary directory");
-    drop(Store::create(made.path(), identity()).expect("an empty directory"));
+    create(made.path());
     made
+}
+
+fn create(directory: &std::path::Path) -> StateFile {
+    let dir = StateDir::create(directory).expect("a directory");
+    let mut file = StateFile::create(dir, identity()).expect("no state");
+    file.accept().expect("a written state");
+    file
 }
 
 fn in_directory<T>(act: impl FnOnce(PathBuf) -> T) -> T {
@@ -136,8 +144,7 @@ fn write(state: &HardState) -> Vec<u8> {
         let file = directory.join("state");
         // An earlier input left a file.
         std::fs::remove_file(&file).expect("a state to remove");
-        let (mut store, _) = Store::create(&directory, identity()).expect("no state");
-        store.persist(state).expect("a written state");
+        create(&directory).persist(state).expect("a written state");
         std::fs::read(&file).expect("a state to read")
     })
 }
@@ -147,13 +154,16 @@ fn open(bytes: &[u8]) -> Result<HardState, String> {
     in_directory(|directory| {
         let file = directory.join("state");
         std::fs::write(&file, bytes).expect("a written file");
-        let opened = Store::open(&directory, identity());
+        let opened = StateDir::open(&directory)
+            .and_then(|dir| StateFile::open(dir, identity()))
+            .and_then(|mut file| file.accept().map(|()| file));
         let left = std::fs::read(&file).expect("a state to read");
         // The store adds the voters to a file of version 1.
         let version_1 = bytes.get(8) == Some(&1) && opened.is_ok();
         assert!(version_1 || left == bytes, "reading changed the file");
         match opened {
-            Ok((mut store, state)) => {
+            Ok(mut store) => {
+                let state = store.state();
                 store.persist(&state).expect("a written state");
                 let again = std::fs::read(&file).expect("a state to read");
                 let same = version_1 || again == bytes;

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use raft_driver_mio::Instant;
+use raft_driver_mio::driver::Instant;
 
 /// The initial delay, which doubles after each failure.
 const INITIAL_DELAY: Duration = Duration::from_secs(1);

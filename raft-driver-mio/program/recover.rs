@@ -7,7 +7,9 @@ use std::process::ExitCode;
 use std::time::UNIX_EPOCH;
 
 use raft_core::NodeId;
-use raft_driver_mio::{StartError, StoreError, Survivor, recover, rehearse_recovery};
+use raft_driver_mio::error::{StartError, StoreError};
+use raft_driver_mio::recover;
+use raft_driver_mio::recovery::{Survivor, rehearse_recovery};
 use raft_files::{Owner, StateDir};
 use raft_replica::member::raise_term;
 

@@ -6,8 +6,8 @@ use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 
 use getrandom::SysRng;
+use raft_driver_mio::error::{StartError, StoreError};
 use raft_driver_mio::kv::Store;
-use raft_driver_mio::{StartError, StoreError};
 use raft_files::ReadOnlyDir;
 use raft_replica::files::file_system_remedy;
 use raft_replica::member::{self, Finding, OpenError, Verified};

@@ -78,7 +78,7 @@ mod tests {
         let problems: [(Problem, &str); 10] = [
             (|it| it.leader = Some(NodeId(1)), "no problem"),
             (
-                |it| it.conditions = [crate::Condition::SnapshotFailed].into(),
+                |it| it.conditions = [crate::status::Condition::SnapshotFailed].into(),
                 "cannot write a snapshot",
             ),
             (|it| log(it).term_committed = false, "catching up"),

@@ -6,7 +6,8 @@ use std::sync::atomic::Ordering::Relaxed;
 use serde_json::{Value, json};
 
 use crate::shared::MAX_STATUS_AGE;
-use crate::{Condition, Handle, HealthState, Status, TIMING_BOUNDS};
+use crate::status::{Condition, HealthState, TIMING_BOUNDS};
+use crate::{Handle, Status};
 
 /// Metrics that are copied from the status, as (name, label, field, help). The label determines how the field is read:
 /// - `peer` or `member`: from each peer or member;

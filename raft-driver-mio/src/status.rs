@@ -296,7 +296,7 @@ pub struct ProgramStatus {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum ProgramEnd {
-    /// It exited by itself, or was stopped because it was [unhealthy](crate::HealthState::Unhealthy).
+    /// It exited by itself, or was stopped because it was [unhealthy](crate::status::HealthState::Unhealthy).
     Exited,
     /// It was asked to stop, because its node transferred leadership or shut down, or must run no program.
     Stopped,

@@ -17,9 +17,8 @@ mod readme;
 mod released;
 #[path = "../../raft-core/tests/seeded.rs"]
 mod seeded;
-mod store;
+mod state_file;
 mod threats;
-mod transport;
 mod troubleshooting;
 mod tutorial;
 mod windows;

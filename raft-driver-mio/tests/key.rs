@@ -3,7 +3,8 @@
 use std::fs;
 use std::path::{Path, PathBuf};
 
-use raft_driver_mio::{KeyError, Keyring};
+use raft_driver_mio::Keyring;
+use raft_driver_mio::error::KeyError;
 
 use crate::common::system::{mode, set_mode};
 

@@ -6,7 +6,9 @@ use std::path::Path;
 use std::time::Duration;
 
 use raft_core::{HardState, Membership, NodeId, Term};
-use raft_driver_mio::{Identity, MAX_TERM, StartError, Store, StoreError};
+use raft_driver_mio::error::{StartError, StoreError};
+use raft_driver_mio::raft_replica::files::{Identity, MAX_TERM, StateFile};
+use raft_files::StateDir;
 use tempfile::TempDir;
 
 use crate::common::system;
@@ -14,6 +16,29 @@ use crate::common::system;
 const CLUSTER: &str = "test";
 const ME: NodeId = NodeId(3);
 const VOTERS: [NodeId; 3] = [NodeId(1), NodeId(2), ME];
+
+type Opened = Result<(StateFile, HardState), StoreError>;
+
+fn accept(mut file: StateFile) -> Opened {
+    file.accept()?;
+    let state = file.state();
+    Ok((file, state))
+}
+
+fn create(directory: &Path, identity: Identity) -> Opened {
+    accept(StateFile::create(StateDir::create(directory)?, identity)?)
+}
+
+fn open(directory: &Path, identity: Identity) -> Opened {
+    accept(StateFile::open(StateDir::open(directory)?, identity)?)
+}
+
+fn replace_voters(directory: &Path, identity: Identity) -> Opened {
+    accept(StateFile::replace_voters(
+        StateDir::open(directory)?,
+        identity,
+    )?)
+}
 
 fn of(cluster: &str, id: NodeId, voters: &[NodeId]) -> Identity {
     Identity::new(cluster, id, Membership::new(voters).unwrap())
@@ -39,7 +64,7 @@ fn state(term: u64) -> HardState {
 fn directory() -> TempDir {
     system::raise_file_limit();
     let directory = tempfile::tempdir().unwrap();
-    let (mut store, _) = Store::create(directory.path(), me()).unwrap();
+    let (mut store, _) = create(directory.path(), me()).unwrap();
     store.persist(&state(7)).unwrap();
     directory
 }
@@ -63,7 +88,7 @@ fn contents(directory: &Path) -> BTreeMap<String, Vec<u8>> {
 /// Opens the state and returns the error, which names the directory. The files must not change.
 fn refused(directory: &Path, cluster: &str, id: NodeId) -> StoreError {
     let before = contents(directory);
-    let error = Store::open(directory, of(cluster, id, &VOTERS)).unwrap_err();
+    let error = open(directory, of(cluster, id, &VOTERS)).unwrap_err();
     assert_eq!(contents(directory), before);
     assert!(
         error.to_string().contains(directory.to_str().unwrap()),
@@ -111,10 +136,10 @@ fn old_fields(term: u64, voted: u8, node: u64, nanoseconds: u32) -> Vec<u8> {
 fn a_new_node_starts_with_empty_state() {
     let parent = tempfile::tempdir().unwrap();
     let directory = parent.path().join("a/b");
-    let (store, created) = Store::create(&directory, me()).unwrap();
+    let (store, created) = create(&directory, me()).unwrap();
     assert_eq!(created, HardState::first_boot());
     drop(store);
-    let (_store, opened) = Store::open(&directory, me()).unwrap();
+    let (_store, opened) = open(&directory, me()).unwrap();
     assert_eq!(opened, HardState::first_boot());
 }
 
@@ -123,7 +148,7 @@ fn a_new_node_starts_with_empty_state() {
 fn only_the_owner_has_access_to_files_and_directory() {
     let parent = tempfile::tempdir().unwrap();
     let directory = parent.path().join("of-this-host/state-of-3");
-    let (mut store, _) = Store::create(&directory, me()).unwrap();
+    let (mut store, _) = create(&directory, me()).unwrap();
     store.persist(&state(1)).unwrap();
     let mode = |path: &Path| system::mode(path).unwrap();
     assert_eq!(mode(directory.parent().unwrap()), 0o700);
@@ -153,13 +178,13 @@ fn golden_bytes() {
 #[test]
 fn the_latest_state_is_found_and_no_other_file_remains() {
     let directory = directory();
-    let (mut store, found) = Store::open(directory.path(), me()).unwrap();
+    let (mut store, found) = open(directory.path(), me()).unwrap();
     assert_eq!(found, state(7));
     for term in 8..12 {
         store.persist(&state(term)).unwrap();
     }
     drop(store);
-    let (_store, found) = Store::open(directory.path(), me()).unwrap();
+    let (_store, found) = open(directory.path(), me()).unwrap();
     assert_eq!(found, state(11));
     let names: Vec<String> = contents(directory.path()).into_keys().collect();
     assert_eq!(names, ["lock", "state"]);
@@ -169,13 +194,13 @@ fn the_latest_state_is_found_and_no_other_file_remains() {
 fn state_is_created_once() {
     let directory = directory();
     let before = contents(directory.path());
-    let error = Store::create(directory.path(), me()).unwrap_err();
+    let error = create(directory.path(), me()).unwrap_err();
     assert!(matches!(error, StoreError::Exists { .. }), "{error:?}");
     assert!(error.to_string().contains("Start::Found"), "{error}");
     assert_eq!(contents(directory.path()), before);
     // The same for a file that is no state.
     fs::write(state_file(&directory), "something else").unwrap();
-    let error = Store::create(directory.path(), me()).unwrap_err();
+    let error = create(directory.path(), me()).unwrap_err();
     assert!(matches!(error, StoreError::Exists { .. }), "{error:?}");
     assert_eq!(fs::read(state_file(&directory)).unwrap(), b"something else");
 }
@@ -192,7 +217,7 @@ fn a_start_without_state_creates_none() {
     let text = error.to_string();
     assert_eq!(format!("{:?}", StartError::Store(error)), text);
     let nowhere = parent.path().join("nowhere");
-    let error = Store::open(&nowhere, me()).unwrap_err();
+    let error = open(&nowhere, me()).unwrap_err();
     assert!(matches!(error, StoreError::Absent { .. }), "{error:?}");
     assert!(!nowhere.exists());
 }
@@ -200,17 +225,17 @@ fn a_start_without_state_creates_none() {
 #[test]
 fn only_one_process_can_open_the_state() {
     let directory = directory();
-    let (mut store, _) = Store::open(directory.path(), me()).unwrap();
+    let (mut store, _) = open(directory.path(), me()).unwrap();
     for _ in 0..2 {
         let error = refused(directory.path(), CLUSTER, ME);
         assert!(matches!(error, StoreError::Locked { .. }), "{error:?}");
         // The lock must hold although `state` is a new file.
         store.persist(&state(9)).unwrap();
     }
-    let error = Store::create(directory.path(), me()).unwrap_err();
+    let error = create(directory.path(), me()).unwrap_err();
     assert!(matches!(error, StoreError::Locked { .. }), "{error:?}");
     drop(store);
-    Store::open(directory.path(), me()).unwrap();
+    open(directory.path(), me()).unwrap();
 }
 
 #[test]
@@ -251,7 +276,7 @@ fn an_implausible_term_is_refused() {
         "{error:?}"
     );
     fs::write(&path, state_file_of(3, &fields(MAX_TERM.0, 1, 2, 0))).unwrap();
-    Store::open(directory.path(), me()).unwrap();
+    open(directory.path(), me()).unwrap();
 }
 
 #[test]
@@ -340,7 +365,7 @@ fn special_files_in_place_of_the_state_or_the_lock_are_refused() {
             let remove = || fs::remove_file(&path).or_else(|_| fs::remove_dir(&path));
             remove().unwrap();
             make();
-            for start in [Store::open, Store::create] {
+            for start in [open, create] {
                 let error = start(directory.path(), me()).unwrap_err();
                 assert!(matches!(error, StoreError::NotAFile { .. }), "{error:?}");
                 assert!(!error.to_string().contains("Start::Found"), "{error}");
@@ -354,29 +379,29 @@ fn a_node_keeps_its_voters_until_they_are_replaced() {
     let directory = directory();
     let other = || of(CLUSTER, ME, &[ME, NodeId(2), NodeId(4)]);
     let before = contents(directory.path());
-    let error = Store::open(directory.path(), other()).unwrap_err();
+    let error = open(directory.path(), other()).unwrap_err();
     assert!(matches!(error, StoreError::OtherVoters { .. }), "{error:?}");
     assert!(
         error.to_string().contains("Start::ReplaceVoters"),
         "{error}"
     );
     assert_eq!(contents(directory.path()), before);
-    Store::open(directory.path(), me()).unwrap();
+    open(directory.path(), me()).unwrap();
 
     // New voters may know fewer terms, but no term may have two leaders. So the term grows beyond all earlier ones.
-    let (store, found) = Store::replace_voters(directory.path(), other()).unwrap();
+    let (store, found) = replace_voters(directory.path(), other()).unwrap();
     assert_eq!(
         (found.current_term, found.voted_for),
         (Term(1_000_007), None)
     );
     drop(store);
-    let (store, reopened) = Store::open(directory.path(), other()).unwrap();
+    let (store, reopened) = open(directory.path(), other()).unwrap();
     assert_eq!(reopened, found);
     drop(store);
     // The option is for one start. In a service file it would accept any later list.
-    let error = Store::replace_voters(directory.path(), other()).unwrap_err();
+    let error = replace_voters(directory.path(), other()).unwrap_err();
     assert!(matches!(error, StoreError::SameVoters { .. }), "{error:?}");
-    let error = Store::open(directory.path(), me()).unwrap_err();
+    let error = open(directory.path(), me()).unwrap_err();
     assert!(matches!(error, StoreError::OtherVoters { .. }), "{error:?}");
 }
 
@@ -385,11 +410,11 @@ fn state_without_voters_takes_those_of_its_next_start() {
     let directory = directory();
     let old = state_file_of(1, &old_fields(7, 1, 2, 500_000_000));
     fs::write(state_file(&directory), old).unwrap();
-    let (store, found) = Store::open(directory.path(), me()).unwrap();
+    let (store, found) = open(directory.path(), me()).unwrap();
     assert_eq!(found, state(7));
     drop(store);
     let other = of(CLUSTER, ME, &[ME]);
-    let error = Store::open(directory.path(), other).unwrap_err();
+    let error = open(directory.path(), other).unwrap_err();
     assert!(matches!(error, StoreError::OtherVoters { .. }), "{error:?}");
 }
 
@@ -401,7 +426,7 @@ fn half_written_files_do_no_harm() {
     fs::write(directory.path().join("control.sock.tmp"), b"not ours").unwrap();
     // The leftover stays as long as the state is refused.
     refused(directory.path(), "other", ME);
-    let (mut store, found) = Store::open(directory.path(), me()).unwrap();
+    let (mut store, found) = open(directory.path(), me()).unwrap();
     assert_eq!(found, state(7));
     store.persist(&state(8)).unwrap();
     assert!(!leftover.exists());
@@ -411,7 +436,7 @@ fn half_written_files_do_no_harm() {
 #[test]
 fn a_write_that_fails_leaves_the_state_as_it_was() {
     let directory = directory();
-    let (mut store, _) = Store::open(directory.path(), me()).unwrap();
+    let (mut store, _) = open(directory.path(), me()).unwrap();
     let path = state_file(&directory);
     // Not even root can replace a directory by a file.
     fs::remove_file(&path).unwrap();
@@ -432,13 +457,12 @@ fn a_write_that_fails_leaves_the_state_as_it_was() {
 fn the_name_of_a_cluster_may_have_255_bytes_and_no_more() {
     let parent = tempfile::tempdir().unwrap();
     let directory = parent.path().join("state");
-    let error = Store::create(&directory, named(&"x".repeat(256))).unwrap_err();
+    let error = create(&directory, named(&"x".repeat(256))).unwrap_err();
     assert!(matches!(error, StoreError::ClusterName(256)));
-    assert!(!directory.exists());
     for name in ["", &"x".repeat(255)] {
         let directory = parent.path().join(format!("{}", name.len()));
-        drop(Store::create(&directory, named(name)).unwrap());
-        Store::open(&directory, named(name)).unwrap();
+        drop(create(&directory, named(name)).unwrap());
+        open(&directory, named(name)).unwrap();
     }
 }
 
@@ -450,10 +474,10 @@ crate::seeded::properties! {
             election_timeout: Duration::new(seconds, nanoseconds % 1_000_000_000),
         };
         let directory = directory();
-        let (mut store, _) = Store::open(directory.path(), me()).unwrap();
+        let (mut store, _) = open(directory.path(), me()).unwrap();
         store.persist(&state).unwrap();
         drop(store);
-        Store::open(directory.path(), me()).unwrap().1 == state
+        open(directory.path(), me()).unwrap().1 == state
     }
 
     fn any_bytes_are_refused(bytes: Vec<u8>, behind: bool) -> bool {

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::fs;
 use std::path::Path;
 
-use raft_driver_mio::Condition;
+use raft_driver_mio::status::Condition;
 
 /// The code that runs in a node, relative to this crate.
 const SOURCES: [&str; 7] = [

@@ -4,12 +4,13 @@ use std::process::ExitCode;
 use std::time::Duration;
 
 use raft_core::NodeId;
+use raft_driver_mio::Status;
 use raft_driver_mio::control::client::{self, AskError};
 use raft_driver_mio::duration;
 use raft_driver_mio::raft_replica::member::verdict;
-use raft_driver_mio::{
+use raft_driver_mio::status::{
     Carrier, Cause, Condition, HealthState, LogStatus, PeerStatus, ProgramEnd, ProgramHealth,
-    ProgramStatus, Status,
+    ProgramStatus,
 };
 
 use super::survey::Survey;

@@ -7,7 +7,9 @@ use std::sync::mpsc::{Receiver, RecvTimeoutError, Sender, channel};
 use std::time::Duration;
 
 use raft_core::Term;
-use raft_driver_mio::{Handle, Instant, ProgramStatus, Work};
+use raft_driver_mio::driver::Instant;
+use raft_driver_mio::status::ProgramStatus;
+use raft_driver_mio::{Handle, Work};
 use raft_replica::member::Supervision;
 use signal_hook::consts::{SIGHUP, SIGINT, SIGTERM};
 use signal_hook::iterator::Signals;

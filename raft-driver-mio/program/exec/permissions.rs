@@ -8,7 +8,8 @@ use std::sync::mpsc::{RecvTimeoutError, Sender, channel};
 use std::thread;
 use std::time::Duration;
 
-use raft_driver_mio::{Condition, Handle};
+use raft_driver_mio::Handle;
+use raft_driver_mio::status::Condition;
 use rustix::io::Errno;
 use rustix::process::{Pid, test_kill_process};
 use tracing::warn;

@@ -8,7 +8,7 @@ use std::sync::Arc;
 use std::thread;
 use std::time::Duration;
 
-use raft_driver_mio::Instant;
+use raft_driver_mio::driver::Instant;
 use rustix::process::{Pid, Signal, getpgid, getpid, kill_process, kill_process_group};
 
 use super::descendants::{self, Descendants};

@@ -9,7 +9,9 @@ use std::thread::{self, JoinHandle};
 use std::time::Duration;
 
 use raft_core::{NodeId, Term};
-use raft_driver_mio::{Condition, Handle, Instant, Status, Work};
+use raft_driver_mio::driver::Instant;
+use raft_driver_mio::status::Condition;
+use raft_driver_mio::{Handle, Status, Work};
 use tracing::{error, info, warn};
 
 use super::programs::{Hook, HookOptions};

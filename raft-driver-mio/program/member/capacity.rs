@@ -3,8 +3,9 @@
 use std::time::{Duration, Instant};
 use std::{io, thread};
 
+use raft_driver_mio::Replicated;
 use raft_driver_mio::kv::Store;
-use raft_driver_mio::{Condition, Replicated};
+use raft_driver_mio::status::Condition;
 use raft_replica::kv::MemoryGuard;
 use tracing::info;
 

@@ -8,8 +8,9 @@ use std::net::UdpSocket;
 use std::thread;
 use std::time::Duration;
 
+use raft_driver_mio::Settings;
 use raft_driver_mio::control::Starting;
-use raft_driver_mio::{Settings, StartError};
+use raft_driver_mio::error::StartError;
 use signal_hook::consts::{SIGINT, SIGQUIT, SIGTERM};
 use signal_hook::iterator::Signals;
 use tracing::{info, warn};

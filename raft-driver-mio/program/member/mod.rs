@@ -24,11 +24,11 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use raft_core::Config;
+use raft_driver_mio::driver::kill_budget;
+use raft_driver_mio::error::{NodeError, StartError, StoreError};
 use raft_driver_mio::input::{self, peers};
 use raft_driver_mio::kv::{self, Store};
-use raft_driver_mio::{
-    Handle, Listen, NodeError, Settings, StartError, StoreError, kill_budget, replicate,
-};
+use raft_driver_mio::{Handle, Listen, Settings, replicate};
 use tracing::info;
 
 use crate::system_call;

@@ -8,7 +8,9 @@ use std::sync::{Arc, Weak};
 use std::{fmt, io, thread, time::Duration};
 
 use futures_lite::future::block_on;
-use raft_driver_mio::{CommandError, CompareError, Condition, Refusal};
+use raft_driver_mio::error::CompareError;
+use raft_driver_mio::status::Condition;
+use raft_driver_mio::{CommandError, Refusal};
 use rusqlite::{Connection, Result};
 use twox_hash::XxHash64;
 

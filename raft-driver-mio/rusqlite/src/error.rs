@@ -2,7 +2,8 @@
 
 use std::{fmt, io};
 
-use raft_driver_mio::{CommandError, Refusal, StartError};
+use raft_driver_mio::error::StartError;
+use raft_driver_mio::{CommandError, Refusal};
 use rusqlite::ffi;
 use serde::{Deserialize, Serialize};
 

@@ -2,7 +2,9 @@
 
 use std::{collections::BTreeMap, fs, path::Path, path::PathBuf, process};
 
-use raft_driver_mio::{CompareSchedule, Condition::DatabaseDamaged, DamagedExport, Database};
+use raft_driver_mio::{
+    CompareSchedule, DamagedExport, Database, status::Condition::DatabaseDamaged,
+};
 use raft_rusqlite::{Command, Connection, Db, Settings, Sqlite, internal::find_damage};
 use rusqlite::ffi::SQLITE_CORRUPT;
 

@@ -3,7 +3,7 @@
 
 use std::{cell::Cell, collections::BTreeSet};
 
-use raft_driver_mio::Condition::{SqliteEnginesDiffer, SqliteOutdated};
+use raft_driver_mio::status::Condition::{SqliteEnginesDiffer, SqliteOutdated};
 use raft_driver_mio::{CompareSchedule, Settings};
 use raft_rusqlite::{At, Connection, Db, Error, NodeId, Procedure};
 use rusqlite::functions::FunctionFlags;

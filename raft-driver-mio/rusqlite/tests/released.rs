@@ -9,7 +9,8 @@ mod archive;
 use std::fs;
 use std::io::Read;
 
-use raft_driver_mio::{Compared, History, OnDisk};
+use raft_driver_mio::status::Compared;
+use raft_driver_mio::{History, OnDisk};
 use raft_rusqlite::{At, Connection, Db, Error, Procedure, Sqlite, internal::Output};
 use serde::{Deserialize, Serialize};
 

@@ -5,7 +5,8 @@ use std::sync::atomic::{AtomicBool, Ordering::SeqCst};
 use std::{collections::BTreeMap, fs, path::Path, thread, time::Duration};
 
 use futures_lite::future::block_on;
-use raft_driver_mio::{Condition, Database, Refusal};
+use raft_driver_mio::status::Condition;
+use raft_driver_mio::{Database, Refusal};
 use raft_rusqlite::{Db, Error, Sqlite};
 
 use crate::cluster::{Cluster, has, until};

@@ -9,7 +9,8 @@ use std::path::Path;
 
 use raft_core::ConfigError;
 
-use crate::{Keyring, SettingsError as Invalid};
+use crate::Keyring;
+use crate::error::SettingsError as Invalid;
 
 /// Parses a boolean from an environment variable or the configuration file.
 pub fn switch(text: &str) -> Result<bool, String> {

@@ -19,8 +19,8 @@ use tracing::{info, warn};
 use super::access::Access;
 use super::host::Member;
 use super::tls::{self, Stream};
-use crate::Condition;
 use crate::replicate::Replicated;
+use crate::status::Condition;
 use crate::system::unless_closed;
 use crate::system_call::failed;
 

@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use raft_files::StateDir;
-use raft_replica::member::{Input, Disk, Done, Job, Lane, Notice, View};
+use raft_replica::member::{Disk, Done, Input, Job, Lane, Notice, View};
 
 use crate::command::{Requests, Turn};
 use crate::error::{NodeError, StartError};

@@ -18,7 +18,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread::sleep;
 use std::time::{Duration, Instant as StdInstant};
 
-use raft_driver_mio::Instant;
+use raft_driver_mio::driver::Instant;
 use signal_hook::consts::SIGTERM;
 
 /// Time between two lines of an active instance.

@@ -46,6 +46,8 @@ pub(crate) struct Member {
 pub(crate) struct Cluster {
     pub(crate) members: Vec<Member>,
     pub(crate) dir: TempDir,
+    /// The content of their key file.
+    pub(crate) key: String,
 }
 
 impl Cluster {
@@ -76,7 +78,8 @@ impl Cluster {
             keys: keys.clone(),
         };
         let members = (1..).map(NodeId).zip(sockets).map(member).collect();
-        Some(Cluster { members, dir })
+        let key = std::fs::read_to_string(key).expect("a key");
+        Some(Cluster { members, dir, key })
     }
 
     pub(crate) fn start(&self) -> Vec<Handle> {

@@ -7,7 +7,8 @@ use std::process::{Command, Output, Stdio};
 
 use raft_driver_mio::control::{Request, client};
 use raft_driver_mio::raft_core::Term;
-use raft_driver_mio::{Keyring, Member, Status};
+use raft_driver_mio::status::Member;
+use raft_driver_mio::{Keyring, Status};
 use rustix::process::{Pid, Signal};
 use tempfile::TempDir;
 
@@ -221,7 +222,11 @@ impl Node {
         client::status(&self.state_dir).ok()
     }
 
-    pub(crate) fn wait_for_condition(&self, condition: raft_driver_mio::Condition, holds: bool) {
+    pub(crate) fn wait_for_condition(
+        &self,
+        condition: raft_driver_mio::status::Condition,
+        holds: bool,
+    ) {
         wait_until(&format!("{condition:?} is {holds}"), || {
             self.status()
                 .is_some_and(|it| it.conditions.contains(&condition) == holds)

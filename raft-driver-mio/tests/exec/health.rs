@@ -3,7 +3,7 @@
 use std::fs;
 
 use raft_driver_mio::control::Request;
-use raft_driver_mio::{HealthState, ProgramEnd};
+use raft_driver_mio::status::{HealthState, ProgramEnd};
 use rustix::process::{Signal, kill_process};
 
 use super::members::runs;

@@ -4,8 +4,8 @@ use std::fs;
 use std::os::unix::fs::PermissionsExt;
 use std::process::Command;
 
-use raft_driver_mio::Condition;
 use raft_driver_mio::control::{Request, client};
+use raft_driver_mio::status::Condition;
 use rustix::process::Signal;
 
 use crate::common::hosts::{Hosts, Node, leader};

@@ -11,7 +11,7 @@ use nix::libc::{SYS_fdatasync, SYS_pwrite64, SYS_write};
 use nix::sys::ptrace;
 use nix::sys::wait::{WaitPidFlag, WaitStatus, waitpid};
 use nix::unistd::Pid as NixPid;
-use raft_driver_mio::StoreError;
+use raft_driver_mio::error::StoreError;
 use raft_files::StateDir;
 use rustix::process::{Pid, Signal, kill_process};
 

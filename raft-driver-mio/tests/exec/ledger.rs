@@ -5,7 +5,7 @@ use std::io::Write;
 use std::path::Path;
 use std::time::Duration;
 
-use raft_driver_mio::Instant;
+use raft_driver_mio::driver::Instant;
 
 /// The variable that gives an instance the path of the file.
 pub(crate) const LEDGER: &str = "TEST_LEDGER";

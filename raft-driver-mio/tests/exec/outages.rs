@@ -2,7 +2,7 @@
 
 use std::process::Command;
 
-use raft_driver_mio::Condition;
+use raft_driver_mio::status::Condition;
 use rustix::process::{Pid, Signal, kill_process};
 
 use super::members::runs;

@@ -66,7 +66,7 @@ fn an_interrupted_restore_holds_the_program_across_leaders_until_it_is_repeated_
         nodes
             .iter()
             .for_each(|it| it.wait_for_log("event=program_held"));
-        nodes[1].wait_for_condition(raft_driver_mio::Condition::Restoring, true);
+        nodes[1].wait_for_condition(raft_driver_mio::status::Condition::Restoring, true);
         let (_, status, _) = hosts.ask(2, &["status"]);
         assert!(
             status.contains("repeat it") && status.contains("raft kv del __raft_restore__"),

@@ -2,8 +2,9 @@
 
 use std::collections::BTreeMap;
 
+use raft_driver_mio::status::Condition;
 use raft_driver_mio::{
-    At, Condition, Handle, Replicated, Settings, Start, StateMachine, Work, replicate, restore,
+    At, Handle, Replicated, Settings, Start, StateMachine, Work, replicate, restore,
 };
 
 use super::replay::procedure::copy_folder;

@@ -3,8 +3,9 @@
 use std::sync::Mutex;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::SeqCst};
 
+use raft_driver_mio::status::LogStatus;
 use raft_driver_mio::{
-    CommandError, Handle, LogStatus, NodeId, Replicated, Settings, Start, Work, replicate, restore,
+    CommandError, Handle, NodeId, Replicated, Settings, Start, Work, replicate, restore,
 };
 
 use crate::common::cluster::{Cluster, alone};

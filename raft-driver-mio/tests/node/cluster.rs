@@ -4,8 +4,9 @@ use std::fs;
 
 use crate::common::cluster::{Cluster, leader, led, others, status};
 use crate::common::{PATIENCE, wait_until};
+use raft_driver_mio::error::{NodeError, TransferError};
 use raft_driver_mio::raft_core::{LogIndex, LogPosition, NodeId, RoleKind, Term, TransferRefusal};
-use raft_driver_mio::{NodeError, PeerAddress, Status, TransferError, Work, start};
+use raft_driver_mio::{PeerAddress, Status, Work, start};
 
 fn three() -> Cluster {
     Cluster::bind(3, "127.0.0.1").expect("the loopback")

@@ -4,7 +4,8 @@ use std::net::UdpSocket;
 use std::time::Duration;
 
 use raft_driver_mio::raft_core::{Heartbeat, Message, NodeId, RoleKind, Round, Term};
-use raft_driver_mio::{Handle, MAX_DATAGRAM, Opened, Settings, start};
+use raft_driver_mio::raft_net::{MAX_DATAGRAM, Opened};
+use raft_driver_mio::{Handle, Settings, start};
 
 use super::impostor::Impostor;
 use crate::common::cluster::{Cluster, status, when_free};
@@ -64,8 +65,8 @@ impl Duel {
     pub(crate) fn connected() -> Duel {
         let cluster = Cluster::bind(3, "127.0.0.1").expect("the loopback");
         let node = start(settings(&cluster, true)).expect("a node");
-        let Settings { options, keys, .. } = settings(&cluster, false);
-        let peer = Impostor::new("test", NodeId(2), &options, keys.expect("a key"));
+        let Settings { options, .. } = settings(&cluster, false);
+        let peer = Impostor::new("test", NodeId(2), &options, &cluster.key);
         let socket = cluster.members[1].socket.try_clone().expect("a socket");
         let mut duel = Duel {
             cluster,
@@ -92,11 +93,8 @@ impl Duel {
                         // A response still in flight would count as the datagram of the next `deliver`.
                         deliver(&self.node, &self.socket, &[answer.to_vec()]);
                     }
-                    Opened::Message { .. }
-                    | Opened::Empty { .. }
-                    | Opened::Question { .. }
-                    | Opened::Report { .. } => known = true,
                     Opened::Dropped(reason) => panic!("{reason}"),
+                    _ => known = true,
                 }
             }
             known

@@ -3,8 +3,8 @@
 
 use std::net::UdpSocket;
 
-use raft_driver_mio::MAX_DATAGRAM;
 use raft_driver_mio::raft_core::{NodeId, Term};
+use raft_driver_mio::raft_net::MAX_DATAGRAM;
 
 use super::duel::{Duel, decided, deliver, heartbeat};
 use crate::common::cluster::status;

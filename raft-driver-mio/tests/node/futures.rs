@@ -10,7 +10,8 @@ use std::thread;
 use std::time::Duration;
 
 use raft_driver_mio::raft_replica::{At, CommandError, Refusal, StateMachine};
-use raft_driver_mio::{Handle, Proposal, Replicated, Subscription, replicate};
+use raft_driver_mio::status::Subscription;
+use raft_driver_mio::{Handle, Proposal, Replicated, replicate};
 
 use super::replicated::{Visits, start, three};
 use crate::common::cluster::Cluster;

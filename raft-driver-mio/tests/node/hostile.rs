@@ -8,7 +8,8 @@ use super::impostor::Impostor;
 use crate::common::PATIENCE;
 use crate::common::cluster::{Cluster, status, when_free};
 use raft_driver_mio::raft_core::{NodeId, RoleKind, Term};
-use raft_driver_mio::{Handle, MAX_DATAGRAM, Status, start};
+use raft_driver_mio::raft_net::MAX_DATAGRAM;
+use raft_driver_mio::{Handle, Status, start};
 
 /// Pseudo-random numbers.
 fn numbers(seed: u64) -> impl FnMut() -> u64 {
@@ -133,8 +134,7 @@ fn timers_and_control_socket_work_during_a_flood_in_ci() {
 /// Plays a peer of the node.
 fn impostor(cluster: &Cluster, id: NodeId) -> Impostor {
     let settings = cluster.members[0].settings(false);
-    let keys = settings.keys.expect("a key");
-    Impostor::new("test", id, &settings.options, keys)
+    Impostor::new("test", id, &settings.options, &cluster.key)
 }
 
 #[test]

@@ -3,13 +3,15 @@
 use std::time::Duration;
 
 use raft_driver_mio::raft_core::{Config, Membership, Message, NodeId, Options};
-use raft_driver_mio::{Identity, Keyring, Opened, TimingDigest, Transport};
+use raft_driver_mio::raft_net::{Keyring, Opened, TimingDigest, Transport};
+use raft_driver_mio::raft_replica::files::Identity;
 
 /// One run of a node in a cluster of nodes 1, 2 and 3.
 pub(crate) struct Impostor(pub(crate) Transport);
 
 impl Impostor {
-    pub(crate) fn new(cluster: &str, id: NodeId, options: &Options, keys: Keyring) -> Impostor {
+    pub(crate) fn new(cluster: &str, id: NodeId, options: &Options, key: &str) -> Impostor {
+        let keys = Keyring::parse(key).expect("a key");
         let voters = [NodeId(1), NodeId(2), NodeId(3)];
         let config = Config::new(id, *options).expect("a configuration");
         let identity = Identity::new(cluster, id, Membership::new(&voters).expect("three voters"));
@@ -27,8 +29,8 @@ impl Impostor {
         match self.0.open(datagram) {
             Opened::Message { message, .. } => (Some(message), None),
             Opened::Stale { answer, .. } => (None, Some(answer.to_vec())),
-            Opened::Empty { .. } | Opened::Question { .. } | Opened::Report { .. } => (None, None),
             Opened::Dropped(reason) => panic!("{reason}"),
+            _ => (None, None),
         }
     }
 }

@@ -9,7 +9,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
 use raft_driver_mio::raft_core::{NodeId, Options};
-use raft_driver_mio::{Keyring, PeerAddress, Status, start};
+use raft_driver_mio::{PeerAddress, Status, start};
 use rustix::process::Signal;
 
 use super::impostor::Impostor;
@@ -156,11 +156,8 @@ fn a_key_rotation_under_load_keeps_the_leader_and_ends_the_old_key_in_ci() {
     assert!(status(&first).active);
 
     // A node that has only the old key is now rejected.
-    let key = files.0.path("old-key");
-    fs::write(&key, format!("1:{}\n", "11".repeat(32))).expect("a file");
-    fs::set_permissions(&key, fs::Permissions::from_mode(0o600)).expect("a mode");
-    let keys = Keyring::read(key.as_ref()).expect("a key");
-    let mut old = Impostor::new("raft", NodeId(nodes[1].id), &options(), keys);
+    let key = format!("1:{}\n", "11".repeat(32));
+    let mut old = Impostor::new("raft", NodeId(nodes[1].id), &options(), &key);
     let socket = UdpSocket::bind("127.0.0.1:0").expect("the loopback");
     let datagram = old.seal(NodeId(nodes[0].id), None);
     socket

@@ -430,7 +430,10 @@ fn a_stopping_member_closes_its_port_before_its_connections() {
 #[test]
 #[ignore = "slow: .ci/run runs it"]
 fn a_store_that_keeps_refusing_connections_has_a_condition_and_stays_ready_in_ci() {
-    let (hosts, refused) = (Hosts::new(1), raft_driver_mio::Condition::ClientsRefused);
+    let (hosts, refused) = (
+        Hosts::new(1),
+        raft_driver_mio::status::Condition::ClientsRefused,
+    );
     let at = at(&hosts, 1);
     let node = hosts.start(1, &[&at, QUICK, "--kv-max-connections=2"]);
     node.line(&["kv_ready"]);

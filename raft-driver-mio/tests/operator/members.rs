@@ -2,7 +2,7 @@
 
 use std::fs;
 
-use raft_driver_mio::Member;
+use raft_driver_mio::status::Member;
 use rustix::process::Signal;
 
 use crate::common::hosts::{Hosts, Node, leader, raft, said};

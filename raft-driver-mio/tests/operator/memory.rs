@@ -3,7 +3,7 @@
 
 use std::process::Command;
 
-use raft_driver_mio::Condition;
+use raft_driver_mio::status::Condition;
 
 use crate::common::hosts::{Hosts, Node, leader};
 use crate::common::redis::{Client, responses};

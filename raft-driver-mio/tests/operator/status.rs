@@ -1,7 +1,7 @@
 //! `raft status`: every field, and the reports of the peers.
 
-use raft_driver_mio::TIMING_BOUNDS;
 use raft_driver_mio::control::{Request, client};
+use raft_driver_mio::status::TIMING_BOUNDS;
 use rustix::process::Signal;
 use serde_json::{Value, json};
 

@@ -4,7 +4,7 @@ use std::net::{TcpListener, TcpStream};
 use std::process::{Command, Stdio};
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::SeqCst};
 
-use raft_driver_mio::Carrier;
+use raft_driver_mio::status::Carrier;
 use rustix::process::Signal;
 
 use crate::common::hosts::{Hosts, Node, Process, leader, raft, said};

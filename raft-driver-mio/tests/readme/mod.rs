@@ -67,7 +67,7 @@ mod printed {
     /// Hides the crate, to give the program an election timeout that suits a busy machine.
     mod raft_driver_mio {
         pub(super) use ::raft_driver_mio::{At, NodeId, Settings, Start, StateMachine};
-        use ::raft_driver_mio::{Replicated, StartError};
+        use ::raft_driver_mio::{Replicated, error::StartError};
 
         pub(super) fn replicate(
             mut settings: Settings,

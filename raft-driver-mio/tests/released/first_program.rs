@@ -4,7 +4,8 @@
 use std::collections::BTreeMap;
 use std::net::UdpSocket;
 
-use raft_driver_mio::{At, Condition, NodeId, Settings, Start, StateMachine, Work, replicate};
+use raft_driver_mio::status::Condition;
+use raft_driver_mio::{At, NodeId, Settings, Start, StateMachine, Work, replicate};
 
 #[derive(Clone, Default, serde::Serialize, serde::Deserialize)]
 struct Visits(BTreeMap<String, u64>);

@@ -11,8 +11,9 @@ use std::fs;
 use std::net::UdpSocket;
 use std::path::{Path, PathBuf};
 
+use raft_driver_mio::status::Condition;
 use raft_driver_mio::{
-    Condition, History, LogIndex, NodeId, Replicated, Settings, Start, Work, replicate, restore,
+    History, LogIndex, NodeId, Replicated, Settings, Start, Work, replicate, restore,
 };
 use tempfile::TempDir;
 

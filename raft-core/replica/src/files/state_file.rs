@@ -138,11 +138,7 @@ impl StateFile {
     }
 
     /// Checks that the cluster's name fits into a state file.
-    ///
-    /// # Errors
-    ///
-    /// [`StoreError::ClusterName`].
-    pub fn check_name(identity: &Identity) -> Result<(), StoreError> {
+    fn check_name(identity: &Identity) -> Result<(), StoreError> {
         match identity.cluster.len() {
             ..=MAX_CLUSTER => Ok(()),
             length => Err(StoreError::ClusterName(length)),

@@ -4,8 +4,8 @@
 mod tests;
 
 use raft_core::NodeId;
-use raft_driver_mio::LogStatus;
 use raft_driver_mio::raft_replica::member::verdict;
+use raft_driver_mio::status::LogStatus;
 
 use super::survey::Survey;
 use crate::hold::Hold;

@@ -1,5 +1,6 @@
 use raft_core::{LogIndex, RoleKind, Term};
-use raft_driver_mio::{Cause, Condition, LogStatus, Status};
+use raft_driver_mio::Status;
+use raft_driver_mio::status::{Cause, Condition, LogStatus};
 use serde_json::{from_value, json};
 
 use super::*;

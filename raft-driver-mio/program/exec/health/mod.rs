@@ -10,7 +10,9 @@ use std::process::Stdio;
 use std::sync::mpsc::Sender;
 use std::time::Duration;
 
-use raft_driver_mio::{Handle, HealthState, Instant};
+use raft_driver_mio::Handle;
+use raft_driver_mio::driver::Instant;
+use raft_driver_mio::status::HealthState;
 use rustix::process::{Pid, Signal, kill_process_group};
 use tracing::{error, info, warn};
 

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use raft_driver_mio::{HealthState, ProgramHealth};
+use raft_driver_mio::status::{HealthState, ProgramHealth};
 
 use crate::exec::options::HealthOptions;
 

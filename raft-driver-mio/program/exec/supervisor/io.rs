@@ -3,7 +3,8 @@
 use std::time::Duration;
 
 use raft_core::{NodeId, Term};
-use raft_driver_mio::{Condition, Instant, ProgramStatus};
+use raft_driver_mio::driver::Instant;
+use raft_driver_mio::status::{Condition, ProgramStatus};
 use raft_replica::member::{Permit, Supervision};
 
 use crate::exec::protocol::{Notice, Order};

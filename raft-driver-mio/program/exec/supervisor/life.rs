@@ -3,7 +3,8 @@
 use std::time::Duration;
 
 use raft_core::{NodeId, Term};
-use raft_driver_mio::{Instant, ProgramEnd};
+use raft_driver_mio::driver::Instant;
+use raft_driver_mio::status::ProgramEnd;
 use tracing::{error, info};
 
 use crate::exec::protocol::End;

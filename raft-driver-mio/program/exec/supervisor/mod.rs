@@ -16,7 +16,8 @@ mod search;
 
 use std::time::Duration;
 
-use raft_driver_mio::{Condition, Instant, ProgramStatus};
+use raft_driver_mio::driver::Instant;
+use raft_driver_mio::status::{Condition, ProgramStatus};
 use raft_replica::member::{Permit, Supervision};
 use signal_hook::consts::SIGKILL;
 use tracing::{error, info, warn};

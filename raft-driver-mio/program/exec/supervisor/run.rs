@@ -5,7 +5,7 @@
 
 use std::time::Duration;
 
-use raft_driver_mio::{Condition, ProgramStatus};
+use raft_driver_mio::status::{Condition, ProgramStatus};
 use raft_replica::member::Permit;
 use tracing::{error, info, warn};
 

@@ -5,7 +5,7 @@ use std::os::fd::AsFd;
 use std::time::SystemTime;
 
 use humantime::format_rfc3339_micros;
-use raft_driver_mio::Instant;
+use raft_driver_mio::driver::Instant;
 use serde_json::Value;
 use tracing::Level;
 use tracing::field::{Field, Visit};

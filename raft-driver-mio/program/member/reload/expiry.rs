@@ -3,8 +3,9 @@
 use std::fmt;
 use std::time::{Duration, SystemTime};
 
+use raft_driver_mio::Handle;
 use raft_driver_mio::kv::Access;
-use raft_driver_mio::{Condition, Handle};
+use raft_driver_mio::status::Condition;
 use tracing::{error, warn};
 
 const DAY: Duration = Duration::from_secs(24 * 3600);

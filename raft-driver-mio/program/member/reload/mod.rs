@@ -17,8 +17,8 @@ use std::thread;
 use std::time::{Duration, Instant, SystemTime};
 
 use raft_core::NodeId;
-use raft_driver_mio::Condition;
 use raft_driver_mio::kv::Server;
+use raft_driver_mio::status::Condition;
 use raft_driver_mio::{Handle, PeerAddress};
 use serde_json::{Value, json};
 use tracing::{error, info};

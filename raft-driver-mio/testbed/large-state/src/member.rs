@@ -5,9 +5,8 @@ use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
 use std::time::{Duration, Instant};
 
-use raft_driver_mio::{
-    At, CompareSchedule, Compared, NodeId, Replicated, Settings, Start, StateMachine, replicate,
-};
+use raft_driver_mio::status::Compared;
+use raft_driver_mio::{At, CompareSchedule, NodeId, Replicated, Settings, Start, StateMachine, replicate};
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 

@@ -1,6 +1,7 @@
 //! A migration that panics on real data: the trial that finds it in time, and the way back after the activation.
 
-use raft_driver_mio::{ApplyError, History, LogIndex, ReplayError, Replicated, replicate};
+use raft_driver_mio::error::ApplyError;
+use raft_driver_mio::{History, LogIndex, ReplayError, Replicated, replicate};
 
 use super::{MIGRATING, Notes, finish, start};
 use crate::common::cluster::alone;

@@ -19,9 +19,9 @@ mod try_activation;
 
 use std::path::Path;
 
+use raft_driver_mio::recovery::ReplayWarning;
 use raft_driver_mio::{
-    At, History, LogIndex, ReplayError, ReplayWarning, Replicated, Start, StateMachine, Storage,
-    Work, replicate,
+    At, History, LogIndex, ReplayError, Replicated, Start, StateMachine, Storage, Work, replicate,
 };
 use serde::{Deserialize, Serialize};
 

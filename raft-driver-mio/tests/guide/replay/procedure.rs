@@ -5,7 +5,8 @@ use std::net::{SocketAddr, UdpSocket};
 use std::process::Stdio;
 use std::{env, fs, thread};
 
-use raft_driver_mio::{NodeId, ReplayWarning, Settings, Start, replicate, restore};
+use raft_driver_mio::recovery::ReplayWarning;
+use raft_driver_mio::{NodeId, Settings, Start, replicate, restore};
 use testkit::{Lines, Process, child_test, wait_until};
 
 include!("list.rs");

@@ -2,7 +2,8 @@
 
 use std::fs;
 
-use raft_driver_mio::{BackupError, Conflict, SettingsError, Start, StartError, restore};
+use raft_driver_mio::error::{Conflict, SettingsError, StartError};
+use raft_driver_mio::{BackupError, Start, restore};
 
 use super::*;
 
@@ -156,7 +157,8 @@ fn salvage_replaces_no_file_and_writes_no_backup_of_an_unused_state() {
     let [existing, new] = ["database", "backup"].map(|name| folder.path().join(name));
     fs::write(&existing, "rows").expect("a file");
     for (path, cause) in [(&existing, "already exists"), (&new, "has stored no entry")] {
-        let error = raft_driver_mio::salvage(Visits::default(), path).expect_err("a refusal");
+        let error =
+            raft_driver_mio::recovery::salvage(Visits::default(), path).expect_err("a refusal");
         assert!(error.to_string().contains(cause), "{error}");
     }
     assert_eq!(fs::read(&existing).expect("a file"), b"rows");

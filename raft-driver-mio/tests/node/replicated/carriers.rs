@@ -2,7 +2,8 @@
 
 use std::net::{SocketAddr, UdpSocket};
 
-use raft_driver_mio::{Carrier, NodeId, Settings, Start};
+use raft_driver_mio::status::Carrier;
+use raft_driver_mio::{NodeId, Settings, Start};
 
 use super::*;
 use crate::common::skip::skip;

@@ -15,9 +15,10 @@ use std::io::{self, Read};
 use std::sync::mpsc::{SyncSender, sync_channel};
 use std::time::Duration;
 
+use raft_driver_mio::error::CompactError;
 use raft_driver_mio::raft_core::LogIndex;
 use raft_driver_mio::raft_replica::{At, CommandError, Refusal, StateMachine, Storage, WriteImage};
-use raft_driver_mio::{CompactError, Replicated, replicate};
+use raft_driver_mio::{Replicated, replicate};
 use serde::{Deserialize, Serialize};
 
 use super::linearizable::Stall;

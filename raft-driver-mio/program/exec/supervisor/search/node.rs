@@ -1,6 +1,6 @@
 //! A model of the node, as far as the supervisor can see or influence it.
 
-use raft_driver_mio::Condition;
+use raft_driver_mio::status::Condition;
 use raft_replica::member::{Permit, Supervision};
 
 use crate::exec::supervisor::Action;

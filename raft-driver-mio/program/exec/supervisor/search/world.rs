@@ -5,7 +5,7 @@ use std::mem::discriminant;
 use std::time::Duration;
 
 use raft_core::{NodeId, Term};
-use raft_driver_mio::Instant;
+use raft_driver_mio::driver::Instant;
 use raft_replica::member::{Permit, Supervision};
 use signal_hook::consts::SIGTERM;
 
