@@ -148,7 +148,7 @@ pub(crate) async fn check_revision<P: Procedure>(db: &Db<P>, revision: u32) -> R
         blocking::unblock(|| thread::sleep(REVISION_DELAY)).await;
     }
     refuse(format!(
-        "node {} has not announced that it can run ANALYZE outside a migration: start it with release 0.1.7 or later, or use `migrate`",
+        "node {} has not announced that it can run ANALYZE outside a migration: start it, or use `migrate`",
         behind.0
     ))
 }

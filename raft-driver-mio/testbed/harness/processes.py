@@ -26,9 +26,9 @@ def build(source: Path = ROOT, profile: str = "test") -> str:
     return str(target / ("debug" if profile == "test" else profile) / "raft")
 
 
-def released() -> list[Path]:
-    """The source of each release, oldest first."""
-    return [Path(line) for line in subprocess.check_output(ROOT / ".ci/released", text=True).splitlines()]
+def released(*which: str) -> Path:
+    """The source of the previous release, or with "first", of 0.1.0."""
+    return Path(subprocess.check_output([ROOT / ".ci/released", *which], text=True).strip())
 
 
 def etcd_arguments(node: int, state: Path, peers: dict[int, str], clients: str) -> list[str]:

@@ -128,7 +128,7 @@ def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
     parser.add_argument("link", nargs="?", type=Link.parse, default="100,5,100", help=f"{LINK_SYNTAX} (default: %(default)s)")
     link = parser.parse_args().link
-    old, new = binary("RAFT_OLD", "test", lambda: released()[-1]), binary("RAFT_NEW", "test")
+    old, new = binary("RAFT_OLD", "test", released), binary("RAFT_NEW", "test")
     enter()
     network = Network()
     network.set(link)

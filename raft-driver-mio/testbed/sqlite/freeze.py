@@ -99,7 +99,7 @@ def record(cluster: Service, directory: Path) -> None:
 
 def main(archive: Path) -> None:
     require(not archive.exists(), f"{archive} exists: name a new archive")
-    with TemporaryDirectory() as directory, Service(build(released()[-1]), NODES).running() as cluster:
+    with TemporaryDirectory() as directory, Service(build(released()), NODES).running() as cluster:
         record(cluster, Path(directory))
         FREEZE["pack"](Path(directory), archive)
 

@@ -71,7 +71,7 @@ def roll_out(shop: Shop, program: str) -> None:
 
 
 def main() -> None:
-    old, new = os.environ.get("SERVICE_OLD") or build(released()[-1]), os.environ.get("SERVICE") or build()
+    old, new = os.environ.get("SERVICE_OLD") or build(released()), os.environ.get("SERVICE") or build()
     # A file that this tree has created may differ from one that it has only opened.
     for first, *later in ([old, new, old], [new, old]):
         with Service(first, NODES).running() as cluster:

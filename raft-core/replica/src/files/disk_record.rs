@@ -31,7 +31,7 @@ pub(crate) struct DiskRecord {
     pub(crate) peers: BTreeMap<NodeId, Sighting>,
     /// The starts of the latest terms with committed entries, in ascending order.
     pub(crate) term_starts: Vec<TermStart>,
-    /// The process that has stopped in order, until the next one runs. It is left out if there is none, and 0.1.2 ignores it.
+    /// The process that has stopped in order, until the next one runs. It is left out if there is none.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) stopped: Option<u64>,
 }

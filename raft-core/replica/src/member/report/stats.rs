@@ -113,8 +113,7 @@ pub struct LogStatus {
     pub differing: Vec<NodeId>,
     /// The latest comparison that this process has learned of.
     pub comparison: Option<Comparison>,
-    /// The active [version](crate::At::version) of the state machine, as of the last applied entry. It is 0 in the status of a release
-    /// before 0.1.4, as is the next field.
+    /// The active [version](crate::At::version) of the state machine, as of the last applied entry.
     pub active_version: u32,
     /// The highest [version](crate::StateMachine::VERSION) that this node's binary supports.
     pub supported_version: u32,
@@ -123,8 +122,8 @@ pub struct LogStatus {
     /// The members that keep a higher version from becoming active, because of their binary or their limit, or because they have never
     /// started. It includes those that wait for a replacement disk. It is empty if this node knows of no higher version.
     pub version_held_by: Vec<NodeId>,
-    /// For the verdict: the number of healthy voters minus the quorum size. `None` without a heartbeat of a leader of 0.1.5
-    /// or later. Not a stable interface.
+    /// For the verdict: the number of healthy voters minus the quorum size. `None` without a heartbeat of a leader.
+    /// Not a stable interface.
     #[doc(hidden)]
     pub spare_voters: Option<usize>,
 }
@@ -182,8 +181,8 @@ pub struct MemberStatus {
     #[doc(alias = "lag")]
     pub lacks: Option<u64>,
     /// Whether it has applied everything that the leader had committed a moment ago: 0.5 s with the default timing, or 2 s if it lags by at
-    /// most 100 entries, and longer while commits are slow. A follower knows this only for itself, and a leader for the members of 0.1.2 or
-    /// later. For a leader, a member that does not respond to heartbeats has not caught up.
+    /// most 100 entries, and longer while commits are slow. A follower knows this only for itself, and a leader for all members.
+    /// For a leader, a member that does not respond to heartbeats has not caught up.
     #[serde(default)]
     pub caught_up: Option<bool>,
     /// Why it accepts no entries, as far as this node knows. The others may commit without it.
@@ -192,7 +191,7 @@ pub struct MemberStatus {
     /// Whether it has recently said that it [could not export its database](LogStatus::cannot_export).
     #[serde(default)]
     pub cannot_export: bool,
-    /// Its lasting problems. For another member, these are the ones that it has announced, which needs 0.1.6 or later.
+    /// Its lasting problems. For another member, these are the ones that it has announced.
     #[serde(default)]
     pub conditions: BTreeSet<Condition>,
     /// For the verdict: why the leader does not count on this voter. Not a stable interface.
