@@ -166,7 +166,10 @@ impl Shared {
 
     /// Like [`active`](Shared::active), but `None` while the application is idle or its child process is not running.
     pub(crate) fn serving(&self) -> Option<(Term, Duration)> {
-        let program = self.program();
+        self.serving_with(self.program().as_ref())
+    }
+
+    fn serving_with(&self, program: Option<&ProgramStatus>) -> Option<(Term, Duration)> {
         let runs = program.is_none_or(|program| program.pid.is_some());
         let works = runs && !lock(&self.watched).idle;
         works.then(|| self.active()).flatten()
@@ -357,13 +360,16 @@ impl Shared {
         // The lease may belong to another term if leadership changed after the status was copied.
         let is_same = |(term, _): &(Term, Duration)| *term == status.term;
         let lease = self.lease().filter(is_same);
+        // It is read once, so that a process that ends meanwhile does not leave `active` set without a pid.
+        let program = self.program();
+        let serving = self.serving_with(program.as_ref());
         Status {
-            active: self.serving().is_some_and(|serving| is_same(&serving)),
+            active: serving.filter(is_same).is_some(),
             lease_remaining_seconds: lease.map_or(0.0, |(_, left)| left.as_secs_f64()),
             uptime_seconds: status.uptime_seconds + age.as_secs_f64(),
             age_seconds: age.as_secs_f64(),
             is_stale: age > self.stale_after,
-            program: self.program(),
+            program,
             program_health,
             ..status
         }

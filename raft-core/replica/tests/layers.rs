@@ -26,6 +26,7 @@ const LAYERS: &[&[&str]] = &[
     &["admin"],
     &["jobs"],
     &["history", "io"],
+    &["watchdog"],
     // What the components share.
     &["gate"],
     &["peers"],

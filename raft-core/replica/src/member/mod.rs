@@ -55,6 +55,7 @@ pub(crate) mod times;
 mod turn;
 #[doc(hidden)]
 pub mod verdict;
+mod watchdog;
 mod wire;
 
 pub use crate::invariants::Violation;
@@ -75,8 +76,6 @@ pub use inline::Inline;
 pub use io::{Checked, Input, News, Notice, Output};
 pub use jobs::disk::Disk;
 pub use jobs::machine::{Machine, Outcomes};
-#[doc(hidden)]
-pub use jobs::watchdog::Watchdog;
 pub use jobs::{Done, Job, Lane};
 pub use leadership::takeover::{kill_budget, takeover_wait};
 pub use peers::rtt::Contact;
@@ -97,6 +96,8 @@ pub use startup::recover::{Survivor, recover, rehearse_recovery};
 pub use startup::verify::{Finding, Verified, verify};
 pub use startup::{Parts, open, open_with_backup, open_without_log};
 pub use turn::Member;
+#[doc(hidden)]
+pub use watchdog::Watchdog;
 #[doc(hidden)]
 pub use wire::assessment::Impairment;
 pub use wire::cause::Cause;

@@ -123,7 +123,12 @@ fn a_missing_voter_or_a_second_cluster_is_not_healthy() {
 #[test]
 fn a_node_that_cannot_export_its_database_is_not_healthy() {
     let expected = "degraded, tolerates 1 failure: node 3 cannot export its database (its own status says why)";
-    assert_verdict(3, |it| log(it).members[2].cannot_export = true, expected);
+    let conditions = || [Condition::CannotExport].into();
+    assert_verdict(
+        3,
+        |it| log(it).members[2].conditions = conditions(),
+        expected,
+    );
 }
 
 #[test]

@@ -111,7 +111,8 @@ fn a_binary_file_is_refused_with_the_commands_that_convert_it() {
     command.args(["--kv-tls-cert-file=own.der", "--kv-tls-key-file=own.key"]);
     let (_, _, error) = said(command.current_dir(hosts.dir.path()));
     assert!(
-        error.contains("own.der: no certificate found") && error.contains("openssl x509"),
+        error.contains("own.der and own.key: no certificate found")
+            && error.contains("openssl x509"),
         "{error}"
     );
 }

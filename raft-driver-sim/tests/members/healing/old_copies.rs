@@ -152,19 +152,25 @@ fn a_member_whose_committed_entries_were_replaced_stops_and_keeps_its_files() {
         let mut hosts = leave_one_copy_of_a_write(hosts, false);
         hosts.waive(Promise::EqualStates);
         hosts.expect_error(A, "may hold the only copy");
-        [B, C].into_iter().for_each(|node| hosts.start(node));
+        hosts.start(B);
         if drops_handshakes {
-            // The only ones that arrive precede the election.
+            // The only ones that arrive precede the start of the old copy.
             hosts.start(A);
             hosts.run_for(T / 2).unwrap();
             hosts.set_drops_hellos(A, true);
             hosts.partition(&[A]);
+            pass(&mut hosts, 1);
         }
+        hosts.start(C);
         pass(&mut hosts, 8);
         (0..writes).for_each(|_| _ = write(&mut hosts, B));
         let log = contents(hosts.disk(A), "log/");
         match drops_handshakes {
-            true => hosts.partition(&[]),
+            true => {
+                hosts.admin(C, Admin::Transfer(Some(B)));
+                pass(&mut hosts, 4);
+                hosts.partition(&[]);
+            }
             false => hosts.start(A),
         }
         stops(&mut hosts, A, "may hold the only copy");

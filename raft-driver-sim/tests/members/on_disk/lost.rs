@@ -51,7 +51,7 @@ fn a_trace_shows_the_term_that_is_offered_with_an_export() {
     drop(hosts);
     let moments = Timeline::new(&recorder.finish(setup().header(1), end)).moments;
     let mut of_b = moments.iter().filter(|it| it.node == B);
-    assert!(of_b.any(|it| it.what.starts_with("is told of a term or a commit")));
+    assert!(of_b.any(|it| it.what.starts_with("is asked to raise its term")));
 }
 
 /// Only the database shows that this disk has had entries.

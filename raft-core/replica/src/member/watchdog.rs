@@ -9,11 +9,11 @@ use std::time::Duration;
 use raft_core::NodeId;
 use tracing::{info, warn};
 
-use super::machine::Machine;
+use super::io::Input;
+use super::jobs::machine::Machine;
+use super::times::MIN_SLOW_TIME;
 use crate::StateMachine;
 use crate::activity::Activity;
-use crate::member::io::Input;
-use crate::member::times::MIN_SLOW_TIME;
 
 /// The kind of call that is reported while the state machine waits for its lock.
 const READ: &str = "read";
