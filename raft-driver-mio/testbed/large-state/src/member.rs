@@ -6,7 +6,9 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
 use std::time::{Duration, Instant};
 
 use raft_driver_mio::status::Compared;
-use raft_driver_mio::{At, CompareSchedule, NodeId, Replicated, Settings, Start, StateMachine, replicate};
+use raft_driver_mio::{
+    At, CompareSchedule, NodeId, Replicated, Settings, Start, StateMachine, replicate,
+};
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
