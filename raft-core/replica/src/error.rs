@@ -18,7 +18,7 @@ pub enum CommandError {
     ///
     /// With a ticket, ask the same member for its [result](crate::Session::answer) later, as `Replicated::resume` in `raft-driver-mio` does.
     ///
-    /// There is no ticket if the result can no longer be learned: the command was abandoned, as by `propose_async`, its session has expired
+    /// There is no ticket if the result can no longer be learned: the command was abandoned, as by `propose`, its session has expired
     /// after an idle hour, or the result has arrived in a snapshot from a binary with another [`Answer`](crate::StateMachine::Answer) type.
     /// Then propose it again only if it has an idempotency key, or is harmless to repeat.
     #[error("the command may have run or not: see Handle::diagnosis for the cause")]

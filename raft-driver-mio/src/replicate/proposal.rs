@@ -81,12 +81,27 @@ impl<S: StateMachine> Proposal<S> {
     ///
     /// # Errors
     ///
-    /// As for [`Replicated::propose`](crate::Replicated::propose), including on timeout.
+    /// [`CommandError::Refused`] if the command was not applied and never will be. Otherwise [`CommandError::Unknown`]. After a timeout it
+    /// has a ticket: **the member keeps retrying the command**, and [`resume`](crate::Replicated::resume) returns its result.
     ///
     /// # Panics
     ///
     /// Panics if it would block [inside the state machine](crate::Replicated#nested-calls) for a command that was already proposed.
     pub fn wait(self, timeout: Duration) -> Result<S::Answer, CommandError> {
+        self.block(timeout, |proposal, result| result.unwrap_or_else(|| proposal.end(Caller::give_up)))
+    }
+
+    /// Blocks until the result arrives. However that ends, the member no longer retries the command.
+    pub(super) fn wait_or_abandon(self, timeout: Duration) -> CommandResult<S> {
+        self.block(timeout, Proposal::result_or_abandon)
+    }
+
+    /// `conclude` gets `None` after a timeout.
+    fn block(
+        self,
+        timeout: Duration,
+        conclude: fn(&mut Self, Option<CommandResult<S>>) -> CommandResult<S>,
+    ) -> CommandResult<S> {
         // This thread cannot propose anything while it blocks, and there is no ordering between threads.
         let mut proposal = self.in_any_order();
         let scope = proposal.calls.scope();
@@ -100,7 +115,8 @@ impl<S: StateMachine> Proposal<S> {
             return wait(&mut proposal, Duration::ZERO)
                 .unwrap_or_else(|| panic!("`wait`: {refusal}"));
         }
-        wait(&mut proposal, timeout).unwrap_or_else(|| proposal.give_up())
+        let result = wait(&mut proposal, timeout);
+        conclude(&mut proposal, result)
     }
 
     /// Stops waiting, and returns the result if it has already arrived.
@@ -127,17 +143,20 @@ impl<S: StateMachine> Proposal<S> {
     /// Waits for the result. However that ends, the member no longer retries the command.
     pub(super) async fn finish_or_abandon(self, timeouts: Arc<Timeouts>) -> CommandResult<S> {
         let mut guard = AbandonOnDrop(self.map_new(Prepared::yielding));
-        match timeouts.limit(&mut guard.0).await {
-            None | Some(Err(CommandError::Unknown(Some(_)))) => {
-                match guard.0.end(Caller::abandon) {
-                    // An abandoned command cannot be resumed.
-                    Err(CommandError::Unknown(_)) => Err(CommandError::Unknown(None)),
-                    result => result,
-                }
-            }
+        let result = timeouts.limit(&mut guard.0).await;
+        guard.0.result_or_abandon(result)
+    }
+
+    fn result_or_abandon(&mut self, result: Option<CommandResult<S>>) -> CommandResult<S> {
+        match result {
+            None | Some(Err(CommandError::Unknown(Some(_)))) => match self.end(Caller::abandon) {
+                // An abandoned command cannot be resumed.
+                Err(CommandError::Unknown(_)) => Err(CommandError::Unknown(None)),
+                result => result,
+            },
             Some(result) => {
-                // Nothing is left to abandon, so the guard need not take the caller's lock.
-                guard.0.take_stage();
+                // Nothing is left to abandon, so dropping this need not take the caller's lock.
+                self.take_stage();
                 result
             }
         }

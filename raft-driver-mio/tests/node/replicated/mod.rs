@@ -95,6 +95,24 @@ fn a_command_with_an_unknown_outcome_is_resumed_and_applied_once() {
 }
 
 #[test]
+#[ignore = "slow: .ci/run runs it"]
+fn a_propose_that_has_timed_out_does_not_run_when_its_member_returns_in_ci() {
+    let (_cluster, mut members) = three();
+    for member in &members {
+        member.propose("first".to_owned()).expect("a result");
+    }
+    // A leader would put the command into its own log.
+    members.sort_by_key(|it| it.latest().leader == Some(it.id()));
+    let cut_off = &members[0];
+    cut_off.isolate(true).expect("a running node");
+    assert_eq!(cut_off.propose("late".to_owned()), Err(CommandError::Unknown(None)));
+    cut_off.isolate(false).expect("a running node");
+    // An ordered command would have to wait for one that is still retried.
+    assert_eq!(cut_off.try_propose("late".to_owned()).expect("free space").wait(PATIENCE), Ok(1));
+    assert_eq!(cut_off.propose("late".to_owned()), Ok(2));
+}
+
+#[test]
 fn the_library_has_metrics_until_the_member_stops() {
     let cluster = Cluster::bind(1, "127.0.0.1").expect("the loopback");
     let member = start(&cluster.members[0], true);
