@@ -14,7 +14,7 @@ use tempfile::{NamedTempFile, TempPath};
 use super::client::{Client, Target};
 use super::fencing;
 use super::format::{Entry, Reader, Summary, cluster_of};
-use super::previous::{Backup, follow_links, keep_if_foreign};
+use super::previous::{Backup, Kept, follow_links, keep_if_needed};
 use super::restoring::{Expiring, Restoring};
 use super::stopping::Mark;
 use crate::ask::{self, Failure, NO};
@@ -29,8 +29,8 @@ const OUTPUT_BUFFER_BYTES: usize = 64 << 10;
 /// replaced only after the new one is complete and synced to disk. A backup on standard output may be cut off, which raft verify and
 /// raft restore detect.
 ///
-/// If FILE may hold the data of another cluster, it is kept as FILE.kept-N, with a warning. So a cluster that has bootstrapped again after
-/// a total loss does not overwrite the only copy.
+/// FILE is kept as FILE.kept-N if it may hold the data of another cluster, and as one of up to five files FILE.larger-N if the new backup
+/// is less than half as large. So a backup after a total loss or a large deletion does not overwrite the only copy.
 #[derive(Debug, clap::Args)]
 #[command(after_help = "\
 Each line is a JSON object with a key and its value. If the key has an expiry,
@@ -41,8 +41,7 @@ the term of the latest write with its own CRC-32.
 
 Exit status:
   0   success
-  1   the file or standard output cannot be written, or the file exists while a
-      restore is unfinished
+  1   the file or standard output cannot be written, or a restore is unfinished
   3   the store did not respond, or returned an error
   78  --kv is missing, or the configuration file is invalid
 
@@ -52,6 +51,9 @@ Examples:
 pub(crate) struct BackupArgs {
     #[command(flatten)]
     target: Target,
+    /// Take the backup although a restore is unfinished, so that the store may have only some of the keys. It then replaces no file
+    #[arg(long)]
+    force: bool,
     /// File to write, or `-` for standard output. If it is a symbolic link, its target is written
     #[arg(value_parser = path::parser())]
     file: PathBuf,
@@ -100,9 +102,9 @@ pub(crate) struct RestoreArgs {
 
 pub(crate) fn backup(args: BackupArgs) -> ExitCode {
     let saved = match args.file == Path::new("-") {
-        true => stream(&args.target).map(|()| 0),
+        true => stream(&args.target, args.force).map(|()| 0),
         false => args.target.connect().and_then(|mut client| {
-            let dumped = save(&mut client, &args.file)?;
+            let dumped = save(&mut client, &args.file, args.force)?;
             dumped.warn(&mut client);
             Ok(print_count(dumped.keys))
         }),
@@ -143,7 +145,7 @@ fn are_outputs_merged() -> bool {
 }
 
 /// Writes a backup to standard output. It prints no count, because `kubectl exec` and `2>&1` can merge the two output streams.
-fn stream(target: &Target) -> Result<(), Failure> {
+fn stream(target: &Target, is_forced: bool) -> Result<(), Failure> {
     let output = io::stdout().lock();
     if output.is_terminal() {
         let error = "standard output is a terminal: redirect it to a file or a pipe, and run docker exec or kubectl exec without -t";
@@ -155,7 +157,7 @@ fn stream(target: &Target) -> Result<(), Failure> {
     };
     let mut client = target.connect()?;
     let cluster_id = cluster_id(&mut client)?;
-    let dumped = dump(&mut client, cluster_id, output, failed)?;
+    let dumped = dump(&mut client, cluster_id, is_forced, output, failed)?;
     if !are_outputs_merged() {
         dumped.warn(&mut client);
     }
@@ -188,6 +190,7 @@ impl Dumped {
 fn dump(
     client: &mut Client,
     cluster_id: Option<u64>,
+    is_forced: bool,
     output: impl Write,
     failed: impl Fn(io::Error) -> Failure,
 ) -> Result<Dumped, Failure> {
@@ -195,6 +198,11 @@ fn dump(
     let (mut summary, mut is_partial) = (Summary::default(), false);
     client.scan("", |key, value, expires| {
         if key == MARK.as_bytes() {
+            if !is_forced {
+                let error = "a restore is running or was interrupted, so the store may have only some of the keys: finish the restore, or \
+                    pass --force to back up these keys";
+                return Err(Failure::new(error.to_owned(), NO));
+            }
             is_partial = true;
             return Ok(());
         }
@@ -212,7 +220,7 @@ fn dump(
     dumped.map_err(failed)
 }
 
-fn save(client: &mut Client, path: &Path) -> Result<Dumped, Failure> {
+fn save(client: &mut Client, path: &Path, is_forced: bool) -> Result<Dumped, Failure> {
     let failed = |error: io::Error| {
         let remedy = file_system_remedy(&error).unwrap_or("specify a file in a writable directory");
         Failure::new(format!("{}: {error}: {remedy}", path.display()), NO)
@@ -226,7 +234,7 @@ fn save(client: &mut Client, path: &Path) -> Result<Dumped, Failure> {
     let directory = path.parent().unwrap_or(path);
     let mut file = partial(path).map_err(failed)?;
     let cluster_id = cluster_id(client)?;
-    let dumped = dump(client, cluster_id, &mut file, failed)?;
+    let dumped = dump(client, cluster_id, is_forced, &mut file, failed)?;
     if dumped.is_partial && path.exists() {
         let error = "not replaced, because a restore is running or was interrupted, so the store may have only some of the keys: finish \
             the restore, or specify a new file";
@@ -243,7 +251,7 @@ fn save(client: &mut Client, path: &Path) -> Result<Dumped, Failure> {
     finish().map_err(failed)
 }
 
-/// Keeps the file at `path` under another name if it may hold the keys of another cluster, and says so.
+/// Keeps the file at `path` under another name if it may be the only copy of its keys, and says so.
 fn keep_previous(directory: &Path, path: &Path, new: Backup) -> io::Result<()> {
     let first = File::open(path).and_then(|file| Reader::new(BufReader::new(file)).entry());
     // An intact backup without keys has no line that could name its cluster, and nothing to lose.
@@ -251,10 +259,10 @@ fn keep_previous(directory: &Path, path: &Path, new: Backup) -> io::Result<()> {
         return Ok(());
     }
     let read = |file| cluster_of(BufReader::new(file));
-    if let Some(kept) = keep_if_foreign((directory, path), new, read)? {
+    if let Some(Kept { path: kept, reason }) = keep_if_needed((directory, path), new, read)? {
         let warning = format!(
-            "warning: the previous file may be the backup of another cluster, so it was kept as {}: restore it if this cluster has lost \
-             its data, and otherwise delete it",
+            "warning: the previous file was kept as {}, because {reason}: restore it if this cluster has lost its data, and otherwise \
+             delete it",
             kept.display()
         );
         crate::output::print_error("backup", &warning);

@@ -7,7 +7,7 @@ use std::path::{Path, PathBuf};
 
 use raft_replica::{Medium, Refusal, Replica, Storage, StoreImage, WriteContent, check_image};
 
-use super::previous::{Backup, follow_links, keep_if_foreign};
+use super::previous::{Backup, Kept, follow_links, keep_if_needed};
 
 /// Checks that the state machine can restore an image.
 type Check = fn(&mut dyn io::Read) -> io::Result<()>;
@@ -53,7 +53,7 @@ pub(super) fn write<S: Storage>(
     path: &Path,
     image: StoreImage,
     cluster_id: Option<u64>,
-) -> io::Result<Option<PathBuf>> {
+) -> io::Result<Option<Kept>> {
     require_regular_file(path)?;
     let path = follow_links(path)?;
     let folder = path.parent().unwrap_or(&path);
@@ -62,7 +62,7 @@ pub(super) fn write<S: Storage>(
     file.as_file().sync_all()?;
     let length = file.as_file().metadata()?.len();
     let new = Backup { cluster_id, length };
-    let kept = keep_if_foreign((folder, &path), new, Replica::<S>::cluster_of)?;
+    let kept = keep_if_needed((folder, &path), new, Replica::<S>::cluster_of)?;
     let (_, temporary) = file.keep()?;
     raft_files::rename(&temporary, &path).inspect_err(|_| drop(fs::remove_file(&temporary)))?;
     raft_files::sync_folder(folder)?;

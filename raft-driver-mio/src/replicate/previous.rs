@@ -3,11 +3,17 @@
 //! After a total loss, empty nodes bootstrap a new cluster by themselves, and the next scheduled backup would overwrite the only copy of the
 //! data. Refusing would stop all backups after a real restore, which also makes a new cluster. So the previous file gets another name.
 //!
+//! Likewise, the next backup after a mistaken deletion would overwrite the only copy of the deleted data. But a state may shrink regularly,
+//! so the number of those files has a limit.
+//!
 //! The `raft` binary includes this file too, so it must not depend on the rest of the library.
 
 use std::fs::{self, File};
 use std::io::{self, ErrorKind};
 use std::path::{Path, PathBuf};
+
+/// How many files `PATH.larger-N` there may be.
+const MAX_LARGER: u64 = 5;
 
 /// What is known about a backup.
 #[derive(Clone, Copy)]
@@ -16,35 +22,39 @@ pub(super) struct Backup {
     pub(super) length: u64,
 }
 
-fn may_be_from_another_cluster(previous: Backup, new: Backup) -> bool {
-    match (previous.cluster_id, new.cluster_id) {
-        // A cluster without an id cannot name itself, and keeping each of its backups would fill the disk.
-        (None, None) => new.length < previous.length / 2,
-        (before, now) => before != now && previous.length > 0,
-    }
+/// A previous file that has got another name.
+pub(super) struct Kept {
+    pub(super) path: PathBuf,
+    pub(super) reason: &'static str,
 }
 
-/// Gives the file at `path` the name `PATH.kept-N` if it may be from another cluster than the `new` backup, and returns that name.
-/// `cluster_of` reads the cluster id of a file. `folder` contains `path`.
-pub(super) fn keep_if_foreign(
+fn is_much_smaller(length: u64, than: u64) -> bool {
+    length < than.div_ceil(2)
+}
+
+/// Gives the file at `path` the name `PATH.kept-N` if it may be from another cluster than the `new` backup, or else `PATH.larger-N` if
+/// that is much smaller. `cluster_of` reads the cluster id of a file. `folder` contains `path`.
+pub(super) fn keep_if_needed(
     (folder, path): (&Path, &Path),
     new: Backup,
     cluster_of: impl FnOnce(File) -> Option<u64>,
-) -> io::Result<Option<PathBuf>> {
+) -> io::Result<Option<Kept>> {
     let length = match path.metadata() {
         Err(error) if error.kind() == ErrorKind::NotFound => return Ok(None),
         found => found?.len(),
     };
-    let cluster_id = File::open(path).ok().and_then(cluster_of);
-    if !may_be_from_another_cluster(Backup { cluster_id, length }, new) {
+    let (kind, reason) = if File::open(path).ok().and_then(cluster_of) != new.cluster_id && length > 0 {
+        ("kept", "it may be the backup of another cluster")
+    } else if is_much_smaller(new.length, length) {
+        make_room(path, length)?;
+        ("larger", "the new backup is less than half as large")
+    } else {
         return Ok(None);
-    }
-    let mut number = 0_u64;
+    };
+    let mut number = 0;
     loop {
         number += 1;
-        let mut kept = path.as_os_str().to_owned();
-        kept.push(format!(".kept-{number}"));
-        let kept = PathBuf::from(kept);
+        let kept = numbered(path, kind, number);
         // A link overwrites nothing, and leaves the file in its place until the new one replaces it.
         match fs::hard_link(path, &kept) {
             Ok(()) => {}
@@ -53,8 +63,28 @@ pub(super) fn keep_if_foreign(
             Err(_) => raft_files::rename(path, &kept)?,
         }
         raft_files::sync_folder(folder)?;
-        return Ok(Some(kept));
+        return Ok(Some(Kept { path: kept, reason }));
     }
+}
+
+fn numbered(path: &Path, kind: &str, number: u64) -> PathBuf {
+    let mut name = path.as_os_str().to_owned();
+    name.push(format!(".{kind}-{number}"));
+    name.into()
+}
+
+/// Deletes the oldest file `PATH.larger-N` if all names are taken. It prefers one that is not much larger than the `length` of the file to
+/// keep, so that the small backups after a mistaken deletion replace each other, and not the one from before it.
+fn make_room(path: &Path, length: u64) -> io::Result<()> {
+    let mut files = Vec::new();
+    for name in (1..=MAX_LARGER).map(|it| numbered(path, "larger", it)) {
+        let found = match name.symlink_metadata() {
+            Err(error) if error.kind() == ErrorKind::NotFound => return Ok(()),
+            found => found?,
+        };
+        files.push((is_much_smaller(length, found.len()), found.modified()?, name));
+    }
+    files.iter().min().map_or(Ok(()), |(.., name)| fs::remove_file(name))
 }
 
 /// The file that `path` names, which need not exist yet. A rename would replace a symbolic link itself, although it may point to the disk

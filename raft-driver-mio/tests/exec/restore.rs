@@ -72,7 +72,7 @@ fn an_interrupted_restore_holds_the_program_across_leaders_until_it_is_repeated_
             status.contains("repeat it") && status.contains("raft kv del __raft_restore__"),
             "{status}"
         );
-        let (_, copy, warning) = run(&hosts, 1, &["backup", "-"]);
+        let (_, copy, warning) = run(&hosts, 1, &["backup", "--force", "-"]);
         assert!(
             !copy.contains("__raft") && warning.contains("only some of the keys"),
             "{warning}"

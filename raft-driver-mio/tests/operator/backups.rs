@@ -80,7 +80,36 @@ fn with_a_member_that_names_no_cluster_only_a_much_smaller_backup_keeps_the_file
         });
         assert_eq!((status, text.contains("kept")), (0, is_kept), "{text}");
     }
-    assert_eq!(names(folder.path()), ["backup", "backup.kept-1"]);
+    assert_eq!(names(folder.path()), ["backup", "backup.larger-1"]);
+}
+
+#[test]
+fn a_much_smaller_backup_keeps_the_previous_one_among_a_limited_number() {
+    let (_hosts, _node, at) = one();
+    let folder = tempfile::tempdir().expect("a folder");
+    let file = folder.path().join("backup").display().to_string();
+    let is_kept = |letter: &str, length| {
+        assert_eq!(run(&["kv", "set", "a", &letter.repeat(length), &at]), done(""));
+        let (status, text) = run(&["backup", &file, &at]);
+        assert_eq!(status, 0, "{text}");
+        text.contains("less than half as large")
+    };
+    let exists = |letter: &str| {
+        let read = |name| fs::read_to_string(folder.path().join(name)).expect("a file");
+        (names(folder.path()).into_iter()).any(|name| read(name).contains(&letter.repeat(100)))
+    };
+    assert!(!is_kept("A", 50_000) && !is_kept("A", 30_000));
+    // Regular purges take all the names.
+    for letter in ["A", "B", "C", "D", "E"] {
+        assert!(!is_kept(letter, 50_000) && is_kept("x", 1));
+    }
+    // After a mistaken deletion, a small state grows and shrinks.
+    assert!(!is_kept("P", 10_000) && is_kept("x", 1));
+    for _ in 0..6 {
+        assert!(!is_kept("x", 1000) && is_kept("x", 1));
+    }
+    assert_eq!(["A", "B", "C", "D", "E", "P"].map(exists), [false, false, true, true, true, true]);
+    assert_eq!(names(folder.path()).len(), 6);
 }
 
 /// Writes a backup in which each key has the value `old`.
@@ -223,7 +252,7 @@ fn a_restore_that_has_lost_its_mark_writes_nothing() {
 }
 
 #[test]
-fn a_backup_during_an_unfinished_restore_replaces_no_file() {
+fn a_backup_during_an_unfinished_restore_must_be_forced_and_replaces_no_file() {
     let (hosts, _node, at) = one();
     let file = hosts.path("backup");
     assert_eq!(run(&["kv", "set", "cursor", "17", &at]), done(""));
@@ -234,8 +263,14 @@ fn a_backup_during_an_unfinished_restore_replaces_no_file() {
         run(&["kv", "set", "__raft_restore__", "restoring 1-0", &at]),
         done("")
     );
-    let (status, text) = run(&["backup", &file, &at]);
-    assert!(status == 1 && text.contains("finish the restore"), "{text}");
+    let new = hosts.path("new");
+    for words in [&[&*file][..], &[&new], &["-"], &["--force", &file]] {
+        let (status, text) = run(&[&["backup", &at], words].concat());
+        assert!(status == 1 && text.contains("finish the restore"), "{text}");
+        assert!(!text.contains("crc32"), "{text}");
+    }
     assert_eq!(fs::read(&file).expect("a file"), complete);
-    assert_eq!(run(&["backup", &hosts.path("new"), &at]).0, 0);
+    assert!(!fs::exists(&new).expect("a folder"));
+    assert_eq!(run(&["backup", "--force", &new, &at]).0, 0);
+    assert_eq!(run(&["verify", &new]).0, 0);
 }

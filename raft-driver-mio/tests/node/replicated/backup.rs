@@ -191,6 +191,24 @@ fn the_backup_of_a_lost_cluster_is_kept_once_and_can_be_restored() {
 }
 
 #[test]
+fn a_much_smaller_backup_keeps_the_previous_one() {
+    let (hosts, folder) = (hosts(1), tempfile::tempdir().expect("a folder"));
+    let member = with_cluster_id(&hosts);
+    let path = folder.path().join("backup");
+    member.backup(&path).expect("a backup");
+    // Visits never shrink, but only the header and the length of the previous file matter.
+    let file = fs::File::options().write(true).open(&path).expect("a file");
+    file.set_len(1 << 20).expect("a longer file");
+    drop(file);
+    for _ in 0..2 {
+        member.backup(&path).expect("a backup");
+    }
+    let kept = fs::metadata(folder.path().join("backup.larger-1"));
+    assert_eq!(kept.expect("a file").len(), 1 << 20);
+    assert_eq!(folder.path().read_dir().expect("a folder").count(), 2);
+}
+
+#[test]
 #[cfg(unix)]
 fn a_backup_to_a_symbolic_link_writes_its_target_and_keeps_the_link() {
     let (old, folder) = (hosts(1), tempfile::tempdir().expect("a folder"));
