@@ -43,14 +43,15 @@ pub(super) fn keep_if_needed(
         Err(error) if error.kind() == ErrorKind::NotFound => return Ok(None),
         found => found?.len(),
     };
-    let (kind, reason) = if File::open(path).ok().and_then(cluster_of) != new.cluster_id && length > 0 {
-        ("kept", "it may be the backup of another cluster")
-    } else if is_much_smaller(new.length, length) {
-        make_room(path, length)?;
-        ("larger", "the new backup is less than half as large")
-    } else {
-        return Ok(None);
-    };
+    let (kind, reason) =
+        if File::open(path).ok().and_then(cluster_of) != new.cluster_id && length > 0 {
+            ("kept", "it may be the backup of another cluster")
+        } else if is_much_smaller(new.length, length) {
+            make_room(path, length)?;
+            ("larger", "the new backup is less than half as large")
+        } else {
+            return Ok(None);
+        };
     let mut number = 0;
     loop {
         number += 1;
@@ -82,9 +83,16 @@ fn make_room(path: &Path, length: u64) -> io::Result<()> {
             Err(error) if error.kind() == ErrorKind::NotFound => return Ok(()),
             found => found?,
         };
-        files.push((is_much_smaller(length, found.len()), found.modified()?, name));
+        files.push((
+            is_much_smaller(length, found.len()),
+            found.modified()?,
+            name,
+        ));
     }
-    files.iter().min().map_or(Ok(()), |(.., name)| fs::remove_file(name))
+    files
+        .iter()
+        .min()
+        .map_or(Ok(()), |(.., name)| fs::remove_file(name))
 }
 
 /// The file that `path` names, which need not exist yet. A rename would replace a symbolic link itself, although it may point to the disk

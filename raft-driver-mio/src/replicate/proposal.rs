@@ -88,7 +88,9 @@ impl<S: StateMachine> Proposal<S> {
     ///
     /// Panics if it would block [inside the state machine](crate::Replicated#nested-calls) for a command that was already proposed.
     pub fn wait(self, timeout: Duration) -> Result<S::Answer, CommandError> {
-        self.block(timeout, |proposal, result| result.unwrap_or_else(|| proposal.end(Caller::give_up)))
+        self.block(timeout, |proposal, result| {
+            result.unwrap_or_else(|| proposal.end(Caller::give_up))
+        })
     }
 
     /// Blocks until the result arrives. However that ends, the member no longer retries the command.

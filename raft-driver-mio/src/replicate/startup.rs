@@ -17,8 +17,10 @@ use crate::start::start_with;
 /// `state` is used only when the cluster is bootstrapped. After a restart, the node continues from its stored state, and a node that joins
 /// receives the cluster's state.
 ///
-/// All initial members must pass equal states. The first one recorded in the log wins, and a member whose state differs stops with
-/// [`FoundersDiffer`](raft_replica::ApplyError::FoundersDiffer), which [`join`](crate::Handle::join) returns.
+/// All initial members must pass equal states. Otherwise no cluster starts with [`Start::Auto`](crate::Start::Auto), and
+/// [`diagnosis`](crate::Handle::diagnosis) names the node that differs. A manual bootstrap does not wait for all nodes, so there the first
+/// state in the log wins. A member whose state differs then stops with [`FoundersDiffer`](raft_replica::ApplyError::FoundersDiffer), which
+/// [`join`](crate::Handle::join) returns.
 ///
 /// A `fork` copies none of the member's threads, so a program that daemonizes must do that before this call. Otherwise every call times
 /// out, and `join` never returns. [`is_ready`](crate::Status::is_ready) is false once the status has not been updated for two seconds plus

@@ -89,7 +89,10 @@ fn a_much_smaller_backup_keeps_the_previous_one_among_a_limited_number() {
     let folder = tempfile::tempdir().expect("a folder");
     let file = folder.path().join("backup").display().to_string();
     let is_kept = |letter: &str, length| {
-        assert_eq!(run(&["kv", "set", "a", &letter.repeat(length), &at]), done(""));
+        assert_eq!(
+            run(&["kv", "set", "a", &letter.repeat(length), &at]),
+            done("")
+        );
         let (status, text) = run(&["backup", &file, &at]);
         assert_eq!(status, 0, "{text}");
         text.contains("less than half as large")
@@ -108,7 +111,10 @@ fn a_much_smaller_backup_keeps_the_previous_one_among_a_limited_number() {
     for _ in 0..6 {
         assert!(!is_kept("x", 1000) && is_kept("x", 1));
     }
-    assert_eq!(["A", "B", "C", "D", "E", "P"].map(exists), [false, false, true, true, true, true]);
+    assert_eq!(
+        ["A", "B", "C", "D", "E", "P"].map(exists),
+        [false, false, true, true, true, true]
+    );
     assert_eq!(names(folder.path()).len(), 6);
 }
 

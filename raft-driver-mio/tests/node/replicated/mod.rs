@@ -105,10 +105,19 @@ fn a_propose_that_has_timed_out_does_not_run_when_its_member_returns_in_ci() {
     members.sort_by_key(|it| it.latest().leader == Some(it.id()));
     let cut_off = &members[0];
     cut_off.isolate(true).expect("a running node");
-    assert_eq!(cut_off.propose("late".to_owned()), Err(CommandError::Unknown(None)));
+    assert_eq!(
+        cut_off.propose("late".to_owned()),
+        Err(CommandError::Unknown(None))
+    );
     cut_off.isolate(false).expect("a running node");
     // An ordered command would have to wait for one that is still retried.
-    assert_eq!(cut_off.try_propose("late".to_owned()).expect("free space").wait(PATIENCE), Ok(1));
+    assert_eq!(
+        cut_off
+            .try_propose("late".to_owned())
+            .expect("free space")
+            .wait(PATIENCE),
+        Ok(1)
+    );
     assert_eq!(cut_off.propose("late".to_owned()), Ok(2));
 }
 

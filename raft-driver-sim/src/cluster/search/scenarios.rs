@@ -470,6 +470,17 @@ pub(super) const SCENARIOS: &[Scenario] = &[
         ..ON_DATABASES
     },
     Scenario {
+        name: "database-on-one-node",
+        before: &[],
+        steps: &[
+            WipeDirectory(B, Origin::Foreign),
+            Wait(4),
+            Wipe(B),
+            Write(A, SMALL),
+        ],
+        ..ON_DATABASES
+    },
+    Scenario {
         name: "database-export",
         before: &[Lead(A), Write(A, SMALL), Begin(Down(C)), Compact(LARGE)],
         steps: &[End(Down(C)), Write(A, LARGE), Settle],

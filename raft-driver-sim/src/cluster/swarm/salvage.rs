@@ -66,7 +66,8 @@ impl Run<'_> {
         for node in INITIAL_MEMBERS {
             new.wipe(node);
             *new.settings_mut(node) = setup.settings(node).expect("the default setup is valid");
-            if restoring != Restoring::All {
+            // A manual bootstrap does not wait for all nodes, so it cannot compare them first.
+            if restoring != Restoring::All && !setup.heals {
                 new.expect_error(node, DIFFERENT_ORIGINS);
             }
             if restoring != Restoring::AllBut(node) {
@@ -80,6 +81,10 @@ impl Run<'_> {
         new.start(node);
         // This compares the states after each entry.
         new.run_for(BOOTSTRAP_TIME)?;
+        if restoring != Restoring::All && setup.heals && !new.leaders().is_empty() {
+            let text = "nodes with different initial states have bootstrapped".to_owned();
+            return Err(new.broken(Promise::EqualStates, text));
+        }
         for node in INITIAL_MEMBERS
             .into_iter()
             .filter(|_| restoring == Restoring::All)

@@ -150,18 +150,47 @@ fn a_database_that_says_that_it_holds_data_is_kept() {
     }
 }
 
-/// Only `C` has the database, and the others win. `C` learns that from their first request, or from an export.
+#[test]
+fn no_cluster_starts_until_all_nodes_have_the_database_of_one() {
+    for odd in VOTERS {
+        let places = initial_places();
+        places[odd.0 as usize].replace(precious());
+        let mut test = Test::on(places, 1);
+        // A restart must not make a node forget the difference.
+        for restarted in VOTERS {
+            test.hosts.crash(restarted, Crash::PowerCut);
+            test.hosts.start(restarted);
+            test.hosts.run_for(TIMEOUT).unwrap();
+            for node in VOTERS {
+                let reason = test.status(node).waits_for.unwrap();
+                assert!(
+                    reason.starts_with(&format!("the initial state of node {odd} differs")),
+                    "{reason}"
+                );
+            }
+        }
+        for node in others(odd) {
+            assert!(test.hosts.leaders().is_empty());
+            test.wipe_beside(node, precious());
+            test.hosts.run_for(TIMEOUT).unwrap();
+        }
+        test.insert(A, 1);
+        assert_eq!(test.place(A).get().rows, [PRECIOUS_ROW, 7]);
+    }
+}
+
+/// Only `C` has the database, and the others win a manual bootstrap. `C` learns that from their first request, or from an export.
 fn bootstrap_with_one_precious_database(misses_first_request: bool) -> Test {
     let places = initial_places();
     places[2].replace(precious());
-    let mut test = Test::on(places, 1);
+    let mut manual = setup();
+    manual.heals = false;
+    let mut test = Test::with_setup(&manual, places, 1);
     test.hosts.admin(C, Admin::SetPaused(true));
     test.hosts.expect_error(C, "initial state of this member");
     if misses_first_request {
-        let is_admitted = |it: &mut Cluster<'_, OnDisk<List>>| {
-            it.member(C).unwrap().member().identity().is_some()
-        };
-        assert!(test.hosts.run_until(TIMEOUT, is_admitted).unwrap());
+        // That is enough for its handshakes, but not for an election.
+        test.hosts.run_for(Duration::from_millis(50)).unwrap();
         test.hosts.crash(C, Crash::Kill);
         test.insert(A, 1);
         test.leave_behind(C);
@@ -170,6 +199,7 @@ fn bootstrap_with_one_precious_database(misses_first_request: bool) -> Test {
     let error = test.hosts.error(C).unwrap();
     assert!(error.contains("give each a copy of it"), "{error}");
     assert_eq!(test.place(C).get().rows, [PRECIOUS_ROW]);
+    test.hosts.settings_mut(C).start = Start::Auto;
     test
 }
 

@@ -45,6 +45,7 @@
 //! 10. A member with entries stops or gives up its disk only on the word of a disk that it [trusts](trust). A
 //!     [recovered cluster](successors) must also respond at the address of a current member.
 //! 11. A node joins no cluster that would [`overwrite`] a state of another origin.
+//! 12. Empty nodes bootstrap only if their [`initial_states`] are equal.
 //!
 //! An old copy has the right disk id, so these rules do not stop it. [`rollback`] and [`restart`] detect most old copies, and
 //! [`lost_writes`] limits the damage of the others. `docs/internals/healing.md` in raft-core lists what remains undetected.
@@ -55,6 +56,7 @@ mod announcer;
 pub(super) mod capacity;
 mod clocks;
 mod history;
+mod initial_states;
 pub(super) mod lost_writes;
 mod moves;
 pub(super) mod outdated;
@@ -91,6 +93,7 @@ use crate::files::StoreError;
 use crate::files::disk_identity::{DiskIdentity, DiskStatus};
 use crate::files::disk_record::{DiskRecord, TermStart};
 use crate::invariants::{Violation, ensure};
+use crate::request::InitialState;
 use announcer::Announcer;
 use capacity::Capacity;
 use clocks::Clocks;
@@ -114,6 +117,7 @@ pub(crate) struct Admission {
     path: PathBuf,
     pending: Pending,
     pub(crate) origin: StateOrigin,
+    initial_state: InitialState,
     pub(crate) random: Random,
     announcer: Announcer,
     survivors: Survivors,
@@ -184,7 +188,7 @@ impl Admission {
     pub(crate) fn new(
         cx: &mut Context,
         (disk_identity, path): (DiskIdentity, PathBuf),
-        (record, origin): (DiskRecord, StateOrigin),
+        (record, origin, initial_state): (DiskRecord, StateOrigin, InitialState),
         state_writer: &StateWriter,
         seed: u64,
     ) -> Admission {
@@ -195,6 +199,7 @@ impl Admission {
             path,
             pending: Pending::Nothing,
             origin,
+            initial_state,
             random: Random::new(seed),
             announcer: Announcer::default(),
             survivors: Survivors::default(),
@@ -237,6 +242,12 @@ impl Admission {
             !is_admitted || !matches!(self.pending, Pending::Reset(_)),
             "an admitted member keeps its files",
         )?;
+        let is_first_to_bootstrap = matches!(self.pending, Pending::Reset(_))
+            && !(cx.handshakes.values()).any(|(it, _)| it.disk_identity.is_admitted());
+        ensure(
+            !is_first_to_bootstrap || self.initial_difference(cx).is_none(),
+            "nodes with different initial states do not bootstrap",
+        )?;
         let overwrites = |it: &DiskIdentity| {
             it.cluster_id.is_some() && !it.is_initial_disk(cx.id) && !self.origin.allows(cx.id, it)
         };
@@ -244,6 +255,10 @@ impl Admission {
             !matches!(&self.pending, Pending::Reset(reset) if overwrites(&reset.disk_identity)),
             "a node joins only a cluster that may overwrite its state",
         )
+    }
+
+    fn initial_difference(&self, cx: &Context) -> Option<(NodeId, NodeId)> {
+        initial_states::find_difference(cx, self.initial_state)
     }
 
     /// Whether this node was started to join, and does not know yet that its cluster may overwrite its state.
@@ -385,7 +400,8 @@ impl Admission {
             let configured = configured_ids(&cx.settings).filter(|ids| ids.contains(&cx.id))?;
             let decision = local.bootstrap(&configured, &cx.handshakes);
             let is_agreed = matches!(decision, Some(Decision::CreateLog(_)));
-            let waits = self.survivors.hold_back(cx, is_agreed);
+            let waits = self.survivors.hold_back(cx, is_agreed)
+                || is_agreed && self.initial_difference(cx).is_some();
             return decision.filter(|_| !waits);
         }
         let has_peers = cx.state().membership().peers_of(cx.id).next().is_some();
@@ -410,6 +426,6 @@ impl Admission {
         let own = (&self.disk_identity, self.origin);
         let outdated = (self.outdated.find(cx)).filter(|_| cx.known_leader().is_none());
         (outdated.map(waiting::Reason::OutdatedPeer))
-            .or_else(|| waiting::reason(cx, own, &self.survivors, book))
+            .or_else(|| waiting::reason(cx, own, &self.survivors, self.initial_state, book))
     }
 }

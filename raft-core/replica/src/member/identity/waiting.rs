@@ -10,7 +10,7 @@ use tracing::{info, warn};
 use super::overwrite::StateOrigin;
 use super::rules::may_belong_to;
 use super::survivors::Survivors;
-use super::{outdated, successors};
+use super::{initial_states, outdated, successors};
 use crate::files::disk_identity::{DiskIdentity, DiskStatus};
 use crate::member::address_book::AddressBook;
 use crate::member::context::Context;
@@ -20,6 +20,7 @@ use crate::member::wire::handshake::{
     Handshake, JoinRejected, Scaling, configured_ids, is_majority,
 };
 use crate::member::wire::incarnations::{Leaving, Origin};
+use crate::request::InitialState;
 
 const CHOOSE_CLUSTER: &str = "stop the nodes of the cluster that your clients should not use, and keep their files, because each \
     cluster may hold writes that the other does not have. Give a rehearsal another key";
@@ -47,6 +48,8 @@ pub(super) enum Reason {
     Survivor(NodeId, NodeId),
     OtherPeerList(NodeId),
     SilentPeer(NodeId),
+    /// The node that differs from most others, and one of those.
+    OtherInitialState(NodeId, NodeId),
     Bootstrapping,
 }
 
@@ -92,6 +95,9 @@ impl fmt::Display for Reason {
             Reason::SilentPeer(id) => write!(f, "node {id} has not responded, and a new cluster needs all listed nodes: \
                  start it with Start::Auto. If it is running, it may have another address for this node: correct that in its \
                  configuration, and reload it"),
+            Reason::OtherInitialState(id, other) => write!(f, "the initial state of node {id} differs from that of node {other}, so no \
+                 cluster starts: stop the nodes that have the wrong state, and start them with new data directories and a copy of the \
+                 right state or backup"),
             Reason::Bootstrapping => f.write_str("the listed nodes are bootstrapping the cluster"),
         }
     }
@@ -102,6 +108,7 @@ pub(super) fn reason(
     cx: &Context,
     (own, origin): (&DiskIdentity, StateOrigin),
     survivors: &Survivors,
+    initial_state: InitialState,
     book: &AddressBook,
 ) -> Option<Reason> {
     let recent = cx
@@ -173,8 +180,13 @@ pub(super) fn reason(
         return Some(Reason::OtherPeerList(*id));
     }
     let is_silent = |id: &NodeId| *id != cx.id && recent.clone().all(|(sender, _)| sender != id);
-    let silent = configured.iter().copied().find(is_silent);
-    Some(silent.map_or(Reason::Bootstrapping, Reason::SilentPeer))
+    if let Some(id) = configured.iter().copied().find(is_silent) {
+        return Some(Reason::SilentPeer(id));
+    }
+    Some(match initial_states::find_difference(cx, initial_state) {
+        Some((id, other)) => Reason::OtherInitialState(id, other),
+        None => Reason::Bootstrapping,
+    })
 }
 
 /// Why this node keeps away from the cluster of a peer.

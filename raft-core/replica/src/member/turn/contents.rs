@@ -14,6 +14,7 @@ use crate::member::context::snapshot_kind::SnapshotKind;
 use crate::member::identity::overwrite::StateOrigin;
 use crate::member::jobs::Applied;
 use crate::member::replication::requests::RequestChecks;
+use crate::request::InitialState;
 
 pub(crate) struct DiskContents {
     pub(crate) state: HardState,
@@ -38,6 +39,7 @@ pub(crate) struct LogContents {
     pub(crate) applied: Applied,
     pub(crate) snapshot_kind: SnapshotKind,
     pub(crate) origin: StateOrigin,
+    pub(crate) initial_state: InitialState,
     /// Whether the database has yet to import the snapshot.
     pub(crate) needs_import: bool,
     pub(crate) free: u64,

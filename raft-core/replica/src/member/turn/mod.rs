@@ -167,7 +167,7 @@ impl Member {
                 admission: Admission::new(
                     &mut cx,
                     identity,
-                    (record, log.origin),
+                    (record, log.origin, log.initial_state),
                     &state_writer,
                     admission_seed,
                 ),

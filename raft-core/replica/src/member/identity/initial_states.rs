@@ -1,0 +1,31 @@
+//! Prevents a bootstrap while the listed nodes have different initial states.
+//!
+//! The first state in the log wins, so two nodes that were started empty could otherwise outvote the one that was given the data.
+
+use raft_core::NodeId;
+
+use crate::member::context::Context;
+use crate::member::wire::handshake::configured_ids;
+use crate::request::InitialState;
+
+/// The listed node whose initial state differs from that of most others, and one of those. A node of 0.1.8 announces no state.
+pub(super) fn find_difference(cx: &Context, own: InitialState) -> Option<(NodeId, NodeId)> {
+    let announced = |id| match id == cx.id {
+        true => Some((id, own)),
+        false => Some((
+            id,
+            cx.handshakes
+                .get(&id)?
+                .0
+                .process
+                .as_ref()?
+                .health
+                .initial_state?,
+        )),
+    };
+    let listed = configured_ids(&cx.settings)?.into_iter();
+    let states: Vec<_> = listed.filter_map(announced).collect();
+    let others = |state: InitialState| states.iter().filter(move |(_, it)| it.differs_from(state));
+    let (odd, state) = states.iter().max_by_key(|(_, it)| others(*it).count())?;
+    Some((*odd, others(*state).next()?.0))
+}
