@@ -92,8 +92,8 @@ pub(crate) struct Options {
     /// Transfer leadership to a node that comes earlier in --prefer, once it has responded for ten election timeouts
     #[arg(long, env = "RAFT_TAKE_BACK")]
     take_back: bool,
-    /// Do not transfer leadership when this node's disk, link or state machine is much slower than a follower's. A transfer moves the child
-    /// process of raft exec. A leader whose disk hangs is replaced in any case
+    /// Do not transfer leadership when this node's disk, link or state machine is much slower than a follower's, or it is cut off from
+    /// healthy voters. A transfer moves the child process of raft exec. A leader whose disk hangs is replaced in any case
     #[arg(long, env = "RAFT_KEEP_SLOW_LEADER")]
     keep_slow_leader: bool,
     /// Vote, but do not campaign for leadership

@@ -9,6 +9,8 @@ pub fn expand(path: &Path) -> Result<PathBuf, String> {
     let Some(text) = path.to_str() else {
         return Ok(path.to_owned());
     };
+    // An environment file with CRLF line endings leaves a CR in each variable.
+    let text = text.trim_end_matches('\r');
     let expanded = shellexpand::full_with_context(text, || variable("HOME").ok()?, variable);
     Ok(expanded.map_err(unset)?.as_ref().into())
 }
@@ -25,8 +27,18 @@ pub fn data_directory(path: &Path) -> Result<PathBuf, String> {
         dir += &match name {
             _ if exists(&format!("{dir}{name}")) => name.into(),
             "~" | "~/" if dir.is_empty() => substitute(&name.replace('~', "$HOME"))?,
-            _ if dir.is_empty() && name.starts_with('~') || name.contains("$$") => {
-                return Err(format!("`{name}` cannot be expanded: use the full path"));
+            _ if dir.is_empty() && name.starts_with('~')
+                || name.contains("$$")
+                || name.contains("${") && name.contains(":-") =>
+            {
+                return Err(format!(
+                    "{name:?} cannot be expanded: use the full path, or create it if that is its name"
+                ));
+            }
+            _ if name.replace('\t', " ").contains(" #") => {
+                return Err(format!(
+                    "a comment would become part of the name: remove it from {text:?}, or create that path"
+                ));
             }
             _ => substitute(name)?,
         };
@@ -72,13 +84,25 @@ mod tests {
         for text in ["\"/none\"", "'none'", " /none", "/none\r", "/none\r/a"] {
             let error = data_directory(text.as_ref()).expect_err(text);
             assert!(error.contains("quotes or white space"), "{error}");
+            assert_eq!(expand(text.as_ref()), Ok(text.trim_end().into()));
+        }
+        for text in ["/none # the volume", "none\t#see /a"] {
+            let error = data_directory(text.as_ref()).expect_err(text);
+            assert!(error.contains("a comment"), "{error}");
             assert_eq!(expand(text.as_ref()), Ok(text.into()));
         }
-        for text in ["~none/raft", "/none/a$$b", "$NONE/raft", "raft-$NONE"] {
+        for text in [
+            "~none/raft",
+            "/none/a$$b",
+            "$NONE/raft",
+            "raft-$NONE",
+            "${NONE:-}/raft",
+            "${PATH:-/var/raft}",
+        ] {
             let error = data_directory(text.as_ref()).expect_err(text);
             assert!(error.contains("use the full path"), "{error}");
         }
-        for text in ["/none/it's #1", "/none/~/a", "./é//x/"] {
+        for text in ["/none/it's no#1", "/none/~/a", "./é//x/"] {
             assert_eq!(data_directory(text.as_ref()), Ok(text.into()));
         }
     }
@@ -87,7 +111,7 @@ mod tests {
     #[cfg(unix)]
     fn an_existing_name_is_literal_in_a_data_directory() {
         let root = tempfile::tempdir().unwrap();
-        for name in ["a\"", "b ", "c\r", "d$$", "$NONE", "$PATH"] {
+        for name in ["a\"", "b ", "c\r", "d$$", "e #1", "$NONE", "$PATH"] {
             let dir = root.path().join(name);
             assert_ne!(data_directory(&dir).as_ref(), Ok(&dir));
             std::fs::create_dir(&dir).unwrap();
