@@ -171,16 +171,20 @@ pub(super) fn reason(
     {
         return Some(no_leader(cx));
     }
+    bootstrap_reason(cx, initial_state)
+}
+
+/// Why an empty node among empty ones has not bootstrapped.
+fn bootstrap_reason(cx: &Context, initial_state: InitialState) -> Option<Reason> {
     // A node that is not listed, such as a read replica, has no say in the bootstrap.
     let configured = configured_ids(&cx.settings)?;
-    let lists_others = |(id, (it, _)): &(&NodeId, &(Handshake, Duration))| {
-        configured.contains(id) && it.configured_ids.as_ref() != Some(&configured)
-    };
-    if let Some((id, _)) = recent.clone().find(lists_others) {
-        return Some(Reason::OtherPeerList(*id));
+    let peers = || configured.iter().copied().filter(|id| *id != cx.id);
+    let recent = |id| cx.peer(id).recent_handshake();
+    let lists_others = |it: &Handshake| it.configured_ids.as_ref() != Some(&configured);
+    if let Some(id) = peers().find(|id| recent(*id).is_some_and(lists_others)) {
+        return Some(Reason::OtherPeerList(id));
     }
-    let is_silent = |id: &NodeId| *id != cx.id && recent.clone().all(|(sender, _)| sender != id);
-    if let Some(id) = configured.iter().copied().find(is_silent) {
+    if let Some(id) = peers().find(|id| recent(*id).is_none()) {
         return Some(Reason::SilentPeer(id));
     }
     Some(match initial_states::find_difference(cx, initial_state) {
