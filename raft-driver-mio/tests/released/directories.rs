@@ -51,14 +51,15 @@ impl Client {
     }
 }
 
-fn run(hosts: &Hosts, id: u64, subcommand: &str, file: &Path) {
-    let (status, _, error) = said(raft([subcommand, "--kv", &hosts.address(id)]).arg(file));
+fn run(hosts: &Hosts, id: u64, arguments: &[&str], file: &Path) {
+    let (status, _, error) = said(raft(arguments).args(["--kv", &hosts.address(id)]).arg(file));
     assert_eq!(status, Some(0), "{error}");
 }
 
 fn assert_same_backup(hosts: &Hosts, id: u64, old: &str) {
     let file = hosts.dir.path().join("backup");
-    run(hosts, id, "backup", &file);
+    // One of the stored clusters is in the middle of a restore.
+    run(hosts, id, &["backup", "--force"], &file);
     let new = fs::read_to_string(&file).expect("a backup");
     // The last line has the checksum and the term.
     let entries = |text: &str| -> Vec<serde_json::Value> {
@@ -185,7 +186,7 @@ fn a_backup_is_restored_and_written_again_with_the_same_lines() {
         let backup = hosts.dir.path().join("released.jsonl");
         release.unpack_file("snapshot/backup.jsonl", &backup);
         let node = start(&hosts, 1);
-        run(&hosts, 1, "restore", &backup);
+        run(&hosts, 1, &["restore"], &backup);
         assert!(node.status().expect("a status").term > Term(1_000_000));
         assert_same_backup(&hosts, 1, &release.text("snapshot/backup.jsonl"));
     }
