@@ -1,4 +1,4 @@
-//! The checks for lost data, which parse an image and a stored summary.
+//! The check for lost data, which parses an image.
 
 use std::collections::BTreeMap;
 
@@ -44,7 +44,7 @@ struct New {
     value: Value,
 }
 
-/// Checks the bytes as the choices that make a value, and as a summary.
+/// Checks the bytes as the choices that make a value.
 pub fn check(bytes: &[u8]) {
     let bytes = &bytes[..bytes.len().min(MAX_INPUT)];
     let (removed, value) = Arbitrary::arbitrary(&mut Unstructured::new(bytes)).unwrap_or_default();
@@ -52,13 +52,11 @@ pub fn check(bytes: &[u8]) {
         Replica::open(State(Old { value, removed })).unwrap(),
         Vec::new(),
     );
-    old.changed_fields(bytes);
     // The value may be too deep.
     if old.backup(None).unwrap()(&mut image).is_ok() {
         let mut new = Replica::open(State(New::default())).unwrap();
         new.restore(&*image).unwrap();
-        let lost = new.lost_fields(&|| Ok(Box::new(&*image)));
+        let lost = new.lost_fields(&|| Ok(Box::new(&*image)), &[]);
         assert_eq!(lost, (removed != 0).then_some("removed").as_slice());
-        assert_eq!(new.changed_fields(&old.summary().unwrap()), [""; 0]);
     }
 }

@@ -18,7 +18,7 @@ pub use raft_replica::ApplyError;
 pub use raft_replica::files::StoreError;
 #[cfg(feature = "replication")]
 pub use raft_replica::member::{ChangeError, CompactError, CompareError};
-pub use raft_replica::member::{Conflict, TransferError};
+pub use raft_replica::member::{Conflict, DataLoss, TransferError};
 
 pub use crate::address::PeerAddressError;
 pub use crate::keys::KeyError;
@@ -75,10 +75,12 @@ pub enum StartError {
     /// The state machine cannot be opened, or its snapshot cannot be read.
     #[error(
         "the state cannot be opened: {0}; if its type has a new field, mark the field with #[serde(default)]; but a default \
-         loses the data of a renamed or moved field, so keep its stored name with #[serde(rename)], and its place; if the data \
-         directory has a folder kept/, add no default, and follow \"Get lost data back\" in the manual"
+         loses the data of a renamed or moved field, so keep its stored name with #[serde(rename)], and its place"
     )]
     State(io::Error),
+    /// This release of the application would lose data of a snapshot or of the backup.
+    #[error("{0}")]
+    DataLoss(DataLoss),
     /// A system call failed. The text names it, and what the node needs it for.
     #[error("{0}: {1}")]
     System(&'static str, io::Error),
@@ -205,6 +207,11 @@ pub enum NodeError {
     /// A restart helps once that cause is fixed.
     #[error("the state machine or its storage has failed: {0}")]
     State(io::Error),
+    /// This release of the application would lose data of the snapshot that the node has received.
+    ///
+    /// A restart fails in the same way. Follow the message.
+    #[error("{0}")]
+    DataLoss(DataLoss),
     /// A committed entry cannot be applied.
     ///
     /// Whether a restart helps depends on the [`ApplyError`].
@@ -263,6 +270,7 @@ impl From<OpenError> for StartError {
             OpenError::Log(error) => StartError::Log(error),
             OpenError::Restore(error) => StartError::Restore(error),
             OpenError::State(error) => StartError::State(error),
+            OpenError::DataLoss(loss) => StartError::DataLoss(loss),
             OpenError::Conflict(it) => StartError::Settings(SettingsError::Conflict(it)),
             other => StartError::Settings(other.to_string().into()),
         }
@@ -275,6 +283,7 @@ impl From<Failure> for NodeError {
             Failure::Persist(error) => NodeError::Persist(error),
             Failure::Log(error) => NodeError::Log(error),
             Failure::State(error) => NodeError::State(error),
+            Failure::DataLoss(loss) => NodeError::DataLoss(loss),
             Failure::Lost(error) => NodeError::Lost(error),
             Failure::Apply(error) => NodeError::Apply(error),
             Failure::Violation(violation) => NodeError::Violation(violation),

@@ -19,9 +19,10 @@ const LIBRARIES: [&str; 5] = [
 ];
 
 /// Names in messages that are meant for the author of a program, and that the binary leaves alone.
-const LIBRARY_ONLY: [&str; 8] = [
+const LIBRARY_ONLY: [&str; 9] = [
     "Handle::diagnosis",
     "Limits::largest_packet",
+    "Settings::dropped",
     "Start::ReplaceVoters",
     "StateMachine::DROPPED",
     "Storage::save",

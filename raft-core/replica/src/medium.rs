@@ -12,8 +12,8 @@ pub trait Medium {
     /// Replaces the content with what the function writes.
     fn replace(&mut self, content: WriteContent<'_>) -> io::Result<()>;
 
-    /// Reads the content from its start.
-    fn content(&mut self) -> io::Result<Box<dyn Read + '_>>;
+    /// Reads the content from its start, independently of any other reader.
+    fn content(&self) -> io::Result<Box<dyn Read + '_>>;
 }
 
 /// Writes the content of a [`Medium`]. Not a stable interface.
@@ -44,7 +44,7 @@ impl Medium for Vec<u8> {
         content(self)
     }
 
-    fn content(&mut self) -> io::Result<Box<dyn Read + '_>> {
+    fn content(&self) -> io::Result<Box<dyn Read + '_>> {
         Ok(Box::new(&self[..]))
     }
 }
@@ -72,7 +72,7 @@ impl Medium for AfterProgress<'_> {
             .replace(Box::new(|to| write_chunks(to, self.progress, state)))
     }
 
-    fn content(&mut self) -> io::Result<Box<dyn Read + '_>> {
+    fn content(&self) -> io::Result<Box<dyn Read + '_>> {
         let mut chunks = ChunkReader::new(self.medium.content()?)?;
         // The progress was decoded when it was written, so its checksums are enough.
         let mut progress = chunks.by_ref().take(self.progress.len() as u64);

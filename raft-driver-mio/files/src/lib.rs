@@ -204,10 +204,6 @@ impl Dir for StateDir {
         self.while_locked(from, |from| rename(from, &self.path(to)))
     }
 
-    fn hard_link_file(&self, from: &str, to: &str) -> io::Result<()> {
-        self.while_locked(from, |from| fs::hard_link(from, self.path(to)))
-    }
-
     fn remove(&self, name: &str) -> io::Result<()> {
         self.while_locked(name, system::remove)
     }

@@ -6,6 +6,7 @@ use std::io::{self, BufReader, ErrorKind, Seek};
 use std::path::{Path, PathBuf};
 
 use raft_replica::{Medium, Refusal, Replica, Storage, StoreImage, WriteContent, check_image};
+use tempfile::NamedTempFile;
 
 use super::previous::{Backup, Kept, follow_links, keep_if_needed};
 
@@ -32,18 +33,17 @@ impl fmt::Debug for BackupError {
 }
 
 /// The temporary file of a backup.
-struct Draft<'a>(&'a File);
+struct Draft<'a>(&'a NamedTempFile);
 
 impl Medium for Draft<'_> {
     fn replace(&mut self, image: WriteContent<'_>) -> io::Result<()> {
-        self.0.set_len(0)?;
+        self.0.as_file().set_len(0)?;
         self.0.rewind()?;
         image(&mut self.0)
     }
 
-    fn content(&mut self) -> io::Result<Box<dyn io::Read + '_>> {
-        self.0.rewind()?;
-        Ok(Box::new(self.0))
+    fn content(&self) -> io::Result<Box<dyn io::Read + '_>> {
+        Ok(Box::new(self.0.reopen()?))
     }
 }
 
@@ -57,8 +57,8 @@ pub(super) fn write<S: Storage>(
     require_regular_file(path)?;
     let path = follow_links(path)?;
     let folder = path.parent().unwrap_or(&path);
-    let file = tempfile::NamedTempFile::new_in(folder)?;
-    image(&mut Draft(file.as_file()))?;
+    let file = NamedTempFile::new_in(folder)?;
+    image(&mut Draft(&file))?;
     file.as_file().sync_all()?;
     let length = file.as_file().metadata()?.len();
     let new = Backup { cluster_id, length };

@@ -9,6 +9,8 @@ mod process;
 pub mod skip;
 pub mod system;
 
+use std::collections::BTreeMap;
+use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
@@ -48,6 +50,24 @@ pub fn directory() -> TempDir {
     // Each test that runs a node comes here first.
     system::raise_file_limit();
     system::directory_in_memory().unwrap_or_else(|| tempfile::tempdir().expect("a directory"))
+}
+
+/// The content of each regular file below a directory, by its path from there.
+pub fn files(directory: &Path) -> BTreeMap<PathBuf, Vec<u8>> {
+    let mut found = BTreeMap::new();
+    for entry in directory.read_dir().expect("a directory").flatten() {
+        let (name, path) = (PathBuf::from(entry.file_name()), entry.path());
+        if path.is_dir() {
+            found.extend(
+                files(&path)
+                    .into_iter()
+                    .map(|(inner, it)| (name.join(inner), it)),
+            );
+        } else if path.is_file() {
+            found.insert(name, std::fs::read(path).expect("a file"));
+        }
+    }
+    found
 }
 
 /// Sets a flag on drop, to stop a test's threads even if it panics.

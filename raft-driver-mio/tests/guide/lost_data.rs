@@ -1,18 +1,14 @@
-//! Ships a renamed field, and follows "Get lost data back".
+//! Ships a release that renames a field, and follows the remedies of its error.
 
 use std::collections::BTreeMap;
+use std::path::Path;
 
-use raft_driver_mio::status::Condition;
-use raft_driver_mio::{
-    At, Handle, Replicated, Settings, Start, StateMachine, Work, replicate, restore,
-};
+use raft_driver_mio::error::StartError;
+use raft_driver_mio::{At, Handle, Settings, Start, StateMachine, Work, replicate, restore};
 
-use super::replay::procedure::copy_folder;
 use super::upgrades::{Original, Visit};
 use crate::common::cluster::alone;
-use crate::common::{directory, wait_until};
-
-include!("kept_data.rs");
+use crate::common::{directory, files};
 
 #[derive(Clone, Default, serde::Serialize, serde::Deserialize)]
 struct Renamed {
@@ -42,119 +38,86 @@ fn visit() -> Visit {
     Visit::Visit { page }
 }
 
-fn reports(node: &Handle) -> bool {
-    node.status()
-        .unwrap()
-        .conditions
-        .contains(&Condition::DataLeftBehind)
-}
-
-fn backup_warns(node: &Replicated<impl Storage>) -> bool {
-    let dir = directory();
-    let path = dir.path().join("log");
-    let log = tracing_subscriber::fmt().with_writer(std::fs::File::create(&path).unwrap());
-    let backup = || node.backup(dir.path().join("backup"));
-    tracing::subscriber::with_default(log.finish(), backup).unwrap();
-    let log = std::fs::read_to_string(path).unwrap();
-    log.contains("backup_lacks_data")
-}
-
-#[track_caller]
-fn stop(node: &Replicated<impl Storage>, is_reported: bool) {
-    wait_until("the node is ready", || node.latest().is_ready());
-    assert_eq!(reports(node), is_reported);
-    assert_eq!(backup_warns(node), is_reported);
+fn stop(node: &Handle) {
     node.shutdown(Work::Ended);
     node.join().unwrap();
 }
 
-#[test]
-fn the_guide_shows_the_tested_code() {
-    super::assert_shows(
-        include_str!("../../docs/reference/versions.md"),
-        &[include_str!("kept_data.rs")],
-    );
-}
-
-#[test]
-fn a_rollback_or_the_kept_files_bring_a_renamed_field_back() {
-    let root = directory();
-    let [dir, copy, backup, good, bad] =
-        ["dir", "copy", "backup", "good", "bad"].map(|it| root.path().join(it));
-    // The second round begins with a rollback.
-    for count in [1, 3] {
-        let old = replicate(settings(&dir), Original::default()).unwrap();
-        assert_eq!(old.propose(visit()), Ok(count));
-        old.compact().unwrap();
-        stop(&old, false);
-        let new = replicate(settings(&dir), Renamed::default()).unwrap();
-        assert_eq!(new.propose(visit()), Ok(1));
-        if count == 3 {
-            new.compact().unwrap();
-        }
-        stop(&new, true);
+#[track_caller]
+fn assert_refused<T>(started: Result<T, StartError>, field: &str, file: &Path) {
+    let Err(StartError::DataLoss(loss)) = started else {
+        panic!("the start was not refused");
+    };
+    assert_eq!(loss.fields, [field]);
+    assert!(loss.file.starts_with(file), "{loss}");
+    for remedy in ["go back", "serde(rename)", "DROPPED"] {
+        assert!(loss.to_string().contains(remedy), "{loss}");
     }
-    let new = replicate(settings(&dir), Renamed::default()).unwrap();
-    assert!(reports(&new));
-    let kept = std::fs::read_dir(dir.join("kept")).unwrap().next().unwrap();
-    std::fs::rename(kept.unwrap().path(), &copy).unwrap();
-    wait_until("the report has ended", || !reports(&new));
-    assert!(
-        std::fs::read_to_string(copy.join("reason"))
-            .unwrap()
-            .contains("`pages`")
-    );
-
-    back_up_kept(&copy, Original::default(), &backup).unwrap();
-    let restored = restore(settings(&good), Original::default(), &backup).unwrap();
-    assert_eq!(restored.propose(visit()), Ok(5));
-    stop(&restored, false);
-    stop(
-        &restore(settings(&bad), Renamed::default(), &backup).unwrap(),
-        true,
-    );
-    stop(
-        &replicate(settings(&bad), Renamed::default()).unwrap(),
-        true,
-    );
-}
-
-/// Replays a copy to its end, as `back_up_kept` does.
-fn last_state<S: Storage + Clone>(copy: &Path, initial: S) -> S {
-    let history = History::open(copy).unwrap();
-    let end = LogIndex(history.last().index.0 + 1);
-    history.replay(initial, end).unwrap().state().clone()
 }
 
 #[test]
-fn a_repair_in_place_counts_every_visit_once() {
+fn a_release_that_would_lose_a_field_changes_no_file_unless_the_loss_is_declared() {
+    for file in ["last-state", "snapshots"] {
+        let dir = directory();
+        let dir = dir.path();
+        let old = replicate(settings(dir), Original::default()).unwrap();
+        assert_eq!(old.propose(visit()), Ok(1));
+        if file == "snapshots" {
+            old.compact().unwrap();
+        }
+        stop(&old);
+        let before = files(dir);
+        let new = replicate(settings(dir), Renamed::default());
+        assert_refused(new, "pages", &dir.join(file));
+        assert!(files(dir) == before);
+
+        let old = replicate(settings(dir), Original::default()).unwrap();
+        assert_eq!(old.propose(visit()), Ok(2));
+        stop(&old);
+        let mut declared = settings(dir);
+        declared.dropped = vec!["pages".to_owned()];
+        let new = replicate(declared, Renamed::default()).unwrap();
+        assert_eq!(new.propose(visit()), Ok(1));
+        stop(&new);
+    }
+}
+
+#[test]
+fn a_restore_that_would_lose_a_field_bootstraps_nothing() {
     let root = directory();
-    let [dir, copy] = ["dir", "copy"].map(|it| root.path().join(it));
-    let [before, until_snapshot, after_snapshot] = [1, 2, 4];
+    let [dir, backup, new] = ["dir", "backup", "new"].map(|it| root.path().join(it));
     let old = replicate(settings(&dir), Original::default()).unwrap();
-    (0..before).for_each(|_| _ = old.propose(visit()).unwrap());
-    old.compact().unwrap();
-    stop(&old, false);
-    let new = replicate(settings(&dir), Renamed::default()).unwrap();
-    (0..until_snapshot).for_each(|_| _ = new.propose(visit()).unwrap());
-    new.compact().unwrap();
-    (0..after_snapshot).for_each(|_| _ = new.propose(visit()).unwrap());
-    stop(&new, true);
+    assert_eq!(old.propose(visit()), Ok(1));
+    old.backup(&backup).unwrap();
+    stop(&old);
+    let refused = restore(settings(&new), Renamed::default(), &backup);
+    assert_refused(refused, "pages", &backup);
+    let restored = restore(settings(&new), Original::default(), &backup).unwrap();
+    assert_eq!(restored.propose(visit()), Ok(2));
+    stop(&restored);
+}
 
-    let kept = std::fs::read_dir(dir.join("kept")).unwrap().next().unwrap();
-    copy_folder(&kept.unwrap().path(), &copy);
+#[test]
+fn without_the_last_state_the_previous_release_rebuilds_everything_from_the_log() {
+    let root = directory();
+    let dir = root.path().join("dir");
+    let old = replicate(settings(&dir), Original::default()).unwrap();
+    assert_eq!(old.propose(visit()), Ok(1));
+    // Nothing has stored the old name, so the new release starts.
+    old.abort();
+    old.join().unwrap();
     let new = replicate(settings(&dir), Renamed::default()).unwrap();
-    let whole = last_state(&copy, Original::default()).pages["home"];
-    let partial = last_state(&copy, Renamed::default()).counts["home"];
-    assert_eq!((whole, partial), (before + until_snapshot, until_snapshot));
-    (partial..whole).for_each(|_| _ = new.propose(visit()).unwrap());
-    assert!(reports(&new));
-    std::fs::remove_dir_all(dir.join("kept")).unwrap();
-    wait_until("the report has ended", || !reports(&new));
-    stop(&new, false);
+    assert_eq!(new.propose(visit()), Ok(2));
+    stop(&new);
 
-    let repaired = replicate(settings(&dir), Renamed::default()).unwrap();
-    let total = before + until_snapshot + after_snapshot;
-    assert_eq!(repaired.read(|it| it.counts["home"]), Ok(total));
-    stop(&repaired, false);
+    let last_state = dir.join("last-state");
+    assert!(
+        replicate(settings(&dir), Original::default()).is_err_and(|it| {
+            it.to_string().contains("last-state") && it.to_string().contains("move this file away")
+        })
+    );
+    std::fs::rename(last_state, root.path().join("last-state")).unwrap();
+    let old = replicate(settings(&dir), Original::default()).unwrap();
+    assert_eq!(old.propose(visit()), Ok(3));
+    stop(&old);
 }

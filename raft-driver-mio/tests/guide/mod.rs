@@ -25,8 +25,6 @@ mod hotfix;
 #[cfg(any())]
 mod idempotency;
 #[cfg(any())]
-mod kept_data;
-#[cfg(any())]
 mod logging;
 #[cfg(any())]
 mod outbox;

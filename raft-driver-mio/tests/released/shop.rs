@@ -1,6 +1,4 @@
 //! The state machine of the frozen 0.1.7 nodes in `library/`. Its formats and its `apply` are frozen with those nodes.
-//!
-//! It has many kinds of values, because a release that summarizes any of them differently would raise a false alarm after an upgrade.
 
 use std::collections::BTreeMap;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
@@ -11,9 +9,6 @@ use serde_json::{Value, json};
 
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub(super) struct Shop {
-    /// The field that `apply` computes wrongly. This stands for a faulty release, without the compile time of another type.
-    #[serde(skip)]
-    pub(super) edited: &'static str,
     revenue: u64,
     orders: Vec<Order>,
     visits: BTreeMap<IpAddr, i32>,
@@ -40,16 +35,15 @@ impl Shop {
     /// Adds an order, and returns its number, which begins at 1.
     pub(super) fn sell(&mut self, note: String) -> u64 {
         let number = self.orders.len() as u16 + 1;
-        let error = |field: &str| u16::from(self.edited == field);
-        self.revenue += u64::from(100 * number + error("revenue"));
+        self.revenue += u64::from(100 * number);
         self.orders.push(Order {
-            weight: f64::from(number + error("weight")) / 10.0,
+            weight: f64::from(number) / 10.0,
             shelf: (number > 1).then_some(('é', number > 2)),
             payment: match number % 3 {
                 0 => Payment::Cash,
                 1 => Payment::Voucher(format!("voucher {number}")),
                 _ => Payment::Card {
-                    digits: 1000 + number + error("digits"),
+                    digits: 1000 + number,
                 },
             },
         });
@@ -59,7 +53,7 @@ impl Shop {
         };
         *self.visits.entry(address).or_default() -= 1;
         self.latest = json!({"order": number, "tags": ["new", null, true]});
-        self.notes.push(note + &"!".repeat(error("notes").into()));
+        self.notes.push(note);
         number.into()
     }
 }

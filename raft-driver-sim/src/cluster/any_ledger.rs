@@ -74,6 +74,8 @@ impl AnyLedger {
         let mut cluster = Cluster::on_disks(&setup, seed, Box::new(open), observer)?;
         cluster.compare_by(|replica| Ok(digest(replica)));
         cluster.check_replay = Some(super::replays::check_replay);
+        cluster.lacks_data =
+            |it| matches!(it, AnyLedger::InMemory(state, ..) if state.has_lost_field);
         Ok(cluster)
     }
 

@@ -35,6 +35,8 @@ exemptions! {
     StrayRefused,
     /// The node was given a database that is not its own, and refuses it. The operator deletes that.
     ForeignDatabase,
+    /// The new binary lacks a stored field, and refuses to lose it. The operator then declares the loss.
+    LostField,
     /// The error has the text that a test or a step has announced.
     ExpectedExit,
 

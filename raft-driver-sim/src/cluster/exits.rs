@@ -12,6 +12,7 @@ use super::exemptions::Exemption;
 use super::failure::Promise;
 use super::hosts::Hosts;
 use super::placement::Placement;
+use super::releases::LOST_FIELD;
 
 pub(super) fn refuses_database(error: &str) -> bool {
     error.contains("would overwrite the state of this node")
@@ -47,6 +48,11 @@ impl Exit {
         }
     }
 
+    /// Whether the member has refused a [careless release](super::releases::Release::Careless).
+    pub(super) fn has_lost_field(&self) -> bool {
+        matches!(self, Exit::Start(OpenError::DataLoss(loss)) | Exit::Stop(Failure::DataLoss(loss)) if loss.fields == [LOST_FIELD])
+    }
+
     fn lacks_space(&self) -> bool {
         let error = match self.store_error() {
             Some(StoreError::Io(.., error)) => Some(error),
@@ -70,6 +76,9 @@ impl Hosts<'_> {
         match self.cause_of(node, &exit, &text) {
             Some(cause) => _ = self.exempts(cause, true),
             None => self.fail(invariant, format!("node {node} has stopped: {text}")),
+        }
+        if exit.has_lost_field() {
+            self.host_mut(node).settings.dropped = vec![LOST_FIELD.to_owned()];
         }
         self.host_mut(node).error = Some(text);
     }
@@ -98,6 +107,9 @@ impl Hosts<'_> {
             }
             _ if refuses_database(text) && disk.with_database(|it| it.origin()) != Origin::Own => {
                 Some(Exemption::ForeignDatabase)
+            }
+            _ if exit.has_lost_field() && host.settings.dropped.is_empty() => {
+                Some(Exemption::LostField)
             }
             _ if text.contains(INJECTED) => Some(Exemption::InjectedError),
             Exit::Stop(Failure::Persist(_)) if text.contains(FILLED) => Some(Exemption::FilledDisk),

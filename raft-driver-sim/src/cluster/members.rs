@@ -42,6 +42,8 @@ pub struct Cluster<'a, S: Storage> {
     digest: Digest<'a, S>,
     /// Runs at each start, on a copy of the files.
     pub(super) check_replay: Option<CheckReplay<S>>,
+    /// Whether a state lacks data of the image from which it was loaded.
+    pub(super) lacks_data: fn(&S) -> bool,
     outcomes: Vec<Outcome<S::Answer>>,
     /// The lane of the job that the latest step has run.
     pub(super) last_lane: Option<Lane>,
@@ -114,6 +116,7 @@ impl<'a, S: Storage> Cluster<'a, S> {
             open,
             digest: Box::new(|replica| Ok(hash(&image_of(replica)?))),
             check_replay: None,
+            lacks_data: |_| false,
             outcomes: Vec::new(),
             last_lane: None,
             last_token: Token(0),
@@ -168,8 +171,16 @@ impl<'a, S: Storage> Cluster<'a, S> {
                     check(&mut self.hosts, node, &copy, replica.state());
                 }
                 self.members[node.0 as usize] = Some(member);
+                self.check_no_loss(node);
             }
-            Some(Err(error)) => self.hosts.exited(node, Exit::Start(error)),
+            Some(Err(error)) => {
+                let exit = Exit::Start(error);
+                let is_repaired = exit.has_lost_field() && settings.dropped.is_empty();
+                self.hosts.exited(node, exit);
+                if is_repaired {
+                    self.start(node);
+                }
+            }
             None => {}
         }
     }
@@ -247,8 +258,18 @@ impl<'a, S: Storage> Cluster<'a, S> {
         if survives {
             self.hosts
                 .check_version(node, member.member(), replica.version());
+            self.check_no_loss(node);
         }
         survives
+    }
+
+    /// No member may show a state that lacks stored data, unless its operator has allowed that.
+    fn check_no_loss(&mut self, node: NodeId) {
+        let state = self.member(node).and_then(|it| it.machine().state().ok());
+        if state.is_some_and(self.lacks_data) && self.host(node).settings.dropped.is_empty() {
+            let text = format!("node {node} runs without data that it has stored");
+            self.hosts.fail(Promise::Durable, text);
+        }
     }
 
     /// Runs a job on the files. Returns whether the process survived.

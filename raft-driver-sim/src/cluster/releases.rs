@@ -1,4 +1,4 @@
-//! A ledger whose type differs between the two [binaries](super::versions), for the checks for lost data.
+//! A ledger whose type differs between the two [binaries](super::versions), for the check for lost data.
 //!
 //! The difference is one more field with a constant text. No digest or fingerprint includes it, so all other checks still apply.
 
@@ -11,6 +11,8 @@ use serde::{Deserialize, Serialize, Serializer};
 use super::ledger::{Ledger, Receipt, Write};
 use super::versions::is_old_binary;
 
+pub(super) const LOST_FIELD: &str = "memo";
+
 /// What the new binary does with that field.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Deserialize, Serialize)]
 #[serde(rename_all = "kebab-case")]
@@ -20,7 +22,7 @@ pub(super) enum Release {
     Unchecked,
     /// It has another name, and each binary has an alias for that of the other.
     Correct,
-    /// It is gone.
+    /// It is gone. When a member refuses that, the operator declares the loss in its settings.
     Careless,
 }
 
@@ -30,6 +32,8 @@ pub(super) struct Annotated {
     pub(super) ledger: Ledger,
     /// Only a command adds the field, because both binaries need the same initial state.
     pub(super) field: Release,
+    /// Whether the new binary has loaded the field that it lacks.
+    pub(super) has_lost_field: bool,
 }
 
 #[derive(Deserialize)]
@@ -55,7 +59,12 @@ impl From<Stored> for Annotated {
             chain: stored.chain,
             values: stored.values,
         };
-        Annotated { ledger, field }
+        let has_lost_field = field == Release::Careless && !is_old_binary();
+        Annotated {
+            ledger,
+            field,
+            has_lost_field,
+        }
     }
 }
 
@@ -64,7 +73,7 @@ impl Serialize for Annotated {
         let name = match (self.field, is_old_binary()) {
             (Release::Correct, true) => "note",
             (Release::Correct, false) => "remark",
-            (Release::Careless, true) => "memo",
+            (Release::Careless, true) => LOST_FIELD,
             (Release::Careless, false) | (Release::Unchecked, _) => {
                 return self.ledger.serialize(serializer);
             }

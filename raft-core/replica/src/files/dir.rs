@@ -32,11 +32,6 @@ pub trait Dir: Debug + Send + Sync {
     /// Renames a file, and replaces `to` atomically. It may move to another folder, whose own name must be durable. After a power
     /// cut the file has either name, until both folders are synced.
     fn rename(&self, from: &str, to: &str) -> io::Result<()>;
-    /// Gives a file a second name that does not exist yet, as a hard link does. After any error, the member copies the file instead.
-    #[doc(hidden)]
-    fn hard_link_file(&self, _from: &str, _to: &str) -> io::Result<()> {
-        Err(ErrorKind::Unsupported.into())
-    }
     /// Removes a file.
     fn remove(&self, name: &str) -> io::Result<()>;
     /// The names of the files and folders in a folder, in any order and without the folder's name. A missing folder has none.

@@ -47,7 +47,7 @@ impl Medium for Draft<'_> {
         Ok(())
     }
 
-    fn content(&mut self) -> io::Result<Box<dyn Read + '_>> {
+    fn content(&self) -> io::Result<Box<dyn Read + '_>> {
         let mut reader = Reader {
             file: self.dir.open(self.name)?,
             offset: 0,

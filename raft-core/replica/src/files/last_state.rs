@@ -1,50 +1,40 @@
-//! The file `last-state`, with a summary of the state at the latest orderly stop.
+//! The file `last-state`, with an image of the state at the latest orderly stop. Its progress names the disk id.
 //!
-//! It holds a CRC-32 (4 bytes, little-endian) and a [`LastState`] in postcard. Without it, only one check is skipped. So it is not synced,
-//! which would delay the stop, and an unreadable file is ignored. An outdated one is still true of its entry.
+//! The snapshots and the log do not depend on it, so without it a start replays the log. It is therefore not synced, which would delay the
+//! stop, and a file with a wrong checksum is ignored. An outdated one is still true of its entry.
 
-use std::io;
-use std::time::Duration;
-
-use raft_core::LogPosition;
-use serde::{Deserialize, Serialize};
+use std::io::{self, ErrorKind};
 
 use super::dir::{Dir, read_part};
+use super::error::StoreError;
+use crate::image::check_image;
 
-const NAME: &str = "last-state";
-const MAX_LENGTH: u64 = 4 << 20;
+pub(crate) const NAME: &str = "last-state";
+const TEMPORARY: &str = "last-state.tmp";
+/// The progress and the tree form make an image longer than the plain form of its state.
+const MAX_LENGTH: u64 = 64 << 20;
 
-#[derive(Serialize, Deserialize)]
-pub(crate) struct LastState {
-    pub(crate) moment: Moment,
-    pub(crate) summary: Vec<u8>,
+pub(crate) fn read(dir: &dyn Dir) -> Result<Option<Vec<u8>>, StoreError> {
+    match dir.open(NAME).and_then(|it| read_part(it, 0, MAX_LENGTH)) {
+        Ok(image) => Ok(check_image(&*image).is_ok().then_some(image)),
+        Err(error) if error.kind() == ErrorKind::NotFound => Ok(None),
+        Err(error) => Err(StoreError::Io(dir.path(NAME), "read", error)),
+    }
 }
 
-/// The last entry of a state. After a recovery or a restore, another entry may have the same position.
-#[derive(PartialEq, Serialize, Deserialize)]
-pub(crate) struct Moment {
-    pub(crate) position: LogPosition,
-    pub(crate) time: Duration,
-    pub(crate) disk: Option<u64>,
+/// Keeps the previous file unless `floor` bytes stay free.
+pub(crate) fn write(dir: &dyn Dir, image: &[u8], floor: u64) -> io::Result<()> {
+    let length = image.len() as u64;
+    if length > MAX_LENGTH || dir.free()? < floor + length {
+        return Err(ErrorKind::StorageFull.into());
+    }
+    let written = dir.create(TEMPORARY)?.write_at(0, image);
+    (written.and_then(|()| dir.rename(TEMPORARY, NAME)))
+        .inspect_err(|_| drop(dir.remove(TEMPORARY)))
 }
 
-impl LastState {
-    pub(crate) fn read(dir: &dyn Dir) -> Option<LastState> {
-        let bytes = read_part(dir.open(NAME).ok()?, 0, MAX_LENGTH).ok()?;
-        let (checksum, content) = bytes.split_first_chunk()?;
-        (*checksum == crc32fast::hash(content).to_le_bytes())
-            .then(|| postcard::from_bytes(content).ok())?
-    }
-
-    /// Writes nothing unless `floor` bytes stay free.
-    pub(crate) fn write(&self, dir: &dyn Dir, floor: u64) -> io::Result<()> {
-        let content = postcard::to_extend(self, Vec::new()).map_err(io::Error::other)?;
-        let bytes = [&crc32fast::hash(&content).to_le_bytes(), &*content].concat();
-        if dir.free()? < floor + bytes.len() as u64 {
-            return Err(io::ErrorKind::StorageFull.into());
-        }
-        dir.create(NAME)?
-            .write_at(0, &bytes)
-            .inspect_err(|_| drop(dir.remove(NAME)))
-    }
+/// Frees the space of the file, if there is one.
+pub(crate) fn remove(dir: &dyn Dir) {
+    let _ = dir.remove(NAME);
+    let _ = dir.remove(TEMPORARY);
 }

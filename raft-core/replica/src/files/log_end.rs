@@ -20,7 +20,7 @@ pub(super) struct LogEnd(Option<Box<dyn File>>);
 /// A segment, and its length.
 type End = (u64, u64);
 
-pub(super) fn encode((segment, length): End, commit: LogPosition) -> Vec<u8> {
+fn encode((segment, length): End, commit: LogPosition) -> Vec<u8> {
     let mut bytes = [segment, length, commit.term.0, commit.index.0]
         .map(u64::to_le_bytes)
         .concat();
@@ -29,13 +29,9 @@ pub(super) fn encode((segment, length): End, commit: LogPosition) -> Vec<u8> {
 }
 
 pub(crate) fn read(dir: &dyn Dir) -> Result<Option<(End, LogPosition)>, StoreError> {
-    read_in(dir, NAME)
-}
-
-pub(super) fn read_in(dir: &dyn Dir, name: &str) -> Result<Option<(End, LogPosition)>, StoreError> {
-    let bytes = match dir.open(name).and_then(|file| read_part(file, 0, 36)) {
+    let bytes = match dir.open(NAME).and_then(|file| read_part(file, 0, 36)) {
         Err(error) if error.kind() == ErrorKind::NotFound => return Ok(None),
-        read => read.map_err(StoreError::io("read", &dir.path(name)))?,
+        read => read.map_err(StoreError::io("read", &dir.path(NAME)))?,
     };
     let number = |at| Some(u64::from_le_bytes(*bytes.get(at..)?.first_chunk()?));
     let commit = number(16).map(Term).zip(number(24).map(LogIndex));

@@ -13,8 +13,7 @@
 //! | `log/` | the segments of the [log](crate::log) |
 //! | `log-end` | how long the log is at least, and how far it is committed |
 //! | `snapshots/` | a file for each snapshot |
-//! | `last-state` | a summary of the state at the latest orderly stop |
-//! | `kept/` | snapshots and logs with data that a release of the application has lost |
+//! | `last-state` | an image of the state at the latest orderly stop |
 //! | `reserve/` | files that only occupy space, and are deleted when a write fails |
 //! | `aside/` | files that were damaged or replaced. A member deletes its own cluster's if it needs the space |
 //!
@@ -33,7 +32,6 @@ mod draft;
 mod error;
 pub(crate) mod founding;
 mod identity;
-pub(crate) mod kept;
 pub(crate) mod last_state;
 pub(crate) mod log_end;
 pub(crate) mod own;

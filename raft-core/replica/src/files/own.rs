@@ -26,7 +26,7 @@ pub(super) fn is_own(folder: &str, file: &str) -> bool {
     }
 }
 
-/// The paths of a member's own files in one of those folders. `prefix` is empty, or a folder in `aside/` or `kept/` with a final slash.
+/// The paths of a member's own files in one of those folders. `prefix` is empty, or a folder in `aside/` with a final slash.
 pub(crate) fn paths(dir: &dyn Dir, prefix: &str, folder: &str) -> io::Result<Vec<String>> {
     let path = format!("{prefix}{folder}");
     let files = dir.list(&path)?.into_iter();

@@ -266,10 +266,6 @@ impl Dir for QuotaDir {
         self.with_inode(|dir| dir.rename(from, to))
     }
 
-    fn hard_link_file(&self, from: &str, to: &str) -> io::Result<()> {
-        self.0.dir.hard_link_file(from, to)
-    }
-
     fn remove(&self, name: &str) -> io::Result<()> {
         self.0.dir.remove(name)
     }

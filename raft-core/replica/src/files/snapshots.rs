@@ -106,6 +106,10 @@ pub(super) fn position(file: &str, suffix: &str) -> Option<LogPosition> {
 }
 
 impl Snapshots {
+    pub(crate) fn path(&self, position: LogPosition) -> std::path::PathBuf {
+        self.0.path(&name(position, ""))
+    }
+
     /// The snapshots that reach `base`, after which the log begins. The newest comes first.
     pub(crate) fn reaching(&self, base: LogPosition) -> Result<Vec<LogPosition>, StoreError> {
         self.reaching_except(base, |_| false)

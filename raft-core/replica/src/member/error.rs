@@ -1,12 +1,13 @@
 //! Why a member does not start, and why it stops.
 
 use std::io;
+use std::path::PathBuf;
 
 use raft_core::{ConfigError, LogError, RestoreError};
 
 use super::conflict::Conflict;
 use crate::ApplyError;
-use crate::files::StoreError;
+use crate::files::{StoreError, last_state};
 use crate::invariants::Violation;
 
 /// Why a member does not start.
@@ -31,6 +32,9 @@ pub enum OpenError {
     /// The state machine cannot be opened, or cannot read its snapshot.
     #[error("the state cannot be opened: {0}")]
     State(io::Error),
+    /// The state machine would lose data of its snapshot.
+    #[error(transparent)]
+    DataLoss(#[from] DataLoss),
 }
 
 /// Why a member has stopped by itself. Start it again from its files.
@@ -46,6 +50,9 @@ pub enum Failure {
     /// The state machine could not be loaded or saved, or has panicked outside of `apply`.
     #[error("the state machine or its storage has failed: {0}")]
     State(io::Error),
+    /// The state machine would lose data of the snapshot that the member has received.
+    #[error(transparent)]
+    DataLoss(#[from] DataLoss),
     /// The data directory must not be used any more: for example, it is an old copy, its log is damaged, or the cluster has replaced it.
     #[error(transparent)]
     Lost(StoreError),
@@ -56,3 +63,26 @@ pub enum Failure {
     #[error("{0}: it has stopped before the write, so restart it, and please report this bug")]
     Violation(#[from] Violation),
 }
+
+/// How many fields a message names.
+const MAX_NAMED_FIELDS: usize = 20;
+
+/// This release of the application would drop or change stored values. The file that holds them is unchanged.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[error(
+    "{}: this release would lose the stored values of `{}`{}: go back to the release that wrote them, or keep the stored name with \
+     #[serde(rename)]; if the loss is intended, list the field in StateMachine::DROPPED, Settings::dropped or RAFT_DROPPED{}",
+    file.display(),
+    fields[..fields.len().min(MAX_NAMED_FIELDS)].join("`, `"),
+    if fields.len() > MAX_NAMED_FIELDS { " and others" } else { "" },
+    if file.ends_with(last_state::NAME) { DISCARD } else { "" },
+)]
+#[non_exhaustive]
+pub struct DataLoss {
+    /// The snapshot or the backup.
+    pub file: PathBuf,
+    /// The paths of the fields, as [`DROPPED`](crate::StateMachine::DROPPED) takes them.
+    pub fields: Vec<String>,
+}
+
+pub(super) const DISCARD: &str = "; to rebuild the state from the log instead, move this file away";

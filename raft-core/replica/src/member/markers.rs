@@ -101,8 +101,6 @@ markers! {
     ElectionHeldBack,
     MessageBeforeHandshake,
     DiskRecordNotWritten,
-    // Releases of the application.
-    LostDataPreserved,
 }
 
 const _: () = assert!(NAMES.len() <= u128::BITS as usize);

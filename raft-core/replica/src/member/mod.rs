@@ -66,7 +66,7 @@ pub use change_error::ChangeError;
 #[doc(hidden)]
 pub use change_plan::ChangePlan;
 pub use conflict::Conflict;
-pub use error::{Failure, OpenError};
+pub use error::{DataLoss, Failure, OpenError};
 pub use history::HistoryEntry;
 pub use history::error::ReplayError;
 pub use history::warnings::ReplayWarning;

@@ -3,15 +3,15 @@
 use std::borrow::Cow;
 use std::io::{self, Read};
 
-use raft_core::LogIndex;
+use raft_core::{LogIndex, LogPosition};
 
 use super::Replica;
 use crate::activity::Method;
 use crate::image::ChunkReader;
-use crate::medium::{self, AfterProgress, StoreImage};
+use crate::medium::{self, AfterProgress, Medium, StoreImage};
 use crate::progress::AppliedState;
 use crate::storage::{Storage, WriteImage};
-use crate::value::not_read_back;
+use crate::value::{self, not_read_back};
 
 impl<S: Storage> Replica<S> {
     /// Verifies that an image of this state machine can be restored. Do this before deleting the entries that the image covers.
@@ -55,6 +55,22 @@ impl<S: Storage> Replica<S> {
         progress.ok()?.cluster
     }
 
+    /// A [snapshot](Self::snapshot) that names its disk, unless the plain form of the state is longer than `limit`.
+    pub(crate) fn small_image(&self, limit: u64) -> io::Result<Vec<u8>> {
+        self.check()?;
+        let state = self.state.in_memory().ok_or(io::ErrorKind::Unsupported)?;
+        self.call(Method::Image, |_| state.check_length(limit))?;
+        let (mut progress, mut image) = (self.progress.clone(), Vec::new());
+        progress.disk = self.disk();
+        self.snapshot_with(&progress)?(&mut image).map(|()| image)
+    }
+
+    /// The last entry of a [small image](Self::small_image), and its disk.
+    pub(crate) fn origin_of(image: impl Read) -> io::Result<(LogPosition, Option<u64>)> {
+        let progress = AppliedState::<S::Answer>::read::<S>(ChunkReader::new(image)?)?;
+        Ok((progress.applied, progress.disk))
+    }
+
     fn image_with(&self, progress: &AppliedState<S::Answer>) -> io::Result<WriteImage> {
         self.check()?;
         if self.is_database() && !self.has_contents() {
@@ -75,7 +91,22 @@ impl<S: Storage> Replica<S> {
     /// For drivers: stores an [image](Replica::image), and [verifies](Replica::check_image) it.
     #[doc(hidden)]
     pub fn checked(image: WriteImage) -> StoreImage {
-        medium::checked(image, |image| Self::check_image(image))
+        let store: fn(WriteImage, &mut dyn Medium) -> io::Result<()> = Self::store;
+        Box::new(move |medium| store(image, medium))
+    }
+
+    fn store(image: WriteImage, medium: &mut dyn Medium) -> io::Result<()> {
+        medium.replace(image)?;
+        let Some(decode) = S::decoder().filter(|_| S::images().is_none()) else {
+            return Self::check_image(medium.content()?);
+        };
+        let progress = &value::read_bytes(&mut ChunkReader::new(medium.content()?)?)?;
+        AppliedState::<S::Answer>::read::<S>(&progress[..])?;
+        let medium = &mut AfterProgress { medium, progress };
+        let state = decode(&mut medium.content()?).map_err(not_read_back)?;
+        state
+            .in_memory()
+            .map_or(Ok(()), |it| it.exempt_own_alarms(medium))
     }
 
     /// An [image](Replica::image) that is verified in its file.

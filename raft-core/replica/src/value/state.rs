@@ -9,6 +9,7 @@ use serde::Serialize;
 use serde::de::{DeserializeOwned, IgnoredAny};
 
 use super::fingerprint::Fingerprint;
+use super::loss::InMemory;
 use super::walk::Walk;
 use super::{MAX_STATE_DEPTH, blame, invalid, not_read_back, tree};
 use crate::encoding::{decode, encode_to};
@@ -83,7 +84,7 @@ pub(crate) fn write<T: Serialize + DeserializeOwned>(
 }
 
 /// Writes a value, and verifies that it can be read. This holds one more copy of the value at most.
-pub(crate) fn store<T: Serialize + DeserializeOwned>(
+pub(crate) fn store<T: Serialize + DeserializeOwned + 'static>(
     medium: &mut dyn Medium,
     value: T,
 ) -> io::Result<()> {
@@ -98,6 +99,7 @@ pub(crate) fn store<T: Serialize + DeserializeOwned>(
     if !has_fingerprint(&read, fingerprint) {
         let remedy = "unless that is intended, fix the type before any member restarts: raft_driver_sim::check names the field";
         tracing::warn!(event = "state_reads_back_changed", remedy);
+        InMemory::new(&read).exempt_own_alarms(medium)?;
     }
     Ok(())
 }

@@ -49,20 +49,13 @@ fn load<New: Value, const VERSION: u32>(old: State<impl Value, VERSION>, expecte
     let mut new = Replica::open(State::<New>::default()).unwrap();
     let lost = new
         .restore(&*image)
-        .map(|_| new.lost_fields(&|| Ok(Box::new(&*image))).join(" "));
+        .map(|_| new.lost_fields(&|| Ok(Box::new(&*image)), &[]).join(" "));
     let outcome = match lost.as_deref() {
         Ok("") => Quiet,
         Ok(fields) => Found(fields),
         Err(_) => Refused,
     };
     assert_eq!(outcome, expected, "{form:?}");
-    if outcome == Quiet {
-        assert_eq!(
-            new.changed_fields(&old.summary().unwrap()),
-            [""; 0],
-            "{form:?}"
-        );
-    }
 }
 
 /// Each row has a stored value, the type that loads it, and the outcome.
@@ -104,14 +97,11 @@ types! {
     struct Pair(u64, u64);
     struct Triple(u64, u64, #[serde(default = "limit")] u64);
     struct Process { #[serde(skip_deserializing, default = "limit")] id: u64 }
-    struct Chain { next: Option<Box<Chain>> }
     #[serde(tag = "type")] enum Tagged { #[default] Free, Paid { seats: u64 } }
     struct TaggedCache { all: Vec<Tagged>, #[serde(skip_deserializing)] latest: Tagged }
     #[serde(untagged)] enum Memo { #[default] None, Hit { sum: u64 }, Miss { is_stale: bool } }
     struct UntaggedCache { #[serde(skip_deserializing, default = "miss")] memo: Memo }
     struct ListCache { #[serde(skip_deserializing, default = "ones")] recent: Vec<u64> }
-    #[serde(tag = "type")] enum Peer { #[default] None, Host { ip: std::net::IpAddr } }
-    struct Started { peer: Peer, #[serde(skip_deserializing, default = "limit")] pid: u64 }
     struct Retiring { id: u64, #[serde(default)] retired: u64 }
     enum Plan { #[default] Free, Paid }
     enum Reversed { Paid, #[default] Free }
@@ -256,41 +246,11 @@ fn the_default_of_a_cache_may_look_like_a_loss() {
     );
 }
 
-/// Each pair stands for one state in two processes.
-#[test]
-fn the_summary_ignores_what_depends_on_the_process() {
-    fn assert_equal(states: [impl Value; 2]) {
-        let [old, new] = states.map(|it| Replica::open(State::<_> { it, form: None }).unwrap());
-        assert_eq!(new.changed_fields(&old.summary().unwrap()), [""; 0]);
-    }
-    // Serde reads this only in the tree form.
-    let peer = || Peer::Host {
-        ip: [10, 0, 0, 1].into(),
-    };
-    assert_equal([7, limit()].map(|pid| Started { peer: peer(), pid }));
-    // These are the items of a hash set.
-    assert_equal(["read,write", "write,read"].map(String::from));
-}
-
 #[test]
 fn a_newer_binary_may_add_a_field_and_drop_another() {
     for form in FORMS {
         load::<Id, 2>(State { it: user(), form }, Quiet);
         load::<Retiring, 2>(State { it: user(), form }, Quiet);
-    }
-}
-
-#[test]
-fn an_edited_apply_changes_the_summary() {
-    for form in FORMS {
-        let [old, new] = [1, 2].map(|count| {
-            Replica::open(State::<_> {
-                it: Pages { pages: map(count) },
-                form,
-            })
-            .unwrap()
-        });
-        assert_eq!(new.changed_fields(&old.summary().unwrap()), ["it.pages"]);
     }
 }
 
@@ -328,50 +288,4 @@ fn a_loss_is_found_beside_too_many_combinations_of_variants() {
         user: user(),
     };
     load::<Paths<Id>, 1>(State { it, form: None }, Found("it.user.full_name"));
-}
-
-#[test]
-fn a_large_state_gets_no_summary() {
-    let it = User {
-        id: 7,
-        full_name: "a".repeat(5 << 20),
-    };
-    assert_eq!(
-        Replica::open(State::<_> { it, form: None })
-            .unwrap()
-            .summary(),
-        None
-    );
-}
-
-#[test]
-fn a_state_that_would_overflow_the_stack_gets_no_summary() {
-    let summarize = || {
-        let it = (0..1_000_000).fold(Chain::default(), |next, _| Chain {
-            next: Some(Box::new(next)),
-        });
-        // Dropping it would overflow the stack too.
-        std::mem::ManuallyDrop::new(Replica::open(State::<_> { it, form: None }).unwrap()).summary()
-    };
-    let thread = std::thread::Builder::new().stack_size(64 << 20);
-    assert_eq!(thread.spawn(summarize).unwrap().join().unwrap(), None);
-}
-
-/// The file `last-state` holds this summary. 0.1.7 wrote these bytes, and compares them with its own after a rollback.
-#[test]
-fn the_summary_is_that_of_0_1_7() {
-    let address = std::net::IpAddr::from([10, 0, 0, 1]);
-    let it = (
-        BTreeMap::from([(address, user())]),
-        vec![Ok(nested()), Err(map::<_, BTreeMap<_, _>>(Plan::Paid))],
-        (Tagged::Paid { seats: 3 }, Pair(1, 2), -0.1),
-    );
-    let summary = Replica::open(State::<_> { it, form: None })
-        .unwrap()
-        .summary()
-        .unwrap();
-    assert_eq!(
-        (summary.len(), crc32fast::hash(&summary)),
-        (944, 1_545_258_856)
-    );
 }

@@ -1,4 +1,4 @@
-//! The CPU time of the checks for lost data.
+//! The CPU time of the check for lost data.
 
 use std::collections::BTreeMap;
 
@@ -62,16 +62,16 @@ fn cpu<T>(work: impl Fn() -> T) -> f64 {
     (0..RUNS).map(once).fold(f64::MAX, f64::min)
 }
 
-/// The replica, the time for decoding the image, and the factor by which the check lengthens the load.
-fn load<S: Storage + Default>(image: &[u8]) -> (Replica<S>, f64, f64) {
+/// The time for decoding the image, and the factor by which the check lengthens the load.
+fn load<S: Storage + Default>(image: &[u8]) -> (f64, f64) {
     let decode = || {
         let mut replica = Replica::open(S::default()).unwrap();
         replica.restore(image).unwrap();
         replica
     };
     let (replica, unchecked) = (decode(), cpu(decode));
-    let check = cpu(|| assert!(replica.lost_fields(&|| Ok(Box::new(image))).is_empty()));
-    (replica, unchecked, 1.0 + check / unchecked)
+    let check = cpu(|| assert!(replica.lost_fields(&|| Ok(Box::new(image)), &[]).is_empty()));
+    (unchecked, 1.0 + check / unchecked)
 }
 
 fn measure<T>(name: &str, data: T, form: Option<Option<u8>>)
@@ -80,15 +80,10 @@ where
 {
     let (original, mut image) = (Replica::open(State { data, form }).unwrap(), Vec::new());
     original.backup(None).unwrap()(&mut image).unwrap();
-    let (replica, unchecked, ratio) = load::<State<T>>(&image);
-    let (.., changed) = load::<Extended<T>>(&image);
+    let (unchecked, ratio) = load::<State<T>>(&image);
+    let (_, changed) = load::<Extended<T>>(&image);
     let size = image.len() as f64 / 1e6;
-    let stop = cpu(|| replica.summary());
-    let replay = replica
-        .summary()
-        .map_or(0.0, |it| cpu(|| replica.changed_fields(&it)));
     println!(
-        "{name}, {size:.1} MB: load {unchecked:.0} ms, with the check {ratio:.2} times that, or {changed:.2} with a new field; \
-         stop {stop:.0} ms; replay {replay:.0} ms"
+        "{name}, {size:.1} MB: load {unchecked:.0} ms, with the check {ratio:.2} times that, or {changed:.2} with a new field"
     );
 }

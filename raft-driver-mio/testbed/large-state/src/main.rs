@@ -1,7 +1,7 @@
 //! Pauses and memory of a large state in memory, with three members in separate processes. Linux only.
 //!
 //! The arguments are `btree` or `imbl`, and the number of objects. Two million need up to 6 GB. Set `LOG=1` to see the logs of the members.
-//! With `load`, it measures the checks for lost data instead.
+//! With `load`, it measures the check for lost data instead.
 
 mod cluster;
 mod load;

@@ -207,11 +207,9 @@ fn restart(replica: &Replica<Holder>) -> Option<Replica<Holder>> {
     let mut restored = Replica::open(Holder::default()).unwrap();
     let loaded = measure(|| {
         restored.restore(&*file).unwrap();
-        assert_eq!(restored.lost_fields(&|| Ok(Box::new(&*file))), [""; 0]);
+        assert_eq!(restored.lost_fields(&|| Ok(Box::new(&*file)), &[]), [""; 0]);
     });
     assert!(loaded.bytes_max <= SIZE + BUFFERS, "{loaded:?}");
-    let changed = restored.changed_fields(&replica.summary().unwrap());
-    assert_eq!(changed.is_empty(), restored.state() == replica.state());
     Some(restored)
 }
 

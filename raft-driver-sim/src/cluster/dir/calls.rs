@@ -38,16 +38,6 @@ impl Dir for SimDir {
         volume.rename(Some(from), Some((to, number)))
     }
 
-    fn hard_link_file(&self, from: &str, to: &str) -> io::Result<()> {
-        let mut volume = self.volume();
-        let number = volume.find(from)?;
-        // Not every file system has hard links, so some files must be copied.
-        match number % 3 {
-            0 => Err(io::ErrorKind::Unsupported.into()),
-            _ => volume.rename(None, Some((to, number))),
-        }
-    }
-
     fn remove(&self, name: &str) -> io::Result<()> {
         let mut volume = self.volume();
         volume.find(name)?;

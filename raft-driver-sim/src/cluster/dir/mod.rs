@@ -284,21 +284,11 @@ impl SimDir {
         self.volume().free()
     }
 
-    /// The total size of all files, including removed ones that are still open. Files in `aside/` and `kept/` take space, but are not
-    /// counted here, because no compaction frees them.
+    /// The total size of all files, including removed ones that are still open. Files in `aside/` take space, but are not counted
+    /// here, because no compaction frees them.
     pub fn used(&self) -> u64 {
         let aside: u64 = self.files("aside/").iter().map(|(_, length)| length).sum();
-        let volume = self.volume();
-        // A kept file may be a second name of one that is still in use.
-        let (kept, others): (Vec<_>, Vec<_>) = volume
-            .names
-            .iter()
-            .partition(|it| it.0.starts_with("kept/"));
-        let only_kept = kept
-            .iter()
-            .filter(|it| others.iter().all(|other| other.1 != it.1));
-        let kept: u64 = only_kept.map(|it| volume.contents[it.1].length()).sum();
-        volume.used().saturating_sub(aside + kept)
+        self.volume().used().saturating_sub(aside)
     }
 
     /// The name and the length of each file whose name begins with `prefix`.

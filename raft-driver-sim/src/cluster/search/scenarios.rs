@@ -151,26 +151,24 @@ pub(super) const SCENARIOS: &[Scenario] = &[
         ],
         ..RUNNING
     },
-    // `B` preserves its files before its own snapshot, and `C` before the leader's.
+    // `B` refuses the state of its own last stop, and `C`, which has never stored the field, refuses the leader's snapshot.
     Scenario {
         name: "lost-field",
         log_limit: SHORT_LOG,
         release: Release::Careless,
-        before: &[
-            Lead(A),
-            Write(A, LARGE),
-            Settle,
-            Install(B, New),
-            Install(C, New),
-            Settle,
-        ],
+        before: &[Lead(A), Install(C, New), Write(A, SMALL), Settle],
         steps: &[
+            Stop(B),
+            End(Down(B)),
+            Install(B, New),
             Begin(Down(C)),
             Write(A, LARGE),
             Wait(3),
             Write(A, LARGE),
             CompactNow(A),
             End(Down(C)),
+            Wait(3),
+            Install(C, New),
             Settle,
         ],
         ..RUNNING

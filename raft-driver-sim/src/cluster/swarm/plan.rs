@@ -67,8 +67,8 @@ pub(super) struct Plan {
     pub(super) upgrades: bool,
     /// Half of the runs have this.
     pub(super) newest_first: bool,
-    /// In some runs, the new binary renames a field of the state with an alias, and no member may report lost data. In others it drops that
-    /// field, so that members preserve their files under faults.
+    /// In some runs, the new binary renames a field of the state with an alias, and no member may refuse that. In others it drops that
+    /// field, which every member that has stored it must refuse.
     pub(super) release: Release,
     /// The next seven settings need this one.
     pub(super) real_transport: bool,
@@ -246,10 +246,9 @@ impl Plan {
         }
     }
 
-    /// The bounds for small disks leave no space for kept files.
     pub(super) fn draw_release(&mut self, dice: &mut Dice) {
         self.release = match (self.upgrades, dice.below(4)) {
-            (true, 2) if self.disks == Disks::Ample => Release::Careless,
+            (true, 2) => Release::Careless,
             (true, 1..) | (false, 3) => Release::Correct,
             _ => Release::Unchecked,
         };

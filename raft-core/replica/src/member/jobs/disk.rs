@@ -8,11 +8,12 @@ use raft_core::LogPosition;
 use tracing::warn;
 
 use super::log_files::UnopenedLog;
+use super::machine::StopSignal;
 use crate::activity::text_of;
 use crate::files::quota::QuotaDir;
 use crate::files::segments::{SegmentFiles, explain};
 use crate::files::snapshots::{self, Incoming, Kind, Snapshot, Snapshots};
-use crate::files::{Dir, File, StateFile, StoreError, aside, differences, is_full};
+use crate::files::{Dir, File, StateFile, StoreError, aside, differences, is_full, last_state};
 use crate::log::DiskLog;
 use crate::medium;
 use crate::member::error::Failure;
@@ -35,6 +36,7 @@ pub struct Disk {
     pub(crate) incoming: Option<Incoming>,
     pub(crate) quota: QuotaDir,
     pub(crate) reserve: Reserve,
+    pub(crate) stop_signal: StopSignal,
 }
 
 /// Records the end of the log. After that, neither the loss nor the corruption of the last entries is mistaken for a torn write.
@@ -89,6 +91,7 @@ impl Disk {
             snapshots: self.snapshots.clone(),
             quota: self.quota.clone(),
             reserve: self.reserve,
+            stop_signal: self.stop_signal.clone(),
             incoming: self.incoming.take_if(|_| lane == Lane::Transfer),
         }
     }
@@ -145,7 +148,10 @@ impl Disk {
             (Task::Image(task) | Task::BesideExport(task), _) => self.change_snapshots(task),
             (Task::Transfer(attempt, task), _) => self.transfer(attempt, task),
             (
-                Task::Persist(..) | Task::Apply(_) | Task::MeasureDatabase | Task::RecordLastState,
+                Task::Persist(..)
+                | Task::Apply(_)
+                | Task::MeasureDatabase
+                | Task::StoreLastState { .. },
                 _,
             ) => {
                 return Done::wrong_lane();
@@ -293,9 +299,12 @@ impl Disk {
                 let written = catch_unwind(AssertUnwindSafe(|| {
                     self.snapshots.write(snapshot, image, floor)
                 }));
-                return finished(
-                    written.unwrap_or_else(|panic| Err(image_panicked(&text_of(&*panic)))),
-                );
+                let written =
+                    written.unwrap_or_else(|panic| Err(image_panicked(&text_of(&*panic))));
+                if written.as_ref().err().is_none_or(is_full) {
+                    self.remove_last_state();
+                }
+                return finished(written);
             }
             // After an error, the files stay until the next snapshot.
             ImageTask::Prune {
@@ -316,11 +325,17 @@ impl Disk {
             ImageTask::Fingerprint(round, hash) => {
                 return Finished::Comparison(ComparisonResult::Hashed(round, hash()));
             }
-            ImageTask::Keep(task) => return Finished::Kept(Box::new(self.keep(task))),
             ImageTask::Free(entries) => drop(entries),
             ImageTask::Close(files) => drop(files),
         }
         Finished::Nothing
+    }
+
+    /// Call this when a snapshot has replaced that file, or needs its space. After a stop, the file may be the newer of the two.
+    fn remove_last_state(&self) {
+        if !self.stop_signal.is_raised() {
+            last_state::remove(&*self.snapshots.0);
+        }
     }
 
     /// After an error, the export stays until the next snapshot. A restart then rejects it again.
@@ -392,6 +407,9 @@ impl Disk {
         if result.is_err() {
             // Half a snapshot would keep a full disk full.
             let _ = self.snapshots.remove_received(None);
+        }
+        if matches!(&result, Err(StoreError::Io(.., error)) if is_full(error)) {
+            self.remove_last_state();
         }
         Finished::Received(attempt, result)
     }

@@ -11,7 +11,6 @@ use std::time::Duration;
 use raft_core::{Append, LogIndex, LogPosition, Membership, NodeId};
 
 use super::recent::{Chunk, Recent};
-use crate::files::kept::Extent;
 use crate::files::snapshots::Snapshot;
 use crate::invariants::{Violation, ensure};
 use crate::log::Batch;
@@ -170,12 +169,6 @@ impl Log {
 
     pub(crate) fn bytes(&self) -> u64 {
         self.bytes
-    }
-
-    /// The part of the files that no later job changes.
-    pub(crate) fn extent(&self) -> Option<Extent> {
-        let commit = self.commit;
-        self.end.map(|end| Extent { end, commit })
     }
 
     pub(crate) fn syncs(&self) -> Timings {

@@ -120,9 +120,6 @@ impl Snapshots {
         let Some(offer) = self.receiver.offer() else {
             return;
         };
-        if !self.preservation.allows_download() {
-            return;
-        }
         // An import without space never ends, but a later export may be smaller.
         let is_loading = !applier.loading().is_empty() && !applier.awaits_space();
         let is_settled = self.is_settled(log) && log.unsynced() == 0 && !is_loading;

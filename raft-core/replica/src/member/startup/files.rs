@@ -14,13 +14,14 @@ use crate::files::disk_record::{self, DiskRecord};
 use crate::files::quota::QuotaDir;
 use crate::files::segments::{self, SegmentFiles};
 use crate::files::snapshots::Snapshots;
-use crate::files::{Dir, Identity, StateFile, StoreError, founding, is_full, kept, log_end};
+use crate::files::{Dir, Identity, StateFile, StoreError, founding, is_full, last_state, log_end};
 use crate::log::Outline;
 use crate::medium::StoreImage;
 use crate::member::conflict::Conflict;
 use crate::member::error::OpenError;
 use crate::member::jobs::disk::Disk;
 use crate::member::jobs::log_files::UnopenedLog;
+use crate::member::jobs::machine::StopSignal;
 use crate::member::jobs::read_log::ReadLog;
 use crate::member::settings::{Settings, Start};
 
@@ -37,8 +38,9 @@ pub struct Opening {
     pub(crate) initial_state: Option<StoreImage>,
     /// The disk record, if it has yet to be stored.
     pub(crate) new_record: Option<DiskRecord>,
-    /// What the initial state lacks of its backup, if that has yet to be put on record.
-    pub(super) backup_loss: Option<String>,
+    /// Whether the state is that of the file `last-state`. Any other such file is removed, before the log can reach its position.
+    pub(super) keeps_last_state: bool,
+    pub(super) stop_signal: StopSignal,
 }
 
 /// This member and the peers of its settings, without the read replicas.
@@ -106,7 +108,8 @@ impl Opening {
             mode: StartMode::Restart,
             initial_state: None,
             new_record: None,
-            backup_loss: None,
+            keeps_last_state: false,
+            stop_signal: StopSignal::default(),
         })
     }
 
@@ -160,7 +163,8 @@ impl Opening {
                 mode,
                 initial_state: None,
                 new_record: None,
-                backup_loss: None,
+                keeps_last_state: false,
+                stop_signal: StopSignal::default(),
             },
             entries,
         ))
@@ -183,7 +187,8 @@ impl Opening {
             log: None,
             initial_state: None,
             new_record: None,
-            backup_loss: None,
+            keeps_last_state: false,
+            stop_signal: StopSignal::default(),
         })
     }
 
@@ -235,11 +240,8 @@ impl Opening {
         // After a crash, the same start must work again: a first start needs its state before its log, and a migration needs the
         // old state until there is a log.
         let is_first = self.mode.may_bootstrap() || self.mode == StartMode::Join;
-        // Once the initial state is stored, no start reads the backup again.
-        if let Some(reason) = self.backup_loss.take() {
-            let snapshot = raft_core::LogIndex(0);
-            kept::record(&*self.dir, &kept::Loss { reason, snapshot })
-                .map_err(StoreError::io("write", &self.dir.path(kept::FOLDER)))?;
+        if !self.keeps_last_state {
+            last_state::remove(&*self.dir);
         }
         self.store_initial_state()?;
         if is_first {
@@ -263,6 +265,7 @@ impl Opening {
             log,
             snapshots: Snapshots(self.dir),
             incoming: None,
+            stop_signal: self.stop_signal,
             quota: self.quota,
             reserve: self.settings.limits.reserve(),
         })

@@ -61,7 +61,6 @@ impl LogContents {
             applied: Applied {
                 through: LogIndex(0),
                 database_free: None,
-                loss: None,
                 ..self.applied.clone()
             },
             ..*self

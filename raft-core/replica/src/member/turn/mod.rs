@@ -423,7 +423,7 @@ impl Member {
             }
             // This comes last, so that neither the successor nor the peers wait for it.
             if result.is_ok() && self.drain == Drain::Finished {
-                log.components.record_last_state(&mut self.cx);
+                log.components.store_last_state(&mut self.cx);
             }
         }
         if result.is_ok() {

@@ -19,9 +19,7 @@ const MAX_TRIALS: usize = 4;
 const WRAPPER: &[u8] = b"\x91\x91\x91\x91\x91\x91\x91\x91\x81\xc0";
 
 impl InMemory<'_> {
-    /// The fields whose stored values this state lacks. An image that `is_newer` than this binary may have other fields: its writer may
-    /// have added one and dropped another, which looks like a rename.
-    pub(crate) fn lost_fields(
+    pub(super) fn compare(
         self,
         (image, tally): (Reopen<'_>, Tally),
         is_newer: bool,

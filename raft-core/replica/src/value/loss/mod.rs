@@ -1,29 +1,29 @@
 //! Finds the data that a release of the application has dropped or changed.
 //!
-//! Serde skips a field that it does not know, so a renamed field with a default loads as empty, without an error. And an edited `apply`
-//! rewrites the past when the log is replayed. [`load`] compares a state with the image from which it was loaded, and [`summary`] with the
-//! state that an earlier process had at the same entry. Both rest on a [`census`] of the encoded state.
+//! Serde skips a field that it does not know, so a renamed field with a default loads as empty, without an error. [`load`] compares a state
+//! with the image from which it was loaded, by a [`census`] of both.
 //!
 //! Many changes of a type are harmless, and a type may drop a cache on purpose. So a difference counts only if no such change explains it:
-//! these checks miss a loss rather than raise a false alarm.
+//! the check misses a loss rather than raise a false alarm. A false alarm on a binary's own image would keep all members down after a power
+//! cut. So the writer runs the check too, and appends the fields that it reports to the state, where they are exempt for every reader.
 
 mod census;
 mod load;
-mod summary;
 mod tokens;
 
 use std::io::{self, Read, Write};
+use std::panic::{AssertUnwindSafe, catch_unwind};
 
 use serde::Serialize;
-use serde::de::DeserializeOwned;
+use serde::de::{DeserializeOwned, IgnoredAny};
 
 use super::MAX_STATE_DEPTH;
 use super::fingerprint::Fingerprint;
 use super::names::Names;
 use super::state::{self, Form};
 use super::walk::Walk;
-
-pub(crate) use summary::Summary;
+use crate::encoding::encode;
+use crate::medium::Medium;
 
 /// Opens the same bytes again.
 pub(crate) type Reopen<'a> = &'a dyn Fn() -> io::Result<Box<dyn Read + 'a>>;
@@ -63,10 +63,59 @@ impl<'a> InMemory<'a> {
         InMemory(state)
     }
 
+    /// The fields whose stored values this state lacks. An image that `is_newer` than this binary may have other fields: its writer may
+    /// have added one and dropped another, which looks like a rename.
+    pub(crate) fn lost_fields(
+        self,
+        (image, tally): (Reopen<'_>, Tally),
+        is_newer: bool,
+        dropped: &[&str],
+    ) -> Vec<String> {
+        // The check feeds wrong values to the user's code, whose error or panic is therefore no sign of a loss.
+        let compare = AssertUnwindSafe(|| self.compare((image, tally), is_newer, dropped));
+        let Ok(Ok(mut lost)) = catch_unwind(compare) else {
+            return Vec::new();
+        };
+        if !lost.is_empty() {
+            let exempt = exempt_fields(image).unwrap_or_default();
+            lost.retain(|it| !exempt.contains(it));
+        }
+        lost
+    }
+
+    /// Call this on a state that this binary has both written to the medium and read from it.
+    pub(crate) fn exempt_own_alarms(self, medium: &mut dyn Medium) -> io::Result<()> {
+        let mut tally = Tally::default();
+        io::copy(&mut medium.content()?, &mut tally)?;
+        let fields = self.lost_fields((&|| medium.content(), tally), false, &[]);
+        if fields.is_empty() {
+            return Ok(());
+        }
+        let mut image = Vec::new();
+        medium.content()?.read_to_end(&mut image)?;
+        image.extend(encode(&fields));
+        medium.replace(Box::new(|to| to.write_all(&image)))
+    }
+
+    /// Fails early if the plain form is longer than `limit`.
+    pub(crate) fn check_length(self, limit: u64) -> io::Result<()> {
+        // Only this pass has a limit on its recursion.
+        self.0.names(limit)?;
+        self.0
+            .write(Form::Plain, &mut &mut vec![0; limit as usize][..])
+    }
+
     fn tally(self, form: Form) -> io::Result<Tally> {
         let mut tally = Tally::default();
         self.0.write(form, &mut tally).map(|()| tally)
     }
+}
+
+/// The list after the state. Most images have none.
+fn exempt_fields(image: Reopen<'_>) -> io::Result<Vec<String>> {
+    let mut image = image()?;
+    state::read_untyped::<IgnoredAny>(&mut image)?;
+    state::read(&mut image)
 }
 
 /// A checksum of an encoded state that ignores the order of its bytes, and so that of a hash map. Every load pays for it, so it has
@@ -108,4 +157,29 @@ fn undeclared(mut paths: Vec<String>, dropped: &[&str]) -> Vec<String> {
     paths.sort();
     paths.dedup();
     paths
+}
+
+#[cfg(test)]
+mod tests {
+    use std::mem::ManuallyDrop;
+
+    use super::*;
+
+    #[test]
+    #[expect(
+        clippy::disallowed_types,
+        reason = "only a thread has a stack of a known size"
+    )]
+    fn measuring_a_deep_state_does_not_overflow_the_stack() {
+        #[derive(Serialize, serde::Deserialize)]
+        struct Chain(Option<Box<Chain>>);
+
+        let measure = || {
+            let chain = (0..1_000_000).fold(Chain(None), |next, _| Chain(Some(next.into())));
+            // Dropping it would overflow the stack too.
+            InMemory::new(&*ManuallyDrop::new(chain)).check_length(4 << 20)
+        };
+        let thread = std::thread::Builder::new().stack_size(64 << 20);
+        assert!(thread.spawn(measure).unwrap().join().unwrap().is_err());
+    }
 }

@@ -1,12 +1,13 @@
 //! Checks for lost data with generated types. Each case has a schema, a value and one change of the schema.
 //!
 //! No correct change may be reported, and every loss must be. The only exceptions are those listed at `StateMachine::DROPPED`.
+//! A type must accept its own image without any exception.
 
 mod changes;
 mod draw;
 mod schema;
 
-use std::cell::RefCell;
+use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
 
 use quickcheck::{Arbitrary, Gen, TestResult};
@@ -68,14 +69,12 @@ fn is_judged_correctly(case: Case) -> TestResult {
     {
         return TestResult::discard();
     }
-    let summary = old.summary().unwrap();
     let mut new = Replica::open(case.new.default_value()).unwrap();
     SCHEMA.set(case.new.clone());
     new.restore(&*image).unwrap();
-    let lost = new.lost_fields(&|| Ok(Box::new(&*image)));
-    let changed = new.changed_fields(&summary);
+    let lost = new.lost_fields(&|| Ok(Box::new(&*image)), &[]);
     let outcome = match case.expected {
-        Expected::Quiet if lost.is_empty() && changed.is_empty() => "quiet",
+        Expected::Quiet if lost.is_empty() => "quiet",
         Expected::Quiet if case.new.clone().has_ambiguous_cache(&case.value) => {
             "false alarm about a cache"
         }
@@ -84,10 +83,38 @@ fn is_judged_correctly(case: Case) -> TestResult {
         }
         Expected::MayBeMissed if lost.is_empty() => "missed",
         Expected::MayBeMissed => "reported although it may be missed",
-        _ => return TestResult::error(format!("{lost:?} and {changed:?} in {case:?}")),
+        _ => return TestResult::error(format!("{lost:?} in {case:?}")),
     };
     COUNTS.with_borrow_mut(|it| *it.entry((case.change, outcome)).or_default() += 1);
     TestResult::passed()
+}
+
+/// Returns whether the check alone would have refused the image.
+fn accepts_own_images(case: &Case) -> bool {
+    SCHEMA.set(case.old.clone());
+    let replica = Replica::open(case.value.clone()).unwrap();
+    let [mut snapshot, mut of_replay, mut bare] = [(); 3].map(|()| Vec::new());
+    if replica.backup(None).unwrap()(&mut snapshot).is_err() {
+        return false;
+    }
+    Replica::<Value>::checked(replica.image().unwrap())(&mut of_replay).unwrap();
+    replica.image().unwrap()(&mut bare).unwrap();
+    let [snapshot, of_replay, bare] = [snapshot, of_replay, bare].map(|image| {
+        let mut same = Replica::open(case.old.default_value()).unwrap();
+        same.restore(&*image).unwrap();
+        same.lost_fields(&|| Ok(Box::new(&*image)), &[])
+    });
+    assert_eq!([snapshot, of_replay], [[""; 0]; 2], "{case:?}");
+    !bare.is_empty()
+}
+
+#[test]
+#[ignore = "slow: .ci/run runs it"]
+fn no_type_refuses_its_own_image_in_ci() {
+    thread_local!(static ALARMS: Cell<u32> = const { Cell::new(0) });
+    let accepts = |case: Case| ALARMS.set(ALARMS.get() + u32::from(accepts_own_images(&case)));
+    crate::seeded::check(8_000, 100, accepts as fn(Case));
+    assert!(ALARMS.get() > 0, "no type needed an exemption");
 }
 
 #[test]

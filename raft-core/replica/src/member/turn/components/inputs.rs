@@ -240,7 +240,6 @@ impl Components {
                     cx.mark(Marker::DatabaseOutOfSpace);
                 }
                 self.snapshots.compaction.set_state_size(applied.size);
-                self.snapshots.set_loss(cx, applied.loss.as_ref());
                 self.comparisons.clone_time.entries_applied(cx.now);
                 self.applier.finished(applied);
                 self.requests.clock.time(cx, &self.applier);
