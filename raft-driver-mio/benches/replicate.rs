@@ -6,7 +6,7 @@
 //! ```
 //!
 //! For comparison, it first measures a bare 4 KiB append and sync. Finally, it restarts a member that lags by 1 GB. `ROW_MS` sets the
-//! duration of each row, and `PARTS` selects from `callers,futures,reads,catch-up,types,overload`. `NEWEST_FIRST=1` turns that setting on.
+//! duration of each row, and `PARTS` selects from `callers,futures,reads,catch-up,types,overload`.
 
 #[path = "replicate/overload.rs"]
 mod overload;
@@ -159,7 +159,6 @@ where
     if first_start {
         settings = settings.with_start(Start::Found);
     }
-    settings.newest_first = std::env::var("NEWEST_FIRST").is_ok_and(|it| it == "1");
     // Large enough that no snapshot truncates the log.
     settings.max_log = 4 << 30;
     replicate(settings, S::default()).expect("a member")

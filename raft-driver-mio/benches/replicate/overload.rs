@@ -1,6 +1,8 @@
 //! Clients that arrive at a fixed rate, time out and retry. Clients that wait for each result can never cause an overload.
 
+use std::iter::Cycle;
 use std::net::UdpSocket;
+use std::ops::Range;
 use std::path::Path;
 use std::pin::Pin;
 use std::task::{Context, Poll, Waker};
@@ -36,8 +38,10 @@ struct Call {
 }
 
 struct Service {
-    /// The clients use the first one, and the last one leads.
+    /// The last one leads.
     members: Vec<Replicated<Sleeper>>,
+    /// The members that the clients take turns to call, by their indexes.
+    called: Cycle<Range<usize>>,
     attempts: u32,
     calls: Vec<Call>,
     last_timeout: Instant,
@@ -58,6 +62,7 @@ impl Service {
         members.sort_by_cached_key(|it| it.latest().leader == Some(it.id()));
         Service {
             members,
+            called: (0..1).cycle(),
             attempts,
             calls: Vec::new(),
             last_timeout: Instant::now(),
@@ -85,7 +90,7 @@ impl Service {
             self.calls.extend(attempts.into_iter().map(|attempt| Call {
                 began: Instant::now(),
                 attempt,
-                result: Box::pin(self.members[0].propose_async(COST)),
+                result: Box::pin(self.members[self.called.next().unwrap_or(0)].propose_async(COST)),
             }));
             sleep(COST);
         }
@@ -114,11 +119,14 @@ impl Drop for Service {
 }
 
 pub(super) fn measure(directory: &Path) {
-    for (load, attempts) in [(2, 3), (10, 1)] {
+    for (load, attempts, members) in [(2, 3, 1), (10, 1, 1), (5, 3, 3)] {
         let mut service = Service::start(&directory.join(load.to_string()), attempts);
+        service.called = (0..members).cycle();
         service.offer(load * CAPACITY, 10);
         let percent = service.offer(load * CAPACITY, 10) * 100 / CAPACITY;
-        println!("results in time at {load} times the capacity: {percent} % of it");
+        println!(
+            "results in time at {load} times the capacity on {members} of the members: {percent} % of it"
+        );
         service.recover("that burst");
     }
 

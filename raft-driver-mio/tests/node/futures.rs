@@ -125,20 +125,17 @@ where
 }
 
 #[test]
-fn only_async_commands_lose_their_order_and_only_with_newest_first() {
-    for newest_first in [false, true] {
-        let cluster = Cluster::bind(1, "127.0.0.1").expect("the loopback");
-        let mut settings = cluster.members[0].settings(true);
-        settings.newest_first |= newest_first;
-        let member = replicate(settings, Visits::default()).expect("a member");
-        member.propose("home".to_owned()).expect("a result");
-        let mut wait = Duration::from_millis(50);
-        assert!(run_in_order(&member, wait, |it| member.proposal(it)));
-        // On a slow machine, the calls outlast a short timeout, and then count as patient.
-        while run_in_order(&member, wait, |it| member.propose_async(it)) == newest_first {
-            assert!(newest_first && wait < PATIENCE);
-            wait *= 2;
-        }
+fn only_async_commands_lose_their_order_in_an_overload() {
+    let cluster = Cluster::bind(1, "127.0.0.1").expect("the loopback");
+    let settings = cluster.members[0].settings(true);
+    let member = replicate(settings, Visits::default()).expect("a member");
+    member.propose("home".to_owned()).expect("a result");
+    let mut wait = Duration::from_millis(50);
+    assert!(run_in_order(&member, wait, |it| member.proposal(it)));
+    // On a slow machine, the calls outlast a short timeout, and then count as patient.
+    while run_in_order(&member, wait, |it| member.propose_async(it)) {
+        assert!(wait < PATIENCE);
+        wait *= 2;
     }
 }
 

@@ -13,7 +13,7 @@ use raft_replica::{CommandError, Prepared, Refusal, Storage, Ticket};
 use crate::cluster::exemptions::Exemption;
 use crate::cluster::{AppliedCommands, Cluster, Promise, encode_result};
 
-/// With `newest_first`, one command in this many keeps its order.
+/// Where clients time out, one command in this many keeps its order.
 const ORDERED_ONE_IN: usize = 5;
 
 type Broken = (Promise, String);
@@ -79,7 +79,7 @@ impl Clients {
         node: NodeId,
         command: &S::Command,
     ) -> Result<(), Refusal> {
-        let yields = cluster.setup.newest_first && !self.submitted.is_multiple_of(ORDERED_ONE_IN);
+        let yields = cluster.setup.has_timeouts && !self.submitted.is_multiple_of(ORDERED_ONE_IN);
         let now = cluster.local_time(node);
         let member = cluster.member_mut(node).ok_or(Refusal::Stopped)?;
         let ticket = match yields {

@@ -54,7 +54,7 @@ exemptions! {
     HangingSnapshot,
     /// `Ordered`: this command waits for a version, which lets later ones pass.
     AwaitsVersion,
-    /// `Ordered`: this command yields to newer ones, and a client of its member has timed out with `newest_first`.
+    /// `Ordered`: this command yields to newer ones, and a client of its member has timed out.
     NewestFirst,
     /// `ExactlyOnce`: the state machine submits commands of its own, so more may run than clients have sent.
     AlarmCommands,

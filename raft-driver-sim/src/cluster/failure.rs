@@ -115,7 +115,7 @@ pub enum Promise {
     Latency,
     /// A command that gets its result was applied before all later commands of the same process, unless it allows any order.
     ///
-    /// Under `newest_first`, later commands may also overtake it. An abandoned command never runs after one that its process has accepted since.
+    /// While calls time out, later commands may also overtake it. An abandoned command never runs after one that its process has accepted since.
     Ordered,
     /// A read replica becomes a voter only if the operator promotes it.
     ///

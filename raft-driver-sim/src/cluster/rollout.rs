@@ -55,5 +55,4 @@ fn vary(settings: &mut Settings, options: &Options, differs: &mut dyn FnMut() ->
     if differs() {
         settings.compare = CompareSchedule::Never;
     }
-    settings.newest_first &= !differs();
 }

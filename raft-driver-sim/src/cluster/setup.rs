@@ -45,7 +45,8 @@ pub struct Setup {
     pub wire: bool,
     /// The duration of a job. Default: 0.1 to 2 ms.
     pub jobs: RangeInclusive<Duration>,
-    pub(crate) newest_first: bool,
+    /// Whether clients time out, so that most of their commands yield to newer ones.
+    pub(crate) has_timeouts: bool,
     /// Whether each process gets [other settings](super::rollout).
     pub(crate) has_unequal_settings: bool,
     /// Whether the state machine stands for [two binaries](super::versions).
@@ -104,7 +105,7 @@ impl Default for Setup {
             #[cfg(feature = "wire")]
             wire: false,
             jobs: Duration::from_micros(100)..=Duration::from_millis(2),
-            newest_first: false,
+            has_timeouts: false,
             has_unequal_settings: false,
             has_two_binaries: false,
             strays: 0,
@@ -149,7 +150,6 @@ impl Setup {
         let peers = founders.map(NodeId).filter(|peer| *peer != id);
         settings.peers = peers.map(|peer| (peer, address(peer))).collect();
         settings.address = Some(address(id));
-        settings.newest_first = self.newest_first;
         settings.limits = self.limits;
         settings.auto_scale = self.auto_scale;
         Ok(settings)

@@ -7,6 +7,8 @@
 //! - Only as many commands are in flight as get their results in time, because nothing can overtake a command that is in the log.
 //! - A command that has outlasted the timeouts of others is *patient*. Such commands go before the newest, and have a limit of their own.
 //!   Otherwise clients that leave before any result could arrive would close the window for everyone.
+//!
+//! By the first timeout, a burst could have filled the log with the work of many timeouts. So a [`Precaution`] precedes these rules.
 
 mod limit;
 
@@ -47,6 +49,57 @@ impl RoundTrip {
     pub(super) fn patience(self, waited: Duration) -> Duration {
         let round_trip = self.quickest.unwrap_or_default().min(self.commit_time);
         waited.max(round_trip.saturating_mul(LEAST_ROUND_TRIPS))
+    }
+}
+
+/// Keeps the number of commands in flight from multiplying while they queue, but no call has timed out yet. It changes no order, and lets
+/// the number grow for as long as that raises the throughput.
+#[derive(Clone, Copy, Default)]
+pub(super) struct Precaution(Option<Limit>);
+
+impl Precaution {
+    /// A request that takes longer than this, and than [`LEAST_ROUND_TRIPS`] commits, has probably waited for the state machine.
+    const SLOW: Duration = Duration::from_millis(250);
+    /// It plans for a timeout of this many slow requests.
+    const PATIENCE: u32 = 4;
+    /// A single hiccup must not throttle a cluster.
+    const LEAST_COMMANDS: usize = 32;
+
+    pub(super) fn limit(self) -> usize {
+        self.0.unwrap_or_default().commands
+    }
+
+    /// Call this when a request has ended. `has_queue` says whether further commands are waiting.
+    pub(super) fn ended(
+        &mut self,
+        (request, took): (&Samples, Duration),
+        has_queue: bool,
+        round_trip: RoundTrip,
+        now: Duration,
+    ) {
+        let commits = round_trip.commit_time.saturating_mul(LEAST_ROUND_TRIPS);
+        let (slow, sample) = (Self::SLOW.max(commits), &request.samples[0]);
+        match &mut self.0 {
+            _ if took <= slow && !has_queue => self.0 = None,
+            Some(limit) => limit.raise(sample, round_trip, now),
+            None if took > slow => {
+                let commands = sample.in_flight.max(Self::LEAST_COMMANDS);
+                self.0 = Some(Limit::new(
+                    commands,
+                    slow.saturating_mul(Self::PATIENCE),
+                    now,
+                ));
+            }
+            None => {}
+        }
+    }
+
+    /// Call this at the first timeout.
+    pub(super) fn take_overload(&mut self) -> Overload {
+        Overload {
+            limits: [self.0.take().unwrap_or_default(), Limit::default()],
+            ..Overload::default()
+        }
     }
 }
 

@@ -41,12 +41,11 @@ struct Cluster {
 }
 
 impl Cluster {
-    fn new(newest_first: bool) -> Cluster {
+    fn new() -> Cluster {
         let (mut replica, now) = (Replica::open(Notes::default()).unwrap(), Duration::ZERO);
         replica.found().unwrap();
         Cluster {
-            caller: Caller::new(ID, &replica, 7, RETRY_TIMEOUT, now)
-                .with_newest_first(newest_first),
+            caller: Caller::new(ID, &replica, 7, RETRY_TIMEOUT, now),
             replica,
             proposed: Proposed::default(),
             term: Term(1),
@@ -126,8 +125,8 @@ impl Cluster {
 
 #[test]
 fn whatever_happens_to_requests_each_command_keeps_the_order_that_it_was_guaranteed() {
-    fn holds(newest_first: bool, steps: Vec<(u8, usize)>) {
-        let mut it = Cluster::new(newest_first).with_session();
+    fn holds(steps: Vec<(u8, usize)>) {
+        let mut it = Cluster::new().with_session();
         // For each abandoned command: the next command and the next request at that time.
         let (mut abandoned, mut keeps_order) = (BTreeMap::new(), Vec::new());
         for (step, which) in steps {
@@ -148,7 +147,7 @@ fn whatever_happens_to_requests_each_command_keeps_the_order_that_it_was_guarant
                 (7..10, _, Some(request)) => it.deliver(request),
                 _ => {
                     it.submit([KEPT, YIELDS, ANY][which % 3]);
-                    keeps_order.push([true, !newest_first, false][which % 3]);
+                    keeps_order.push(which % 3 == 0);
                 }
             }
         }
@@ -168,12 +167,12 @@ fn whatever_happens_to_requests_each_command_keeps_the_order_that_it_was_guarant
             }
         }
     }
-    crate::seeded::check(500, 100, holds as fn(_, _));
+    crate::seeded::check(500, 100, holds as fn(_));
 }
 
 #[test]
 fn an_abandoned_request_keeps_its_place_until_it_is_applied_or_its_retry_is_due() {
-    let mut cluster = Cluster::new(false).with_session();
+    let mut cluster = Cluster::new().with_session();
     for _ in 0..10 {
         let command = cluster.submit(KEPT);
         cluster.abandon(command);
@@ -189,7 +188,7 @@ fn an_abandoned_request_keeps_its_place_until_it_is_applied_or_its_retry_is_due(
 
 #[test]
 fn abandoning_neither_resends_a_command_nor_interrupts_the_pipeline() {
-    let mut cluster = Cluster::new(false).with_session();
+    let mut cluster = Cluster::new().with_session();
     let [_, second] = [KEPT; 2].map(|it| cluster.submit(it));
     cluster.abandon(second);
     cluster.submit(KEPT);
@@ -198,7 +197,7 @@ fn abandoning_neither_resends_a_command_nor_interrupts_the_pipeline() {
 
 #[test]
 fn clients_that_keep_leaving_do_not_postpone_the_retry_of_a_lost_session() {
-    let mut cluster = Cluster::new(false);
+    let mut cluster = Cluster::new();
     for _ in 0..3 {
         let command = cluster.submit(KEPT);
         cluster.wait(RETRY_TIMEOUT / 2);
@@ -209,7 +208,7 @@ fn clients_that_keep_leaving_do_not_postpone_the_retry_of_a_lost_session() {
 
 #[test]
 fn a_request_is_not_retried_while_the_members_work_off_those_before_it() {
-    let mut cluster = Cluster::new(false).with_session();
+    let mut cluster = Cluster::new().with_session();
     for command in [ANY; 4].map(|it| cluster.submit(it)) {
         cluster.abandon(command);
     }
@@ -223,7 +222,7 @@ fn a_request_is_not_retried_while_the_members_work_off_those_before_it() {
 
 #[test]
 fn a_request_that_fits_nowhere_does_not_fail_the_last_command_that_still_waits_in_it() {
-    let mut cluster = Cluster::new(false);
+    let mut cluster = Cluster::new();
     let [kept, abandoned] = [KEPT; 2].map(|it| cluster.submit(it));
     cluster.deliver(0);
     cluster.abandon(abandoned);
@@ -234,8 +233,8 @@ fn a_request_that_fits_nowhere_does_not_fail_the_last_command_that_still_waits_i
 }
 
 /// The order in which the commands 4 to 20 run. The first is patient, and the four before it have filled the window and timed out.
-fn order_after_timeouts(newest_first: bool, pause: Duration) -> Vec<usize> {
-    let mut cluster = Cluster::new(newest_first).with_session();
+fn order_after_timeouts(pause: Duration) -> Vec<usize> {
+    let mut cluster = Cluster::new().with_session();
     let impatient = [ANY; 4].map(|it| cluster.submit(it));
     cluster.submit(YIELDS);
     cluster.wait(SECOND / 2);
@@ -250,19 +249,18 @@ fn order_after_timeouts(newest_first: bool, pause: Duration) -> Vec<usize> {
 
 #[test]
 fn while_calls_time_out_the_newest_commands_follow_the_patient_and_the_ordered_ones() {
-    let order = order_after_timeouts(true, SECOND / 4);
+    let order = order_after_timeouts(SECOND / 4);
     let place = |command| order.iter().position(|it| *it == command).unwrap();
     assert!(
         order.starts_with(&[4, 6]) && place(20) < place(5),
         "{order:?}"
     );
-    assert!(order_after_timeouts(true, SECOND).is_sorted());
-    assert!(order_after_timeouts(false, SECOND / 4).is_sorted());
+    assert!(order_after_timeouts(SECOND).is_sorted());
 }
 
 #[test]
 fn the_timeouts_of_other_clients_do_not_limit_patient_commands() {
-    let mut cluster = Cluster::new(true).with_session();
+    let mut cluster = Cluster::new().with_session();
     let impatient = [ANY; 4].map(|it| cluster.submit(it));
     let patient = [ANY; 8].map(|it| cluster.submit(it));
     cluster.wait(SECOND / 2);

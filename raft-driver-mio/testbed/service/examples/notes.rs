@@ -44,9 +44,7 @@ async fn search(State(db): State<Db>, Path(text): Path<String>) -> Response<Vec<
 #[tokio::main]
 async fn main() -> Result<(), Box<dyn std::error::Error>> {
     tracing_subscriber::fmt().init();
-    let mut settings = Settings::from_env()?;
-    settings.newest_first = true;
-    let db = Db::open(settings.with_start(Start::Auto))?;
+    let db = Db::open(Settings::from_env()?.with_start(Start::Auto))?;
     db.migrate_async(MIGRATIONS).await?;
 
     let routes = Router::new()

@@ -99,7 +99,6 @@ fn variable(name: &str) -> Result<String, String> {
 fn settings() -> Result<Settings, Box<dyn Error>> {
     let mut settings = Settings::from_env()?;
     settings.control_socket = true;
-    settings.newest_first = true;
     Ok(settings.with_start(Start::Auto))
 }
 

@@ -47,7 +47,7 @@ impl Scenario {
             ..Setup::default()
         };
         let scales = self.steps.iter().any(|it| matches!(it, ScaleUp(_)));
-        setup.newest_first = self.steps.iter().any(|it| matches!(it, TimeOut(_)));
+        setup.has_timeouts = self.steps.iter().any(|it| matches!(it, TimeOut(_)));
         setup.auto_scale = scales.then_some(10 * T);
         setup.options.election_timeout = T;
         setup.options.heartbeat_interval = T / 4;

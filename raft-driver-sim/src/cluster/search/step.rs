@@ -15,7 +15,7 @@ pub(super) enum Step {
     Submit(NodeId, usize),
     /// Sends this many small commands, one after the other, without waiting for their results.
     Rush(NodeId, usize),
-    /// Abandons the commands that wait on a node. A scenario with this step has `newest_first`.
+    /// Abandons the commands that wait on a node. In a scenario with this step, most commands yield to newer ones.
     TimeOut(NodeId),
     /// Makes a leader append this many entries, for which nobody waits.
     Burst(NodeId, usize),

@@ -59,7 +59,7 @@ struct Client {
     /// Each read, with the number of applied commands when it began.
     reads: VecDeque<(Token, u64)>,
     stop: Option<Stop>,
-    /// Whether it has `newest_first`, and a command was abandoned.
+    /// Whether a command was abandoned.
     may_reorder: bool,
 }
 
@@ -204,7 +204,7 @@ impl Clients {
         let Some(member) = cluster.member_mut(node) else {
             return Ok(());
         };
-        client.may_reorder = member.member().settings().newest_first;
+        client.may_reorder = true;
         let result = member.abandon(ticket);
         self.commands[id as usize].abandoned_before = Some(self.submitted());
         self.completed(cluster, node, id, result)

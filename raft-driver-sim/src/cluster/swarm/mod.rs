@@ -139,7 +139,6 @@ impl Swarm {
         plan.draw_scaling(&mut Dice::new(seed ^ 1 << 62, choices));
         plan.unequal_settings = Dice::new(seed ^ 1 << 57, choices).one_in(3);
         plan.upgrades = Dice::new(seed ^ 1 << 56, choices).one_in(3);
-        plan.newest_first = Dice::new(seed ^ 1 << 49, choices).one_in(2);
         plan.draw_release(&mut Dice::new(seed ^ 1 << 55, choices));
         plan.hides_size = Dice::new(seed ^ 1 << 58, choices).one_in(3);
         Swarm {

@@ -65,8 +65,6 @@ pub(super) struct Plan {
     /// Whether the operator upgrades the application and rolls it back.
     /// A third of the runs have this.
     pub(super) upgrades: bool,
-    /// Half of the runs have this.
-    pub(super) newest_first: bool,
     /// In some runs, the new binary renames a field of the state with an alias, and no member may refuse that. In others it drops that
     /// field, which every member that has stored it must refuse.
     pub(super) release: Release,
@@ -151,7 +149,6 @@ impl Default for Plan {
             prefers_node_0: false,
             unequal_settings: false,
             upgrades: false,
-            newest_first: false,
             release: Release::Unchecked,
             real_transport: false,
             has_names: false,
@@ -204,7 +201,6 @@ impl Plan {
             prefers_node_0: dice.one_in(10),
             unequal_settings: false,
             upgrades: false,
-            newest_first: false,
             release: Release::Unchecked,
             real_transport: false,
             has_names: false,
@@ -347,7 +343,6 @@ impl Plan {
             bandwidth: self.bandwidth(),
             window: limits.packet * self.window_in_packets as usize,
             jobs: job / 20..=job,
-            newest_first: self.newest_first,
             has_unequal_settings: self.unequal_settings,
             has_names: self.has_names,
             has_key: self.has_key,

@@ -32,6 +32,8 @@ pub(super) struct Clients {
     pub(super) nodes: Vec<NodeId>,
     timeouts: &'static [Duration],
     retries: u32,
+    /// Whether their commands keep their order, so that the members ignore their timeouts.
+    pub(super) keep_order: bool,
     /// Each with its deadline.
     calls: BTreeMap<(NodeId, Ticket), (Call, Duration)>,
     now: Duration,
@@ -71,10 +73,12 @@ impl Clients {
         let node = self.nodes[self.attempts % self.nodes.len()];
         let command = Prepared::new(&Write::pad(call.bytes - OVERHEAD)).unwrap();
         let now = cluster.local_time(node);
-        let ticket = cluster
-            .member_mut(node)
-            .unwrap()
-            .submit(command.yielding(), now);
+        let command = if self.keep_order {
+            command
+        } else {
+            command.yielding()
+        };
+        let ticket = cluster.member_mut(node).unwrap().submit(command, now);
         self.calls
             .insert((node, ticket.unwrap()), (call, self.now + call.timeout));
     }

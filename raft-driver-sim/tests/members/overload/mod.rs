@@ -16,7 +16,7 @@ const MAX_LOG_GROWTH: u64 = 2;
 const QUIET_SECONDS: u32 = 4;
 const USUAL_RATE: u32 = CAPACITY / 2;
 
-#[derive(Clone, Copy, Debug)]
+#[derive(Clone, Copy, Debug, PartialEq)]
 enum Trigger {
     Failover,
     SlowCommand,
@@ -25,6 +25,8 @@ enum Trigger {
     Burst,
     /// The disks become as slow as for [`Calls::Slow`], and stay so.
     LastingSlowDisks,
+    /// The leader's link carries only a part of the load, and stays so.
+    SaturatedLink,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq)]
@@ -35,8 +37,10 @@ enum Calls {
     Slow,
 }
 
+/// In bytes per second. It carries a third of the usual rate to both followers.
+const SATURATED_LINK: u64 = 35_000;
 const SLOW_SYNC: Duration = Duration::from_millis(300);
-/// Rows with and without `newest_first` are compared over their trigger and this many further seconds.
+/// Rows with and without the protection are compared over their trigger and this many further seconds.
 const COMPARED_SECONDS: u32 = 20;
 
 #[derive(Clone, Copy, Debug)]
@@ -113,13 +117,14 @@ impl Service {
         timeouts: &'static [Duration],
         policy: Policy,
     ) -> Service {
-        let mut cluster = bootstrap_with(|it| it.newest_first = policy.newest_first);
+        let mut cluster = bootstrap_with(|_| ());
         let nodes = match (place, leader(&mut cluster).0) {
             (Place::Leader, leader) => vec![leader],
             (Place::Follower, leader) => vec![others(leader)[0]],
             (Place::AllMembers, _) => VOTERS.to_vec(),
         };
-        let clients = Clients::new(nodes, timeouts, policy.retries);
+        let mut clients = Clients::new(nodes, timeouts, policy.retries);
+        clients.keep_order = !policy.newest_first;
         let mut service = Service {
             cluster,
             clients,
@@ -204,6 +209,7 @@ impl Service {
             }
             Trigger::Burst => _ = self.offer(10 * CAPACITY, 10),
             Trigger::LastingSlowDisks => self.calls = Calls::Slow,
+            Trigger::SaturatedLink => self.cluster.set_bandwidth(leader, SATURATED_LINK),
         }
         self.set_calls(self.calls);
     }
@@ -243,7 +249,9 @@ fn check(row: Row, policy: Policy) -> u32 {
     let mut service = Service::with_calls(calls, place, timeouts, policy);
     service.offer(USUAL_RATE, 1);
     // The shortest of the spread timeouts expire without an overload too.
-    let must_recover = policy.recovery.filter(|_| timeouts != SPREAD);
+    let must_recover = policy
+        .recovery
+        .filter(|_| timeouts != SPREAD && trigger != Trigger::SaturatedLink);
     assert!(service.clients.failures.is_empty() || timeouts == SPREAD);
     service.suffer(trigger);
     service.clients.failures.clear();
@@ -269,10 +277,10 @@ fn check(row: Row, policy: Policy) -> u32 {
     served
 }
 
-/// Runs a row with `newest_first` and without, and describes it if the setting has done harm.
+/// Runs a row with the protection and without, and describes it if the protection has done harm.
 fn harm(row: Row, with: Policy, without: Policy) -> Option<String> {
     let [with, without] = [with, without].map(|policy| check(row, policy));
-    let text = format!("{row:?}: {with} clients are served with the setting, {without} without");
+    let text = format!("{row:?}: {with} clients are served with the protection, {without} without");
     println!("{text}");
     (10 * with < 9 * without).then_some(text)
 }
@@ -303,6 +311,14 @@ fn every_overload_ends_with_its_trigger_and_the_log_stays_in_proportion_in_ci() 
 fn newest_first_does_no_harm_with_slow_calls_and_spread_timeouts_in_ci() {
     assert_no_harm(&TRIGGERS, SPREAD, Calls::Slow);
     assert_no_harm(&[Trigger::LastingSlowDisks], SPREAD, Calls::Quick);
+}
+
+#[test]
+#[ignore = "slow: .ci/run runs it"]
+fn newest_first_does_no_harm_on_a_saturated_link_in_ci() {
+    for timeouts in [EQUAL, MIXED, SPREAD] {
+        assert_no_harm(&[Trigger::SaturatedLink], timeouts, Calls::Quick);
+    }
 }
 
 #[test]
@@ -348,6 +364,25 @@ fn most_of_the_capacity_serves_clients_that_still_wait_and_all_patient_ones_in_c
         for (place, timeouts) in PLACES.into_iter().flat_map(|it| [(it, EQUAL), (it, MIXED)]) {
             assert_capacity_is_used(load, retries, place, timeouts);
         }
+    }
+}
+
+/// Without a precaution, the log would hold the work of many timeouts before the first one expires.
+#[test]
+fn a_sudden_burst_on_all_members_is_served_from_its_first_seconds() {
+    const TIMEOUTS: &[Duration] = &[Duration::from_millis(1_500)];
+    for changes_leader in [false, true] {
+        let mut service = Service::new(Place::AllMembers, TIMEOUTS, NEWEST_FIRST);
+        let capacity = 5 * CAPACITY / 2;
+        service.set_capacity(capacity);
+        service.offer(5 * capacity, 1);
+        if changes_leader {
+            let leader = service.cluster.leader().unwrap();
+            service.cluster.admin(leader, Admin::Transfer(None));
+        }
+        service.offer(5 * capacity, 3);
+        let served = service.offer(5 * capacity, 4);
+        assert!(served >= capacity / 2, "{changes_leader}: {served}");
     }
 }
 
@@ -412,12 +447,12 @@ fn clients_are_served_if_each_command_is_costly_or_a_link_is_saturated_in_ci() {
         let mut service = Service::new(place, EQUAL, NEWEST_FIRST);
         let leader = service.cluster.leader().unwrap();
         match is_link {
-            true => service.cluster.set_bandwidth(leader, 35_000),
+            true => service.cluster.set_bandwidth(leader, SATURATED_LINK),
             false => service.set_capacity(LOWER_CAPACITY),
         }
         service.offer(USUAL_RATE, 10);
         let served = service.offer(USUAL_RATE, 10);
-        // The commit time includes the link's queue, so the window shrinks later. Without the setting, nobody is served.
+        // The commit time includes the link's queue, so the window shrinks later. Without the protection, nobody is served.
         let least = LOWER_CAPACITY / if is_link { 4 } else { 2 };
         assert!(served >= least, "{place:?}, {is_link}: {served}");
     }

@@ -37,7 +37,7 @@ pub(super) struct Sample {
     since: Duration,
     commands: usize,
     /// How many commands were in flight when it was sent, including its own.
-    in_flight: usize,
+    pub(super) in_flight: usize,
     /// How many of its commands have timed out, and the shortest of those waits.
     timeouts: usize,
     patience: Duration,
@@ -88,7 +88,7 @@ impl Default for Limit {
 }
 
 impl Limit {
-    fn new(commands: usize, patience: Duration, now: Duration) -> Limit {
+    pub(super) fn new(commands: usize, patience: Duration, now: Duration) -> Limit {
         Limit {
             commands: commands.max(1),
             lowered: now,
