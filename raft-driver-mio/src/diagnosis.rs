@@ -4,7 +4,7 @@ use raft_replica::Refusal;
 use raft_replica::member::Cause;
 
 use crate::handle::Handle;
-use crate::status::Status;
+use crate::status::{Condition, Status};
 
 impl Handle {
     /// Says why calls to this node fail or time out, as a sentence with the remedy. Show it beside the error of such a call, because a
@@ -52,6 +52,8 @@ fn explain(status: &Status, slow_call: Option<String>) -> String {
         format!("this node is not ready: {reason}")
     } else if let Some(cause) = log.and_then(|log| log.cannot_commit).or(no_leader) {
         format!("{cause}: {}", cause.remedy_for(status.tcp))
+    } else if status.conditions.contains(&Condition::WrongState) {
+        format!("this node {}", Condition::WrongState)
     } else if !status.is_ready() {
         "this node is catching up with the leader: try again, or use another one".to_owned()
     } else if !status.conditions.is_empty() {
@@ -75,13 +77,17 @@ mod tests {
             status.log.get_or_insert_default()
         }
         type Problem = fn(&mut Status);
-        let problems: [(Problem, &str); 10] = [
+        let problems: [(Problem, &str); 11] = [
             (|it| it.leader = Some(NodeId(1)), "no problem"),
             (
-                |it| it.conditions = [crate::status::Condition::SnapshotFailed].into(),
+                |it| it.conditions = [Condition::SnapshotFailed].into(),
                 "cannot write a snapshot",
             ),
             (|it| log(it).term_committed = false, "catching up"),
+            (
+                |it| it.conditions = [Condition::WrongState].into(),
+                "upgrade the next member",
+            ),
             (|it| it.leader = None, Cause::NoLeader.remedy()),
             (
                 |it| log(it).cannot_commit = Some(Cause::DiskFull),

@@ -129,6 +129,10 @@ impl Database for Stock {
         Ok(())
     }
 
+    fn holds_data(&self) -> io::Result<Option<bool>> {
+        Ok(Some(self.place.0.borrow().0 != Rows::default()))
+    }
+
     fn rollback(&mut self) -> io::Result<()> {
         self.count(&self.counts.rollbacks);
         if self.makes(Mistake::RollbackDoesNothing) {

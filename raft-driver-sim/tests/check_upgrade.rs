@@ -343,6 +343,10 @@ impl<const VERSION: u32> Database for Tables<VERSION> {
         Ok(())
     }
 
+    fn holds_data(&self) -> io::Result<Option<bool>> {
+        Ok(Some(self.tables.values().any(|it| *it != 0)))
+    }
+
     fn rollback(&mut self) -> io::Result<()> {
         self.tables.clone_from(&self.place.borrow().0.1);
         Ok(())

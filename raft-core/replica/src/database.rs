@@ -91,11 +91,9 @@ pub trait Database {
     /// Whether the database holds any data, not counting the progress and a schema that every new database gets. `None` means unknown.
     ///
     /// A node that joins a cluster overwrites its database. It asks this at its start if the database has applied no entry, and stops
-    /// instead if the result is `Some(true)`. That protects an existing database which was given to only one node. A new database must not
-    /// return `Some(true)`, and neither should the remains of an interrupted [`import`](Database::import).
-    fn holds_data(&self) -> io::Result<Option<bool>> {
-        Ok(None)
-    }
+    /// instead unless the result is `Some(false)`. That protects an existing database which was given to only one node. A new database
+    /// must return `Some(false)`, and so should the remains of an interrupted [`import`](Database::import).
+    fn holds_data(&self) -> io::Result<Option<bool>>;
 
     /// By how many bytes the database can grow, if it is under a quota or not on the file system of the member's data directory. This is
     /// called after each batch.

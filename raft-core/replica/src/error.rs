@@ -115,6 +115,13 @@ pub enum Refusal {
         "this member has no data yet, because it is new or has lost its files: try again later, or use another member"
     )]
     NoData,
+    /// A comparison has outvoted this member, or its database is damaged, and another voter can serve instead.
+    ///
+    /// Use another member.
+    #[error(
+        "the state of this member differs from the majority's, or is damaged: use another member, or force a backup if you need this state"
+    )]
+    WrongState,
 }
 
 // An error returned from `main` is printed with `Debug`, so `Debug` shows the message too.

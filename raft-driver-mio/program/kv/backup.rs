@@ -51,7 +51,8 @@ Examples:
 pub(crate) struct BackupArgs {
     #[command(flatten)]
     target: Target,
-    /// Take the backup although a restore is unfinished, so that the store may have only some of the keys. It then replaces no file
+    /// Take the backup although the member's state differs from the majority's, or a restore is unfinished. During a restore the store may
+    /// have only some of the keys, so the backup then replaces no file
     #[arg(long)]
     force: bool,
     /// File to write, or `-` for standard output. If it is a symbolic link, its target is written
@@ -121,7 +122,7 @@ fn print_count(keys: u64) -> u8 {
     0
 }
 
-/// This is no error, because a differing member may have the only correct state. Nor does a failure to ask undo the complete backup.
+/// A differing member serves a backup if that is forced, or if no better member is known. A failure to ask does not undo the backup.
 fn warn_if_differing(client: &mut Client) {
     if matches!(fencing::field(client, "state_differs:"), Ok(Some(1))) {
         let address = &client.address;
@@ -196,7 +197,7 @@ fn dump(
 ) -> Result<Dumped, Failure> {
     let mut output = BufWriter::with_capacity(OUTPUT_BUFFER_BYTES, output);
     let (mut summary, mut is_partial) = (Summary::default(), false);
-    client.scan("", |key, value, expires| {
+    client.scan("", is_forced, |key, value, expires| {
         if key == MARK.as_bytes() {
             if !is_forced {
                 let error = "a restore is running or was interrupted, so the store may have only some of the keys: finish the restore, or \

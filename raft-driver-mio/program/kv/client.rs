@@ -122,11 +122,14 @@ impl Client {
     pub(super) fn scan(
         &mut self,
         prefix: &str,
+        is_forced: bool,
         mut take: impl FnMut(&[u8], &[u8], Option<u64>) -> Result<(), Failure>,
     ) -> Result<(), Failure> {
         let mut cursor = b"0".to_vec();
         loop {
-            let values = self.ask(&[b"RAFT", b"SCAN", &cursor[..], prefix.as_bytes()])?;
+            let mut words = vec![b"RAFT", b"SCAN", &cursor[..], prefix.as_bytes()];
+            words.extend(is_forced.then_some(&b"FORCE"[..]));
+            let values = self.ask(&words)?;
             let Some((next, entries)) = values.split_first() else {
                 let text = format!(
                     "{}: this server is not a raft key/value store",

@@ -65,7 +65,7 @@ impl Watch<'_> {
         // Take the cursor before the scan, so that changes during the scan are not missed.
         let mut last = client.ask(&["RAFT", "LAST"])?.concat();
         let mut now = BTreeMap::new();
-        client.scan(self.prefix, |key, value, _| {
+        client.scan(self.prefix, false, |key, value, _| {
             now.insert(key.to_vec(), value.to_vec());
             Ok(())
         })?;

@@ -28,7 +28,7 @@ const EXTENSIONS: &str = "SELECT lower(name), narg FROM pragma_function_list WHE
 /// Earlier versions can corrupt a database when one connection checkpoints while another writes, as ours do.
 const OLDEST_SAFE_VERSION: [u32; 3] = [3, 51, 3];
 const WATCH_INTERVAL: Duration = Duration::from_secs(1);
-const RETRY_DELAY: Duration = Duration::from_secs(1);
+pub(crate) const RETRY_DELAY: Duration = Duration::from_secs(1);
 /// A member announces its revision a moment after its start, so a write that needs it waits this many times before it is refused.
 const REVISION_ATTEMPTS: u32 = 50;
 const REVISION_DELAY: Duration = Duration::from_millis(100);

@@ -3,7 +3,7 @@
 use std::{collections::BTreeMap, fs, path::Path, path::PathBuf, process};
 
 use raft_driver_mio::{
-    CompareSchedule, DamagedExport, Database, status::Condition::DatabaseDamaged,
+    CompareSchedule, DamagedExport, Database, Refusal, status::Condition::DatabaseDamaged,
 };
 use raft_rusqlite::{Command, Connection, Db, Settings, Sqlite, internal::find_damage};
 use rusqlite::ffi::SQLITE_CORRUPT;
@@ -261,6 +261,10 @@ fn a_member_heals_from_an_intact_one_and_then_the_damaged_leader_does_in_ci() {
     // A busy machine may have changed the leader before that export.
     leader.backup(cluster.path("backup")).unwrap_err();
     until(|| has(&leader, DatabaseDamaged) && leader.member().active().is_none());
+    let is_refused = |it| matches!(it, Err(raft_rusqlite::Error::NotRun(Refusal::WrongState)));
+    until(|| is_refused(leader.read(|_| Ok(()))));
+    assert!(is_refused(leader.execute("DELETE FROM t", ()).map(drop)));
+    assert!(!leader.member().latest().is_ready() && leader.peek(|_| Ok(())).is_ok());
     let repaired = replace(leader, "db");
     assert_eq!(
         intact

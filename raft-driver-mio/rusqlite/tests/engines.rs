@@ -57,7 +57,10 @@ fn start_old(cluster: &Cluster) -> [Db; 3] {
 
 fn start_new(cluster: &Cluster, id: u64) -> Db<New> {
     let db = Db::with_procedures(settings(cluster, id), None).unwrap();
-    until(|| db.engines().unwrap()[&NodeId(id)].starts_with("SQLite 3.99.0"));
+    // A member that has been outvoted meanwhile refuses `engines`.
+    let sql = "SELECT count(*) FROM raft_engines WHERE node = ? AND engine LIKE 'SQLite 3.99.0%'";
+    let is_announced = |it: &Connection| it.query_row(sql, [id as i64], |row| row.get(0));
+    until(|| db.peek(is_announced).unwrap_or(false));
     db
 }
 
@@ -124,6 +127,19 @@ fn a_write_during_an_upgrade_is_found_without_being_asked() {
         2
     );
 
+    until(|| third.read(|_| Ok(())).is_err());
+    let (error, file) = (third.backup(cluster.path("backup")), cluster.path("forced"));
+    assert!(error.unwrap_err().to_string().contains("force a backup"));
+    third.force_backup(&file).unwrap();
+    assert!(file.exists());
+}
+
+#[test]
+fn a_write_must_not_use_what_another_member_lacks() {
+    let cluster = Cluster::new();
+    let [_first, _second, third] = start_old(&cluster);
+    stop(third);
+    let third = start_new(&cluster, 3);
     assert_refused(
         third.execute("UPDATE t SET slug = SLUG ('a')", ()),
         "node 1 lacks the function slug/1",
@@ -132,7 +148,7 @@ fn a_write_during_an_upgrade_is_found_without_being_asked() {
         third.migrate(&[SCHEMA, "CREATE TABLE u(a COLLATE backwards)"]),
         "lacks the collation backwards",
     );
-    third.execute(INSERT, ()).unwrap();
+    third.execute("DELETE FROM t", ()).unwrap();
 }
 
 /// The steps of "Upgrade SQLite" in the reference.

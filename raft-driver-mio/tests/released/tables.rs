@@ -68,6 +68,10 @@ impl Database for Tables {
         self.write()
     }
 
+    fn holds_data(&self) -> io::Result<Option<bool>> {
+        Ok(Some(!self.rows.values.is_empty()))
+    }
+
     fn rollback(&mut self) -> io::Result<()> {
         self.batch = None;
         Ok(())

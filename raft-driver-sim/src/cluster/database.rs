@@ -323,10 +323,8 @@ impl Database for SimDatabase {
     }
 
     fn holds_data(&self) -> io::Result<Option<bool>> {
-        Ok(match self.committed.origin {
-            Origin::Foreign if self.committed.progress.is_empty() => Some(true),
-            _ => (*self.ledger() == Ledger::default()).then_some(false),
-        })
+        // The other rows of a deleted database only show whether a member uses it.
+        Ok(Some(self.committed.origin == Origin::Foreign))
     }
 
     fn free_space(&self) -> Option<u64> {

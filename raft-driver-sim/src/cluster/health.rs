@@ -157,6 +157,11 @@ impl Health {
             self.commits.pop_front();
         }
         let is_ready = member.view().leader.is_some() && log.is_ready(id);
+        if is_ready && member.view().has_wrong_state {
+            return Err(format!(
+                "node {id} says that it is ready, but refuses its clients"
+            ));
+        }
         let mut voters = log.members.iter().filter(|it| it.votes);
         let may_lag = matches!(member.state().role(), Role::Leader(_))
             && !is_old(self.nodes[&id].applied_at)

@@ -75,7 +75,7 @@ struct Files {
     /// The size that the database reports.
     size_hint: Option<u64>,
     /// Whether it says if it holds data.
-    reports_data: bool,
+    cannot_tell: bool,
     mistake: Option<Mistake>,
 }
 
@@ -211,8 +211,8 @@ impl Database for List {
     }
 
     fn holds_data(&self) -> io::Result<Option<bool>> {
-        let reports_data = self.place.0.borrow().reports_data;
-        Ok(reports_data.then(|| !self.place.get().rows.is_empty()))
+        let can_tell = !self.place.0.borrow().cannot_tell;
+        Ok(can_tell.then(|| self.place.get().rows.iter().any(|it| *it != INITIAL_ROW)))
     }
 
     fn free_space(&self) -> Option<u64> {

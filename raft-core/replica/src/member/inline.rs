@@ -264,12 +264,15 @@ impl<S: Storage> Inline<S> {
             .is_latest(self.member.view(), self.member.time_for_lease(now))
     }
 
-    /// The state, once it includes every command that was acknowledged before the read began. An error means that it never will.
+    /// The state, once it includes every command that was acknowledged before the read began. An error ends the read. After
+    /// [`Refusal::WrongState`], the [machine](Inline::machine) has those commands all the same.
     pub fn read(&self, token: Token) -> Option<Result<&S, Refusal>> {
-        if self.reads.is_ready(token) {
-            Some(self.machine.state())
-        } else {
+        if !self.reads.is_ready(token) {
             self.stop_reason.map(Err)
+        } else if self.member.view().has_wrong_state {
+            Some(Err(Refusal::WrongState))
+        } else {
+            Some(self.machine.state())
         }
     }
 

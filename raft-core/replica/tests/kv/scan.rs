@@ -64,7 +64,7 @@ fn a_scan_without_its_copy_is_refused() {
     for (line, error) in [
         ("RAFT SCAN 17", "begin with cursor 0"),
         ("RAFT SCAN x", "invalid cursor"),
-        ("RAFT SCAN", "use RAFT SCAN cursor [prefix]"),
+        ("RAFT SCAN", "use RAFT SCAN cursor [prefix [FORCE]]"),
         ("MULTI\r\nRAFT SCAN 0\r\nEXEC", "outside a transaction"),
     ] {
         let reply = member.run(&mut connection, line);

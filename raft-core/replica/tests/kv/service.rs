@@ -343,6 +343,26 @@ fn a_raise_is_not_proposed_while_a_member_is_old() {
 }
 
 #[test]
+fn a_wrong_state_serves_only_info_and_a_forced_scan() {
+    let mut server = Server::new(true);
+    server.send(&["SET a secret"]);
+    server.host.refusal = Some(Refusal::WrongState);
+    let requests = ["GET a", "INCR b", "RAFT SCAN 0 a", "INFO server\nGET a"];
+    server.send(&requests);
+    for id in 1..=requests.len() {
+        let output = server.output(id);
+        assert!(
+            output.contains("-TRYAGAIN") && !output.contains("secret"),
+            "{output}"
+        );
+        assert_eq!(output.contains("state_differs"), id == 4);
+        assert!(!server.is_open(id));
+    }
+    server.send(&["RAFT SCAN 0 a FORCE"]);
+    assert!(server.output(5).contains("secret"));
+}
+
+#[test]
 fn a_stop_within_a_pipeline_is_an_error_because_a_retry_would_repeat_its_writes() {
     let mut server = Server::new(true);
     server.send(&["INCR a"]);

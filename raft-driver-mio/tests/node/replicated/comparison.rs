@@ -23,7 +23,7 @@ impl StateMachine for Sum {
 }
 
 #[test]
-fn a_member_that_differs_is_named_and_keeps_running() {
+fn a_member_that_differs_is_named_and_refuses_its_clients() {
     let cluster = Cluster::bind(3, "127.0.0.1").expect("the loopback");
     let start = |(member, bonus): (&Member, u64)| {
         when_free(|| {
@@ -60,18 +60,17 @@ fn a_member_that_differs_is_named_and_keeps_running() {
     wait_until("the metric shows it", || {
         members[2].metrics().lines().any(is_raised)
     });
-    assert_eq!(members[2].read(|sum| sum.value), Ok(20));
+    wait_until("it is unready", || !members[2].latest().is_ready());
+    let refused = Err(CommandError::Refused(Refusal::WrongState));
+    assert_eq!(members[2].propose(1), refused);
+    assert_eq!(members[2].read(|sum| sum.value), Err(Refusal::WrongState));
+    assert_eq!(members[2].peek(|sum| sum.value), 20);
+    assert_eq!(members[0].read(|sum| sum.value), Ok(10));
+    assert!(members[2].diagnosis().contains("upgrade the next member"));
 
     let dir = crate::common::directory();
-    let warns = |member: &Replicated<Sum>| {
-        let path = dir.path().join("log");
-        let log =
-            tracing_subscriber::fmt().with_writer(std::fs::File::create(&path).expect("a file"));
-        let backup = || member.backup(dir.path().join("backup"));
-        tracing::subscriber::with_default(log.finish(), backup).expect("a backup");
-        std::fs::read_to_string(path)
-            .expect("a log")
-            .contains("backup_differs")
-    };
-    assert!(warns(&members[2]) && !warns(&members[0]));
+    let file = dir.path().join("backup");
+    assert!(members[2].backup(&file).is_err() && !file.exists());
+    members[2].force_backup(&file).expect("a backup");
+    assert!(file.exists());
 }

@@ -101,6 +101,10 @@ impl Database for Stored {
         Ok(())
     }
 
+    fn holds_data(&self) -> io::Result<Option<bool>> {
+        Ok(Some(self.0 != 0))
+    }
+
     fn rollback(&mut self) -> io::Result<()> {
         *self = Stored::open(&self.1);
         Ok(())

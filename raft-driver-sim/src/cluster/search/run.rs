@@ -220,7 +220,8 @@ impl<'a, S: Storage> Run<'a, S> {
                 && (self.learners.contains(&node)
                     || state.membership().voters().any(|id| id == node))
                 && member.disk() != self.old_disk
-                && member.stats().log.is_some_and(|log| log.is_ready(node))
+                && (member.view().has_wrong_state
+                    || member.stats().log.is_some_and(|log| log.is_ready(node)))
         })
     }
 

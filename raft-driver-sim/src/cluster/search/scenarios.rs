@@ -536,6 +536,20 @@ pub(super) const SCENARIOS: &[Scenario] = &[
         steps: &[Begin(BadExports(A, Damage)), End(Down(C)), Settle],
         ..ON_DATABASES
     },
+    // The damaged members leave their clients to `C`, but must serve them while it is down.
+    Scenario {
+        name: "wrong-state",
+        before: &[Lead(A), Write(A, SMALL), Settle],
+        steps: &[
+            Begin(BadExports(A, Damage)),
+            Begin(BadExports(B, Damage)),
+            Wait(2),
+            Write(A, SMALL),
+            Begin(Down(C)),
+            Write(B, SMALL),
+        ],
+        ..ON_DATABASES
+    },
     Scenario {
         name: "database-rejected",
         before: &[Lead(A), Write(A, SMALL), Begin(Down(C)), Compact(LARGE)],

@@ -295,16 +295,24 @@ impl<S: Storage> Run<'_, S> {
             }
             Some((first, at)) => {
                 if let Some(leader) = self.cluster.leader()
+                    && let server = self.server_for(leader)
                     && now.since(at) >= TICK
-                    && !self.clients.waits_on(leader, first)
+                    && !self.clients.waits_on(server, first)
                     && !(self.clients.waits_on(node, first) && self.follows(node, leader))
                 {
                     progress.write = Some((first, now));
-                    self.submit(leader, bytes);
+                    self.submit(server, bytes);
                 }
             }
         }
         Some("no command is acknowledged".to_owned())
+    }
+
+    /// The leader, or another member if the leader refuses its clients because of its state.
+    fn server_for(&self, leader: NodeId) -> NodeId {
+        let serves = |id: &NodeId| self.cluster.view(*id).is_some_and(|it| !it.has_wrong_state);
+        let mut nodes = [leader].into_iter().chain(self.members.iter().copied());
+        nodes.find(serves).unwrap_or(leader)
     }
 
     fn follows(&self, node: NodeId, leader: NodeId) -> bool {

@@ -105,7 +105,8 @@ impl Run<'_> {
         self.compare_healthy(node).map(drop)
     }
 
-    /// If a majority of the voters is equal and not reported, one of them becomes the leader.
+    /// If a majority of the voters is equal and not reported, one of them becomes the leader, and the members that differ from them refuse
+    /// their clients.
     fn expect_equal_leader(&mut self, comparison: &Comparison) -> Result<(), Failure> {
         self.wait(Promise::ReportsDivergence, WRITE_TIMEOUTS, &mut |it| {
             let Some(leader) = it.leader() else {
@@ -119,8 +120,14 @@ impl Run<'_> {
                 is_equal && healthy.contains(id) && !log.differing.contains(id)
             };
             let has_majority = 2 * voters.clone().filter(is_equal).count() > voters.count();
-            (has_majority && log.differing.contains(&leader))
-                .then(|| format!("node {leader} leads after {comparison:?}"))
+            let serves = |id: &NodeId| {
+                let is_reported = healthy.contains(id) && log.differing.contains(id);
+                is_reported && it.cluster.view(*id).is_some_and(|it| !it.has_wrong_state)
+            };
+            let server = comparison.differing().into_iter().find(serves);
+            let wrong = server.or(log.differing.contains(&leader).then_some(leader));
+            (wrong.filter(|_| has_majority))
+                .map(|id| format!("node {id} leads or serves after {comparison:?}"))
         })
     }
 
@@ -142,7 +149,8 @@ impl Run<'_> {
             let pending = it.healthy().into_iter().find(is_pending);
             // A deletion that has waited on a faulty member may have undone the write.
             if is_pending(&node) {
-                it.clients.have_responded.remove(&node);
+                let server = it.server_for(node);
+                it.clients.have_responded.remove(&server);
             }
             match it.has_responded(node, write) {
                 true => pending.map(|id| format!("node {id} has not applied {write:?}")),

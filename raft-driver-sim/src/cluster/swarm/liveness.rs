@@ -203,8 +203,21 @@ impl Run<'_> {
         Ok(())
     }
 
+    /// Where the clients of a node go. If it refuses them because of its state, another member must serve them.
+    pub(super) fn server_for(&self, node: NodeId) -> NodeId {
+        let refuses = |id: &NodeId| self.cluster.view(*id).map(|it| it.has_wrong_state);
+        if refuses(&node) != Some(true) {
+            return node;
+        }
+        let mut others = (self.leader().into_iter())
+            .chain(self.healthy())
+            .chain(self.operator.members());
+        others.find(|id| refuses(id) == Some(false)).unwrap_or(node)
+    }
+
     /// Sends a command unless one is pending, and returns whether the node has completed any.
     pub(super) fn has_responded(&mut self, node: NodeId, write: &Write) -> bool {
+        let node = self.server_for(node);
         let has_responded = self.clients.have_responded.contains(&node);
         if !has_responded && self.clients.is_idle(&self.cluster, node) {
             self.clients.write(&mut self.cluster, node, write.clone());
@@ -229,6 +242,7 @@ impl Run<'_> {
     pub(super) fn missing_response(&mut self) -> Option<String> {
         let mut missing = None;
         for node in self.healthy() {
+            let node = self.server_for(node);
             if !self.clients.have_read.contains(&node) {
                 self.clients.read(&mut self.cluster, node);
                 missing = Some(format!("node {node} has served no read"));
@@ -244,6 +258,7 @@ impl Run<'_> {
     fn expect_readiness(&mut self) -> Result<(), Failure> {
         self.wait(Promise::ReportsHealth, CATCH_UP_TIMEOUTS, &mut |it| {
             it.healthy().into_iter().find_map(|node| {
+                let node = it.server_for(node);
                 let log = it.cluster.member(node)?.member().stats().log?;
                 let is_full =
                     log.cannot_commit == Some(Cause::DiskFull) && it.is_blocked_by_full_disk(node);

@@ -89,7 +89,7 @@ impl Test {
 
 #[test]
 #[ignore = "slow: .ci/run runs it"]
-fn a_damaged_leader_transfers_leadership_and_stays_a_ready_voter_in_ci() {
+fn a_damaged_leader_transfers_leadership_and_stays_a_voter_in_ci() {
     let mut test = Test::with_rows(3);
     for node in VOTERS {
         test.hosts.settings_mut(node).keep_slow_leader = true;
@@ -100,7 +100,7 @@ fn a_damaged_leader_transfers_leadership_and_stays_a_ready_voter_in_ci() {
     test.hosts.run_for(SETTLE).unwrap();
     for node in VOTERS {
         let (status, verdict) = (test.status(node), test.hosts.verdict(node).unwrap().text);
-        assert!(status.is_ready(node) && status.differing.is_empty());
+        assert!(status.is_ready(node) == (node != A) && status.differing.is_empty());
         let expected = "degraded, tolerates 1 failure: node 0 has a damaged database";
         assert!(verdict.starts_with(expected), "{verdict}");
     }
@@ -110,7 +110,7 @@ fn a_damaged_leader_transfers_leadership_and_stays_a_ready_voter_in_ci() {
         test.hosts.crash(leader, Crash::Kill);
         let leads = |it: &mut Cluster<'_, _>| it.leader() == Some(A);
         assert!(!test.hosts.run_until(SETTLE, leads).unwrap());
-        test.insert(A, 1);
+        test.insert(test.hosts.leader().unwrap(), 1);
         test.hosts.start(leader);
         test.hosts.run_for(SETTLE).unwrap();
     }
@@ -155,11 +155,30 @@ fn a_damaged_member_leads_until_an_intact_one_has_caught_up() {
     test.hosts.crash(C, Crash::Kill);
     test.damage(A);
     test.damage(B);
+    test.hosts.run_for(SETTLE).unwrap();
     test.insert(A, 1);
     test.hosts.crash(A, Crash::Kill);
     test.hosts.start(C);
     test.await_leader(C);
     test.expect_rows(C, 4);
+    assert!(!test.status(B).is_ready(B));
+}
+
+#[test]
+fn a_damaged_leader_serves_while_the_only_intact_member_cannot() {
+    let mut test = Test::led_by_a();
+    test.hosts.set_stalled(C, Lane::Apply, true);
+    test.insert(A, 1);
+    test.hosts.run_for(SETTLE).unwrap();
+    test.damage(A);
+    test.damage(B);
+    test.hosts.run_for(SETTLE).unwrap();
+    test.insert(A, 1);
+
+    test.hosts.set_stalled(C, Lane::Apply, false);
+    test.await_leader(C);
+    test.expect_rows(C, 5);
+    assert!(!test.status(A).is_ready(A));
 }
 
 #[test]
@@ -177,7 +196,7 @@ fn a_node_that_needs_the_export_of_a_damaged_leader_waits_for_an_intact_one_in_c
         test.hosts.run_for(MINUTE).unwrap();
         test.expect_wait(C, "the leader, node 0, is damaged");
         assert!(test.status(A).members.iter().all(|it| it.votes));
-        test.insert(A, 1);
+        test.insert(B, 1);
         test.hosts.crash(B, Crash::Kill);
         test.hosts.run_for(MINUTE).unwrap();
         assert!(test.status(C).waits_for.unwrap().contains("start a"));

@@ -135,16 +135,17 @@ fn a_database_from_before_a_recovery_is_kept() {
 }
 
 #[test]
-fn a_database_that_says_that_it_holds_data_is_kept() {
-    for is_directory_lost in [true, false] {
+fn a_database_that_may_hold_data_is_kept() {
+    for (is_directory_lost, cannot_tell) in [(true, false), (false, false), (true, true)] {
         let mut test = Test::with_rows(3);
-        test.place(C).0.borrow_mut().reports_data = true;
+        test.place(C).0.borrow_mut().cannot_tell = cannot_tell;
         test.hosts.expect_error(C, REFUSAL);
         match is_directory_lost {
             true => test.wipe_beside(C, precious()),
             false => test.restart_with(C, precious()),
         }
         test.expect_refusal(C, &precious());
+        test.place(C).0.borrow_mut().cannot_tell = false;
         test.restart_with(C, Tables::default());
         test.expect_rows(C, 3);
     }
@@ -241,7 +242,6 @@ fn a_backup_replaces_no_data_and_never_joins() {
         );
         parts.and_then(|it| it.files.accept()).map(drop)
     };
-    test.place(C).0.borrow_mut().reports_data = true;
     let error = restore(&mut test, precious()).unwrap_err().to_string();
     assert!(error.contains("which the backup would replace"), "{error}");
     assert_eq!(test.place(C).get(), precious());

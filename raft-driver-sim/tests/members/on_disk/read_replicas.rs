@@ -18,7 +18,7 @@ impl<S: Storage<Command = u8, Answer = usize> + 'static> Site<S> {
         let [a, b, c] = initial_places();
         let places = [a, b, c, Place::default()];
         places[3].replace(Tables {
-            rows: vec![9],
+            rows: vec![INITIAL_ROW; 2],
             ..Tables::default()
         });
         let (own, mut setup) = (places.clone(), setup());

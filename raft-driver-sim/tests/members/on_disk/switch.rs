@@ -52,6 +52,10 @@ impl Storage for Program {
         either!(self, it => it.saved())
     }
 
+    fn holds_data(&self) -> io::Result<Option<bool>> {
+        either!(self, it => it.holds_data())
+    }
+
     fn database(&self) -> Option<&dyn Transactions<u8, usize>> {
         either!(self, it => it.database())
     }

@@ -26,7 +26,7 @@ use tracing::warn;
 use crate::{CommandError, Refusal};
 
 use super::budget::STEPS_PER_SLICE;
-use super::command::Command;
+use super::command::{Command, Read};
 use super::now::Now;
 use super::reply::Reply;
 use super::shared::Shared;
@@ -236,6 +236,20 @@ impl Connection {
                 break;
             }
         }
+    }
+
+    /// Completes a [`Next::Read`] from a wrong state if that is for `INFO` or a forced scan, and returns whether it did.
+    pub(crate) fn read_if_forced(&mut self, store: &Store, now: &Now) -> bool {
+        let is_forced = match self.steps.first() {
+            Some(Work::Read(Read::Info(_))) => true,
+            Some(Work::Scan(scan)) => scan.is_forced,
+            _ => false,
+        };
+        if is_forced {
+            self.task = Task::Nothing;
+            self.read_first(store, now, &mut 0);
+        }
+        is_forced
     }
 
     /// Returns whether the first command has completed.

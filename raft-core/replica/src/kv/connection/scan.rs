@@ -95,11 +95,13 @@ impl Search {
     }
 }
 
-/// `RAFT SCAN cursor [prefix]`
+/// `RAFT SCAN cursor [prefix [FORCE]]`
 #[derive(Debug)]
 pub(super) struct Scan {
     cursor: u64,
     prefix: Bytes,
+    /// Whether it also reads a state that is known to be wrong.
+    pub(super) is_forced: bool,
 }
 
 impl Scan {
@@ -108,12 +110,14 @@ impl Scan {
     }
 
     pub(super) fn parse(call: &Call) -> Parsed<Scan> {
-        if !(3..=4).contains(&call.arguments.len()) {
-            return Err(Reply::error("ERR use RAFT SCAN cursor [prefix]"));
+        let is_forced = call.arguments.len() == 5 && call.word(4) == "FORCE";
+        if !is_forced && !(3..=4).contains(&call.arguments.len()) {
+            return Err(Reply::error("ERR use RAFT SCAN cursor [prefix [FORCE]]"));
         }
         Ok(Scan {
             cursor: cursor(call.arguments.at(2))?,
             prefix: call.bytes(3),
+            is_forced,
         })
     }
 

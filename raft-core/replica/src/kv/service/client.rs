@@ -381,6 +381,10 @@ impl<S: Read + Write> Client<S> {
     }
 
     fn read(&mut self, host: &impl Host, caught_up: Result<(), Refusal>, now: &Now) {
+        let is_wrong = caught_up == Err(Refusal::WrongState);
+        if is_wrong && host.peek(|store| self.connection.read_if_forced(store, now)) == Ok(true) {
+            return;
+        }
         let read = |()| host.peek(|store| self.connection.read(store, now));
         if let Err(refusal) = caught_up.and_then(read) {
             let error = CommandError::Refused(refusal);

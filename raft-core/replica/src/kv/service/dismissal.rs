@@ -1,7 +1,7 @@
 //! Sends a client away from a member that cannot serve it.
 //!
 //! Client libraries look for another member, and retry, only after they have lost their connection. They pass an error reply on to the
-//! application, and keep the connection. So a member without a leader closes the connection after its error. A member that is stopping
+//! application, and keep the connection. So a member without a leader or with a wrong state closes the connection after its error. A member that is stopping
 //! sends no error at all, because another one can run the command at once. In both cases, every command that has run gets its reply first.
 
 use std::io::{self, ErrorKind, Read};
@@ -21,7 +21,8 @@ pub(super) fn reason(error: CommandError, is_within_pipeline: bool) -> Option<Re
         CommandError::Refused(Refusal::Stopped) if is_within_pipeline => None,
         CommandError::Unknown(_) => Some(Refusal::NoLeader),
         CommandError::Refused(
-            reason @ (Refusal::NoLeader | Refusal::Stopped | Refusal::Removed),
+            reason
+            @ (Refusal::NoLeader | Refusal::Stopped | Refusal::Removed | Refusal::WrongState),
         ) => Some(reason),
         CommandError::Refused(_) => None,
     }

@@ -16,13 +16,11 @@ use crate::member::wire::handshake::Handshake;
 pub(crate) enum StateOrigin {
     /// Overwriting it loses nothing: it is in memory, says that it is empty, or belongs to the cluster of the data directory.
     Replaceable,
-    /// Its files have no progress, and do not say whether they hold data.
-    Unused,
     /// It has applied entries of the cluster with this id.
     Cluster(u64),
     /// It has applied entries on this disk, and its progress names no cluster. Releases before 0.1.4 save none.
     Disk(DiskId),
-    /// It has applied nothing, and says that it holds data.
+    /// It has applied nothing, and may hold data.
     OwnData,
     /// It was the initial state of a bootstrap, and was never compared with that of the other members.
     Bootstrapped,
@@ -43,8 +41,8 @@ impl StateOrigin {
 
     /// Whether some cluster could be allowed to overwrite the state.
     pub(crate) fn may_join_any(self) -> bool {
-        use StateOrigin::{Cluster, Disk, Replaceable, Unused};
-        matches!(self, Replaceable | Unused | Cluster(_) | Disk(_))
+        use StateOrigin::{Cluster, Disk, Replaceable};
+        matches!(self, Replaceable | Cluster(_) | Disk(_))
     }
 
     /// Whether the cluster of `member` may overwrite the state of the node `id`.

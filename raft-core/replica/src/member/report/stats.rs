@@ -140,7 +140,8 @@ pub enum RehearsalHold {
 
 impl LogStatus {
     /// Whether the node with this id is a voter or a read replica, can commit, and has [caught up](MemberStatus::caught_up). If that is
-    /// unknown, it must lag by at most 100 entries. An [overloaded leader](LogStatus::overloaded_leader) need not have caught up.
+    /// unknown, it must lag by at most 100 entries. An [overloaded leader](LogStatus::overloaded_leader) need not have caught up. A
+    /// member with a [wrong state](Condition::WrongState) is not ready.
     pub fn is_ready(&self, id: NodeId) -> bool {
         let is_up_to_date = |it: &MemberStatus| {
             let lags_little = it.lacks.is_some_and(|lag| lag <= FEW_ENTRIES);
@@ -148,6 +149,7 @@ impl LogStatus {
                 && (it.votes || it.learner)
                 && (it.caught_up.unwrap_or(lags_little) || self.overloaded_leader == Some(id))
                 && !it.conditions.contains(&Condition::Stopping)
+                && !it.conditions.contains(&Condition::WrongState)
         };
         self.term_committed
             && !self.removed

@@ -26,6 +26,8 @@ pub struct View {
     pub handing_over: bool,
     /// Whether this node was removed from its cluster.
     pub removed: bool,
+    /// Whether the driver must end each linearizable read with [`Refusal::WrongState`](crate::Refusal::WrongState), once it has caught up.
+    pub has_wrong_state: bool,
     /// What `raft exec` may do with its program.
     #[doc(hidden)]
     pub permit: Permit,
@@ -74,7 +76,7 @@ impl View {
     /// The fast path for a linearizable read on a leader: the entry that the state machine must have applied. With `None`, use
     /// [`Input::Read`](crate::member::Input::Read). Call this on a view that was taken after the read arrived.
     pub fn read_index(&self, now: Duration) -> Option<LogIndex> {
-        let (term, index) = self.committed?;
+        let (term, index) = self.committed.filter(|_| !self.has_wrong_state)?;
         (self.lease_at(now)?.0 == term).then_some(index)
     }
 }
@@ -91,6 +93,7 @@ impl Default for View {
             lease: None,
             handing_over: false,
             removed: false,
+            has_wrong_state: false,
             permit: Permit::Start,
             committed: None,
         }

@@ -29,7 +29,7 @@ use crate::member::jobs::machine::Machine;
 use crate::{DamagedExport, Storage};
 
 /// The disk id in the progress of a node that does not know yet whether it will bootstrap.
-pub(super) const NO_DISK: u64 = 0;
+const NO_DISK: u64 = 0;
 
 /// Returns the newest snapshot. The member imports it later if necessary, so that it responds to its peers meanwhile.
 pub(super) fn read<S: Storage>(

@@ -3,7 +3,6 @@
 
 use std::io;
 
-use super::database::NO_DISK;
 use super::files::Opening;
 use super::mode::StartMode;
 use crate::files::disk_identity::DiskId;
@@ -83,14 +82,10 @@ impl SavedState {
 
 /// The origin of a state that has applied no request.
 fn unused_origin<S: Storage>(replica: &Replica<S>) -> io::Result<StateOrigin> {
-    // Any other state on disk saves a disk id before it knows whether it bootstraps, but the file `founding` keeps a copy of it.
-    let has_bootstrapped = replica.is_database() && replica.disk().is_some_and(|it| it != NO_DISK);
     Ok(match replica.state().holds_data()? {
         _ if replica.initial_state().is_restored => StateOrigin::Backup { is_on_disk: true },
         Some(true) => StateOrigin::OwnData,
-        Some(false) => StateOrigin::Replaceable,
-        None if has_bootstrapped => StateOrigin::Bootstrapped,
-        None if replica.is_database() => StateOrigin::Unused,
-        None => StateOrigin::Replaceable,
+        None if replica.is_database() => StateOrigin::OwnData,
+        Some(false) | None => StateOrigin::Replaceable,
     })
 }

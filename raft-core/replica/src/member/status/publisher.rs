@@ -5,7 +5,7 @@ use raft_core::{HardState, LogPosition, Term};
 use super::counters::Counters;
 use crate::invariants::{Violation, ensure};
 use crate::member::context::Context;
-use crate::member::io::Output;
+use crate::member::io::{News, Notice, Output};
 use crate::member::leadership::LeadershipState;
 use crate::member::report::view::View;
 
@@ -43,7 +43,7 @@ impl Publisher {
         is_stored: bool,
         leadership: &LeadershipState,
         counters: &mut Counters,
-        is_removed: bool,
+        (is_removed, has_wrong_state): (bool, bool),
     ) {
         let mut view = View {
             tenure: leadership.tenure,
@@ -51,6 +51,7 @@ impl Publisher {
             lease: cx.node.lease().term_and_end(),
             handing_over: leadership.is_under_way(),
             removed: is_removed,
+            has_wrong_state,
             permit: leadership.departures.permit(cx),
             ..self.view
         };
@@ -76,6 +77,20 @@ impl Publisher {
         }
     }
 
+    /// A difference outlasts a restart, so it must hold before the first turn.
+    pub(crate) fn start(&mut self, cx: &mut Context, has_wrong_state: bool) {
+        if has_wrong_state {
+            let view = self.view;
+            self.publish(
+                cx,
+                View {
+                    has_wrong_state,
+                    ..view
+                },
+            );
+        }
+    }
+
     /// The member has a new core.
     pub(crate) fn start_over(&mut self, cx: &mut Context, leadership: &LeadershipState) {
         let view = View {
@@ -96,6 +111,9 @@ impl Publisher {
     }
 
     fn publish(&mut self, cx: &mut Context, view: View) {
+        if view.has_wrong_state != self.view.has_wrong_state {
+            cx.notify(Notice::Caller(News::WrongState(view.has_wrong_state)));
+        }
         self.view = view;
         cx.outputs.push_back(Output::Publish(view));
     }

@@ -41,6 +41,10 @@ impl Database for Empty {
     type Command = ();
     type Answer = ();
 
+    fn holds_data(&self) -> io::Result<Option<bool>> {
+        Ok(Some(false))
+    }
+
     fn apply(&mut self, (): (), _: &At) -> io::Result<()> {
         Ok(())
     }

@@ -194,6 +194,8 @@ impl Member {
             stop_signal: StopSignal::default(),
             cx,
         };
+        let has_wrong_state = member.has_wrong_state();
+        member.publisher.start(&mut member.cx, has_wrong_state);
         member.announce_peers();
         Ok(member)
     }
@@ -267,6 +269,10 @@ impl Member {
             && self.leadership.is_fit
             && self.drain == Drain::NotStarted
             && !self.components().is_some_and(stays_out)
+    }
+
+    fn has_wrong_state(&self) -> bool {
+        (self.components()).is_some_and(|it| it.comparisons.divergence().refuses_clients(&self.cx))
     }
 
     fn components(&self) -> Option<&Components> {
@@ -398,12 +404,13 @@ impl Member {
     fn publish(&mut self) {
         let is_stored = self.is_admitted() && self.state_writer.holds(self.cx.state().hard_state());
         let is_removed = self.components().is_some_and(Components::is_removed);
+        let has_wrong_state = self.has_wrong_state();
         self.publisher.poll(
             &mut self.cx,
             is_stored,
             &self.leadership,
             &mut self.counters,
-            is_removed,
+            (is_removed, has_wrong_state),
         );
     }
 
