@@ -7,11 +7,12 @@ mod changes;
 mod draw;
 mod schema;
 
-use std::cell::{Cell, RefCell};
-use std::collections::BTreeMap;
+use std::cell::RefCell;
+use std::collections::{BTreeMap, BTreeSet};
 
 use quickcheck::{Arbitrary, Gen, TestResult};
-use raft_replica::Replica;
+use raft_replica::{At, Replica, StateMachine, Storage};
+use serde::{Deserialize, Deserializer, Serialize};
 
 use changes::{Change, Expected};
 use schema::{SCHEMA, Type, Value};
@@ -89,32 +90,55 @@ fn is_judged_correctly(case: Case) -> TestResult {
     TestResult::passed()
 }
 
-/// Returns whether the check alone would have refused the image.
-fn accepts_own_images(case: &Case) -> bool {
-    SCHEMA.set(case.old.clone());
-    let replica = Replica::open(case.value.clone()).unwrap();
+/// Returns whether the check alone would have refused the image. `fresh` is the state at a start.
+fn accepts_own_images<S: Storage>(state: S, fresh: impl Fn() -> S) -> bool {
+    let replica = Replica::open(state).unwrap();
     let [mut snapshot, mut of_replay, mut bare] = [(); 3].map(|()| Vec::new());
     if replica.backup(None).unwrap()(&mut snapshot).is_err() {
         return false;
     }
-    Replica::<Value>::checked(replica.image().unwrap())(&mut of_replay).unwrap();
+    Replica::<S>::checked(replica.image().unwrap())(&mut of_replay).unwrap();
     replica.image().unwrap()(&mut bare).unwrap();
     let [snapshot, of_replay, bare] = [snapshot, of_replay, bare].map(|image| {
-        let mut same = Replica::open(case.old.default_value()).unwrap();
+        let mut same = Replica::open(fresh()).unwrap();
         same.restore(&*image).unwrap();
         same.lost_fields(&|| Ok(Box::new(&*image)), &[])
     });
-    assert_eq!([snapshot, of_replay], [[""; 0]; 2], "{case:?}");
+    assert_eq!([snapshot, of_replay], [[""; 0]; 2]);
     !bare.is_empty()
 }
 
 #[test]
 #[ignore = "slow: .ci/run runs it"]
 fn no_type_refuses_its_own_image_in_ci() {
-    thread_local!(static ALARMS: Cell<u32> = const { Cell::new(0) });
-    let accepts = |case: Case| ALARMS.set(ALARMS.get() + u32::from(accepts_own_images(&case)));
+    let accepts = |case: Case| {
+        SCHEMA.set(case.old.clone());
+        accepts_own_images(case.value, || case.old.default_value());
+    };
     crate::seeded::check(8_000, 100, accepts as fn(Case));
-    assert!(ALARMS.get() > 0, "no type needed an exemption");
+}
+
+#[test]
+fn a_type_that_drops_values_when_it_is_read_accepts_its_own_image() {
+    #[derive(Clone, Default, Serialize, Deserialize)]
+    struct Tags {
+        #[serde(deserialize_with = "without_duplicates")]
+        names: Vec<String>,
+    }
+
+    fn without_duplicates<'a, D: Deserializer<'a>>(from: D) -> Result<Vec<String>, D::Error> {
+        BTreeSet::deserialize(from).map(Vec::from_iter)
+    }
+
+    impl StateMachine for Tags {
+        type Command = ();
+        type Answer = ();
+
+        fn apply(&mut self, (): (), _: &At) {}
+    }
+
+    let names = ["red", "red", "blue"].map(String::from).into();
+    assert!(accepts_own_images(Tags { names }, Tags::default));
 }
 
 #[test]
