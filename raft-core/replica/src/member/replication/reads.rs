@@ -24,8 +24,8 @@ pub(crate) struct Reads {
     own: Option<(Read, Token)>,
     /// A leader's reads for its followers, with the ids of their requests.
     for_peers: BTreeMap<NodeId, (Read, u64)>,
-    /// A follower's requests without a response. Reads that begin meanwhile share the next one.
-    asked: VecDeque<(u64, Token)>,
+    /// A follower's requests without a response, each with its commit index at that time. Reads that begin meanwhile share the next one.
+    asked: VecDeque<(u64, Token, LogIndex)>,
     request: u64,
     /// The age of the latest request, in ticks.
     age: u32,
@@ -50,7 +50,7 @@ impl Reads {
                 && self
                     .asked
                     .back()
-                    .is_none_or(|(_, token)| Some(*token) <= self.latest),
+                    .is_none_or(|(_, token, _)| Some(*token) <= self.latest),
             "a read index is requested only for reads that have begun",
         )?;
         ensure(
@@ -114,7 +114,8 @@ impl Reads {
             if self.asked.len() == MAX_ASKED {
                 self.asked.pop_front();
             }
-            self.asked.push_back((self.request, token));
+            self.asked
+                .push_back((self.request, token, cx.state().commit()));
             links.send_control(
                 cx,
                 leader,
@@ -125,15 +126,18 @@ impl Reads {
         }
     }
 
+    /// A real leader knows all that was committed before the request. An old copy of an only voter does not, but can elect itself.
     pub(crate) fn responded(&mut self, cx: &mut Context, request: u64, index: LogIndex) {
-        if let Some(&(_, token)) = self.asked.iter().find(|(asked, _)| *asked == request) {
+        if let Some(&(_, token, commit)) = self.asked.iter().find(|it| it.0 == request)
+            && commit <= index
+        {
             self.release(cx, token, index);
         }
     }
 
     fn release(&mut self, cx: &mut Context, token: Token, index: LogIndex) {
         self.latest.take_if(|latest| *latest <= token);
-        self.asked.retain(|(_, waiting)| *waiting > token);
+        self.asked.retain(|(_, waiting, _)| *waiting > token);
         cx.notify(Notice::Read(token, index));
     }
 
