@@ -15,7 +15,7 @@ const GROUPS: [(&str, &str); 7] = [
     ),
     (
         "Use and protect the data",
-        "kv backup restore verify compare recover",
+        "kv backup restore verify compare recover confirm-copy",
     ),
     ("Get help", "man completions"),
 ];

@@ -36,7 +36,7 @@ mod wording;
 use std::io::IsTerminal;
 use std::process::ExitCode;
 
-use ask::{compare, leader, members, pause, status, transfer, watch};
+use ask::{compare, confirm_copy, leader, members, pause, status, transfer, watch};
 use clap::{CommandFactory, FromArgMatches, Parser, Subcommand};
 use definition::{command, parser};
 use reaper::Group;
@@ -73,6 +73,7 @@ enum Command {
     Remove(members::RemoveArgs),
     Replace(members::ReplaceArgs),
     Recover(recover::Args),
+    ConfirmCopy(confirm_copy::Args),
     Transfer(transfer::TransferArgs),
     StepDown(transfer::StepDownArgs),
     Pause(pause::PauseArgs),
@@ -145,6 +146,7 @@ fn run(subcommand: Command) -> ExitCode {
         Command::StepDown(args) => transfer::step_down(args),
         Command::Pause(args) => pause::pause(args),
         Command::Resume(args) => pause::resume(args),
+        Command::ConfirmCopy(args) => confirm_copy::run(args),
         Command::Reload(args) => reload::run(args),
         Command::Fence(args) => fence::run(args),
         Command::Kv(args) => kv::run(args),

@@ -6,7 +6,7 @@
 //! `tests/messages.rs` checks that the table covers every name.
 
 /// The name in the library, and the option or command that does the same. A name comes before any other that it starts with.
-pub(crate) const NAMES: [(&str, &str); 27] = [
+pub(crate) const NAMES: [(&str, &str); 28] = [
     ("Start::Auto", "--auto"),
     ("Start::Found", "--init"),
     ("Start::Join", "--join"),
@@ -22,6 +22,7 @@ pub(crate) const NAMES: [(&str, &str); 27] = [
     ("Settings::tcp", "--tcp"),
     ("Handle::add_read_replica", "raft add --learner"),
     ("Handle::add_voter", "raft add"),
+    ("Handle::confirm_copy", "raft confirm-copy"),
     ("Handle::failure", "its log"),
     ("Handle::promote_member", "raft promote"),
     ("Handle::remove_member", "raft remove"),

@@ -60,6 +60,7 @@ use std::fs::{self, OpenOptions, TryLockError};
 use std::io::{self, ErrorKind};
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, PoisonError, RwLock};
+use std::time::Duration;
 
 use raft_replica::files::{Dir, File, StoreError};
 
@@ -228,6 +229,10 @@ impl Dir for StateDir {
 
     fn free(&self) -> io::Result<u64> {
         system::free_space(&self.path)
+    }
+
+    fn birth_time(&self, name: &str) -> Option<Duration> {
+        system::birth_time(&self.path(name))
     }
 }
 

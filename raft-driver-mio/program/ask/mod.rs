@@ -2,6 +2,7 @@
 
 mod changes;
 pub(crate) mod compare;
+pub(crate) mod confirm_copy;
 pub(crate) mod leader;
 pub(crate) mod members;
 mod overview;

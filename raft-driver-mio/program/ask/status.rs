@@ -39,13 +39,14 @@ const NORMAL_DROPS: [&str; 17] = [
 ];
 
 /// The conditions that other lines of the output describe in detail.
-const DETAILED: [Condition; 12] = [
+const DETAILED: [Condition; 13] = [
     Condition::DiskFull,
     Condition::CannotExport,
     Condition::Restoring,
     Condition::MisplacedRehearsal,
     Condition::CannotCommit,
     Condition::Waiting,
+    Condition::DirectoryCopied,
     Condition::Removed,
     Condition::VotersUnreachable,
     Condition::StatesDiffer,

@@ -30,6 +30,7 @@ impl Driver {
             Ok(Request::Isolate { on }) => self.execute(Command::Isolate(on)),
             Ok(Request::Pause) => _ = self.ask(Admin::SetPaused(true)),
             Ok(Request::Resume) => _ = self.ask(Admin::SetPaused(false)),
+            Ok(Request::ConfirmCopy) => _ = self.ask(Admin::ConfirmCopy),
             Ok(Request::AskPeers) => self.network.endpoint.request_reports(now()),
         }
         Response::Line(json!({ "ok": true }).to_string())

@@ -6,6 +6,7 @@ mod closed;
 mod config;
 mod container;
 mod control;
+mod copies;
 mod fence;
 mod health;
 pub(crate) mod http;

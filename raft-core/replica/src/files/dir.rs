@@ -4,6 +4,7 @@ use std::fmt::Debug;
 use std::io::{self, ErrorKind, Read, Write};
 use std::path::PathBuf;
 use std::sync::Arc;
+use std::time::Duration;
 
 /// How much is written between two syncs. A large unsynced file would delay the syncs of the log.
 const SYNC_EVERY: u64 = 1 << 20;
@@ -46,6 +47,13 @@ pub trait Dir: Debug + Send + Sync {
     fn is_short_of_descriptors(&self) -> bool {
         false
     }
+    /// When the file system created a file, as the time since 1970. The member compares it with the time that it has recorded, to detect
+    /// a directory that was copied. So only a copy may have another time: writing, renaming, a restart and a new mount must not change it.
+    /// Return `None` if there is no such time.
+    fn birth_time(&self, name: &str) -> Option<Duration> {
+        let _ = name;
+        None
+    }
 }
 
 /// An open file of a [`Dir`].
@@ -72,9 +80,19 @@ pub trait File: Debug + Send + Sync {
 
 /// Replaces a file at the top of the directory. After an error, stable storage holds the old or the new content.
 pub(super) fn replace(dir: &dyn Dir, temporary: &str, name: &str, bytes: &[u8]) -> io::Result<()> {
+    replace_with(dir, temporary, name, || bytes)
+}
+
+/// The same for a content that can be known only once the temporary file exists.
+pub(super) fn replace_with<B: AsRef<[u8]>>(
+    dir: &dyn Dir,
+    temporary: &str,
+    name: &str,
+    content: impl FnOnce() -> B,
+) -> io::Result<()> {
     let replace = || {
         let file = dir.create(temporary)?;
-        file.write_at(0, bytes)?;
+        file.write_at(0, content().as_ref())?;
         file.sync()?;
         dir.rename(temporary, name)?;
         dir.sync("")

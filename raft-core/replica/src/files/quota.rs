@@ -13,6 +13,7 @@ use std::io::{self, ErrorKind};
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
+use std::time::Duration;
 
 use tracing::{info, warn};
 
@@ -284,6 +285,10 @@ impl Dir for QuotaDir {
 
     fn is_short_of_descriptors(&self) -> bool {
         self.0.dir.is_short_of_descriptors()
+    }
+
+    fn birth_time(&self, name: &str) -> Option<Duration> {
+        self.0.dir.birth_time(name)
     }
 
     /// The spare files count as free, because a write that needs their space gets it.

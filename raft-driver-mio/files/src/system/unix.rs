@@ -4,6 +4,7 @@ use std::fs::{self, DirBuilder, File, OpenOptions};
 use std::io::{self, ErrorKind};
 use std::os::unix::fs::{DirBuilderExt, FileExt, MetadataExt, OpenOptionsExt};
 use std::path::Path;
+use std::time::{Duration, UNIX_EPOCH};
 
 use rustix::fs::{Gid, Mode, OFlags, Uid};
 use rustix::io::{Errno, retry_on_intr};
@@ -77,6 +78,12 @@ pub(crate) fn read_at(file: &File, offset: u64, buffer: &mut [u8]) -> io::Result
 
 pub(crate) fn write_at(file: &File, offset: u64, bytes: &[u8]) -> io::Result<()> {
     file.write_all_at(bytes, offset)
+}
+
+/// Some file systems report zero if they store no birth time.
+pub(crate) fn birth_time(path: &Path) -> Option<Duration> {
+    let time = path.metadata().and_then(|it| it.created()).ok()?;
+    (time.duration_since(UNIX_EPOCH).ok()).filter(|it| !it.is_zero())
 }
 
 pub(crate) fn free_space(path: &Path) -> io::Result<u64> {

@@ -27,6 +27,11 @@ const PAUSE_STEP: Duration = Duration::from_millis(25);
 /// The prefix of a file that was removed, but may still be open.
 const REMOVED: &str = ".raft-removed-";
 
+/// A file that replaces another one may inherit its creation time, so that time would make every directory look like a copy.
+pub(crate) fn birth_time(_: &Path) -> Option<Duration> {
+    None
+}
+
 fn retry<T>(codes: &[i32], mut call: impl FnMut() -> io::Result<T>) -> io::Result<T> {
     let mut pauses = (1..=RETRIES).map(|count| PAUSE_STEP * count);
     loop {

@@ -47,14 +47,15 @@
 //! 11. A node joins no cluster that would [`overwrite`] a state of another origin.
 //! 12. Empty nodes bootstrap only if their [`initial_states`] are equal.
 //!
-//! An old copy has the right disk id, so these rules do not stop it. [`rollback`] and [`restart`] detect most old copies, and
-//! [`lost_writes`] limits the damage of the others. `docs/internals/healing.md` in raft-core lists what remains undetected.
+//! An old copy has the right disk id, so these rules do not stop it. [`rollback`], [`restart`] and [`copies`] stop most old copies,
+//! and [`lost_writes`] limits the damage of the others. `docs/internals/healing.md` in raft-core lists what remains undetected.
 //!
 //! [`Admission`] holds the state. The pure functions in [`rules`] decide, and [`transitions`] carries their decisions out.
 
 mod announcer;
 pub(super) mod capacity;
 mod clocks;
+mod copies;
 mod history;
 mod initial_states;
 pub(super) mod lost_writes;
@@ -123,7 +124,7 @@ pub(crate) struct Admission {
     survivors: Survivors,
     pub(crate) capacity: Capacity,
     rollback: Rollback,
-    pub(crate) restart: RestartWait,
+    restart: RestartWait,
     pub(crate) clocks: Clocks,
     moves: Moves,
     outdated: OutdatedPeers,
@@ -427,5 +428,10 @@ impl Admission {
         let outdated = (self.outdated.find(cx)).filter(|_| cx.known_leader().is_none());
         (outdated.map(waiting::Reason::OutdatedPeer))
             .or_else(|| waiting::reason(cx, own, &self.survivors, self.initial_state, book))
+            .or_else(|| {
+                let is_kept_out = self.is_waiting_copy() && cx.votes(cx.id) == Some(true);
+                let awaited = self.awaited_voter(cx).filter(|_| is_kept_out);
+                awaited.map(waiting::Reason::Copied)
+            })
     }
 }

@@ -1,7 +1,7 @@
 //! Keeps a restarted voter out of elections until it has a handshake from every other voter.
 //!
 //! Its disk may be an old copy, and any peer may be the only one that can show this. The wait is bounded, because a voter may be down for
-//! good.
+//! good. A directory that is known to be a [copy](super::copies) waits without a bound.
 
 use std::time::Duration;
 
@@ -10,7 +10,7 @@ use raft_core::{Message, Protocol};
 use crate::member::context::Context;
 use crate::member::times;
 
-pub(crate) enum RestartWait {
+pub(super) enum RestartWait {
     /// The member has not read the clock yet.
     NotStarted,
     Waiting {
@@ -28,7 +28,7 @@ impl RestartWait {
     }
 
     /// Whether a message is dropped because of the wait. A leadership transfer passes: its candidate has the leader's whole log.
-    pub(crate) fn holds_back(&mut self, cx: &Context, message: &Message) -> bool {
+    pub(super) fn holds_back(&mut self, cx: &Context, message: &Message) -> bool {
         let RestartWait::Waiting { until } = *self else {
             return false;
         };

@@ -117,6 +117,19 @@ impl Rollback {
         self.wanted.awaits_state = false;
     }
 
+    /// Whether the directory is a [copy](super::copies) that is not yet known to be current.
+    pub(super) fn is_copy(&self) -> bool {
+        self.wanted.is_copy
+    }
+
+    /// An idle writer stores this without the usual delay, because a crash before that would bring the wait back.
+    pub(super) fn copy_is_current(&mut self) {
+        self.wanted.is_copy = false;
+        if let Writer::Idle { not_before } = &mut self.writer {
+            *not_before = Duration::ZERO;
+        }
+    }
+
     /// Writes the record if it has changed. Returns when to call this again.
     pub(super) fn poll(
         &mut self,

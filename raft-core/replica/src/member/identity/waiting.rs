@@ -34,6 +34,8 @@ pub(super) enum Reason {
     /// The same, because the second node still runs the former cluster.
     ContestedRecovery(NodeId, NodeId),
     ProtectsState(NodeId, StateOrigin),
+    /// The directory is a [copy](super::copies), and this voter has not been heard.
+    Copied(NodeId),
     CatchingUp,
     Rejoining,
     Joining,
@@ -65,6 +67,9 @@ impl fmt::Display for Reason {
                  If it is a rehearsal, stop node {id}"),
             Reason::ProtectsState(id, origin) => write!(f, "the cluster of node {id} would overwrite the state of this node, and {}; \
                  to join without it, move the state machine's files away", origin.refusal()),
+            Reason::Copied(id) => write!(f, "the data directory of this node is a copy, which may lack acknowledged writes, so the node \
+                 stays out of elections until it has heard from every voter or has caught up with a leader: start node {id}. If the \
+                 original directory has not been used since it was copied, use Handle::confirm_copy instead"),
             Reason::CatchingUp => f.write_str("this node is receiving the log, and will vote when it has caught up unless it is a read replica"),
             Reason::Rejoining => f.write_str("this node has asked to rejoin, and will be admitted when its previous disk has been silent \
                  for long enough, if this disk has space for the state"),

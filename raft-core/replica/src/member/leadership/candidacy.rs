@@ -88,7 +88,14 @@ fn must_not_stand_in(cx: &Context) -> bool {
 
 /// Keeps such a member from campaigning.
 pub(crate) fn wait_for_database(cx: &mut Context) {
-    if must_not_stand_in(cx) {
+    if cx.snapshot_kind.is_missing() {
+        keep_from_standing_in(cx);
+    }
+}
+
+/// Keeps a paused member from campaigning even if no other voter is elected.
+pub(crate) fn keep_from_standing_in(cx: &mut Context) {
+    if cx.state().stands_in() {
         postpone_election(cx, cx.settings.config.heartbeat_interval());
     }
 }

@@ -205,8 +205,9 @@ impl Opening {
     /// The disk record with which the member will run.
     pub(crate) fn read_record(&mut self, joins: bool) -> Result<DiskRecord, StoreError> {
         if matches!(self.log, Some(UnopenedLog::Read(_)))
-            && let Some(record) = DiskRecord::read(&*self.dir)?
+            && let Some((record, is_outdated)) = DiskRecord::read_with_birth(&*self.dir)?
         {
+            self.new_record = is_outdated.then(|| record.clone());
             return Ok(record);
         }
         let disk = self.state.disk_identity().map(|it| it.disk_id());

@@ -258,6 +258,7 @@ impl Member {
 
     /// A member that is paused, unfit, about to stop or waiting for its database votes, but does not campaign. Nor does one whose
     /// state differs or is damaged. If that is elected because no other voter can be, it takes the lease, because neither must stop any work.
+    /// A copied directory that still waits does not vote either.
     fn may_campaign(&self) -> bool {
         let cx = &self.cx;
         let stays_out = |it: &Components| {
@@ -267,6 +268,11 @@ impl Member {
             && self.leadership.is_fit
             && self.drain == Drain::NotStarted
             && !self.components().is_some_and(stays_out)
+            && !self.is_waiting_copy()
+    }
+
+    fn is_waiting_copy(&self) -> bool {
+        (self.log.as_ref()).is_some_and(|it| it.admission.is_waiting_copy())
     }
 
     fn components(&self) -> Option<&Components> {

@@ -123,7 +123,7 @@ impl Member {
         }
         match packet {
             Packet::Hello(bytes) => self.receive_handshake(from, Route::Configured, &bytes),
-            Packet::Message(message) if log.admission.restart.holds_back(cx, &message) => {
+            Packet::Message(message) if log.admission.holds_back(cx, &message) => {
                 cx.mark(Marker::ElectionHeldBack);
             }
             Packet::Message(message) => self.receive_message(from, message, trailer),
@@ -262,6 +262,11 @@ impl Member {
                 leadership.reply(token, begun);
             }
             Admin::SetPaused(is_paused) => self.set_candidacy(is_paused, self.leadership.is_fit),
+            Admin::ConfirmCopy => {
+                if let Some(log) = &mut self.log {
+                    log.admission.confirm_copy(cx);
+                }
+            }
             Admin::SetFit(is_fit) => self.set_candidacy(self.is_paused, is_fit),
             Admin::SetHealth(health) => self.set_health(health),
             Admin::Supervise(news) => leadership.departures.supervise(cx, news),

@@ -5,7 +5,8 @@ use raft_core::{Event, Timer};
 use super::drain::Drain;
 use super::{Member, Phase, WithLog, transfers};
 use crate::member::io::Notice;
-use crate::member::leadership::candidacy::wait_for_database;
+use crate::member::leadership::candidacy::{keep_from_standing_in, wait_for_database};
+use crate::member::leadership::slow::Fitness;
 
 impl Member {
     pub(super) fn poll_core(&mut self) -> bool {
@@ -63,10 +64,16 @@ impl Member {
         log.is_some_and(|log| log.components.raise_term(&mut self.cx))
     }
 
-    /// Pauses the core while the database is missing or being imported, or the state differs or is damaged.
+    /// Pauses the core while the database is missing or being imported, the state differs or is damaged, or the directory is a copy
+    /// that may be old.
     pub(super) fn poll_pause(&mut self) -> bool {
-        if self.log.is_none() {
+        let Some(log) = self.log.as_deref_mut() else {
             return false;
+        };
+        let is_caught_up = || log.components.is_caught_up(&self.cx);
+        log.admission.check_copy(&self.cx, is_caught_up);
+        if log.admission.is_waiting_copy() {
+            keep_from_standing_in(&mut self.cx);
         }
         wait_for_database(&mut self.cx);
         let event = match (self.may_campaign(), self.cx.state().paused()) {

@@ -100,6 +100,14 @@ impl Voters<'_> {
         self.survey.needed_timeout_seconds.map(describe_slow_links)
     }
 
+    /// A voter that responds, but does not help to elect a leader.
+    fn waiting_copy(&self) -> Option<String> {
+        let condition = Condition::DirectoryCopied;
+        let mut members = self.voters.iter().filter_map(|id| self.survey.member(*id));
+        let copy = members.find(|it| it.conditions.contains(&condition))?;
+        Some(format!("node {} {condition}", copy.id))
+    }
+
     /// A sentence for each member with a problem, including those that do not vote, and for what the list of members does not show.
     fn problems(&self) -> Vec<String> {
         let describe = |id| Some(format!("node {id} {}", self.survey.problem(id)?));
@@ -205,7 +213,8 @@ impl Voters<'_> {
                 _ if responding < majority => no_majority,
                 Some(id) => format!("unknown: the leader, node {id}, does not respond"),
                 None => {
-                    let cause = self.slow_links().map(|it| format!(", but {it}"));
+                    let cause = self.waiting_copy().or_else(|| self.slow_links());
+                    let cause = cause.map(|it| format!(", but {it}"));
                     let cause = cause.unwrap_or_default();
                     format!("unavailable, no leader: {responding} of {all} voters respond{cause}")
                 }
