@@ -127,6 +127,8 @@ fn read_files(disk: &SimDir) -> Files {
 }
 
 fn write_files(disk: &SimDir, files: &Files) {
+    // Otherwise the member would take the files for a copy, and stay out of elections.
+    disk.hide_birth_times();
     let mut folders = BTreeSet::new();
     for (name, bytes) in files {
         let file = disk.create(name).unwrap();

@@ -23,6 +23,9 @@ pub enum Promise {
     /// Each disk announces a rising counter, by which its peers detect an old copy of it. No checkpoint, export or announced counter claims
     /// more than was synced. Only a restored copy is taken for an old one, and no member reports lost writes. A peer that knows a later
     /// counter accepts no message from a copy. In the recovery phase, each voter stores the new value of a peer's counter within 4 T.
+    ///
+    /// A directory whose files were copied neither votes nor campaigns until it has a handshake from every voter, has caught up with a
+    /// leader, or is confirmed by the operator. No other directory waits for that.
     Durable,
     /// All members have the same state, members and incarnations after the same entry.
     ///

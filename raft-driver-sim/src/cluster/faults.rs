@@ -47,6 +47,7 @@ impl Hosts<'_> {
     pub fn swap_disk(&mut self, node: NodeId, disk: SimDir) -> SimDir {
         self.crash(node, Crash::Kill);
         self.keep_directory(node);
+        self.file_copies.remove(&node);
         std::mem::replace(&mut self.host_mut(node).dir, disk)
     }
 

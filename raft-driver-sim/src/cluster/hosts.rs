@@ -15,6 +15,7 @@ use super::dir::SimDir;
 use super::exemptions::{Exemption, Uses};
 use super::exits::Exit;
 use super::failure::{Failure, Promise};
+use super::file_copies::FileCopies;
 use super::health::Health;
 use super::host::{Counts, Crash, Host, LaneItem, Moment, NEVER};
 use super::names::Names;
@@ -44,6 +45,7 @@ pub struct Hosts<'a> {
     pub(super) replies: BTreeMap<Token, Reply>,
     pub(super) failure: Option<Failure>,
     pub(super) safety: Safety,
+    pub(super) file_copies: FileCopies,
     pub(super) waived: Vec<Promise>,
     pub(super) exemptions: Uses,
     pub(super) agreement: Agreement,
@@ -103,6 +105,7 @@ impl<'a> Hosts<'a> {
             replies: BTreeMap::new(),
             failure: None,
             safety: Safety::default(),
+            file_copies: FileCopies::new(),
             waived: Vec::new(),
             exemptions: Uses::default(),
             agreement: Agreement::default(),
@@ -303,6 +306,7 @@ impl<'a> Hosts<'a> {
         self.wires.wake(node.0 as usize);
         self.host_mut(node).placement.started(member);
         self.health.started(node);
+        self.check_start_of_copy(node, member);
         if !self.host(node).placement.may_count() {
             return;
         }
@@ -335,6 +339,7 @@ impl<'a> Hosts<'a> {
                 self.check_agreement(node, process.member(), &output);
                 self.health.follow_log(process.member());
             }
+            self.check_output_of_copy(node, process.member(), &output);
             match output {
                 Output::Send { to, packet } => self.send(node, to, packet),
                 Output::Link(order) => self.order(node, order),
@@ -406,10 +411,12 @@ impl<'a> Hosts<'a> {
                     }
                 ))
             {
-                process.handle(match self.transport.is_real() {
+                let input = match self.transport.is_real() {
                     true => input,
                     false => self.wires.names.input(input),
-                });
+                };
+                self.note_input_of_copy(NodeId(index as u64), &input);
+                process.handle(input);
             }
             any = true;
         }

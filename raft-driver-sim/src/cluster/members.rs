@@ -409,7 +409,11 @@ impl<'a, S: Storage> Cluster<'a, S> {
         self.last_token.0 += 1;
         let token = self.last_token;
         if let Some(member) = self.member_mut(node) {
+            let confirms_copy = request == Admin::ConfirmCopy;
             member.handle(Input::Admin(token, request));
+            if confirms_copy {
+                self.hosts.file_copies.remove(&node);
+            }
         }
         token
     }

@@ -45,6 +45,7 @@ mod exemptions;
 mod exits;
 mod failure;
 mod faults;
+mod file_copies;
 mod health;
 mod host;
 mod hosts;

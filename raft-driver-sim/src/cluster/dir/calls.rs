@@ -2,6 +2,7 @@
 
 use std::io;
 use std::path::PathBuf;
+use std::time::Duration;
 
 use raft_replica::files::{Dir, File};
 
@@ -86,6 +87,12 @@ impl Dir for SimDir {
 
     fn free(&self) -> io::Result<u64> {
         Ok(self.volume().reported_free())
+    }
+
+    fn birth_time(&self, name: &str) -> Option<Duration> {
+        let volume = self.volume();
+        let number = volume.find(name).ok()?;
+        Some(Duration::from_secs(volume.copies? << 20) + Duration::from_micros(number))
     }
 }
 

@@ -36,6 +36,8 @@ type Names = BTreeMap<String, u64>;
 struct Volume {
     contents: BTreeMap<u64, Content>,
     created: u64,
+    /// How often the files have been copied. With its number, this gives the birth time of a file. `None` if there are no birth times.
+    copies: Option<u64>,
     names: Names,
     stable_names: Names,
     unsynced: Vec<Renaming>,
@@ -209,6 +211,7 @@ impl SimDir {
         SimDir(Arc::new(Mutex::new(Volume {
             contents: BTreeMap::new(),
             created: 0,
+            copies: Some(0),
             names: Names::new(),
             stable_names: Names::new(),
             unsynced: Vec::new(),
@@ -239,6 +242,20 @@ impl SimDir {
         copy.end_faults();
         copy.cut_power(true);
         copy
+    }
+
+    /// Gives every file a new birth time, as `cp` does.
+    pub(super) fn renew_birth_times(&self) {
+        self.volume().copies.iter_mut().for_each(|it| *it += 1);
+    }
+
+    pub(super) fn was_copied(&self) -> bool {
+        self.volume().copies > Some(0)
+    }
+
+    /// Simulates a file system that reports no birth times.
+    pub fn hide_birth_times(&self) {
+        self.volume().copies = None;
     }
 
     fn volume(&self) -> MutexGuard<'_, Volume> {

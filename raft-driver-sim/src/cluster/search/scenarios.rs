@@ -12,7 +12,7 @@ use super::outages::Outage::{
 use super::scenario::Scenario;
 use super::step::Step::{
     self, Add, AddLearner, AttachRehearsal, AwaitExits, Begin, Burst, CloneHost, Compact,
-    CompactNow, CopyDirectory, DeleteDatabase, End, Install, Lead, Promote, Recover,
+    CompactNow, CopyDirectory, CopyFiles, DeleteDatabase, End, Install, Lead, Promote, Recover,
     RecoverBesideSite, Rehearse, Remove, RestoreCopy, ReturnDirectory, RunPrograms, Rush,
     ScaleDown, ScaleUp, Settle, Shrink, SiteReturns, Stop, Submit, Terminate, TimeOut, Wait, Wipe,
     WipeDirectory, Write,
@@ -265,6 +265,35 @@ pub(super) const SCENARIOS: &[Scenario] = &[
             RestoreCopy(C),
         ],
         steps: &[End(Down(B)), Write(A, SMALL), Settle],
+        ..RUNNING
+    },
+    // Only `A` has the last write, and only `A` can tell that the copy is old. It stays away for longer than a restarted voter waits.
+    Scenario {
+        name: "old-files",
+        before: &[
+            Lead(A),
+            Write(A, SMALL),
+            Wait(8),
+            Begin(Down(B)),
+            CopyDirectory(C),
+            Write(A, SMALL),
+            Wait(8),
+            Begin(Down(A)),
+            RestoreCopy(C),
+            CopyFiles(C),
+        ],
+        steps: &[End(Down(B)), Wait(6), End(Down(A)), Write(A, SMALL), Settle],
+        ..RUNNING
+    },
+    Scenario {
+        name: "moved-files",
+        steps: &[
+            CopyFiles(A),
+            CopyFiles(B),
+            CopyFiles(C),
+            Write(B, SMALL),
+            Settle,
+        ],
         ..RUNNING
     },
     Scenario {

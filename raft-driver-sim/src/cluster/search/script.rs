@@ -131,6 +131,7 @@ impl<S: Storage> Run<'_, S> {
             Step::WipeDirectory(node, origin) => self.wipe_directory(node, origin),
             Step::CopyDirectory(node) => self.copy = Some(self.cluster.disk(node).copy()),
             Step::RestoreCopy(node) => self.restore_copy(node),
+            Step::CopyFiles(node) => self.cluster.copy_files(node),
             Step::Submit(node, bytes) => self.send(node, bytes)?,
             Step::Rush(node, count) => (0..count).try_for_each(|_| self.send(node, 0))?,
             Step::TimeOut(node) => self.clients.abandon(&mut self.cluster, node),

@@ -51,6 +51,8 @@ pub(super) enum Step {
     CopyDirectory(NodeId),
     /// Stops a node, and replaces its data directory with that copy.
     RestoreCopy(NodeId),
+    /// Stops a node, and replaces its files with copies that have new birth times.
+    CopyFiles(NodeId),
     /// Restarts a node without its database, as soon as the cluster can survive that.
     DeleteDatabase(NodeId),
     /// The same without its data directory. It keeps its database, or gets one with data that the cluster has never had.

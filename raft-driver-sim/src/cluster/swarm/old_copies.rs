@@ -2,19 +2,20 @@
 //!
 //! An old copy is detected only by a *witness*, a peer that has stored a later counter of that disk. So the swarm restores a copy only if
 //! there is one, or must be by now. It connects the two within the two election timeouts for which the copy waits, or before the copy
-//! reaches anyone else.
+//! reaches anyone else. Only [copied files](crate::cluster::file_copies) wait without a limit, so their witness may stay away for longer.
 
 use core::time::Duration;
 use std::collections::{BTreeMap, BTreeSet};
 
 use raft_core::NodeId;
 use raft_replica::files::has_seen_later_disk;
+use raft_replica::member::Admin;
 
 use super::operator::Change;
 use super::run::Run;
 use crate::cluster::claims::Counter;
 use crate::cluster::exemptions::Exemption;
-use crate::cluster::{Failure, Promise, SimDir};
+use crate::cluster::{Crash, Failure, Promise, SimDir};
 
 /// How many election timeouts an old copy may run after its witness is back.
 const DETECTION_TIMEOUTS: u32 = 4;
@@ -33,6 +34,8 @@ pub(super) struct OldCopies {
     /// For each node, the number of the last process that ran on an old copy.
     restored: BTreeMap<NodeId, u32>,
     late: Option<Meeting>,
+    /// The nodes that have moved to a current copy of their files.
+    moved: BTreeSet<NodeId>,
     /// The numbers on the shelf of the copies of an only voter. Such a copy makes a history of its own wherever it runs.
     pub(super) of_only_voter: Vec<usize>,
 }
@@ -154,6 +157,12 @@ impl Run<'_> {
 
     /// Restarts a node from its copy. Returns the witness and the disk id.
     fn start_copy(&mut self, node: NodeId) -> (NodeId, u64) {
+        let restored = self.put_copy_back(node);
+        self.repair(node);
+        restored
+    }
+
+    fn put_copy_back(&mut self, node: NodeId) -> (NodeId, u64) {
         let witness = self.witness(node).expect("the step needs a witness");
         let saved = self.old_copies.saved.remove(&node);
         let saved = saved.expect("only a copy has a witness");
@@ -163,7 +172,6 @@ impl Run<'_> {
         self.cluster.safety.forget(saved.disk);
         let network = self.plan.network();
         self.cluster.set_conditions(network, network);
-        self.repair(node);
         (witness, saved.disk)
     }
 
@@ -200,6 +208,46 @@ impl Run<'_> {
         self.expect_refusal(node, witness, disk)?;
         self.old_copies.late = None;
         Ok(())
+    }
+
+    /// The leader restarts too, so that the copy is asked for its vote.
+    pub(super) fn restore_files(&mut self, node: NodeId) -> Result<(), Failure> {
+        self.old_copies.moved.remove(&node);
+        let (witness, disk) = self.put_copy_back(node);
+        self.cluster.copy_files(node);
+        self.repair(node);
+        self.isolate(node);
+        self.pass(self.plan.timeout() * ISOLATION_TIMEOUTS)?;
+        for restarted in self.cluster.leader().into_iter().chain([node]) {
+            self.cluster.crash(restarted, Crash::PowerCut);
+            self.repair(restarted);
+        }
+        self.isolate(witness);
+        self.pass(self.plan.timeout() * ISOLATION_TIMEOUTS)?;
+        self.repair(witness);
+        self.expect_refusal(node, witness, disk)
+    }
+
+    pub(super) fn may_move_files(&self, node: NodeId) -> bool {
+        self.operator.established().contains(&node) && self.cluster.view(node).is_some()
+    }
+
+    /// All other faults continue, so the copy may well miss a voter, and find no leader.
+    pub(super) fn move_files(&mut self, node: NodeId, delay: Duration) -> Result<(), Failure> {
+        self.old_copies.moved.remove(&node);
+        self.cluster.copy_files(node);
+        self.repair(node);
+        self.pass(delay)?;
+        self.old_copies.moved.insert(node);
+        self.confirm_move(node);
+        Ok(())
+    }
+
+    /// The operator repeats this after each start, because a fault may have kept the node from storing the confirmation.
+    pub(super) fn confirm_move(&mut self, node: NodeId) {
+        if self.old_copies.moved.contains(&node) {
+            self.cluster.admin(node, Admin::ConfirmCopy);
+        }
     }
 
     fn expect_refusal(&mut self, node: NodeId, witness: NodeId, disk: u64) -> Result<(), Failure> {

@@ -17,15 +17,7 @@ impl Run<'_> {
         if self.has_ended || !self.is_possible(step) || self.is_exempt(step) {
             return Ok(());
         }
-        self.steps.push(step);
-        if !matches!(step, Step::Wait(_) | Step::RequestChange(_)) {
-            self.note(syntax::print(&step));
-        }
-        self.count_fault(step);
-        if is_disruptive(step) {
-            self.phase = Phase::Faults;
-            self.minority = Default::default();
-        }
+        self.begin_step(step);
         match step {
             Step::Wait(time) => self.pass(time)?,
             Step::WaitFor(window, turns, time) => self.wait_for(window, turns, time)?,
@@ -41,6 +33,8 @@ impl Run<'_> {
             Step::CopyDirectory(node) => self.copy_directory(node),
             Step::OldCopy(node, delay) => self.restore_copy(node, delay)?,
             Step::LateOldCopy(node) => self.restore_copy_late(node)?,
+            Step::OldFiles(node) => self.restore_files(node)?,
+            Step::MoveFiles(node, delay) => self.move_files(node, delay)?,
             Step::Host(node, fault) => self.change_host(node, fault)?,
             Step::Mistake(node, mistake) => self.make_mistake(node, mistake)?,
             Step::RecoverCopy(node, how) => self.recover_copy(node, how)?,
@@ -135,7 +129,10 @@ impl Run<'_> {
                 operator.established().contains(&node) && self.may_lose_disk(node)
             }
             Step::CopyDirectory(node) => self.may_copy(node),
-            Step::OldCopy(node, _) | Step::LateOldCopy(node) => self.may_restore_copy(node),
+            Step::OldCopy(node, _) | Step::LateOldCopy(node) | Step::OldFiles(node) => {
+                self.may_restore_copy(node)
+            }
+            Step::MoveFiles(node, _) => self.may_move_files(node),
             Step::Database(node, fault) => self.may_change_database(node, fault),
             Step::EnableHealing(node) => {
                 self.machines().contains(&node) && self.may_enable_healing(node)
@@ -264,6 +261,18 @@ impl Run<'_> {
             }
     }
 
+    fn begin_step(&mut self, step: Step) {
+        self.steps.push(step);
+        if !matches!(step, Step::Wait(_) | Step::RequestChange(_)) {
+            self.note(syntax::print(&step));
+        }
+        self.count_fault(step);
+        if is_disruptive(step) {
+            self.phase = Phase::Faults;
+            self.minority = Default::default();
+        }
+    }
+
     fn count_fault(&mut self, step: Step) {
         let fault: &dyn Debug = match &step {
             Step::Fault(_, fault) => fault,
@@ -280,6 +289,8 @@ impl Run<'_> {
             | Step::EnableHealing(_)
             | Step::Install(..)
             | Step::LateOldCopy(_)
+            | Step::OldFiles(_)
+            | Step::MoveFiles(..)
             | Step::Split(_)
             | Step::ShortenLists(_)
             | Step::Rebuild(_)

@@ -29,6 +29,10 @@ pub(super) enum Step {
     OldCopy(NodeId, Duration),
     /// The same, but the copy is cut off until it has stopped waiting for handshakes, and then reaches only that peer.
     LateOldCopy(NodeId),
+    /// The same with copied files, which must wait for that peer although it is cut off for long. The copy restarts once meanwhile.
+    OldFiles(NodeId),
+    /// Restarts a node on a current copy of its files. After this time, the operator confirms the copy.
+    MoveFiles(NodeId, Duration),
     Host(NodeId, HostFault),
     Mistake(NodeId, Mistake),
     /// Recovers a copy of a node's directory at a site that nobody reaches, and puts the resulting directories on the shelf.

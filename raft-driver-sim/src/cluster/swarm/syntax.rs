@@ -75,6 +75,8 @@ syntax! {
         (Step::CopyDirectory(node)) = ["node" node "copy-directory"],
         (Step::OldCopy(node, delay)) = ["node" node "restore-copy" "witness-after" delay],
         (Step::LateOldCopy(node)) = ["node" node "restore-copy" "and-connect-late"],
+        (Step::OldFiles(node)) = ["node" node "restore-files"],
+        (Step::MoveFiles(node, delay)) = ["node" node "move-files" "confirm-after" delay],
         (Step::Host(node, fault)) = ["host" "of" node fault],
         (Step::Mistake(node, Mistake::Rehearse)) = ["rehearse-recovery" "on-copy-of" node],
         (Step::Mistake(node, Mistake::RecoverRemoved)) = ["recover-removed" node],

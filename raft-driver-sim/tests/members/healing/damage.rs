@@ -199,6 +199,7 @@ fn an_old_copy_is_marked_while_the_third_host_is_down() {
         write(&mut hosts, A);
         hosts.expect_error(C, "old copy");
         hosts.wipe(C);
+        hosts.disk(C).hide_birth_times();
         hosts.disk(C).create_folder("log").unwrap();
         for (name, bytes) in copy {
             hosts

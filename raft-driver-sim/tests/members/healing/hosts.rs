@@ -126,6 +126,19 @@ fn an_old_copy_that_meets_its_witness_late_is_not_heard() {
 }
 
 #[test]
+fn copied_files_wait_for_their_witness_or_for_the_operator() {
+    let old = [
+        "node 2 copy-directory",
+        "load light 1",
+        "wait 12s",
+        "node 2 restore-files",
+    ];
+    holds("", &old, "OldFiles");
+    let moved = ["node 2 move-files confirm-after 2s", "expect responses"];
+    holds(BY_ADDRESS, &moved, "MoveFiles");
+}
+
+#[test]
 #[ignore = "slow: .ci/run runs it"]
 fn listed_voters_heal_one_after_the_other_in_ci() {
     let steps = [

@@ -1,6 +1,7 @@
 //! Bootstrap and self-healing: for each rule, the run that breaks without it.
 
 mod bootstrap;
+mod copied_files;
 mod damage;
 #[cfg(feature = "wire")]
 mod hosts;
@@ -152,8 +153,13 @@ fn copy_of(hosts: &Hosts, node: NodeId) -> Files {
     contents(hosts.disk(node), "")
 }
 
-/// Puts a copy in the place of a node's data directory. The node stays down.
+/// Puts a copy in the place of a node's data directory, and no birth time shows that. The node stays down.
 fn put_back(hosts: &mut Hosts, node: NodeId, copy: &Files) {
+    write_back(hosts, node, copy);
+    hosts.disk(node).hide_birth_times();
+}
+
+fn write_back(hosts: &mut Hosts, node: NodeId, copy: &Files) {
     hosts.expect_error(node, "old copy");
     hosts.wipe(node);
     let disk = hosts.disk(node);

@@ -381,8 +381,13 @@ impl<'r, 'a> Draw<'r, 'a> {
         self.dice.pick(&[&errors[..], &[None; 2]].concat())
     }
 
-    /// Restores a copy if it can, or else takes one of this node. So some copies are only a moment old, and others many phases.
+    /// Restores a copy if it can, or else takes one of this node. So some copies are only a moment old, and others many phases. Sometimes
+    /// the node first moves to a current copy.
     fn old_copy(&mut self, node: NodeId) -> Result<(), Failure> {
+        if self.dice.one_in(3) {
+            let delay = self.dice.up_to(4 * self.run.plan.timeout());
+            self.run.perform(Step::MoveFiles(node, delay))?;
+        }
         let mut candidates = self.run.operator.established();
         candidates.retain(|id| self.run.may_lose_disk(*id) && self.run.witness(*id).is_some());
         if candidates.is_empty() {
@@ -390,7 +395,11 @@ impl<'r, 'a> Draw<'r, 'a> {
         }
         let node = self.dice.pick(&candidates);
         let delay = self.dice.up_to(self.run.plan.timeout() / 2);
-        let steps = [Step::OldCopy(node, delay), Step::LateOldCopy(node)];
+        let steps = [
+            Step::OldCopy(node, delay),
+            Step::LateOldCopy(node),
+            Step::OldFiles(node),
+        ];
         self.run.perform(self.dice.pick(&steps))
     }
 
