@@ -51,6 +51,8 @@ struct Instance {
     exits_at: Option<Duration>,
     /// The followers that have exited during its run, although they could have waited.
     departed: BTreeSet<NodeId>,
+    /// The voters on which its lease depends. A follower may not know yet that the leader has removed one.
+    voters: Vec<NodeId>,
 }
 
 impl Instance {
@@ -100,6 +102,7 @@ impl Supervisor {
                     lease_end: now + left,
                     exits_at: None,
                     departed: BTreeSet::new(),
+                    voters: Vec::new(),
                 });
             }
             _ => {}
@@ -165,6 +168,9 @@ impl Hosts<'_> {
         if supervisor.requests.is_empty() {
             supervisor.advance(*process.member().view(), now, &mut self.instances);
         }
+        if let Some(instance) = &mut supervisor.instance {
+            instance.voters = process.member().state().membership().voters().collect();
+        }
         let requests = std::mem::take(&mut supervisor.requests);
         if self.instances.started > before
             && let Some(other) = self
@@ -200,13 +206,8 @@ impl Hosts<'_> {
         };
         instance.departed.insert(node);
         instance.departed.retain(|id| !running.contains(id));
-        let members = member.state().membership();
-        if members
-            .voters()
-            .filter(|id| !instance.departed.contains(id))
-            .count()
-            < members.majority()
-        {
+        let stays = |id: &&NodeId| !instance.departed.contains(id);
+        if 2 * instance.voters.iter().filter(stays).count() <= instance.voters.len() {
             let text =
                 format!("node {node} has exited, although the program on node {leader} needs it");
             self.fail(Promise::KeepsLease, text);
