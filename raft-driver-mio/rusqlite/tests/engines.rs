@@ -52,6 +52,8 @@ fn start_old(cluster: &Cluster) -> [Db; 3] {
     all[0].migrate(&[SCHEMA]).unwrap();
     all[0].execute(INSERT, ()).unwrap();
     until(|| all[0].engines().unwrap().len() == 3);
+    // The new engine would compute another row from the insert.
+    all.iter().for_each(|db| db.read(|_| Ok(())).unwrap());
     all
 }
 

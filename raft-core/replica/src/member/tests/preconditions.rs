@@ -334,3 +334,34 @@ fn a_snapshot_that_contradicts_a_committed_entry_is_also_ignored_after_a_restart
     hosts.write(2, "last");
     assert_eq!(hosts.text(2), "firstsecondthirdlast");
 }
+
+/// An old copy of a former only voter elects itself, and responds with its own commit index.
+#[test]
+fn a_read_index_below_the_known_commit_index_releases_no_read() {
+    let mut hosts = settled();
+    hosts.without_streams.insert(1);
+    let (now, commit) = (hosts.now, hosts.member(2).state().commit());
+    let read = hosts.host(2).member.begin_read(now);
+    hosts.pass(STEP);
+    let request = hosts.all[&2].outputs.iter().rev().find_map(|it| {
+        let Output::Send {
+            packet: Packet::Frame(parts),
+            ..
+        } = it
+        else {
+            return None;
+        };
+        let bytes = bytes::Bytes::from(parts.concat());
+        match Frame::from_parts(&[bytes.slice(Header::read(&bytes)?.1..)])? {
+            Frame::Control(ControlMessage::ReadIndex { request }) => Some(request),
+            _ => None,
+        }
+    });
+    let (request, forger) = (request.unwrap(), Forger::of(&mut hosts, 1));
+    for (index, is_released) in [(LogIndex(commit.0 - 1), false), (commit, true)] {
+        let response = ControlMessage::ReadIndexIs { request, index };
+        forger.frame(&mut hosts, 2, &Frame::Control(response));
+        hosts.pass(STEP);
+        assert_eq!(hosts.host(2).member.read(read).is_some(), is_released);
+    }
+}
