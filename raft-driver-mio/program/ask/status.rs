@@ -39,7 +39,8 @@ const NORMAL_DROPS: [&str; 17] = [
 ];
 
 /// The conditions that other lines of the output describe in detail.
-const DETAILED: [Condition; 13] = [
+const DETAILED: [Condition; 14] = [
+    Condition::WrongState,
     Condition::DiskFull,
     Condition::CannotExport,
     Condition::Restoring,
@@ -174,6 +175,8 @@ fn describe(status: &Status) -> String {
         }
         if let Some(sentence) = &log.waits_for {
             text += &format!("  not ready: {sentence}\n");
+        } else if status.conditions.contains(&Condition::WrongState) {
+            text += &format!("  not ready: it {}\n", Condition::WrongState);
         } else if let Some(own) = own
             && let (Some(false), Some(lag @ 1..)) = (own.caught_up, own.lacks)
         {

@@ -85,4 +85,4 @@ pub struct DataLoss {
     pub fields: Vec<String>,
 }
 
-pub(super) const DISCARD: &str = "; to rebuild the state from the log instead, move this file away";
+pub(super) const DISCARD: &str = "; if a faulty release has written it, move this file away, and start the release before that one";

@@ -143,11 +143,17 @@ fn a_cluster_whose_directories_were_all_copied_starts_by_itself() {
 }
 
 #[test]
-fn copies_of_a_majority_start_beside_an_empty_disk() {
+fn an_empty_disk_does_not_show_that_a_copy_is_current() {
     let mut hosts = bootstrapped(3, Start::Auto);
     [A, B].into_iter().for_each(|it| hosts.copy_files(it));
     wipe(&mut hosts, C, Start::Auto);
     [A, B].into_iter().for_each(|it| hosts.start(it));
+    pass(&mut hosts, 20);
+    assert!(hosts.leader().is_none());
+    for node in [A, B] {
+        assert!(waits(&hosts, node));
+        hosts.admin(node, Admin::ConfirmCopy);
+    }
     assert_eq!(write(&mut hosts, A), 2);
 }
 

@@ -17,8 +17,7 @@ use crate::member::report::stats::LogStatus;
 use crate::member::wire::compared::Comparison;
 use crate::member::wire::handshake::DivergenceStatus;
 
-const REMEDY: &str =
-    "keep clients and backups away from these members, find the cause, and replace their data";
+const REMEDY: &str = "find the cause, and replace the data of these members, unless it is an upgrade with a harmless difference";
 
 #[derive(Default)]
 pub(super) struct Report {

@@ -23,12 +23,12 @@ impl Admission {
         self.rollback.is_copy() && self.disk_identity.is_admitted()
     }
 
-    /// A voter that such a member has yet to hear. An empty disk counts, because the evidence that it may have had is gone. A directory of
-    /// another cluster does not, because the right one may return.
+    /// A voter that such a member has yet to hear. Neither an empty disk nor a directory of another cluster counts, because the right one may
+    /// return, as after a failed mount.
     pub(super) fn awaited_voter(&self, cx: &Context) -> Option<NodeId> {
         let is_heard = |id: &NodeId| {
             let theirs = cx.handshakes.get(id).map(|(it, _)| &it.disk_identity);
-            theirs.is_some_and(|it| may_belong_to(it, &self.disk_identity))
+            theirs.is_some_and(|it| it.is_admitted() && may_belong_to(it, &self.disk_identity))
         };
         let mut voters = cx.state().membership().voters();
         voters.find(|id| *id != cx.id && !is_heard(id))

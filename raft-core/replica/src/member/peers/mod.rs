@@ -47,6 +47,8 @@ pub(crate) struct Record {
 pub(crate) struct LogHealth {
     /// Its latest report to this leader, with the term and the time of arrival.
     pub(crate) report: Option<(Term, Duration, FollowerReport)>,
+    /// Since when all its reports of that term have said that it has not caught up.
+    pub(crate) behind_since: Option<Duration>,
     pub(crate) election_health: ElectionHealth,
     /// Why the transport cannot serve it.
     pub(crate) blocked: Option<Cause>,

@@ -365,3 +365,23 @@ fn a_read_index_below_the_known_commit_index_releases_no_read() {
         assert_eq!(hosts.host(2).member.read(read).is_some(), is_released);
     }
 }
+
+#[test]
+fn a_second_leader_of_the_term_ends_it_only_once_the_first_is_silent() {
+    let mut hosts = settled();
+    hosts.ask(2, Admin::SetPaused(true));
+    hosts.ask(3, Admin::SetPaused(true));
+    let (term, forger) = (hosts.member(2).view().term, Forger::of(&mut hosts, 3));
+    for (cut, expected) in [(None, term), (Some(1), Term(term.0 + 1))] {
+        hosts.cut.extend(cut);
+        hosts.pass(T + T / 2);
+        let (round, lease) = (Round(1), Duration::ZERO);
+        forger.message(
+            &mut hosts,
+            2,
+            Message::Heartbeat(Heartbeat { term, round, lease }),
+        );
+        hosts.pass(STEP);
+        assert_eq!(hosts.member(2).view().term, expected);
+    }
+}

@@ -1,7 +1,7 @@
 //! Delivers each input to the component that owns it. This is the only place that routes packets.
 
 use bytes::Bytes;
-use raft_core::{Action, Event, Message, NodeId, Report};
+use raft_core::{Action, Event, Message, NodeId, Report, Term};
 use tracing::info;
 
 use super::components::Components;
@@ -12,6 +12,7 @@ use crate::member::admin::{Admin, CompactError, Reply, Token};
 use crate::member::change_error::ChangeError;
 use crate::member::change_plan::ChangePlan;
 use crate::member::comparison::requester;
+use crate::member::context::Context;
 use crate::member::context::stepper::Stepper;
 use crate::member::error::Failure;
 use crate::member::gate;
@@ -182,6 +183,11 @@ impl Member {
             || asks_for_vote && cx.is_joining()
             || self.leadership.candidacy.ignores(cx, &message)
         {
+            return;
+        }
+        if is_from_second_leader(cx, from, &message) {
+            let at_least = Term(message.term().0 + 1);
+            cx.step(Event::RaiseTerm { at_least });
             return;
         }
         let is_drop = |action: &Action| matches!(action, Action::Report(Report::Dropped { .. }));
@@ -356,6 +362,15 @@ impl Member {
             Event::Pause
         });
     }
+}
+
+/// An old copy of a former only voter can elect itself in the term of the real leader. If the core has followed it, it drops the real
+/// leader's messages for the rest of that term, so the term must end once the copy is silent.
+fn is_from_second_leader(cx: &Context, from: NodeId, message: &Message) -> bool {
+    matches!(message, Message::Heartbeat(it) if it.term == cx.state().current_term())
+        && cx.known_leader().is_none()
+        && cx.state().leader().is_some_and(|id| id != from)
+        && cx.votes(from) == Some(true)
 }
 
 fn route_frame(
