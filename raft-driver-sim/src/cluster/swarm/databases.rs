@@ -192,7 +192,11 @@ impl Run<'_> {
 
     /// Whether a majority needs a member that waits for an export, for which the leader has no space.
     pub(super) fn majority_awaits_export(&self) -> Option<bool> {
-        let id = self.leader().filter(|id| self.plan.has_database(*id))?;
+        // A node that waits to be admitted follows no leader.
+        let id = self
+            .cluster
+            .leader()
+            .filter(|id| self.plan.has_database(*id))?;
         let leader = self.cluster.member(id)?;
         let export = leader.machine().replica().state().ledger().bytes() as u64;
         let fits = export + self.plan.limits().segment() <= self.cluster.disk(id).available();
