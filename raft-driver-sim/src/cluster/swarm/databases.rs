@@ -199,7 +199,11 @@ impl Run<'_> {
             .filter(|id| self.plan.has_database(*id))?;
         let leader = self.cluster.member(id)?;
         let export = leader.machine().replica().state().ledger().bytes() as u64;
-        let fits = export + self.plan.limits().segment() <= self.cluster.disk(id).available();
+        // An export also has the results that sessions still keep, so only the leader's attempt shows its real size.
+        let is_reported = self.log_status(id).cannot_export.is_some();
+        let disk = self.cluster.disk(id);
+        let fits = export + self.plan.limits().segment() <= disk.available()
+            && (disk.is_unlimited() || !is_reported);
         let base = leader.member().state().log()?.base().index;
         let voters = || self.operator.voters.iter().copied();
         let keeping_up = voters().filter(|it| self.last(*it) >= self.last(id));
