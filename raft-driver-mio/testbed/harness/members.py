@@ -17,16 +17,21 @@ class Members(Cluster):
     def address(self, member: int) -> str:
         return f"{self.host(member)}:{PORT}"
 
+    def peer_address(self, member: int) -> str:
+        """With --tcp, the peers cannot share the port of the store."""
+        return f"{self.host(member)}:{PORT + 1}"
+
     def client(self, member: int) -> Client:
         return Client(self.host(member))
 
     def arguments(self, member: int) -> list[str]:
         address = self.address(member)
         words = ["node", f"--id={member}", f"--key-file={self.key_file(member)}"]
-        words += [f"--listen={address}", f"--kv={address}", f"--election-timeout={self.election_timeout}"]
+        words += [f"--listen={self.peer_address(member)}", f"--kv={address}"]
+        words += [f"--election-timeout={self.election_timeout}"]
         words += [f"--state-dir={self.state(member)}", *self.options]
         peers = [peer for peer in self.initial_nodes if peer != member]
-        words += [f"--peer={n}={self.address(n)}" for n in peers] or ["--alone"]
+        words += [f"--peer={n}={self.peer_address(n)}" for n in peers] or ["--alone"]
         if self.heals:
             words += ["--auto"]
         elif not self.state(member).exists():
@@ -67,7 +72,7 @@ class Members(Cluster):
 
     def add(self, member: int, program: str, *options: str) -> None:
         """Runs `raft add` with the options. The leader takes a snapshot for the node."""
-        asked, node = min(self.processes), f"{member}={self.address(member)}"
+        asked, node = min(self.processes), f"{member}={self.peer_address(member)}"
         self.start(member, program)
         added = self.succeeds(asked, "add", node, *options)
         require(added, f"member {member} was not added")
