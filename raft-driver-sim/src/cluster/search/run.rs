@@ -8,7 +8,7 @@ use std::collections::BTreeSet;
 
 use raft_core::{LogIndex, LogPosition, NodeId};
 use raft_replica::Storage;
-use raft_replica::member::{Lane, Member};
+use raft_replica::member::{Admin, Lane, Member};
 
 use super::fault::{Fault, Injection, Nodes};
 use super::outages::{Outage, Outages, Until};
@@ -191,12 +191,25 @@ impl<'a, S: Storage> Run<'a, S> {
         let is_over = |until, _| until <= Until::Time(now);
         self.outages.end_if(&mut self.cluster, is_over);
         self.restart_members();
+        self.confirm_moves();
         for node in self.wiped.clone() {
             if self.is_ready(node) {
                 self.wiped.remove(&node);
             }
         }
         self.clients.read_everywhere(&mut self.cluster);
+    }
+
+    /// An empty disk cannot show that a copy is current, so the operator says so.
+    fn confirm_moves(&mut self) {
+        if self.wiped.is_empty() || self.old_disk.is_some() {
+            return;
+        }
+        for &node in &self.members {
+            if self.cluster.disk(node).was_copied() {
+                self.cluster.admin(node, Admin::ConfirmCopy);
+            }
+        }
     }
 
     pub(super) fn restart_members(&mut self) {
