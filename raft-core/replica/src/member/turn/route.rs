@@ -7,7 +7,7 @@ use tracing::info;
 use super::components::Components;
 use super::drain::Drain;
 use super::{Member, Phase, WithLog, transfers};
-use crate::files::StoreError;
+use crate::files::{MAX_TERM, StoreError};
 use crate::member::admin::{Admin, CompactError, Reply, Token};
 use crate::member::change_error::ChangeError;
 use crate::member::change_plan::ChangePlan;
@@ -186,7 +186,7 @@ impl Member {
             return;
         }
         if is_from_second_leader(cx, from, &message) {
-            let at_least = Term(message.term().0 + 1);
+            let at_least = MAX_TERM.min(Term(message.term().0 + 1));
             cx.step(Event::RaiseTerm { at_least });
             return;
         }
