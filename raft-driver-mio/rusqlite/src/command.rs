@@ -11,11 +11,15 @@ use crate::{Error, Params, session::text};
 
 /// The revision of this crate's rules: what it refuses, and how it computes dates and random numbers. Each command names the revision by
 /// which it runs, and each member announces the highest that it knows. So a later release can add one without the application's `VERSION`.
-pub(crate) const REVISION: u32 = 2;
+pub(crate) const REVISION: u32 = 3;
 /// A command names the lowest revision that can run it, so that a program which needs no other can go back to an earlier release.
 pub(crate) const FIRST_REVISION: u32 = 1;
 /// From this revision on, a list of statements can contain `ANALYZE`.
 pub(crate) const ANALYZE_REVISION: u32 = 2;
+/// From this revision on, a migration can use a TEMP table.
+pub(crate) const TEMP_REVISION: u32 = 3;
+/// From this revision on, `changes()` is refused where it would count the rows of a virtual table's own statements.
+pub(crate) const CHANGES_REVISION: u32 = 3;
 
 /// A statement with its parameters, for [`Db::transaction`](crate::Db::transaction).
 #[derive(Clone, Debug, Serialize, Deserialize)]
@@ -34,6 +38,10 @@ pub struct Command<P = ()> {
     pub(crate) revision: u32,
     pub(crate) inputs: Option<Inputs>,
     pub(crate) work: Work<P>,
+    /// Turns the rule of [`CHANGES_REVISION`] on for a command whose SQL is hidden in a procedure or a trigger. Few of those call
+    /// `changes()`, so they must not all end the way back. Earlier releases skip this field.
+    #[serde(default, rename = "c", skip_serializing_if = "std::ops::Not::not")]
+    pub(crate) checks_hidden_changes: bool,
 }
 
 /// The proposer's clock in milliseconds since 1970, and its seed for `random()`. `At::time` is no date, and `At::seed` can be guessed,
@@ -61,17 +69,38 @@ pub(crate) enum Work<P> {
 impl<P> Command<P> {
     /// What [`Db::call`](crate::Db::call) proposes.
     pub fn call(procedure: P) -> Self {
-        Command::new(Work::Call(procedure))
+        Command::new(Work::Call(procedure)).with_all_rules()
     }
 
     /// What [`Db::transaction`](crate::Db::transaction) proposes.
     pub fn transaction(statements: impl IntoIterator<Item = Statement>) -> Self {
-        Command::new(Work::Sql(Vec::from_iter(statements)))
+        Command::new(Work::Sql(Vec::from_iter(statements))).with_all_rules()
     }
 
     /// What [`Db::migrate`](crate::Db::migrate) proposes for the script with this number, which starts at 1.
     pub fn migration(number: u32, script: &str) -> Self {
-        Command::new(Work::Migrate(number, script.into()))
+        Command::new(Work::Migrate(number, script.into())).with_all_rules()
+    }
+
+    /// A member knows its schema and its peers, and so it [chooses](crate::admission) fewer.
+    fn with_all_rules(mut self) -> Self {
+        if self.calls_changes() {
+            self.revision = CHANGES_REVISION;
+        }
+        if matches!(&self.work, Work::Migrate(_, it) if text::find(it, &["temp", "temporary"]).is_some())
+        {
+            self.revision = TEMP_REVISION;
+        }
+        self.checks_hidden_changes = true;
+        self
+    }
+
+    pub(crate) fn calls_changes(&self) -> bool {
+        self.any_sql(|sql| text::calls_counter(sql, "changes"))
+    }
+
+    pub(crate) fn checks_changes(&self) -> bool {
+        self.revision >= CHANGES_REVISION || self.checks_hidden_changes
     }
 
     pub(crate) fn new(work: Work<P>) -> Self {
@@ -83,6 +112,7 @@ impl<P> Command<P> {
             revision,
             inputs: None,
             work,
+            checks_hidden_changes: false,
         }
     }
 

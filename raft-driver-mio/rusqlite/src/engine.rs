@@ -16,8 +16,7 @@ use twox_hash::XxHash64;
 
 use crate::command::{REVISION, Work};
 use crate::{
-    Command, Db, Error, NodeId, Procedure, db::Shared, error::refuse, outcome::Output,
-    session::text, store::select,
+    Command, Db, NodeId, Procedure, db::Shared, outcome::Output, session::text, store::select,
 };
 
 /// Compile options with these prefixes differ between platforms or features of rusqlite, and change no result.
@@ -29,15 +28,18 @@ const EXTENSIONS: &str = "SELECT lower(name), narg FROM pragma_function_list WHE
 const OLDEST_SAFE_VERSION: [u32; 3] = [3, 51, 3];
 const WATCH_INTERVAL: Duration = Duration::from_secs(1);
 pub(crate) const RETRY_DELAY: Duration = Duration::from_secs(1);
-/// A member announces its revision a moment after its start, so a write that needs it waits this many times before it is refused.
-const REVISION_ATTEMPTS: u32 = 50;
-const REVISION_DELAY: Duration = Duration::from_millis(100);
 
 pub(crate) struct Engine {
     /// Its parts are separated by commas. Members of different releases read each other's.
     pub(crate) description: String,
     extensions: BTreeSet<Extension>,
     is_outdated: bool,
+}
+
+/// What a member has announced at its latest start.
+pub(crate) struct Announcement {
+    pub(crate) engine: String,
+    pub(crate) revision: u32,
 }
 
 /// What an application has registered.
@@ -59,38 +61,31 @@ impl Engine {
         let options = XxHash64::oneshot(0, options.join(" ").as_bytes()) as u32;
         let mut description = format!("SQLite {version}, options {options:08x}");
         description.extend(extensions.iter().map(|it| format!(", {it}")));
-        let numbers = version.split('.').map(|it| it.parse::<u32>().unwrap_or(0));
         Ok(Engine {
-            is_outdated: numbers.lt(OLDEST_SAFE_VERSION),
+            is_outdated: numbers(&version)[..] < OLDEST_SAFE_VERSION[..],
             description,
             extensions,
         })
     }
 
-    pub(crate) fn is_extended_for(&self, sql: &str) -> bool {
-        self.extensions.iter().any(|it| it.is_used_by(sql))
-    }
-
-    /// During a rollout, a command with a new function would succeed on the new members, and fail on the others.
-    pub(crate) fn check_others<P>(
-        &self,
-        command: &Command<P>,
-        engines: &BTreeMap<NodeId, String>,
-    ) -> Result<(), Error> {
-        for used in self
-            .extensions
+    /// The functions and collations of the application that a command names, as they appear in the description.
+    pub(crate) fn extensions_in<P>(&self, command: &Command<P>) -> impl Iterator<Item = String> {
+        let is_used = |it: &&Extension| command.any_sql(|sql| it.is_used_by(sql));
+        self.extensions
             .iter()
-            .filter(|it| command.any_sql(|sql| it.is_used_by(sql)))
-        {
-            let lacks = |engine: &str| !engine.split(", ").any(|it| it == used.to_string());
-            if let Some((NodeId(node), _)) = engines.iter().find(|it| lacks(it.1)) {
-                return refuse(format!(
-                    "node {node} lacks the {used}: deploy it to all members before any write uses it"
-                ));
-            }
-        }
-        Ok(())
+            .filter(is_used)
+            .map(Extension::to_string)
     }
+}
+
+/// The version of SQLite in the description of an engine.
+pub(crate) fn version(description: &str) -> &str {
+    let first = description.split(',').next().unwrap_or_default();
+    first.trim_start_matches("SQLite ")
+}
+
+pub(crate) fn numbers(version: &str) -> Vec<u32> {
+    Vec::from_iter(version.split('.').map(|it| it.parse().unwrap_or(0)))
 }
 
 impl Extension {
@@ -121,41 +116,17 @@ fn extensions(db: &Connection) -> Result<BTreeSet<Extension>> {
     all.map(BTreeSet::from_iter)
 }
 
-pub(crate) fn announced(db: &Connection) -> Result<BTreeMap<NodeId, String>> {
-    let all = select(db, "SELECT node, engine FROM raft_engines", |row| {
-        Ok((NodeId(row.get::<_, i64>(0)? as u64), row.get(1)?))
+pub(crate) fn announced(db: &Connection) -> Result<BTreeMap<NodeId, Announcement>> {
+    let all = select(db, "SELECT * FROM raft_engines", |row| {
+        let (node, engine, revision): (i64, _, _) = row.try_into()?;
+        Ok((NodeId(node as u64), Announcement { engine, revision }))
     });
     all.map(BTreeMap::from_iter)
 }
 
-/// A member that does not know the revision of a command stops at it. That includes a voter that is waiting for a new disk.
-pub(crate) async fn check_revision<P: Procedure>(db: &Db<P>, revision: u32) -> Result<(), Error> {
-    let mut behind = db.member().id();
-    for _ in 0..REVISION_ATTEMPTS {
-        let known = db.read_async(|db| {
-            select(db, "SELECT node, revision FROM raft_engines", |row| {
-                Ok((NodeId(row.get::<_, i64>(0)? as u64), row.get::<_, u32>(1)?))
-            })
-        });
-        let known = BTreeMap::from_iter(known.await?);
-        if let Some(log) = db.member().latest().log.filter(|it| !it.members.is_empty()) {
-            let mut members = log.members.iter().map(|it| it.id).chain(log.missing);
-            match members.find(|id| known.get(id) < Some(&revision)) {
-                Some(id) => behind = id,
-                None => return Ok(()),
-            }
-        }
-        blocking::unblock(|| thread::sleep(REVISION_DELAY)).await;
-    }
-    refuse(format!(
-        "node {} has not announced that it can run ANALYZE outside a migration: start it, or use `migrate`",
-        behind.0
-    ))
-}
-
 /// Applies an announcement, and returns whether it differs from an earlier one.
 pub(crate) fn record(db: &Connection, node: u64, engine: &str, revision: u32) -> Result<bool> {
-    let differs = announced(db)?.values().any(|it| it != engine);
+    let differs = announced(db)?.values().any(|it| it.engine != engine);
     db.execute(
         "REPLACE INTO raft_engines VALUES(?, ?, ?)",
         (node as i64, engine, revision),
@@ -165,8 +136,7 @@ pub(crate) fn record(db: &Connection, node: u64, engine: &str, revision: u32) ->
 
 pub(crate) fn warn_if_different(own: &str, peer: u64, engine: &str) {
     if own != engine {
-        let remedy =
-            "give all members the same build, and pause writes until then if their SQLite differs";
+        let remedy = "give all members the same build";
         tracing::warn!(event = "sqlite_engines_differ", own, peer, engine, remedy);
     }
 }
@@ -193,25 +163,20 @@ pub(crate) fn announce_and_watch<P: Procedure>(db: &Db<P>) -> io::Result<()> {
 /// Besides an announcement, an import or a change of the membership can begin or end a difference, so this polls. It reads the local
 /// copy, because the condition must also show without a majority.
 fn watch<P: Procedure>(shared: &Weak<Shared<P>>) -> Option<()> {
-    let (mut engines, mut read_at) = (BTreeMap::new(), None);
     loop {
         thread::sleep(WATCH_INTERVAL);
         let db = Db(shared.upgrade()?, None);
         let (member, own) = (db.member(), &db.0.engine.description);
-        let (status, applied) = (member.latest(), Some(member.applied()));
+        let (status, facts) = (member.latest(), db.0.facts.get());
         if status.stopped {
             return None;
         }
-        if read_at != applied
-            && let Ok(latest) = db.peek(announced)
-        {
-            (engines, read_at) = (latest, applied);
-            // This may be from before the restart.
-            engines.remove(&member.id());
-        }
-        let members = status.log.iter().flat_map(|it| &it.members);
-        let mut others = members.filter_map(|it| engines.get(&it.id));
-        let differ = !status.conditions.contains(&Condition::Removed) && others.any(|it| it != own);
+        // This member's own announcement may be from before its restart.
+        let peers =
+            (status.log.iter().flat_map(|it| &it.members)).filter(|it| it.id != member.id());
+        let mut others = peers.filter_map(|it| facts.engines.get(&it.id));
+        let differ =
+            !status.conditions.contains(&Condition::Removed) && others.any(|it| it.engine != *own);
         member.set_condition(Condition::SqliteEnginesDiffer, differ);
     }
 }

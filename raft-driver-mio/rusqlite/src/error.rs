@@ -43,7 +43,9 @@ impl Error {
     /// SQLite's [extended result code](https://sqlite.org/rescode.html), such as [`ffi::SQLITE_CONSTRAINT_UNIQUE`].
     pub fn code(&self) -> Option<i32> {
         match self {
-            Error::Sql(rusqlite::Error::SqlInputError { error, .. }) => Some(error.extended_code),
+            Error::Sql(rusqlite::Error::SqlInputError { error, .. }) => {
+                Some(error.extended_code.get())
+            }
             Error::Sql(error) => error.sqlite_extended_error_code(),
             _ => None,
         }

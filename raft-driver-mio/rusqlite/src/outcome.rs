@@ -1,11 +1,10 @@
 //! The results of commands. The progress stores them, so their encoding must not change.
 
-use std::cell::RefCell;
-
-use rusqlite::{Connection, Result, Row, params_from_iter};
+use rusqlite::{Result, Row, params_from_iter};
 use serde::{Deserialize, Serialize};
 
-use crate::{params::Value, session::schema::quote};
+use crate::params::{Value, with_empty_database};
+use crate::session::schema::quote;
 
 /// The result of each kind of command.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
@@ -28,11 +27,6 @@ pub struct Outcome {
     pub(crate) columns: Vec<String>,
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub(crate) rows: Vec<Vec<Value>>,
-}
-
-thread_local! {
-    /// Only a statement can create a `Row`, so the values are selected again from an empty database.
-    static EMPTY: RefCell<Option<Connection>> = const { RefCell::new(None) };
 }
 
 impl Outcome {
@@ -69,10 +63,5 @@ impl Outcome {
 }
 
 fn convert<T>(sql: &str, values: &[Value], map: impl FnOnce(&Row) -> Result<T>) -> Result<T> {
-    let db = EMPTY.take().map_or_else(Connection::open_in_memory, Ok)?;
-    let converted = db
-        .prepare_cached(sql)?
-        .query_row(params_from_iter(values), map);
-    EMPTY.set(Some(db));
-    converted
+    with_empty_database(|db| (db.prepare_cached(sql)?).query_row(params_from_iter(values), map))
 }

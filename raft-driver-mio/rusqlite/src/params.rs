@@ -1,7 +1,9 @@
 //! Copies parameters, so that they can be sent to other members. rusqlite's own trait can only bind them to a statement.
 
-use rusqlite::types::{ToSql, ToSqlOutput, ValueRef};
-use rusqlite::{Error, Result};
+use std::cell::RefCell;
+
+use rusqlite::types::{Assign, ToSql, ValueRef};
+use rusqlite::{Connection, Error, Result};
 use serde::{Deserialize, Serialize};
 
 /// A value of SQLite. The log stores it, with a short name because there are many.
@@ -40,26 +42,44 @@ impl From<ValueRef<'_>> for Value {
 }
 
 impl ToSql for Value {
-    fn to_sql(&self) -> Result<ToSqlOutput<'_>> {
-        Ok(ToSqlOutput::Borrowed(match self {
+    fn to_sql(&self, target: Assign) -> Result<()> {
+        let value = match self {
             Value::Null => ValueRef::Null,
             Value::Integer(it) => ValueRef::Integer(*it),
             Value::Real(it) => ValueRef::Real(*it),
             Value::Text(it) => ValueRef::Text(it.as_bytes()),
             Value::RawText(it) => ValueRef::Text(it),
             Value::Blob(it) => ValueRef::Blob(it),
-        }))
+        };
+        value.to_sql(target)
     }
 }
 
-fn copy(value: &(impl ToSql + ?Sized)) -> Result<Value> {
-    match &value.to_sql()? {
-        ToSqlOutput::Borrowed(it) => Ok((*it).into()),
-        ToSqlOutput::Owned(it) => Ok(ValueRef::from(it).into()),
-        _ => Err(Error::ToSqlConversionFailure(
-            "a pointer or a ZeroBlob cannot be sent to other members: use json_each(?) or zeroblob(?)".into(),
-        )),
+/// Lends this thread's empty database. rusqlite can neither read a [`ToSql`] nor create a `Row` without a statement.
+pub(crate) fn with_empty_database<T>(work: impl FnOnce(&Connection) -> Result<T>) -> Result<T> {
+    thread_local! {
+        static EMPTY: RefCell<Option<Connection>> = const { RefCell::new(None) };
     }
+    let db = EMPTY.take().map_or_else(Connection::open_in_memory, Ok)?;
+    let result = work(&db);
+    EMPTY.set(Some(db));
+    result
+}
+
+fn copy<'a>(values: impl ExactSizeIterator<Item = &'a dyn ToSql>) -> Result<Vec<Value>> {
+    if values.len() == 0 {
+        return Ok(Vec::new());
+    }
+    with_empty_database(|db| {
+        let mut select = db.prepare_cached("SELECT ?")?;
+        let mut copies = Vec::with_capacity(values.len());
+        for value in values {
+            copies.push(select.query_row([value], |row| row.get_ref(0).map(Value::from))?);
+            // A value that assigns nothing must not repeat the previous one.
+            select.clear_bindings();
+        }
+        Ok(copies)
+    })
 }
 
 /// The parameters of one statement.
@@ -103,11 +123,7 @@ pub trait Params {
 }
 
 fn list(values: &[impl ToSql]) -> Result<Values> {
-    values
-        .iter()
-        .map(copy)
-        .collect::<Result<_>>()
-        .map(Values::List)
+    copy(values.iter().map(|it| it as _)).map(Values::List)
 }
 
 /// There is only one implementation for an empty array, so that `[]` needs no type.
@@ -137,10 +153,9 @@ impl<T: ToSql> Params for Vec<T> {
 
 impl<T: ToSql> Params for &[(&str, T)] {
     fn values(self) -> Result<Values> {
-        let pairs = self
-            .iter()
-            .map(|(name, value)| Ok((name.to_string(), copy(value)?)));
-        pairs.collect::<Result<_>>().map(Values::Named)
+        let values = copy(self.iter().map(|it| &it.1 as _))?;
+        let names = self.iter().map(|it| it.0.to_owned());
+        Ok(Values::Named(names.zip(values).collect()))
     }
 }
 
@@ -171,7 +186,7 @@ macro_rules! tuples_and_arrays {
             #[allow(non_snake_case, reason = "the values are named after their types")]
             fn values(self) -> Result<Values> {
                 let ($first, $($rest),*) = &self;
-                Ok(Values::List(vec![copy($first)?, $(copy($rest)?),*]))
+                list(&[$first as &dyn ToSql, $($rest),*])
             }
         }
 

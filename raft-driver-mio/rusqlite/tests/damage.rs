@@ -382,9 +382,9 @@ fn a_check_that_a_stop_interrupts_clears_no_finding() {
     }
 }
 
-/// SQLite 3.53.2 miscounts a free byte when this deletion moves the key 1 to an inner page, which happens on all members alike.
+/// SQLite 3.53.2 has miscounted a free byte when this deletion moved the key 1 to an inner page, on all members alike.
 #[test]
-fn a_reindex_repairs_the_damage_that_sqlite_itself_has_caused() {
+fn a_deletion_from_a_table_without_rowid_damages_nothing() {
     let cluster = Cluster::new();
     let db = open(cluster.alone("db"));
     let schema = format!(
@@ -393,13 +393,6 @@ fn a_reindex_repairs_the_damage_that_sqlite_itself_has_caused() {
     );
     db.migrate(&[&schema]).unwrap();
     db.execute("DELETE FROM w WHERE k = 2", ()).unwrap();
-    if rusqlite::version() == "3.53.2" {
-        let error = db.backup(cluster.path("backup")).unwrap_err();
-        assert!(error.to_string().contains("Fragmentation"), "{error}");
-        until(|| has(&db, DatabaseDamaged));
-    }
-    db.migrate(&[&schema, "REINDEX w"]).unwrap();
-    until(|| db.member().compare().is_ok() && !has(&db, DatabaseDamaged));
     db.backup(cluster.path("backup")).unwrap();
     let all = db.read(|it| rows(it, "SELECT count(*), sum(k) FROM w"));
     assert_eq!(all.unwrap(), "1455|396758");

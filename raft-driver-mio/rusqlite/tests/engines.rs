@@ -1,5 +1,5 @@
 //! Upgrades to another engine. Only one SQLite can be linked, so the new one is the same with two functions replaced.
-//! `testbed/sqlite/engines.py` uses two real versions.
+//! `testbed/sqlite/upgrade.py` uses two real versions.
 
 use std::{cell::Cell, collections::BTreeSet};
 
@@ -68,7 +68,7 @@ fn start_new(cluster: &Cluster, id: u64) -> Db<New> {
 
 #[test]
 fn the_engine_is_the_one_that_the_manifest_pins() {
-    assert_eq!(rusqlite::version(), "3.53.2");
+    assert_eq!(rusqlite::version(), "3.55.0");
     assert!(include_str!("../Cargo.toml").contains(r#"libsqlite3-sys = "="#));
     // With options from the environment, these tests would not see the SQLite that a user gets.
     assert_eq!(option_env!("LIBSQLITE3_FLAGS").unwrap_or(""), "");
@@ -151,6 +151,60 @@ fn a_write_must_not_use_what_another_member_lacks() {
         "lacks the collation backwards",
     );
     third.execute("DELETE FROM t", ()).unwrap();
+}
+
+#[test]
+fn writes_beside_an_rtree_wait_until_all_members_have_one_version() {
+    const SCRIPTS: [&str; 2] = [SCHEMA, "CREATE VIRTUAL TABLE places USING rtree(id, x, y)"];
+    const WRITE: &str = "INSERT INTO places VALUES(NULL, 0.1, 0.2)";
+    let cluster = Cluster::new();
+    let [first, second, third] = start_old(&cluster);
+    first.migrate(&SCRIPTS).unwrap();
+    until(|| {
+        for db in [&first, &second] {
+            let _ = db.member().transfer(Some(NodeId(3)));
+        }
+        third.member().active().is_some()
+    });
+    stop(third);
+    let third = Db::<New>::with_procedures(settings(&cluster, 3), None).unwrap();
+    // It refuses even before it has announced its engine.
+    assert_refused(third.execute(WRITE, ()), "upgrade or remove node 1");
+    until(|| first.engines().unwrap()[&NodeId(3)].contains("3.99.0"));
+    assert_refused(first.execute("DELETE FROM t", ()), "node 3 has 3.99.0");
+    assert_refused(first.call(()), "R-tree");
+    assert_refused(
+        third.migrate(&[&SCRIPTS[..], &["SELECT 1"]].concat()),
+        "R-tree",
+    );
+    third.migrate(&SCRIPTS).unwrap();
+    assert_eq!(
+        third.read(|it| rows(it, "SELECT count(*) FROM t")).unwrap(),
+        "1"
+    );
+
+    stop(first);
+    let first = start_new(&cluster, 1);
+    assert_refused(first.execute(WRITE, ()), "upgrade or remove node 2");
+    let removal = first.member().remove_member(NodeId(2));
+    removal.wait(PATIENCE).unwrap();
+    drop(second);
+    until(|| first.execute(WRITE, ()).is_ok());
+    until(|| third.execute(WRITE, ()).is_ok());
+}
+
+#[test]
+fn without_an_rtree_only_the_creation_of_one_is_refused() {
+    let cluster = Cluster::new();
+    let [first, _second, third] = start_old(&cluster);
+    stop(third);
+    let third = start_new(&cluster, 3);
+    let search = "CREATE VIRTUAL TABLE f USING fts5(rtree)";
+    third.migrate(&[SCHEMA, search]).unwrap();
+    first.execute("INSERT INTO f VALUES('a')", ()).unwrap();
+    let rtree =
+        "CREATE VIRTUAL TABLE places USING rtree(id, x, y); INSERT INTO places VALUES(1, 0.1, 0.2)";
+    assert_refused(first.migrate(&[SCHEMA, search, rtree]), "R-tree");
 }
 
 /// The steps of "Upgrade SQLite" in the reference.

@@ -1,8 +1,9 @@
 /* Preloaded into a node. While the file `errno` exists in its directory, writes to its WAL fail with the number in that file, and each
-   failure creates the file `failed`. */
+   failure creates the file `failed`. While the file `busy` exists, an import gets descriptors only for reading. */
 #define _GNU_SOURCE
 #include <errno.h>
 #include <fcntl.h>
+#include <stdarg.h>
 #include <stdio.h>
 #include <string.h>
 #include <sys/uio.h>
@@ -23,4 +24,17 @@ ssize_t pwrite64(int fd, const void *data, size_t size, off64_t offset) {
     }
     errno = before;
     return pwritev64(fd, &(struct iovec){(void *)data, size}, 1, offset);
+}
+
+int open64(const char *path, int flags, ...) {
+    int before = errno, mode = 0;
+    if (flags & O_CREAT || (flags & O_TMPFILE) == O_TMPFILE) {
+        va_list rest;
+        va_start(rest, flags);
+        mode = va_arg(rest, int);
+        va_end(rest);
+    }
+    int fails = (flags & O_ACCMODE) == O_RDWR && strstr(path, ".import") && access("busy", F_OK) == 0;
+    errno = fails ? EMFILE : before;
+    return fails ? -1 : openat(AT_FDCWD, path, flags, mode);
 }

@@ -25,6 +25,10 @@ pub(crate) enum App {
     Fail(Option<i32>),
     /// Inserts this text into `t`, and then panics, aborts or hangs if the text says so.
     Buggy(String),
+    /// Deletes all rows of `t`, and unwraps the rows of this statement.
+    Unwrap(String),
+    /// Deletes all rows of `t`, leaves this `errno`, and panics with this text.
+    Panic(String, i32),
 }
 
 impl Procedure for App {
@@ -63,6 +67,16 @@ impl Procedure for App {
                 db.execute("INSERT INTO t VALUES(?)", [text])?;
                 crate::replay::fail_on(text);
                 String::new()
+            }
+            App::Unwrap(sql) => {
+                db.execute("DELETE FROM t", [])?;
+                db.query_row(sql, [], show).unwrap()
+            }
+            App::Panic(text, code) => {
+                db.execute("DELETE FROM t", [])?;
+                set_errno(Errno(*code));
+                // The panic hook could change `errno`.
+                std::panic::resume_unwind(Box::new(text.clone()))
             }
             App::Fail(code) => {
                 db.execute("DELETE FROM t", [])?;
@@ -106,6 +120,14 @@ pub(crate) fn statements(all: &[impl AsRef<str>]) -> Command<App> {
         all.iter()
             .map(|it| Statement::new(it.as_ref(), ()).unwrap()),
     )
+}
+
+/// The command as 0.1.8 would have proposed it.
+pub(crate) fn as_of_0_1_8(command: Command<App>) -> Command<App> {
+    let mut fields = serde_json::to_value(command).unwrap();
+    fields["revision"] = 1.into();
+    fields.as_object_mut().unwrap().remove("c");
+    serde_json::from_value(fields).unwrap()
 }
 
 pub(crate) fn owned(all: &[&str]) -> Vec<String> {

@@ -186,7 +186,10 @@ impl Nodes {
         files
             .flatten()
             .flat_map(|it| fs::read_link(it.path()))
-            .any(|it| it.to_string_lossy().contains("/db/etilqs_"))
+            .any(|it| {
+                it.to_string_lossy().ends_with(" (deleted)")
+                    && it.parent().is_some_and(|it| it.ends_with("db"))
+            })
     }
 
     /// Every node writes again, has each acknowledged row exactly once, and has run no command in part.

@@ -183,7 +183,6 @@ fn a_migration_cannot_leave_an_unsafe_schema() {
             "ALTER TABLE log RENAME TO Pragma_foreign_key_check",
             "pragma_",
         ),
-        ("CREATE INDEX u ON f_docsize(sz)", "the index u"),
         (
             "CREATE TABLE x_content(a); CREATE VIRTUAL TABLE x USING fts5(a, content = x_content)",
             "the table x_content",
@@ -192,6 +191,13 @@ fn a_migration_cannot_leave_an_unsafe_schema() {
         (&long, "256 KiB"),
     ];
     assert_all_refused(&cases, |sql| Command::migration(2, sql));
+    let index = Member::new(SCHEMA).migrate("CREATE INDEX u ON f_docsize(sz)");
+    assert!(
+        index
+            .unwrap_err()
+            .to_string()
+            .contains("may not be indexed")
+    );
     for script in [
         r#"CREATE INDEX i ON t(v) WHERE v != "x""#,
         r#"ALTER TABLE t ADD g AS ("x")"#,
@@ -440,14 +446,14 @@ fn revision_1_keeps_its_commands_its_results_and_its_hash() {
     );
 
     let newer =
-        serde_json::from_str(&COMMAND.replace(r#""revision": 1"#, r#""revision": 3"#)).unwrap();
+        serde_json::from_str(&COMMAND.replace(r#""revision": 1"#, r#""revision": 4"#)).unwrap();
     assert!(
         member
             .db
             .apply(newer, &at(3))
             .unwrap_err()
             .to_string()
-            .contains("revision 3")
+            .contains("revision 4")
     );
 }
 

@@ -1,7 +1,7 @@
 //! A member outlasts a full disk, a quota and a lack of file descriptors.
 #![cfg(target_os = "linux")]
 
-use std::{env, fs, fs::File, iter, path::Path, process, thread};
+use std::{env, fs, fs::File, io::ErrorKind::StorageFull, iter, path::Path, process, thread};
 
 use raft_driver_mio::Database;
 use raft_rusqlite::{Db, Error};
@@ -119,4 +119,37 @@ fn the_database_commits_and_checkpoints_without_file_descriptors_in_ci() {
     member.db.rollback().unwrap();
     member.db.sync().unwrap();
     assert_eq!(member.db.progress().unwrap().len(), 1);
+}
+
+#[test]
+fn an_import_names_a_lack_of_descriptors_and_works_afterwards() {
+    if !enter_process(preload_failing_writes) {
+        return;
+    }
+    let mut member = Member::new(SCHEMA);
+    member.execute("INSERT INTO t VALUES(1)").unwrap();
+    member.commit();
+    let mut export = Vec::new();
+    member.db.export().unwrap()(&mut export).unwrap();
+    let mut lacks_descriptors = || {
+        let result = member.db.import(&mut &export[..], &Default::default());
+        result
+            .inspect_err(|error| {
+                assert_eq!(error.kind(), StorageFull, "{error}");
+                assert!(error.to_string().contains("many open files"), "{error}");
+            })
+            .is_err()
+    };
+    // Another thread has closed a file between SQLite's two attempts.
+    fs::write("busy", "").unwrap();
+    assert!(lacks_descriptors());
+    fs::remove_file("busy").unwrap();
+
+    limit_descriptors(128);
+    let mut held = Vec::from_iter(iter::from_fn(|| File::open("/dev/null").ok()));
+    while lacks_descriptors() {
+        held.pop().unwrap();
+    }
+    drop(held);
+    assert_eq!(member.query(COUNT).unwrap(), "1");
 }

@@ -13,7 +13,7 @@ pub(crate) const SETUP: &str = "CREATE TEMP TABLE raft_progress_probe(
 pub(crate) const MAY_DEFER: &str = "SELECT 1 FROM sqlite_schema WHERE sql LIKE '%deferred%'";
 /// Has a row if a key refers to the given table.
 pub(crate) const IS_PARENT: &str =
-    "SELECT 1 FROM sqlite_schema t, pragma_foreign_key_list(t.name) k
+    "SELECT 1 FROM sqlite_schema t, pragma_foreign_key_list(t.name, 'main') k
     WHERE t.type = 'table' AND k.[table] = ?1 COLLATE NOCASE";
 const ORPHANS: &str = "SELECT 'FOREIGN KEY constraint failed: rows of ' || t.name || ' refer to '
     || k.parent || ': rebuild that table in the same request, or delete those rows first'

@@ -5,7 +5,7 @@ use std::{collections::BTreeMap, sync::Arc, sync::Mutex};
 
 use rand_core::Rng;
 use rusqlite::functions::{Context, FunctionFlags};
-use rusqlite::types::{ToSqlOutput::Borrowed, Value, Value::Blob, ValueRef};
+use rusqlite::types::{Value, Value::Blob, ValueRef};
 use rusqlite::{Connection, Error, Result, params_from_iter};
 
 use super::state::{MAX_VALUE, Run, State};
@@ -21,6 +21,15 @@ const MAX_CALL: usize = 1024;
 /// Which of the functions that are not deterministic to replace, as a condition on `pragma_function_list`.
 const REPLACED: &str = "builtin AND name NOT IN ('last_insert_rowid', 'changes') OR name IN ('fts3_tokenizer', 'fts5_locale')";
 
+/// The name and the number of arguments of each function to replace, as a new connection has them.
+pub(super) fn impure(db: &Connection) -> Result<Vec<(String, i32)>> {
+    let sql = format!(
+        "SELECT name, narg FROM pragma_function_list WHERE type = 's' AND NOT flags & {} AND ({REPLACED}) OR name IN ({DATES})",
+        FunctionFlags::SQLITE_DETERMINISTIC.bits(),
+    );
+    select(db, &sql, |row| row.try_into())
+}
+
 /// Replaces the functions on one connection.
 pub(super) fn replace(db: &Connection, state: &Arc<Mutex<State>>) -> Result<()> {
     let dates = Arc::new(Mutex::new(Dates {
@@ -30,13 +39,9 @@ pub(super) fn replace(db: &Connection, state: &Arc<Mutex<State>>) -> Result<()> 
         results: BTreeMap::new(),
         key: Vec::new(),
     }));
-    let impure = format!(
-        "SELECT name, narg FROM pragma_function_list WHERE type = 's' AND NOT flags & {} AND ({REPLACED}) OR name IN ({DATES})",
-        FunctionFlags::SQLITE_DETERMINISTIC.bits(),
-    );
-    for (name, arity) in select::<(String, i32)>(db, &impure, |row| row.try_into())? {
+    for (name, arity) in impure(db)? {
         let (key, state, dates) = (name.clone(), state.clone(), dates.clone());
-        let function = move |call: &Context| {
+        let function = move |call: &mut Context| {
             let run = &mut state.lock().unwrap().run;
             let result = evaluate(run, &mut dates.lock().unwrap(), &name, call);
             if let Err(Error::UserFunctionError(reason)) = &result {
@@ -126,7 +131,7 @@ impl Dates {
 
 /// Calls SQLite's own date function, with the command's time wherever it would read the clock.
 fn date(originals: &Connection, name: &str, call: &Context, now: &str) -> Result<Value> {
-    let mut values = Vec::from_iter((0..call.len()).map(|it| Borrowed(call.get_raw(it))));
+    let mut values = Vec::from_iter((0..call.len()).map(|it| call.get_raw(it)));
     let time = usize::from(name == "strftime");
     for index in time..call.len() {
         // SQLite also reads a blob as text, and only up to a zero byte.
@@ -140,9 +145,9 @@ fn date(originals: &Connection, name: &str, call: &Context, now: &str) -> Result
         }
         // As a time, 'subsec' is short for 'now', 'subsec'.
         let is_short = !word.eq_ignore_ascii_case(b"now") && name != "timediff";
-        values.extend(is_short.then(|| "subsec".into()));
+        values.extend(is_short.then_some(ValueRef::Text(b"subsec")));
     }
-    values.extend((call.len() == time).then(|| now.into()));
+    values.extend((call.len() == time).then_some(ValueRef::from(now)));
     let sql = format!("SELECT {name}({})", vec!["?"; values.len()].join(","));
     (originals.prepare_cached(&sql)?).query_row(params_from_iter(values), |row| row.get(0))
 }

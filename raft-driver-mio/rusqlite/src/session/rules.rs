@@ -9,8 +9,8 @@ use rusqlite::hooks::{
 };
 
 use super::state::{Mode, State};
-use super::text::RESERVED;
-use crate::Error;
+use super::{text::COUNTERS, text::RESERVED, trace::ROLLED_BACK};
+use crate::{Error, command::TEMP_REVISION};
 
 const TRANSACTION: &str = "BEGIN, COMMIT, ROLLBACK and savepoints are not allowed, because each call is one transaction: \
     leave them out, and put statements that belong together into one `transaction`, procedure or migration";
@@ -24,6 +24,9 @@ const ADD_CHECK: &str =
 pub(super) const OPTIMIZE: &str = r#"PRAGMA optimize depends on the earlier queries of one connection: use `execute("ANALYZE", ())`"#;
 const SCHEMA_OR_ANALYZE: &str = "only a migration can run CREATE, ALTER, DROP or REINDEX, or edit statistics: use `migrate`; \
     for ANALYZE, use `execute` instead of a procedure";
+
+const TEMP_OR_SCRIPT: &str = "a TEMP object would exist on only one connection: use an ordinary table, or WITH. Only a migration can create a TEMP table, \
+    and only to fill, index and drop it";
 
 const MODULES: &str = "fts5 fts5vocab rtree rtree_i32";
 /// Pragmas that describe the schema or the rows.
@@ -79,6 +82,10 @@ pub(crate) fn reword(reason: String) -> String {
         SCHEMA_OR_ANALYZE.into()
     } else if reason.starts_with("PRAGMA optimize ") {
         OPTIMIZE.into()
+    } else if let Some(place) = reason.strip_suffix(TEMP) {
+        format!("{place}{TEMP_OR_SCRIPT}")
+    } else if reason == ROLLED_BACK {
+        format!("{reason}, and pass the error on if a string or a blob is too big")
     } else {
         reason
     }
@@ -101,6 +108,9 @@ pub(super) fn authorize(state: &mut State, it: AuthContext) -> Authorization {
         ) if state.writes => Ok(Ignore),
         (Mode::Own, _) => Ok(Allow),
         _ if state.run.is_cancelled() => Ok(Deny),
+        (Mode::Migrate, _) if state.run.revision >= TEMP_REVISION && is_in_temp(&it) => {
+            in_temp(state, it)
+        }
         (_, Insert { .. } | Pragma { .. }) if it.database_name == Some("temp") => Err(TEMP.into()),
         // rusqlite reports an ATTACH of a computed name as unknown.
         (_, Attach { .. } | Detach { .. } | Unknown { .. }) => Err(ATTACH.into()),
@@ -121,6 +131,13 @@ pub(super) fn authorize(state: &mut State, it: AuthContext) -> Authorization {
             if RESERVED.contains(&table_name) =>
         {
             Ok(Ignore)
+        }
+        (Mode::Read, Function { function_name })
+            if COUNTERS.contains(&function_name) || function_name == "total_changes" =>
+        {
+            Err(format!(
+                "{function_name}() is always 0 in a query, whose connection never writes: use RETURNING in the write, or `Outcome::changes`"
+            ))
         }
         (Mode::Read | Mode::Analyze, _) => Ok(Allow),
         (Mode::Write, _) => in_write(state, it),
@@ -162,6 +179,39 @@ fn in_write(state: &mut State, it: AuthContext) -> Result<Authorization, String>
     }
 }
 
+fn is_in_temp(it: &AuthContext) -> bool {
+    match it.action {
+        // SQLite passes the column here, and the database only as a part of the action.
+        AlterTable { database_name, .. } => database_name == "temp",
+        CreateTempTrigger { .. } => true,
+        _ => it.database_name == Some("temp"),
+    }
+}
+
+/// A script may keep rows in a table, which it must drop again. Our checks of the schema see only the main database.
+fn in_temp(state: &mut State, it: AuthContext) -> Result<Authorization, String> {
+    match it.action {
+        CreateTempTable { table_name }
+            if !table_name.to_ascii_lowercase().starts_with("pragma_") =>
+        {
+            state.run.statement.creates_table = true;
+            if let Some(findings) = &mut state.run.rehearsal {
+                findings.creates_temp_table = true;
+            }
+            Ok(Allow)
+        }
+        // It cannot be dropped, and would hide the main database's.
+        CreateTable {
+            table_name: "sqlite_sequence",
+        } => Err("a TEMP table cannot have AUTOINCREMENT: leave that word out".into()),
+        CreateTempIndex { .. } | DropTempTable { .. } | DropTempIndex { .. } | Reindex { .. } => {
+            Ok(Allow)
+        }
+        Insert { .. } | Update { .. } | Delete { .. } | Read { .. } => Ok(Allow),
+        _ => Err(TEMP.into()),
+    }
+}
+
 fn in_migration(state: &mut State, it: AuthContext) -> Result<Authorization, String> {
     let statement = &mut state.run.statement;
     match it.action {
@@ -173,6 +223,15 @@ fn in_migration(state: &mut State, it: AuthContext) -> Result<Authorization, Str
             return Err(format!(
                 "a virtual table of the module {module_name} could differ between members: use fts5 or rtree"
             ));
+        }
+        CreateTable { .. } => statement.creates_table = true,
+        // `CREATE TABLE ... AS` then creates the columns without computing any row.
+        Select
+            if statement.creates_table
+                && state.run.rehearsal.is_some()
+                && !statement.is_running =>
+        {
+            return Ok(Ignore);
         }
         CreateView { view_name } => state.schema.views.push(view_name.into()),
         DropTable { table_name } => statement.dropped = Some(table_name.into()),

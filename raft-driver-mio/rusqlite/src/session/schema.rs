@@ -8,6 +8,17 @@ use twox_hash::XxHash64;
 use super::{foreign_keys, text};
 use crate::store::select;
 
+/// The kind, the name and the definition of what an application has created. SQLite creates its own tables and those of a virtual table
+/// by itself. Tables come first, because the rest depends on them.
+pub(crate) const OBJECTS: &str = r"SELECT type, name, sql FROM sqlite_schema WHERE sql NOTNULL AND name NOT LIKE 'sqlite\_%' ESCAPE '\'
+    AND NOT (type = 'table' AND name IN (SELECT name FROM pragma_table_list WHERE type = 'shadow'))
+    ORDER BY type != 'table', type = 'trigger', rowid";
+pub(super) const VIRTUAL_TABLES: &str =
+    "SELECT name FROM sqlite_schema WHERE type = 'table' AND rootpage = 0";
+/// An R-tree is stored in a table `NAME_node`, and a search index is not.
+pub(super) const RTREES: &str =
+    "SELECT 1 FROM sqlite_schema v JOIN sqlite_schema n ON n.name = v.name || '_node'
+    WHERE v.type = 'table' AND v.rootpage = 0 AND v.sql LIKE '%rtree%'";
 const ROWID_NAMES: [&str; 3] = ["rowid", "oid", "_rowid_"];
 
 /// These facts spare most commands the work for features that their database does not use.
@@ -18,6 +29,8 @@ pub(super) struct Schema {
     pub(super) may_defer_keys: bool,
     pub(super) counts_empty_rows: bool,
     pub(super) reads_counters: bool,
+    pub(super) calls_changes: bool,
+    pub(super) may_roll_back: bool,
     /// The highest version of the application that has written to the database.
     pub(super) version: u32,
 }
@@ -27,9 +40,7 @@ impl Schema {
         let texts = |sql| select::<String>(db, sql, |row| row.get(0));
         let definitions = texts("SELECT sql FROM sqlite_schema WHERE sql NOTNULL")?;
         Ok(Schema {
-            virtual_tables: texts(
-                "SELECT name FROM sqlite_schema WHERE type = 'table' AND rootpage = 0",
-            )?,
+            virtual_tables: texts(VIRTUAL_TABLES)?,
             views: texts("SELECT name FROM sqlite_schema WHERE type = 'view'")?,
             may_defer_keys: db.prepare(foreign_keys::MAY_DEFER)?.exists([])?,
             // FTS5 accepts abbreviations of `contentless_delete`.
@@ -39,6 +50,10 @@ impl Schema {
             reads_counters: definitions
                 .iter()
                 .any(|it| text::find(it, text::COUNTERS).is_some()),
+            calls_changes: definitions
+                .iter()
+                .any(|it| text::calls_counter(it, "changes")),
+            may_roll_back: definitions.iter().any(|it| text::may_roll_back(it)),
             version: db.query_row("SELECT application FROM raft_versions", [], |row| {
                 row.get(0)
             })?,

@@ -6,7 +6,7 @@ use chacha20::ChaCha20Rng;
 use rand_core::SeedableRng;
 use rusqlite::{Connection, Result, hooks::AuthContext};
 
-use super::{host, query::Cancellation, rules, schema::Schema};
+use super::{host, query::Cancellation, rehearsal::Findings, rules, schema::Schema, trace::Traced};
 use crate::command::Inputs;
 
 /// How many steps of a statement pass between two calls of the progress handler.
@@ -44,6 +44,10 @@ pub(super) enum Mode {
 #[derive(Default)]
 pub(super) struct Run {
     pub(super) mode: Mode,
+    pub(super) revision: u32,
+    /// Present while a script is only [rehearsed](super::rehearsal).
+    pub(super) rehearsal: Option<Findings>,
+    pub(super) traced: Traced,
     pub(super) inputs: Option<Inputs>,
     pub(super) generator: Option<Box<ChaCha20Rng>>,
     pub(super) steps: u64,
@@ -65,6 +69,9 @@ pub(super) struct Run {
 #[derive(Clone, Default)]
 pub(super) struct Compiled {
     pub(super) creates: bool,
+    pub(super) creates_table: bool,
+    /// Once it runs, the authorizer sees only other statements, such as those of a virtual table.
+    pub(super) is_running: bool,
     pub(super) altered: Option<String>,
     pub(super) dropped: Option<String>,
 }
@@ -89,8 +96,14 @@ impl Run {
     }
 }
 
+/// Call this before the connection closes. rusqlite 0.44 frees the closure of the rollback hook first, and then closing calls it if a
+/// transaction is open.
+pub(super) fn unwatch(db: &mut Connection) {
+    let _ = db.rollback_hook(None::<fn()>);
+}
+
 /// Registers the callbacks.
-pub(super) fn watch(db: &Connection, shared: &Arc<Mutex<State>>) -> Result<()> {
+pub(super) fn watch(db: &mut Connection, shared: &Arc<Mutex<State>>) -> Result<()> {
     let state = Arc::clone(shared);
     db.authorizer(Some(move |it: AuthContext| {
         rules::authorize(&mut state.lock().unwrap(), it)

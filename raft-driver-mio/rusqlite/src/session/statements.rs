@@ -55,10 +55,14 @@ fn run_one(
     count: &mut impl FnMut(usize) -> Result<(), Error>,
 ) -> Result<Outcome, Error> {
     text::check(sql, MAX_SQL)?;
-    let mut statement = db.prepare_cached(sql)?;
     let mut outcome = Outcome::default();
+    let mut statement = match db.prepare_cached(sql) {
+        // A statement may be only a comment.
+        Err(rusqlite::Error::Empty) => return Ok(outcome),
+        statement => statement?,
+    };
     let is_read_only = statement.readonly();
-    // Only a comment, for example.
+    // A pragma that the rules ignore, for example.
     if is_read_only && statement.column_count() == 0 {
         return Ok(outcome);
     }

@@ -1,5 +1,5 @@
-//! Searches the text of SQL. It cannot name a table or a function without spelling it out, so no parser is needed. A word in a string or a
-//! comment is found too.
+//! Searches the text of SQL. It cannot name a table or a function without spelling it out, so no parser is needed. Unless a search
+//! says otherwise, it also finds a word in a string or a comment.
 
 use crate::{Error, error::refuse};
 
@@ -46,6 +46,69 @@ pub(crate) fn calls(sql: &str, name: &str) -> bool {
         .any(|(start, _)| starts_word(start) && is_call(&sql[start + name.len()..]))
 }
 
+/// Whether the SQL calls one of the [`COUNTERS`], other than in a string or a comment.
+pub(crate) fn calls_counter(sql: &str, name: &str) -> bool {
+    find(sql, &[name]).is_some() && is_called(&Vec::from_iter(tokens(sql)), name)
+}
+
+/// The counter that the statement reads before it can have written anything.
+pub(crate) fn unset_counter(sql: &str) -> Option<&'static str> {
+    find(sql, COUNTERS)?;
+    let early = tokens(sql).take_while(|it| !it.eq_ignore_ascii_case("returning"));
+    let early = Vec::from_iter(early);
+    COUNTERS.iter().copied().find(|it| is_called(&early, it))
+}
+
+fn is_called(tokens: &[&str], name: &str) -> bool {
+    let is_name = |it: &str| {
+        it.trim_matches(['"', '`', '[', ']'])
+            .eq_ignore_ascii_case(name)
+    };
+    (tokens.windows(3)).any(|it| is_name(it[0]) && it[1..] == ["(", ")"])
+}
+
+/// Whether the SQL may have a conflict clause or a `RAISE` that ends the transaction.
+pub(super) fn may_roll_back(sql: &str) -> bool {
+    find(sql, &["rollback"]).is_some()
+}
+
+/// Whether a comment that runs to the end of its line is the last thing before the statement's semicolon.
+pub(super) fn ends_with_line_comment(sql: &str) -> bool {
+    let last = pieces(sql).filter(|it| *it != ";").last();
+    last.is_some_and(|it| it.starts_with("--"))
+}
+
+/// The words, strings, quoted names and punctuation of the SQL.
+pub(super) fn tokens(sql: &str) -> impl Iterator<Item = &str> {
+    pieces(sql).filter(|it| !it.starts_with("--") && !it.starts_with("/*"))
+}
+
+/// The tokens and the comments. A string with a doubled quote comes as two pieces.
+fn pieces(mut sql: &str) -> impl Iterator<Item = &str> {
+    const PAIRS: [(&str, &str); 6] = [
+        ("--", "\n"),
+        ("/*", "*/"),
+        ("'", "'"),
+        ("\"", "\""),
+        ("`", "`"),
+        ("[", "]"),
+    ];
+    let is_in_word =
+        |it: char| it.is_ascii_alphanumeric() || it == '_' || it == '$' || !it.is_ascii();
+    std::iter::from_fn(move || {
+        sql = sql.trim_start_matches(|it: char| it.is_whitespace() || it == '\u{feff}');
+        let length = match PAIRS.iter().find(|it| sql.starts_with(it.0)) {
+            Some((open, close)) => {
+                (sql[open.len()..].find(close)).map(|it| open.len() + it + close.len())
+            }
+            None => sql.find(|it| !is_in_word(it)).map(|it| it.max(1)),
+        };
+        let piece;
+        (piece, sql) = sql.split_at(length.unwrap_or(sql.len()));
+        (!piece.is_empty()).then_some(piece)
+    })
+}
+
 /// The step limit does not cover all of compiling, which can take quadratic time, so the length has a limit too.
 pub(super) fn check(sql: &str, limit: usize) -> Result<(), Error> {
     if sql.len() > limit {
@@ -59,7 +122,7 @@ pub(super) fn check(sql: &str, limit: usize) -> Result<(), Error> {
             "the SQL contains a zero byte: save it as UTF-8, and pass such values as parameters",
         );
     }
-    if begins_with(sql, "explain") {
+    if begins_with(sql, &["explain"]) {
         return refuse("the rows of EXPLAIN differ between members: use `query`");
     }
     match find(sql, RESERVED) {
@@ -72,31 +135,17 @@ pub(super) fn check(sql: &str, limit: usize) -> Result<(), Error> {
 
 /// Whether a statement is empty, or begins with `DELETE` or `DROP`.
 pub(crate) fn only_deletes(sql: &str) -> bool {
-    skip_comments(sql).is_empty() || begins_with(sql, "delete") || begins_with(sql, "drop")
+    first_word(sql).is_none() || begins_with(sql, &["delete", "drop"])
 }
 
 pub(crate) fn analyzes(sql: &str) -> bool {
-    let mut words = skip_comments(sql).split(|it: char| !it.is_alphanumeric() && it != '_');
-    words
-        .next()
-        .is_some_and(|it| it.eq_ignore_ascii_case("analyze"))
+    begins_with(sql, &["analyze"])
 }
 
-fn begins_with(sql: &str, word: &str) -> bool {
-    skip_comments(sql)
-        .get(..word.len())
-        .is_some_and(|it| it.eq_ignore_ascii_case(word))
+pub(super) fn begins_with(sql: &str, words: &[&str]) -> bool {
+    first_word(sql).is_some_and(|first| words.iter().any(|it| it.eq_ignore_ascii_case(first)))
 }
 
-fn skip_comments(sql: &str) -> &str {
-    let is_blank = |it: char| it.is_whitespace() || it == ';' || it == '\u{feff}';
-    let mut rest = sql.trim_start_matches(is_blank);
-    while let Some((start, end)) = [("--", "\n"), ("/*", "*/")]
-        .into_iter()
-        .find(|it| rest.starts_with(it.0))
-    {
-        let after = rest[start.len()..].split_once(end).map_or("", |it| it.1);
-        rest = after.trim_start_matches(is_blank);
-    }
-    rest
+fn first_word(sql: &str) -> Option<&str> {
+    tokens(sql).find(|it| *it != ";")
 }

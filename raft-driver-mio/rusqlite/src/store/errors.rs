@@ -3,7 +3,7 @@
 
 use std::io::{self, ErrorKind, ErrorKind::StorageFull};
 
-use rusqlite::{Error, ffi};
+use rusqlite::{Error, ErrorCode, ffi};
 
 /// "No such file" on all systems. SQLite sets it when it names a temporary file, so it has to count as no cause anyway.
 const NO_CAUSE: errno::Errno = errno::Errno(2);
@@ -32,12 +32,28 @@ pub(crate) fn host_cause() -> Option<io::Error> {
 pub(crate) fn failure(error: Error) -> io::Error {
     let kind = match error.sqlite_extended_error_code() {
         Some(ffi::SQLITE_FULL | ffi::SQLITE_IOERR_SHMSIZE) => StorageFull,
-        Some(ffi::SQLITE_IOERR_WRITE | ffi::SQLITE_CANTOPEN) => {
-            classify(io::Error::last_os_error()).kind()
+        Some(ffi::SQLITE_IOERR_WRITE) => classify(io::Error::last_os_error()).kind(),
+        Some(ffi::SQLITE_CANTOPEN) => {
+            let cause = classify(io::Error::last_os_error());
+            if cause.kind() == StorageFull {
+                return io::Error::new(StorageFull, format!("{error}: {cause}"));
+            }
+            cause.kind()
         }
         _ => ErrorKind::Other,
     };
     io::Error::new(kind, error)
+}
+
+/// Converts the error of a file that this process has just created, and so may write to. If SQLite gets no descriptor for writing, it
+/// asks for one for reading, which may have become free meanwhile. Cleaning up can also overwrite `errno`.
+pub(super) fn of_new_file(error: io::Error) -> io::Error {
+    match sqlite_error(&error).and_then(Error::sqlite_error_code) {
+        Some(ErrorCode::CannotOpen | ErrorCode::ReadOnly) => {
+            io::Error::new(StorageFull, "the process has too many open files")
+        }
+        _ => classify(error),
+    }
 }
 
 /// The error of SQLite inside a [`failure`].

@@ -1,0 +1,209 @@
+//! Decides whether a write may be proposed, and by which rules it will run.
+//!
+//! Once a command is in the log, every member runs it with whatever release and engine it has. So a write that they would run differently
+//! has to be refused before that. Each member announces what it has through the log.
+
+use std::collections::BTreeMap;
+use std::sync::{Arc, Mutex};
+use std::{cell::LazyCell, thread, time::Duration};
+
+use crate::command::{CHANGES_REVISION, FIRST_REVISION, Work};
+use crate::engine::{self, Announcement, Engine};
+use crate::{Command, Db, Error, NodeId, Procedure, error::refuse, session::text};
+
+/// A member announces its revision a moment after its start, so a write that needs it waits this many times before it is refused.
+const REVISION_ATTEMPTS: u32 = 50;
+const REVISION_DELAY: Duration = Duration::from_millis(100);
+
+/// What this member's database says. Asking it for each write would take longer than the write.
+#[derive(Default)]
+pub(crate) struct Facts {
+    /// This includes former members.
+    pub(crate) engines: BTreeMap<NodeId, Announcement>,
+    pub(crate) has_rtree: bool,
+    pub(crate) has_virtual_tables: bool,
+    /// Whether a trigger, a view or a default calls `changes()`.
+    pub(crate) calls_changes: bool,
+}
+
+/// The writer replaces the facts before it commits their change, so they are at least as new as any query.
+#[derive(Clone, Default)]
+pub(crate) struct Published(Arc<Mutex<Arc<Facts>>>);
+
+impl Published {
+    pub(crate) fn set(&self, facts: Facts) {
+        *self.0.lock().unwrap() = Arc::new(facts);
+    }
+
+    pub(crate) fn get(&self) -> Arc<Facts> {
+        Arc::clone(&self.0.lock().unwrap())
+    }
+}
+
+enum Objection {
+    /// This member has not announced the command's revision, and would stop at it.
+    Unannounced(NodeId),
+    Final(Error),
+}
+
+/// The view of the member that proposes a command.
+struct Proposer<'a, F> {
+    id: NodeId,
+    engine: &'a Engine,
+    facts: &'a Facts,
+    /// Most writes do not need the membership.
+    membership: LazyCell<Membership, F>,
+}
+
+#[derive(Default)]
+struct Membership {
+    members: Vec<NodeId>,
+    /// The voters that are waiting for a new disk.
+    missing: Vec<NodeId>,
+}
+
+impl<P: Procedure> Db<P> {
+    /// Completes a command, or refuses it. It may create an R-tree that the schema does not have yet.
+    pub(crate) async fn admit(
+        &self,
+        mut command: Command<P>,
+        creates_rtree: bool,
+    ) -> Result<Command<P>, Error> {
+        check_counters(&command)?;
+        let (id, engine) = (self.member().id(), &self.0.engine);
+        let membership = || {
+            let of = |log: raft_driver_mio::status::LogStatus| Membership {
+                members: Vec::from_iter(log.members.iter().map(|it| it.id)),
+                missing: log.missing,
+            };
+            self.member().latest().log.map(of).unwrap_or_default()
+        };
+        let mut reads = 0;
+        loop {
+            let facts = self.0.facts.get();
+            let proposer = Proposer {
+                id,
+                engine,
+                facts: &facts,
+                membership: LazyCell::new(membership),
+            };
+            proposer.choose_rules(&mut command);
+            let verdict = proposer.check(&command, creates_rtree);
+            // The facts can be stale, so only an ordinary write goes ahead without a read, and none is refused without one.
+            match (verdict, reads) {
+                (Ok(()), 0) if !proposer.is_ordinary(&command) => {}
+                (Ok(()), _) => return Ok(command.with_real_inputs()?),
+                (Err(_), 0) | (Err(Objection::Unannounced(_)), ..REVISION_ATTEMPTS) => {}
+                (Err(Objection::Unannounced(NodeId(node))), _) => {
+                    return refuse(format!(
+                        "node {node} has not announced revision {} of the rules, which this SQL needs: start or upgrade that node",
+                        command.revision
+                    ));
+                }
+                (Err(Objection::Final(error)), _) => return Err(error),
+            }
+            if reads > 0 {
+                blocking::unblock(|| thread::sleep(REVISION_DELAY)).await;
+            }
+            // The box keeps the future of an ordinary write small.
+            Box::pin(self.member().read_async(|_| ())).await?;
+            reads += 1;
+        }
+    }
+}
+
+/// Each call begins with counters of zero, so this would never be what a write of an earlier call has left.
+fn check_counters<P>(command: &Command<P>) -> Result<(), Error> {
+    let Work::Sql(all) = &command.work else {
+        return Ok(());
+    };
+    match all.first().and_then(|it| text::unset_counter(&it.0)) {
+        Some(name) => refuse(format!(
+            "{name}() is always 0 at the start of a call: use RETURNING in the earlier write, or put both into one `transaction`"
+        )),
+        None => Ok(()),
+    }
+}
+
+impl<F: FnOnce() -> Membership> Proposer<'_, F> {
+    /// The other members whose announcement passes this test.
+    fn peers(
+        &self,
+        test: impl Fn(&Announcement) -> bool,
+    ) -> impl Iterator<Item = (&NodeId, &Announcement)> {
+        let is_peer = |id: &NodeId| *id != self.id && self.membership.members.contains(id);
+        (self.facts.engines.iter()).filter(move |(id, it)| test(it) && is_peer(id))
+    }
+
+    /// Until a new or an upgraded member has applied its own announcement, it may not even know the schema.
+    fn is_ordinary<P>(&self, command: &Command<P>) -> bool {
+        let own = self.facts.engines.get(&self.id);
+        own.is_some_and(|it| it.engine == self.engine.description)
+            && command.revision == FIRST_REVISION
+            && self.engine.extensions_in(command).next().is_none()
+    }
+
+    /// Only a virtual table can falsify `changes()`. The revision of a migration comes from its rehearsal.
+    fn choose_rules<P>(&self, command: &mut Command<P>) {
+        let may_be_hidden = match command.work {
+            _ if !self.facts.has_virtual_tables => false,
+            Work::Sql(_) if command.calls_changes() => {
+                command.revision = CHANGES_REVISION;
+                false
+            }
+            Work::Call(_) => true,
+            _ => self.facts.calls_changes,
+        };
+        let is_older = |it: &Announcement| it.revision < CHANGES_REVISION;
+        command.checks_hidden_changes = may_be_hidden && self.peers(is_older).next().is_none();
+    }
+
+    fn check<P>(&self, command: &Command<P>, creates_rtree: bool) -> Result<(), Objection> {
+        if self.facts.has_rtree || creates_rtree {
+            self.check_versions().map_err(Objection::Final)?;
+        }
+        self.check_extensions(command).map_err(Objection::Final)?;
+        if command.revision == FIRST_REVISION {
+            return Ok(());
+        }
+        let Membership { members, missing } = &*self.membership;
+        let knows = |id: &&NodeId| {
+            (self.facts.engines.get(id)).is_some_and(|it| it.revision >= command.revision)
+        };
+        match members.iter().chain(missing).find(|id| !knows(id)) {
+            Some(id) => Err(Objection::Unannounced(*id)),
+            None if members.is_empty() => Err(Objection::Unannounced(self.id)),
+            None => Ok(()),
+        }
+    }
+
+    /// Versions of SQLite round the coordinates of an R-tree differently, so even ordinary writes would make the members differ.
+    fn check_versions(&self) -> Result<(), Error> {
+        let own = engine::version(&self.engine.description);
+        let peers = self.peers(|it| engine::version(&it.engine) != own);
+        let mut all = Vec::from_iter(peers.map(|(id, it)| (engine::version(&it.engine), *id)));
+        if all.is_empty() {
+            return Ok(());
+        }
+        all.push((own, self.id));
+        all.sort_by_key(|(version, id)| (engine::numbers(version), *id));
+        let ((older, NodeId(first)), (newer, NodeId(last))) = (all[0], all[all.len() - 1]);
+        refuse(format!(
+            "node {first} has SQLite {older} and node {last} has {newer}, which can store an R-tree differently, so writes are refused \
+            until all members have the same: upgrade or remove node {first}, or take node {last} back"
+        ))
+    }
+
+    /// During a rollout, a command with a new function would succeed on the new members, and fail on the others.
+    fn check_extensions<P>(&self, command: &Command<P>) -> Result<(), Error> {
+        for used in self.engine.extensions_in(command) {
+            let lacks = |it: &Announcement| !it.engine.split(", ").any(|it| it == used);
+            if let Some((NodeId(node), _)) = self.peers(lacks).next() {
+                return refuse(format!(
+                    "node {node} lacks the {used}: deploy it to all members before any write uses it"
+                ));
+            }
+        }
+        Ok(())
+    }
+}

@@ -1,0 +1,124 @@
+//! `last_insert_rowid()` and `changes()` are right or refused.
+
+use raft_rusqlite::{Command, Db, Statement};
+use serde_json::json;
+
+use crate::cluster::{Cluster, NODES, until};
+use crate::member::{App, Member, as_of_0_1_8, assert_refused, owned, rows, statements};
+
+const PLAIN: &str =
+    "CREATE TABLE t(v); CREATE TABLE changes(n); CREATE VIEW latest AS SELECT last_insert_rowid()";
+const SEARCH: &str = "CREATE VIRTUAL TABLE f USING fts5(v);
+    CREATE TRIGGER indexed AFTER INSERT ON t WHEN new.v > '' BEGIN INSERT INTO f VALUES(new.v); END";
+const INDEXED: &str = "INSERT INTO t VALUES('a'), ('b'), ('c')";
+const COUNT: &str = "INSERT INTO changes(n) SELECT changes() WHERE json('1') RETURNING n";
+const REVISION: &str = "SELECT revision FROM raft_versions";
+
+fn member() -> Member {
+    Member::new(&format!("{PLAIN}; {SEARCH}"))
+}
+
+fn list(all: &[&str]) -> Vec<Statement> {
+    Vec::from_iter(all.iter().map(|it| Statement::new(it, ()).unwrap()))
+}
+
+#[test]
+fn a_query_and_the_first_statement_of_a_call_have_no_counters() {
+    let db = Db::temporary().unwrap();
+    db.migrate(&[PLAIN]).unwrap();
+    db.execute(INDEXED, ()).unwrap();
+    for sql in [
+        "SELECT LAST_INSERT_ROWID()",
+        "SELECT changes ( )",
+        "SELECT total_changes()",
+        "SELECT * FROM latest",
+    ] {
+        assert_refused(db.read(|it| rows(it, sql)), "RETURNING");
+    }
+    for sql in [
+        "SELECT [changes]/**/()",
+        "INSERT INTO t VALUES(last_insert_rowid())",
+    ] {
+        assert_refused(db.execute(sql, ()), "RETURNING");
+    }
+    for sql in [
+        "INSERT INTO changes(n) VALUES('it''s changes()') -- changes()",
+        "INSERT INTO t VALUES(0) RETURNING last_insert_rowid()",
+    ] {
+        db.execute(sql, ()).unwrap();
+    }
+    assert_eq!(
+        db.read(|it| rows(it, "SELECT count(*) FROM changes"))
+            .unwrap(),
+        "1"
+    );
+}
+
+#[test]
+fn changes_is_refused_where_it_would_count_the_rows_of_a_search_index() {
+    let procedure = |all| Command::call(App::Careless(owned(all)));
+    let logs =
+        "CREATE TRIGGER logs BEFORE DELETE ON t BEGIN INSERT INTO changes VALUES(changes()); END";
+    for (script, command) in [
+        ("", statements(&[INDEXED, COUNT])),
+        ("", procedure(&[INDEXED, COUNT])),
+        ("", Command::migration(9, &format!("{INDEXED}; {COUNT}"))),
+        (logs, statements(&[INDEXED, "DELETE FROM t WHERE v = 'a'"])),
+    ] {
+        let mut member = member();
+        member.migrate(script).unwrap();
+        assert_refused(member.apply(command.clone()), "RETURNING");
+        assert_eq!(member.query("SELECT count(*) FROM t").unwrap(), "0");
+        // An entry of an earlier release keeps its wrong count, which the other members have stored.
+        member.apply(as_of_0_1_8(command)).unwrap();
+        assert_eq!(member.query("SELECT n = 3 FROM changes").unwrap(), "0");
+    }
+}
+
+#[test]
+fn changes_works_wherever_it_is_right() {
+    let mut member = member();
+    for (all, expected) in [
+        (&["INSERT INTO t VALUES(1), (2)", COUNT][..], "2:;1:2"),
+        (&[INDEXED, "SELECT changes()"], "3:;0:3"),
+        (
+            &[
+                INDEXED,
+                "UPDATE t SET v = 0 WHERE v = 2 AND json('1')",
+                COUNT,
+            ],
+            "3:;1:;1:1",
+        ),
+    ] {
+        assert_eq!(member.apply(statements(all)).unwrap(), expected);
+    }
+}
+
+#[test]
+fn only_a_list_that_can_meet_the_wrong_count_ends_the_way_back() {
+    let cluster = Cluster::new();
+    let [db, _second, third] =
+        NODES.map(|id| Db::<App>::with_procedures(cluster.settings(id), None).unwrap());
+    let revision = || db.read(|it| rows(it, REVISION)).unwrap();
+    db.migrate(&[PLAIN]).unwrap();
+    db.transaction(list(&[INDEXED, COUNT])).unwrap();
+    db.migrate(&[PLAIN, SEARCH]).unwrap();
+    until(|| db.engines().unwrap().len() == 3);
+    let wrong = || db.call(App::Run(owned(&[INDEXED, COUNT])));
+    assert_refused(wrong(), "RETURNING");
+    db.call(App::Run(owned(&[INDEXED]))).unwrap();
+    assert_eq!(revision(), "1");
+
+    // A member of 0.1.8 would not refuse the procedure, so the others must not either.
+    let announce = |revision: u32| {
+        let engine = &db.engines().unwrap()[&third.member().id()];
+        let work = json!({"Announce": {"node": 3, "engine": engine, "revision": revision}});
+        let command = serde_json::from_value(json!({"revision": 1, "inputs": null, "work": work}));
+        db.member().propose(command.unwrap()).unwrap().unwrap();
+    };
+    announce(2);
+    wrong().unwrap();
+    announce(3);
+    db.transaction(list(&["DELETE FROM t", COUNT])).unwrap();
+    assert_eq!(revision(), "3");
+}
