@@ -49,7 +49,7 @@ pub trait Procedure: Clone + Serialize + DeserializeOwned + Send + Sync + 'stati
     /// - **Pass on every error that you do not expect**, because it may be a failure of this host. An `io::Error` without an OS code,
     ///   such as that of a decoder, fails only this call. One with a code counts as a failure of this host.
     /// - Only run statements: leave the connection's settings, hooks and functions alone, and do not read `total_changes`.
-    /// - A panic or an endless loop stops every member.
+    /// - A panic undoes the call, which returns its message. An endless loop stops every member.
     fn run(&self, db: &Connection, at: &At) -> Result<Self::Output, Error>;
 
     /// The version that all members must support before this procedure is proposed.

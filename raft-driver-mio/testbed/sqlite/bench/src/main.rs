@@ -1,12 +1,13 @@
 //! The measurements of raft-driver-mio/docs/reference/performance.md. Build with `cargo build --release`, and run:
 //!
-//! - `raft-sqlite-bench inserts [ROUNDS]` compares the rates of all systems.
+//! - `raft-sqlite-bench inserts [ROUNDS]` compares the rates of all systems. It needs the program of `hiqlite/` in the same directory.
 //! - `raft-sqlite-bench service [SECONDS]` measures a mixed load, and the size of the write-ahead log.
 //! - `raft-sqlite-bench costs MB...` measures disk usage, restarts and healing at each size.
 //! - `raft-sqlite-bench memory MB` measures the peak memory at one size.
 
 mod cluster;
 mod costs;
+mod load;
 mod memory;
 mod rates;
 mod service;
@@ -22,7 +23,7 @@ fn main() {
         ["costs", sizes @ ..] => costs::measure(sizes.iter().map(number)),
         ["memory", size] => memory::measure(number(size)),
         ["node", id, dir, host] => cluster::serve(number(id), dir.as_ref(), host.parse().unwrap()),
-        ["system", name, dir] => rates::measure(name, dir.as_ref()),
+        ["system", name, dir] => load::measure(systems::System::start(name, dir.as_ref())),
         _ => {
             eprintln!(
                 "usage: raft-sqlite-bench inserts [ROUNDS] | service [SECONDS] | costs MB... | memory MB"

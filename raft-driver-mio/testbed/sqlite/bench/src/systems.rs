@@ -5,13 +5,11 @@ use std::net::{SocketAddr, UdpSocket};
 use std::path::Path;
 use std::sync::mpsc;
 
-#[cfg(feature = "hiqlite")]
-use hiqlite::{LogSync, NodeConfig};
-use raft_rusqlite::{Db, NodeId, Settings, Start, Statement};
+use raft_rusqlite::{Db, NodeId, Settings, Start, Statement, rusqlite};
 use tokio::sync::oneshot;
 
-pub const CREATE: &str = "CREATE TABLE t(id INTEGER PRIMARY KEY, body TEXT)";
-pub const INSERT: &str = "INSERT INTO t VALUES($1, $2)";
+use crate::load::Insert;
+pub use crate::load::{CREATE, INSERT};
 
 pub const NAMES: [&str; 4] = [
     "raft-rusqlite",
@@ -23,8 +21,6 @@ pub const NAMES: [&str; 4] = [
 #[derive(Clone)]
 pub enum System {
     Ours(Db),
-    #[cfg(feature = "hiqlite")]
-    Hiqlite(hiqlite::Client),
     Unreplicated(mpsc::Sender<(i64, String, oneshot::Sender<usize>)>),
 }
 
@@ -33,27 +29,20 @@ impl System {
     pub async fn start(name: &str, dir: &Path) -> System {
         match name {
             "raft-rusqlite" => System::Ours(leader(dir)),
-            #[cfg(feature = "hiqlite")]
-            "hiqlite-immediate" => hiqlite(dir, || LogSync::Immediate).await,
-            #[cfg(feature = "hiqlite")]
-            "hiqlite-default" => hiqlite(dir, || NodeConfig::default().wal_sync).await,
             "unreplicated" => unreplicated(dir),
-            _ => panic!("this build has no {name}: use the default features"),
+            _ => panic!("there is no system {name}"),
         }
     }
+}
 
-    pub async fn insert(&self, id: i64, body: String) {
+impl Insert for System {
+    async fn insert(&self, id: i64, body: String) {
         let changes = match self {
             System::Ours(db) => db
                 .execute_async(INSERT, (id, body))
                 .await
                 .unwrap()
                 .changes(),
-            #[cfg(feature = "hiqlite")]
-            System::Hiqlite(db) => db
-                .execute(INSERT, vec![id.into(), body.into()])
-                .await
-                .unwrap(),
             System::Unreplicated(writer) => {
                 let (reply, changes) = oneshot::channel();
                 writer.send((id, body, reply)).unwrap();
@@ -92,51 +81,6 @@ pub fn leader(dir: &Path) -> Db {
     ));
     all[0].migrate(&[CREATE]).unwrap();
     all[all[0].member().status().unwrap().leader.unwrap().0 as usize - 1].clone()
-}
-
-#[cfg(feature = "hiqlite")]
-async fn hiqlite(dir: &Path, sync: fn() -> LogSync) -> System {
-    use std::{net::TcpListener, time::Duration};
-
-    const SECRET: &str = "a secret for this benchmark";
-    let sockets = [(); 6].map(|()| TcpListener::bind("127.0.0.1:0").unwrap());
-    let addresses = sockets
-        .each_ref()
-        .map(|it| it.local_addr().unwrap().to_string());
-    drop(sockets);
-    let node = |id: u64| hiqlite::Node {
-        id,
-        addr_raft: addresses[id as usize - 1].clone(),
-        addr_api: addresses[id as usize + 2].clone(),
-    };
-    let starts = [1, 2, 3].map(|id| {
-        tokio::spawn(hiqlite::start_node(NodeConfig {
-            node_id: id,
-            nodes: (1..=3).map(node).collect(),
-            listen_addr_api: "127.0.0.1".into(),
-            listen_addr_raft: "127.0.0.1".into(),
-            data_dir: dir.join(id.to_string()).display().to_string().into(),
-            wal_sync: sync(),
-            secret_raft: SECRET.into(),
-            secret_api: SECRET.into(),
-            health_check_delay: Duration::ZERO,
-            ..Default::default()
-        }))
-    });
-    let mut all = Vec::new();
-    for start in starts {
-        all.push(start.await.unwrap().unwrap());
-    }
-    let all = Vec::leak(all);
-    for node in &*all {
-        node.wait_until_healthy_db().await;
-    }
-    let metrics = async || all[0].metrics_db().await.unwrap();
-    while metrics().await.membership_config.voter_ids().count() < 3 {
-        tokio::time::sleep(Duration::from_millis(100)).await;
-    }
-    all[0].execute(CREATE, vec![]).await.unwrap();
-    System::Hiqlite(all[metrics().await.current_leader.unwrap() as usize - 1].clone())
 }
 
 /// One thread inserts all waiting rows in one transaction, and syncs its commit.
