@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex};
 use std::{cell::LazyCell, thread, time::Duration};
 
-use crate::command::{CHANGES_REVISION, FIRST_REVISION, Work};
+use crate::command::{CHANGES_REVISION, FIRST_REVISION, HIDDEN_CHANGES_REVISION, Work};
 use crate::engine::{self, Announcement, Engine};
 use crate::{Command, Db, Error, NodeId, Procedure, error::refuse, session::text};
 
@@ -139,7 +139,7 @@ impl<F: FnOnce() -> Membership> Proposer<'_, F> {
     fn is_ordinary<P>(&self, command: &Command<P>) -> bool {
         let own = self.facts.engines.get(&self.id);
         own.is_some_and(|it| it.engine == self.engine.description)
-            && command.revision == FIRST_REVISION
+            && command.revision <= FIRST_REVISION
             && self.engine.extensions_in(command).next().is_none()
     }
 
@@ -155,7 +155,12 @@ impl<F: FnOnce() -> Membership> Proposer<'_, F> {
             _ => self.facts.calls_changes,
         };
         let is_older = |it: &Announcement| it.revision < CHANGES_REVISION;
-        command.checks_hidden_changes = may_be_hidden && self.peers(is_older).next().is_none();
+        if command.revision <= FIRST_REVISION {
+            command.revision = match may_be_hidden && self.peers(is_older).next().is_none() {
+                true => HIDDEN_CHANGES_REVISION,
+                false => FIRST_REVISION,
+            };
+        }
     }
 
     fn check<P>(&self, command: &Command<P>, creates_rtree: bool) -> Result<(), Objection> {
@@ -163,7 +168,7 @@ impl<F: FnOnce() -> Membership> Proposer<'_, F> {
             self.check_versions().map_err(Objection::Final)?;
         }
         self.check_extensions(command).map_err(Objection::Final)?;
-        if command.revision == FIRST_REVISION {
+        if command.revision <= FIRST_REVISION {
             return Ok(());
         }
         let Membership { members, missing } = &*self.membership;

@@ -20,6 +20,9 @@ pub(crate) const ANALYZE_REVISION: u32 = 2;
 pub(crate) const TEMP_REVISION: u32 = 3;
 /// From this revision on, `changes()` is refused where it would count the rows of a virtual table's own statements.
 pub(crate) const CHANGES_REVISION: u32 = 3;
+/// The first revision with only that rule added, for a command whose SQL is hidden in a procedure or a trigger. Few of those call
+/// `changes()`, so they must not all end the way back. Releases that do not know this number run it as the first revision.
+pub(crate) const HIDDEN_CHANGES_REVISION: u32 = 0;
 
 /// A statement with its parameters, for [`Db::transaction`](crate::Db::transaction).
 #[derive(Clone, Debug, Serialize, Deserialize)]
@@ -38,10 +41,6 @@ pub struct Command<P = ()> {
     pub(crate) revision: u32,
     pub(crate) inputs: Option<Inputs>,
     pub(crate) work: Work<P>,
-    /// Turns the rule of [`CHANGES_REVISION`] on for a command whose SQL is hidden in a procedure or a trigger. Few of those call
-    /// `changes()`, so they must not all end the way back. Earlier releases skip this field.
-    #[serde(default, rename = "c", skip_serializing_if = "std::ops::Not::not")]
-    pub(crate) checks_hidden_changes: bool,
 }
 
 /// The proposer's clock in milliseconds since 1970, and its seed for `random()`. `At::time` is no date, and `At::seed` can be guessed,
@@ -91,7 +90,9 @@ impl<P> Command<P> {
         {
             self.revision = TEMP_REVISION;
         }
-        self.checks_hidden_changes = true;
+        if let Work::Call(_) = self.work {
+            self.revision = HIDDEN_CHANGES_REVISION;
+        }
         self
     }
 
@@ -100,7 +101,7 @@ impl<P> Command<P> {
     }
 
     pub(crate) fn checks_changes(&self) -> bool {
-        self.revision >= CHANGES_REVISION || self.checks_hidden_changes
+        self.revision >= CHANGES_REVISION || self.revision == HIDDEN_CHANGES_REVISION
     }
 
     pub(crate) fn new(work: Work<P>) -> Self {
@@ -112,7 +113,6 @@ impl<P> Command<P> {
             revision,
             inputs: None,
             work,
-            checks_hidden_changes: false,
         }
     }
 

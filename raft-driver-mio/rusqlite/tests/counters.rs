@@ -4,7 +4,7 @@ use raft_rusqlite::{Command, Db, Statement};
 use serde_json::json;
 
 use crate::cluster::{Cluster, NODES, until};
-use crate::member::{App, Member, as_of_0_1_8, assert_refused, owned, rows, statements};
+use crate::member::{App, Member, assert_refused, owned, rows, statements, with_revision};
 
 const PLAIN: &str =
     "CREATE TABLE t(v); CREATE TABLE changes(n); CREATE VIEW latest AS SELECT last_insert_rowid()";
@@ -12,6 +12,9 @@ const SEARCH: &str = "CREATE VIRTUAL TABLE f USING fts5(v);
     CREATE TRIGGER indexed AFTER INSERT ON t WHEN new.v > '' BEGIN INSERT INTO f VALUES(new.v); END";
 const INDEXED: &str = "INSERT INTO t VALUES('a'), ('b'), ('c')";
 const COUNT: &str = "INSERT INTO changes(n) SELECT changes() WHERE json('1') RETURNING n";
+const LOGS: &str =
+    "CREATE TRIGGER logs BEFORE DELETE ON t BEGIN INSERT INTO changes VALUES(changes()); END";
+const LOGGED: &str = "DELETE FROM t WHERE v = 'a'";
 const REVISION: &str = "SELECT revision FROM raft_versions";
 
 fn member() -> Member {
@@ -57,20 +60,18 @@ fn a_query_and_the_first_statement_of_a_call_have_no_counters() {
 #[test]
 fn changes_is_refused_where_it_would_count_the_rows_of_a_search_index() {
     let procedure = |all| Command::call(App::Careless(owned(all)));
-    let logs =
-        "CREATE TRIGGER logs BEFORE DELETE ON t BEGIN INSERT INTO changes VALUES(changes()); END";
     for (script, command) in [
         ("", statements(&[INDEXED, COUNT])),
         ("", procedure(&[INDEXED, COUNT])),
         ("", Command::migration(9, &format!("{INDEXED}; {COUNT}"))),
-        (logs, statements(&[INDEXED, "DELETE FROM t WHERE v = 'a'"])),
+        (LOGS, with_revision(0, statements(&[INDEXED, LOGGED]))),
     ] {
         let mut member = member();
         member.migrate(script).unwrap();
         assert_refused(member.apply(command.clone()), "RETURNING");
         assert_eq!(member.query("SELECT count(*) FROM t").unwrap(), "0");
         // An entry of an earlier release keeps its wrong count, which the other members have stored.
-        member.apply(as_of_0_1_8(command)).unwrap();
+        member.apply(with_revision(1, command)).unwrap();
         assert_eq!(member.query("SELECT n = 3 FROM changes").unwrap(), "0");
     }
 }
@@ -107,6 +108,8 @@ fn only_a_list_that_can_meet_the_wrong_count_ends_the_way_back() {
     let wrong = || db.call(App::Run(owned(&[INDEXED, COUNT])));
     assert_refused(wrong(), "RETURNING");
     db.call(App::Run(owned(&[INDEXED]))).unwrap();
+    db.migrate(&[PLAIN, SEARCH, LOGS]).unwrap();
+    assert_refused(db.transaction(list(&[INDEXED, LOGGED])), "RETURNING");
     assert_eq!(revision(), "1");
 
     // A member of 0.1.8 would not refuse the procedure, so the others must not either.
@@ -119,6 +122,7 @@ fn only_a_list_that_can_meet_the_wrong_count_ends_the_way_back() {
     announce(2);
     wrong().unwrap();
     announce(3);
-    db.transaction(list(&["DELETE FROM t", COUNT])).unwrap();
+    db.transaction(list(&["DELETE FROM changes", COUNT]))
+        .unwrap();
     assert_eq!(revision(), "3");
 }

@@ -122,11 +122,9 @@ pub(crate) fn statements(all: &[impl AsRef<str>]) -> Command<App> {
     )
 }
 
-/// The command as 0.1.8 would have proposed it.
-pub(crate) fn as_of_0_1_8(command: Command<App>) -> Command<App> {
+pub(crate) fn with_revision(revision: u32, command: Command<App>) -> Command<App> {
     let mut fields = serde_json::to_value(command).unwrap();
-    fields["revision"] = 1.into();
-    fields.as_object_mut().unwrap().remove("c");
+    fields["revision"] = revision.into();
     serde_json::from_value(fields).unwrap()
 }
 

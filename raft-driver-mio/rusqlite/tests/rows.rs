@@ -5,7 +5,7 @@ use raft_rusqlite::{Command, Error, Statement};
 use rusqlite::types::{Assign, ToSql};
 use serde_json::json;
 
-use crate::member::{App, Member, as_of_0_1_8, assert_refused, at, owned};
+use crate::member::{App, Member, assert_refused, at, owned, with_revision};
 
 #[test]
 fn these_writes_store_the_right_rows() {
@@ -92,7 +92,7 @@ fn an_entry_keeps_the_result_that_our_rules_can_preserve() {
         ),
     ] {
         let mut member = Member::new("CREATE TABLE t(a)");
-        let result = member.db.apply(as_of_0_1_8(command.clone()), &at(2));
+        let result = member.db.apply(with_revision(1, command.clone()), &at(2));
         assert_eq!(json!(result.unwrap()), expected, "{command:?}");
     }
 }

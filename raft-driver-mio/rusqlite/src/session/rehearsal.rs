@@ -6,10 +6,11 @@
 use std::collections::BTreeMap;
 use std::mem;
 
+use rusqlite::config::DbConfig::SQLITE_DBCONFIG_ENABLE_FKEY;
 use rusqlite::{Connection, Result, params_from_iter};
 
 use super::state::{Mode, Run};
-use super::{Guarded, functions, schema};
+use super::{Guarded, functions, migration, schema};
 use crate::command::{CHANGES_REVISION, FIRST_REVISION, Inputs, REVISION, TEMP_REVISION};
 use crate::{Error, Procedure, error::refuse, store::select};
 
@@ -67,6 +68,7 @@ pub(crate) fn rehearse<P: Procedure>(
     let (mut rehearsed, mut failure) = (Vec::new(), None);
     for (number, script) in scripts {
         let (result, findings) = copy.run_without_rows(script);
+        let result = result.and_then(|()| migration::check_virtual_tables(&copy.db));
         let has = |sql| copy.db.prepare(sql)?.exists([]);
         let revision = match findings {
             Findings {
@@ -125,10 +127,7 @@ impl<P: Procedure> Guarded<P> {
     /// Compiles each kind of write to each table. That includes the defaults, constraints, indexes, triggers and views which it uses.
     fn faults(&self) -> Result<Vec<Fault>> {
         // A script may have turned them off.
-        (self.db).set_db_config(
-            rusqlite::config::DbConfig::SQLITE_DBCONFIG_ENABLE_FKEY,
-            true,
-        )?;
+        self.db.set_db_config(SQLITE_DBCONFIG_ENABLE_FKEY, true)?;
         self.reload()?;
         let impure = functions::impure(&Connection::open_in_memory()?)?;
         let mut faults = Vec::new();
