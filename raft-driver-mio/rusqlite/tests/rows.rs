@@ -63,6 +63,10 @@ fn an_entry_keeps_the_result_that_our_rules_can_preserve() {
             json!({"Err": {"Sql": [1, comment]}}),
         ),
         (
+            migration("ALTER TABLE t ADD b /* note"),
+            json!({"Err": {"Sql": [1, comment]}}),
+        ),
+        (
             migration("ALTER TABLE t ADD b -- note"),
             json!({"Err": {"Sql": [1, comment]}}),
         ),

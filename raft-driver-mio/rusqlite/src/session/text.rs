@@ -72,10 +72,12 @@ pub(super) fn may_roll_back(sql: &str) -> bool {
     find(sql, &["rollback"]).is_some()
 }
 
-/// Whether a comment that runs to the end of its line is the last thing before the statement's semicolon.
-pub(super) fn ends_with_line_comment(sql: &str) -> bool {
+/// Whether the last thing before the statement's semicolon is a comment without a closing `*/`.
+pub(super) fn ends_with_open_comment(sql: &str) -> bool {
     let last = pieces(sql).filter(|it| *it != ";").last();
-    last.is_some_and(|it| it.starts_with("--"))
+    last.is_some_and(|it| {
+        it.starts_with("--") || it.strip_prefix("/*").is_some_and(|it| !it.ends_with("*/"))
+    })
 }
 
 /// The words, strings, quoted names and punctuation of the SQL.
