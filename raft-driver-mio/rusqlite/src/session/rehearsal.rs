@@ -99,7 +99,8 @@ pub(crate) fn rehearse<P: Procedure>(
         (None, _) => Ok(rehearsed),
         (Some(_), Some(error)) => Err(error),
         (Some(Fault { write, reason }), None) => refuse(format!(
-            "no migration has run, because {write} would fail afterwards: {reason}"
+            "no migration has run, because {write} would fail afterwards: {reason}. Correct the default, constraint or trigger that causes this, \
+            or append a script that removes it"
         )),
     }
 }
