@@ -9,7 +9,8 @@ use std::{cell::LazyCell, thread, time::Duration};
 
 use crate::command::{CHANGES_REVISION, FIRST_REVISION, HIDDEN_CHANGES_REVISION, Work};
 use crate::engine::{self, Announcement, Engine};
-use crate::{Command, Db, Error, NodeId, Procedure, error::refuse, session::text};
+use crate::session::{counters::Counters, text};
+use crate::{Command, Db, Error, NodeId, Procedure, Statement, error::refuse};
 
 /// A member announces its revision a moment after its start, so a write that needs it waits this many times before it is refused.
 const REVISION_ATTEMPTS: u32 = 50;
@@ -21,7 +22,7 @@ pub(crate) struct Facts {
     /// This includes former members.
     pub(crate) engines: BTreeMap<NodeId, Announcement>,
     pub(crate) has_rtree: bool,
-    pub(crate) has_virtual_tables: bool,
+    pub(crate) virtual_tables: Vec<String>,
     /// Whether a trigger, a view or a default calls `changes()`.
     pub(crate) calls_changes: bool,
 }
@@ -69,7 +70,6 @@ impl<P: Procedure> Db<P> {
         mut command: Command<P>,
         creates_rtree: bool,
     ) -> Result<Command<P>, Error> {
-        check_counters(&command)?;
         let (id, engine) = (self.member().id(), &self.0.engine);
         let membership = || {
             let of = |log: raft_driver_mio::status::LogStatus| Membership {
@@ -112,19 +112,6 @@ impl<P: Procedure> Db<P> {
     }
 }
 
-/// Each call begins with counters of zero, so this would never be what a write of an earlier call has left.
-fn check_counters<P>(command: &Command<P>) -> Result<(), Error> {
-    let Work::Sql(all) = &command.work else {
-        return Ok(());
-    };
-    match all.first().and_then(|it| text::unset_counter(&it.0)) {
-        Some(name) => refuse(format!(
-            "{name}() is always 0 at the start of a call: use RETURNING in the earlier write, or put both into one `transaction`"
-        )),
-        None => Ok(()),
-    }
-}
-
 impl<F: FnOnce() -> Membership> Proposer<'_, F> {
     /// The other members whose announcement passes this test.
     fn peers(
@@ -146,12 +133,14 @@ impl<F: FnOnce() -> Membership> Proposer<'_, F> {
     /// Only a virtual table can falsify `changes()`. The revision of a migration comes from its rehearsal.
     fn choose_rules<P>(&self, command: &mut Command<P>) {
         let may_be_hidden = match command.work {
-            _ if !self.facts.has_virtual_tables => false,
+            // The script may create both the virtual table and a trigger.
+            Work::Migrate(..) if command.calls_changes() => true,
+            _ if self.facts.virtual_tables.is_empty() => false,
             Work::Sql(_) if command.calls_changes() => {
                 command.revision = CHANGES_REVISION;
                 false
             }
-            Work::Call(_) => true,
+            Work::Call(_) | Work::Migrate(..) => true,
             _ => self.facts.calls_changes,
         };
         let is_older = |it: &Announcement| it.revision < CHANGES_REVISION;
@@ -168,6 +157,9 @@ impl<F: FnOnce() -> Membership> Proposer<'_, F> {
             self.check_versions().map_err(Objection::Final)?;
         }
         self.check_extensions(command).map_err(Objection::Final)?;
+        if let Work::Sql(all) = &command.work {
+            self.check_counters(all).map_err(Objection::Final)?;
+        }
         if command.revision <= FIRST_REVISION {
             return Ok(());
         }
@@ -179,6 +171,22 @@ impl<F: FnOnce() -> Membership> Proposer<'_, F> {
             Some(id) => Err(Objection::Unannounced(*id)),
             None if members.is_empty() => Err(Objection::Unannounced(self.id)),
             None => Ok(()),
+        }
+    }
+
+    /// The text of a list shows these mistakes, so they need no revision.
+    fn check_counters(&self, all: &[Statement]) -> Result<(), Error> {
+        if let Some(name) = all.first().and_then(|it| text::unset_counter(&it.0)) {
+            return refuse(format!(
+                "{name}() is always 0 at the start of a call: use RETURNING in the earlier write, or put both into one `transaction`"
+            ));
+        }
+        let (mut counters, tables) = (Counters::default(), &self.facts.virtual_tables);
+        match tables.is_empty() {
+            true => Ok(()),
+            false => all
+                .iter()
+                .try_for_each(|it| counters.check_rowid(&it.0, tables)),
         }
     }
 

@@ -18,7 +18,7 @@ pub(crate) const FIRST_REVISION: u32 = 1;
 pub(crate) const ANALYZE_REVISION: u32 = 2;
 /// From this revision on, a migration can use a TEMP table.
 pub(crate) const TEMP_REVISION: u32 = 3;
-/// From this revision on, `changes()` is refused where it would count the rows of a virtual table's own statements.
+/// From this revision on, a counter is refused where a virtual table's own statements [have set it](crate::session::counters).
 pub(crate) const CHANGES_REVISION: u32 = 3;
 /// The first revision with only that rule added, for a command whose SQL is hidden in a procedure or a trigger. Few of those call
 /// `changes()`, so they must not all end the way back. Releases that do not know this number run it as the first revision.

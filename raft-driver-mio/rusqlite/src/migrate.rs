@@ -58,7 +58,7 @@ impl<P: Procedure> Db<P> {
         for ((number, script), needs) in scripts.into_iter().zip(rehearsed) {
             let mut command = Command::new(Work::Migrate(number, script));
             command.revision = needs.revision;
-            let command = self.admit(command, needs.has_rtree).await?;
+            let command = self.admit(command, needs.creates_rtree).await?;
             self.member().proposal(command).in_any_order().await??;
         }
         Ok(())

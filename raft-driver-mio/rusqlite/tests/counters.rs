@@ -6,14 +6,13 @@ use serde_json::json;
 use crate::cluster::{Cluster, NODES, until};
 use crate::member::{App, Member, assert_refused, owned, rows, statements, with_revision};
 
-const PLAIN: &str =
-    "CREATE TABLE t(v); CREATE TABLE changes(n); CREATE VIEW latest AS SELECT last_insert_rowid()";
+const PLAIN: &str = "CREATE TABLE t(v); CREATE TABLE changes(n, after DEFAULT (last_insert_rowid())); CREATE VIEW latest AS SELECT last_insert_rowid()";
 const SEARCH: &str = "CREATE VIRTUAL TABLE f USING fts5(v);
     CREATE TRIGGER indexed AFTER INSERT ON t WHEN new.v > '' BEGIN INSERT INTO f VALUES(new.v); END";
 const INDEXED: &str = "INSERT INTO t VALUES('a'), ('b'), ('c')";
 const COUNT: &str = "INSERT INTO changes(n) SELECT changes() WHERE json('1') RETURNING n";
 const LOGS: &str =
-    "CREATE TRIGGER logs BEFORE DELETE ON t BEGIN INSERT INTO changes VALUES(changes()); END";
+    "CREATE TRIGGER logs BEFORE DELETE ON t BEGIN INSERT INTO changes(n) VALUES(changes()); END";
 const LOGGED: &str = "DELETE FROM t WHERE v = 'a'";
 const REVISION: &str = "SELECT revision FROM raft_versions";
 
@@ -47,11 +46,12 @@ fn a_query_and_the_first_statement_of_a_call_have_no_counters() {
     for sql in [
         "INSERT INTO changes(n) VALUES('it''s changes()') -- changes()",
         "INSERT INTO t VALUES(0) RETURNING last_insert_rowid()",
+        "INSERT INTO t VALUES(0), (last_insert_rowid())",
     ] {
         db.execute(sql, ()).unwrap();
     }
     assert_eq!(
-        db.read(|it| rows(it, "SELECT count(*) FROM changes"))
+        db.read(|it| rows(it, "SELECT count(after) FROM changes"))
             .unwrap(),
         "1"
     );
@@ -63,6 +63,26 @@ fn changes_is_refused_where_it_would_count_the_rows_of_a_search_index() {
     for (script, command) in [
         ("", statements(&[INDEXED, COUNT])),
         ("", procedure(&[INDEXED, COUNT])),
+        (
+            "CREATE VIEW latest_count AS SELECT changes()",
+            procedure(&[
+                INDEXED,
+                "INSERT INTO changes(n) SELECT * FROM latest_count WHERE json('1')",
+            ]),
+        ),
+        (
+            "CREATE TRIGGER logs BEFORE DELETE ON t WHEN changes() != 3 BEGIN INSERT INTO changes(n) VALUES(0); END",
+            procedure(&[INDEXED, LOGGED]),
+        ),
+        (
+            "",
+            Command::migration(
+                9,
+                &format!(
+                    "{INDEXED}; CREATE TABLE copy AS SELECT changes() FROM t LIMIT 1; INSERT INTO changes(n) SELECT * FROM copy"
+                ),
+            ),
+        ),
         ("", Command::migration(9, &format!("{INDEXED}; {COUNT}"))),
         (LOGS, with_revision(0, statements(&[INDEXED, LOGGED]))),
     ] {
@@ -125,4 +145,24 @@ fn only_a_list_that_can_meet_the_wrong_count_ends_the_way_back() {
     db.transaction(list(&["DELETE FROM changes", COUNT]))
         .unwrap();
     assert_eq!(revision(), "3");
+}
+
+#[test]
+fn last_insert_rowid_is_refused_after_a_search_index_has_set_it() {
+    const NEW: &str = "INSERT INTO t(rowid, v) VALUES(77, 'a')";
+    const LAST: &str = "SELECT last_insert_rowid()";
+    let db = Db::<App>::temporary_with_procedures().unwrap();
+    db.migrate(&[PLAIN, SEARCH]).unwrap();
+    let wrong = [NEW, "UPDATE OR FAIL main.[f] SET v = 'b'", LAST];
+    assert_refused(db.transaction(list(&wrong)), "RETURNING");
+    assert_refused(db.call(App::Run(owned(&wrong))), "RETURNING");
+    let right = ["DELETE FROM f", NEW, "UPDATE t SET v = 'f'", LAST];
+    assert!(
+        db.call(App::Run(owned(&right)))
+            .unwrap()
+            .ends_with(r#""77"] 77"#)
+    );
+    db.execute("DELETE FROM t", ()).unwrap();
+    let outcomes = db.transaction(list(&right)).unwrap();
+    assert_eq!(outcomes[3].row(|it| it.get(0)), Ok(77));
 }

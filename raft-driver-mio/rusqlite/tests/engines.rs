@@ -202,8 +202,7 @@ fn without_an_rtree_only_the_creation_of_one_is_refused() {
     let search = "CREATE VIRTUAL TABLE f USING fts5(rtree)";
     third.migrate(&[SCHEMA, search]).unwrap();
     first.execute("INSERT INTO f VALUES('a')", ()).unwrap();
-    let rtree =
-        "CREATE VIRTUAL TABLE places USING rtree(id, x, y); INSERT INTO places VALUES(1, 0.1, 0.2)";
+    let rtree = "CREATE VIRTUAL TABLE places USING rtree(id, x, y); INSERT INTO places VALUES(1, 0.1, 0.2); DROP TABLE places";
     assert_refused(first.migrate(&[SCHEMA, search, rtree]), "R-tree");
 }
 

@@ -96,6 +96,15 @@ fn a_failure_that_a_procedure_hides_is_never_its_result() {
     let result = db.apply(call("INSERT INTO t SELECT zeroblob(9000) FROM s"), &at(2));
     assert_eq!(result.unwrap_err().kind(), StorageFull);
     db.rollback().unwrap();
+    let unwrap = App::Unwrap(format!(
+        "{} INSERT INTO t SELECT zeroblob(9000) FROM s RETURNING 1",
+        series(900)
+    ));
+    assert_eq!(
+        db.apply(Command::call(unwrap), &at(2)).unwrap_err().kind(),
+        StorageFull
+    );
+    db.rollback().unwrap();
     fs::remove_file(root.join("2/filler")).unwrap();
 
     // Only the temporary files find no space, so the member can do without them.

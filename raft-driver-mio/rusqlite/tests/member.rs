@@ -27,6 +27,8 @@ pub(crate) enum App {
     Buggy(String),
     /// Deletes all rows of `t`, and unwraps the rows of this statement.
     Unwrap(String),
+    /// Deletes all rows of `t`, and unwraps the content of this file.
+    Read(String),
     /// Deletes all rows of `t`, leaves this `errno`, and panics with this text.
     Panic(String, i32),
 }
@@ -71,6 +73,10 @@ impl Procedure for App {
             App::Unwrap(sql) => {
                 db.execute("DELETE FROM t", [])?;
                 db.query_row(sql, [], show).unwrap()
+            }
+            App::Read(path) => {
+                db.execute("DELETE FROM t", [])?;
+                std::fs::read_to_string(path).map_err(Error::from).unwrap()
             }
             App::Panic(text, code) => {
                 db.execute("DELETE FROM t", [])?;

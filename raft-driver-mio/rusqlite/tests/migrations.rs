@@ -36,7 +36,11 @@ fn only_a_script_with_a_temp_table_needs_revision_3() {
 fn a_script_leaves_nothing_on_its_connection() {
     let mut member = Member::new(TAGS);
     for (script, reason) in [
-        ("CREATE TABLE temp.x(a)", "drop it"),
+        ("CREATE TABLE temp.x(a)", "the TEMP table x would remain"),
+        (
+            "CREATE TEMP TABLE x AS SELECT 1 a, 1 a, 1 a, 1 a, 1 a, 1 a; DROP TABLE x",
+            "same name",
+        ),
         (
             "CREATE TEMP TABLE x(k INTEGER PRIMARY KEY AUTOINCREMENT); DROP TABLE x",
             "AUTOINCREMENT",
@@ -181,9 +185,10 @@ fn the_rehearsal_computes_no_rows() {
 #[test]
 fn a_fault_of_a_script_that_has_run_blocks_no_later_one() {
     let db = open();
-    let old = db.member().propose(Command::migration(1, LOCAL_DAY));
+    let first = format!("{LOCAL_DAY}; CREATE TABLE links(page REFERENCES visits(page))");
+    let old = db.member().propose(Command::migration(1, &first));
     old.unwrap().unwrap();
     let rename = "ALTER TABLE visits RENAME TO hits";
-    db.migrate(&[LOCAL_DAY, rename]).unwrap();
-    assert_refused(db.migrate(&[LOCAL_DAY, rename, LOCAL_DAY]), "time zone");
+    db.migrate(&[&first, rename]).unwrap();
+    assert_refused(db.migrate(&[&first, rename, LOCAL_DAY]), "time zone");
 }

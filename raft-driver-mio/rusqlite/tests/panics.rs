@@ -4,17 +4,15 @@ use std::io::{self, ErrorKind::StorageFull};
 
 use raft_driver_mio::Database;
 use raft_rusqlite::{Command, Db};
-use rusqlite::ffi;
 use rustix::io::Errno;
 
 use crate::cluster::{Cluster, NODES, stop, until};
 use crate::member::{App, Member, assert_refused, at, rows};
 
 const SCHEMA: &str = "CREATE TABLE t(v); INSERT INTO t VALUES(1); CREATE TABLE u(v UNIQUE)";
-const NO_ERRNO: i32 = Errno::NOENT.raw_os_error();
 
-fn apply(text: &str, errno: i32) -> io::Result<String> {
-    let call = Command::call(App::Panic(text.into(), errno));
+fn apply(call: App) -> io::Result<String> {
+    let call = Command::call(call);
     let result = Member::new(SCHEMA).db.apply(call, &at(2))?;
     Ok(raft_rusqlite::Error::from(result.unwrap_err()).to_string())
 }
@@ -43,43 +41,31 @@ fn a_panic_is_undone_on_every_member_and_after_a_restart() {
 }
 
 #[test]
-fn an_unwrapped_error_of_the_sql_keeps_its_code() {
+fn an_unwrapped_error_of_the_sql_fails_only_its_call() {
     let mut member = Member::new(SCHEMA);
     member.execute("INSERT INTO u VALUES(1)").unwrap();
     let twice = App::Unwrap("INSERT INTO u VALUES(1) RETURNING v".into());
-    let error = member.apply(Command::call(twice)).unwrap_err();
-    assert_eq!(error.code(), Some(ffi::SQLITE_CONSTRAINT_UNIQUE));
-    assert!(error.to_string().contains("has panicked"), "{error}");
+    assert_refused(member.apply(Command::call(twice)), "UNIQUE");
     assert_eq!(member.query("SELECT * FROM t, u").unwrap(), "1|1");
 }
 
 #[test]
-fn a_panic_that_shows_a_failure_of_the_host_is_no_result() {
-    let os = |errno: Errno| io::Error::from(errno);
-    let sqlite = |code| rusqlite::Error::SqliteFailure(ffi::Error::new(code), Some("text".into()));
-    for (text, errno) in [
-        (format!("no file: {:?}", os(Errno::NOENT)), NO_ERRNO),
-        (
-            format!("failed printing to stdout: {}", os(Errno::PIPE)),
-            NO_ERRNO,
-        ),
-        (
-            format!("no file: {}", os(Errno::ACCESS)),
-            Errno::ACCESS.raw_os_error(),
-        ),
-        (
-            format!("{:?}", sqlite(ffi::SQLITE_IOERR_SHORT_READ)),
-            NO_ERRNO,
-        ),
-        (format!("{:?}", sqlite(ffi::SQLITE_BUSY)), NO_ERRNO),
-    ] {
-        assert!(apply(&text, errno).is_err(), "{text}");
-        // The same text from a client, inside the error that a procedure unwraps.
-        let quoted = format!("unknown item: {text:?}");
-        assert!(apply(&quoted, NO_ERRNO).unwrap().ends_with(&quoted));
+fn a_panic_is_no_result_if_the_operating_system_has_reported_its_error() {
+    let stops = apply(App::Read("missing".into())).unwrap_err();
+    assert!(stops.to_string().contains("No such file"), "{stops}");
+    for errno in [Errno::NOENT, Errno::PIPE, Errno::IO, Errno::MFILE] {
+        let error = io::Error::from(errno);
+        for text in [format!("no file: {error:?}"), format!("no file: {error}")] {
+            let stops = apply(App::Panic(text.clone(), errno.raw_os_error())).unwrap_err();
+            assert_eq!(stops.kind() == StorageFull, errno == Errno::MFILE);
+            // The text can come from a client, and the log can be on a full volume.
+            for other in [0, Errno::NOSPC.raw_os_error()] {
+                assert!(
+                    apply(App::Panic(text.clone(), other))
+                        .unwrap()
+                        .ends_with(&text)
+                );
+            }
+        }
     }
-    let shortage = apply(&format!("{:?}", os(Errno::MFILE)), NO_ERRNO);
-    assert_eq!(shortage.unwrap_err().kind(), StorageFull);
-    // A log on a full volume is no reason to stop.
-    apply("a bug", Errno::NOSPC.raw_os_error()).unwrap();
 }

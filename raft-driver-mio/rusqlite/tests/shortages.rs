@@ -1,6 +1,7 @@
 //! A member outlasts a full disk, a quota and a lack of file descriptors.
 #![cfg(target_os = "linux")]
 
+use std::os::unix::fs::MetadataExt;
 use std::{env, fs, fs::File, io::ErrorKind::StorageFull, iter, path::Path, process, thread};
 
 use raft_driver_mio::Database;
@@ -9,7 +10,7 @@ use rustix::io::Errno;
 use rustix::process::{Resource, getrlimit, setrlimit};
 
 use crate::cluster::{Cluster, until};
-use crate::member::{Member, rows};
+use crate::member::{Member, rows, series};
 
 const CHILD: &str = "SQLITE_TEST_CHILD";
 const SCHEMA: &str = "CREATE TABLE t(v)";
@@ -152,4 +153,29 @@ fn an_import_names_a_lack_of_descriptors_and_works_afterwards() {
     }
     drop(held);
     assert_eq!(member.query(COUNT).unwrap(), "1");
+}
+
+#[test]
+fn a_temp_table_returns_its_disk_space() {
+    if !enter_process(|_, _| ()) {
+        return;
+    }
+    let mut member = Member::new(SCHEMA);
+    let fill = format!(
+        "CREATE TEMP TABLE x AS {} SELECT zeroblob(100000) AS v FROM s",
+        series(60)
+    );
+    member
+        .migrate(&format!(
+            "{fill}; UPDATE x SET v = zeroblob(99999) || 1; DROP TABLE x"
+        ))
+        .unwrap();
+    member.commit();
+    let open = fs::read_dir("/proc/self/fd").unwrap().flatten();
+    let unlinked = open
+        .flat_map(|it| fs::metadata(it.path()))
+        .filter(|it| it.nlink() == 0);
+    let size: u64 = unlinked.map(|it| it.len()).sum();
+    assert_eq!(size, 0);
+    member.execute("SELECT changes()").unwrap();
 }

@@ -55,6 +55,19 @@ pub(super) fn replace(db: &Connection, state: &Arc<Mutex<State>>) -> Result<()> 
     Ok(())
 }
 
+/// A reader never writes, so it would return zero for each of these. The authorizer cannot refuse them, because it also sees the default of
+/// each column that a query reads.
+pub(super) fn refuse_counters(db: &Connection, state: &Arc<Mutex<State>>) -> Result<()> {
+    for name in ["last_insert_rowid", "changes", "total_changes"] {
+        let state = Arc::clone(state);
+        db.create_scalar_function(name, 0, FunctionFlags::SQLITE_UTF8, move |_| {
+            let reason = format!("{name}() is always 0 in a query, whose connection never writes: use RETURNING in the write, or `Outcome::changes`");
+            refuse::<Value>(state.lock().unwrap().run.refusal.get_or_insert(reason))
+        })?;
+    }
+    Ok(())
+}
+
 /// Uses the command's clock and random numbers in place of the host's. Without them, their functions are refused.
 fn evaluate(run: &mut Run, dates: &mut Dates, name: &str, call: &Context) -> Result<Value> {
     let now = run.inputs.map(|it| it.0);

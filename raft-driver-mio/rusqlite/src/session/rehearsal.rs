@@ -26,13 +26,14 @@ const ASSIGNMENTS: &str = r#"SELECT group_concat(format('"%w" = NULL', name)) FR
 #[derive(Default)]
 pub(super) struct Findings {
     pub(super) creates_temp_table: bool,
+    pub(super) creates_rtree: bool,
     pub(super) reads_changes: bool,
 }
 
 /// What the proposal of a script depends on.
 pub(crate) struct Rehearsed {
     pub(crate) revision: u32,
-    pub(crate) has_rtree: bool,
+    pub(crate) creates_rtree: bool,
 }
 
 /// A write that would fail, and why.
@@ -81,10 +82,9 @@ pub(crate) fn rehearse<P: Procedure>(
             } if has(schema::VIRTUAL_TABLES)? => CHANGES_REVISION,
             _ => FIRST_REVISION,
         };
-        let has_rtree = has(schema::RTREES)?;
         rehearsed.push(Rehearsed {
             revision,
-            has_rtree,
+            creates_rtree: findings.creates_rtree,
         });
         match result.map_err(|it| it.within(format_args!("migration {number}"))) {
             Ok(()) => {}
@@ -105,10 +105,11 @@ pub(crate) fn rehearse<P: Procedure>(
     }
 }
 
-/// A script may rename or rebuild a table that already has a fault, so only a greater number of faults with one reason is new.
+/// A script may rename or rebuild a table that already has a fault, so only a greater number of faults of one kind is new.
 fn first_new<'a>(all: &'a [Fault], known: &[Fault]) -> Option<&'a Fault> {
-    let count = |list: &[Fault], reason: &str| list.iter().filter(|it| it.reason == reason).count();
-    let has_grown = |it: &&Fault| count(all, &it.reason) > count(known, &it.reason);
+    let count =
+        |list: &[Fault], fault: &Fault| list.iter().filter(|it| it.kind() == fault.kind()).count();
+    let has_grown = |it: &&Fault| count(all, it) > count(known, it);
     (all.iter().filter(has_grown)).min_by_key(|it| known.contains(it))
 }
 
@@ -185,6 +186,13 @@ impl<P: Procedure> Guarded<P> {
         let result = work(&self.db);
         let run = mem::take(&mut self.state().run);
         Self::refusal(&run).map_or(result.map_err(Error::from), Err)
+    }
+}
+
+impl Fault {
+    /// The reason without the names in it.
+    fn kind(&self) -> Option<&str> {
+        self.reason.split([':', '"']).next()
     }
 }
 

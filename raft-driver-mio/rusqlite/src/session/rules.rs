@@ -9,7 +9,7 @@ use rusqlite::hooks::{
 };
 
 use super::state::{Mode, State};
-use super::{text::COUNTERS, text::RESERVED, trace::ROLLED_BACK};
+use super::{text::RESERVED, trace::ROLLED_BACK};
 use crate::{Error, command::TEMP_REVISION};
 
 const TRANSACTION: &str = "BEGIN, COMMIT, ROLLBACK and savepoints are not allowed, because each call is one transaction: \
@@ -132,13 +132,6 @@ pub(super) fn authorize(state: &mut State, it: AuthContext) -> Authorization {
         {
             Ok(Ignore)
         }
-        (Mode::Read, Function { function_name })
-            if COUNTERS.contains(&function_name) || function_name == "total_changes" =>
-        {
-            Err(format!(
-                "{function_name}() is always 0 in a query, whose connection never writes: use RETURNING in the write, or `Outcome::changes`"
-            ))
-        }
         (Mode::Read | Mode::Analyze, _) => Ok(Allow),
         (Mode::Write, _) => in_write(state, it),
         (Mode::Migrate, _) => in_migration(state, it),
@@ -191,19 +184,21 @@ fn is_in_temp(it: &AuthContext) -> bool {
 /// A script may keep rows in a table, which it must drop again. Our checks of the schema see only the main database.
 fn in_temp(state: &mut State, it: AuthContext) -> Result<Authorization, String> {
     match it.action {
-        CreateTempTable { table_name }
+        // It cannot be dropped, and would hide the main database's.
+        CreateTable {
+            table_name: "sqlite_sequence",
+        } => Err("a TEMP table cannot have AUTOINCREMENT: leave that word out".into()),
+        CreateTable { table_name } | CreateTempTable { table_name }
             if !table_name.to_ascii_lowercase().starts_with("pragma_") =>
         {
+            state.has_used_temp = true;
+            state.run.statement.creates = true;
             state.run.statement.creates_table = true;
             if let Some(findings) = &mut state.run.rehearsal {
                 findings.creates_temp_table = true;
             }
             Ok(Allow)
         }
-        // It cannot be dropped, and would hide the main database's.
-        CreateTable {
-            table_name: "sqlite_sequence",
-        } => Err("a TEMP table cannot have AUTOINCREMENT: leave that word out".into()),
         CreateTempIndex { .. } | DropTempTable { .. } | DropTempIndex { .. } | Reindex { .. } => {
             Ok(Allow)
         }
@@ -223,6 +218,11 @@ fn in_migration(state: &mut State, it: AuthContext) -> Result<Authorization, Str
             return Err(format!(
                 "a virtual table of the module {module_name} could differ between members: use fts5 or rtree"
             ));
+        }
+        CreateVtable { module_name, .. } => {
+            if let Some(findings) = &mut state.run.rehearsal {
+                findings.creates_rtree |= lists("rtree rtree_i32", module_name);
+            }
         }
         CreateTable { .. } => statement.creates_table = true,
         // `CREATE TABLE ... AS` then creates the columns without computing any row.

@@ -29,7 +29,8 @@ pub(super) struct Schema {
     pub(super) may_defer_keys: bool,
     pub(super) counts_empty_rows: bool,
     pub(super) reads_counters: bool,
-    pub(super) calls_changes: bool,
+    /// The tables, views and triggers whose definitions call `changes()`.
+    pub(super) changes_readers: Vec<String>,
     pub(super) may_roll_back: bool,
     /// The highest version of the application that has written to the database.
     pub(super) version: u32,
@@ -39,6 +40,11 @@ impl Schema {
     pub(super) fn load(db: &Connection) -> Result<Schema> {
         let texts = |sql| select::<String>(db, sql, |row| row.get(0));
         let definitions = texts("SELECT sql FROM sqlite_schema WHERE sql NOTNULL")?;
+        let candidates = "SELECT name, sql FROM sqlite_schema WHERE sql LIKE '%changes%'";
+        let candidates = select::<(String, String)>(db, candidates, |row| row.try_into())?;
+        let changes_readers = candidates
+            .into_iter()
+            .filter(|it| text::calls_counter(&it.1, "changes"));
         Ok(Schema {
             virtual_tables: texts(VIRTUAL_TABLES)?,
             views: texts("SELECT name FROM sqlite_schema WHERE type = 'view'")?,
@@ -50,9 +56,7 @@ impl Schema {
             reads_counters: definitions
                 .iter()
                 .any(|it| text::find(it, text::COUNTERS).is_some()),
-            calls_changes: definitions
-                .iter()
-                .any(|it| text::calls_counter(it, "changes")),
+            changes_readers: Vec::from_iter(changes_readers.map(|it| it.0)),
             may_roll_back: definitions.iter().any(|it| text::may_roll_back(it)),
             version: db.query_row("SELECT application FROM raft_versions", [], |row| {
                 row.get(0)

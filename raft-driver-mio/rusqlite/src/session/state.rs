@@ -23,6 +23,8 @@ pub(super) struct State {
     pub(super) has_changed_caches: bool,
     /// The usual `PRAGMA temp_store`, while a batch [runs in memory](host).
     pub(super) temp_store: Option<u8>,
+    /// Whether a migration has created a TEMP table since the last commit.
+    pub(super) has_used_temp: bool,
     pub(super) was_cancelled: bool,
     pub(super) run: Run,
 }

@@ -56,15 +56,28 @@ pub(crate) fn unset_counter(sql: &str) -> Option<&'static str> {
     find(sql, COUNTERS)?;
     let early = tokens(sql).take_while(|it| !it.eq_ignore_ascii_case("returning"));
     let early = Vec::from_iter(early);
-    COUNTERS.iter().copied().find(|it| is_called(&early, it))
+    // A later row of `VALUES` sees the rowid of the previous one.
+    let first_row = early.windows(3).position(|it| it == [")", ",", "("]);
+    let early = &early[..first_row.unwrap_or(early.len())];
+    COUNTERS.iter().copied().find(|it| is_called(early, it))
 }
 
 fn is_called(tokens: &[&str], name: &str) -> bool {
-    let is_name = |it: &str| {
-        it.trim_matches(['"', '`', '[', ']'])
-            .eq_ignore_ascii_case(name)
-    };
-    (tokens.windows(3)).any(|it| is_name(it[0]) && it[1..] == ["(", ")"])
+    (tokens.windows(3)).any(|it| unquote(it[0]).eq_ignore_ascii_case(name) && it[1..] == ["(", ")"])
+}
+
+fn unquote(name: &str) -> &str {
+    name.trim_matches(['"', '`', '[', ']'])
+}
+
+/// The table of a statement that begins with `UPDATE` or `DELETE`.
+pub(super) fn changed_table(sql: &str) -> Option<&str> {
+    const BEFORE_NAME: [&str; 12] = [
+        ";", "update", "delete", "from", "or", "abort", "fail", "ignore", "replace", "rollback",
+        "main", ".",
+    ];
+    let is_name = |token: &&str| !BEFORE_NAME.iter().any(|it| it.eq_ignore_ascii_case(token));
+    begins_with(sql, &["update", "delete"]).then(|| tokens(sql).map(unquote).find(is_name))?
 }
 
 /// Whether the SQL may have a conflict clause or a `RAISE` that ends the transaction.

@@ -5,17 +5,17 @@ use std::io::{self, ErrorKind, ErrorKind::StorageFull};
 
 use rusqlite::{Error, ErrorCode, ffi};
 
-/// "No such file" on all systems. SQLite sets it when it names a temporary file, so it has to count as no cause anyway.
-const NO_CAUSE: errno::Errno = errno::Errno(2);
+/// "No such file" on all systems. SQLite sets it when it names a temporary file, so it counts as no cause.
+const NO_FILE: i32 = 2;
 
 /// Forgets the errors of this thread's earlier system calls.
 pub(crate) fn reset_cause() {
-    errno::set_errno(NO_CAUSE);
+    errno::set_errno(errno::Errno(0));
 }
 
 /// Whether no system call has failed since [`reset_cause`].
 pub(crate) fn has_no_cause() -> bool {
-    errno::errno() == NO_CAUSE
+    matches!(errno::errno().0, 0 | NO_FILE)
 }
 
 /// The latest error of a system call, if it could have failed a statement on this host alone.
