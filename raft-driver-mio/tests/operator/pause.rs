@@ -1,6 +1,6 @@
-//! A pause across restarts.
+//! A pause across restarts, and a transfer that follows it at once.
 
-use crate::common::hosts::{Hosts, Node};
+use crate::common::hosts::{Hosts, Node, leader};
 use crate::common::wait_until;
 
 /// A sole voter needs nobody's vote, so it would be the first to lead before its pause takes effect.
@@ -38,4 +38,46 @@ fn a_pause_that_cannot_be_recorded_is_an_error() {
         code == Some(1) && error.contains("only until it restarts"),
         "{error}"
     );
+}
+
+#[test]
+fn a_transfer_just_after_a_pause_is_refused_with_the_names_of_the_paused_voters() {
+    let hosts = Hosts::new(3);
+    // The leader learns of a pause with its next heartbeat.
+    let nodes = Vec::from_iter((1..=3).map(|id| hosts.start(id, &["--heartbeat=1s"])));
+    for _ in 0..2 {
+        let id = leader(&nodes);
+        let others = Vec::from_iter((1..=3).filter(|it| *it != id));
+        let term = || {
+            nodes[id as usize - 1]
+                .status()
+                .map(|it| (it.active, it.term))
+        };
+        let before = term();
+        for other in &others {
+            assert_eq!(hosts.ask(*other, &["pause"]).0, Some(0));
+        }
+        let (first, second) = (others[0].to_string(), others[1]);
+        for (command, names) in [
+            (
+                &["step-down"][..],
+                format!("nodes {first}, {second} are paused"),
+            ),
+            (
+                &["transfer", &first],
+                format!("node {first} would not campaign"),
+            ),
+        ] {
+            let (code, _, error) = hosts.ask(id, command);
+            assert!(code == Some(1) && error.contains(&names), "{error}");
+            assert!(error.contains("raft resume"), "{error}");
+        }
+        assert_eq!(term(), before);
+        // One voter that may lead is enough.
+        assert_eq!(hosts.ask(second, &["resume"]).0, Some(0));
+        wait_until("it steps down", || {
+            hosts.ask(id, &["step-down"]).0 == Some(0)
+        });
+        assert_eq!(hosts.ask(others[0], &["resume"]).0, Some(0));
+    }
 }
