@@ -27,9 +27,13 @@ mod reload;
 #[cfg(test)]
 #[path = "../../raft-core/tests/seeded.rs"]
 mod seeded;
+#[cfg(target_os = "linux")]
+mod sys;
 #[path = "../src/system_call.rs"]
 mod system_call;
 mod tls;
+#[cfg(target_os = "linux")]
+mod tripwire;
 mod verify;
 mod wording;
 

@@ -24,7 +24,8 @@ use super::health::Health;
 use super::keepers::Keepers;
 use super::options::ChildOptions;
 use super::permissions;
-use super::protocol::{KILL_TIME, Order, nanoseconds};
+use super::privileges::Privileges;
+use super::protocol::{KILL_TIME, Order, Start, nanoseconds};
 use super::supervisor::{Action, Event, Observation, Settings, Supervisor};
 use super::throttling::Monitor;
 use crate::hold::Hold;
@@ -40,12 +41,17 @@ pub(crate) struct Plan {
     pub(crate) time_to_kill: Duration,
     pub(crate) descendants: Descendants,
     pub(crate) notifier: Notifier,
+    /// The value of RAFT_KV_PASSWORD_FILE for the child.
+    pub(crate) password_file: Option<String>,
+    pub(crate) privileges: Privileges,
 }
 
 struct Driver {
     handle: Handle,
     options: ChildOptions,
     notifier: Notifier,
+    password_file: Option<String>,
+    privileges: Privileges,
     inputs: Receiver<Input>,
     keepers: Keepers,
     restores: Arc<Restores>,
@@ -76,6 +82,7 @@ pub(crate) fn run(member: Member, signals: Signals, plan: Plan) -> Result<u8, Re
         stop_timeout: plan.options.stop_timeout,
         grace: plan.options.grace,
         time_to_kill: plan.time_to_kill,
+        privileges: plan.privileges,
         heartbeat_interval: handle.config().heartbeat_interval(),
     };
     let (sender, inputs) = channel();
@@ -98,6 +105,8 @@ pub(crate) fn run(member: Member, signals: Signals, plan: Plan) -> Result<u8, Re
         handle,
         options: plan.options,
         notifier: plan.notifier,
+        password_file: plan.password_file,
+        privileges: plan.privileges,
         inputs,
         keepers,
         restores,
@@ -217,7 +226,7 @@ impl Driver {
             Action::ShutDown => self.handle.shutdown(Work::Ended),
             Action::Finish(status) => return Break(self.finish(status)),
             Action::Abort(status) => {
-                // A suspended keeper would not notice the exit, and its death would leave the child's descendants running.
+                // A suspended keeper would not notice the exit, and its death would leave the processes outside the child's group running.
                 let _ = self.kill_orphans(None, KILL_TIME);
                 return Break(Ok(status));
             }
@@ -233,17 +242,24 @@ impl Driver {
         }
         let event = LeaderEvent::Leader(term);
         let notification = self.notifier.notification(&self.handle, event, &status);
-        // Any later extension of the lease reaches the keeper through `extend_lease`.
-        self.keepers.send(&Order::Start {
+        let mut environment = notification.variables();
+        let password_file = self.password_file.clone();
+        environment.extend(password_file.map(|it| ("RAFT_KV_PASSWORD_FILE".to_owned(), it)));
+        let start = Start {
             term: term.0,
             until: nanoseconds(until.since_start()),
-            environment: notification.variables(),
+            limit: u64::MAX,
+            environment,
             recipients: self.options.stop_signal_to,
-        });
-        let keeper = self.keepers.pid();
-        self.permissions = keeper.and_then(|it| permissions::watch(&self.handle, it));
+            no_new_privs: self.privileges == Privileges::Restricted,
+        };
+        // Any later extension of the lease reaches the keeper through `extend_lease`.
+        self.keepers.send(&Order::Start(start.clone()));
+        if let (Privileges::Watched, Some(keeper)) = (self.privileges, self.keepers.pid()) {
+            self.permissions = permissions::watch(&self.handle, keeper);
+        }
         if let Some(health) = &mut self.health {
-            health.begin(notification.variables());
+            health.begin(start);
         }
         None
     }

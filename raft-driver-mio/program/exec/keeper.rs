@@ -1,14 +1,15 @@
 //! The keeper is the process between the supervisor and the child. It kills the child when the lease expires or the supervisor exits.
 //!
 //! The supervisor sends it the lease's expiry as a reading of CLOCK_BOOTTIME, which includes time spent suspended, and the keeper sets a
-//! timer. It uses neither disk nor network, so the child is killed on time even if the supervisor hangs.
+//! timer. It uses neither disk nor network, so the child is killed on time even if the supervisor hangs. The kernel covers the keeper's own
+//! failures: the [`Alarm`] resumes it if it is suspended, and the [`Tripwire`] kills the child's process group if it dies.
 
 use std::ffi::OsString;
 use std::io::{self, ErrorKind, Read, Write};
-use std::os::fd::{AsFd, OwnedFd};
+use std::os::fd::AsFd;
 use std::os::unix::net::UnixStream;
 use std::os::unix::process::CommandExt;
-use std::process::{Command, ExitCode, Stdio};
+use std::process::{Child, ChildStdin, Command, ExitCode, Stdio};
 use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
 use std::time::Duration;
@@ -19,24 +20,24 @@ use rustix::io::Errno;
 use rustix::process::{
     Pid, Signal, WaitOptions, WaitStatus, getpid, test_kill_process_group, wait,
 };
-use rustix::time::{
-    Itimerspec, TimerfdClockId, TimerfdFlags, TimerfdTimerFlags, Timespec, timerfd_create,
-    timerfd_settime,
-};
 use signal_hook::consts::{SIGCHLD, SIGHUP, SIGINT, SIGQUIT, SIGTERM, SIGUSR1, SIGUSR2};
 
+use super::alarm::{Alarm, ENFORCE};
 use super::descendants::Descendants;
 use super::exit::FAILED;
 use super::link::{CURRENT_EXE, SPAWN};
 use super::options::Recipients;
-use super::protocol::{End, KILL_TIME, Notice, Order, line, next_line};
+use super::protocol::{End, KILL_TIME, Notice, Order, Start, line, next_line};
 use super::stop::{self, Stopping};
 use crate::system_call::failed;
+use crate::tripwire::{self, Tripwire};
 
 // What the keeper's system calls are for.
 const WATCH: &str = "notice the child's exit";
 const RECEIVE: &str = "pass the lease to the keeper";
-const ENFORCE: &str = "kill the child when the lease ends";
+
+/// The deadline of a keeper without a child. If it stayed suspended, it would never start one.
+const IDLE_INTERVAL: Duration = Duration::from_secs(1);
 
 /// Runs a command for the supervisor that is connected to standard input.
 #[derive(Debug, clap::Args)]
@@ -66,7 +67,7 @@ struct Keeper {
     received: Vec<u8>,
     /// Becomes readable on SIGCHLD.
     child_ended: UnixStream,
-    timer: OwnedFd,
+    alarm: Alarm,
     descendants: Descendants,
     program: Option<ChildProcess>,
 }
@@ -77,9 +78,14 @@ struct ChildProcess {
     pid: Pid,
     /// The process group that the child leads. `None` once it is empty, because another process may then get its id.
     group: Option<Pid>,
+    _tripwire: Tripwire,
+    /// The standard input of the shim, while that waits to execute the command.
+    shim: Option<ChildStdin>,
     recipients: Recipients,
     stopping: Option<Stopping>,
     lease_end: Instant,
+    /// The latest time to which the lease can be extended.
+    limit: Instant,
     /// Whether the lease has expired. After that, a late order cannot extend it.
     lease_over: bool,
     /// When to kill the child, if it has been asked to exit.
@@ -108,15 +114,13 @@ impl Keeper {
         supervisor
             .set_nonblocking(true)
             .map_err(failed("ioctl(FIONBIO)", RECEIVE))?;
-        let flags = TimerfdFlags::CLOEXEC | TimerfdFlags::NONBLOCK;
         Ok(Keeper {
             command: args.command,
             grace: Duration::from_nanos(args.grace),
             supervisor,
             received: Vec::new(),
             child_ended,
-            timer: timerfd_create(TimerfdClockId::Boottime, flags)
-                .map_err(failed("timerfd_create(CLOCK_BOOTTIME)", ENFORCE))?,
+            alarm: Alarm::new()?,
             descendants,
             program: None,
         })
@@ -124,7 +128,13 @@ impl Keeper {
 
     fn serve(&mut self) -> io::Result<()> {
         loop {
-            self.set_timer()?;
+            let due = self.program.as_ref().map(ChildProcess::due);
+            self.alarm
+                .set(due.unwrap_or_else(|| Instant::now() + IDLE_INTERVAL))?;
+            // Only now is the child killed on time, whatever happens to this process.
+            if let Some(mut shim) = self.program.as_mut().and_then(|it| it.shim.take()) {
+                tripwire::release(&mut shim);
+            }
             self.wait()?;
             // Read orders first, because a lease extension may have arrived just in time.
             let connected = self.read_orders();
@@ -137,36 +147,17 @@ impl Keeper {
         }
     }
 
-    /// Waits for an order, SIGCHLD, or the timer.
+    /// Waits for an order, SIGCHLD, or the alarm.
     fn wait(&self) -> io::Result<()> {
         let mut sources = [
             PollFd::new(&self.supervisor, PollFlags::IN),
             PollFd::new(&self.child_ended, PollFlags::IN),
-            PollFd::new(&self.timer, PollFlags::IN),
+            PollFd::new(&self.alarm, PollFlags::IN),
         ];
         match poll(&mut sources, None) {
             Ok(_) | Err(Errno::INTR) => Ok(()),
             Err(error) => Err(failed("ppoll", ENFORCE)(error)),
         }
-    }
-
-    /// Sets the timer to the child's next deadline. A value of zero disarms it.
-    fn set_timer(&self) -> io::Result<()> {
-        let due = self.program.as_ref().map(ChildProcess::due);
-        let since_start = due.map_or(Duration::ZERO, Instant::since_start);
-        let time = Itimerspec {
-            it_interval: Timespec {
-                tv_sec: 0,
-                tv_nsec: 0,
-            },
-            it_value: Timespec {
-                tv_sec: i64::try_from(since_start.as_secs()).unwrap_or(i64::MAX),
-                tv_nsec: since_start.subsec_nanos().into(),
-            },
-        };
-        timerfd_settime(&self.timer, TimerfdTimerFlags::ABSTIME, &time)
-            .map_err(failed("timerfd_settime", ENFORCE))?;
-        Ok(())
     }
 
     /// Executes the orders that have arrived. Returns false if the supervisor is gone.
@@ -194,17 +185,9 @@ impl Keeper {
     fn execute(&mut self, order: Order) {
         let now = Instant::now();
         match (order, &mut self.program) {
-            (
-                Order::Start {
-                    term,
-                    until,
-                    environment,
-                    recipients,
-                },
-                None,
-            ) => self.start(term, at(until), environment, recipients),
+            (Order::Start(start), None) => self.start(start),
             (Order::Extend { term, until }, Some(program)) if term == program.term => {
-                program.lease_end = program.lease_end.max(at(until));
+                program.lease_end = program.lease_end.max(at(until)).min(program.limit);
             }
             (Order::GiveUp, Some(program)) => {
                 program.end_lease(program.lease_end.min(now), self.grace);
@@ -221,48 +204,59 @@ impl Keeper {
                 }
             }
             // A late order for a child that has already exited. The supervisor is about to receive that notice.
-            (Order::Start { .. } | Order::Extend { .. }, _)
+            (Order::Start(_) | Order::Extend { .. }, _)
             | (Order::GiveUp | Order::Signal { .. } | Order::Stop { .. }, None) => {}
         }
     }
 
-    fn start(
-        &mut self,
-        term: u64,
-        lease_end: Instant,
-        environment: Vec<(String, String)>,
-        recipients: Recipients,
-    ) {
+    fn start(&mut self, start: Start) {
+        let lease_end = at(start.until.min(start.limit));
         if lease_end <= Instant::now() {
-            return self.notify(&Notice::Ended(End::LeaseOver));
+            return notify(&self.supervisor, &Notice::Ended(End::LeaseOver));
         }
+        let (mut child, tripwire) = match self.spawn(&start) {
+            Ok(started) => started,
+            Err(error) => {
+                self.descendants.kill(None, |_, _| {});
+                return notify(
+                    &self.supervisor,
+                    &Notice::Ended(End::Failed(error.to_string())),
+                );
+            }
+        };
+        let pid = Pid::from_child(&child);
+        self.program = Some(ChildProcess {
+            term: start.term,
+            pid,
+            group: Some(pid),
+            _tripwire: tripwire,
+            shim: child.stdin.take(),
+            recipients: start.recipients,
+            stopping: None,
+            lease_end,
+            limit: at(start.limit),
+            lease_over: false,
+            kill_at: None,
+            status: None,
+        });
+        let pid = pid.as_raw_nonzero().get();
+        notify(&self.supervisor, &Notice::Started { pid });
+    }
+
+    fn spawn(&self, start: &Start) -> io::Result<(Child, Tripwire)> {
         let mut shim = Command::new(CURRENT_EXE);
         shim.arg0("raft")
-            .args(["exec-program", &getpid().to_string(), "--"])
+            .args(["exec-program", &getpid().to_string()])
+            .args(start.no_new_privs.then_some("--no-new-privs"))
+            .arg("--")
             .args(&self.command)
-            .envs(environment)
-            .stdin(Stdio::null())
+            .envs(start.environment.iter().cloned())
+            .stdin(Stdio::piped())
             .process_group(0);
-        let started = crate::allocator::with_inherited_setting(|| shim.spawn());
-        match started.map_err(failed(SPAWN, "start the child")) {
-            Ok(child) => {
-                let pid = Pid::from_child(&child);
-                self.program = Some(ChildProcess {
-                    term,
-                    pid,
-                    group: Some(pid),
-                    recipients,
-                    stopping: None,
-                    lease_end,
-                    lease_over: false,
-                    kill_at: None,
-                    status: None,
-                });
-                let pid = pid.as_raw_nonzero().get();
-                self.notify(&Notice::Started { pid });
-            }
-            Err(error) => self.notify(&Notice::Ended(End::Failed(error.to_string()))),
-        }
+        let child = crate::allocator::with_inherited_setting(|| shim.spawn())
+            .map_err(failed(SPAWN, "start the child"))?;
+        let tripwire = Tripwire::arm(Pid::from_child(&child))?;
+        Ok((child, tripwire))
     }
 
     /// Reaps exited processes, and records the child's exit status. Returns whether any descendant is left.
@@ -289,7 +283,8 @@ impl Keeper {
             return;
         };
         let now = Instant::now();
-        if program.lease_end <= now {
+        if program.lease_end <= now && !program.lease_over {
+            notify(&self.supervisor, &Notice::LeaseOver);
             program.end_lease(program.lease_end, self.grace);
         }
         if program.status.is_some() {
@@ -302,7 +297,7 @@ impl Keeper {
         };
         if is_over {
             if has_descendants && program.kill_at.is_some() && !program.lease_over {
-                self.notify(&Notice::StopCutShort);
+                notify(&self.supervisor, &Notice::StopCutShort);
             }
             self.kill();
         } else if let Some(stopping) = &mut program.stopping {
@@ -319,17 +314,17 @@ impl Keeper {
         let reaped = |child, status| program.reaped(child, status);
         if !self.descendants.kill_until(Some(deadline), group, reaped) {
             // Otherwise the supervisor would take the child for running for as long as any process lives.
-            self.notify(&Notice::Survived(program.end()));
+            notify(&self.supervisor, &Notice::Survived(program.end()));
             let reaped = |child, status| program.reaped(child, status);
             self.descendants.kill(None, reaped);
         }
-        self.notify(&Notice::Ended(program.end()));
+        notify(&self.supervisor, &Notice::Ended(program.end()));
     }
+}
 
-    fn notify(&mut self, notice: &Notice) {
-        // Notices are few and short, so they fit into the socket's buffer. If the supervisor is gone, the next read detects that.
-        let _ = self.supervisor.write_all(&line(notice));
-    }
+fn notify(mut supervisor: &UnixStream, notice: &Notice) {
+    // Notices are few and short, so they fit into the socket's buffer. If the supervisor is gone, the next read detects that.
+    let _ = supervisor.write_all(&line(notice));
 }
 
 impl ChildProcess {

@@ -84,7 +84,7 @@ impl Keepers {
     ) -> Result<(), String> {
         *lock(&self.link) = None;
         if let Some(mut keeper) = self.current.take() {
-            // A keeper that was stopped for a long time has lost its connection, but is still alive.
+            // A keeper that has hung for a long time has lost its connection, but is still alive.
             keeper.kill();
             keeper.wait();
         }

@@ -23,6 +23,9 @@ pub(crate) const CURRENT_EXE: &str = "/proc/self/exe";
 /// The system calls that start it, for error messages.
 pub(crate) const SPAWN: &str = "clone or execve(/proc/self/exe)";
 
+/// The service manager would take a child's messages for the node's, such as the STOPPING of one that has lost its lease.
+const SYSTEMD_VARIABLES: [&str; 3] = ["NOTIFY_SOCKET", "WATCHDOG_PID", "WATCHDOG_USEC"];
+
 /// How long a keeper may take to exit after its connection is closed.
 const EXIT_TIMEOUT: Duration = Duration::from_secs(1);
 
@@ -57,6 +60,9 @@ impl Keeper {
             .stdout(stdout)
             // Ctrl-C and Ctrl-Z go to the supervisor only.
             .process_group(0);
+        for name in SYSTEMD_VARIABLES {
+            keeper.env_remove(name);
+        }
         let process = crate::allocator::with_inherited_setting(move || keeper.spawn())
             .map_err(failed(SPAWN, "start the keeper"))?;
         let link = Link(Arc::new(ours));
@@ -80,7 +86,7 @@ impl Keeper {
         self.link.clone()
     }
 
-    /// Kills the keeper, even if it is stopped. The kernel then kills the child, whose descendants become orphans.
+    /// Kills the keeper, even if it is stopped. The kernel then kills the child's group, and other descendants become orphans.
     pub(crate) fn kill(&mut self) {
         // This fails if the keeper has already exited.
         let _ = self.process.kill();
@@ -99,7 +105,7 @@ impl Drop for Keeper {
         while matches!(self.process.try_wait(), Ok(None)) && Instant::now() < deadline {
             thread::sleep(EXIT_TIMEOUT / 100);
         }
-        // A keeper that was stopped by a signal cannot exit by itself.
+        // A keeper that hangs cannot exit by itself.
         self.kill();
         self.wait();
     }

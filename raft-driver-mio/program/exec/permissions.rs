@@ -1,8 +1,8 @@
 //! Reports a descendant of the child that this user may not signal, before a lost lease leaves it running beside the next instance.
 //!
-//! A start script may run a brief command as another user, such as `sudo ip address add`, so the report begins only when two searches in a
-//! row find the same process. It lasts until a search finds none, so that a server which replaces its workers does not interrupt it. A
-//! search reads all of /proc, so it has its own thread, and becomes rarer while it finds nothing.
+//! Only `--allow-new-privileges` makes one possible. That option is for a brief command such as `sudo ip address add`, so the report begins
+//! only when two searches in a row find the same process. It lasts until a search finds none, so that a server which replaces its workers
+//! does not interrupt it. A search reads all of /proc, so it has its own thread, and becomes rarer while it finds nothing.
 
 use std::sync::mpsc::{RecvTimeoutError, Sender, channel};
 use std::thread;

@@ -13,22 +13,37 @@ pub(crate) const KILL_TIME: Duration = Duration::from_secs(1);
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub(crate) enum Order {
-    /// Start the child. Its lease expires at `until`.
-    Start {
+    Start(Start),
+    /// The lease of this term now expires at `until`.
+    Extend {
         term: u64,
         until: u64,
-        environment: Vec<(String, String)>,
-        /// The processes that get the signal when the child is asked to exit.
-        recipients: Recipients,
     },
-    /// The lease of this term now expires at `until`.
-    Extend { term: u64, until: u64 },
     /// The lease has ended.
     GiveUp,
     /// Send a signal to the child's process group.
-    Signal { signal: i32 },
+    Signal {
+        signal: i32,
+    },
     /// Stop the child and its descendants: send this signal, and SIGKILL after `timeout` nanoseconds.
-    Stop { signal: i32, timeout: u64 },
+    Stop {
+        signal: i32,
+        timeout: u64,
+    },
+}
+
+/// The order to start the child.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct Start {
+    pub(crate) term: u64,
+    /// When its lease expires.
+    pub(crate) until: u64,
+    /// No extension of the lease counts beyond this time.
+    pub(crate) limit: u64,
+    pub(crate) environment: Vec<(String, String)>,
+    /// The processes that get the signal when the child is asked to exit.
+    pub(crate) recipients: Recipients,
+    pub(crate) no_new_privs: bool,
 }
 
 /// From the keeper.
@@ -37,6 +52,8 @@ pub(crate) enum Order {
 pub(crate) enum Notice {
     /// The child is running, as the leader of its own process group.
     Started { pid: i32 },
+    /// The child is about to be signalled, because its lease has ended here. The supervisor may have renewed it too late to notice that.
+    LeaseOver,
     /// The timeout of [`Order::Stop`] has passed, so the remaining processes are killed.
     StopCutShort,
     /// A process has outlived its kill by [`KILL_TIME`]. The keeper reads no orders until all are dead, and then reports that.

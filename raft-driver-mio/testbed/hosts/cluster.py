@@ -64,7 +64,7 @@ class Cluster(Processes):
                 f'cluster = "{CLUSTER}"\nid = {self.ids[host]}\nlisten = "{self.address(host)}"\n'
                 f'peer = [{", ".join(peers)}]\nstate-dir = "{self.state_dir(host)}"\n'
                 f'key-file = "{self.directory}/{host}.key"\nheartbeat = "{self.heartbeat * 1000:.0f}ms"\n'
-                f'kv = "127.0.0.1:{KV_PORT}"\ntcp = {json.dumps(self.tcp)}\n'
+                f'kv = "127.0.0.1:{KV_PORT}"\ninsecure = true\ntcp = {json.dumps(self.tcp)}\n'
                 f'election-timeout = "{self.election_timeout * 1000:.0f}ms"\n'
             )
 

@@ -77,7 +77,7 @@ def has_written(cluster, instance, event):
 def child_hung(cluster, leader):
     size = f"$(stat -c %s {cluster.ledger.path})"
     grows = f"size={size}; sleep 0.1; [ $size != {size} ]"
-    hung = lead_with(cluster, leader, f"--health-cmd={grows}", "--health-interval=50ms")
+    hung = lead_with(cluster, leader, f"--health-cmd={grows}", "--health-interval=50ms", "--health-start-period=0s")
     os.kill(hung.pid, signal.SIGSTOP)
     cluster.moved_from(hung)
     yield

@@ -166,7 +166,7 @@ class Raft(System):
         peers = [f"--peer={peer}={self.host(peer)}:{PEER_PORT}" for peer in NODES if peer != node]
         ports = {"listen": PEER_PORT, "kv": CLIENT_PORT, "http": HTTP_PORT}
         addresses = [f"--{flag}={self.host(node)}:{port}" for flag, port in ports.items()]
-        return ["node", "--auto", f"--id={node}", f"--state-dir={self.state(node)}", *addresses, *peers]
+        return ["node", "--auto", "--insecure", f"--id={node}", f"--state-dir={self.state(node)}", *addresses, *peers]
 
     def leads(self, node: int) -> bool:
         with contextlib.closing(http.client.HTTPConnection(self.host(node), HTTP_PORT, timeout=1)) as connection:

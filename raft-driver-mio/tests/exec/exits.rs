@@ -10,7 +10,7 @@ use std::process::{Command, Stdio};
 use raft_driver_mio::control::Request;
 use serde_json::Value;
 
-use crate::common::hosts::{Hosts, Process, raft};
+use crate::common::hosts::{Hosts, Process, raft, said};
 use crate::common::skip::skip;
 use crate::common::{LEASE_SECONDS, wait_until};
 
@@ -227,6 +227,33 @@ fn the_child_gets_the_leadership_in_its_environment() {
     }
     for name in ["RAFT_SEQ=", "RAFT_LEADER_ADDR=127.", "PATH="] {
         assert!(environment.contains(name), "{name}: {environment}");
+    }
+}
+
+#[test]
+fn the_child_cannot_notify_systemd_in_the_name_of_the_node() {
+    let hosts = Hosts::new(1);
+    let mut command = hosts.exec(1, &["--once"]);
+    command.env("NOTIFY_SOCKET", hosts.path("socket"));
+    command.envs([("WATCHDOG_USEC", "1000000"), ("WATCHDOG_PID", "2")]);
+    let (status, environment, _) = said(command.args(["--", "env"]));
+    assert!(status == Some(0) && environment.contains("RAFT_TERM="));
+    for name in ["NOTIFY_SOCKET=", "WATCHDOG_USEC=", "WATCHDOG_PID="] {
+        assert!(!environment.contains(name), "{name}");
+    }
+}
+
+#[test]
+fn the_child_can_use_a_store_with_a_password_from_any_directory() {
+    let hosts = Hosts::new(1);
+    fs::write(hosts.path("pass$word"), "secret").expect("a file");
+    fs::write(hosts.path("config"), "kv-password-file = 'pass$$word'").expect("a file");
+    let script = "cd / && \"$0\" kv set key value && ! RAFT_KV_PASSWORD_FILE= \"$0\" kv get key";
+    for option in ["--kv-password-file=pass$$word", "--config=config"] {
+        let mut command = hosts.exec(1, &["--once", "--kv", &hosts.address(1), option]);
+        command.args(["--", "sh", "-c", script, env!("CARGO_BIN_EXE_raft")]);
+        let (status, _, log) = said(command.current_dir(hosts.dir.path()));
+        assert!(status == Some(0) && log.contains("NOAUTH"), "{log}");
     }
 }
 

@@ -3,10 +3,11 @@
 use raft_driver_mio::control::{Request, client};
 use rustix::process::{Pid, Resource, Rlimit, Signal, kill_process, prlimit};
 
+use super::hung::hang_keeper;
 use super::ledger::Active;
 use super::members::runs;
-use crate::common::hosts::{Hosts, Node, ready};
-use crate::common::wait_until;
+use crate::common::hosts::{Hosts, Node, leader, ready};
+use crate::common::{wait_for, wait_until};
 
 fn three(hosts: &Hosts) -> Vec<Node> {
     ready((1..=3).map(|id| hosts.start_instance(id, &[])))
@@ -59,9 +60,9 @@ fn a_leader_that_is_cut_off_kills_its_instance_before_another_starts() {
 }
 
 #[test]
-fn a_stopped_keeper_does_not_keep_the_instance_alive() {
+fn a_hung_keeper_does_not_keep_the_instance_alive() {
     let (_hosts, mut members, first, _) = after(|leader| {
-        kill_process(leader.keeper(), Signal::STOP).expect("it runs");
+        hang_keeper(leader.keeper());
         leader.ask(&Request::Isolate { on: true });
     });
     of(&mut members, &first).wait_for_log("event=keeper_overdue");
@@ -123,12 +124,12 @@ fn grandchildren_are_killed_with_the_child() {
 
 // Its connection fills up and closes. The supervisor must not wait for it.
 #[test]
-fn a_keeper_that_stays_stopped_is_replaced_and_the_child_restarts() {
+fn a_keeper_that_stays_hung_is_replaced_and_the_child_restarts() {
     let hosts = Hosts::new(1);
     let (member, processes) = family(&hosts, &[]);
     let keeper = member.keeper();
     std::fs::remove_file(hosts.path("ledger")).expect("it was written");
-    kill_process(keeper, Signal::STOP).expect("it runs");
+    hang_keeper(keeper);
     member.wait_for_log("event=keeper_lost");
     let again = hosts.pids("ledger", 3);
     assert!(!processes.iter().any(|pid| runs(*pid)));
@@ -150,10 +151,10 @@ fn a_killed_keeper_takes_the_grandchildren_with_it_and_the_child_restarts() {
 }
 
 #[test]
-fn a_repeated_signal_kills_the_grandchildren_that_a_stopped_keeper_would_leave() {
+fn a_repeated_signal_kills_the_grandchildren_that_a_hung_keeper_would_leave() {
     let hosts = Hosts::new(1);
     let (mut member, processes) = family(&hosts, &["--stop-timeout=1h"]);
-    kill_process(member.keeper(), Signal::STOP).expect("it runs");
+    hang_keeper(member.keeper());
     // Pending signals of one kind count as one.
     wait_until("the supervisor exits", || {
         member.signal(Signal::TERM);
@@ -260,4 +261,36 @@ fn a_new_leader_waits_for_an_instance_that_has_a_long_grace() {
     wait_until("another instance", || terms().last() > Some(&first));
     leader.wait_for_log("event=program_killed");
     assert!(terms().is_sorted(), "{:?}", terms());
+}
+
+#[test]
+fn a_node_is_not_active_during_grace_even_with_a_new_lease() {
+    let hosts = Hosts::new(3);
+    let program = "trap 'echo asked >> $TEST_LEDGER' TERM; echo $RAFT_NODE_ID >> $TEST_LEDGER; \
+                   while :; do sleep 0.01; done";
+    let options = ["--grace=4s", "--kill-delay=5s"];
+    let members =
+        ready((1..=3).map(|id| hosts.start_program(id, &options, &["sh", "-c", program])));
+    let id = leader(&members);
+    let first = &members[id as usize - 1];
+    // With the others paused, it keeps its term, or is elected again.
+    for other in members.iter().filter(|it| it.id != id) {
+        other.ask(&Request::Pause);
+    }
+    wait_until("it runs", || hosts.written() == format!("{id}\n"));
+    let child = || first.status().and_then(|it| it.program?.pid);
+    let signalled = wait_for("a pid", child);
+    first.ask(&Request::Isolate { on: true });
+    first.wait_for_log("event=lease_lost");
+    first.ask(&Request::Isolate { on: false });
+    wait_until("the grace has ended", || {
+        let status = first.status().expect("a status");
+        let is_exiting = status.program.is_some_and(|it| it.pid == Some(signalled));
+        assert!(!(is_exiting && status.active));
+        !is_exiting
+    });
+    assert!(hosts.written().starts_with(&format!("{id}\nasked\n")));
+    wait_until("the next instance is active", || {
+        members.iter().filter_map(Node::status).any(|it| it.active)
+    });
 }

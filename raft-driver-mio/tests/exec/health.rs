@@ -6,13 +6,15 @@ use raft_driver_mio::control::Request;
 use raft_driver_mio::status::{HealthState, ProgramEnd};
 use rustix::process::{Signal, kill_process};
 
+use super::hung::hang_keeper;
 use super::members::runs;
 use crate::common::hosts::{Hosts, Node};
-use crate::common::wait_until;
+use crate::common::{LEASE_SECONDS, wait_until};
 use crate::operator::http::{ask, http_address};
 
 const OFTEN: &str = "--health-interval=50ms";
 const PATIENT: &str = "--health-timeout=1h";
+const NO_START_PERIOD: &str = "--health-start-period=0s";
 const SLEEP: [&str; 2] = ["sleep", "10000"];
 
 fn wait_for_state(member: &Node, state: HealthState) {
@@ -75,7 +77,13 @@ fn only_the_checks_of_the_latest_run_decide_whether_its_start_has_failed_in_ci()
     });
     // Two runs pass one check each, and the third passes none.
     let check = "--health-cmd=echo >> $TEST_LEDGER; wc -l < $TEST_LEDGER | grep -qx '[13]'";
-    let options = [check, PATIENT, "--health-interval=1s", "--health-retries=1"];
+    let options = [
+        check,
+        PATIENT,
+        NO_START_PERIOD,
+        "--health-interval=1s",
+        "--health-retries=1",
+    ];
     let member = hosts.start_program(1, &options, &SLEEP);
     let delays = [(); 3].map(|()| {
         let line = member.line(&["event=program_waits"]);
@@ -93,7 +101,11 @@ fn checks_that_hang_or_leave_processes_behind_are_killed_and_cost_no_lease() {
     // The first check hangs for longer than the lease, and the second one passes.
     let check = "--health-cmd=f=$TEST_LEDGER.1; [ -e $f ] && f=$TEST_LEDGER.2; [ -e $f ] && exit; \
                  setsid sleep 10000 & echo $! > $f; [ -e $TEST_LEDGER.2 ] || wait";
-    let member = hosts.start_program(1, &[check, OFTEN, "--health-retries=1000"], &SLEEP);
+    let member = hosts.start_program(
+        1,
+        &[check, OFTEN, NO_START_PERIOD, "--health-retries=1000"],
+        &SLEEP,
+    );
     member.line(&["event=health_check_failed", "longer than --health-timeout"]);
     member.wait_for_log("event=program_healthy");
     for file in ["ledger.1", "ledger.2"] {
@@ -106,24 +118,45 @@ fn checks_that_hang_or_leave_processes_behind_are_killed_and_cost_no_lease() {
     assert_eq!(member.log().matches("event=program_started").count(), 1);
 }
 
-/// The check stops its own keeper, which is then as silent as if the check were blocked on a device.
+/// Hangs the keeper of the checks, which is then as silent as if a check were blocked on a device.
+fn with_hung_checks(hosts: &Hosts, more: &[&str]) -> Node {
+    let check = "--health-cmd=[ -e $TEST_LEDGER ] || echo $PPID > $TEST_LEDGER";
+    let program = ["sh", "-c", "trap 'exit 0' TERM; sleep 10000 & wait"];
+    let member = hosts.start_program(1, &[&[check, OFTEN], more].concat(), &program);
+    member.wait_for_log("event=program_healthy");
+    hang_keeper(hosts.pids("ledger", 1)[0]);
+    member.line(&["event=program_unhealthy", "cannot be killed"]);
+    member
+}
+
 #[test]
 fn a_check_that_is_not_killed_still_fails_and_delays_no_stop() {
     let hosts = Hosts::new(1);
-    let options = ["--health-cmd=kill -STOP $PPID", OFTEN, "--once"];
-    let program = ["sh", "-c", "trap 'exit 0' TERM; sleep 10000 & wait"];
-    let mut member = hosts.start_program(1, &options, &program);
+    let mut member = with_hung_checks(&hosts, &["--once"]);
     assert_eq!(member.wait(), Some(1));
-    member.line(&["event=program_unhealthy", "cannot be killed"]);
     member.line(&["event=program_ended", "status=0"]);
 }
 
 #[test]
 fn a_keeper_that_hangs_does_not_fail_the_next_run() {
     let hosts = Hosts::new(1);
-    let check = "--health-cmd=[ -e $TEST_LEDGER.1 ] || { touch $TEST_LEDGER.1; kill -STOP $PPID; }";
-    let member = hosts.start_program(1, &[check, OFTEN], &SLEEP);
-    member.line(&["event=program_unhealthy", "cannot be killed"]);
+    wait_for_state(&with_hung_checks(&hosts, &[]), HealthState::Healthy);
+}
+
+#[test]
+fn a_check_may_outlast_many_leases() {
+    let hosts = Hosts::new(1);
+    let check =
+        "--health-cmd=echo >> $TEST_LEDGER; until [ -e $TEST_LEDGER.go ]; do sleep 0.01; done";
+    let member = hosts.start_program(1, &[check, OFTEN, PATIENT], &SLEEP);
+    wait_until("a check", || !hosts.written().is_empty());
+    let uptime = || member.status().expect("a status").uptime_seconds;
+    let began = uptime();
+    wait_until("the lease was renewed", || {
+        uptime() > began + 1.5 * LEASE_SECONDS
+    });
+    assert_eq!(hosts.written(), "\n");
+    fs::write(hosts.path("ledger.go"), "").expect("a file");
     wait_for_state(&member, HealthState::Healthy);
 }
 

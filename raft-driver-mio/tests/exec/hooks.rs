@@ -12,7 +12,7 @@ use crate::common::hosts::{Hosts, Node, leader};
 use crate::common::{LEASE_SECONDS, wait_until};
 
 /// A hook that writes its notification to the ledger, and then runs the script `then`.
-fn hook(hosts: &Hosts, id: u64, name: &str, then: &str) -> String {
+pub(super) fn hook(hosts: &Hosts, id: u64, name: &str, then: &str) -> String {
     let path = hosts.path(format!("{name}-{id}"));
     let ledger = hosts.path("ledger");
     // Write the ledger last, because a test that has seen the line may kill the hook.

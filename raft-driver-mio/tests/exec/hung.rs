@@ -21,7 +21,8 @@ use crate::common::redis::Client;
 use crate::common::{wait_for, wait_until};
 
 /// The system calls in which the threads of a member wait for work.
-const WAITS: [i64; 3] = [
+const WAITS: &[i64] = &[
+    nix::libc::SYS_ppoll,
     nix::libc::SYS_futex,
     nix::libc::SYS_epoll_pwait,
     #[cfg(target_arch = "x86_64")]
@@ -124,6 +125,12 @@ fn hang(process: Pid, thread: &'static str) {
     stopped.recv().expect("it stops");
 }
 
+/// Suspends a keeper so that its alarm cannot resume it.
+pub(super) fn hang_keeper(keeper: Pid) {
+    // It is named after /proc/self/exe.
+    hang(keeper, "exe");
+}
+
 #[test]
 fn a_reload_that_waits_for_a_hung_node_does_not_keep_the_instance_alive() {
     let hosts = Hosts::new(1);
@@ -132,7 +139,7 @@ fn a_reload_that_waits_for_a_hung_node_does_not_keep_the_instance_alive() {
     let instance = hosts.pids("ledger", 1)[0];
     member.wait_for_log("event=program_started");
     // Now only the supervisor can kill the child.
-    kill_process(member.keeper(), Signal::STOP).expect("it runs");
+    hang_keeper(member.keeper());
     hang(member.pid(), "raft-node");
     member.signal(Signal::HUP);
     member.wait_for_log("event=lease_lost");
@@ -194,7 +201,7 @@ fn client_of(member: &Node) -> Client {
 #[test]
 fn the_log_is_synced_after_each_write() {
     let hosts = Hosts::new(1);
-    let member = hosts.start(1, &["--kv=127.0.0.1:0"]);
+    let member = hosts.start(1, &["--kv=127.0.0.1:0", "--insecure"]);
     let mut client = client_of(&member);
     let disk = Stopped::new(member.pid(), "raft-log");
     client.send("SET key value\r\n");
@@ -223,7 +230,7 @@ fn the_log_is_synced_after_each_write() {
 #[test]
 fn the_data_directory_stays_locked_until_the_log_is_closed() {
     let hosts = Hosts::new(1);
-    let mut member = hosts.start(1, &["--kv=127.0.0.1:0"]);
+    let mut member = hosts.start(1, &["--kv=127.0.0.1:0", "--insecure"]);
     let mut client = client_of(&member);
     client.send("SET key value\r\n");
     assert_eq!(client.line(), "+OK\r\n");
@@ -256,6 +263,7 @@ fn a_leader_stays_when_the_disk_of_its_log_hangs_for_an_election_timeout() {
             id,
             &[
                 "--kv=127.0.0.1:0",
+                "--insecure",
                 "--election-timeout=4s",
                 "--prefer=1,2,3",
             ],
@@ -283,7 +291,7 @@ fn a_leader_stays_when_the_disk_of_its_log_hangs_for_an_election_timeout() {
 #[test]
 fn another_node_leads_when_the_disk_of_the_log_hangs() {
     let hosts = Hosts::new(3);
-    let start = |id| hosts.start(id, &["--kv=127.0.0.1:0"]);
+    let start = |id| hosts.start(id, &["--kv=127.0.0.1:0", "--insecure"]);
     let nodes: Vec<Node> = (1..=3).map(start).collect();
     let leader = &nodes[leader(&nodes) as usize - 1];
     hang(leader.pid(), "raft-log");

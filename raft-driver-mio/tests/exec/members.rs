@@ -79,8 +79,12 @@ impl Hosts {
 }
 
 impl Node {
-    /// The process of the keeper.
+    /// The process of the keeper, on a member without a health check.
     pub(crate) fn keeper(&self) -> Pid {
+        *self.keepers().first().expect("a keeper")
+    }
+
+    pub(crate) fn keepers(&self) -> Vec<Pid> {
         let tasks = fs::read_dir(format!("/proc/{}/task", self.pid())).expect("/proc");
         let children = tasks.flatten().filter_map(|task| {
             let list = fs::read_to_string(task.path().join("children")).ok()?;
@@ -90,7 +94,7 @@ impl Node {
             let command = fs::read_to_string(format!("/proc/{child}/cmdline"));
             command.is_ok_and(|command| command.contains("exec-keeper"))
         };
-        children.flatten().find(is_keeper).expect("a keeper")
+        children.flatten().filter(is_keeper).collect()
     }
 }
 

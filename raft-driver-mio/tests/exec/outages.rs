@@ -1,11 +1,10 @@
 //! The stop of a whole cluster, and a program that cannot be killed.
 
-use std::process::Command;
-
 use raft_driver_mio::status::Condition;
 use rustix::process::{Pid, Signal, kill_process};
 
 use super::members::runs;
+use super::privileges::{sudo, unprivileged};
 use crate::common::hosts::{Hosts, Node, leader, raft, said, stderr};
 use crate::common::skip::skip;
 use crate::common::wait_until;
@@ -63,44 +62,32 @@ fn a_second_signal_ends_the_wait_and_the_lease_ends_as_usual() {
     leader.wait_for_log("event=program_killed");
 }
 
-const OTHER_USER: &str = "setpriv --reuid=65532 --regid=65532 --clear-groups";
-
 /// Starts a node that may not signal the first instance of the cluster's program. `None` without root.
 fn without_kill(hosts: &Hosts, id: u64) -> Option<Node> {
-    let first = format!("echo $$ > \"$0\"; exec {OTHER_USER} sleep 300 >&- 2>&-");
-    start_without_kill(hosts, id, &[], &first)
+    let first = "echo $$ > \"$0\"; exec $SUDO sleep 300 >&- 2>&-";
+    start_without_kill(hosts, id, &[], first)
 }
 
 /// The same, but only a worker of that instance changes its user. The file `pid` then lists the instance and the worker.
 fn with_unkillable_worker(hosts: &Hosts, id: u64, options: &[&str]) -> Option<Node> {
-    let first = format!(
-        "{OTHER_USER} sleep 300 >&- 2>&- & until grep -q '^Uid:.65532' /proc/$!/status; do sleep 0.01; done; \
-         printf '%s\\n' $$ $! > \"$0\"; exec sleep 300"
-    );
-    start_without_kill(hosts, id, options, &first)
+    let first = "$SUDO sleep 300 >&- 2>&- & until grep -q '^Uid:.65532' /proc/$!/status; do sleep 0.01; done; \
+         printf '%s\\n' $$ $! > \"$0\"; exec sleep 300";
+    start_without_kill(hosts, id, options, first)
 }
 
-/// The first instance runs the script `first`, which must create the file `$0`.
+/// The first instance runs the script `first`, which must create the file `$0`. `$SUDO` runs a command as another user.
 fn start_without_kill(hosts: &Hosts, id: u64, options: &[&str], first: &str) -> Option<Node> {
-    let restricted = || {
-        let mut command = Command::new("setpriv");
-        command.args(["--bounding-set=-kill", "--inh-caps=-kill"]);
-        command
-    };
-    restricted()
-        .args(OTHER_USER.split(' '))
-        .arg("true")
-        .status()
-        .ok()
-        .filter(|it| it.success())?;
-    let (exec, mut command) = (
-        hosts.exec(id, &["--stop-timeout=10ms", "--kv", &hosts.address(id)]),
-        restricted(),
-    );
+    let common = [
+        "--stop-timeout=10ms",
+        "--allow-new-privileges",
+        "--insecure",
+    ];
+    let store = hosts.address(id);
+    let options = [&common, options, &["--kv", &store]].concat();
+    let mut command = unprivileged(&hosts.exec(id, &options));
     let script = format!("[ -e \"$0\" ] && exec sleep 300; {first}");
-    command.arg(exec.get_program()).args(exec.get_args());
-    command.args(options);
     command.args(["--", "sh", "-c", &script, &hosts.path("pid")]);
+    command.env("SUDO", sudo(hosts)?);
     Some(Node::spawn(command, id, hosts.state_dir(id)))
 }
 
@@ -183,11 +170,9 @@ fn a_program_that_exits_and_leaves_a_survivor_makes_its_node_inactive() {
 /// A survivor has a child in another session, which can be found only once the survivor is dead. `fault` gets the program and the survivor.
 fn kills_the_orphan_of_a_survivor(fault: impl FnOnce(&mut Node, Pid, Pid)) {
     let hosts = Hosts::new(1);
-    let first = format!(
-        "(setsid sleep 300 & echo $! > \"$0.orphan\"; exec {OTHER_USER} sleep 300) >&- 2>&- & \
-         until grep -q '^Uid:.65532' /proc/$!/status; do sleep 0.01; done; printf '%s\\n' $$ $! > \"$0\"; exec sleep 300"
-    );
-    let Some(mut member) = start_without_kill(&hosts, 1, &[], &first) else {
+    let first = "(setsid sleep 300 & echo $! > \"$0.orphan\"; exec $SUDO sleep 300) >&- 2>&- & \
+         until grep -q '^Uid:.65532' /proc/$!/status; do sleep 0.01; done; printf '%s\\n' $$ $! > \"$0\"; exec sleep 300";
+    let Some(mut member) = start_without_kill(&hosts, 1, &[], first) else {
         return skip("root");
     };
     let (pids, orphan) = (hosts.pids("pid", 2), hosts.pids("pid.orphan", 1)[0]);

@@ -19,6 +19,7 @@ fn start(hosts: &Hosts, id: u64, more: &[&str]) -> Node {
         "--kv-max-request=1024",
         "--kv-max-value=1024",
         &format!("--kv={}", hosts.address(id)),
+        "--insecure",
         "--stop-timeout=1h",
     ];
     hosts.start_program(
@@ -116,6 +117,7 @@ fn the_backup_of_a_full_store_fits_beside_the_mark() {
         1,
         &[
             &format!("--kv={}", hosts.address(1)),
+            "--insecure",
             "--kv-max-memory=2000",
             "--kv-max-value=1024",
         ],
@@ -155,7 +157,7 @@ fn a_restore_waits_until_the_program_of_a_leader_that_is_cut_off_is_dead_in_ci()
     let program = "trap '' TERM; echo $$ >> $TEST_LEDGER; while :; do sleep 0.2; done";
     let mut nodes = Vec::from_iter((1..=3).map(|id| {
         let store = format!("--kv={}", hosts.address(id));
-        let options = ["--grace=15s", "--kill-delay=17s", &store];
+        let options = ["--grace=15s", "--kill-delay=17s", "--insecure", &store];
         hosts.start_program(id, &options, &["sh", "-c", program])
     }));
     let instance = hosts.pids("ledger", 1)[0];

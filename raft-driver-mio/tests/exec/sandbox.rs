@@ -24,6 +24,9 @@ fn the_error_names_a_rejected_system_call_and_its_purpose() {
         ("getsockname", "address"),
         ("timerfd_create", "lease"),
         ("timerfd_settime", "lease"),
+        ("timer_create", "lease"),
+        ("timer_settime", "lease"),
+        ("capget", "user"),
     ] {
         let hosts = Hosts::new(1);
         let (member, mut command) = (hosts.exec(1, &[]), strace());

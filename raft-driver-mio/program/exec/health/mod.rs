@@ -1,7 +1,7 @@
 //! The health check of `raft exec`, which finds a child that runs but does not work.
 //!
-//! The checks run under a keeper of their own, with their timeout in place of a lease. That keeper kills whatever a check leaves behind, and
-//! exits with the supervisor. The child's keeper knows nothing of them, so no check can delay a lease, a kill or a transfer.
+//! The checks run under a keeper of their own, which kills a check at its timeout or at the end of the lease, and kills whatever it leaves
+//! behind. The child's keeper knows nothing of them, so no check can delay a lease, a kill or a transfer.
 
 mod schedule;
 
@@ -16,10 +16,10 @@ use raft_driver_mio::status::HealthState;
 use rustix::process::{Pid, Signal, kill_process_group};
 use tracing::{error, info, warn};
 
-use super::events::Input;
+use super::events::{Input, SharedLink, extend_lease, lock};
 use super::link::Keeper;
-use super::options::{HealthOptions, Recipients};
-use super::protocol::{End, Notice, Order, nanoseconds};
+use super::options::HealthOptions;
+use super::protocol::{End, Notice, Order, Start, nanoseconds};
 use schedule::{Due, Failure, Schedule};
 
 /// What the keeper of the checks is doing.
@@ -35,10 +35,12 @@ pub(super) struct Health {
     handle: Handle,
     command: String,
     schedule: Schedule,
-    /// The variables of the child's current run.
-    environment: Vec<(String, String)>,
+    /// The order that has started the child's latest run. Its checks get the same term, variables and privileges.
+    run: Option<Start>,
     events: Sender<Input>,
     keeper: Option<Keeper>,
+    /// Set only while a check is awaited. The extensions of the lease would fill the connection of a keeper that waits for a blocked check.
+    link: SharedLink,
     /// The number of keepers dropped so far, which identifies the current one.
     number: u64,
     check: Check,
@@ -64,9 +66,10 @@ impl Health {
             handle: handle.clone(),
             command: command.filter(|it| !it.trim().is_empty())?,
             schedule: Schedule::new(options.clone()),
-            environment: Vec::new(),
+            run: None,
             events: events.clone(),
             keeper: None,
+            link: SharedLink::default(),
             number: 0,
             check: Check::None,
             has_passed: false,
@@ -74,17 +77,18 @@ impl Health {
         };
         // Starting a process may wait for a disk, so do it before a child depends on this thread. The first check reports any error.
         let _ = health.keeper();
+        extend_lease(handle, &health.link);
         health.publish();
         Some(health)
     }
 
     /// Begins to check a new run of the child.
-    pub(super) fn begin(&mut self, environment: Vec<(String, String)>) {
+    pub(super) fn begin(&mut self, run: Start) {
         // A keeper that has not ended the previous run's check would fail every check of this one.
         if self.check == Check::Cancelled {
             self.drop_keeper();
         }
-        (self.environment, self.has_passed) = (environment, false);
+        (self.run, self.has_passed) = (Some(run), false);
         self.schedule.begin(now());
         self.publish();
     }
@@ -122,17 +126,20 @@ impl Health {
     }
 
     fn start_check(&mut self, until: Duration) -> Result<(), Failure> {
-        if self.check != Check::None {
+        let (Check::None, Some(run)) = (self.check, self.run.clone()) else {
             return Err(Failure::Blocked);
-        }
-        let order = Order::Start {
-            term: 0,
-            until: nanoseconds(until),
-            environment: self.environment.clone(),
-            recipients: Recipients::Group,
         };
         let not_run = |error: io::Error| Failure::NotRun(error.to_string());
-        self.keeper().map_err(not_run)?.link().send(&order);
+        let link = self.keeper().map_err(not_run)?.link();
+        // Under this lock, an extension is either part of the order, or follows it.
+        let mut shared = lock(&self.link);
+        let lease = self.handle.wait_lease(None, Duration::ZERO);
+        let lease = lease.filter(|(term, _)| term.0 == run.term);
+        shared.insert(link).send(&Order::Start(Start {
+            until: lease.map_or(0, |(_, end)| nanoseconds(end.since_start())),
+            limit: nanoseconds(until),
+            ..run
+        }));
         self.check = Check::Awaited;
         Ok(())
     }
@@ -149,8 +156,8 @@ impl Health {
     }
 
     fn cancel(&mut self) {
-        if let (Check::Awaited, Some(keeper)) = (self.check, &self.keeper) {
-            keeper.link().send(&Order::GiveUp);
+        if let Some(link) = lock(&self.link).take() {
+            link.send(&Order::GiveUp);
             self.check = Check::Cancelled;
         }
     }
@@ -159,10 +166,11 @@ impl Health {
         match notice {
             _ if number != self.number => {}
             Some(Notice::Started { pid }) => self.group = Pid::from_raw(pid),
-            Some(Notice::StopCutShort | Notice::Survived(_)) => {}
+            Some(Notice::LeaseOver | Notice::StopCutShort | Notice::Survived(_)) => {}
             Some(Notice::Ended(end)) => self.check_ended(match end {
                 End::Status(0) => Ok(()),
                 End::Status(status) => Err(Failure::Status(status)),
+                End::LeaseOver if self.schedule.deadline() > Some(now()) => Err(Failure::LeaseOver),
                 End::LeaseOver => Err(Failure::TimedOut),
                 End::Failed(error) => Err(Failure::NotRun(error)),
             }),
@@ -184,7 +192,7 @@ impl Health {
     }
 
     fn check_ended(&mut self, result: Result<(), Failure>) {
-        self.group = None;
+        (self.group, *lock(&self.link)) = (None, None);
         if std::mem::replace(&mut self.check, Check::None) == Check::Awaited {
             self.record(result);
         }
@@ -200,7 +208,7 @@ impl Health {
         if self.has_failed() {
             let remedy = "find out why the child process fails --health-cmd. If it starts slowly, increase --health-start-period";
             error!(event = "program_unhealthy", node, failures, error, remedy);
-        } else if failures > 0 {
+        } else if failures > before.consecutive_failures {
             warn!(event = "health_check_failed", node, failures, error);
         } else if status.state == HealthState::Healthy && *status != before {
             info!(event = "program_healthy", node);

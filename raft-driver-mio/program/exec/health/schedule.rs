@@ -13,6 +13,9 @@ pub(super) enum Failure {
     Status(u8),
     #[error("the check took longer than --health-timeout")]
     TimedOut,
+    /// This says nothing about the child, so it does not count.
+    #[error("the lease ended during the check")]
+    LeaseOver,
     #[error("an earlier check still runs, and cannot be killed")]
     Blocked,
     #[error("the check could not run: {0}")]
@@ -103,7 +106,8 @@ impl Schedule {
             return self.reset(HealthState::Healthy);
         };
         self.status.last_error = Some(failure.to_string());
-        if self.status.state == HealthState::Starting && since < self.start_period_end {
+        let may_start = self.status.state == HealthState::Starting && since < self.start_period_end;
+        if may_start || matches!(failure, Failure::LeaseOver) {
             return;
         }
         self.status.failures += 1;
@@ -126,7 +130,7 @@ mod tests {
         ChildOptions::from_arg_matches(&command.try_get_matches_from(options.split_whitespace())?)
     }
 
-    /// Runs checks that pass (`+`), fail (`-`) or hang (`h`), and returns after how many seconds the child is unhealthy.
+    /// Runs checks that pass (`+`), fail (`-`), hang (`h`) or lose the lease (`l`), and returns after how many seconds the child is unhealthy.
     fn unhealthy_after(schedule: &mut Schedule, run: u64, checks: &str) -> Option<u64> {
         let began = Duration::from_secs(1_000 * run);
         schedule.begin(began);
@@ -140,7 +144,12 @@ mod tests {
                 now = until;
                 assert_eq!(schedule.due(now), Some(Due::Timeout));
             }
-            schedule.record((check == '+').then_some(()).ok_or(Failure::Status(1)), now);
+            let result = match check {
+                '+' => Ok(()),
+                'l' => Err(Failure::LeaseOver),
+                _ => Err(Failure::Status(1)),
+            };
+            schedule.record(result, now);
             (schedule.status().state == HealthState::Unhealthy).then(|| (now - began).as_secs())
         })
     }
@@ -148,11 +157,21 @@ mod tests {
     #[test]
     fn with_the_defaults_a_hung_child_is_dead_within_30_seconds() {
         let options = parse("").expect("options");
-        let found = unhealthy_after(&mut Schedule::new(options.health), 1, "hhh");
+        let found = unhealthy_after(&mut Schedule::new(options.health), 1, "+hhh");
+        // It has passed the first check after 3 s.
         assert_eq!(
-            found.map(|it| it + options.stop_timeout.as_secs()),
+            found.map(|it| it - 3 + options.stop_timeout.as_secs()),
             Some(28)
         );
+    }
+
+    #[test]
+    fn with_the_defaults_each_run_has_five_minutes_to_start() {
+        let schedule = &mut Schedule::new(parse("").expect("options").health);
+        for run in 1..=2 {
+            assert_eq!(unhealthy_after(schedule, run, &"-".repeat(200)), Some(306));
+            schedule.end();
+        }
     }
 
     #[test]
@@ -164,6 +183,7 @@ mod tests {
             ("-----+-+-+-", None),
             // The first success ends the start period.
             ("-+--", Some(4)),
+            ("+lll-l", None),
             // A check that began in the start period does not count.
             ("---h--", Some(9)),
         ]) {
@@ -175,7 +195,7 @@ mod tests {
                 (state, None)
             );
         }
-        assert_eq!(schedule.status().failures, 10);
+        assert_eq!(schedule.status().failures, 11);
     }
 
     #[test]

@@ -7,6 +7,7 @@ use raft_driver_mio::driver::Instant;
 use raft_driver_mio::status::{Condition, ProgramStatus};
 use raft_replica::member::{Permit, Supervision};
 
+use crate::exec::privileges::Privileges;
 use crate::exec::protocol::{Notice, Order};
 use crate::hold::Hold;
 
@@ -19,6 +20,7 @@ pub(crate) struct Settings {
     pub(crate) grace: Duration,
     /// How long the child may take to die from SIGKILL after the lease is lost.
     pub(crate) time_to_kill: Duration,
+    pub(crate) privileges: Privileges,
     pub(crate) heartbeat_interval: Duration,
 }
 

@@ -130,10 +130,10 @@ impl Ending {
         }
     }
 
-    pub(super) fn log(&self, node: NodeId) {
+    pub(super) fn log(&self, node: NodeId, hint: Option<&str>) {
         let (node, term) = (node.0, self.term.0);
         match &self.end {
-            End::Status(status) => info!(event = "program_ended", node, term, status),
+            End::Status(status) => info!(event = "program_ended", node, term, status, hint),
             End::LeaseOver => info!(event = "program_killed", node, term),
             End::Failed(error) => error!(event = "program_not_started", node, term, error),
         }

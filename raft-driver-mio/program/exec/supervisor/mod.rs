@@ -23,6 +23,7 @@ use signal_hook::consts::SIGKILL;
 use tracing::{error, info, warn};
 
 use super::exit::{FAILED, LEADERSHIP_LOST, UNHEALTHY};
+use super::privileges::{self, Privileges};
 use super::protocol::{KILL_TIME, Order};
 use crate::backoff::Backoff;
 use crate::hold::{self, Hold};
@@ -215,7 +216,7 @@ impl Supervisor {
 
     /// Decides what follows a run whose processes are all dead.
     fn after_run(&mut self, ending: &Ending, seen: &Observation) {
-        ending.log(self.settings.node);
+        ending.log(self.settings.node, self.hint(ending));
         self.act(Action::EndHealthChecks);
         self.act(Action::EndRun);
         let has_failed = ending.is_failure() && self.exit.is_none();
@@ -236,6 +237,13 @@ impl Supervisor {
         }
     }
 
+    /// A setuid program fails under `no_new_privs` with an error that cannot name our option.
+    fn hint(&self, ending: &Ending) -> Option<&'static str> {
+        let is_restricted = self.settings.privileges == Privileges::Restricted;
+        let is_done = self.settings.once && ending.cause.is_none() && ending.status() == Some(0);
+        (is_restricted && ending.is_failure() && !is_done).then_some(privileges::HINT)
+    }
+
     /// The child may succeed on another host, so this node transfers its leadership, and does not campaign for a while.
     fn back_off(&mut self, ending: &Ending, seen: &Observation) {
         let delay = match seen.never_passed {
@@ -247,7 +255,8 @@ impl Supervisor {
             Some(_) => "find out why the child process was unhealthy",
         };
         let (node, seconds) = (self.settings.node.0, delay.as_secs_f64());
-        warn!(event = "program_waits", node, seconds, remedy);
+        let hint = self.hint(ending);
+        warn!(event = "program_waits", node, seconds, remedy, hint);
         self.act(Action::SetFit(false));
         self.transfer();
     }
@@ -298,7 +307,7 @@ impl Supervisor {
             Some(exit) if exit.status == 0 && self.life.kept().is_some() => {
                 exit.status = killed;
                 let (signal, timeout) = (SIGKILL, 0);
-                self.act(Action::Order(Order::Stop { signal, timeout }));
+                self.order_stop(Order::Stop { signal, timeout });
             }
             Some(_) => self.act(Action::Abort(killed)),
         }

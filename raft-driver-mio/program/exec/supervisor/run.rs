@@ -22,9 +22,8 @@ impl Supervisor {
         let Some((run, cause)) = self.life.kept() else {
             return;
         };
-        let has_lease = seen.lease.is_some_and(|(term, _)| term == run.term);
-        if !has_lease && !cause.is_some_and(Cause::is_lost_lease) {
-            self.give_up(run, cause == Some(Cause::Unhealthy), seen);
+        if seen.lease.is_none_or(|(term, _)| term != run.term) {
+            self.give_up(seen);
         } else if let (None, Some(cause)) = (cause, self.cause_to_stop(seen)) {
             self.stop(run, cause, seen);
         }
@@ -73,16 +72,24 @@ impl Supervisor {
             deadline,
         };
         self.act(Action::EndHealthChecks);
-        // From here on, load balancers and jobs must not rely on the child.
-        self.act(Action::SetIdle(true));
-        self.act(Action::Order(Order::Stop {
+        self.order_stop(Order::Stop {
             signal: self.settings.stop_signal,
             timeout: nanoseconds(self.settings.stop_timeout),
-        }));
+        });
     }
 
-    /// Has the child killed, because its lease is lost.
-    fn give_up(&mut self, run: Run, was_unhealthy: bool, seen: &Observation) {
+    /// Load balancers and jobs must not rely on a child that has been signalled, even if the node gets its lease back.
+    pub(super) fn order_stop(&mut self, order: Order) {
+        self.act(Action::SetIdle(true));
+        self.act(Action::Order(order));
+    }
+
+    /// Has the child killed, because its lease is lost, unless that is already under way.
+    fn give_up(&mut self, seen: &Observation) {
+        let (run, was_unhealthy) = match self.life.kept() {
+            None | Some((_, Some(Cause::LeaseLost { .. }))) => return,
+            Some((run, cause)) => (run, cause == Some(Cause::Unhealthy)),
+        };
         let (node, term) = (self.settings.node.0, run.term.0);
         warn!(event = "lease_lost", node, term);
         // The keeper gets half of the time. The other half is left for the kernel, in case the supervisor has to kill the keeper.
@@ -93,7 +100,7 @@ impl Supervisor {
             cause,
             deadline,
         };
-        self.act(Action::Order(Order::GiveUp));
+        self.order_stop(Order::GiveUp);
         self.act(Action::EndHealthChecks);
     }
 
@@ -101,6 +108,7 @@ impl Supervisor {
         let node = self.settings.node.0;
         match notice {
             Notice::Started { pid } => self.on_started(pid),
+            Notice::LeaseOver => self.give_up(seen),
             Notice::StopCutShort => {
                 let remedy = "make every process exit on --stop-signal (see also --stop-signal-to), or increase --stop-timeout";
                 warn!(event = "stop_cut_short", node, remedy);
@@ -129,7 +137,7 @@ impl Supervisor {
         }
     }
 
-    /// The kernel kills the child of a dead keeper, but the child's descendants are reparented to this process.
+    /// The kernel kills the process group of a dead keeper's child, but other descendants are reparented to this process.
     pub(super) fn on_keeper_lost(&mut self, seen: &Observation) {
         let group = self.program.pid;
         // That is not the child's fault, so if this member is still leader, the next keeper restarts it without a backoff.

@@ -28,6 +28,9 @@ pub(super) enum Keeper {
     #[default]
     Dead,
     Working,
+    /// By SIGSTOP. Its alarm resumes it at its next deadline, which is at most a second away.
+    Suspended,
+    /// No signal resumes it, as under a debugger.
     Hung,
 }
 
@@ -38,6 +41,7 @@ enum Job {
     Running,
     Stopping {
         left: u64,
+        lease_over: bool,
     },
     /// It reads no orders until all processes are dead.
     Killing {
@@ -56,11 +60,14 @@ enum Command {
 
 #[derive(Clone, Debug, Default, PartialEq, Hash)]
 pub(super) struct Host {
+    /// `--grace`.
+    pub(super) grace: u64,
     pub(super) keeper: Keeper,
     job: Job,
     /// Whether the lease of the latest start has ended, which the keeper notices by itself.
     pub(super) has_lapsed: bool,
     is_connected: bool,
+    has_lost_supervisor: bool,
     orders: VecDeque<Command>,
     /// For how long lease extensions have gone unread.
     unread: u64,
@@ -68,6 +75,7 @@ pub(super) struct Host {
     pub(super) notices: VecDeque<Option<Notice>>,
     pub(super) main: Process,
     pub(super) worker: Process,
+    pub(super) has_worker_left_group: bool,
     /// A process of a health check, which is not the keeper's descendant.
     pub(super) check: Process,
     status: Option<u8>,
@@ -83,6 +91,13 @@ impl Process {
 }
 
 impl Host {
+    pub(super) fn new(grace: u64) -> Host {
+        Host {
+            grace,
+            ..Host::default()
+        }
+    }
+
     pub(super) fn has(&self, process: Process) -> bool {
         self.main == process || self.worker == process || self.check == process
     }
@@ -94,6 +109,15 @@ impl Host {
     /// Whether no process is alive, or about to be started.
     pub(super) fn is_empty(&self) -> bool {
         self.is_program_dead() && self.check == Process::Dead && !self.has_start_order()
+    }
+
+    /// Whether the keeper has asked the program to exit, or has killed it.
+    pub(super) fn is_signalled(&self) -> bool {
+        match self.job {
+            Job::None | Job::Running => false,
+            Job::Stopping { .. } => true,
+            Job::Killing { lease_over, .. } => lease_over,
+        }
     }
 
     pub(super) fn has_start_order(&self) -> bool {
@@ -139,28 +163,54 @@ impl Host {
 
     pub(super) fn keeper_has_work(&self) -> bool {
         let is_woken = !self.orders.is_empty() || self.unread > 0;
-        self.keeper == Keeper::Working
-            && match self.job {
-                Job::Killing { left, .. } => left == Some(0) || self.is_program_dead(),
-                _ => is_woken || self.must_kill(),
+        match (self.keeper, self.job) {
+            (Keeper::Working, Job::Killing { left, .. }) => {
+                left == Some(0) || self.is_program_dead()
             }
+            (Keeper::Working, _) => is_woken || self.must_end_lease() || self.must_kill(),
+            (Keeper::Suspended, _) => self.must_end_lease(),
+            (Keeper::Dead | Keeper::Hung, _) => false,
+        }
+    }
+
+    fn must_end_lease(&self) -> bool {
+        self.has_lapsed
+            && match self.job {
+                Job::None | Job::Killing { .. } => false,
+                Job::Running => true,
+                Job::Stopping { lease_over, .. } => !lease_over,
+            }
+    }
+
+    fn end_lease(&mut self) {
+        let (left, lease_over) = match self.job {
+            Job::Stopping { left, .. } => (left.min(self.grace), true),
+            _ => (self.grace, true),
+        };
+        self.job = Job::Stopping { left, lease_over };
     }
 
     fn must_kill(&self) -> bool {
         match self.job {
             Job::None | Job::Killing { .. } => false,
-            Job::Running => self.has_lapsed || self.main == Process::Dead,
-            Job::Stopping { left } => self.has_lapsed || left == 0 || self.is_program_dead(),
+            _ if self.has_lost_supervisor => true,
+            Job::Running => self.main == Process::Dead,
+            Job::Stopping { left, .. } => left == 0 || self.is_program_dead(),
         }
     }
 
     /// One turn of the keeper's loop.
     pub(super) fn run_keeper(&mut self) {
+        self.keeper = Keeper::Working;
         if !matches!(self.job, Job::Killing { .. }) {
             self.unread = 0;
             while let Some(command) = self.orders.pop_front() {
                 self.execute(command);
             }
+        }
+        if self.must_end_lease() {
+            self.notify(Notice::LeaseOver);
+            self.end_lease();
         }
         if self.must_kill() {
             self.main.kill();
@@ -194,13 +244,20 @@ impl Host {
             }
             (Command::Start, Job::None) => {
                 (self.job, self.main, self.worker) = (Job::Running, Process::Alive, Process::Alive);
+                self.has_worker_left_group = false;
                 self.notify(Notice::Started { pid: 2 });
             }
-            (Command::GiveUp, Job::Running | Job::Stopping { .. }) => self.has_lapsed = true,
-            (Command::Stop { timeout }, Job::Running) => self.job = Job::Stopping { left: timeout },
-            (Command::Stop { timeout }, Job::Stopping { left }) => {
+            (Command::GiveUp, Job::Running | Job::Stopping { .. }) => {
+                self.has_lapsed = true;
+                self.end_lease();
+            }
+            (Command::Stop { timeout }, Job::Running) => {
+                let (left, lease_over) = (timeout, false);
+                self.job = Job::Stopping { left, lease_over };
+            }
+            (Command::Stop { timeout }, Job::Stopping { left, lease_over }) => {
                 let left = left.min(timeout);
-                self.job = Job::Stopping { left };
+                self.job = Job::Stopping { left, lease_over };
             }
             _ => {}
         }
@@ -230,10 +287,19 @@ impl Host {
         self.status = (self.job != Job::None).then_some(status);
     }
 
-    /// The kernel kills the child with it, but not the child's descendants.
+    /// Nobody reads the notices any more.
+    pub(super) fn lose_supervisor(&mut self) {
+        (self.has_lost_supervisor, self.is_connected) = (true, false);
+        self.notices.clear();
+    }
+
+    /// The kernel kills the child's process group with it.
     pub(super) fn kill_keeper(&mut self) {
         self.disconnect();
         self.main.kill();
+        if !self.has_worker_left_group {
+            self.worker.kill();
+        }
         self.orders.clear();
         (self.keeper, self.job, self.unread, self.status) = (Keeper::Dead, Job::None, 0, None);
     }
@@ -255,7 +321,10 @@ impl Host {
     }
 
     pub(super) fn tick(&mut self, is_lease_extended: bool) {
-        if let Job::Stopping { left }
+        if self.keeper == Keeper::Suspended {
+            self.keeper = Keeper::Working;
+        }
+        if let Job::Stopping { left, .. }
         | Job::Killing {
             left: Some(left), ..
         } = &mut self.job

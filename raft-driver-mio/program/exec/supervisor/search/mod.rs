@@ -13,7 +13,7 @@ use std::collections::hash_map::Entry;
 use std::collections::{BTreeMap, HashMap};
 use std::hash::{BuildHasher, BuildHasherDefault, Hasher};
 
-use limits::LIMITS;
+use limits::{LIMITS, Limit, UNCONDITIONAL};
 use moves::{FAULTS, Move, REPAIRS, TICK, WORK};
 use world::World;
 
@@ -28,21 +28,27 @@ fn every_order_of_events_with_three_faults_is_handled() {
 }
 
 fn search(faults: usize) {
-    for once in [false, true] {
+    for (once, grace) in [(false, 0), (true, 0), (false, 2), (true, 2)] {
         let mut graph = Graph::default();
-        graph.explore(World::new(once), faults);
-        (0..LIMITS.len()).for_each(|limit| graph.check(limit));
+        graph.explore(World::new(once, grace), faults);
+        limits().for_each(|(bit, limit)| graph.check(bit, limit.situation, (limit.seconds)(grace)));
         let (states, moves) = (graph.states.len(), graph.moves);
-        println!("once: {once}, {states} states, {moves} moves");
+        let options = format!("once: {once}, grace: {grace}");
+        println!("{options}, {states} states, {moves} moves");
         let failures = Vec::from_iter(graph.failures.into_values());
-        assert!(failures.is_empty(), "once: {once}\n{}", failures.join("\n"));
+        assert!(failures.is_empty(), "{options}\n{}", failures.join("\n"));
     }
+}
+
+/// All limits, each with its bit in [`State::limits`].
+fn limits() -> impl Iterator<Item = (usize, &'static Limit)> {
+    UNCONDITIONAL.iter().chain(LIMITS).enumerate()
 }
 
 struct State {
     /// The state from which it was first reached, and the move.
     origin: Option<(usize, &'static str)>,
-    /// A bit for each of the [`LIMITS`] that applies.
+    /// A bit for each of the [`limits()`] that applies.
     limits: u32,
     /// The moves from here that are no faults.
     edges: Vec<Edge>,
@@ -131,10 +137,11 @@ impl Graph {
             Entry::Occupied(known) => return *known.get(),
             Entry::Vacant(new) => *new.insert(self.states.len()),
         };
-        let applies = |limit: &usize| !world.is_frozen && (LIMITS[*limit].applies)(&world);
+        let counted = limits().filter(|(bit, _)| *bit < UNCONDITIONAL.len() || !world.is_frozen);
+        let applying = counted.filter(|(_, limit)| (limit.applies)(&world));
         self.states.push(State {
             origin,
-            limits: (0..LIMITS.len()).filter(applies).map(|it| 1 << it).sum(),
+            limits: applying.map(|(bit, _)| 1 << bit).sum(),
             edges: Vec::new(),
         });
         layer.push((index, world));
@@ -148,8 +155,7 @@ impl Graph {
         }
     }
 
-    fn check(&mut self, limit: usize) {
-        let (situation, seconds) = (LIMITS[limit].situation, LIMITS[limit].seconds);
+    fn check(&mut self, limit: usize, situation: &'static str, seconds: u64) {
         let mut longest = vec![None; self.states.len()];
         let is_too_long = |index: &usize| self.longest(limit, *index, &mut longest).0 > seconds;
         let Some(mut index) = (0..self.states.len()).find(is_too_long) else {

@@ -63,7 +63,7 @@ pub(super) const REPAIRS: &[Move] = &[
     on("the lease is renewed", |w| w.node.leads() && !w.node.has_lease && w.node_runs(), |w| w.node.has_lease = true),
     on("the node steps down without a lease", |w| w.node.leads() && !w.node.has_lease && w.node_runs(), World::depose),
     on("the keeper resumes", |w| w.host.keeper == Keeper::Hung, |w| w.host.keeper = Keeper::Working),
-    on("the supervisor resumes", |w| w.is_frozen, |w| w.is_frozen = false),
+    on("the supervisor resumes", |w| w.is_frozen && !w.is_killed, |w| w.is_frozen = false),
     on("the survivors die", |w| w.host.has(Process::Survivor), |w| w.host.end_survivors()),
     on("the restore ends", |w| w.node.is_restoring && w.node_runs(), |w| w.node.change(|it| it.is_restoring = false)),
     on("the voters return", |w| matches!(w.node.voters, Voters::Wait | Voters::Released) && w.node_runs(), |w| {
@@ -79,6 +79,7 @@ pub(super) const FAULTS: &[Move] = &[
     on("the node is paused, and has to lead without a lease", |w| !w.node.leads() && w.node_runs(), |w| w.elect(false)),
     on("the node fails", World::node_runs, |w| w.stop_node(Phase::Failed)),
     on("the supervisor is suspended", |w| !w.is_frozen, |w| w.is_frozen = true),
+    on("the supervisor is killed", |w| !w.is_killed, World::kill_supervisor),
     on("the program cannot be started", |w| w.host.has_start_order() && w.host.keeper == Keeper::Working, |w| {
         w.host.fail_to_start();
         w.may_fail = true;
@@ -87,11 +88,15 @@ pub(super) const FAULTS: &[Move] = &[
     on("the program hangs", |w| w.host.main == Process::Alive, |w| w.host.main = Process::Hung),
     on("the program becomes unkillable", |w| w.host.main == Process::Alive, |w| w.host.main = Process::Unkillable),
     on("a worker hangs", |w| w.host.worker == Process::Alive, |w| w.host.worker = Process::Hung),
+    on("a worker leaves its group", |w| w.host.worker == Process::Alive && !w.host.has_worker_left_group, |w| {
+        w.host.has_worker_left_group = true;
+    }),
     on("a worker becomes unkillable", |w| w.host.worker == Process::Alive, |w| w.host.worker = Process::Unkillable),
     on("the program fails its check", |w| w.is_checked && w.listens(), |w| {
         w.is_unhealthy = true;
         w.step(Event::Changed);
     }),
+    on("the keeper is suspended", |w| w.host.keeper == Keeper::Working, |w| w.host.keeper = Keeper::Suspended),
     on("the keeper hangs", |w| w.host.keeper == Keeper::Working, |w| w.host.keeper = Keeper::Hung),
     on("the keeper dies", |w| w.host.keeper != Keeper::Dead, |w| w.host.kill_keeper()),
     on("the keeper dies, and no other can be started", |w| w.host.keeper != Keeper::Dead, |w| {

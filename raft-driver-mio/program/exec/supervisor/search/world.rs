@@ -12,6 +12,8 @@ use signal_hook::consts::SIGTERM;
 use super::host::{CRASHED, Host, KILLED, Keeper, Process};
 use super::node::{Node, Phase, Role};
 use crate::exec::exit::{FAILED, LEADERSHIP_LOST, UNHEALTHY};
+use crate::exec::privileges::Privileges;
+use crate::exec::protocol::Order;
 use crate::exec::supervisor::life::Life;
 use crate::exec::supervisor::{Action, Event, Observation, Settings, Supervisor};
 use crate::hold::Hold;
@@ -26,6 +28,7 @@ pub(super) const SETTINGS: Settings = Settings {
     stop_timeout: Duration::from_secs(2),
     grace: Duration::ZERO,
     time_to_kill: Duration::from_secs(2),
+    privileges: Privileges::Harmless,
     heartbeat_interval: SECOND,
 };
 
@@ -41,8 +44,9 @@ pub(super) struct World {
     deadline: Option<Instant>,
     /// While the driver waits for the death of orphans, the seconds until it gives up.
     patience: Option<u64>,
-    /// Whether the process of the supervisor and the node is suspended.
+    /// Whether the process of the supervisor and the node is suspended or dead.
     pub(super) is_frozen: bool,
+    pub(super) is_killed: bool,
     pub(super) is_checked: bool,
     pub(super) is_unhealthy: bool,
     pub(super) has_stuck_check: bool,
@@ -57,17 +61,22 @@ pub(super) struct World {
 }
 
 impl World {
-    pub(super) fn new(once: bool) -> World {
+    pub(super) fn new(once: bool, grace: u64) -> World {
         let mut world = World {
-            supervisor: Supervisor::new(Settings { once, ..SETTINGS }),
+            supervisor: Supervisor::new(Settings {
+                once,
+                grace: Duration::from_secs(grace),
+                ..SETTINGS
+            }),
             node: Node::default(),
-            host: Host::default(),
+            host: Host::new(grace),
             now: Instant::at(Duration::ZERO),
             term: Term(0),
             run_term: Term(0),
             deadline: None,
             patience: None,
             is_frozen: false,
+            is_killed: false,
             is_checked: false,
             is_unhealthy: false,
             has_stuck_check: false,
@@ -169,6 +178,10 @@ impl World {
                 is_empty,
                 "a restore goes on only when all processes are dead",
             ),
+            Action::Order(Order::Stop { .. } | Order::GiveUp) => (
+                node.is_idle,
+                "the node is idle before its program is signalled",
+            ),
             Action::StartKeeper => (
                 self.host.keeper == Keeper::Dead,
                 "there is one keeper at most",
@@ -262,6 +275,11 @@ impl World {
         self.host.has_lapsed = true;
     }
 
+    pub(super) fn kill_supervisor(&mut self) {
+        (self.is_frozen, self.is_killed) = (true, true);
+        self.host.lose_supervisor();
+    }
+
     pub(super) fn stop_node(&mut self, phase: Phase) {
         self.depose();
         self.node.phase = phase;
@@ -337,6 +355,9 @@ impl World {
 /// is left out, and so is the length of its next backoff.
 impl Hash for World {
     fn hash<H: Hasher>(&self, hasher: &mut H) {
+        if self.is_killed {
+            return (&self.host, self.has_lease_of_run()).hash(hasher);
+        }
         self.hash_supervisor(hasher);
         (&self.node, &self.host, self.patience, self.signals).hash(hasher);
         self.deadline.map(|at| self.seconds_until(at)).hash(hasher);

@@ -1,0 +1,146 @@
+//! The kernel ends the child, its workers and its health checks when none of our processes can.
+
+use std::fs;
+use std::process::{Command, Stdio};
+
+use raft_driver_mio::status::ProgramEnd;
+use rustix::process::{Pid, Signal, kill_process};
+
+use super::members::runs;
+use crate::common::hosts::{Hosts, Node, finish, ready};
+use crate::common::{wait_for, wait_until};
+
+/// Its worker is the instance of the ledger. Both ignore SIGIO, which is the kernel's default for the tripwire.
+const WITH_WORKER: &str = "trap '' IO; \"$0\" --exact exec::instance --nocapture & wait";
+/// A check with a worker, which never ends by itself.
+const ENDLESS_CHECK: [&str; 3] = [
+    "--health-cmd=sleep 10000 & echo $! > $TEST_LEDGER.check$RAFT_TERM; wait",
+    "--health-interval=50ms",
+    "--health-timeout=1h",
+];
+
+/// Sends each signal to the supervisor and to its keepers. They are suspended first, so that none can react to the death of another.
+fn strike(member: &Node, supervisor: Signal, keepers: Signal) {
+    let mut targets = Vec::from_iter(member.keepers().into_iter().map(|it| (it, keepers)));
+    targets.insert(0, (member.pid(), supervisor));
+    for (process, _) in &targets {
+        kill_process(*process, Signal::STOP).expect("it runs");
+    }
+    // If the supervisor died first, its stopped keepers could get SIGCONT as an orphaned process group.
+    for (process, signal) in targets.into_iter().rev() {
+        kill_process(process, signal).expect("it runs");
+    }
+}
+
+/// Strikes two leaders in turn. The ledger shows whether a worker outlives its lease.
+fn workers_and_checks_end_after(supervisor: Signal, keepers: Signal) {
+    let hosts = Hosts::new(5);
+    let ourselves = std::env::current_exe().expect("a path");
+    let program = ["sh", "-c", WITH_WORKER, ourselves.to_str().expect("UTF-8")];
+    let members = ready((1..=5).map(|id| hosts.start_program(id, &ENDLESS_CHECK, &program)));
+    let mut active = hosts.active_after(0);
+    for _ in 0..2 {
+        let check = hosts.pids(&format!("ledger.check{}", active.term), 1)[0];
+        strike(&members[active.node as usize - 1], supervisor, keepers);
+        active = hosts.active_after(active.term);
+        wait_until("the check is dead", || !runs(check));
+    }
+    wait_until("the last instance has run beyond its first line", || {
+        let latest = hosts.instances().pop().expect("an instance");
+        latest.last > active.first + 100_000_000
+    });
+}
+
+#[test]
+fn workers_and_checks_die_when_all_our_processes_are_killed() {
+    workers_and_checks_end_after(Signal::KILL, Signal::KILL);
+}
+
+#[test]
+fn workers_and_checks_die_when_all_our_processes_are_suspended() {
+    workers_and_checks_end_after(Signal::STOP, Signal::STOP);
+}
+
+#[test]
+#[ignore = "slow: .ci/run runs it"]
+fn workers_and_checks_die_when_some_are_killed_and_the_others_suspended_in_ci() {
+    workers_and_checks_end_after(Signal::STOP, Signal::KILL);
+    workers_and_checks_end_after(Signal::KILL, Signal::STOP);
+}
+
+#[test]
+fn a_suspended_keeper_kills_the_processes_that_have_left_the_group() {
+    let hosts = Hosts::new(1);
+    let script = "setsid sh -c 'echo $$ > $TEST_LEDGER; exec sleep 10000' & wait";
+    let member = hosts.start_program(1, &[], &["sh", "-c", script]);
+    let worker = hosts.pids("ledger", 1)[0];
+    strike(&member, Signal::STOP, Signal::STOP);
+    wait_until("it is dead", || !runs(worker));
+}
+
+fn is_suspended(process: Pid) -> bool {
+    let status = fs::read_to_string(format!("/proc/{process}/status"));
+    status.expect("a process").contains("State:\tT")
+}
+
+/// Suspends a keeper, and waits until that has taken effect. Its alarm may resume it at any time.
+fn suspend(keeper: Pid) {
+    wait_until("it is suspended", || {
+        is_suspended(keeper) || kill_process(keeper, Signal::STOP).is_err()
+    });
+}
+
+#[test]
+fn a_suspended_keeper_costs_a_healthy_child_nothing_and_notices_its_death() {
+    let hosts = Hosts::new(1);
+    let script = "echo $$ >> $TEST_LEDGER; exec sleep 10000";
+    let member = hosts.start_program(1, &[], &["sh", "-c", script]);
+    let (child, keeper) = (hosts.pids("ledger", 1)[0], member.keeper());
+    suspend(keeper);
+    wait_until("it has resumed", || !is_suspended(keeper));
+    suspend(keeper);
+    kill_process(child, Signal::KILL).expect("it still runs");
+    let ended = wait_for("its end is known", || {
+        member.status()?.program.filter(|it| it.last_end.is_some())
+    });
+    assert_eq!(
+        (ended.last_end, ended.last_status),
+        (Some(ProgramEnd::Exited), Some(137))
+    );
+    // Without a child, it resumes too.
+    suspend(keeper);
+    hosts.pids("ledger", 2);
+    assert_eq!(member.keeper(), keeper);
+}
+
+#[test]
+fn a_keeper_that_is_suspended_again_and_again_resumes_each_time() {
+    let hosts = Hosts::new(1);
+    let script = "trap '' TERM; echo $$ > $TEST_LEDGER; exec sleep 10000";
+    let options = ["--stop-timeout=1h"];
+    let member = hosts.start_program(1, &options, &["sh", "-c", script]);
+    let (child, keeper) = (hosts.pids("ledger", 1)[0], member.keeper());
+    // During a stop, the keeper has a deadline every 20 ms, so some of these signals arrive just as it wakes up.
+    member.signal(Signal::TERM);
+    wait_until("the stop begins", || {
+        member.status().is_some_and(|it| !it.active)
+    });
+    for _ in 0..20 {
+        suspend(keeper);
+        wait_until("it has resumed", || !is_suspended(keeper));
+    }
+    assert!(runs(child) && member.keeper() == keeper);
+}
+
+#[test]
+fn the_child_inherits_no_file_and_handles_sigio_itself() {
+    let hosts = Hosts::new(1);
+    let script = "trap 'echo handled' IO; kill -IO $$; ls /proc/self/fd; readlink /proc/self/fd/0";
+    let alone = finish(Command::new("sh").args(["-c", script]).stdin(Stdio::null()));
+    assert!(alone.stdout.starts_with(b"handled"), "{alone:?}");
+    let output = hosts.output(&["--once"], &["sh", "-c", script]);
+    assert_eq!(
+        (output.status.code(), output.stdout),
+        (Some(0), alone.stdout)
+    );
+}
