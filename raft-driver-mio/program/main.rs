@@ -57,6 +57,9 @@ struct Cli {
 enum Command {
     Node(Box<node::Args>),
     #[cfg(target_os = "linux")]
+    #[command(hide = true)]
+    NodeHook(hooks::shim::Args),
+    #[cfg(target_os = "linux")]
     Exec(Box<exec::Args>),
     #[cfg(target_os = "linux")]
     #[command(hide = true)]
@@ -127,6 +130,8 @@ fn run_as_process_1(subcommand: Command) -> ExitCode {
 fn run(subcommand: Command) -> ExitCode {
     match subcommand {
         Command::Node(_) => node::run(),
+        #[cfg(target_os = "linux")]
+        Command::NodeHook(args) => hooks::shim::run(args),
         #[cfg(target_os = "linux")]
         Command::Exec(args) => exec::run(*args),
         #[cfg(target_os = "linux")]

@@ -14,6 +14,7 @@ use raft_driver_mio::status::Condition;
 use raft_driver_mio::{Handle, Status, Work};
 use tracing::{error, info, warn};
 
+use super::process::Process;
 use super::programs::{Hook, HookOptions};
 use super::run::{Outcome, run};
 use crate::backoff::Backoff;
@@ -335,11 +336,17 @@ impl Worker {
             seq = status.seq
         );
         let (mut changes, timeout) = (0, self.programs.hook_timeout);
-        let (environment, input) = (notification.variables(), notification.line());
-        let outcome = run(&program, environment, &input, timeout, || {
+        let deadline = std::time::Instant::now().checked_add(timeout);
+        let reason_to_kill = || {
             changes += self.take_wakes(Duration::ZERO);
-            while_leading.is_some_and(|term| self.active_term(&self.handle.latest()) != Some(term))
-        });
+            if while_leading.is_some_and(|it| self.active_term(&self.handle.latest()) != Some(it)) {
+                return Some(Outcome::Outdated);
+            }
+            let is_late = deadline.is_some_and(|at| at <= std::time::Instant::now());
+            is_late.then(|| Outcome::Failed(format!("it took longer than {timeout:?}")))
+        };
+        let outcome = Process::spawn(&program, notification.variables(), notification.line())
+            .map_or_else(Outcome::Failed, |mut it| run(&mut it, reason_to_kill));
         match &outcome {
             Outcome::Succeeded => {}
             Outcome::Outdated => warn!(event = "hook_interrupted", node, hook = path),

@@ -6,10 +6,11 @@ use std::process::Command;
 
 use raft_driver_mio::control::{Request, client};
 use raft_driver_mio::status::Condition;
-use rustix::process::Signal;
+use rustix::process::{Pid, Signal, kill_process};
 
+use super::members::runs;
 use crate::common::hosts::{Hosts, Node, leader};
-use crate::common::{LEASE_SECONDS, wait_until};
+use crate::common::{LEASE_SECONDS, wait_for, wait_until};
 
 /// A hook that writes its notification to the ledger, and then runs the script `then`.
 pub(super) fn hook(hosts: &Hosts, id: u64, name: &str, then: &str) -> String {
@@ -344,4 +345,62 @@ fn hooks_can_be_given_in_the_file() {
     let config = format!("--config={}", file);
     let _node = hosts.start(1, &[&config]);
     wait_for_lines(&hosts, &["leader 1 leader 1"]);
+}
+
+/// A script that starts a service in the hook's process group, and appends its pid to the file `services`.
+fn starts_service(hosts: &Hosts) -> String {
+    let file = hosts.path("services");
+    format!("sleep 10000 <&- >&- 2>&- & echo $! >> {file}")
+}
+
+#[test]
+fn a_running_hook_dies_with_its_node_but_the_service_of_a_finished_one_lives() {
+    let hosts = Hosts::new(1);
+    let starts = starts_service(&hosts);
+    let hangs = format!("{starts}; wait");
+    let mut node = node(&hosts, 1, &hangs, &starts, &["--hook-timeout=1h"]);
+    let services = hosts.pids("services", 2);
+    node.kill();
+    wait_until("the running hook is dead", || !runs(services[1]));
+    assert!(runs(services[0]));
+    kill_process(services[0], Signal::KILL).expect("it runs");
+}
+
+#[test]
+fn a_hook_that_times_out_is_killed_with_its_children() {
+    let hosts = Hosts::new(1);
+    let hangs = format!("{}; wait", starts_service(&hosts));
+    let node = node(&hosts, 1, &hangs, "", &["--hook-timeout=1s"]);
+    let service = wait_for("a service", || {
+        let pids = fs::read_to_string(hosts.path("services")).ok()?;
+        Pid::from_raw(pids.split_once('\n')?.0.parse().ok()?)
+    });
+    node.line(&["event=hook_failed", "longer than 1s"]);
+    wait_until("the child is dead", || !runs(service));
+}
+
+#[test]
+fn the_log_says_why_a_hook_has_failed() {
+    for (script, reason) in [
+        ("exit 3", "status 3"),
+        ("kill -9 $$", "signal"),
+        ("rm $0; exit 1", "not found"),
+    ] {
+        let hosts = Hosts::new(1);
+        node(&hosts, 1, "", script, &[]).line(&["event=hook_failed", reason]);
+    }
+}
+
+#[test]
+fn a_hook_inherits_few_variables() {
+    let hosts = Hosts::new(1);
+    let script = format!(
+        "echo \"${{PATH:+path}}$SECRET\" >> {}",
+        hosts.path("ledger")
+    );
+    let option = format!("--on-leader={}", hook(&hosts, 1, "leader", &script));
+    let mut command = hosts.member("node", 1, &[&option]);
+    command.env("SECRET", "secret");
+    let _node = Node::spawn(command, 1, hosts.state_dir(1));
+    wait_for_lines(&hosts, &["leader 1 leader 1", "path"]);
 }
