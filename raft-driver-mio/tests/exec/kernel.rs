@@ -78,16 +78,18 @@ fn a_suspended_keeper_kills_the_processes_that_have_left_the_group() {
     wait_until("it is dead", || !runs(worker));
 }
 
-fn is_suspended(process: Pid) -> bool {
-    let status = fs::read_to_string(format!("/proc/{process}/status"));
-    status.expect("a process").contains("State:\tT")
+/// The letter of its state: `T` while it is suspended, and `S` while it waits.
+fn state(process: Pid) -> Option<char> {
+    let stat = fs::read_to_string(format!("/proc/{process}/stat")).expect("a process");
+    stat.rsplit_once(") ")?.1.chars().next()
 }
 
-/// Suspends a keeper, and waits until that has taken effect. Its alarm may resume it at any time.
 fn suspend(keeper: Pid) {
-    wait_until("it is suspended", || {
-        is_suspended(keeper) || kill_process(keeper, Signal::STOP).is_err()
-    });
+    kill_process(keeper, Signal::STOP).expect("it runs");
+}
+
+fn wait_for_resumption(keeper: Pid) {
+    wait_until("it waits again", || state(keeper) == Some('S'));
 }
 
 #[test]
@@ -97,7 +99,7 @@ fn a_suspended_keeper_costs_a_healthy_child_nothing_and_notices_its_death() {
     let member = hosts.start_program(1, &[], &["sh", "-c", script]);
     let (child, keeper) = (hosts.pids("ledger", 1)[0], member.keeper());
     suspend(keeper);
-    wait_until("it has resumed", || !is_suspended(keeper));
+    wait_for_resumption(keeper);
     suspend(keeper);
     kill_process(child, Signal::KILL).expect("it still runs");
     let ended = wait_for("its end is known", || {
@@ -114,20 +116,24 @@ fn a_suspended_keeper_costs_a_healthy_child_nothing_and_notices_its_death() {
 }
 
 #[test]
-fn a_keeper_that_is_suspended_again_and_again_resumes_each_time() {
+fn a_keeper_that_is_suspended_again_as_it_resumes_gets_another_signal() {
     let hosts = Hosts::new(1);
     let script = "trap '' TERM; echo $$ > $TEST_LEDGER; exec sleep 10000";
     let options = ["--stop-timeout=1h"];
     let member = hosts.start_program(1, &options, &["sh", "-c", script]);
     let (child, keeper) = (hosts.pids("ledger", 1)[0], member.keeper());
-    // During a stop, the keeper has a deadline every 20 ms, so some of these signals arrive just as it wakes up.
+    // During a stop, the keeper has a deadline every 20 ms.
     member.signal(Signal::TERM);
     wait_until("the stop begins", || {
         member.status().is_some_and(|it| !it.active)
     });
     for _ in 0..20 {
         suspend(keeper);
-        wait_until("it has resumed", || !is_suspended(keeper));
+        wait_until("it stops", || state(keeper) != Some('R'));
+        // Any pause here would let it set its alarm again.
+        while state(keeper) == Some('T') {}
+        suspend(keeper);
+        wait_for_resumption(keeper);
     }
     assert!(runs(child) && member.keeper() == keeper);
 }
