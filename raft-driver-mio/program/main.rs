@@ -27,9 +27,13 @@ mod reload;
 #[cfg(test)]
 #[path = "../../raft-core/tests/seeded.rs"]
 mod seeded;
+#[cfg(target_os = "linux")]
+mod sys;
 #[path = "../src/system_call.rs"]
 mod system_call;
 mod tls;
+#[cfg(target_os = "linux")]
+mod tripwire;
 mod verify;
 mod wording;
 
@@ -52,6 +56,9 @@ struct Cli {
 #[derive(Debug, Subcommand)]
 enum Command {
     Node(Box<node::Args>),
+    #[cfg(target_os = "linux")]
+    #[command(hide = true)]
+    NodeHook(hooks::shim::Args),
     #[cfg(target_os = "linux")]
     Exec(Box<exec::Args>),
     #[cfg(target_os = "linux")]
@@ -123,6 +130,8 @@ fn run_as_process_1(subcommand: Command) -> ExitCode {
 fn run(subcommand: Command) -> ExitCode {
     match subcommand {
         Command::Node(_) => node::run(),
+        #[cfg(target_os = "linux")]
+        Command::NodeHook(args) => hooks::shim::run(args),
         #[cfg(target_os = "linux")]
         Command::Exec(args) => exec::run(*args),
         #[cfg(target_os = "linux")]
