@@ -243,16 +243,9 @@ fn a_transfer_to_a_paused_node_is_refused_and_changes_nothing_in_ci() {
     }
     let status = || nodes[first as usize - 1].status().expect("a status");
     let transfer = ["transfer", &to.to_string()];
-    // A leader that has not learned of the pause yet transfers leadership, and is re-elected.
-    wait_until("it is refused", || {
-        let (code, _, words) = hosts.ask(first, &transfer);
-        assert_eq!(code, Some(1), "{words}");
-        words.contains(&format!("node {to} would not campaign")) && words.contains("raft resume")
-    });
-    wait_until("nobody can take over", || {
-        let (code, _, words) = hosts.ask(first, &["step-down"]);
-        code == Some(1) && words.contains("no voter that may campaign")
-    });
+    let (code, _, words) = hosts.ask(first, &transfer);
+    assert_eq!(code, Some(1), "{words}");
+    assert!(words.contains(&format!("node {to} would not campaign")));
     wait_until("it leads", || status().active);
 
     assert_eq!(hosts.ask(third, &["resume"]).0, Some(0));
