@@ -183,12 +183,14 @@ fn invalid_requests_get_an_error_status() {
     let _node = start(&hosts, 1);
     let at = http_address(&hosts, 1);
     wait_until("it leads", || get(&at, "/leader").0 == 200);
-    for method in ["HEAD", "OPTIONS"] {
-        let (status, head, body) = ask(&at, method, "/leader");
-        assert_eq!((status, body.as_str()), (200, ""), "{method}");
-        assert!(head.contains("Content-Length: "), "{head}");
+    for (method, expected) in [("HEAD", ""), ("OPTIONS", "{\"alive\":true}\n")] {
+        let (status, head, body) = ask(&at, method, "/livez");
+        assert_eq!((status, body.as_str()), (200, expected), "{method}");
+        assert!(head.contains("Content-Length: 15\r"), "{head}");
     }
-    assert_eq!(ask(&at, "GET", "/leader?check=1").0, 200);
+    for target in ["/leader?check=1", "http://host:80/leader?to=http://other/"] {
+        assert_eq!(ask(&at, "GET", target).0, 200, "{target}");
+    }
     assert_eq!(ask(&at, "GET", "/").0, 404);
     let (status, head, _) = ask(&at, "POST", "/leader");
     assert_eq!(status, 405);

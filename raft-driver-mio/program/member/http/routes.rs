@@ -17,7 +17,7 @@ pub(super) struct Response {
     /// The content type and other headers.
     headers: &'static str,
     body: String,
-    /// Whether the body is left out, because the request was HEAD or OPTIONS.
+    /// Whether the body is left out, because the request was HEAD.
     head_only: bool,
 }
 
@@ -73,7 +73,7 @@ pub(super) fn respond(method: &str, target: &str, source: &Mutex<Source>) -> Res
         return Response::error("405 Method Not Allowed", "use GET, HEAD or OPTIONS");
     }
     let source = &mut *source.lock().unwrap_or_else(PoisonError::into_inner);
-    let mut response = match target.split('?').next().unwrap_or(target) {
+    let mut response = match path_of(target) {
         "/leader" => leader(source),
         "/livez" => {
             let alive = source.status().is_some();
@@ -96,8 +96,17 @@ pub(super) fn respond(method: &str, target: &str, source: &Mutex<Source>) -> Res
             Response::error("404 Not Found", paths)
         }
     };
-    response.head_only = method != "GET";
+    response.head_only = method == "HEAD";
     response
+}
+
+/// The path in the target of a request, which may be a whole URL (RFC 9112, 3.2.2).
+fn path_of(target: &str) -> &str {
+    let target = target.split('?').next().unwrap_or(target);
+    match target.split_once("://") {
+        Some((_, rest)) if !target.starts_with('/') => rest.find('/').map_or("/", |at| &rest[at..]),
+        _ => target,
+    }
 }
 
 /// Reports whether this node is ready, and why.
