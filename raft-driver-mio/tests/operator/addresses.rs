@@ -56,9 +56,7 @@ fn all_nodes_accept_the_same_list_of_peers() {
     // Node 3 has another UDP port, so the port of its store cannot be inferred.
     let own = store(&nodes[0]);
     let alike = on_second_host(&own);
-    wait_until("two stores", || {
-        sentinel(&own, "SENTINELS") == [&*own, &alike]
-    });
+    wait_until("two stores", || sentinel(&own, "SENTINELS") == [&*alike]);
 }
 
 #[test]
@@ -102,7 +100,7 @@ fn each_node_of_a_file_has_its_own_store_and_http() {
             sentinel(&store, "MASTER") == ["two.invalid:2"]
         });
     }
-    assert_eq!(sentinel(&one, "SENTINELS"), [&*one, "two.invalid:2"]);
+    assert_eq!(sentinel(&one, "SENTINELS"), ["two.invalid:2"]);
     let mut set = raft(["kv", "set", "a", "1", "--config", &file]);
     let (status, _, error) = said(set.args(["--kv-password-file", &hosts.path("password1")]));
     assert_eq!(status, Some(0), "{error}");
@@ -134,7 +132,10 @@ fn the_sentinel_port_announces_the_leader_after_a_failover() {
     wait_until("the leader is named", || {
         sentinel(&asked, "MASTER") == [store(old)]
     });
-    assert_eq!(sentinel(&asked, "SENTINELS")[0], asked);
+    let mut all = sentinel(&asked, "SENTINELS");
+    all.push(asked.clone());
+    all.sort();
+    assert_eq!(all, [1, 2, 3].map(|id| hosts.nth_address(id, 2)));
     let mut client = Client::connect(&asked);
     client.send("ROLE\r\nSUBSCRIBE +switch-master\r\n");
     let mut lines = client.0.lines().map(|it| it.expect("a line"));
@@ -150,7 +151,7 @@ fn the_sentinel_port_announces_the_leader_after_a_failover() {
 
 #[test]
 fn a_store_on_loopback_gets_no_public_sentinel() {
-    let options = ["--kv=127.0.0.1:0", "--kv-sentinel=0.0.0.0:0"];
+    let options = ["--kv=127.0.0.1:0", "--kv-sentinel=0.0.0.0:0", "--insecure"];
     let (status, error) = Hosts::new(1).refusal(1, &options);
     assert_eq!(status, Some(78));
     assert!(

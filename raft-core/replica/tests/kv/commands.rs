@@ -181,7 +181,7 @@ fn each_member_names_the_leader() {
     assert_eq!(address, "*2 $8 10.0.0.2 $4 6380 ");
     assert_eq!(run("SENTINEL get-master-addr-by-name other"), "*-1 ");
     assert!(run("SENTINEL MASTERS").contains("$4 name $7 billing $2 ip $8 10.0.0.2 "));
-    assert!(run("SENTINEL SENTINELS billing").contains("$2 ip $8 10.0.0.1 "));
+    assert!(run("SENTINEL SENTINELS billing").contains("$2 ip $8 10.0.0.2 "));
     assert!(run("SENTINEL MASTER other").starts_with("-ERR"));
 }
 

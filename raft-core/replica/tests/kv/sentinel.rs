@@ -98,6 +98,10 @@ fn the_sentinel_port_identifies_itself_and_serves_no_keys() {
     for (line, expected) in [
         ("RESET\nROLE", "+RESET|sentinel|billing"),
         ("INFO", "|redis_mode:sentinel|"),
+        (
+            "INFO",
+            "|master0:name=billing,status=ok,address=host2:6379,slaves=0,sentinels=2",
+        ),
         ("HELLO", "|mode|sentinel|"),
         ("SENTINEL MASTER billing", "|ip|host2|port|6379|"),
         ("SENTINEL SENTINELS billing", "|ip|host2|port|26379|"),
@@ -106,5 +110,6 @@ fn the_sentinel_port_identifies_itself_and_serves_no_keys() {
         server.send_as(0, line);
         let reply = heard(server, 0);
         assert!(reply.contains(expected), "{line}: {reply}");
+        assert!(!reply.contains("host1"), "{line} lists this member");
     }
 }

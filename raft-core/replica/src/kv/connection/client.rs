@@ -137,7 +137,7 @@ impl Client {
                 write => Work::Write(write),
             }),
             Kind::Read(_) if self.port != Port::Store && spec.name == "info" => {
-                Ok(Work::Done(sentinel::info()))
+                Ok(Work::Done(sentinel::info(call, shared.leader())))
             }
             Kind::Read(parse) => parse(call).map(Work::Read),
             Kind::Own(own) => Ok(Work::Done(self.run_own(own, call, shared, budget))),

@@ -79,7 +79,8 @@ pub(super) fn reply(call: &Call, leader: Leader, port: Port) -> Reply {
                 Port::Sentinel { offset } => offset,
             };
             let sentinel = |at| describe(members, &format!("member{at}"), at, offset, "sentinel");
-            Reply::Array((0..members.addresses.len()).map(sentinel).collect())
+            // As in Redis, the list omits this sentinel, which is the first member.
+            Reply::Array((1..members.addresses.len()).map(sentinel).collect())
         }
         _ => call.unknown_subcommand(),
     }
@@ -121,8 +122,17 @@ pub(super) fn role(call: &Call, port: Port) -> Reply {
 }
 
 /// `INFO` on the sentinel port. It does not read the store, so it needs no leader.
-pub(super) fn info() -> Reply {
+pub(super) fn info(call: &Call, leader: Leader) -> Reply {
+    let master = call.members.and_then(|members| {
+        let (host, port) = members.addresses.get(members.leader)?;
+        let (name, sentinels) = (&members.cluster, members.addresses.len());
+        let status = if leader == Leader::Lost { "odown" } else { "ok" };
+        Some(format!(
+            "master0:name={name},status={status},address={host}:{port},slaves=0,sentinels={sentinels}\r\n"
+        ))
+    });
+    let master = master.unwrap_or_default();
     Reply::Text(format!(
-        "# Server\r\nredis_version:{REDIS_VERSION}\r\nredis_mode:sentinel\r\n\r\n# Sentinel\r\nsentinel_masters:1\r\n"
+        "# Server\r\nredis_version:{REDIS_VERSION}\r\nredis_mode:sentinel\r\n\r\n# Sentinel\r\nsentinel_masters:1\r\n{master}"
     ))
 }
