@@ -16,8 +16,8 @@ pub struct Command {
     /// even if they are configured with different limits.
     ///
     /// An empty batch with a memory limit [announces](super::Store::announcement) the capacity of the node whose id is in `value`. One
-    /// with only a `value` reports that the node with that id minus one is short of memory. A new field would stop the members of an
-    /// older release.
+    /// with only a `value` [reports](super::pressure) that a node is short of memory. A new field would stop the members of an older
+    /// release.
     #[serde(rename = "m")]
     pub(crate) memory: u64,
     #[serde(rename = "v")]
@@ -130,9 +130,9 @@ pub(crate) enum Write {
         watched: Vec<(Key, Version)>,
         #[serde(rename = "s")]
         steps: Vec<Write>,
-        /// If the steps implement a lock script, the script's return values. Only the connection needs them, so they are not stored.
+        /// If the steps implement a script, how its result follows from theirs. Only the connection needs that, so it is not stored.
         #[serde(skip)]
-        script: Option<Box<Returns>>,
+        script: Option<Returns>,
     },
     /// `RAFT ONCE`: a retry with the same id gets the original reply instead of running again.
     #[serde(rename = "O")]
@@ -173,10 +173,14 @@ pub(crate) struct Set {
     pub(crate) get: bool,
 }
 
-/// What a lock script returns if the lock is missing, held by another client, held by the caller, and held by the caller without an expiry,
-/// in that order.
+/// What a script returns.
 #[derive(Clone, Debug, PartialEq)]
-pub(crate) struct Returns(pub(crate) [Reply; 4]);
+pub(crate) enum Returns {
+    /// The results if the lock is missing, held by another client, held by the caller, and held by the caller without an expiry.
+    Lock(Box<[Reply; 4]>),
+    /// The new value, or nil if the key is missing.
+    Counter,
+}
 
 /// When a key expires.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Serialize, Deserialize)]

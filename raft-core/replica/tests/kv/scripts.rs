@@ -139,3 +139,36 @@ fn a_member_remembers_the_latest_thousand_scripts() {
     member.run(&mut client, "SCRIPT FLUSH");
     assert_eq!(member.ask(&mut client, &exists), "*2 :0 :0");
 }
+
+#[test]
+fn the_increments_of_django_redis_are_one_entry_and_create_a_key_only_on_request() {
+    let if_exists = "EVALSHA f4a7da3e5d8ea3b46642af08427151cae0190400 1 n";
+    let always = "EVALSHA 4d15273b16b10c15e1d9202cbe93c959ab7d250b 1 n";
+    for (state, script, by, expected) in [
+        ("SET n 5 EX 50", if_exists, "2", ":7 $1 7 :50"),
+        ("SET n 5", if_exists, "-5", ":0 $1 0 :-1"),
+        ("DEL n", if_exists, "2", "$-1 $-1 :-2"),
+        (
+            "SET n text",
+            if_exists,
+            "2",
+            "integer or out of range $4 text :-1",
+        ),
+        (
+            "SET n 9223372036854775807",
+            if_exists,
+            "1",
+            "overflow $19 9223372036854775807 :-1",
+        ),
+        ("SET n 5 EX 50", always, "2", ":7 $1 7 :50"),
+        ("DEL n", always, "2", ":2 $1 2 :-1"),
+    ] {
+        let mut member = Member::new();
+        let mut client = member.connect();
+        member.run(&mut client, state);
+        let replies = member.run(&mut client, &format!("{script} {by}\nGET n\nTTL n"));
+        let replies = replies.trim_end().replace("\r\n", " ");
+        assert!(replies.ends_with(expected), "{state}: {replies}");
+        assert_eq!(member.proposals, 2);
+    }
+}

@@ -8,6 +8,7 @@ use crate::kv::call::{Call, Parsed};
 use crate::kv::command::{Expiry, Only, Read, Returns, Set, When, Write};
 use crate::kv::reply::Reply;
 
+use super::counter;
 use super::recognise::evaluate;
 use super::tokens::{Token, tokens};
 use super::value::{Effect, Input, Recognised, Roles, Situation, State, Time};
@@ -50,7 +51,7 @@ impl Table {
             (Some(effect @ (Effect::Expire(_) | Effect::Prolong(_))), None) => (effect, Only::With),
             _ => return Err(NO_LOCK.into()),
         };
-        let returns = Returns([missing.0, foreign.0, held.0, for_ever.0]);
+        let returns = Returns::Lock([missing.0, foreign.0, held.0, for_ever.0].into());
         Ok(Table {
             effect,
             only,
@@ -132,13 +133,13 @@ impl Lock {
         Ok(Write::Transaction {
             watched: Vec::new(),
             steps: vec![left, is_held, change],
-            script: Some(Box::new(table.returns.clone())),
+            script: Some(table.returns.clone()),
         })
     }
 }
 
 /// The position of an input among the arguments of `EVAL`.
-fn position(input: Input, call: &Call) -> Parsed<usize> {
+pub(super) fn position(input: Input, call: &Call) -> Parsed<usize> {
     let keys = usize::try_from(call.integer(2)?);
     let keys = keys.map_err(|_| Reply::error("ERR Number of keys can't be negative"))?;
     let inputs = call.len() - 3;
@@ -164,12 +165,12 @@ pub(crate) fn translate(write: &Write, reply: &mut Reply) {
         (Write::Once { write, .. }, _) => translate(write, reply),
         (
             Write::Transaction {
-                script: Some(returns),
+                script: Some(Returns::Lock(returns)),
                 ..
             },
             Reply::Array(replies),
         ) => {
-            let of = |state: State| &returns.0[state as usize];
+            let of = |state: State| &returns[state as usize];
             *reply = match &replies[..] {
                 [.., error @ Reply::Error(_)] => error,
                 [Reply::Integer(-2), ..] => of(State::Missing),
@@ -179,6 +180,13 @@ pub(crate) fn translate(write: &Write, reply: &mut Reply) {
             }
             .clone();
         }
+        (
+            Write::Transaction {
+                script: Some(Returns::Counter),
+                ..
+            },
+            Reply::Array(replies),
+        ) => *reply = counter::result(replies),
         (Write::Transaction { steps, .. }, Reply::Array(replies)) => {
             steps
                 .iter()

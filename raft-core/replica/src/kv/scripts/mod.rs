@@ -1,8 +1,9 @@
-//! Support for the Lua scripts of lock libraries.
+//! Support for the Lua scripts of lock libraries, and for the counters of django-redis.
 //!
-//! The store does not run Lua. The member that receives a script recognises it as a lock script, and proposes ordinary commands with the
-//! same effect. Any other script is rejected.
+//! The store does not run Lua. The member that receives a script recognises it, and proposes ordinary commands with the same
+//! effect. Any other script is rejected.
 
+mod counter;
 mod known;
 mod lock;
 mod recognise;
