@@ -97,7 +97,9 @@ spec:
             httpGet: {path: /readyz, port: http}
             periodSeconds: 2
           resources:
-            requests: {cpu: 100m, memory: 256Mi}
+            # This holds a store of 1 GiB. With a lower limit, the store accepts less.
+            requests: {cpu: 100m, memory: 2816Mi}
+            limits: {memory: 2816Mi}
           securityContext:
             allowPrivilegeEscalation: false
             readOnlyRootFilesystem: true

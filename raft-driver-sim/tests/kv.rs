@@ -9,11 +9,14 @@ use serde::{Deserialize, Serialize};
 
 #[test]
 fn replies_are_linearizable_and_keys_expire_in_time() {
+    let mut has_shortage = false;
     for seed in 2..=7 {
         let (totals, result) = StoreSwarm::new(seed).run(None);
         assert_eq!(result, Ok(()));
         assert!(totals.commands > 1 && totals.reads > 20, "{totals:?}");
+        has_shortage |= totals.faults.contains_key("Shortage");
     }
+    assert!(has_shortage);
 }
 
 /// In these runs, a member stops within the first second, and its service cannot close all connections at once.

@@ -1,5 +1,7 @@
 //! Tells the other members how much data this one can hold, and when its memory runs short, so that none of them accepts more.
 
+use std::pin::Pin;
+use std::task::{Context, Waker};
 use std::time::{Duration, Instant};
 use std::{io, thread};
 
@@ -9,7 +11,7 @@ use raft_driver_mio::status::Condition;
 use raft_replica::kv::MemoryGuard;
 use tracing::info;
 
-use super::limits::Sizes;
+use super::limits::{Capacity, Sizes};
 use super::memory;
 
 /// The announcement is checked repeatedly, because the log may still be replaying, and a snapshot from an older release omits it.
@@ -18,40 +20,73 @@ const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 /// The interval while an announcement waits for a leader. Until it is committed, members with more memory do not know this one's limit.
 const RETRY_INTERVAL: Duration = Duration::from_millis(20);
 
-/// Keeps the announcement up to date until the node stops. A member without `--kv` stores the keys too, so it also needs this.
+/// Keeps the announcement up to date and frees flushed keys, until the node stops. A member without `--kv` stores the keys too, so it also
+/// needs this.
 pub(super) fn announce(store: Replicated<Store>, sizes: &Sizes) -> io::Result<()> {
-    let (node, capacity) = (store.id().0, sizes.capacity);
-    if let Some(limit) = sizes.total {
-        info!(event = "memory_limit", node, limit, capacity);
+    let memory = sizes.total.zip(sizes.capacity);
+    if let Some((limit, capacity)) = memory {
+        log_limit(&store, limit, capacity.planned);
         let (store, thread) = (
             store.clone(),
             thread::Builder::new().name("raft-resident".to_owned()),
         );
         thread.spawn(move || report_shortages(&store, limit))?;
     }
-    let check = move || {
-        while let Ok(due) = store.try_peek(|it| it.announcement(store.id(), capacity)) {
-            let status = store.latest();
-            thread::sleep(match due {
-                _ if status.stopped => return,
-                // A pending proposal would make an orderly stop wait for a leader.
-                Some(_) if status.leader.is_none() => RETRY_INTERVAL,
-                Some(command) => {
-                    // After a failure, the next check proposes it again.
-                    let _ = store.propose(command);
-                    CHECK_INTERVAL
-                }
-                None => CHECK_INTERVAL,
-            });
-        }
+    let run = move || {
+        let capacity = memory.map(|(limit, capacity)| choose(&store, limit, capacity));
+        maintain(&store, capacity);
     };
     let thread = thread::Builder::new().name("raft-capacity".to_owned());
-    thread.spawn(check).map(drop)
+    thread.spawn(run).map(drop)
+}
+
+fn log_limit(store: &Replicated<Store>, limit: u64, capacity: u64) {
+    info!(event = "memory_limit", node = store.id().0, limit, capacity);
+}
+
+/// Chooses the capacity by the size of the store, which is only known once this member has caught up.
+fn choose(store: &Replicated<Store>, limit: u64, capacity: Capacity) -> u64 {
+    while capacity.planned < capacity.for_large_store
+        && let status = store.latest()
+        && !status.stopped
+    {
+        let is_large = |it: &Store| it.exceeds(capacity.planned);
+        match status.leader.map(|_| store.read(is_large)) {
+            Some(Ok(true)) => {
+                log_limit(store, limit, capacity.for_large_store);
+                return capacity.for_large_store;
+            }
+            Some(Ok(false)) => break,
+            Some(Err(_)) => thread::sleep(CHECK_INTERVAL),
+            None => thread::sleep(RETRY_INTERVAL),
+        }
+    }
+    capacity.planned
+}
+
+fn maintain(store: &Replicated<Store>, capacity: Option<u64>) {
+    let due = |it: &Store| {
+        let announcement = it.announcement(store.id(), capacity);
+        let cleanup = it.cleanup().map(|it| (it, RETRY_INTERVAL));
+        announcement.map(|it| (it, CHECK_INTERVAL)).or(cleanup)
+    };
+    while let Ok(due) = store.try_peek(due) {
+        let status = store.latest();
+        thread::sleep(match due {
+            _ if status.stopped => return,
+            // A pending proposal would make an orderly stop wait for a leader.
+            Some(_) if status.leader.is_none() => RETRY_INTERVAL,
+            // After a failure, the next check proposes it again.
+            Some((command, pause)) => store.propose(command).map_or(CHECK_INTERVAL, |_| pause),
+            None => CHECK_INTERVAL,
+        });
+    }
 }
 
 /// Watches the memory of this process until the node stops.
 fn report_shortages(store: &Replicated<Store>, total: u64) {
-    let mut guard = MemoryGuard::new(store.id());
+    let (mut guard, started) = (MemoryGuard::new(store.id()), Instant::now());
+    let mut pending = None;
     while let status = store.latest()
         && !status.stopped
     {
@@ -61,13 +96,15 @@ fn report_shortages(store: &Replicated<Store>, total: u64) {
         };
         // The kernel and other programs have a part of the machine's memory.
         let reachable = memory::available().map_or(total, |it| it.saturating_add(resident));
-        let (report, pause) = guard.check(resident, total.min(reachable));
+        let retains_old_values = || store.try_peek(Store::retains_old_values) == Ok(true);
+        let pause = guard.check(resident, total.min(reachable), retains_old_values);
         store.set_condition(Condition::MemoryShort, guard.is_short());
-        let began = Instant::now();
-        if let (Some(report), Some(_)) = (report, status.leader) {
-            // Even if this member is slow to apply a report, it must renew it on time.
-            let _ = store.proposal(report).wait(pause);
+        if let Some(report) = status.leader.and_then(|_| guard.report(started.elapsed())) {
+            pending = Some(store.proposal(report).in_any_order());
         }
-        thread::sleep(pause.saturating_sub(began.elapsed()));
+        // Even if this member is slow to apply a report, it must go on measuring, and renew the report on time.
+        let context = &mut Context::from_waker(Waker::noop());
+        pending.take_if(|it| Pin::new(it).poll(context).is_ready());
+        thread::sleep(pause);
     }
 }

@@ -24,6 +24,12 @@ fn limited(script: &str) -> Command {
     command
 }
 
+fn start_limited(hosts: &Hosts, id: u64, script: &str) -> Node {
+    let (member, mut command) = (hosts.member("node", id, &[]), limited(script));
+    command.arg(member.get_program()).args(member.get_args());
+    Node::spawn(command, id, hosts.state_dir(id))
+}
+
 /// Starts three members, of which the first serves clients, and the third sees what `script` shows it.
 fn with_small_member(hosts: &Hosts, script: &str) -> Option<[Node; 3]> {
     let probe = limited(script).arg("true").output();
@@ -32,10 +38,11 @@ fn with_small_member(hosts: &Hosts, script: &str) -> Option<[Node; 3]> {
         return None;
     }
     let kv = format!("--kv={}", hosts.address(1));
-    let (member, mut small) = (hosts.member("node", 3, &[]), limited(script));
-    small.arg(member.get_program()).args(member.get_args());
-    let small = Node::spawn(small, 3, hosts.state_dir(3));
-    let nodes = [hosts.start(1, &[&kv]), hosts.start(2, &[]), small];
+    let nodes = [
+        hosts.start(1, &[&kv]),
+        hosts.start(2, &[]),
+        start_limited(hosts, 3, script),
+    ];
     nodes[0].line(&["kv_ready"]);
     leader(&nodes);
     Some(nodes)
@@ -52,9 +59,78 @@ fn small_machine(hosts: &Hosts) -> String {
 fn the_smallest_machine_limits_the_store() {
     let hosts = Hosts::new(3);
     if let Some(_nodes) = with_small_member(&hosts, &small_machine(&hosts)) {
-        wait_until("the capacity of 95 MB is known", || {
-            responses(&hosts.address(1), "INFO memory").contains("\nmaxmemory:94579120\r")
-        });
+        wait_for_limit(&hosts, 48 << 20);
+    }
+}
+
+fn wait_for_limit(hosts: &Hosts, bytes: u64) {
+    wait_until(&format!("the limit is {bytes}"), || {
+        responses(&hosts.address(1), "INFO memory").contains(&format!("\nmaxmemory:{bytes}\r"))
+    });
+}
+
+/// Stores this many values of 5 kB through node 1.
+fn fill(hosts: &Hosts, count: usize) {
+    let (mut client, value) = (Client::connect(hosts.address(1)), "v".repeat(5_000));
+    for first in (0..count).step_by(200) {
+        let pairs =
+            (first..first + 200).map(|key| format!("\r\n$6\r\n{key:06}\r\n$5000\r\n{value}"));
+        let command = format!("*401\r\n$4\r\nMSET{}", String::from_iter(pairs));
+        assert_eq!(client.ask(&command), "+OK");
+    }
+}
+
+#[test]
+#[ignore = "slow: .ci/run runs it"]
+fn a_store_that_exceeds_the_plan_of_a_machine_at_its_start_keeps_the_higher_capacity_in_ci() {
+    let hosts = Hosts::new(3);
+    let Some(mut nodes) = with_small_member(&hosts, "exec \"$@\"") else {
+        return;
+    };
+    fill(&hosts, 10_000);
+    let mut restart = || {
+        nodes[2].kill();
+        nodes[2] = start_limited(&hosts, 3, &small_machine(&hosts));
+        leader(&nodes);
+    };
+    restart();
+    wait_for_limit(&hosts, 94_579_120);
+    assert!(responses(&hosts.address(1), "SET new 1").starts_with("+OK"));
+    assert!(responses(&hosts.address(1), "FLUSHALL").starts_with("+OK"));
+    restart();
+    wait_for_limit(&hosts, 48 << 20);
+}
+
+#[test]
+#[ignore = "slow: .ci/run runs it"]
+fn flushall_returns_the_memory_of_an_idle_cluster_under_any_leader_in_ci() {
+    let hosts = Hosts::new(3);
+    let kv = format!("--kv={}", hosts.address(1));
+    let nodes = [
+        hosts.start(1, &[&kv]),
+        hosts.start(2, &[]),
+        hosts.start(3, &[]),
+    ];
+    nodes[0].line(&["kv_ready"]);
+    let old = leader(&nodes);
+    fill(&hosts, 20_000);
+    let resident = |node: &Node| {
+        let path = format!("/proc/{}/status", node.pid().as_raw_nonzero());
+        let status = std::fs::read_to_string(path).expect("a process");
+        let mut words = status.split_whitespace().skip_while(|it| *it != "RssAnon:");
+        words
+            .nth(1)
+            .and_then(|it| it.parse::<u64>().ok())
+            .expect("a size")
+    };
+    let before = nodes.each_ref().map(resident);
+    assert!(responses(&hosts.address(1), "FLUSHALL").starts_with("+OK"));
+    wait_until("a transfer", || {
+        hosts.ask(old, &["transfer"]);
+        leader(&nodes) != old
+    });
+    for (node, before) in nodes.iter().zip(before) {
+        wait_until("most memory is returned", || resident(node) < before / 2);
     }
 }
 
@@ -66,9 +142,7 @@ fn roomy_members_stop_at_the_capacity_of_a_small_one_even_while_it_is_down_in_ci
         return;
     };
     nodes[2].line(&["event=memory_limit", "limit=134217728"]);
-    wait_until("the capacity of 24 MiB is known", || {
-        responses(&hosts.address(1), "INFO memory").contains("\nmaxmemory:25165824\r")
-    });
+    wait_for_limit(&hosts, 24 << 20);
     nodes[2].kill();
     let mut client = Client::connect(hosts.address(1));
     let value = "v".repeat(60_000);
@@ -86,7 +160,7 @@ fn a_member_that_is_short_of_memory_stops_growth_under_any_leader_until_it_is_go
         return;
     };
     let mut client = Client::connect(hosts.address(1));
-    assert_eq!(client.ask("SET a 1"), "+OK");
+    assert_eq!(client.ask(&format!("MSET n 9 a {:099}", 0)), "+OK");
     std::fs::write(hosts.path("meminfo"), "MemAvailable: 0 kB\n").expect("a file");
     nodes[2].line(&["event=memory_short", "restart this node"]);
     nodes[2].wait_for_condition(Condition::MemoryShort, true);
@@ -100,6 +174,10 @@ fn a_member_that_is_short_of_memory_stops_growth_under_any_leader_until_it_is_go
         hosts.ask(leader(&nodes), &["transfer"]).0 == Some(0)
     });
     wait_until("growth is still refused", &mut is_refused);
+    assert_eq!(client.ask("INCR n"), ":10");
+    wait_until("a shorter value is accepted", || {
+        client.ask(&format!("SET a {:050}", 1)) == "+OK"
+    });
     assert_eq!(client.ask("DEL a"), ":1");
     let (code, text, _) = hosts.ask(1, &["compare"]);
     assert_eq!(code, Some(0), "{text}");

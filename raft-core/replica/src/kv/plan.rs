@@ -8,8 +8,8 @@ const MIB: u64 = 1 << 20;
 /// that the log keeps (4 MiB), and the copies of a large entry on its way from the network to the disk.
 const FIXED_MEMORY: u64 = 48 * MIB;
 
-/// The fixed part of the sizing rule in limits.md.
-const RULE_BASE: u64 = 50_000_000;
+/// The fixed part of [`MemoryPlan::capacity_for_large_store`].
+const LARGE_STORE_BASE: u64 = 50_000_000;
 
 /// How many bytes of the limit allow one connection. It needs a tenth of that, including its socket in the kernel.
 const MEMORY_PER_CONNECTION: u64 = 64 << 10;
@@ -32,11 +32,11 @@ pub struct MemoryPlan {
 }
 
 impl MemoryPlan {
-    /// The [capacity](MemoryPlan::capacity) of a machine with `total` bytes, by the rule that a node needs 1.6 times its data plus 50 MB.
-    /// A more cautious one would refuse the writes of a cluster that was sized by that rule.
+    /// The [capacity](MemoryPlan::capacity) of a machine with `total` bytes whose store already [exceeds](super::Store::exceeds) the
+    /// planned one at its start, and would otherwise refuse every new key. It assumes that a node needs 1.6 times its data plus 50 MB.
     #[doc(hidden)]
-    pub fn capacity_of_machine(total: u64) -> u64 {
-        (total.saturating_sub(RULE_BASE).div_ceil(8) * 5).max(total / 8)
+    pub fn capacity_for_large_store(total: u64) -> u64 {
+        (total.saturating_sub(LARGE_STORE_BASE).div_ceil(8) * 5).max(total / 8)
     }
 
     /// The plan for a process that may use `total` bytes. It fits from 128 MiB on. No size exceeds its default, except for the capacity and

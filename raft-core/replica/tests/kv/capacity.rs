@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use allocation_counter::measure;
 use raft_core::NodeId;
-use raft_replica::kv::{Limits, MemoryGuard, MemoryPlan, Settings};
+use raft_replica::kv::{Limits, MemoryPlan, Settings};
 
 use super::member::{Member, bulk};
 use super::service::{SECOND, Server};
@@ -12,24 +12,24 @@ use super::service::{SECOND, Server};
 const MIB: u64 = 1 << 20;
 
 /// Proposes what a node has to announce. Returns whether there was anything.
-fn announce(server: &mut Server, node: u64, capacity: Option<u64>) -> bool {
+pub(super) fn announce(server: &mut Server, node: u64, capacity: Option<u64>) -> bool {
     let member = &mut server.host.member;
     let command = member.replica.state().announcement(NodeId(node), capacity);
     command.map(|it| member.propose(it)).is_some()
 }
 
-fn connected() -> Server {
+pub(super) fn connected() -> Server {
     let mut server = Server::new(true);
     server.send(&[""]);
     server
 }
 
-fn run(server: &mut Server, line: &str) -> String {
+pub(super) fn run(server: &mut Server, line: &str) -> String {
     server.send_as(0, line);
     server.output(0)
 }
 
-fn accepts(server: &mut Server, bytes: usize) -> bool {
+pub(super) fn accepts(server: &mut Server, bytes: usize) -> bool {
     let reply = run(server, &format!("SET a {}\nDEL a", "v".repeat(bytes)));
     assert!(reply.starts_with("+OK") || reply.starts_with("-OOM"));
     reply.starts_with("+OK")
@@ -130,83 +130,13 @@ fn the_plan_is_the_one_in_the_manual() {
     assert_eq!(row(32).0, 4, "a tiny member leaves some room for keys");
 }
 
-fn report_shortage(server: &mut Server, node: u64) {
-    let (report, _) = MemoryGuard::new(NodeId(node)).check(MIB, MIB);
-    server.host.member.propose(report.expect("a report"));
-    server.pass(Duration::ZERO);
-}
-
 #[test]
-fn a_shortage_begins_near_the_limit_and_ends_well_below_it() {
-    let mut guard = MemoryGuard::new(NodeId(1));
-    let checks = [100, 899, 900, 850, 849, 899].map(|resident| {
-        let (report, pause) = guard.check(resident * MIB, 1_000 * MIB);
-        (report.is_some(), pause.as_millis())
-    });
-    let (short, near) = ((true, 1_000), (false, 10));
-    assert_eq!(checks, [(false, 800), near, short, short, near, near]);
-}
-
-#[test]
-fn a_shortage_refuses_only_growth_and_ends_unless_it_is_renewed() {
+fn a_store_exceeds_a_capacity_only_if_a_higher_limit_has_filled_it() {
     let server = &mut connected();
-    run(server, "MSET b 1 c 2");
-    report_shortage(server, 0);
-    for command in [
-        "SET a 1",
-        "APPEND b 1",
-        "MULTI\nSET a 1\nEXEC",
-        "RAFT ONCE x INCR a",
-    ] {
-        let reply = run(server, command);
-        assert!(
-            reply.contains("OOM command not allowed when node 0 is"),
-            "{reply}"
-        );
-    }
-    assert_eq!(
-        run(server, "SET b 2 EX 90\nDEL c\nDBSIZE"),
-        "+OK\r\n:1\r\n:1\r\n"
-    );
-    server.pass(4 * SECOND);
-    assert!(accepts(server, 1));
-}
-
-#[test]
-fn a_shortage_lasts_from_the_latest_report_and_names_its_node() {
-    let server = &mut connected();
-    // Reports come from the same node or from another one, while a shortage lasts or after its end.
-    for (node, seconds) in [(1, 3), (1, 3), (2, 1), (1, 5), (1, 5), (2, 5)] {
-        report_shortage(server, node);
-        for age in 1..=seconds {
-            server.host.member.pass(SECOND);
-            server.pass(SECOND);
-            let reply = run(server, "APPEND a 1");
-            let expected = match age < 4 {
-                true => format!("-OOM command not allowed when node {node} is"),
-                false => ":".to_owned(),
-            };
-            assert!(reply.starts_with(&expected), "{node}, {age} s: {reply}");
-        }
-    }
-}
-
-/// Older releases ignore a report, and no snapshot has one.
-#[test]
-fn an_entry_is_applied_by_its_own_limit_during_a_shortage() {
-    let server = &mut connected();
-    announce(server, 2, Some(1_000));
-    report_shortage(server, 2);
-    assert!(!announce(server, 2, Some(1_000)), "the capacity stays");
-    let member = &mut server.host.member;
-    assert_eq!(member.run(&mut member.connect(), "SET a 1"), "+OK\r\n");
-}
-
-#[test]
-fn a_shortage_frees_the_flushed_keys_without_further_writes() {
-    let server = &mut connected();
-    let filled = measure(|| server.host.member.set_many(20_000));
-    run(server, "FLUSHALL");
-    let freed = -measure(|| report_shortage(server, 1)).bytes_current;
-    assert!(freed > filled.bytes_current / 2, "{freed} of {filled:?}");
+    announce(server, 2, Some(2_000));
+    run(server, &format!("SET a {}", "v".repeat(1_829)));
+    assert_eq!(run(server, "RAFT ONCE x EXPIRE a 90"), ":1\r\n");
+    assert_eq!(run(server, "SET __raft_restore__ x"), "+OK\r\n");
+    let store = server.host.member.replica.state();
+    assert!(!store.exceeds(2_000) && store.exceeds(1_500));
 }

@@ -50,3 +50,20 @@ fn a_value_that_an_image_shares_is_not_overwritten() {
     member.replica.restore(&image[..]).unwrap();
     assert!(member.ask(&mut connection, &["GET", "key"]).ends_with(&old));
 }
+
+#[test]
+fn a_few_entries_free_the_flushed_keys_without_further_writes() {
+    let mut member = Member::new();
+    let filled = measure(|| member.set_many(60_000)).bytes_current;
+    assert_eq!(member.replica.state().cleanup(), None);
+    member.ask(&mut member.connect(), &["FLUSHALL"]);
+    let before = member.proposals;
+    let freed = -measure(|| {
+        while let Some(command) = member.replica.state().cleanup() {
+            member.propose(command);
+        }
+    })
+    .bytes_current;
+    assert!(freed > filled / 2, "{freed} of {filled}");
+    assert!((2..=4).contains(&(member.proposals - before)));
+}

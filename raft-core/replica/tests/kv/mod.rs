@@ -19,6 +19,7 @@ mod scan;
 mod scripts;
 mod sentinel;
 mod service;
+mod shortage;
 mod time;
 mod tokens;
 mod transactions;

@@ -26,7 +26,7 @@ use tracing::warn;
 use crate::{CommandError, Refusal};
 
 use super::budget::STEPS_PER_SLICE;
-use super::command::{Command, Read};
+use super::command::{Command, Read, Write};
 use super::now::Now;
 use super::reply::Reply;
 use super::shared::Shared;
@@ -218,6 +218,19 @@ impl Connection {
             self.task = Task::Nothing;
             self.steps.deliver(count, result);
         }
+    }
+
+    /// Fails those writes of the [`Next::Propose`] for which `refusal` returns an error, and returns whether there were any. In that case
+    /// the command must not be proposed, because the remaining writes come in a new one.
+    pub(crate) fn refuse_writes(&mut self, refusal: impl FnMut(&Write) -> Option<Reply>) -> bool {
+        let Task::Propose(count) = self.task else {
+            return false;
+        };
+        let has_refused = self.steps.refuse(count, refusal);
+        if has_refused {
+            self.task = Task::Nothing;
+        }
+        has_refused
     }
 
     /// Completes a [`Next::Read`] by reading from `store`.

@@ -236,7 +236,8 @@ impl Steps {
 
     /// Delivers the result of the entry that covered the first `count` steps.
     pub(super) fn deliver(&mut self, count: usize, result: Result<Vec<Reply>, CommandError>) {
-        if matches!(result, Err(CommandError::Refused(Refusal::Full))) && self.refuse_growth(count)
+        if let Err(full @ CommandError::Refused(Refusal::Full)) = &result
+            && self.refuse(count, |write| (!write.shrinks()).then(|| refusal(full)))
         {
             return;
         }
@@ -254,13 +255,19 @@ impl Steps {
         }
     }
 
-    /// Rejects those of the first `count` steps that need disk space, so that the deletes and reads among them can still run. Returns
+    /// Rejects those writes of the first `count` steps for which `refusal` returns an error, so that the other steps can still run. Returns
     /// whether it rejected any.
-    fn refuse_growth(&mut self, count: usize) -> bool {
+    pub(super) fn refuse(
+        &mut self,
+        count: usize,
+        mut refusal: impl FnMut(&Write) -> Option<Reply>,
+    ) -> bool {
         let mut has_refused = false;
         for step in self.waiting.iter_mut().take(count) {
-            if matches!(&step.work, Work::Write(write) if !write.shrinks()) {
-                step.work = Work::Done(refusal(&CommandError::Refused(Refusal::Full)));
+            if let Work::Write(write) = &step.work
+                && let Some(error) = refusal(write)
+            {
+                step.work = Work::Done(error);
                 has_refused = true;
             }
         }

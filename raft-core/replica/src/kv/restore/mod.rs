@@ -44,10 +44,12 @@ fn size(value: &Bytes) -> u64 {
     KEY_OVERHEAD + (MARK.len() + value.len()) as u64
 }
 
+pub(super) fn is_mark(set: &Set) -> bool {
+    **set.key.name() == *MARK.as_bytes() && size(&set.value) <= MAX_MARK_BYTES
+}
+
 /// Whether a command does nothing but set the mark, which even a full store accepts.
 pub(super) fn sets_mark(command: &Command) -> bool {
-    let is_mark =
-        |set: &Set| **set.key.name() == *MARK.as_bytes() && size(&set.value) <= MAX_MARK_BYTES;
     matches!(&command.writes[..], [Write::Set(set)] if is_mark(set))
 }
 

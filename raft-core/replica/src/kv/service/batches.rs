@@ -1,7 +1,7 @@
 //! Batches the commands of several clients into one proposal, and their reads into one linearizable read. A batch costs little more than a
 //! single command.
 
-use std::collections::VecDeque;
+use std::collections::{BTreeSet, VecDeque};
 use std::mem::take;
 use std::sync::Arc;
 use std::time::Duration;
@@ -9,8 +9,8 @@ use std::time::Duration;
 use super::host::{Host, ProposalResult};
 use crate::Refusal;
 use crate::kv::command::Command;
-use crate::kv::pressure::{NO_GROWTH, Shortage};
 use crate::kv::restore;
+use crate::kv::screen::Screen;
 use crate::kv::shared::Shared;
 
 /// How long a command or read waits for a leader. An election takes about a second.
@@ -33,6 +33,8 @@ pub(super) struct Writes<H: Host> {
     queued: VecDeque<(usize, Command)>,
     size: usize,
     in_flight: Vec<Batch<H>>,
+    /// The commands that were not proposed because of a shortage of memory. The service takes them back.
+    pub(super) withheld: Vec<(usize, Command)>,
     /// The recent peak number of waiting clients.
     busy: usize,
     shared: Arc<Shared>,
@@ -44,8 +46,6 @@ struct Batch<H: Host> {
     proposal: H::Proposal,
     /// Each client, or `None` if it has disconnected, and its number of replies.
     clients: Vec<(Option<usize>, usize)>,
-    /// The reason why it may not grow the store.
-    shortage: Option<Shortage>,
     since: Duration,
     /// When the batch is abandoned.
     deadline: Duration,
@@ -57,6 +57,7 @@ impl<H: Host> Writes<H> {
             queued: VecDeque::new(),
             size: 0,
             in_flight: Vec::new(),
+            withheld: Vec::new(),
             busy: 0,
             shared,
             time: Duration::ZERO,
@@ -86,7 +87,8 @@ impl<H: Host> Writes<H> {
 
     pub(super) fn deadline(&self) -> Option<Duration> {
         let timeouts = self.in_flight.iter().map(|batch| batch.deadline);
-        timeouts.chain(self.next_proposal()).min()
+        let withheld = self.withheld.first().map(|_| Duration::ZERO);
+        timeouts.chain(self.next_proposal()).chain(withheld).min()
     }
 
     pub(super) fn propose(&mut self, host: &mut H, now: Duration) {
@@ -109,9 +111,27 @@ impl<H: Host> Writes<H> {
 
     /// Proposes the first `count` queued commands together.
     fn propose_first(&mut self, count: usize, host: &mut H, now: Duration) {
+        let known = host.peek(|store| {
+            let is_refused = |(_, command): &(usize, Command)| {
+                Screen::new(store, self.time).is_some_and(|it| !it.accepts_all(command))
+            };
+            let commands = self.queued.range(..count).enumerate();
+            let refused = commands.filter_map(|(at, it)| is_refused(it).then_some(at));
+            (
+                self.shared.capacity(store),
+                restore::allowance(store),
+                refused.collect(),
+            )
+        });
+        let (capacity, allowance, refused) = known.unwrap_or((u64::MAX, 0, BTreeSet::new()));
         // Deletes are batched separately, because a cluster with full disks accepts an entry only if it contains nothing else.
         let [mut deletions, mut marks, mut others] = <[(Vec<_>, Command); 3]>::default();
-        for (client, command) in self.queued.drain(..count) {
+        for (at, (client, command)) in self.queued.drain(..count).enumerate() {
+            self.size -= command.size();
+            if refused.contains(&at) {
+                self.withheld.push((client, command));
+                continue;
+            }
             let (clients, shared) = if command.shrinks() {
                 &mut deletions
             } else if restore::sets_mark(&command) {
@@ -119,22 +139,12 @@ impl<H: Host> Writes<H> {
             } else {
                 &mut others
             };
-            self.size -= command.size();
             clients.push((Some(client), command.answers()));
             shared.append(command);
         }
         // The entry carries the limit, so all members apply it alike, whichever announcements they know.
-        let known = host.peek(|store| {
-            (
-                self.shared.capacity(store),
-                store.shortage(self.time),
-                restore::allowance(store),
-            )
-        });
-        let (capacity, shortage, allowance) = known.unwrap_or((u64::MAX, None, 0));
         for (_, shared) in [&mut deletions, &mut others] {
-            let limit = shared.memory.min(capacity).saturating_add(allowance);
-            shared.memory = limit.min(shortage.map_or(limit, |_| NO_GROWTH));
+            shared.memory = shared.memory.min(capacity).saturating_add(allowance);
         }
         marks.1.memory = u64::MAX;
         for (clients, shared) in [deletions, marks, others] {
@@ -142,7 +152,6 @@ impl<H: Host> Writes<H> {
                 self.in_flight.push(Batch {
                     proposal: host.propose(shared, now),
                     clients,
-                    shortage,
                     since: now,
                     deadline: now + REQUEST_TIMEOUT,
                 });
@@ -154,7 +163,7 @@ impl<H: Host> Writes<H> {
     pub(super) fn results(&mut self, host: &mut H, now: Duration) -> Vec<(usize, ProposalResult)> {
         let mut results = Vec::new();
         for mut batch in take(&mut self.in_flight) {
-            let mut result = match host.answer(&mut batch.proposal) {
+            let result = match host.answer(&mut batch.proposal) {
                 Some(result) => result,
                 None if now >= batch.deadline => host.abandon(batch.proposal),
                 None => {
@@ -162,9 +171,6 @@ impl<H: Host> Writes<H> {
                     continue;
                 }
             };
-            if let (Some(shortage), Ok(replies)) = (batch.shortage, &mut result) {
-                replies.iter_mut().for_each(|it| shortage.explain(it));
-            }
             let mut rest = result.map(Vec::into_iter);
             for (client, count) in batch.clients {
                 let rest = rest.as_mut().map_err(|error| *error);
@@ -190,6 +196,7 @@ impl<H: Host> Writes<H> {
     /// Removes a disconnected client. Its command is not retried, unless it shares a batch with other clients.
     pub(super) fn forget(&mut self, host: &mut H, client: usize) {
         self.queued.retain(|(it, _)| *it != client);
+        self.withheld.retain(|(it, _)| *it != client);
         self.size = self.queued.iter().map(|(_, it)| it.size()).sum();
         for (slot, _) in self.in_flight.iter_mut().flat_map(|it| &mut it.clients) {
             slot.take_if(|it| *it == client);

@@ -7,9 +7,10 @@ use std::time::Duration;
 use super::dismissal::{self, Dismissal, Drain};
 use super::host::{Host, ProposalResult};
 use super::watchers::Watchers;
-use crate::kv::command::Command;
+use crate::kv::command::{self, Command};
 use crate::kv::connection::{Connection, Next, Stall};
 use crate::kv::now::Now;
+use crate::kv::reply::Reply;
 use crate::{CommandError, Refusal};
 
 /// How long one client is served before the others get a turn.
@@ -343,6 +344,18 @@ impl<S: Read + Write> Client<S> {
             }
             Err(error) => self.fail(error, |it| it.answer(result)),
         }
+    }
+
+    /// See [`Connection::refuse_writes`].
+    pub(super) fn refuse_writes(
+        &mut self,
+        refusal: impl FnMut(&command::Write) -> Option<Reply>,
+    ) -> bool {
+        let has_refused = self.connection.refuse_writes(refusal);
+        if has_refused {
+            self.resume();
+        }
+        has_refused
     }
 
     /// Fails the pending proposal or read. `reply` gives the error to the connection.

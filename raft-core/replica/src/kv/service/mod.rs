@@ -22,6 +22,7 @@ use tracing::warn;
 use super::command::Command;
 use super::connection::Settings;
 use super::now::{Members, Now};
+use super::screen::Screen;
 use super::shared::{Load, Shared};
 use super::store::Store;
 use crate::{CommandError, Refusal};
@@ -60,7 +61,8 @@ pub struct Service<H: Host, S> {
     reads: Reads<H>,
     /// Whether the state has been up to date since the start. Before that, it may not have the capacities that limit a write.
     has_caught_up: bool,
-    /// The commands that arrived before that. Each waits for a read.
+    /// The commands that arrived before that, or that need memory during a shortage. Each waits for a read. An outdated state could
+    /// otherwise refuse a retry of `RAFT ONCE` whose reply is stored, or the update of a key that exists.
     held: BTreeMap<usize, Command>,
     /// The dismissed clients whose connections stay open while this member [attracts retries](Host::attracts_retries).
     deferred: BTreeSet<usize>,
@@ -225,6 +227,9 @@ impl<H: Host, S: Read + Write> Service<H, S> {
         let now = (turn.clock)();
         let deadlines = [self.reads.deadline(), self.writes.deadline()];
         let mut has_submitted = deadlines.into_iter().flatten().any(|due| due <= now);
+        for (id, command) in std::mem::take(&mut self.writes.withheld) {
+            self.hold(id, command);
+        }
         self.reads.begin(host, now);
         self.writes.propose(host, now);
         let mut results = self.writes.results(host, now);
@@ -248,7 +253,16 @@ impl<H: Host, S: Read + Write> Service<H, S> {
                 };
                 match (self.held.remove(&id), outcome) {
                     (None, _) => client.caught_up(outcome),
-                    (Some(command), Ok(())) => self.writes.add(id, command),
+                    (Some(command), Ok(())) => {
+                        let has_refused = host.peek(|store| {
+                            Screen::new(store, turn.now.cluster).is_some_and(|mut it| {
+                                client.refuse_writes(|write| it.refusal(write))
+                            })
+                        });
+                        if has_refused != Ok(true) {
+                            self.writes.add(id, command);
+                        }
+                    }
                     (Some(_), Err(refusal)) => client.answer(Err(CommandError::Refused(refusal))),
                 }
                 self.serve(host, id, turn);
@@ -286,8 +300,7 @@ impl<H: Host, S: Read + Write> Service<H, S> {
             Ok(Served::HasMore) => self.enqueue(id),
             Ok(Served::Reads) => self.reads.add(id),
             Ok(Served::Proposes(command)) if !self.has_caught_up && !command.shrinks() => {
-                self.held.insert(id, command);
-                self.reads.add(id);
+                self.hold(id, command);
             }
             Ok(Served::Proposes(command)) => self.writes.add(id, command),
             Ok(Served::Stuck) => self.evict(host, id, "a pipeline is above the limit `clients`"),
@@ -302,6 +315,11 @@ impl<H: Host, S: Read + Write> Service<H, S> {
                 self.evict(host, id, "clients take too much memory");
             }
         }
+    }
+
+    fn hold(&mut self, id: usize, command: Command) {
+        self.held.insert(id, command);
+        self.reads.add(id);
     }
 
     fn evict(&mut self, host: &mut H, id: usize, reason: &str) {

@@ -1,7 +1,7 @@
 //! The keys and their history of changes, and the write operations that update both.
 
 use crate::kv::budget::Budget;
-use crate::kv::bytes::{Bytes, Key};
+use crate::kv::bytes::{Bytes, Key, Reuse};
 use crate::kv::command::{Expiry, Only, Set, When};
 use crate::kv::limits::limit_exceeded;
 use crate::kv::reply::{Refused, Reply};
@@ -17,6 +17,9 @@ const BYTES_PER_STEP: usize = 16;
 /// An upper bound for the number of keys that one command can add.
 const MAX_KEYS_PER_COMMAND: usize = 400_000;
 
+/// How many flushed keys an entry without commands frees. That takes a few milliseconds.
+const KEYS_FREED_PER_EMPTY_ENTRY: usize = 50_000;
+
 /// The context in which a log entry is applied: its index, fencing token and time, and the limits of the member that proposed it.
 #[derive(Clone, Copy)]
 pub(super) struct ApplyContext {
@@ -29,6 +32,8 @@ pub(super) struct ApplyContext {
     pub(super) other_memory: u64,
     /// Whether the entry follows the rules of store version 1.
     pub(super) is_version_1: bool,
+    /// This may differ between members, because it changes neither the state nor a reply.
+    pub(super) reuse: Reuse,
 }
 
 #[derive(Clone, Debug, Default)]
@@ -39,6 +44,8 @@ pub(super) struct Data {
     flushed: Vec<Garbage>,
     /// The memory of the keys that the current entry has written.
     written: usize,
+    /// The old values that the current entry could not overwrite, for example because the savepoint of a transaction shared them.
+    displaced: Vec<(Key, Bytes)>,
 }
 
 /// The state before a transaction, for rolling it back.
@@ -55,6 +62,7 @@ impl Data {
             changes,
             flushed: Vec::new(),
             written: 0,
+            displaced: Vec::new(),
         }
     }
 
@@ -64,8 +72,12 @@ impl Data {
         if !context.is_version_1 {
             self.keys.advance(context.now.saturating_add(1));
         }
-        self.changes
-            .advance(context.index, context.now, context.memory);
+        let memory = match context.reuse {
+            Reuse::IfSimilar => context.memory,
+            // Keep as few changes as the smallest limit would.
+            Reuse::Always => 1,
+        };
+        self.changes.advance(context.index, context.now, memory);
         self.changes.ends_at_flush = !context.is_version_1;
         for _ in 0..MAX_REMOVALS_PER_ENTRY {
             match self.keys.expiring.iter().next() {
@@ -77,8 +89,13 @@ impl Data {
         }
     }
 
-    /// Frees some flushed keys after an entry has been applied.
-    pub(super) fn end(&mut self) {
+    /// Reuses the displaced values and frees some flushed keys, after an entry has been applied.
+    pub(super) fn end(&mut self, context: &ApplyContext) {
+        for (key, old) in std::mem::take(&mut self.displaced) {
+            if !old.is_shared() {
+                self.keys.move_into(&key, old, context.reuse);
+            }
+        }
         // Free garbage at least as fast as new keys are written. The factor 2 allows for leaves that are half empty.
         let written = std::mem::take(&mut self.written) / KEY_OVERHEAD as usize;
         Garbage::free(
@@ -87,9 +104,13 @@ impl Data {
         );
     }
 
-    /// Frees many more of them. While writes are refused for lack of memory, few entries would otherwise do that.
+    /// Frees many more flushed keys, in an entry for which no client waits.
     pub(super) fn reclaim(&mut self) {
-        Garbage::free(&mut self.flushed, MAX_KEYS_PER_COMMAND);
+        Garbage::free(&mut self.flushed, KEYS_FREED_PER_EMPTY_ENTRY);
+    }
+
+    pub(super) fn has_flushed_keys(&self) -> bool {
+        !self.flushed.is_empty()
     }
 
     pub(super) fn savepoint(&self) -> Savepoint {
@@ -288,7 +309,9 @@ impl Data {
             due,
             index: context.token,
         };
-        self.keys.put(key.clone(), entry, unix);
+        if let Some(old) = self.keys.put(key.clone(), entry, unix, context.reuse) {
+            self.displaced.push((key.clone(), old));
+        }
         if due <= context.now {
             self.keys.remove(&key);
             self.changes.add(context.index, Event::Deleted, key.name());

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 
 use raft_core::NodeId;
 use raft_replica::StateMachine;
-use raft_replica::kv::Store;
+use raft_replica::kv::{MemoryGuard, Store};
 
 use super::super::dice::Dice;
 use crate::cluster::{Cluster, Failure, Promise};
@@ -69,5 +69,28 @@ impl Capacities {
             }
         }
         Ok(())
+    }
+}
+
+/// Members that run short of memory. Their reports make all members refuse some writes of a pipeline, which must then have no effect.
+pub(super) struct Shortages(Dice);
+
+impl Shortages {
+    /// A quarter of the clusters have shortages.
+    pub(super) fn draw(seed: u64) -> Option<Shortages> {
+        // The rest of a seed's run does not depend on these choices.
+        let mut dice = Dice::new(!seed.rotate_left(32), None);
+        dice.one_in(4).then_some(Shortages(dice))
+    }
+
+    /// Lets a random member propose a report. Returns whether it did.
+    pub(super) fn report(&mut self, cluster: &mut Cluster<'_, Store>) -> bool {
+        let node = NodeId(self.0.below(cluster.setup.founders as u64));
+        let mut guard = MemoryGuard::new(node);
+        for resident in [900, self.0.pick(&[900, 990])] {
+            guard.check(resident, 1_000, || true);
+        }
+        let report = guard.report(Duration::ZERO);
+        report.is_some_and(|it| cluster.propose(node, &it).is_ok())
     }
 }

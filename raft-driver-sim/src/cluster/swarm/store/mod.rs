@@ -26,7 +26,7 @@ use crate::timeline::{Recorder, Recording};
 use crate::world::Observer;
 use client::Client;
 use history::{Access, Age, History, Request};
-use memory::Capacities;
+use memory::{Capacities, Shortages};
 use restores::Restores;
 use servers::Servers;
 
@@ -120,6 +120,7 @@ struct Run<'a> {
     clients: Vec<Client>,
     history: History,
     capacities: Capacities,
+    shortages: Option<Shortages>,
     restores: Option<Restores>,
     dice: Dice,
     /// If false, clients only acquire a lock and poll it, so no writes advance the cluster time.
@@ -178,6 +179,7 @@ impl<'a> Run<'a> {
                 ),
             )],
             capacities,
+            shortages: Shortages::draw(seed),
             restores: Restores::draw(seed),
             totals: Totals::default(),
         }
@@ -211,6 +213,11 @@ impl<'a> Run<'a> {
         self.age.now = self.cluster.now();
         while self.age.now < Time::default() + FAULT_PHASE {
             self.work(pause)?;
+            if let Some(shortages) = &mut self.shortages
+                && shortages.report(&mut self.cluster)
+            {
+                *self.totals.faults.entry("Shortage".to_owned()).or_default() += 1;
+            }
             if self.servers.settings.limits.clients == CLIENT_MEMORY {
                 self.send_greedily()?;
             }
