@@ -5,9 +5,9 @@ use std::process::ExitCode;
 
 use raft_driver_mio::Keyring;
 
-/// Create a key file for the nodes of a cluster
+/// Create a key file for the nodes of a cluster, or a password for the store
 ///
-/// Copy the file to every host with mode 0600, and pass it to the nodes with --key-file.
+/// Copy the file to every host with mode 0600, and pass it to the nodes with --key-file or --kv-password-file.
 #[derive(Debug, clap::Args)]
 #[command(after_help = "\
 Exit status:
@@ -15,8 +15,9 @@ Exit status:
   1  the file already exists, or cannot be written
   2  invalid command line
 
-Example:
+Examples:
   raft keygen /etc/raft/key
+  raft keygen --password /etc/raft/password
 
 To rotate the key without downtime, create one with a new id, and copy it to
 every host:
@@ -35,10 +36,17 @@ pub(crate) struct Args {
     /// Id of the key, 0 to 255, unique within a key file
     #[arg(long, value_name = "N", default_value_t = 1)]
     id: u8,
+    /// Create a random password for --kv-password-file instead of a key
+    #[arg(long, conflicts_with = "id")]
+    password: bool,
 }
 
 pub(crate) fn run(args: Args) -> ExitCode {
-    match Keyring::write_new_with_id(&args.file, args.id) {
+    let written = match args.password {
+        true => Keyring::write_new_password(&args.file),
+        false => Keyring::write_new_with_id(&args.file, args.id),
+    };
+    match written {
         Ok(()) => ExitCode::SUCCESS,
         Err(error) => {
             crate::output::print_error("keygen", error);

@@ -66,6 +66,23 @@ pub(crate) fn check_peer(
     }
 }
 
+/// Checks the address of a member for a node without a key. Even if that node listens on loopback, a TCP proxy can connect it to the
+/// network. A host name may resolve to any address later, so only `localhost` and its subdomains count as loopback (RFC 6761).
+pub(crate) fn check_loopback(address: &PeerAddress) -> Result<(), SettingsError> {
+    let is_loopback = match address {
+        PeerAddress::Address(address) => address.ip().to_canonical().is_loopback(),
+        PeerAddress::Name { host, .. } => {
+            let domain = host.trim_end_matches('.').rsplit('.').next();
+            domain.is_some_and(|it| it.eq_ignore_ascii_case("localhost"))
+        }
+        _ => false,
+    };
+    match is_loopback {
+        true => Ok(()),
+        false => Err(SettingsError::PeerWithoutKey(address.to_string())),
+    }
+}
+
 /// The node's own address in its peer list, unless it is a wildcard that peers cannot send to.
 pub(crate) fn own_address(peers: &[(NodeId, PeerAddress)], own: NodeId) -> Option<String> {
     match &peers.iter().find(|(id, _)| *id == own)?.1 {

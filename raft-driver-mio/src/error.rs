@@ -110,6 +110,12 @@ pub enum SettingsError {
          Settings::keys, or allow unencrypted traffic with Settings::insecure"
     )]
     NoKey(SocketAddr),
+    /// A member has this address, which is not loopback, and the node has no key.
+    #[error(
+        "the member at {0} is not on loopback, and there is no key: create one with Keyring::write_new and start every node with \
+         Settings::keys, or allow unencrypted traffic with Settings::insecure"
+    )]
+    PeerWithoutKey(String),
     /// The node has no peers, but is not [alone](crate::Settings::alone).
     #[error(
         "no peers are configured: list the other voters with Settings::peers, or use Settings::alone for a single-node cluster, \

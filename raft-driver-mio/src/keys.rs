@@ -127,6 +127,20 @@ impl Keyring {
     ///
     /// [`KeyError`] if `path` cannot be written, or already exists. An existing file is not modified.
     pub fn write_new_with_id(path: &Path, id: u8) -> Result<(), KeyError> {
+        let head = format!(
+            "# raft key file: ID:KEY, one per line. The first key encrypts; all keys decrypt.\n{id}:"
+        );
+        Keyring::write_secret(path, &head)
+    }
+
+    /// For the `raft` binary, whose password files are created like key files.
+    #[doc(hidden)]
+    pub fn write_new_password(path: &Path) -> Result<(), KeyError> {
+        Keyring::write_secret(path, "")
+    }
+
+    /// Creates a private file with `head`, followed by random hexadecimal digits.
+    fn write_secret(path: &Path, head: &str) -> Result<(), KeyError> {
         let failed = |source: io::Error| {
             let problem = match source.kind() {
                 io::ErrorKind::AlreadyExists => {
@@ -146,7 +160,7 @@ impl Keyring {
         let owner = raft_files::Owner::of(path);
         let mut file = system::create_key_file(path).map_err(failed)?;
         owner.give(path);
-        write_key(&mut file, id, &key)
+        write_key(&mut file, head, &key)
             .and_then(|()| sync_directory_of(path))
             .map_err(|source| {
                 // A partial file would make the next attempt fail.
@@ -163,11 +177,8 @@ impl fmt::Debug for Keyring {
     }
 }
 
-fn write_key(file: &mut File, id: u8, key: &[u8; KEY_LEN]) -> io::Result<()> {
+fn write_key(file: &mut File, head: &str, key: &[u8; KEY_LEN]) -> io::Result<()> {
     const DIGITS: &[u8; 16] = b"0123456789abcdef";
-    let head = format!(
-        "# raft key file: ID:KEY, one per line. The first key encrypts; all keys decrypt.\n{id}:"
-    );
     // Allocate up front, because a reallocation would leave parts of the key in freed memory.
     let mut text = Zeroizing::new(Vec::with_capacity(head.len() + 2 * KEY_LEN + 1));
     text.extend_from_slice(head.as_bytes());

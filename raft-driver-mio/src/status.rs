@@ -49,10 +49,6 @@ pub struct Status {
     /// Whether it also listens for [TCP](crate::Settings::tcp).
     #[serde(default)]
     pub tcp: bool,
-    /// Whether it has no key although the cluster has addresses beyond loopback, and [`insecure`](crate::Settings::insecure) is not set. That
-    /// is possible behind a TCP proxy.
-    #[serde(default)]
-    pub needs_key: bool,
     /// Its role.
     #[serde(with = "raft_net::role")]
     pub role: RoleKind,
@@ -166,7 +162,6 @@ impl Default for Status {
             version: String::new(),
             listen: SocketAddr::from(([0, 0, 0, 0], 0)),
             tcp: false,
-            needs_key: false,
             role: RoleKind::Follower,
             term: Term::default(),
             leader: None,

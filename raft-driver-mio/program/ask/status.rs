@@ -39,7 +39,7 @@ const NORMAL_DROPS: [&str; 17] = [
 ];
 
 /// The conditions that other lines of the output describe in detail.
-const DETAILED: [Condition; 14] = [
+const DETAILED: [Condition; 13] = [
     Condition::WrongState,
     Condition::DiskFull,
     Condition::CannotExport,
@@ -53,7 +53,6 @@ const DETAILED: [Condition; 14] = [
     Condition::StatesDiffer,
     Condition::SlowLinks,
     Condition::JoinRefused,
-    Condition::NoClusterKey,
 ];
 
 /// Show the status of a running node, or of the whole cluster
@@ -205,9 +204,6 @@ fn describe(status: &Status) -> String {
     }
     if let Some(seconds) = status.needed_election_timeout_seconds {
         text += &format!("  {}\n", verdict::describe_slow_links(seconds));
-    }
-    if status.needs_key {
-        text += "  no cluster key: anyone who reaches a node's proxy can act as a member; give all nodes --key-file\n";
     }
     for condition in status.conditions.iter().filter(|it| !DETAILED.contains(it)) {
         text += &format!("  this node {condition}\n");

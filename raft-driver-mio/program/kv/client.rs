@@ -61,7 +61,8 @@ impl Target {
             unsent: Vec::new(),
         };
         if let Some(password) = in_url.or(password.map_err(wrong)?) {
-            client.ask(&["AUTH", &password])?;
+            // With the user's name, a member without a password accepts this too, so that one can be introduced without an outage.
+            client.ask(&["AUTH", "default", &password])?;
         }
         Ok(client)
     }

@@ -37,7 +37,7 @@ Exit status:
 {STATUSES}
 
 Examples:
-  raft kv set cursor 17 --kv 127.0.0.1:6379
+  raft kv set cursor 17 --kv 127.0.0.1:6379 --kv-password-file password
   raft kv get cursor --config /etc/raft/cluster.toml"))]
 pub(crate) struct Args {
     #[command(flatten)]

@@ -99,7 +99,8 @@ pub(crate) struct Options {
     /// Vote, but do not campaign for leadership
     #[arg(long, env = "RAFT_WITNESS")]
     witness: bool,
-    /// Allow a non-loopback address without a key. Anyone who can reach it can then act as a cluster member
+    /// Allow non-loopback addresses without --key-file, so that anyone who can reach them can act as a member. Also allow a store on
+    /// loopback without --kv-password-file, so that every local user can read and change it
     #[arg(long, env = "RAFT_INSECURE")]
     pub(crate) insecure: bool,
     /// TOML file with these options, for one node or shared by all hosts (see raft check-config). The command line and the environment take
@@ -112,7 +113,7 @@ pub(crate) struct Options {
     /// Allow a non-loopback address for --http. Anyone who can reach it can read the status, but cannot change anything
     #[arg(long, env = "RAFT_HTTP_PUBLIC")]
     http_public: bool,
-    /// Serve the replicated key/value store to Redis clients. A non-loopback address requires --kv-password-file
+    /// Serve the replicated key/value store to Redis clients. Requires --kv-password-file
     #[arg(long, value_name = "ADDRESS:PORT", value_parser = address::listen_kv, env = "RAFT_KV")]
     pub(crate) kv: Option<Listen>,
     #[command(flatten)]
@@ -143,8 +144,14 @@ pub(crate) struct Options {
 }
 
 impl Options {
-    /// The settings of the node. Reads the key file.
+    /// The settings of the node. Reads the key file, and checks the files of the store.
     pub(crate) fn settings(&self) -> Result<Settings, String> {
+        let settings = self.settings_without_store_files()?;
+        self.store.access(self.kv.as_ref())?;
+        Ok(settings)
+    }
+
+    pub(crate) fn settings_without_store_files(&self) -> Result<Settings, String> {
         let mut peers = self.peer.concat();
         let Some(id) = peers::identify(&mut peers, self.id, self.auto_scale.is_some()) else {
             let host = peers::this_host();
@@ -152,9 +159,10 @@ impl Options {
                 "id: missing: pass --id, set `id` in the --config file, or list exactly one --peer with this host's name, {host}"
             ));
         };
-        let listen = self.listen(id, &peers)?.socket_address();
+        let listen = self.listen(id, &peers)?;
         let state_dir = path::state_dir(required(self.state_dir.as_ref(), "state-dir")?)?;
-        let mut settings = Settings::new(self.cluster.clone(), id, listen, state_dir);
+        let mut settings =
+            Settings::new(self.cluster.clone(), id, listen.socket_address(), state_dir);
         settings.peers = peers;
         settings.learners = self
             .learners
@@ -186,7 +194,10 @@ impl Options {
             ..CoreOptions::default()
         };
         self.check_addresses()?;
-        self.store.access(self.kv.as_ref())?;
+        self.check_ports(&listen)?;
+        if let Some(kv) = &self.kv {
+            self.store.check(kv, self.insecure)?;
+        }
         settings.max_queued = self.limits.sizes()?.queued;
         Ok(settings.with_start(self.start()))
     }
@@ -212,6 +223,28 @@ impl Options {
         self.kv.as_ref().and(self.store.kv_sentinel.as_ref())
     }
 
+    /// Refuses two TCP listeners on one port. `listen` is the address for the other nodes.
+    fn check_ports(&self, listen: &Listen) -> Result<(), String> {
+        let listeners = [
+            ("listen with --tcp", self.tcp.then_some(listen)),
+            ("http", self.http.as_ref()),
+            ("kv", self.kv.as_ref()),
+            ("kv-sentinel", self.sentinel()),
+        ];
+        let mut earlier: Vec<(&str, &Listen)> = Vec::new();
+        for (name, address) in listeners {
+            let Some(address) = address else { continue };
+            let clash = earlier.iter().find(|(_, it)| overlap(it, address));
+            if let Some((other, taken)) = clash {
+                return Err(format!(
+                    "{name}: {address} has the same TCP port as --{other}, {taken}: use another port for one of them"
+                ));
+            }
+            earlier.push((name, address));
+        }
+        Ok(())
+    }
+
     fn check_addresses(&self) -> Result<(), String> {
         if let Some(address) = &self.http
             && !address.ip().is_loopback()
@@ -224,6 +257,13 @@ impl Options {
         }
         peers::check_distinct(&self.peer.concat()).map_err(|error| format!("peer: {error}"))
     }
+}
+
+/// Whether the two addresses cannot both be bound. Whether `::` includes IPv4 depends on the host, so that is left to the start.
+fn overlap(first: &Listen, second: &Listen) -> bool {
+    let (a, b) = (first.ip(), second.ip());
+    let has_wildcard = a.is_ipv4() == b.is_ipv4() && (a.is_unspecified() || b.is_unspecified());
+    first.port() != 0 && (first == second || has_wildcard && first.port() == second.port())
 }
 
 pub(crate) fn required<T>(value: Option<T>, name: &str) -> Result<T, String> {

@@ -14,7 +14,7 @@ use crate::input::{self, path};
 // Accept --config instead of --kv, because in a shared file some nodes may not serve the store.
 #[command(group = clap::ArgGroup::new("served").args(["kv", "config"]).multiple(true))]
 pub(crate) struct StoreOptions {
-    /// File that contains the password for --kv
+    /// File that contains the password for --kv (see raft keygen --password)
     #[arg(
         long,
         value_name = "FILE",
@@ -48,19 +48,21 @@ pub(crate) struct StoreOptions {
 }
 
 impl StoreOptions {
-    /// Reads the password and the certificate, if the member serves a store.
-    pub(crate) fn access(&self, listen: Option<&Listen>) -> Result<Access, String> {
-        let mut access = Access::default();
-        let Some(listen) = listen else {
-            return Ok(access);
-        };
-        let password = self.kv_password_file.as_deref();
-        access.password = password.map(read_password).transpose()?;
-        if !listen.ip().is_loopback() && access.password.is_none() {
-            return Err(format!(
-                "kv: {listen} is not loopback, so anyone who can reach it could modify the store: use 127.0.0.1 or ::1, or pass \
-                 --kv-password-file"
-            ));
+    /// Checks the options of a store that listens on this address, without reading their files.
+    pub(super) fn check(&self, listen: &Listen, is_insecure: bool) -> Result<(), String> {
+        if self.kv_password_file.is_none() {
+            let remedy =
+                "create one with `raft keygen --password FILE`, and pass --kv-password-file FILE";
+            if !listen.ip().is_loopback() {
+                return Err(format!(
+                    "kv: {listen} is not loopback, and there is no password, so anyone who can reach it could modify the store: {remedy}"
+                ));
+            } else if !is_insecure {
+                return Err(format!(
+                    "kv: there is no password, so every user of this host could read and erase the store: {remedy}, or allow that with \
+                     --insecure"
+                ));
+            }
         }
         if let Some(sentinel) = &self.kv_sentinel
             && listen.ip().is_loopback()
@@ -70,14 +72,22 @@ impl StoreOptions {
                 "kv-sentinel: {sentinel} is not loopback, but the store on {listen} is: use the same host address for both"
             ));
         }
-        match (&self.kv_tls_cert_file, &self.kv_tls_key_file) {
-            (Some(chain), Some(key)) => crate::tls::serve(&mut access, chain, key)?,
-            (None, None) => {}
-            _ => {
-                return Err(
-                    "kv: TLS needs both --kv-tls-cert-file and --kv-tls-key-file".to_owned(),
-                );
-            }
+        if self.kv_tls_cert_file.is_some() != self.kv_tls_key_file.is_some() {
+            return Err("kv: TLS needs both --kv-tls-cert-file and --kv-tls-key-file".to_owned());
+        }
+        Ok(())
+    }
+
+    /// Reads the password and the certificate, if the member serves a store.
+    pub(crate) fn access(&self, listen: Option<&Listen>) -> Result<Access, String> {
+        let mut access = Access::default();
+        if listen.is_none() {
+            return Ok(access);
+        }
+        let password = self.kv_password_file.as_deref();
+        access.password = password.map(read_password).transpose()?;
+        if let (Some(chain), Some(key)) = (&self.kv_tls_cert_file, &self.kv_tls_key_file) {
+            crate::tls::serve(&mut access, chain, key)?;
         }
         for (id, address) in self.kv_address.concat() {
             if access.addresses.insert(id, address).is_some() {
@@ -117,10 +127,14 @@ pub(crate) fn read_password(path: &Path) -> Result<String, String> {
     let path = path::expand("kv-password-file", path)?;
     let password = input::file::read(&path);
     let error = |error| {
-        format!(
-            "kv-password-file: {}: {error}: specify a readable text file",
-            path.display()
-        )
+        let (exists, path) = (path.try_exists(), path.display());
+        let create = match exists {
+            Ok(false) => format!(
+                ", or copy it from another host, or create it with `raft keygen --password {path}`"
+            ),
+            _ => String::new(),
+        };
+        format!("kv-password-file: {path}: {error}: specify a readable text file{create}")
     };
     let password = password.map_err(error)?.trim_end().to_owned();
     if password.is_empty() {

@@ -66,6 +66,7 @@ pub fn option_of(error: &Invalid) -> Option<&'static str> {
         Invalid::AloneWithPeers => "alone",
         Invalid::NoPeers
         | Invalid::ListedTwice(_)
+        | Invalid::PeerWithoutKey(_)
         | Invalid::PeerIpVersion(..)
         | Invalid::PeerWildcard(..)
         | Invalid::PeerHasOwnAddress(..) => "peer",

@@ -18,7 +18,8 @@ use crate::status::{PeerStatus, Status};
 #[derive(Clone, Default)]
 #[non_exhaustive]
 pub struct Access {
-    /// The password of the user `default`. It is required unless the server listens on loopback.
+    /// The password of the user `default`. It is required, unless the server listens on loopback and the node is
+    /// [`insecure`](crate::Settings::insecure).
     pub password: Option<String>,
     pub(super) tls: Option<tls::Config>,
     /// The address at which clients reach each member's store. `SENTINEL` responses contain these.
@@ -75,11 +76,15 @@ impl Access {
             .collect())
     }
 
-    pub(super) fn check(&self, listen: SocketAddr) -> io::Result<()> {
-        if listen.ip().is_loopback() || self.password.is_some() {
-            return Ok(());
-        }
-        let text = format!("{listen} is not loopback: set a password, or listen on loopback");
+    pub(super) fn check(&self, listen: SocketAddr, is_insecure: bool) -> io::Result<()> {
+        let text = match (&self.password, listen.ip().is_loopback()) {
+            (Some(_), _) => return Ok(()),
+            (None, true) if is_insecure => return Ok(()),
+            (None, true) => String::from(
+                "every user of this host could read and erase the store: set a password, or allow that with Settings::insecure",
+            ),
+            (None, false) => format!("{listen} is not loopback: set a password"),
+        };
         Err(io::Error::new(ErrorKind::InvalidInput, text))
     }
 

@@ -36,6 +36,7 @@ const RESERVED_FILES: u64 = 200;
 #[must_use = "the server stops when it is dropped"]
 pub struct Server {
     address: SocketAddr,
+    is_insecure: bool,
     signal: Arc<Signal>,
     /// The labels of every metric.
     labels: String,
@@ -68,9 +69,9 @@ impl Server {
     ///
     /// # Errors
     ///
-    /// There is no password, and the server does not listen on loopback.
+    /// The [password](Access::password) is required, and missing.
     pub fn replace_access(&self, access: Access) -> io::Result<()> {
-        access.check(self.address)?;
+        access.check(self.address, self.is_insecure)?;
         *self.signal.access() = access;
         Ok(())
     }
@@ -87,8 +88,8 @@ impl Drop for Server {
 ///
 /// # Errors
 ///
-/// Fails if a socket, a thread or an `epoll` instance cannot be created. Also fails for a non-loopback address without a password, because
-/// anyone who could reach it could modify the store.
+/// Fails if a socket, a thread or an `epoll` instance cannot be created. Also fails without a password, unless the address is on
+/// loopback and the node is [`insecure`](crate::Settings::insecure).
 pub fn serve(
     listener: StdTcpListener,
     store: Replicated<Store>,
@@ -128,7 +129,8 @@ pub fn serve_with(
     access: Access,
 ) -> io::Result<Server> {
     let address = listener.local_addr()?;
-    access.check(address)?;
+    let is_insecure = store.node().is_insecure();
+    access.check(address, is_insecure)?;
     let password = access.password.clone();
     let settings = Settings { limits, password };
     let sockets = Sockets::new(
@@ -149,6 +151,7 @@ pub fn serve_with(
     }
     Ok(Server {
         address,
+        is_insecure,
         signal,
         labels: crate::metrics::labels(store.node()),
         running: running.into(),

@@ -14,12 +14,11 @@ use raft_core::NodeId;
 use raft_net::{Endpoint, Event, Settings};
 use raft_replica::member::{Input, Packet};
 use rand_core::UnwrapErr;
-use tracing::warn;
 
 use super::resolve::Resolver;
 use super::socket::{SOCKET, Socket};
 use super::tcp::Tcp;
-use crate::address::{PeerAddress, check_peer};
+use crate::address::{PeerAddress, check_loopback, check_peer};
 use crate::clock::now;
 use crate::error::ReplaceError;
 
@@ -31,17 +30,9 @@ const DATAGRAM_COST: usize = 1 << 10;
 /// The bound sockets of a node.
 pub(crate) type Sockets = (std::net::UdpSocket, Option<TcpListener>);
 
-/// A node without a key may start if it listens on loopback. A TCP proxy can still connect it to the network.
-#[derive(Clone, Copy, PartialEq, Eq)]
-pub(super) enum Exposure {
-    /// It has a key or no TCP, or the operator has accepted the risk.
-    Harmless,
-    OnLoopback,
-    Exposed,
-}
-
 pub(crate) struct Network {
-    pub(super) exposure: Exposure,
+    /// Whether all peers must be on loopback, because there is no key.
+    pub(super) needs_loopback: bool,
     pub(crate) listen: SocketAddr,
     pub(super) socket: Socket,
     pub(super) endpoint: Endpoint,
@@ -54,7 +45,7 @@ pub(crate) struct Network {
 impl Network {
     pub(crate) fn new(
         mut settings: Settings,
-        is_insecure: bool,
+        needs_loopback: bool,
         (socket, listener): Sockets,
         registry: &Registry,
         waker: Arc<Waker>,
@@ -69,10 +60,7 @@ impl Network {
         socket.request_buffers(settings.receive_window as usize / 2);
         settings.may_fragment = socket.may_fragment();
         Ok(Network {
-            exposure: match settings.tcp && settings.keys.is_none() && !is_insecure {
-                true => Exposure::OnLoopback,
-                false => Exposure::Harmless,
-            },
+            needs_loopback,
             listen: settings.listen,
             socket,
             endpoint: Endpoint::new(now(), &settings, Box::new(UnwrapErr(SysRng))),
@@ -150,23 +138,6 @@ impl Network {
         }
     }
 
-    /// Warns if the node needs a key. Call it regularly, because names are resolved and members are added after the start.
-    pub(super) fn check_exposure(&mut self, node: NodeId, own_address: Option<&str>) {
-        let peers = self.endpoint.peers().filter_map(|it| it.address);
-        let mut addresses = peers.chain(own_address.and_then(|it| it.parse().ok()));
-        let remote = addresses.find(|it| !it.ip().to_canonical().is_loopback());
-        self.exposure = match (self.exposure, remote) {
-            (Exposure::OnLoopback, Some(address)) => {
-                let remedy = "anyone who reaches a node's proxy can act as a member: stop all nodes and start them with Settings::keys, or \
-                              set Settings::insecure if the proxies authenticate and encrypt";
-                warn!(event = "no_cluster_key", node = node.0, %address, remedy);
-                Exposure::Exposed
-            }
-            (Exposure::Exposed, None) => Exposure::OnLoopback,
-            (exposure, _) => exposure,
-        };
-    }
-
     /// Validates new addresses. `keeps_peers` is set for a node without a log, whose set of peers cannot change.
     pub(crate) fn check_addresses(
         &self,
@@ -180,6 +151,9 @@ impl Network {
         }
         for (id, address) in peers {
             check_peer(*id, address, self.listen).map_err(ReplaceError::Address)?;
+            if self.needs_loopback {
+                check_loopback(address).map_err(ReplaceError::Address)?;
+            }
         }
         Ok(())
     }

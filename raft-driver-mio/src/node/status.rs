@@ -3,7 +3,7 @@
 use raft_net::Peer;
 use raft_replica::member::{Member, Timings, snake_case};
 
-use super::network::{Exposure, Network};
+use super::network::Network;
 use crate::clock::Instant;
 use crate::status::{Leadership, Lost, PeerStatus, Status};
 
@@ -38,7 +38,6 @@ pub(super) fn of(member: &Member, network: &Network, started: Instant, turns: Ti
         version: env!("CARGO_PKG_VERSION").to_owned(),
         listen: network.listen,
         tcp: tcp.is_some(),
-        needs_key: network.exposure == Exposure::Exposed,
         role: view.role,
         term: view.term,
         leadership: view.tenure.map(|it| Leadership {

@@ -22,10 +22,12 @@ def number(answer: bytes) -> int | None:
 class Client:
     """One connection. If it is lost or times out, a request raises OSError."""
 
-    def __init__(self, host: str, port: int = PORT, patience: float = PATIENCE) -> None:
+    def __init__(self, host: str, port: int = PORT, patience: float = PATIENCE, password: str | None = None) -> None:
         self.socket = socket.create_connection((host, port), patience)
         self.socket.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
         self.input = self.socket.makefile("rb")
+        if password:
+            self.call(b"AUTH", b"default", password.encode())
 
     def close(self) -> None:
         self.input.close()

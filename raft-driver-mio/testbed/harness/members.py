@@ -2,6 +2,7 @@
 
 import shutil
 import signal
+from pathlib import Path
 
 from .checks import PATIENCE, attempt, require, run, wait_until
 from .client import PORT, Client
@@ -13,6 +14,9 @@ __all__ = ["PATIENCE", "Client", "Members", "require", "wait_until"]
 class Members(Cluster):
     heals = False
     election_timeout = "1s"
+    # What the clients send, and the file for the members that start. Without the file, the store accepts every client.
+    password: str | None = None
+    password_file: Path | None = None
 
     def address(self, member: int) -> str:
         return f"{self.host(member)}:{PORT}"
@@ -22,12 +26,13 @@ class Members(Cluster):
         return f"{self.host(member)}:{PORT + 1}"
 
     def client(self, member: int) -> Client:
-        return Client(self.host(member))
+        return Client(self.host(member), password=self.password)
 
     def arguments(self, member: int) -> list[str]:
         address = self.address(member)
         words = ["node", f"--id={member}", f"--key-file={self.key_file(member)}"]
         words += [f"--listen={self.peer_address(member)}", f"--kv={address}"]
+        words += [f"--kv-password-file={self.password_file}" if self.password_file else "--insecure"]
         words += [f"--election-timeout={self.election_timeout}"]
         words += [f"--state-dir={self.state(member)}", *self.options]
         peers = [peer for peer in self.initial_nodes if peer != member]

@@ -88,7 +88,8 @@ class Raft(Cluster):
 
     def arguments(self, host: int) -> list[str]:
         words = ["exec", "--auto", f"--id={host}", self.state_dir(host), f"--key-file={self.key_file(host)}", *self.options]
-        words += [f"--listen={address(host)}:{PEER_PORT}", f"--kv=127.0.0.1:{CLIENT_PORT}", f"--http=127.0.0.1:{HTTP_PORT}"]
+        words += [f"--listen={address(host)}:{PEER_PORT}", f"--kv=127.0.0.1:{CLIENT_PORT}", "--insecure"]
+        words += [f"--http=127.0.0.1:{HTTP_PORT}"]
         words += [f"--peer={peer}={address(peer)}:{PEER_PORT}" for peer in HOSTS if peer != host]
         return [*words, "--", "sleep", "infinity"]
 

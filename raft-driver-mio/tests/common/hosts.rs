@@ -130,10 +130,11 @@ impl Hosts {
         options
     }
 
-    /// `raft node` or `raft exec` for node `id`, with `--init` at its first start unless it joins.
+    /// `raft node` or `raft exec` for node `id`, with `--init` at its first start unless it joins. Its store needs no password.
     pub(crate) fn member(&self, subcommand: &str, id: u64, more: &[&str]) -> Command {
         let mut command = raft([subcommand]);
         command.args(&self.options(id)[1..]).args(more);
+        command.env("RAFT_INSECURE", "true");
         let is_first = !more
             .iter()
             .any(|option| ["--init", "--join"].contains(option));

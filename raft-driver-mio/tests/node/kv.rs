@@ -8,7 +8,7 @@ use raft_driver_mio::kv::{Server, Settings, Store, serve};
 use raft_driver_mio::{Replicated, replicate};
 
 use super::linearizable::{History, check_under_faults};
-use crate::common::cluster::Cluster;
+use crate::common::cluster::{Cluster, Member};
 use crate::common::redis::Client;
 use crate::common::{PATIENCE, has_second_address, wait_until};
 
@@ -16,10 +16,17 @@ fn connect(server: &Server) -> Client {
     Client::connect(server.address())
 }
 
+/// Starts a member whose store needs no password.
+fn insecure_store(member: &Member) -> Replicated<Store> {
+    let mut settings = member.settings(true);
+    settings.insecure = true;
+    replicate(settings, Store::default()).expect("a member")
+}
+
 fn three() -> (Cluster, Vec<(Replicated<Store>, Server)>) {
     let cluster = Cluster::bind(3, "127.0.0.1").expect("the loopback");
     let members = cluster.members.iter().map(|member| {
-        let store = replicate(member.settings(true), Store::default()).expect("a member");
+        let store = insecure_store(member);
         let listener = TcpListener::bind("127.0.0.1:0").expect("a port");
         let server = serve(listener, store.clone(), Settings::default()).expect("a server");
         (store, server)
@@ -73,7 +80,7 @@ fn concurrent_clients_see_a_linearizable_history() {
 #[test]
 fn a_store_has_several_servers_and_outlives_each() {
     let cluster = Cluster::bind(1, "127.0.0.1").expect("the loopback");
-    let store = replicate(cluster.members[0].settings(true), Store::default()).expect("a member");
+    let store = insecure_store(&cluster.members[0]);
     let start = || {
         let listener = TcpListener::bind("127.0.0.1:0").expect("a port");
         serve(listener, store.clone(), Settings::default()).expect("a server")
@@ -137,7 +144,7 @@ fn deferred_responses_are_sent_without_a_socket_event() {
 #[test]
 fn the_client_that_takes_too_much_memory_is_disconnected() {
     let cluster = Cluster::bind(1, "127.0.0.1").expect("the loopback");
-    let store = replicate(cluster.members[0].settings(true), Store::default()).expect("a member");
+    let store = insecure_store(&cluster.members[0]);
     let listener = TcpListener::bind("127.0.0.1:0").expect("a port");
     let mut settings = Settings::default();
     settings.limits.clients = 500_000;
@@ -160,7 +167,7 @@ fn a_member_advertises_the_address_that_its_client_connected_to() {
         return;
     }
     let cluster = Cluster::bind(1, "127.0.0.1").expect("the loopback");
-    let store = replicate(cluster.members[0].settings(true), Store::default()).expect("a member");
+    let store = insecure_store(&cluster.members[0]);
     let listener = TcpListener::bind("0.0.0.0:0").expect("a port");
     let settings = Settings {
         password: Some("secret".to_owned()),
@@ -213,7 +220,7 @@ fn a_leader_crash_only_delays_clients_of_other_members() {
 #[test]
 fn a_long_pipeline_completes_although_its_client_reads_only_at_the_end() {
     let cluster = Cluster::bind(1, "127.0.0.1").expect("the loopback");
-    let store = replicate(cluster.members[0].settings(true), Store::default()).expect("a member");
+    let store = insecure_store(&cluster.members[0]);
     let listener = TcpListener::bind("127.0.0.1:0").expect("a port");
     let server = serve(listener, store, Settings::default()).expect("a server");
     let mut client = connect(&server);
@@ -285,9 +292,29 @@ fn a_client_of_a_member_that_shuts_down_learns_the_result_of_every_write_that_ra
 }
 
 #[test]
-fn a_store_without_a_password_is_served_only_on_loopback() {
+fn a_store_needs_a_password_on_loopback_too_and_cannot_drop_it() {
     let cluster = Cluster::bind(1, "127.0.0.1").expect("the loopback");
     let store = replicate(cluster.members[0].settings(true), Store::default()).expect("a member");
+    let start = |password: Option<&str>| {
+        let settings = Settings {
+            password: password.map(str::to_owned),
+            ..Settings::default()
+        };
+        let listener = TcpListener::bind("127.0.0.1:0").expect("a port");
+        serve(listener, store.clone(), settings)
+    };
+    let is_refused = |error: std::io::Error| error.to_string().contains("set a password");
+    assert!(start(None).is_err_and(is_refused));
+    let server = start(Some("secret")).expect("a server");
+    let replaced = server.replace_access(Default::default());
+    assert!(replaced.is_err_and(is_refused));
+    assert!(connect(&server).ask("GET a").starts_with("-NOAUTH"));
+}
+
+#[test]
+fn a_store_without_a_password_is_served_only_on_loopback() {
+    let cluster = Cluster::bind(1, "127.0.0.1").expect("the loopback");
+    let store = insecure_store(&cluster.members[0]);
     let bind = |address| TcpListener::bind(address).expect("a port");
     let start = |address| serve(bind(address), store.clone(), Settings::default());
     let is_refused = |error: std::io::Error| error.to_string().contains("is not loopback");

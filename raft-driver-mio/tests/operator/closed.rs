@@ -27,7 +27,7 @@ fn a_rejected_socket_option_loses_no_response() {
     }
     let hosts = Hosts::new(1);
     let kv = format!("--kv={}", hosts.address(1));
-    let member = rejecting(&hosts.member("node", 1, &[&kv]));
+    let member = rejecting(&hosts.member("node", 1, &[&kv, "--insecure"]));
     let node = Node::spawn(member, 1, hosts.state_dir(1));
     node.line(&["kv_ready"]);
     for command in [

@@ -292,9 +292,11 @@ fn an_open_store_is_refused_before_there_is_state() {
         (status, words)
     };
     let of_file = |path: &str| format!("--kv-password-file={path}");
-    let open = "--kv=0.0.0.0:0";
+    let (open, local) = ("--kv=0.0.0.0:0", "--kv=127.0.0.1:0");
     for (more, part) in [
-        (&[open][..], "0.0.0.0:0 is not loopback"),
+        (&[local][..], "raft keygen --password FILE"),
+        (&[open, "--insecure"], "0.0.0.0:0 is not loopback"),
+        (&[local, &of_file(&password)], "raft keygen --password /"),
         (&[open, &of_file(&password)], "password: No such file"),
         (
             &[open, &of_file("$CREDENTIALS_DIRECTORY/password")],
@@ -309,9 +311,73 @@ fn an_open_store_is_refused_before_there_is_state() {
     assert_eq!(check("check-config", &[open]).0, Some(78));
     let hidden = of_file("$CREDENTIALS_DIRECTORY/password");
     assert_eq!(check("check-config", &[open, &hidden]).0, Some(0));
-    fs::write(&password, "secret").expect("a file");
+    assert_eq!(check("check-config", &[local, "--insecure"]).0, Some(0));
+    assert_eq!(
+        said(&mut raft(["keygen", "--password", &password])).0,
+        Some(0)
+    );
     let right = [open, &of_file(&password)];
     assert_eq!(check("check-config", &right).0, Some(0));
+}
+
+/// The exit status and the error of `raft check-config` for a single node.
+fn check_alone(options: &str) -> (Option<i32>, String) {
+    let own = "check-config --id=1 --alone --listen=127.0.0.1:7400 --state-dir=unused";
+    let (status, _, error) = said(raft(own.split(' ')).args(options.split(' ')));
+    (status, error)
+}
+
+#[test]
+fn credentials_that_cannot_be_checked_do_not_hide_a_missing_password() {
+    for credentials in [
+        "--key-file=$CREDENTIALS_DIRECTORY/key",
+        "--kv-tls-cert-file=$CREDENTIALS_DIRECTORY/a --kv-tls-key-file=$CREDENTIALS_DIRECTORY/b",
+    ] {
+        let (status, error) = check_alone(&format!("--kv=127.0.0.1:6379 {credentials}"));
+        assert_eq!(status, Some(78), "{credentials}");
+        assert!(error.contains("there is no password"), "{error}");
+    }
+}
+
+#[test]
+fn two_listeners_cannot_share_a_tcp_port() {
+    for (options, clash) in [
+        ("--kv=127.0.0.1:1 --http=127.0.0.1:1", Some("--http")),
+        ("--kv=127.0.0.1:1 --http=0.0.0.0:1", Some("--http")),
+        ("--kv=127.0.0.1:1 --kv-sentinel=127.0.0.1:1", Some("--kv,")),
+        ("--kv=127.0.0.1:7400 --tcp", Some("--listen")),
+        ("--http=127.0.0.1:7400 --tcp", Some("--listen")),
+        ("--kv=127.0.0.1:7400", None),
+        ("--kv=127.0.0.1:0 --http=127.0.0.1:0", None),
+        ("--kv=127.0.0.1:1 --http=127.0.0.2:1", None),
+        ("--kv=[::1]:1 --http=0.0.0.0:1", None),
+    ] {
+        let hidden = "--http-public --insecure";
+        let (status, error) = check_alone(&format!("{options} {hidden}"));
+        assert_eq!(status, Some(clash.map_or(0, |_| 78)), "{options}: {error}");
+        assert!(error.contains(clash.unwrap_or_default()), "{error}");
+    }
+}
+
+#[test]
+fn without_a_key_all_members_must_be_on_loopback() {
+    for (peers, is_valid) in [
+        ("2=192.0.2.9:7400", false),
+        ("2=host2.example:7400", false),
+        ("2=localhost.example:7400", false),
+        ("2=127.0.0.2:7400,1=192.0.2.1:7400", false),
+        ("2=192.0.2.9:7400 --insecure", true),
+        (
+            "2=192.0.2.9:7400 --key-file=$CREDENTIALS_DIRECTORY/key",
+            true,
+        ),
+        ("2=127.0.0.2:7400,3=localhost:7403,1=0.0.0.0:7400", true),
+    ] {
+        let own = "check-config --id=1 --tcp --listen=127.0.0.1:7400 --state-dir=unused --peer";
+        let (status, _, error) = said(raft(own.split(' ')).args(peers.split(' ')));
+        assert_eq!(status, Some(if is_valid { 0 } else { 78 }), "{error}");
+        assert_eq!(error.contains("raft keygen"), !is_valid, "{error}");
+    }
 }
 
 /// The options that a file can set, according to the help of a subcommand.
@@ -470,14 +536,22 @@ fn block<'a>(text: &'a str, language: &str) -> &'a str {
     rest.split_once("```").expect("its end").0
 }
 
+/// Checks a file whose secrets are in /etc/raft. Its key is a credential that only the service can read.
+fn check_installed(hosts: &Hosts, file: &str) -> (Option<i32>, String, String) {
+    let text = fs::read_to_string(file).expect("a file");
+    assert!(text.contains("kv-password-file = \"/etc/raft/password\""));
+    let password = hosts.path("password");
+    fs::write(&password, "secret").expect("a file");
+    said(raft(["check-config", "--config", file]).args(["--kv-password-file", &password]))
+}
+
 #[test]
 fn the_documented_configuration_is_valid() {
     let hosts = Hosts::new(3);
     let file = hosts.path("cluster.toml");
     let text = block(include_str!("../../docs/manual/install.md"), "toml");
     fs::write(&file, text).expect("a file");
-    // Its key is a credential that only the service can read.
-    let (code, text, words) = said(&mut raft(["check-config", "--config", &file]));
+    let (code, text, words) = check_installed(&hosts, &file);
     assert_eq!(code, Some(0), "{words}");
     assert!(text.contains("billing, 3 voters"), "{text}");
     let unit = include_str!("../../deploy/raft.service");
@@ -494,7 +568,7 @@ fn the_documented_configuration_is_valid() {
 #[test]
 fn the_packaged_file_is_valid() {
     let file = concat!(env!("CARGO_MANIFEST_DIR"), "/deploy/cluster.toml");
-    let (code, _, words) = said(&mut raft(["check-config", "--config", file]));
+    let (code, _, words) = check_installed(&Hosts::new(1), file);
     assert_eq!(code, Some(0), "{words}");
 }
 

@@ -82,7 +82,7 @@ fn process_1_leaves_no_zombies_and_obeys_signals() {
 fn a_file_system_that_reports_no_size_accepts_writes() {
     let hosts = Hosts::new(1);
     let kv = format!("--kv={}", hosts.address(1));
-    let member = hosts.member("node", 1, &[&kv, QUICK]);
+    let member = hosts.member("node", 1, &[&kv, "--insecure", QUICK]);
     let Some(node) = contained(&hosts, "mkdir 1; mount -t ramfs none 1", &member) else {
         return;
     };

@@ -27,7 +27,7 @@ fn pipe(text: &str) -> std::io::PipeReader {
 
 #[test]
 fn values_mean_the_same_as_flags_variables_and_keys() {
-    let check = || raft(["check-config", "--state-dir=none"]);
+    let check = || raft(["check-config", "--state-dir=none", "--insecure"]);
     let plain = "--cluster=a --id=1 --listen=127.0.0.1:1 --peer=2=127.0.0.1:2,3=127.0.0.1:3 --prefer=1,2 --election-timeout=90s";
     let expected = succeeds(check().args(plain.split(' ')));
     let typed = [

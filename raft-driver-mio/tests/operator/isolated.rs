@@ -111,25 +111,42 @@ fn a_missing_address_delays_neither_a_stop_nor_an_error() {
 }
 
 #[test]
-fn a_node_on_loopback_warns_if_it_uses_the_network_without_a_key() {
+fn a_node_without_a_key_takes_no_remote_address_from_a_command_or_its_log() {
     let Some(network) = Network::new() else {
         return skip("network namespaces");
     };
     network.run("ip", "address add 192.0.2.9/32 dev lo");
-    for (id, more, warns) in [
-        (1, "192.0.2.9:7400", true),
-        (2, "192.0.2.9:7400 --insecure", false),
-        (3, "192.0.2.9:7400 --key-file=key", false),
-        (4, "127.0.0.9:7400", false),
-    ] {
-        let own = format!("--id={id} --state-dir={id} --listen=127.0.0.{id}:7400");
-        let words = format!("node --auto --tcp {own} --peer=9={more}");
-        let node = Node::spawn(network.command(RAFT, &words), id, network.hosts.path(id));
-        crate::common::wait_until("it runs", || node.status().is_some_and(|it| it.tcp));
-        let text = said(&mut network.command(RAFT, &format!("status --state-dir={id}"))).1;
-        assert_eq!(text.contains("no cluster key"), warns, "{text}");
-        if warns {
-            node.line(&["level=warn", "no_cluster_key", "--key-file"]);
-        }
-    }
+    let start = |id: u64, more: &str| {
+        let words = format!(
+            "node --tcp --id={id} --state-dir={id} {} {more}",
+            super::QUICK
+        );
+        Node::spawn(network.command(RAFT, &words), id, network.hosts.path(id))
+    };
+    let (own, add) = (
+        "--listen=127.0.0.1:7400",
+        "add --learner 2=192.0.2.9:7400 --state-dir=1",
+    );
+    let mut node = start(1, &format!("{own} --alone --init"));
+    network.run(RAFT, "wait --leader --state-dir=1");
+    let (status, _, error) = said(&mut network.command(RAFT, add));
+    assert!(
+        status != Some(0) && error.contains("there is no key"),
+        "{error}"
+    );
+    node.kill();
+
+    let mut node = start(1, &format!("{own} --insecure"));
+    let _joining = start(
+        2,
+        "--listen=192.0.2.9:7400 --peer=1=127.0.0.1:7400 --join --insecure",
+    );
+    network.run(RAFT, "wait --leader --state-dir=1");
+    network.run(RAFT, add);
+    node.kill();
+
+    let mut node = start(1, own);
+    assert_eq!(node.wait(), Some(78));
+    node.line(&["192.0.2.9:7400 is not on loopback", "--key-file"]);
+    start(1, &format!("{own} --peer=2=127.0.0.2:7400")).wait_for_log("event=ready");
 }

@@ -292,7 +292,7 @@ fn a_watch_of_idle_keys_continues_from_the_latest_change() {
 #[test]
 fn a_member_reserves_file_descriptors_for_itself() {
     let hosts = Hosts::new(1);
-    let node = hosts.member("node", 1, &[&at(&hosts, 1), QUICK]);
+    let node = hosts.member("node", 1, &[&at(&hosts, 1), "--insecure", QUICK]);
     let mut limited = Command::new("sh");
     limited.args(["-c", "ulimit -n 210; exec \"$0\" \"$@\""]);
     limited.arg(node.get_program()).args(node.get_args());

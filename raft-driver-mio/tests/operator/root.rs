@@ -63,8 +63,8 @@ impl Host {
     /// Runs a node until it has increased a counter to `count`, and kills it.
     fn serve(&self, privileges: &str, more: &str, count: u8) -> String {
         let address = self.0.address(1);
-        let words =
-            format!("node --auto --alone --id=1 --listen={address} --kv={address} {QUICK} {more}");
+        let store = format!("--kv={address} --insecure");
+        let words = format!("node --auto --alone --id=1 --listen={address} {store} {QUICK} {more}");
         let mut node = Node::spawn(self.command(privileges, &words), 1, "");
         node.line(&["kv_ready"]);
         let kv = |words: &[&str]| said(raft(["kv", "--kv", &address]).args(words));

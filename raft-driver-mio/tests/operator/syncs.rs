@@ -159,7 +159,10 @@ fn check_trace(hosts: &Hosts, expected: &[&str]) {
 fn the_binary_syncs_around_every_rename() {
     let Some(hosts) = host() else { return };
     let kv = format!("--kv={}", hosts.address(1));
-    let member = traced(&hosts, &hosts.member("node", 1, &[&kv, QUICK]));
+    let member = traced(
+        &hosts,
+        &hosts.member("node", 1, &[&kv, "--insecure", QUICK]),
+    );
     let mut node = Node::spawn(member, 1, hosts.state_dir(1));
     node.line(&["kv_ready"]);
     assert_eq!(said(&mut raft(["kv", "set", "a", "1", &kv])).0, Some(0));

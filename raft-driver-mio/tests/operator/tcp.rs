@@ -132,10 +132,10 @@ fn a_cluster_switches_to_tcp_and_back_under_writes_in_ci() {
 }
 
 #[test]
-fn a_port_that_the_store_has_too_is_refused() {
+fn a_tcp_port_that_is_in_use_is_refused() {
     let hosts = Hosts::new(1);
-    let store = format!("--kv={}", hosts.address(1));
-    let (_, error) = hosts.refusal(1, &["--init", "--tcp", &store]);
+    let _other = std::net::TcpListener::bind(hosts.address(1)).expect("a port");
+    let (_, error) = hosts.refusal(1, &["--init", "--tcp"]);
     assert!(
         error.contains("cannot be bound for TCP") && error.contains("--tcp"),
         "{error}"

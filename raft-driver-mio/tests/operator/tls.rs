@@ -126,7 +126,12 @@ fn a_reload_accepts_a_new_certificate_only_with_its_key() {
 
 #[test]
 fn half_a_configuration_of_tls_is_refused() {
-    let options = ["--init", "--kv=127.0.0.1:0", "--kv-tls-key-file=key"];
+    let options = [
+        "--init",
+        "--kv=127.0.0.1:0",
+        "--insecure",
+        "--kv-tls-key-file=key",
+    ];
     let (status, error) = Hosts::new(1).refusal(1, &options);
     assert!(
         status == Some(78) && error.contains("needs both"),

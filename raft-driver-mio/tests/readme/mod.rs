@@ -158,12 +158,12 @@ fn the_example_runs_as_printed_and_keeps_its_count_across_a_restart() {
 #[test]
 fn the_exec_command_is_valid_and_runs() {
     let hosts = Hosts::new(3);
-    let mut keygen = raft(["keygen"]);
-    keygen
-        .args(arguments("raft keygen"))
-        .current_dir(&hosts.dir);
-    let (code, _, error) = said(&mut keygen);
-    assert_eq!(code, Some(0), "{error}");
+    let commands = blocks(&readme(), "sh").concat();
+    for line in commands.lines().filter(|it| it.starts_with("raft keygen")) {
+        let words = line.split_whitespace().take_while(|word| *word != "#");
+        let (code, _, error) = said(raft(words.skip(1)).current_dir(&hosts.dir));
+        assert_eq!(code, Some(0), "{error}");
+    }
 
     let printed = arguments("raft exec");
     let options = printed.split(|word| word == "--").next().expect("options");
@@ -192,7 +192,9 @@ fn the_exec_command_is_valid_and_runs() {
         Node::spawn(command, id, hosts.state_dir(id))
     });
     nodes[leader(&nodes) as usize - 1].line(&["event=program_started"]);
-    let kv = |id, words: &[&str]| said(raft(["kv", "--kv", &hosts.address(id)]).args(words));
+    let password = format!("--kv-password-file={}", hosts.path("kv.password"));
+    let kv =
+        |id, words: &[&str]| said(raft(["kv", "--kv", &hosts.address(id), &password]).args(words));
     let (code, _, error) = kv(1, &["set", "cursor", "17"]);
     assert_eq!(code, Some(0), "{error}");
     assert_eq!(kv(2, &["get", "cursor"]).1.trim(), "17");

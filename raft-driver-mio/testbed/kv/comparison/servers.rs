@@ -67,7 +67,7 @@ impl Servers {
         for id in MEMBERS {
             let (listen, kv) = (servers.for_peers(id), servers.for_clients(id));
             let mut options = format!(
-                "node --init --id {id} --listen {listen} --kv {kv} --key-file key --state-dir {id}"
+                "node --init --id {id} --listen {listen} --kv {kv} --insecure --key-file key --state-dir {id}"
             );
             for peer in MEMBERS.into_iter().filter(|peer| *peer != id) {
                 options += &format!(" --peer {peer}={}", servers.for_peers(peer));
