@@ -62,7 +62,7 @@ def boot(member: int, network: str, directory: Path, cleanup: ExitStack) -> list
 
 
 def boot_hosts(directory: Path, cleanup: ExitStack) -> list[list[str]]:
-    """Each host has the package in /mnt/raft.deb, and the same key in /mnt/key."""
+    """Each host has the package in /mnt/raft.deb, and the same secrets in /mnt/key and /mnt/password."""
     need("debootstrap")
     if attempt("docker", "image", "inspect", DEBIAN).returncode != 0:
         run(
@@ -77,6 +77,7 @@ def boot_hosts(directory: Path, cleanup: ExitStack) -> list[list[str]]:
     [package] = PACKAGES.glob("raft_*.deb")
     shutil.copy(package, directory / "raft.deb")
     run(PACKAGES / "raft", "keygen", directory / "key")
+    run(PACKAGES / "raft", "keygen", "--password", directory / "password")
     network = new_network(cleanup)
     return [boot(member, network, directory, cleanup) for member in MEMBERS]
 

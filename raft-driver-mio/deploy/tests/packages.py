@@ -50,6 +50,7 @@ def binary(directory: Path, cleanup: ExitStack) -> None:
         n: f"127.{os.getpid() >> 8 & 255}.{os.getpid() & 255}.{n + 1}:7400"
         for n in MEMBERS
     }
+    run(program, "keygen", "--password", directory / "password")
     peers = [f"--peer={n}={at[n]}" for n in MEMBERS]
     rafts = [
         [
@@ -57,6 +58,7 @@ def binary(directory: Path, cleanup: ExitStack) -> None:
             "-i",
             f"RAFT_ID={n}",
             f"RAFT_KV={at[n]}",
+            f"RAFT_KV_PASSWORD_FILE={directory}/password",
             f"RAFT_STATE_DIR={directory}/{n}",
             program,
         ]
@@ -98,7 +100,7 @@ def deb(directory: Path, cleanup: ExitStack) -> None:
         dpkg -i /mnt/raft.deb
         cd /usr/share
         ls man/man1/raft-node.1.gz bash-completion/completions/raft zsh/*/_raft fish/*/raft.fish doc/raft/LICENSE-MIT
-        cp /mnt/key /etc/raft/key
+        cp /mnt/key /mnt/password /etc/raft
         systemctl enable --now raft || { journalctl -u raft; false; }
     """
     for host in hosts:
@@ -131,7 +133,7 @@ def nginx(directory: Path, cleanup: ExitStack) -> None:
     hosts = boot_hosts(directory, cleanup)
     install = f"""
         dpkg -i /mnt/raft.deb
-        cp /mnt/key /etc/raft/key
+        cp /mnt/key /mnt/password /etc/raft
         {commands}
         cp /mnt/drop-in {drop_in.split()[1]}
         sed -i 's|^\\sserver_name _;|& location /upload {{ proxy_pass http://127.0.0.1/; }}|' /etc/nginx/sites-available/default

@@ -121,13 +121,17 @@ def single_file(directory: Path, cleanup: ExitStack) -> None:
 EARLIER_INSTALLATION = """
     dpkg-deb --extract /mnt/raft.deb /
     sed -i -e /^ConfigurationDirectory=/d -e /tmpfiles/d /usr/lib/systemd/system/raft.service
-    install -m 600 /mnt/key /etc/raft/key
+    install -m 600 /mnt/key /mnt/password /etc/raft
+    # That user cannot be given a file either, so the store's password is in one that all can read.
+    install -m 644 /mnt/password /etc/public-password
+    mkdir /etc/systemd/system/raft.service.d
+    printf '[Service]\\nEnvironment=RAFT_KV_PASSWORD_FILE=/etc/public-password\\n' >/etc/systemd/system/raft.service.d/password.conf
     systemctl daemon-reload
     systemctl enable --now raft
 """
 INSTALLATION = """
     dpkg -i /mnt/raft.deb
-    install -m 600 /mnt/key /etc/raft/key
+    install -m 600 /mnt/key /mnt/password /etc/raft
     systemctl enable --now raft
 """
 

@@ -50,7 +50,7 @@ def systemd(directory: Path, cleanup: ExitStack) -> None:
     fourth = boot(4, network, directory, cleanup)
     install = """
         dpkg -i /mnt/raft.deb
-        cp /mnt/key /etc/raft/key
+        cp /mnt/key /mnt/password /etc/raft
         sed -i '/^auto = /a auto-scale = "5s"' /etc/raft/cluster.toml
         printf "$0" >> /etc/raft/cluster.toml
         systemctl enable --now raft || { journalctl -u raft; false; }

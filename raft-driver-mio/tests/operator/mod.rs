@@ -7,6 +7,7 @@ mod config;
 mod container;
 mod control;
 mod copies;
+mod debian;
 mod fence;
 mod health;
 pub(crate) mod http;
