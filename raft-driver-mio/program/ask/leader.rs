@@ -52,11 +52,10 @@ check, so send the term with every write, and have the receiver reject lower
 terms (see raft fence).
 
 Example:
-  raft is-leader -q --state-dir /var/lib/raft && run-the-report
+  raft is-leader --state-dir /var/lib/raft
 
-If all hosts run this on a schedule, the job is skipped when it is due during an
-election, and runs twice if the leader changes between two hosts' checks. To run
-it at most once, claim a key instead:
+This cannot select the host for a scheduled job, because the leader may change
+between two hosts' checks. To run a job at most once, claim a key on all hosts:
   raft kv set --if-absent --ttl 7d report:$(date -u +%F) x && run-the-report")]
 pub(crate) struct IsLeaderArgs {
     #[command(flatten)]
