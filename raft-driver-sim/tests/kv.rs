@@ -10,7 +10,7 @@ use serde::{Deserialize, Serialize};
 #[test]
 fn replies_are_linearizable_and_keys_expire_in_time() {
     let mut has_shortage = false;
-    for seed in 2..=7 {
+    for seed in (2..=7).chain([15]) {
         let (totals, result) = StoreSwarm::new(seed).run(None);
         assert_eq!(result, Ok(()));
         assert!(totals.commands > 1 && totals.reads > 20, "{totals:?}");
