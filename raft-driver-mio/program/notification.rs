@@ -22,7 +22,8 @@ pub(crate) const VARIABLES: [&str; 8] = [
     "RAFT_LEASE_SECONDS",
 ];
 
-use crate::input::address::Listen;
+use crate::input::{address::Listen, path};
+use crate::member::config::RawOptions;
 
 /// The reason for a notification.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -63,16 +64,18 @@ pub(crate) struct Notifier {
     state_dir: String,
     /// The key/value store on this host.
     kv: Option<Listen>,
+    password_file: Option<String>,
 }
 
 impl Notifier {
-    pub(crate) fn new(settings: &Settings, kv: Option<Listen>) -> Notifier {
+    pub(crate) fn new(settings: &Settings, kv: Option<Listen>, options: &RawOptions) -> Notifier {
         // The child may run in another working directory.
         let state_dir: &Path = &settings.state_dir;
         let state_dir = absolute(state_dir).unwrap_or_else(|_| state_dir.to_owned());
         Notifier {
             cluster: settings.cluster.clone(),
             state_dir: state_dir.display().to_string(),
+            password_file: kv.as_ref().and_then(|_| password_file(options)),
             kv,
         }
     }
@@ -117,25 +120,40 @@ impl Notifier {
             "state_dir": self.state_dir,
             "kv": self.store(),
         });
-        Notification(match fields {
-            Value::Object(fields) => fields,
-            _ => Map::new(),
-        })
+        Notification {
+            fields: match fields {
+                Value::Object(fields) => fields,
+                _ => Map::new(),
+            },
+            password_file: self.password_file.clone(),
+        }
     }
 }
 
-/// The fields of the JSON object.
-pub(crate) struct Notification(Map<String, Value>);
+/// The file with the store's password, as the child's `raft kv` must name it. That may run in another directory, and expands variables again.
+fn password_file(options: &RawOptions) -> Option<String> {
+    let name = "kv-password-file";
+    // Starting the member reports any error.
+    let file = path::expand(name, options.get(name)?.as_ref()?.as_ref()).ok()?;
+    Some(absolute(file).ok()?.to_str()?.replace('$', "$$"))
+}
+
+pub(crate) struct Notification {
+    /// The JSON object.
+    fields: Map<String, Value>,
+    /// This is only a variable, because it has the syntax of the option.
+    password_file: Option<String>,
+}
 
 impl Notification {
     pub(crate) fn for_hook(mut self, hook: &str) -> Notification {
-        self.0.insert("hook".to_owned(), hook.into());
+        self.fields.insert("hook".to_owned(), hook.into());
         self
     }
 
     /// The fields as variables. An unknown value is empty.
     pub(crate) fn variables(&self) -> Vec<(String, String)> {
-        let fields = self.0.iter().filter(|(name, _)| *name != "schema");
+        let fields = self.fields.iter().filter(|(name, _)| *name != "schema");
         let variable = |(name, value): (&String, &Value)| {
             let name = name.replace("leader_address", "leader_addr");
             let value = match value {
@@ -145,12 +163,14 @@ impl Notification {
             };
             (format!("RAFT_{}", name.to_uppercase()), value)
         };
-        fields.map(variable).collect()
+        let password_file =
+            (self.password_file.clone()).map(|it| ("RAFT_KV_PASSWORD_FILE".to_owned(), it));
+        fields.map(variable).chain(password_file).collect()
     }
 
     /// One line of JSON.
     pub(crate) fn line(&self) -> String {
-        format!("{}\n", Value::Object(self.0.clone()))
+        format!("{}\n", Value::Object(self.fields.clone()))
     }
 }
 
@@ -163,7 +183,11 @@ mod tests {
     #[test]
     fn the_state_directory_can_be_found_from_any_directory() {
         let listen = std::net::SocketAddr::from(([127, 0, 0, 1], 0));
-        let notifier = Notifier::new(&Settings::new("c", NodeId(1), listen, "state"), None);
+        let notifier = Notifier::new(
+            &Settings::new("c", NodeId(1), listen, "state"),
+            None,
+            &RawOptions::default(),
+        );
         let here = std::env::current_dir().expect("a directory");
         assert_eq!(Path::new(&notifier.state_dir), here.join("state"));
     }

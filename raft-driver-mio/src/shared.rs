@@ -64,6 +64,9 @@ impl Drop for Wait<'_> {
 /// The node's thread writes, other threads read.
 #[derive(Debug)]
 pub(crate) struct Shared {
+    /// The end of the first lease after a lapse, in nanoseconds. The keeper has probably signalled the child meanwhile, but if this process
+    /// was suspended, the lease can return before the supervisor has learned that. So the child does not count until it is reported again.
+    doubted_until: AtomicU64,
     view: Mutex<View>,
     /// Notified when the lease is extended or revoked.
     lease_changed: Condvar,
@@ -107,12 +110,20 @@ impl Shared {
                 last_wait: 0,
             }),
             changed: Condvar::new(),
+            doubted_until: AtomicU64::new(0),
         }
     }
 
     /// Publishes a view to other threads. Returns whether the status must be refreshed.
     pub(crate) fn publish(&self, view: View) -> bool {
-        let before = std::mem::replace(&mut *lock(&self.view), view);
+        let mut current = lock(&self.view);
+        if let Some((_, end)) = view.lease.filter(|_| view.lease != current.lease)
+            && current.lease_at(Instant::now().since_start()).is_none()
+        {
+            (self.doubted_until).store(end.as_nanos() as u64, Ordering::SeqCst);
+        }
+        let before = std::mem::replace(&mut *current, view);
+        drop(current);
         if before.lease != view.lease && self.is_lease_watched.load(Ordering::SeqCst) {
             self.lease_changed.notify_all();
         }
@@ -170,9 +181,15 @@ impl Shared {
     }
 
     fn serving_with(&self, program: Option<&ProgramStatus>) -> Option<(Term, Duration)> {
-        let runs = program.is_none_or(|program| program.pid.is_some());
+        // The lease is read first, because its return sets the doubt.
+        let active = self.active();
+        let is_doubted = || {
+            let until = Duration::from_nanos(self.doubted_until.load(Ordering::SeqCst));
+            Instant::now().since_start() < until
+        };
+        let runs = program.is_none_or(|program| program.pid.is_some() && !is_doubted());
         let works = runs && !lock(&self.watched).idle;
-        works.then(|| self.active()).flatten()
+        active.filter(|_| works)
     }
 
     pub(crate) fn set_idle(&self, idle: bool) {
@@ -190,6 +207,7 @@ impl Shared {
 
     pub(crate) fn set_program(&self, program: ProgramStatus) {
         lock(&self.watched).program = Some((StdInstant::now(), program));
+        self.doubted_until.store(0, Ordering::SeqCst);
     }
 
     pub(crate) fn set_program_health(&self, health: ProgramHealth) {
@@ -415,5 +433,37 @@ mod tests {
         shared.write(ready);
         assert!(shared.wait_changed(stale.seq, Duration::ZERO));
         assert!(shared.status().is_ready());
+    }
+
+    #[test]
+    fn a_child_does_not_count_after_a_lapse_of_the_lease_until_it_is_reported_again() {
+        let shared = Shared::new(Duration::from_secs(10));
+        let lease_until = |hours: u64| {
+            let mut view = View::default();
+            view.tenure = Some(raft_replica::member::Tenure {
+                term: Term(1),
+                predecessor_stopped: false,
+                confirmed: true,
+                may_start: Duration::ZERO,
+            });
+            let end = Instant::now().since_start() + Duration::from_secs(3600 * hours);
+            view.lease = Some((Term(1), end));
+            shared.publish(view);
+            shared.serving().is_some()
+        };
+        let start = |pid| {
+            let pid = Some(pid);
+            shared.set_program(ProgramStatus {
+                pid,
+                ..ProgramStatus::default()
+            });
+        };
+        assert!(lease_until(1));
+        start(7);
+        assert!(lease_until(2));
+        assert!(!lease_until(0));
+        assert!(!lease_until(1));
+        start(8);
+        assert!(lease_until(2));
     }
 }

@@ -41,8 +41,6 @@ pub(crate) struct Plan {
     pub(crate) time_to_kill: Duration,
     pub(crate) descendants: Descendants,
     pub(crate) notifier: Notifier,
-    /// The value of RAFT_KV_PASSWORD_FILE for the child.
-    pub(crate) password_file: Option<String>,
     pub(crate) privileges: Privileges,
 }
 
@@ -50,7 +48,6 @@ struct Driver {
     handle: Handle,
     options: ChildOptions,
     notifier: Notifier,
-    password_file: Option<String>,
     privileges: Privileges,
     inputs: Receiver<Input>,
     keepers: Keepers,
@@ -105,7 +102,6 @@ pub(crate) fn run(member: Member, signals: Signals, plan: Plan) -> Result<u8, Re
         handle,
         options: plan.options,
         notifier: plan.notifier,
-        password_file: plan.password_file,
         privileges: plan.privileges,
         inputs,
         keepers,
@@ -242,9 +238,7 @@ impl Driver {
         }
         let event = LeaderEvent::Leader(term);
         let notification = self.notifier.notification(&self.handle, event, &status);
-        let mut environment = notification.variables();
-        let password_file = self.password_file.clone();
-        environment.extend(password_file.map(|it| ("RAFT_KV_PASSWORD_FILE".to_owned(), it)));
+        let environment = notification.variables();
         let start = Start {
             term: term.0,
             until: nanoseconds(until.since_start()),

@@ -102,7 +102,7 @@ impl Group for Process {
     }
 
     fn kill(&mut self) {
-        // The process has not been reaped, so its pid cannot have been reused.
+        // The id cannot be reused while the group has a process, and the hook was reaped at most a moment ago.
         let _ = kill_process_group(Pid::from_child(&self.child), Signal::KILL);
         let _ = self.child.wait();
     }

@@ -32,13 +32,17 @@ pub(super) fn run(
     group: &mut impl Group,
     reason_to_kill: impl FnMut() -> Option<Outcome>,
 ) -> Outcome {
-    match wait(group, reason_to_kill) {
-        Ok(status) => {
+    let code = wait(group, reason_to_kill).and_then(|status| {
+        // A hook that was killed has not finished, so its workers would overlap with the next attempt.
+        (status.code())
+            .ok_or_else(|| Outcome::Failed(format!("it was killed by a signal: {status}")))
+    });
+    match code {
+        Ok(code) => {
             group.disarm();
-            match status.code() {
-                Some(0) => Outcome::Succeeded,
-                Some(code) => Outcome::Failed(format!("it exited with status {code}")),
-                None => Outcome::Failed(format!("it was killed by a signal: {status}")),
+            match code {
+                0 => Outcome::Succeeded,
+                _ => Outcome::Failed(format!("it exited with status {code}")),
             }
         }
         Err(outcome) => {

@@ -404,3 +404,28 @@ fn a_hook_inherits_few_variables() {
     let _node = Node::spawn(command, 1, hosts.state_dir(1));
     wait_for_lines(&hosts, &["leader 1 leader 1", "path"]);
 }
+
+#[test]
+fn a_hook_can_use_a_store_with_a_password() {
+    let hosts = Hosts::new(1);
+    let (password, stored) = (hosts.path("password"), hosts.path("stored"));
+    fs::write(&password, "secret").expect("a file");
+    let script = format!(
+        "{} kv set key value && touch {stored}",
+        env!("CARGO_BIN_EXE_raft")
+    );
+    let options = ["--kv", &hosts.address(1), "--kv-password-file", &password];
+    let _node = node(&hosts, 1, &script, "", &options);
+    wait_until("the hook has stored its key", || {
+        fs::metadata(&stored).is_ok()
+    });
+}
+
+#[test]
+fn the_workers_of_a_killed_hook_die_with_it() {
+    let hosts = Hosts::new(1);
+    let is_killed = format!("{}; kill -9 $$", starts_service(&hosts));
+    let _node = node(&hosts, 1, &is_killed, "", &[]);
+    let worker = hosts.pids("services", 1)[0];
+    wait_until("the worker is dead", || !runs(worker));
+}

@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use super::budget::discarded;
 use super::bytes::{Bytes, Key, MAX_INLINE_BYTES};
-use super::command::{Command, Expiry, When, Write};
+use super::command::{Command, Expiry, Returns, When, Write};
 use super::pressure::{Severity, Shortage};
 use super::reply::Reply;
 use super::restore;
@@ -68,8 +68,12 @@ impl<'a> Screen<'a> {
             }
             // Every number is stored inline.
             Write::Add { key, .. } => self.fits(key, &Bytes::default(), &When::Always),
-            Write::Delete { keys, .. } => {
-                self.freed.extend(keys.iter().cloned());
+            Write::Delete { keys, when } => {
+                let may_match = |key: &&Key| match when {
+                    When::Equal(value) => self.store.value(key) == Some(value),
+                    _ => true,
+                };
+                self.freed.extend(keys.iter().filter(may_match).cloned());
                 true
             }
             Write::Take { key }
@@ -85,6 +89,11 @@ impl<'a> Screen<'a> {
                 self.has_flushed = true;
                 true
             }
+            // It stores a number in an existing key, or nothing.
+            Write::Transaction {
+                script: Some(Returns::Counter),
+                ..
+            } => true,
             Write::Transaction { steps, .. } => steps.iter().all(|step| self.accepts(step)),
             Write::Once { id, .. } => self.store.has_reply(id),
             Write::Append { .. } | Write::Publish { .. } => false,
@@ -99,11 +108,14 @@ impl<'a> Screen<'a> {
             When::Equal(old) => Some(old),
             _ => self.store.value(key),
         };
+        // The holder of a lost lock must get its usual reply.
         let Some(old) = old else {
-            return false;
+            return *when == When::Exists;
         };
         if value.len() <= MAX_INLINE_BYTES {
-            self.freed.insert(key.clone());
+            if *when != When::Missing {
+                self.freed.insert(key.clone());
+            }
             return true;
         }
         let may_be_freed = self.has_flushed || self.freed.contains(key);

@@ -52,13 +52,21 @@ fn outcome(report: Command, commands: &str) -> (String, bool) {
     (last, server.host.member.proposals > before)
 }
 
-const NEED_NO_MEMORY: [(&str, &str); 11] = [
+const NEED_NO_MEMORY: [(&str, &str); 15] = [
     ("INCR n", ":10"),
     ("SET n 1234567890", "+OK"),
     ("SET a 1", "+OK"),
     ("SET a = IFEQ = PX 9000", "+OK"),
     ("SET lost = IFEQ = PX 9000", "$-1"),
+    ("SET lost = XX PX 9000", "$-1"),
     ("SET a = NX", "$-1"),
+    ("SET a other NX\nSET a = XX PX 9000", "+OK"),
+    ("DELEX a IFEQ other\nSET a = XX PX 9000", "+OK"),
+    // The increment of django-redis.
+    (
+        "EVALSHA f4a7da3e5d8ea3b46642af08427151cae0190400 1 lost 1",
+        "$-1",
+    ),
     ("EXPIRE a 90", ":1"),
     ("DEL a", ":1"),
     ("FLUSHALL", "+OK"),

@@ -158,7 +158,15 @@ impl Health {
     fn cancel(&mut self) {
         if let Some(link) = lock(&self.link).take() {
             link.send(&Order::GiveUp);
+            // A suspended keeper would read that only at the end of the lease, but a transfer does not wait for it.
+            self.kill_group();
             self.check = Check::Cancelled;
+        }
+    }
+
+    fn kill_group(&self) {
+        if let Some(group) = self.group {
+            let _ = kill_process_group(group, Signal::KILL);
         }
     }
 
@@ -181,9 +189,7 @@ impl Health {
     /// Kills the keeper and its check. The next check starts another one.
     pub(super) fn drop_keeper(&mut self) {
         self.number += 1;
-        if let Some(group) = self.group {
-            let _ = kill_process_group(group, Signal::KILL);
-        }
+        self.kill_group();
         if let Some(mut keeper) = self.keeper.take() {
             keeper.kill();
             keeper.wait();
