@@ -272,6 +272,7 @@ fn a_read_replica_serves_the_store_heals_as_one_and_is_promoted_in_ci() {
     let start = |id| {
         let mut command = raft(hosts.options(id));
         command.args(["--auto", "--learners=4", &store(id), hosts.election_timeout]);
+        command.arg("--insecure");
         Node::spawn(command, id, hosts.state_dir(id))
     };
     let succeeds = |id, command: &[&str]| {

@@ -52,7 +52,7 @@ fn a_cluster_runs_behind_haproxy_in_ci() {
         options.retain(|option| !option.starts_with("--peer"));
         options.extend((1..=3).map(|peer| format!("--peer={peer}={}", published(peer))));
         options.extend(["--auto", "--tcp", hosts.election_timeout].map(str::to_owned));
-        options.push(store(&hosts, id));
+        options.extend([store(&hosts, id), "--insecure".to_owned()]);
         Node::spawn(raft(options), id, hosts.state_dir(id))
     };
     let mut nodes = [1, 2, 3].map(start);
@@ -89,6 +89,7 @@ fn a_cluster_switches_to_tcp_and_back_under_writes_in_ci() {
             "--auto".to_owned(),
             hosts.election_timeout.to_owned(),
             store(&hosts, id),
+            "--insecure".to_owned(),
         ]);
         options.extend(is_tcp.then(|| "--tcp".to_owned()));
         Node::spawn(raft(options), id, hosts.state_dir(id))
