@@ -23,7 +23,7 @@ from harness.processes import released
 DIFFER = "sqlite_engines_differ"
 PLACES = "CREATE VIRTUAL TABLE places USING rtree(id, south, north)"
 # The two engines round most of these differently.
-ADD_PLACES = [(f"{SERIES} INSERT INTO places SELECT NULL, n / 7.0, n / 7.0 FROM series LIMIT 500", [])]
+ADD_PLACES: list[tuple[str, list[str]]] = [(f"{SERIES} INSERT INTO places SELECT NULL, n / 7.0, n / 7.0 FROM series LIMIT 500", [])]
 
 
 @contextmanager
