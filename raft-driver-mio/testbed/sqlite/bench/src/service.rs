@@ -5,8 +5,8 @@ use std::hash::{BuildHasher, RandomState};
 use std::time::{Duration, Instant};
 use std::{fs, thread};
 
+use raft_rusqlite::rusqlite::ffi::SQLITE_CONSTRAINT_UNIQUE;
 use raft_rusqlite::{Connection, Db, Statement};
-use rusqlite::ffi::SQLITE_CONSTRAINT_UNIQUE;
 use tempfile::TempDir;
 use tokio::{runtime::Runtime, task::JoinSet};
 
