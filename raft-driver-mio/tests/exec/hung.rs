@@ -29,6 +29,9 @@ const WAITS: &[i64] = &[
     nix::libc::SYS_epoll_wait,
 ];
 
+/// The thread of a keeper is named after /proc/self/exe.
+const KEEPER: &str = "exe";
+
 /// Whether a stopped thread was waiting for work. It then holds no lock, just like a thread that is blocked on the disk.
 fn waited(process: Pid, thread: NixPid) -> bool {
     let call = fs::read_to_string(format!("/proc/{process}/task/{thread}/syscall"));
@@ -62,7 +65,8 @@ impl Stopped {
         let stop = || {
             ptrace::interrupt(task).expect("it runs");
             stopped.wait().expect("it stops");
-            waited(process, task)
+            // A keeper has one thread, and so no locks. Waiting for a busy one could starve it until its supervisor kills it.
+            thread == KEEPER || waited(process, task)
         };
         while !stop() {
             ptrace::cont(task, None).expect("it is stopped");
@@ -127,8 +131,7 @@ fn hang(process: Pid, thread: &'static str) {
 
 /// Suspends a keeper so that its alarm cannot resume it.
 pub(super) fn hang_keeper(keeper: Pid) {
-    // It is named after /proc/self/exe.
-    hang(keeper, "exe");
+    hang(keeper, KEEPER);
 }
 
 #[test]
