@@ -133,8 +133,11 @@ impl Keyring {
         Keyring::write_secret(path, &head)
     }
 
-    /// For the `raft` binary, whose password files are created like key files.
-    #[doc(hidden)]
+    /// Creates a private file with a random password for the store, in the same way as a key file.
+    ///
+    /// # Errors
+    ///
+    /// As [`write_new`](Keyring::write_new).
     pub fn write_new_password(path: &Path) -> Result<(), KeyError> {
         Keyring::write_secret(path, "")
     }

@@ -55,7 +55,7 @@ impl ToSql for Value {
     }
 }
 
-/// Lends this thread's empty database. rusqlite can neither read a [`ToSql`] nor create a `Row` without a statement.
+/// Runs `work` on this thread's empty database. rusqlite can neither read a [`ToSql`] nor create a `Row` without a statement.
 pub(crate) fn with_empty_database<T>(work: impl FnOnce(&Connection) -> Result<T>) -> Result<T> {
     thread_local! {
         static EMPTY: RefCell<Option<Connection>> = const { RefCell::new(None) };
