@@ -8,7 +8,10 @@
 use core::time::Duration;
 
 use arbitrary::Arbitrary;
-use raft_core::{Change, LogIndex, NodeId, Options, Protocol, State};
+use raft_core::config::Protocol;
+use raft_core::log::Change;
+use raft_core::state::State;
+use raft_core::{LogIndex, NodeId, Options};
 use raft_driver_sim::scenario::{Fault, NodeFault, Nodes};
 use raft_driver_sim::timeline::{Header, header_of};
 use raft_driver_sim::{

@@ -2,9 +2,9 @@
 //! change the log undetected.
 
 use arbitrary::Arbitrary;
-use raft_core::{
-    Append, Change, Entries, LogIndex, LogPosition, Membership, MemoryLog, NodeId, Term,
-};
+use raft_core::engine::MemoryLog;
+use raft_core::log::{Append, Change, Entries};
+use raft_core::{LogIndex, LogPosition, Membership, NodeId, Term};
 use raft_replica::log::{Batch, Cut, DiskLog, MemoryFiles, OpenError};
 
 const CLUSTER: &str = "fuzz";

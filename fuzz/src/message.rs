@@ -3,11 +3,12 @@
 use core::time::Duration;
 
 use arbitrary::Arbitrary;
-use raft_core::{
-    AppendEntries, AppendEntriesResponse, AppendResult, Change, Entries, Heartbeat,
-    HeartbeatResponse, LogIndex, LogPosition, Message, NodeId, RequestPreVote,
-    RequestPreVoteResponse, RequestVote, RequestVoteResponse, Round, Term, TimeoutNow,
+use raft_core::log::{Change, Entries};
+use raft_core::message::{
+    AppendEntries, AppendEntriesResponse, AppendResult, Heartbeat, HeartbeatResponse,
+    RequestPreVote, RequestPreVoteResponse, RequestVote, RequestVoteResponse, Round, TimeoutNow,
 };
+use raft_core::{LogIndex, LogPosition, Message, NodeId, Term};
 
 /// The fields of a message of any kind.
 #[derive(Clone, Copy, Debug, Arbitrary)]

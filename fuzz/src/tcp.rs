@@ -5,7 +5,8 @@ use std::net::SocketAddr;
 use std::time::{Duration, Instant};
 
 use arbitrary::Arbitrary;
-use raft_core::{Config, Heartbeat, Membership, Message, NodeId, Options, Round, Term};
+use raft_core::message::{Heartbeat, Round};
+use raft_core::{Config, Membership, Message, NodeId, Options, Term};
 use raft_driver_mio::raft_net::{Connection, Drops, Endpoint, Event, Settings, Sink, Transmit};
 use raft_driver_sim::{Random, Stream};
 use raft_replica::files::Identity;

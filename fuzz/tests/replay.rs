@@ -6,7 +6,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
 use std::path::{Path, PathBuf};
 
-use raft_core::{Action, LogAction, LogIndex};
+use raft_core::log::LogAction;
+use raft_core::{Action, LogIndex};
 use raft_driver_sim::timeline::{Timeline, What};
 use raft_driver_sim::{Random, Stream};
 use raft_fuzz::{TARGETS, Target};

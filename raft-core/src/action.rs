@@ -35,7 +35,7 @@ pub enum Action {
     Timer(TimerAction),
     /// This node's leadership or lease changed.
     Leadership(Leadership),
-    /// Write to the log, or apply committed entries. A node without a [`Log`](crate::Log) never returns this action.
+    /// Write to the log, or apply committed entries. A node without a [`Log`](crate::log::Log) never returns this action.
     Log(LogAction),
     /// An event to log or count. The driver may ignore it.
     Report(Report),
@@ -171,13 +171,13 @@ pub struct Actions {
     step: usize,
     /// The index after which the current step appends entries, if it does. A step writes to the log at most once.
     writes_after: Option<LogIndex>,
-    /// Set only by a [`Node`](crate::Node) with a log. Without it, the leader notifies all followers of every commit.
+    /// Set only by an `Engine` with a log. Without it, the leader notifies all followers of every commit.
     pub(crate) notices: Option<Box<Notices>>,
 }
 
 impl Actions {
     /// Whether a leader's write precedes the messages that carry its entries. A bare `Raft` sends first, so that the followers write in
-    /// parallel with the leader. A [`Node`](crate::Node) writes first, because its driver reads the entries from the log to send them. It
+    /// parallel with the leader. An `Engine` writes first, because its driver reads the entries from the log to send them. It
     /// stays parallel by letting the messages overtake the sync.
     #[inline]
     pub(crate) fn writes_first(&self) -> bool {

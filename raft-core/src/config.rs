@@ -18,7 +18,7 @@ use crate::types::{MAX_MEMBERS, NodeId};
 /// };
 /// let config = Config::new(NodeId(1), fast)?;
 /// assert_eq!(config.lease(), Some(Duration::from_millis(80)));
-/// # Ok::<(), raft_core::ConfigError>(())
+/// # Ok::<(), raft_core::config::ConfigError>(())
 /// ```
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]

@@ -10,7 +10,7 @@ use crate::types::{LogIndex, LogPosition, NodeId, Term};
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 pub enum Event {
-    /// A message arrived. The driver must have authenticated `from`. With a log, use [`Node::receive`](crate::Node::receive) instead, which
+    /// A message arrived. The driver must have authenticated `from`. With a log, use [`Node::receive`](crate::engine::Engine::receive) instead, which
     /// also accepts the content of the entries.
     Receive {
         /// The node that sent the message.
@@ -62,20 +62,20 @@ pub enum Event {
         /// The last entry to delete.
         through: LogIndex,
     },
-    /// The driver has received a complete snapshot, as requested by [`LogAction::FetchSnapshot`](crate::LogAction::FetchSnapshot), and has
+    /// The driver has received a complete snapshot, as requested by [`LogAction::FetchSnapshot`](crate::log::LogAction::FetchSnapshot), and has
     /// made it durable.
     SnapshotReceived {
         /// The last entry in the snapshot.
         position: LogPosition,
-        /// The members as of this entry ([`State::members_at`](crate::State::members_at)).
+        /// The members as of this entry ([`State::members_at`](crate::state::State::members_at)).
         members: Box<Membership>,
     },
     /// The last entry of an external log changed. An application that does its own replication reports this, so that only a voter with an
-    /// up-to-date log can win an election (section 5.4.1). The entry must be durable. A node that replicates a [`Log`](crate::Log) ignores
+    /// up-to-date log can win an election (section 5.4.1). The entry must be durable. A node that replicates a [`Log`](crate::log::Log) ignores
     /// this event.
     LogTailMoved(LogPosition),
     /// Keep voting, but do not campaign until [`Event::Resume`] or a restart. Use it for maintenance. A leader stays in office, so transfer
-    /// its leadership first. With a log, a paused node may still have to [stand in](crate::State::stands_in) when no other voter can be
+    /// its leadership first. With a log, a paused node may still have to [stand in](crate::state::State::stands_in) when no other voter can be
     /// elected.
     Pause,
     /// Undo [`Event::Pause`].
@@ -115,7 +115,7 @@ impl Event {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 pub enum Timer {
-    /// For a follower, the current [part](crate::Part) of its election timeout. For a candidate or pre-candidate, the election timeout. For
+    /// For a follower, the current [part](crate::state::Part) of its election timeout. For a candidate or pre-candidate, the election timeout. For
     /// a leader, check-quorum or the deadline of a leadership transfer.
     Election,
     /// The leader's next round of heartbeats.

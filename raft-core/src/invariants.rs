@@ -25,7 +25,7 @@ pub enum Violation {
     Leader,
     /// A leader's started, acknowledged and confirmed rounds are inconsistent.
     Rounds,
-    /// A node that runs plain Raft has lease state: it has promised not to vote, is in [`Part::LeaderAlive`](crate::Part::LeaderAlive), or
+    /// A node that runs plain Raft has lease state: it has promised not to vote, is in [`Part::LeaderAlive`](crate::state::Part::LeaderAlive), or
     /// has confirmed a round.
     PromiseInPlainRaft,
     /// The stored [`HardState::election_timeout`](crate::HardState::election_timeout) is shorter than the configured one.

@@ -7,9 +7,13 @@ use alloc::vec::Vec;
 
 use smallvec::SmallVec;
 
-use crate::log_error::LogError;
-use crate::membership::{Change, Membership};
+use crate::membership::Membership;
 use crate::types::{LogIndex, LogPosition, Term};
+
+pub use crate::action::{Append, LogAction};
+pub use crate::log_error::LogError;
+pub use crate::membership::Change;
+pub use crate::stored_log::StoredLog;
 
 /// A range of consecutive entries of one term. The driver transports their content alongside the message.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -38,7 +42,7 @@ pub struct Log {
     /// In ascending order. Empty if the log has no entries.
     runs: SmallVec<[Run; 2]>,
     last: LogPosition,
-    /// The membership before each change that is still in the log, oldest first. [`State`](crate::State) holds the current one.
+    /// The membership before each change that is still in the log, oldest first. [`State`](crate::state::State) holds the current one.
     earlier: Vec<Membership>,
     /// Figure 2's commitIndex. It never decreases.
     pub(crate) commit: LogIndex,
@@ -88,7 +92,7 @@ impl Log {
     }
 
     /// Figure 2's commitIndex, "index of highest log entry known to be committed". After a restart it starts at the base, unless the driver
-    /// restores it with [`StoredLog::with_commit`](crate::StoredLog::with_commit).
+    /// restores it with [`StoredLog::with_commit`](crate::log::StoredLog::with_commit).
     pub fn commit(&self) -> LogIndex {
         self.commit
     }

@@ -17,7 +17,7 @@ use crate::words::in_words;
 /// let members = Membership::new(&[9, 1, 4].map(NodeId))?;
 /// assert!(members.voters().eq([1, 4, 9].map(NodeId)));
 /// assert_eq!(members.majority(), 2);
-/// # Ok::<(), raft_core::ConfigError>(())
+/// # Ok::<(), raft_core::config::ConfigError>(())
 /// ```
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]

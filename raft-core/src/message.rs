@@ -10,8 +10,10 @@ use core::time::Duration;
 
 use crate::log::Entries;
 use crate::membership::Change;
-use crate::types::{LogIndex, LogPosition, Round, Term};
+use crate::types::{LogIndex, LogPosition, Term};
 use crate::words::in_words;
+
+pub use crate::types::Round;
 
 /// A message from one node to another.
 ///

@@ -5,7 +5,7 @@ use alloc::vec::Vec;
 
 use crate::types::LogIndex;
 
-/// The commit notice policy of a [`Node`](crate::Node). It is not part of the Raft state: to the protocol, an omitted notice is just a lost
+/// The commit notice policy of an `Engine`. It is not part of the Raft state: to the protocol, an omitted notice is just a lost
 /// message, which the next round repairs.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
 pub(crate) struct Notices {

@@ -1,10 +1,11 @@
 //! Structured reports for logs and metrics: every role change, refusal and dropped message, with its reason.
 
-use crate::membership::ChangeRefusal;
 use crate::message::MessageKind;
 use crate::role::RoleKind;
 use crate::types::{NodeId, Term};
 use crate::words::in_words;
+
+pub use crate::membership::ChangeRefusal;
 
 /// An event that a driver may count or log. A driver may ignore all reports.
 ///

@@ -105,7 +105,7 @@ pub struct Candidate {
 pub enum Cause {
     /// The election timeout expired.
     Timeout,
-    /// The previous leader asked for it ([`TimeoutNow`](crate::TimeoutNow)).
+    /// The previous leader asked for it ([`TimeoutNow`](crate::message::TimeoutNow)).
     Transfer {
         /// Whether all work of that leader had stopped.
         stopped: bool,
@@ -130,7 +130,7 @@ pub struct Leader {
     pub last_to_answer: Option<u8>,
     /// The leader's own slot. It cannot change, because members keep their slots and a leader does not remove itself.
     pub(crate) own: u8,
-    /// Whether the leader uses a lease. A witness or paused node that [stands in](crate::State::stands_in) does not, so that the
+    /// Whether the leader uses a lease. A witness or paused node that [stands in](crate::state::State::stands_in) does not, so that the
     /// application starts no leader work on it.
     pub takes_lease: bool,
     /// The leadership transfer in progress. Once it has started, the leader steps down even if no successor is elected.

@@ -4,8 +4,15 @@ use alloc::boxed::Box;
 
 use crate::log::Log;
 use crate::membership::Membership;
-use crate::role::{Part, Role};
 use crate::types::{HardState, LogIndex, LogPosition, NodeId, Round, Term};
+
+pub use crate::invariants::Violation;
+pub use crate::membership::MemberSet;
+pub use crate::role::{
+    Candidate, Cause, Follower, Leader, Part, PreCandidate, Progress, Replication, Role, RoleKind,
+    SendMode, Transfer,
+};
+pub use crate::stored_log::RestoreError;
 
 /// The state of a node: everything that determines its next actions, except for the random lengths of its timers. A model checker can
 /// store, compare and hash it.

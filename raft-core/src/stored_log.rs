@@ -13,7 +13,8 @@ use crate::types::{HardState, LogPosition, NodeId, Term};
 /// stored entry in order.
 ///
 /// ```
-/// use raft_core::{Entries, LogIndex, LogPosition, Membership, NodeId, StoredLog, Term};
+/// use raft_core::log::{Entries, StoredLog};
+/// use raft_core::{LogIndex, LogPosition, Membership, NodeId, Term};
 ///
 /// let mut log = StoredLog::new(Membership::new(&[1, 2, 3].map(NodeId))?);
 /// log.append(Entries { term: Term(1), count: 2 }, None)?;
@@ -46,7 +47,7 @@ impl StoredLog {
     }
 
     /// A log that starts after the compacted entry at `position`, with the membership as of that entry
-    /// ([`State::members_at`](crate::State::members_at)).
+    /// ([`State::members_at`](crate::state::State::members_at)).
     pub fn behind(position: LogPosition, members: Membership) -> Self {
         StoredLog {
             log: Log::behind(position, true),
@@ -85,7 +86,7 @@ impl StoredLog {
         Ok(self)
     }
 
-    /// Adds the position of a [`Commit`](crate::LogAction::Commit) that was executed before the restart. If the log holds this entry, the
+    /// Adds the position of a [`Commit`](crate::log::LogAction::Commit) that was executed before the restart. If the log holds this entry, the
     /// node emits that commit again immediately. Without this hint, a restarted follower of a new leader can apply nothing until it has
     /// that leader's whole log.
     #[must_use]

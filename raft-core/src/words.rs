@@ -27,7 +27,9 @@ pub(crate) use in_words;
 mod tests {
     use alloc::format;
 
-    use crate::{DropReason, MessageKind, RoleKind};
+    use crate::message::MessageKind;
+    use crate::report::DropReason;
+    use crate::state::RoleKind;
 
     #[test]
     fn words_fill_a_column_and_messages_have_the_papers_names() {

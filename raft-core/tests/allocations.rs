@@ -4,7 +4,9 @@ use std::mem::size_of_val;
 use std::time::Duration;
 
 use allocation_counter::measure;
-use raft_core::{Actions, LogIndex, Next, StoredLog};
+use raft_core::engine::Next;
+use raft_core::log::StoredLog;
+use raft_core::{Actions, LogIndex};
 
 use crate::common::*;
 
@@ -105,7 +107,7 @@ fn a_member_of_three_that_has_replicated_takes_at_most_700_bytes() {
 }
 
 /// The same nodes with their drivers.
-type Drivers = [raft_core::Node<SplitMix64, Duration, u32>; 2];
+type Drivers = [raft_core::engine::Engine<SplitMix64, Duration, u32>; 2];
 
 /// Executes all actions of a node, and of those that it sends messages to.
 fn carry_out(drivers: &mut Drivers, place: usize) {
@@ -132,7 +134,7 @@ fn replication_by_a_driver_takes_no_allocation_once_its_queues_have_grown() {
         let config = Config::new(NodeId(id), Options::default()).unwrap();
         let log = StoredLog::new(members(3));
         let disk = HardState::first_boot();
-        raft_core::Node::restore_with_log(config, disk, log, SplitMix64(id)).unwrap()
+        raft_core::engine::Engine::restore_with_log(config, disk, log, SplitMix64(id)).unwrap()
     });
     let fire = |drivers: &mut Drivers, place: usize, timer| {
         let number = drivers[place].raft().armed(timer).unwrap();

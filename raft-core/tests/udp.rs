@@ -15,7 +15,8 @@ use std::sync::mpsc::{Receiver, Sender, channel};
 use std::thread::{self, JoinHandle};
 use std::time::{Duration, Instant};
 
-use raft_core::{Heartbeat, Message, Round, Term, wire};
+use raft_core::message::{Heartbeat, Round};
+use raft_core::{Message, Term, wire};
 use testkit::{PATIENCE, Ports, Process, wait_for};
 
 /// Set in the processes that run the example.

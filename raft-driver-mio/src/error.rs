@@ -8,7 +8,9 @@ use std::net::SocketAddr;
 use std::path::PathBuf;
 use std::time::Duration;
 
-use raft_core::{Config, ConfigError, NodeId, RestoreError};
+use raft_core::config::ConfigError;
+use raft_core::state::RestoreError;
+use raft_core::{Config, NodeId};
 use raft_replica::files::file_system_remedy;
 use raft_replica::member::{Failure, OpenError};
 
@@ -71,7 +73,7 @@ pub enum StartError {
     Trace(PathBuf, io::Error),
     /// The log cannot be used.
     #[error("{0}")]
-    Log(raft_core::LogError),
+    Log(raft_core::log::LogError),
     /// The state machine cannot be opened, or its snapshot cannot be read.
     #[error(
         "the state cannot be opened: {0}; if its type has a new field, mark the field with #[serde(default)]; but a default \

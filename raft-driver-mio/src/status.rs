@@ -6,13 +6,14 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
 
-use raft_core::{LogIndex, NodeId, Round, Term};
+use raft_core::message::Round;
+use raft_core::{LogIndex, NodeId, Term};
 use serde::{Deserialize, Serialize};
 
 use crate::clock::Instant;
 use raft_net::PeerReport;
 
-pub use raft_core::RoleKind;
+pub use raft_core::state::RoleKind;
 pub use raft_net::Carrier;
 pub use raft_replica::member::{
     Cause, Condition, Elections, LogStatus, MemberStatus as Member, TIMING_BOUNDS, Timings,
@@ -266,7 +267,7 @@ pub struct Leadership {
 pub struct Lost {
     /// The term of the leadership.
     pub term: Term,
-    /// The reason: a [`LostReason`](raft_core::LostReason) in snake case.
+    /// The reason: a [`LostReason`](raft_core::report::LostReason) in snake case.
     pub reason: String,
 }
 

@@ -10,8 +10,9 @@ use std::path::{Path, PathBuf};
 use std::sync::mpsc::{Receiver, SyncSender, TryRecvError, TrySendError, sync_channel};
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
+use raft_core::state::State;
 use raft_core::trace::{Header, Record, What};
-use raft_core::{Config, Membership, NodeId, State};
+use raft_core::{Config, Membership, NodeId};
 use raft_files::Owner;
 use tracing::warn;
 

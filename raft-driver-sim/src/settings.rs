@@ -4,7 +4,8 @@ use core::ops::RangeInclusive;
 use core::time::Duration;
 use std::collections::BTreeMap;
 
-use raft_core::{NodeId, Options, Protocol};
+use raft_core::config::Protocol;
+use raft_core::{NodeId, Options};
 use serde::{Deserialize, Serialize};
 
 use crate::random::Chance;
@@ -19,7 +20,7 @@ pub struct Settings {
     pub options: Options,
     /// Options for individual nodes. Default: none. All nodes must use the same [`Protocol`].
     pub node_options: BTreeMap<NodeId, Options>,
-    /// The network conditions for requests (see [`MessageKind::is_request`](raft_core::MessageKind::is_request)).
+    /// The network conditions for requests (see [`MessageKind::is_request`](raft_core::message::MessageKind::is_request)).
     pub requests: Conditions,
     /// The network conditions for responses.
     pub responses: Conditions,

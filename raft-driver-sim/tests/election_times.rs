@@ -6,7 +6,8 @@
 
 use std::time::Duration;
 
-use raft_core::{Action, NodeId, Options, Protocol, Report, Term, TransitionReason};
+use raft_core::config::Protocol;
+use raft_core::{Action, NodeId, Options, Report, Term, TransitionReason};
 use raft_driver_sim::{Conditions, Observation, Observer, Settings, Time, World};
 
 const T: Duration = Duration::from_millis(1_000);

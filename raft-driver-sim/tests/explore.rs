@@ -7,7 +7,8 @@
 use std::collections::BTreeSet;
 use std::sync::Mutex;
 
-use raft_core::{Event, LogIndex, NodeId, RoleKind};
+use raft_core::state::RoleKind;
+use raft_core::{Event, LogIndex, NodeId};
 use raft_driver_sim::explore::{
     Bounds, Network, Options, Report, Transition, explore, explore_with,
 };

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use raft_core::Protocol;
+use raft_core::config::Protocol;
 use raft_driver_sim::Trace;
 use raft_driver_sim::lab::{Comparison, Lab, Network, Outcome, Part, Summary, Test};
 

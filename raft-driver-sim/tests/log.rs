@@ -2,7 +2,8 @@
 
 use std::time::Duration;
 
-use raft_core::{Change, NodeId};
+use raft_core::NodeId;
+use raft_core::log::Change;
 use raft_driver_sim::scenario::NodeFault;
 use raft_driver_sim::{Chance, Conditions, DiskOptions, LogOptions, Settings, Syncing, World};
 

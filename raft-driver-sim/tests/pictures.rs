@@ -3,7 +3,9 @@
 use std::path::Path;
 use std::time::Duration;
 
-use raft_core::{LogIndex, MessageKind, NodeId, Options, RoleKind};
+use raft_core::message::MessageKind;
+use raft_core::state::RoleKind;
+use raft_core::{LogIndex, NodeId, Options};
 use raft_driver_sim::scenario::Scenario;
 use raft_driver_sim::timeline::{Lane, Recorder, Recording, RoleSpan, Timeline, header_of};
 use raft_driver_sim::{LogOptions, Observation, Observer, Settings, World};

@@ -1,5 +1,5 @@
 use raft_driver_sim::explore::{Bounds, Options, Transition, explore_with};
-use raft_driver_sim::raft_core::RoleKind;
+use raft_driver_sim::raft_core::state::RoleKind;
 use raft_driver_sim::timeline::Timeline;
 
 fn one_leader(step: &Transition) -> Result<(), String> {

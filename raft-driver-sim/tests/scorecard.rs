@@ -2,7 +2,7 @@
 
 use std::sync::LazyLock;
 
-use raft_core::Protocol;
+use raft_core::config::Protocol;
 use raft_driver_sim::scorecard::{Card, Ours, Row, Sizes};
 
 const SIZES: Sizes = Sizes {

@@ -2,7 +2,8 @@
 
 use std::time::Duration;
 
-use raft_core::{NodeId, Options, Protocol, Term};
+use raft_core::config::Protocol;
+use raft_core::{NodeId, Options, Term};
 use raft_driver_sim::{
     Chance, ClockRate, Conditions, DiskOptions, Invariant, Observation, ObservedFault, Observer,
     Settings, Syncing, Time, Trace, World,

@@ -1,9 +1,8 @@
 //! Steps the model beside a node, and compares the two.
 
-use raft_core::{
-    Action, Actions, Append, Event, LogAction, NodeId, Options, Report, Role, Timer,
-    TransitionReason,
-};
+use raft_core::log::{Append, LogAction};
+use raft_core::state::Role;
+use raft_core::{Action, Actions, Event, NodeId, Options, Report, Timer, TransitionReason};
 
 use super::model::{Entry, Id, Is, Rpc};
 use super::{Pair, entries_of, restore, translate};

@@ -19,9 +19,12 @@ use core::time::Duration;
 use std::collections::BTreeMap;
 
 use arbitrary::Arbitrary;
+use raft_core::config::Protocol;
+use raft_core::log::{Entries, LogAction, StoredLog};
+use raft_core::message::AppendResult;
 use raft_core::{
-    Action, Actions, AppendResult, Config, Entries, Event, HardState, Leadership, LogAction,
-    LogIndex, Membership, Message, NodeId, Options, Protocol, Raft, StoredLog, Term, Timer,
+    Action, Actions, Config, Event, HardState, Leadership, LogIndex, Membership, Message, NodeId,
+    Options, Raft, Term, Timer,
 };
 
 use raft_driver_sim::timeline::Header;

@@ -128,7 +128,8 @@ pub(super) fn damage_files(input: &[u8]) {
 
 #[test]
 fn only_a_packet_with_a_header_reaches_the_core() {
-    use raft_core::{LogPosition, Message, RequestVote, Term};
+    use raft_core::message::RequestVote;
+    use raft_core::{LogPosition, Message, Term};
 
     let (mut cluster, term) = (Prepared::Bootstrapped.cluster(), Term(99));
     cluster.start_all();

@@ -2,7 +2,8 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use raft_core::{AppendResult, LogIndex, LogPosition, Message, NodeId, Term};
+use raft_core::message::AppendResult;
+use raft_core::{LogIndex, LogPosition, Message, NodeId, Term};
 use raft_replica::member::{Member, View};
 use raft_replica::{At, CommandError, StateMachine};
 use serde::{Deserialize, Serialize};

@@ -1,8 +1,7 @@
 //! What a node has on its disk: its state, its log, and the newest snapshot.
 
-use raft_core::{
-    Append, Change, Entries, HardState, LogIndex, LogPosition, Membership, StoredLog, Term,
-};
+use raft_core::log::{Append, Change, Entries, StoredLog};
+use raft_core::{HardState, LogIndex, LogPosition, Membership, Term};
 
 #[derive(Clone)]
 pub(super) struct Disk {

@@ -3,9 +3,13 @@
 use core::time::Duration;
 use std::collections::{BTreeMap, VecDeque};
 
+use raft_core::config::Protocol;
+use raft_core::log::{Append, LogAction};
+use raft_core::message::{AppendEntries, AppendResult, Round};
+use raft_core::state::RestoreError;
 use raft_core::{
-    Action, Append, AppendEntries, AppendResult, Config, Event, Leadership, LogAction, LogIndex,
-    Membership, Message, NodeId, Protocol, Raft, RestoreError, Round, Term, Timer, TimerAction,
+    Action, Config, Event, Leadership, LogIndex, Membership, Message, NodeId, Raft, Term, Timer,
+    TimerAction,
 };
 use raft_driver_sim::Random;
 

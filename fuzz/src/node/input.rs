@@ -2,10 +2,9 @@
 //! events pass its first checks.
 
 use arbitrary::Arbitrary;
-use raft_core::{
-    Event, LogIndex, Membership, Message, NodeId, RequestPreVoteResponse, RequestVoteResponse,
-    Role, State, Term,
-};
+use raft_core::message::{RequestPreVoteResponse, RequestVoteResponse};
+use raft_core::state::{Role, State};
+use raft_core::{Event, LogIndex, Membership, Message, NodeId, Term};
 
 use crate::message::{Fields, LogFields, change, position};
 use crate::number::{Count, Number, Rare};

@@ -12,9 +12,13 @@ use core::time::Duration;
 use std::collections::BTreeMap;
 
 use arbitrary::Arbitrary;
+use raft_core::engine::{Engine, Next};
+use raft_core::log::{Append, LogAction};
+use raft_core::message::AppendResult;
+use raft_core::report::ProposalRefusal;
+use raft_core::state::{RestoreError, Role};
 use raft_core::{
-    Action, Append, AppendResult, Config, Event, Leadership, LogAction, LogIndex, Membership,
-    Message, Next, Node, NodeId, ProposalRefusal, RestoreError, Role, Term, Timer,
+    Action, Config, Event, Leadership, LogIndex, Membership, Message, NodeId, Term, Timer,
 };
 use raft_driver_sim::timeline::Header;
 use raft_driver_sim::{Observation, ObservedFault, Observer, Random, Stream};
@@ -86,7 +90,7 @@ impl Scene for Run {
     }
 }
 
-type TestedNode = Node<Random, Duration, u32>;
+type TestedNode = Engine<Random, Duration, u32>;
 
 /// Restores the node and the state machine beside it.
 fn restore(
@@ -99,10 +103,10 @@ fn restore(
     let (config, members) = (config.clone(), members.clone());
     let expected = Expected::restore(config.clone(), members.clone(), disk, random())?;
     let node = match &disk.log {
-        Some(log) => Node::restore_with_log(config, disk.state, log.durable.found(), random())?,
+        Some(log) => Engine::restore_with_log(config, disk.state, log.durable.found(), random())?,
         None => {
-            let node = Node::restore(config, members, disk.state, disk.last_log, random())?;
-            Node::without_log(node)
+            let node = Engine::restore(config, members, disk.state, disk.last_log, random())?;
+            Engine::without_log(node)
         }
     };
     Ok((node, expected))

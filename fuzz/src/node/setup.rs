@@ -3,9 +3,9 @@
 use core::time::Duration;
 
 use arbitrary::Arbitrary;
-use raft_core::{
-    Config, HardState, LogPosition, Membership, NodeId, Options, Protocol, StoredLog, Term, Turn,
-};
+use raft_core::config::{Protocol, Turn};
+use raft_core::log::StoredLog;
+use raft_core::{Config, HardState, LogPosition, Membership, NodeId, Options, Term};
 
 use super::disk::{Disk, Log, LogFiles};
 use crate::message::{change, duration, position};
@@ -166,7 +166,7 @@ impl Found {
         let mut stored = StoredLog::behind(base, members.clone());
         for run in runs {
             let (term, count) = (Term(run.term.into()), run.count.0);
-            let entries = raft_core::Entries { term, count };
+            let entries = raft_core::log::Entries { term, count };
             let change = run.change.0.map(|(kind, id)| change(kind, id.into()));
             match stored.append(entries, change) {
                 Ok(()) if count > 0 => log.push(entries, change),

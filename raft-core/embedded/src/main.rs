@@ -24,7 +24,8 @@ use embassy_sync::signal::Signal;
 use embassy_time::{Duration as Ticks, with_timeout};
 use embedded_alloc::LlffHeap;
 use panic_semihosting as _;
-use raft_core::{Config, HardState, Membership, NodeId, Options, Round, Term};
+use raft_core::message::Round;
+use raft_core::{Config, HardState, Membership, NodeId, Options, Term};
 
 use network::{Inbox, Wires};
 use node::Flash;

@@ -5,9 +5,10 @@ use core::cell::Cell;
 use embassy_sync::blocking_mutex::Mutex;
 use embassy_sync::blocking_mutex::raw::CriticalSectionRawMutex;
 use embassy_time::with_timeout;
+use raft_core::engine::{Engine, Next};
+use raft_core::message::Round;
 use raft_core::{
-    Action, Config, Event, HardState, Leadership, LogPosition, Membership, Next, Node, Round, Term,
-    wire,
+    Action, Config, Event, HardState, Leadership, LogPosition, Membership, Term, wire,
 };
 use rand_core::SeedableRng;
 use rand_pcg::Pcg32;
@@ -28,7 +29,7 @@ pub(crate) async fn run(
 ) {
     let rng = Pcg32::seed_from_u64(seed);
     let state = flash.lock(Cell::get);
-    let mut node = Node::restore(config, members, state, LogPosition::default(), rng)
+    let mut node = Engine::restore(config, members, state, LogPosition::default(), rng)
         .expect("a node wrote this state");
     loop {
         match node.next(timer::now) {

@@ -1,6 +1,6 @@
 //! Serializes a role as its snake-case name in JSON, and as a number in datagrams.
 
-use raft_core::RoleKind;
+use raft_core::state::RoleKind;
 use raft_replica::member::snake_case;
 use serde::de::Error;
 use serde::{Deserialize, Deserializer, Serialize, Serializer};

@@ -3,7 +3,8 @@
 use std::net::SocketAddr;
 use std::time::{Duration, Instant};
 
-use raft_core::{Config, ConfigError, Membership, NodeId};
+use raft_core::config::ConfigError;
+use raft_core::{Config, Membership, NodeId};
 use raft_replica::files::Identity;
 use raft_replica::member::{Member, takeover_wait};
 

@@ -1,6 +1,7 @@
 //! Clusters whose behaviour depends on addresses, or whose members have no log.
 
-use raft_core::{LogIndex, LogPosition, LostReason, NodeId, Term};
+use raft_core::report::LostReason;
+use raft_core::{LogIndex, LogPosition, NodeId, Term};
 use raft_driver_sim::cluster::Write;
 use raft_replica::member::{Admin, Input, MemberChange, Notice, Reply, Start, Step, Token};
 

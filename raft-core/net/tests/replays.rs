@@ -1,10 +1,12 @@
 //! Replays of each kind of message, within a term and across restarts of either side. They must not change the node's state,
 //! extend a lease, or lock out a peer.
 
-use raft_core::{
-    Heartbeat, HeartbeatResponse, LogIndex, Message, RequestPreVote, RequestPreVoteResponse,
-    RequestVote, RequestVoteResponse, RoleKind, Term,
+use raft_core::message::{
+    Heartbeat, HeartbeatResponse, RequestPreVote, RequestPreVoteResponse, RequestVote,
+    RequestVoteResponse,
 };
+use raft_core::state::RoleKind;
+use raft_core::{LogIndex, Message, Term};
 
 use crate::network::T;
 use crate::scripted::{Scripted, each_kind, heartbeat, unknown_address};

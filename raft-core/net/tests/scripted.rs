@@ -6,10 +6,12 @@ use std::mem::take;
 use std::net::SocketAddr;
 use std::time::Duration;
 
-use raft_core::{
-    Heartbeat, HeartbeatResponse, LogIndex, Message, NodeId, RequestPreVote,
-    RequestPreVoteResponse, RequestVote, RequestVoteResponse, RoleKind, Round, Term, TimeoutNow,
+use raft_core::message::{
+    Heartbeat, HeartbeatResponse, RequestPreVote, RequestPreVoteResponse, RequestVote,
+    RequestVoteResponse, Round, TimeoutNow,
 };
+use raft_core::state::RoleKind;
+use raft_core::{LogIndex, Message, NodeId, Term};
 use raft_net::{Opened, Transport};
 use raft_replica::member::{Start, View};
 

@@ -21,7 +21,8 @@ const MAX_UNCONFIRMED_ROUNDS: usize = 256;
 ///
 /// ```
 /// use core::time::Duration;
-/// use raft_core::{Lease, Leadership, Round, Term};
+/// use raft_core::message::Round;
+/// use raft_core::{Lease, Leadership, Term};
 ///
 /// let ms = Duration::from_millis;
 /// let (term, round) = (Term(7), Round(1));

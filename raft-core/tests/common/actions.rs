@@ -2,9 +2,9 @@
 
 use core::time::Duration;
 
+use raft_core::report::{DropReason, LostReason, RefusalReason};
 use raft_core::{
-    Action, DropReason, HardState, Leadership, LostReason, Message, RefusalReason, Report, Timer,
-    TimerAction, TransitionReason,
+    Action, HardState, Leadership, Message, Report, Timer, TimerAction, TransitionReason,
 };
 
 /// The messages and their receivers, in order.

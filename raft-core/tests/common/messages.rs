@@ -2,11 +2,11 @@
 
 use core::time::Duration;
 
-use raft_core::{
-    Event, Heartbeat, HeartbeatResponse, LogIndex, LogPosition, Message, MessageKind,
-    RequestPreVote, RequestPreVoteResponse, RequestVote, RequestVoteResponse, Round, Term,
-    TimeoutNow, Timer,
+use raft_core::message::{
+    Heartbeat, HeartbeatResponse, MessageKind, RequestPreVote, RequestPreVoteResponse, RequestVote,
+    RequestVoteResponse, Round, TimeoutNow,
 };
+use raft_core::{Event, LogIndex, LogPosition, Message, Term, Timer};
 
 use super::{Node, T};
 

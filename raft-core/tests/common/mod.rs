@@ -4,14 +4,18 @@
 
 use core::time::Duration;
 
-pub(crate) use raft_core::RoleKind::{self, Candidate, Follower, Leader, PreCandidate};
+use raft_core::LogIndex;
 pub(crate) use raft_core::Timer::{self, Election, Heartbeat, Repeat};
+pub(crate) use raft_core::config::Protocol;
+use raft_core::log::StoredLog;
+pub(crate) use raft_core::message::Round;
+pub(crate) use raft_core::report::{DropReason, LostReason, NoCampaignReason, RefusalReason};
+pub(crate) use raft_core::state::Role;
+pub(crate) use raft_core::state::RoleKind::{self, Candidate, Follower, Leader, PreCandidate};
 pub(crate) use raft_core::{
-    Action, Actions, Config, DropReason, Event, HardState, Leadership, LogPosition, LostReason,
-    Membership, Message, NoCampaignReason, NodeId, Options, Protocol, Raft, RefusalReason, Report,
-    Role, Round, Term, TimerAction, TransitionReason,
+    Action, Actions, Config, Event, HardState, Leadership, LogPosition, Membership, Message,
+    NodeId, Options, Raft, Report, Term, TimerAction, TransitionReason,
 };
-use raft_core::{LogIndex, StoredLog};
 
 mod actions;
 mod cluster;

@@ -3,7 +3,7 @@
 
 use core::time::Duration;
 
-use raft_core::{
+use raft_core::message::{
     Heartbeat, HeartbeatResponse, RequestPreVote, RequestPreVoteResponse, RequestVote,
     RequestVoteResponse, TimeoutNow,
 };

@@ -1,9 +1,10 @@
-//! `raft_core::Node` does the same as a driver loop made of `Raft`, `Deadlines` and `Lease`.
+//! `raft_core::engine::Engine` does the same as a driver loop made of `Raft`, `Deadlines` and `Lease`.
 
 use core::time::Duration;
 use std::cell::Cell;
 
-use raft_core::{Deadlines, Lease, Next, Node};
+use raft_core::engine::{Engine, Next};
+use raft_core::{Deadlines, Lease};
 
 use super::arbitrary::{self, Choice, check, event};
 use crate::common::{
@@ -39,7 +40,7 @@ impl Model {
 
 /// Takes all actions of `node` at `now`, and returns its next deadline.
 fn drain(
-    node: &mut Node<SplitMix64, Duration>,
+    node: &mut Engine<SplitMix64, Duration>,
     now: Duration,
     done: &mut Vec<Action>,
 ) -> Option<Duration> {
@@ -52,10 +53,10 @@ fn drain(
     }
 }
 
-fn restored(n: u64) -> Node<SplitMix64, Duration> {
+fn restored(n: u64) -> Engine<SplitMix64, Duration> {
     let (disk, log) = (HardState::first_boot(), LogPosition::default());
     let config = Config::new(NodeId(1), Options::default()).unwrap();
-    Node::restore(config, members(n), disk, log, SplitMix64(7)).unwrap()
+    Engine::restore(config, members(n), disk, log, SplitMix64(7)).unwrap()
 }
 
 #[test]
@@ -79,7 +80,7 @@ fn a_node_does_the_same_as_its_parts() {
             }
             expected.push(action);
         }
-        let mut node = Node::restore(config, members, disk, log, SplitMix64(7)).unwrap();
+        let mut node = Engine::restore(config, members, disk, log, SplitMix64(7)).unwrap();
         let (mut now, mut done) = (Duration::ZERO, Vec::new());
         for choice in choices {
             let until = drain(&mut node, now, &mut done);

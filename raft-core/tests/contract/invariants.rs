@@ -1,7 +1,8 @@
 //! `State::check` finds broken states. The interface cannot create them, so the tests write them as text (feature
 //! `serde`).
 
-use raft_core::{Options, State, Violation};
+use raft_core::Options;
+use raft_core::state::{State, Violation};
 use serde_json::{Value, json};
 
 use crate::common::{Node, ack, plain};

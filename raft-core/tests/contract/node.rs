@@ -3,7 +3,7 @@
 use core::time::Duration;
 use std::collections::BTreeMap;
 
-use raft_core::Part;
+use raft_core::state::Part;
 
 use super::arbitrary::{self, Choice, check, event, is_plain, run};
 use crate::common::*;

@@ -3,10 +3,11 @@
 use core::fmt::Debug;
 use core::time::Duration;
 
-use raft_core::{
-    Action, Append, Entries, HardState, LogIndex, Membership, MemoryLog, NodeId, Options, Protocol,
-    State, Term,
-};
+use raft_core::config::Protocol;
+use raft_core::engine::MemoryLog;
+use raft_core::log::{Append, Entries};
+use raft_core::state::State;
+use raft_core::{Action, HardState, LogIndex, Membership, NodeId, Options, Term};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 

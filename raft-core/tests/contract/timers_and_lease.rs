@@ -3,7 +3,9 @@
 use core::time::Duration;
 use std::collections::BTreeMap;
 
-use raft_core::{Deadlines, Event, Leadership, Lease, LostReason, Round, Term, Timer, TimerAction};
+use raft_core::message::Round;
+use raft_core::report::LostReason;
+use raft_core::{Deadlines, Event, Leadership, Lease, Term, Timer, TimerAction};
 
 use super::arbitrary::{Choice, check};
 

@@ -2,12 +2,13 @@
 
 use core::time::Duration;
 
-use raft_core::wire::{MAX_LEN, Malformed, decode, encode};
-use raft_core::{
-    AppendEntries, AppendEntriesResponse, AppendResult, Change, Entries, Heartbeat,
-    HeartbeatResponse, LogPosition, Message, NodeId, RequestPreVote, RequestPreVoteResponse,
-    RequestVote, RequestVoteResponse, Round, Term, TimeoutNow,
+use raft_core::log::{Change, Entries};
+use raft_core::message::{
+    AppendEntries, AppendEntriesResponse, AppendResult, Heartbeat, HeartbeatResponse,
+    RequestPreVote, RequestPreVoteResponse, RequestVote, RequestVoteResponse, Round, TimeoutNow,
 };
+use raft_core::wire::{MAX_LEN, Malformed, decode, encode};
+use raft_core::{LogPosition, Message, NodeId, Term};
 
 use super::arbitrary::{self, Choice, check, event};
 use crate::common::log;

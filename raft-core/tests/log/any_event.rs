@@ -1,8 +1,10 @@
 //! A step accepts any event with any field values. The fuzz target `node` tests this more thoroughly.
 
+use raft_core::log::{Change, LogError, StoredLog};
+use raft_core::message::{AppendEntriesResponse, AppendResult, Round};
+use raft_core::state::RestoreError;
 use raft_core::{
-    AppendEntriesResponse, AppendResult, Change, Config, Event, HardState, LogError, LogIndex,
-    Membership, Message, NodeId, Options, Raft, Report, RestoreError, Round, StoredLog, Term,
+    Config, Event, HardState, LogIndex, Membership, Message, NodeId, Options, Raft, Report, Term,
     Timer,
 };
 

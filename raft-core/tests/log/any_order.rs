@@ -1,7 +1,10 @@
 //! Random runs: any event at any time, lost, repeated and reordered messages, crashes within writes, snapshots and membership changes. At
 //! the end the network works again, and the cluster commits.
 
-use raft_core::{Action, Change, Event, NodeId, Options, Protocol, Role, Timer};
+use raft_core::config::Protocol;
+use raft_core::log::Change;
+use raft_core::state::Role;
+use raft_core::{Action, Event, NodeId, Options, Timer};
 use rand_core::Rng;
 
 use super::replicas::Replicas;

@@ -1,9 +1,10 @@
 //! What a follower writes and acknowledges: Figure 2, AppendEntries, receiver.
 
-use raft_core::{
-    Action, DropReason, Event, Heartbeat, LogAction, Message, NodeId, Options, Report, Role, Round,
-    Term, Timer,
-};
+use raft_core::log::LogAction;
+use raft_core::message::{Heartbeat, Round};
+use raft_core::report::DropReason;
+use raft_core::state::Role;
+use raft_core::{Action, Event, Message, NodeId, Options, Report, Term, Timer};
 
 use super::replicas::Replicas;
 use super::steps::*;

@@ -1,6 +1,7 @@
 //! When entries are committed: sections 5.3 and 5.4 of the paper.
 
-use raft_core::{Action, Change, LogAction, LogIndex, Message, NodeId, Options};
+use raft_core::log::{Change, LogAction};
+use raft_core::{Action, LogIndex, Message, NodeId, Options};
 
 use super::replicas::Replicas;
 use super::steps::*;

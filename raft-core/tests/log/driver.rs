@@ -2,11 +2,16 @@
 
 use core::time::Duration;
 
+use raft_core::engine::{Engine, LeadershipLost, MemoryLog, Next};
+use raft_core::log::{Append, Entries, LogAction, StoredLog};
+use raft_core::message::{
+    AppendEntriesResponse, Heartbeat, HeartbeatResponse, RequestPreVoteResponse,
+    RequestVoteResponse, Round,
+};
+use raft_core::state::RoleKind;
 use raft_core::{
-    Action, Append, AppendEntriesResponse, Config, Entries, Event, HardState, Heartbeat,
-    HeartbeatResponse, Leadership, LeadershipLost, LogAction, LogIndex, Membership, MemoryLog,
-    Message, Next, Node, NodeId, Options, RequestPreVoteResponse, RequestVoteResponse, RoleKind,
-    Round, StoredLog, Term,
+    Action, Config, Event, HardState, Leadership, LogIndex, Membership, Message, NodeId, Options,
+    Term,
 };
 
 use super::steps::*;
@@ -16,7 +21,7 @@ const T: Duration = Duration::from_millis(500);
 
 /// Node 1 with its driver. Its entries have no content.
 pub(super) struct Driver {
-    pub(super) node: Node<SplitMix64, Duration, u32>,
+    pub(super) node: Engine<SplitMix64, Duration, u32>,
     pub(super) now: Duration,
 }
 
@@ -27,7 +32,7 @@ impl Driver {
         let config = Config::new(NodeId(1), Options::default()).unwrap();
         let disk = HardState::first_boot();
         Driver {
-            node: Node::restore_with_log(config, disk, log, SplitMix64(1)).unwrap(),
+            node: Engine::restore_with_log(config, disk, log, SplitMix64(1)).unwrap(),
             now: Duration::ZERO,
         }
     }

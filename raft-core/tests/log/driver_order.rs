@@ -3,10 +3,11 @@
 use core::time::Duration;
 use std::collections::VecDeque;
 
+use raft_core::engine::{Engine, Next};
+use raft_core::log::{Change, LogAction, StoredLog};
+use raft_core::message::{AppendEntries, AppendEntriesResponse, AppendResult, RequestVote};
 use raft_core::{
-    Action, AppendEntries, AppendEntriesResponse, AppendResult, Change, Config, Event, HardState,
-    LogAction, LogIndex, Membership, Message, Next, Node, NodeId, Options, RequestVote, StoredLog,
-    Term, Timer,
+    Action, Config, Event, HardState, LogIndex, Membership, Message, NodeId, Options, Term, Timer,
 };
 use rand_core::Rng;
 
@@ -26,7 +27,7 @@ enum Fate {
 
 /// A node, and all its actions in the order of its steps.
 struct Tracked {
-    node: Node<SplitMix64, Duration, u32>,
+    node: Engine<SplitMix64, Duration, u32>,
     actions: Vec<(Action, Fate)>,
     committed: LogIndex,
     /// All messages that were handed out.
@@ -56,7 +57,7 @@ impl Tracked {
         let log = StoredLog::new(Membership::new(&initial_members).unwrap());
         let config = Config::new(NodeId(id), Options::default()).unwrap();
         let disk = HardState::first_boot();
-        let node = Node::restore_with_log(config, disk, log, SplitMix64(id)).unwrap();
+        let node = Engine::restore_with_log(config, disk, log, SplitMix64(id)).unwrap();
         let mut tracked = Tracked {
             node,
             actions: Vec::new(),

@@ -1,6 +1,8 @@
 //! Elections among nodes with a log: section 5.4.
 
-use raft_core::{Change, Event, Message, NodeId, Options, RequestVote, Term, Timer};
+use raft_core::log::Change;
+use raft_core::message::RequestVote;
+use raft_core::{Event, Message, NodeId, Options, Term, Timer};
 
 use super::replicas::Replicas;
 use super::steps::*;

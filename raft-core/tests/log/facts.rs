@@ -1,9 +1,9 @@
 //! Commits that a driver has learned of without a Raft message.
 
-use raft_core::{
-    Action, AppendEntries, Change, Event, LogAction, LogIndex, LogPosition, Message, NodeId,
-    RoleKind, Term,
-};
+use raft_core::log::{Change, LogAction};
+use raft_core::message::AppendEntries;
+use raft_core::state::RoleKind;
+use raft_core::{Action, Event, LogIndex, LogPosition, Message, NodeId, Term};
 
 use super::driver::Driver;
 use super::steps::*;

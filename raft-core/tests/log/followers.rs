@@ -1,8 +1,9 @@
 //! How a leader tracks and repairs its followers' logs: section 5.3.
 
-use raft_core::{
-    AppendResult, Change, LogIndex, Message, NodeId, Options, Progress, Report, Role, Round, Timer,
-};
+use raft_core::log::Change;
+use raft_core::message::{AppendResult, Round};
+use raft_core::state::{Progress, Role};
+use raft_core::{LogIndex, Message, NodeId, Options, Report, Timer};
 
 use super::replicas::{Parcel, Replicas};
 use super::steps::*;

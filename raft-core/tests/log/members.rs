@@ -1,6 +1,9 @@
 //! Membership changes: section 6 of the paper, in the single-server form of chapter 4 of the thesis.
 
-use raft_core::{AppendResult, Change, ChangeRefusal, Event, NodeId, Options, Report, Timer};
+use raft_core::log::Change;
+use raft_core::message::AppendResult;
+use raft_core::report::ChangeRefusal;
+use raft_core::{Event, NodeId, Options, Report, Timer};
 
 use super::replicas::{Replicas, about_log};
 use super::steps::*;

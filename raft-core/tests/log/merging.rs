@@ -1,9 +1,8 @@
 //! `Node` minimizes messages: it merges pending ones, and piggybacks the commit index on the next entries.
 
-use raft_core::{
-    Action, AppendEntriesResponse, Change, Event, LogAction, LogIndex, Message, NodeId, Options,
-    Round, Term,
-};
+use raft_core::log::{Change, LogAction};
+use raft_core::message::{AppendEntriesResponse, Round};
+use raft_core::{Action, Event, LogIndex, Message, NodeId, Options, Term};
 
 use super::driver::{Driver, commits};
 use super::steps::*;

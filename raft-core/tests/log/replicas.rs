@@ -3,10 +3,11 @@
 
 use std::collections::{BTreeMap, VecDeque};
 
+use raft_core::log::{Append, Change, Entries, LogAction, StoredLog};
+use raft_core::state::{Role, RoleKind};
 use raft_core::{
-    Action, Append, Change, Config, Entries, Event, HardState, Leadership, LogAction, LogIndex,
-    LogPosition, Membership, Message, NodeId, Options, Raft, Role, RoleKind, StoredLog, Term,
-    Timer,
+    Action, Config, Event, HardState, Leadership, LogIndex, LogPosition, Membership, Message,
+    NodeId, Options, Raft, Term, Timer,
 };
 
 use crate::common::split_mix::SplitMix64;

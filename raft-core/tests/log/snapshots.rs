@@ -1,9 +1,7 @@
 //! Compaction and snapshots: section 7.
 
-use raft_core::{
-    Change, Config, Entries, Event, HardState, LogAction, LogError, Membership, NodeId, Options,
-    Raft, StoredLog, Timer,
-};
+use raft_core::log::{Change, Entries, LogAction, LogError, StoredLog};
+use raft_core::{Config, Event, HardState, Membership, NodeId, Options, Raft, Timer};
 
 use super::replicas::{Parcel, Replicas};
 use super::steps::*;
@@ -179,7 +177,7 @@ fn a_candidate_that_receives_a_snapshot_becomes_a_follower() {
     replicas.fire(2, Timer::Election);
     replicas.install(2, at(1, 5));
     let kind = replicas.raft(2).state().role().kind();
-    assert_eq!(kind, raft_core::RoleKind::Follower);
+    assert_eq!(kind, raft_core::state::RoleKind::Follower);
 }
 
 #[test]

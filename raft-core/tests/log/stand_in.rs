@@ -2,7 +2,8 @@
 
 use core::time::Duration;
 
-use raft_core::{Event, Leadership, Options, RoleKind, Timer};
+use raft_core::state::RoleKind;
+use raft_core::{Event, Leadership, Options, Timer};
 
 use super::replicas::{Parcel, Replicas};
 

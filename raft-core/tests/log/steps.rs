@@ -2,10 +2,9 @@
 
 use core::time::Duration;
 
-use raft_core::{
-    Action, AppendEntries, AppendEntriesResponse, AppendResult, Change, Entries, Event, LogAction,
-    LogIndex, LogPosition, Membership, Message, NodeId, Report, Round, Term,
-};
+use raft_core::log::{Change, Entries, LogAction};
+use raft_core::message::{AppendEntries, AppendEntriesResponse, AppendResult, Round};
+use raft_core::{Action, Event, LogIndex, LogPosition, Membership, Message, NodeId, Report, Term};
 
 use super::replicas::{Entry, Replicas};
 

@@ -1,9 +1,9 @@
 //! Leadership transfer with a log (thesis section 3.10), and the limits on a leader's uncommitted entries and stalls.
 
-use raft_core::{
-    AppendResult, Event, LostReason, NodeId, Options, ProposalRefusal, Report, Role, Timer,
-    TransferRefusal,
-};
+use raft_core::message::AppendResult;
+use raft_core::report::{LostReason, ProposalRefusal, TransferRefusal};
+use raft_core::state::Role;
+use raft_core::{Event, NodeId, Options, Report, Timer};
 
 use super::replicas::{Parcel, Replicas, about_log};
 use super::steps::*;

@@ -2,7 +2,8 @@
 
 use core::time::Duration;
 
-use raft_core::{ConfigError, RestoreError, Turn};
+use raft_core::config::{ConfigError, Turn};
+use raft_core::state::RestoreError;
 
 use crate::common::*;
 

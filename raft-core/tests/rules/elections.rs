@@ -2,7 +2,7 @@
 
 use core::time::Duration;
 
-use raft_core::RequestPreVote;
+use raft_core::message::RequestPreVote;
 
 use crate::common::*;
 

@@ -25,7 +25,10 @@ fn the_report_of_a_dropped_message_names_its_sender_and_kind() {
         };
         assert_eq!(reports(&Node::new(1, 3).receive(9, message)), [report]);
     }
-    assert_eq!(request_vote(1).kind(), raft_core::MessageKind::RequestVote);
+    assert_eq!(
+        request_vote(1).kind(),
+        raft_core::message::MessageKind::RequestVote
+    );
 }
 
 // Without it: half of the cluster follows one leader of the term, and half another.

@@ -60,7 +60,8 @@ fn a_leader_announces_and_takes_the_configured_lease() {
         let config = Config::new(NodeId(1), options).unwrap();
         let (disk, log) = (HardState::first_boot(), LogPosition::default());
         let mut alone =
-            raft_core::Node::restore(config, members(1), disk, log, SplitMix64(1)).unwrap();
+            raft_core::engine::Engine::restore(config, members(1), disk, log, SplitMix64(1))
+                .unwrap();
         let mut now = Duration::ZERO;
         while alone.lease().ends().is_none() {
             while alone.next_action(|| now).is_some() {}

@@ -3,7 +3,7 @@
 
 use core::time::Duration;
 
-use raft_core::Turn;
+use raft_core::config::Turn;
 
 use crate::common::*;
 

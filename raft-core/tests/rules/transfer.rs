@@ -1,7 +1,7 @@
 //! Leadership transfer (thesis section 3.10): the leader gives up its lease, then asks the target to campaign.
 
 use TransferRefusal::{AlreadyStarted, LastTerm, NobodyAnswered, NotLeader, UnknownTarget};
-use raft_core::TransferRefusal;
+use raft_core::report::TransferRefusal;
 
 use crate::common::*;
 

@@ -11,7 +11,7 @@ use std::sync::mpsc::{RecvTimeoutError, Sender, channel};
 use std::thread;
 use std::time::Duration;
 
-use raft_core::RoleKind;
+use raft_core::state::RoleKind;
 use raft_driver_mio::{Handle, Status};
 use sd_notify::NotifyState;
 

@@ -7,7 +7,7 @@ pub mod peers;
 
 use std::path::Path;
 
-use raft_core::ConfigError;
+use raft_core::config::ConfigError;
 
 use crate::Keyring;
 use crate::error::SettingsError as Invalid;

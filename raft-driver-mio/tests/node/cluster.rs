@@ -5,7 +5,9 @@ use std::fs;
 use crate::common::cluster::{Cluster, leader, led, others, status};
 use crate::common::{PATIENCE, wait_until};
 use raft_driver_mio::error::{NodeError, TransferError};
-use raft_driver_mio::raft_core::{LogIndex, LogPosition, NodeId, RoleKind, Term, TransferRefusal};
+use raft_driver_mio::raft_core::report::TransferRefusal;
+use raft_driver_mio::raft_core::state::RoleKind;
+use raft_driver_mio::raft_core::{LogIndex, LogPosition, NodeId, Term};
 use raft_driver_mio::{PeerAddress, Status, Work, start};
 
 fn three() -> Cluster {

@@ -3,7 +3,9 @@
 use std::net::UdpSocket;
 use std::time::Duration;
 
-use raft_driver_mio::raft_core::{Heartbeat, Message, NodeId, RoleKind, Round, Term};
+use raft_driver_mio::raft_core::message::{Heartbeat, Round};
+use raft_driver_mio::raft_core::state::RoleKind;
+use raft_driver_mio::raft_core::{Message, NodeId, Term};
 use raft_driver_mio::raft_net::{MAX_DATAGRAM, Opened};
 use raft_driver_mio::{Handle, Settings, start};
 

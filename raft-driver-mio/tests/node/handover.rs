@@ -7,7 +7,8 @@ use crate::common::cluster::{Cluster, leader, led, others, status};
 use crate::common::{PATIENCE, wait_until};
 use raft_driver_mio::driver::Instant;
 use raft_driver_mio::error::{SettingsError, StartError, TransferError};
-use raft_driver_mio::raft_core::{NodeId, TransferRefusal};
+use raft_driver_mio::raft_core::NodeId;
+use raft_driver_mio::raft_core::report::TransferRefusal;
 use raft_driver_mio::{Handle, Work, start};
 
 /// Starts nodes whose applications may take this long to stop their work.

@@ -7,7 +7,8 @@ use super::duel::{deliver, heartbeat};
 use super::impostor::Impostor;
 use crate::common::PATIENCE;
 use crate::common::cluster::{Cluster, status, when_free};
-use raft_driver_mio::raft_core::{NodeId, RoleKind, Term};
+use raft_driver_mio::raft_core::state::RoleKind;
+use raft_driver_mio::raft_core::{NodeId, Term};
 use raft_driver_mio::raft_net::MAX_DATAGRAM;
 use raft_driver_mio::{Handle, Status, start};
 

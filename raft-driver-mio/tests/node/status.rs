@@ -2,7 +2,8 @@
 
 use std::time::Duration;
 
-use raft_driver_mio::raft_core::{NodeId, Options, RoleKind};
+use raft_driver_mio::raft_core::state::RoleKind;
+use raft_driver_mio::raft_core::{NodeId, Options};
 use raft_driver_mio::{Settings, Start, start};
 
 use crate::common::PATIENCE;

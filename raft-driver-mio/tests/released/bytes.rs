@@ -2,9 +2,9 @@
 
 use std::time::Duration;
 
-use raft_driver_mio::raft_core::{
-    Append, Change, Entries, LogIndex, LogPosition, Membership, MemoryLog, NodeId, Term,
-};
+use raft_driver_mio::raft_core::engine::MemoryLog;
+use raft_driver_mio::raft_core::log::{Append, Change, Entries};
+use raft_driver_mio::raft_core::{LogIndex, LogPosition, Membership, NodeId, Term};
 use raft_driver_mio::raft_replica::kv::{Command, Store};
 use raft_driver_mio::raft_replica::log::{Batch, DiskLog, MemoryFiles};
 use raft_driver_mio::raft_replica::{At, Outcome, Replica, Session, Stamp, StateMachine};

@@ -2,7 +2,9 @@
 
 use core::time::Duration;
 
-use raft_core::{HardState, LostReason, Message, NodeId, Round, Term};
+use raft_core::message::Round;
+use raft_core::report::LostReason;
+use raft_core::{HardState, Message, NodeId, Term};
 
 use super::transfer::Transfer;
 use super::{Checker, Invariant, leases, transfer};

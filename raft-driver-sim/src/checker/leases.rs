@@ -2,7 +2,8 @@
 
 use core::time::Duration;
 
-use raft_core::{Round, Term};
+use raft_core::Term;
+use raft_core::message::Round;
 
 use super::{Checker, Invariant};
 use crate::settings::lease;

@@ -2,12 +2,13 @@
 
 use std::collections::{BTreeMap, VecDeque};
 
-use raft_core::{LogIndex, LogPosition, State, Term};
+use raft_core::state::State;
+use raft_core::{LogIndex, LogPosition, Term};
 
 use super::{Checker, Invariant};
 use crate::time::Time;
 
-type Entry = raft_core::Entry<u64>;
+type Entry = raft_core::engine::Entry<u64>;
 
 /// How many committed entries the checker remembers. The limit keeps its memory bounded in long runs.
 const MAX_REMEMBERED_ENTRIES: usize = 1 << 16;

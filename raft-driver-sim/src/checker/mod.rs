@@ -23,7 +23,9 @@ use core::fmt;
 use core::time::Duration;
 use std::collections::BTreeMap;
 
-use raft_core::{HardState, NodeId, Options, RestoreError, RoleKind, Round, State, Term};
+use raft_core::message::Round;
+use raft_core::state::{RestoreError, RoleKind, State};
+use raft_core::{HardState, NodeId, Options, Term};
 
 use self::rounds::Rounds;
 pub(crate) use self::single_step::check_alone;

@@ -3,7 +3,10 @@
 use std::collections::VecDeque;
 use std::time::Duration;
 
-use raft_core::{Action, Leadership, Membership, NodeId, Protocol, RoleKind, Round, Term};
+use raft_core::config::Protocol;
+use raft_core::message::Round;
+use raft_core::state::RoleKind;
+use raft_core::{Action, Leadership, Membership, NodeId, Term};
 
 use super::{Checker, Invariant, Step};
 use crate::time::{LocalTime, Time};

@@ -1,6 +1,7 @@
 //! Checks a single step in isolation. The explorer uses this, because its states have no history and no clocks.
 
-use raft_core::{Role, Round, State};
+use raft_core::message::Round;
+use raft_core::state::{Role, State};
 
 use super::{Checker, Invariant, NodeRecord, Step, transfer, transitions};
 use crate::settings::Settings;

@@ -1,9 +1,8 @@
 //! One step of a node, with the queries that several checks share.
 
-use raft_core::{
-    Action, Config, Event, Message, NodeId, Report, Role, RoleKind, Round, State, Term, Timer,
-    TimerAction, Transfer,
-};
+use raft_core::message::Round;
+use raft_core::state::{Role, RoleKind, State, Transfer};
+use raft_core::{Action, Config, Event, Message, NodeId, Report, Term, Timer, TimerAction};
 
 use super::Invariant;
 use crate::time::LocalTime;

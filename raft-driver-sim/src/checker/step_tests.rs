@@ -2,10 +2,14 @@
 
 use core::time::Duration;
 
+use raft_core::config::Protocol;
+use raft_core::message::{
+    HeartbeatResponse, RequestPreVote, RequestPreVoteResponse, RequestVote, Round, TimeoutNow,
+};
+use raft_core::state::State;
 use raft_core::{
-    Action, Config, Event, HardState, HeartbeatResponse, LogIndex, LogPosition, Membership,
-    Message, NodeId, Options, Protocol, Raft, RequestPreVote, RequestPreVoteResponse, RequestVote,
-    Round, State, Term, TimeoutNow, Timer, TimerAction,
+    Action, Config, Event, HardState, LogIndex, LogPosition, Membership, Message, NodeId, Options,
+    Raft, Term, Timer, TimerAction,
 };
 
 use super::tests::{NOW, at, broken, checker, heartbeat, vote};

@@ -2,9 +2,12 @@
 
 use core::time::Duration;
 
+use raft_core::message::{Heartbeat, HeartbeatResponse, RequestVoteResponse, Round};
+use raft_core::report::LostReason;
+use raft_core::state::State;
 use raft_core::{
-    Config, HardState, Heartbeat, HeartbeatResponse, Leadership, LogIndex, LogPosition, LostReason,
-    Membership, Message, NodeId, Options, Raft, RequestVoteResponse, Round, State, Term,
+    Config, HardState, Leadership, LogIndex, LogPosition, Membership, Message, NodeId, Options,
+    Raft, Term,
 };
 
 use super::{Checker, Invariant, history, leases, rounds};
@@ -362,7 +365,7 @@ fn finds_a_restart_without_the_state_of_the_disk() {
 #[test]
 fn finds_a_leader_that_stays_without_a_majority() {
     let mut checker = checker();
-    checker.seen[0].kind = raft_core::RoleKind::Leader;
+    checker.seen[0].kind = raft_core::state::RoleKind::Leader;
     rounds::election_timer_set(&mut checker, 0, at(100));
     // 2T, and half a heartbeat interval.
     rounds::turn_ended(&mut checker, NOW, 0, at(1_125));

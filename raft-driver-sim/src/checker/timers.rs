@@ -5,10 +5,10 @@
 
 use core::time::Duration;
 
-use raft_core::{
-    Action, Event, Message, Options, Part, Protocol, Report, Role, RoleKind, Round, Timer,
-    TimerAction,
-};
+use raft_core::config::Protocol;
+use raft_core::message::Round;
+use raft_core::state::{Part, Role, RoleKind};
+use raft_core::{Action, Event, Message, Options, Report, Timer, TimerAction};
 
 use super::step::{Broken, Step, ensure};
 use super::{Invariant, NodeRecord};

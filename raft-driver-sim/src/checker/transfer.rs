@@ -2,7 +2,8 @@
 
 use core::time::Duration;
 
-use raft_core::{NodeId, Term, TimeoutNow};
+use raft_core::message::TimeoutNow;
+use raft_core::{NodeId, Term};
 
 use super::{Checker, Invariant, Step};
 use crate::time::Time;
@@ -25,7 +26,7 @@ impl Transfer {
 }
 
 pub(super) fn transfer_begun(checker: &mut Checker, time: Time, index: usize, step: &Step<'_>) {
-    let Some(raft_core::Transfer { to, stopped, .. }) = step.begins_transfer() else {
+    let Some(raft_core::state::Transfer { to, stopped, .. }) = step.begins_transfer() else {
         return;
     };
     let term = step.state.current_term();

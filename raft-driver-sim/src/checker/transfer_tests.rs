@@ -1,9 +1,8 @@
 //! Tests of the checks of leadership transfers.
 
-use raft_core::{
-    Event, HardState, LogPosition, LostReason, Message, NodeId, RequestVote, Round, Term,
-    TimeoutNow,
-};
+use raft_core::message::{RequestVote, Round, TimeoutNow};
+use raft_core::report::LostReason;
+use raft_core::{Event, HardState, LogPosition, Message, NodeId, Term};
 
 use super::step_tests::{leader, take, watching};
 use super::tests::{NOW, at, broken, vote};

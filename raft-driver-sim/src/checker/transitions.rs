@@ -1,6 +1,8 @@
 //! Checks a single step: its state transition must have a legitimate cause, and its actions must be in a safe order.
 
-use raft_core::{Action, Event, Leadership, Message, Options, Protocol, RoleKind, Term, Timer};
+use raft_core::config::Protocol;
+use raft_core::state::RoleKind;
+use raft_core::{Action, Event, Leadership, Message, Options, Term, Timer};
 
 use super::step::{Broken, Step, ensure};
 use super::timers::{

@@ -5,7 +5,8 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use raft_core::{LogIndex, LogPosition, NodeId, Role, State, Term};
+use raft_core::state::{Role, State};
+use raft_core::{LogIndex, LogPosition, NodeId, Term};
 use raft_replica::member::Member;
 
 use super::members::hash;

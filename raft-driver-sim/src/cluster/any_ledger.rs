@@ -3,7 +3,8 @@
 
 use std::io::{self, Read};
 
-use raft_core::{ConfigError, NodeId};
+use raft_core::NodeId;
+use raft_core::config::ConfigError;
 use raft_replica::{
     At, Fingerprinter, Hashing, InMemory, OnDisk, Replica, StateMachine, Storage, StoreImage,
     Transactions, WriteImage,

@@ -7,7 +7,8 @@
 use core::time::Duration;
 use std::collections::{BTreeMap, VecDeque};
 
-use raft_core::{LogIndex, NodeId, Role, Term};
+use raft_core::state::Role;
+use raft_core::{LogIndex, NodeId, Term};
 use raft_replica::member::{LogStatus, Member};
 
 use crate::time::Time;

@@ -3,8 +3,9 @@
 use core::time::Duration;
 use std::collections::{BTreeMap, BTreeSet};
 
+use raft_core::config::ConfigError;
 use raft_core::trace::What;
-use raft_core::{ConfigError, Membership, NodeId, Term};
+use raft_core::{Membership, NodeId, Term};
 use raft_replica::member::{
     Input, Lane, LinkOrder, Member, Notice, Output, Packet, Reply, Settings, Start, Token, View,
 };

@@ -2,7 +2,8 @@
 
 use std::collections::BTreeMap;
 
-use raft_core::{ConfigError, NodeId};
+use raft_core::NodeId;
+use raft_core::config::ConfigError;
 use raft_replica::{At, StateMachine};
 use serde::{Deserialize, Serialize};
 

@@ -6,7 +6,8 @@ use std::hash::{DefaultHasher, Hash, Hasher};
 use std::io::Read;
 use std::sync::Arc;
 
-use raft_core::{ConfigError, NodeId};
+use raft_core::NodeId;
+use raft_core::config::ConfigError;
 use raft_replica::member::{
     Admin, Condition, Disk, DriverHealth, Inline, Input, Job, Lane, Member, MemberChange, Output,
     Reply, Step, Token, open_with_backup,

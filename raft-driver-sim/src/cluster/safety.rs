@@ -2,7 +2,9 @@
 
 use std::collections::BTreeMap;
 
-use raft_core::{AppendResult, LogIndex, Message, NodeId, State, Term};
+use raft_core::message::AppendResult;
+use raft_core::state::State;
+use raft_core::{LogIndex, Message, NodeId, Term};
 use raft_replica::member::View;
 
 /// What members have published to their drivers or sent to their peers, and so must never forget.

@@ -3,7 +3,8 @@
 use core::ops::RangeInclusive;
 use core::time::Duration;
 
-use raft_core::{Config, ConfigError, NodeId, Options};
+use raft_core::config::ConfigError;
+use raft_core::{Config, NodeId, Options};
 use raft_replica::member::{Limits, Settings, Start};
 
 use super::addresses::name;

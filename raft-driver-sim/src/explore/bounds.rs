@@ -2,7 +2,8 @@
 
 use core::fmt;
 
-use raft_core::{Config, ConfigError, Membership, NodeId, Options, Protocol};
+use raft_core::config::{ConfigError, Protocol};
+use raft_core::{Config, Membership, NodeId, Options};
 use serde::{Deserialize, Serialize};
 
 use super::ExploreError;

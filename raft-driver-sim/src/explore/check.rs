@@ -1,9 +1,9 @@
 //! Checks a single explored step. It applies the simulator's checks, and verifies that each action depends only on durable state.
 
-use raft_core::{
-    Action, AppendEntries, AppendEntriesResponse, AppendResult, Config, Event, HardState,
-    Leadership, LogAction, LogIndex, Message, NodeId, Role, State, Term,
-};
+use raft_core::log::LogAction;
+use raft_core::message::{AppendEntries, AppendEntriesResponse, AppendResult};
+use raft_core::state::{Role, State};
+use raft_core::{Action, Config, Event, HardState, Leadership, LogIndex, Message, NodeId, Term};
 
 use super::bounds::Bounds;
 use super::ensure::ensure;

@@ -5,7 +5,9 @@
 //! term. This covers reports that are late, repeated, or older than a crash of their sender. It also covers those of followers, whose term
 //! is at least that of the leader that told them.
 
-use raft_core::{Action, DropReason, LogIndex, LogPosition, Report, State, Term};
+use raft_core::report::DropReason;
+use raft_core::state::State;
+use raft_core::{Action, LogIndex, LogPosition, Report, Term};
 
 use super::bounds::Bounds;
 use super::ensure::ensure;

@@ -4,7 +4,8 @@
 //! Together the checks imply that no term ever has two leaders: every leader has the votes of a majority, and no voter votes twice in a
 //! term.
 
-use raft_core::{Message, Round, Term};
+use raft_core::message::Round;
+use raft_core::{Message, Term};
 
 use super::ensure::ensure;
 use super::key::{Key, is_majority};

@@ -1,10 +1,10 @@
 //! The key of a local state: the parts that determine a node's future behaviour, as plain data in which node ids can be permuted. The
 //! search treats local states with equal keys as the same state.
 
-use raft_core::{
-    Action, Append, Cause, Leader, LogAction, LogIndex, LogPosition, MemberSet, Message, NodeId,
-    Part, Progress, Protocol, Raft, Role, SendMode, Term, Timer,
-};
+use raft_core::config::Protocol;
+use raft_core::log::{Append, LogAction};
+use raft_core::state::{Cause, Leader, MemberSet, Part, Progress, Role, SendMode};
+use raft_core::{Action, LogIndex, LogPosition, Message, NodeId, Raft, Term, Timer};
 use rand_core::Rng;
 use serde::Serialize;
 

@@ -2,10 +2,9 @@
 
 use core::convert::Infallible;
 
-use raft_core::{
-    Config, Event, HardState, LogPosition, Membership, Message, NodeId, Raft,
-    RequestPreVoteResponse, Role, Round,
-};
+use raft_core::message::{RequestPreVoteResponse, Round};
+use raft_core::state::Role;
+use raft_core::{Config, Event, HardState, LogPosition, Membership, Message, NodeId, Raft};
 
 use super::ExploreError;
 use super::bounds::Bounds;

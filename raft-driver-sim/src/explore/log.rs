@@ -3,10 +3,9 @@
 //! An entry is only a term and an optional membership change. A leader creates at most one entry per index in its term, so index and term
 //! already identify a command.
 
-use raft_core::{
-    Action, Append, AppendEntries, Change, Entries, LogAction, LogIndex, LogPosition, Membership,
-    Message, StoredLog, Term,
-};
+use raft_core::log::{Append, Change, Entries, LogAction, StoredLog};
+use raft_core::message::AppendEntries;
+use raft_core::{Action, LogIndex, LogPosition, Membership, Message, Term};
 use serde::Serialize;
 
 use super::bounds::Bounds;

@@ -27,7 +27,8 @@
 //!
 //! This argument assumes that the core is correct, so an [audit](super::audit) verifies it at the end of every search.
 
-use raft_core::{AppendResult, Message};
+use raft_core::Message;
+use raft_core::message::AppendResult;
 
 use super::bounds::Bounds;
 use super::key::{Key, KeyRole};

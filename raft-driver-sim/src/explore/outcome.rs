@@ -3,10 +3,11 @@
 //! [`Local::outcomes`] is the only code that executes an explored step. A search memoizes its results in [tables](super::tables), and a
 //! [run](super::run) calls it for every step.
 
-use raft_core::{
-    Action, Append, AppendEntries, Change, Entries, Leadership, LogAction, LogIndex, LogPosition,
-    LostReason, Message, NodeId, Role, Round, State, Term, Timer,
-};
+use raft_core::log::{Append, Change, Entries, LogAction};
+use raft_core::message::{AppendEntries, Round};
+use raft_core::report::LostReason;
+use raft_core::state::{Role, State};
+use raft_core::{Action, Leadership, LogIndex, LogPosition, Message, NodeId, Term, Timer};
 
 use super::bounds::Bounds;
 use super::check::{Disk, check_step};

@@ -3,7 +3,8 @@
 //! The tables keep neither events nor actions, and omit the steps that change nothing. So each step of each state is executed again here,
 //! and a search without a property pays nothing.
 
-use raft_core::{Action, Event, NodeId, State};
+use raft_core::state::State;
+use raft_core::{Action, Event, NodeId};
 
 use super::messages::{contains, members};
 use super::outcome::exceeds_bounds;

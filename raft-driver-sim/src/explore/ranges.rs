@@ -8,7 +8,9 @@
 //! real leader sends fewer pieces, and its record of what to send next has no effect here. The invariants must hold in those runs too,
 //! because a driver may split a range into pieces, lose them and resend them.
 
-use raft_core::{AppendEntries, AppendResult, Entries, LogIndex, LogPosition, Message, Term};
+use raft_core::log::Entries;
+use raft_core::message::{AppendEntries, AppendResult};
+use raft_core::{LogIndex, LogPosition, Message, Term};
 
 use super::step::Input;
 

@@ -118,7 +118,10 @@ fn stepped(t: u64, local: &Local, step: &Step, records: &mut Vec<Record>) {
 
 #[cfg(test)]
 mod tests {
-    use raft_core::{Message, Protocol, RequestVote, RequestVoteResponse, RoleKind, Term, Timer};
+    use raft_core::config::Protocol;
+    use raft_core::message::{RequestVote, RequestVoteResponse};
+    use raft_core::state::RoleKind;
+    use raft_core::{Message, Term, Timer};
 
     use super::super::Bounds;
     use super::*;

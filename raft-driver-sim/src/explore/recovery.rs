@@ -28,9 +28,10 @@
 use std::collections::{HashSet, VecDeque};
 use std::sync::{Mutex, PoisonError};
 
-use raft_core::{
-    Action, Event, Log, LogAction, Message, NodeId, Part, Protocol, Raft, Role, Timer,
-};
+use raft_core::config::Protocol;
+use raft_core::log::{Log, LogAction};
+use raft_core::state::{Part, Role};
+use raft_core::{Action, Event, Message, NodeId, Raft, Timer};
 
 use super::bounds::Bounds;
 use super::links::Links;

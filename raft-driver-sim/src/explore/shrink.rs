@@ -1,6 +1,7 @@
 //! Shrinks the counterexample of a random walk, in which most steps are irrelevant to the violation.
 
-use raft_core::{AppendResult, Message};
+use raft_core::Message;
+use raft_core::message::AppendResult;
 
 use super::run::{Effect, Run};
 use super::step::{Input, Step};

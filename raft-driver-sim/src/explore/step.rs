@@ -2,7 +2,8 @@
 
 use core::fmt;
 
-use raft_core::{Change, LogPosition, Message, NodeId, Term, Timer};
+use raft_core::log::Change;
+use raft_core::{LogPosition, Message, NodeId, Term, Timer};
 use serde::{Deserialize, Serialize};
 
 use super::bounds::Bounds;

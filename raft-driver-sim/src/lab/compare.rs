@@ -3,7 +3,7 @@
 
 use core::fmt;
 
-use raft_core::Protocol;
+use raft_core::config::Protocol;
 use serde::Serialize;
 
 use super::{Lab, Summary, Test};

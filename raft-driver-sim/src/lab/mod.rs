@@ -44,7 +44,8 @@ mod test;
 
 use core::time::Duration;
 
-use raft_core::{Options, Protocol};
+use raft_core::Options;
+use raft_core::config::Protocol;
 use serde::Serialize;
 
 use crate::random::Chance;

@@ -73,7 +73,7 @@ impl Recorder {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use raft_core::Round;
+    use raft_core::message::Round;
 
     fn rounds_every(milliseconds: u64, count: u64) -> Option<String> {
         let mut recorder = Recorder::default();

@@ -4,7 +4,8 @@
 use core::fmt;
 use core::time::Duration;
 
-use raft_core::{NodeId, Options, Protocol};
+use raft_core::config::Protocol;
+use raft_core::{NodeId, Options};
 use serde::{Deserialize, Serialize};
 
 use super::units::{Percent, Span};

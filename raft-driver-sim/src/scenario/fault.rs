@@ -3,7 +3,8 @@
 use core::ops::RangeInclusive;
 use core::time::Duration;
 
-use raft_core::{Change, LogIndex, NodeId};
+use raft_core::log::Change;
+use raft_core::{LogIndex, NodeId};
 use serde::{Deserialize, Serialize};
 
 use super::ScenarioError;

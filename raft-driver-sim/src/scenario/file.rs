@@ -2,7 +2,8 @@
 
 use core::time::Duration;
 
-use raft_core::{Config, Membership, NodeId, Options, Protocol};
+use raft_core::config::Protocol;
+use raft_core::{Config, Membership, NodeId, Options};
 use serde::Deserialize;
 
 use super::fault::check_script;

@@ -1,6 +1,7 @@
 //! Injects faults into a world.
 
-use raft_core::{LogPosition, NodeId, RoleKind};
+use raft_core::state::RoleKind;
+use raft_core::{LogPosition, NodeId};
 
 use super::fault::{Fault, NodeFault, Nodes, Step};
 use crate::checker::Violation;

@@ -2,9 +2,11 @@
 
 use core::time::Duration;
 
+use raft_core::config::Protocol;
+use raft_core::state::RoleKind;
 use raft_core::{
     Action, Actions, Config, Deadlines, Event, HardState, LogPosition, Membership, Message, NodeId,
-    Options, Protocol, Raft, RoleKind, wire,
+    Options, Raft, wire,
 };
 
 use super::{Contender, ELECTION_TIMEOUT, HEARTBEAT_INTERVAL, Node, Outbox};

@@ -3,7 +3,9 @@
 use core::time::Duration;
 use std::collections::BTreeMap;
 
-use raft_core::{Change, LogIndex, Membership, NodeId, Options, Protocol};
+use raft_core::config::Protocol;
+use raft_core::log::Change;
+use raft_core::{LogIndex, Membership, NodeId, Options};
 
 use super::{STRAGGLER_DELAY_TIMEOUTS, Swarm};
 use crate::random::{Chance, Random, Stream};

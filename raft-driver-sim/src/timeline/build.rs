@@ -2,9 +2,9 @@
 
 use std::collections::BTreeMap;
 
-use raft_core::{
-    Action, Event, LogAction, Message, NodeId, Report, RoleKind, State, Timer, TimerAction,
-};
+use raft_core::log::LogAction;
+use raft_core::state::{RoleKind, State};
+use raft_core::{Action, Event, Message, NodeId, Report, Timer, TimerAction};
 
 use super::lease::LeaseTimes;
 use super::log::{LogHistory, LogTracker, Mark};

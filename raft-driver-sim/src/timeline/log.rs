@@ -1,6 +1,7 @@
 //! Reconstructs how a node's log changed over time from the states in a recording.
 
-use raft_core::{Log, LogIndex, LogPosition};
+use raft_core::log::Log;
+use raft_core::{LogIndex, LogPosition};
 use serde::Serialize;
 
 use super::Span;

@@ -116,7 +116,8 @@ fn shortest_delays(records: &[Record]) -> HashMap<(NodeId, NodeId), i128> {
 
 #[cfg(test)]
 mod tests {
-    use raft_core::{Config, Options, Term, TimeoutNow};
+    use raft_core::message::TimeoutNow;
+    use raft_core::{Config, Options, Term};
 
     use super::*;
     use raft_core::trace::Header;

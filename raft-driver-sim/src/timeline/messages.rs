@@ -2,7 +2,8 @@
 
 use std::collections::{HashMap, VecDeque};
 
-use raft_core::{AppendResult, Message, NodeId};
+use raft_core::message::AppendResult;
+use raft_core::{Message, NodeId};
 
 use super::{Arrow, text};
 

@@ -3,7 +3,9 @@
 use core::fmt::Write as _;
 use core::ops::Range;
 
-use raft_core::{MessageKind, NodeId, RoleKind, Timer};
+use raft_core::message::MessageKind;
+use raft_core::state::RoleKind;
+use raft_core::{NodeId, Timer};
 
 use super::page::escaped;
 use super::{Arrow, Bar, Cut, Lane, RoleSpan, Span, Timeline};

@@ -1,9 +1,10 @@
 //! Describes events, actions and states in words, for the labels and the side panel of a timeline.
 
+use raft_core::log::{Append, Change, Log, LogAction};
+use raft_core::message::AppendResult;
+use raft_core::state::{Cause, Leader, MemberSet, Progress, Role, RoleKind, SendMode, State};
 use raft_core::{
-    Action, Append, AppendResult, Cause, Change, Event, Leader, Leadership, Log, LogAction,
-    LogIndex, LogPosition, MemberSet, Message, NodeId, Progress, Report, Role, RoleKind, SendMode,
-    State, Timer, TimerAction,
+    Action, Event, Leadership, LogIndex, LogPosition, Message, NodeId, Report, Timer, TimerAction,
 };
 
 use super::Batch;

@@ -1,6 +1,7 @@
 //! Proposals and reads from simulated clients.
 
-use raft_core::{Event, LogPosition, NodeId, ProposalRefusal};
+use raft_core::report::ProposalRefusal;
+use raft_core::{Event, LogPosition, NodeId};
 
 use super::{Observer, World, driver, step};
 use crate::checker::logs;

@@ -1,6 +1,7 @@
-//! The driver of a simulated node: the event loop around [`raft_core::Node`]. It reports every action to the checker.
+//! The driver of a simulated node: the event loop around [`raft_core::engine::Engine`]. It reports every action to the checker.
 
-use raft_core::{Action, Event, Leadership, Message, Next, NodeId, Timer, TimerAction};
+use raft_core::engine::Next;
+use raft_core::{Action, Event, Leadership, Message, NodeId, Timer, TimerAction};
 
 use super::observer::{Observation, Observer};
 use super::queue::Due;

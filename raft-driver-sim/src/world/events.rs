@@ -1,6 +1,8 @@
 //! Handles the events of a world: process starts, and the entries of the event queue as they become due.
 
-use raft_core::{Event, Node, NodeId, RoleKind};
+use raft_core::engine::Engine;
+use raft_core::state::RoleKind;
+use raft_core::{Event, NodeId};
 
 use super::log::Snapshot;
 use super::machine::Process;
@@ -66,12 +68,12 @@ pub(super) fn start(world: &mut World<impl Observer>, index: usize) {
     machine.log_syncs = false;
     let config = machine.config.clone();
     let restored = match &mut machine.log {
-        Some(log) => Node::restore_with_log(config, durable, log.open(), random),
+        Some(log) => Engine::restore_with_log(config, durable, log.open(), random),
         None => {
             let members = machine.members.clone();
             let last_log = machine.disk.last_log;
-            let node = Node::restore(config, members, durable, last_log, random);
-            node.map(Node::without_log)
+            let node = Engine::restore(config, members, durable, last_log, random);
+            node.map(Engine::without_log)
         }
     };
     let local = machine.clock.read(world.now);

@@ -3,14 +3,16 @@
 use core::ops::RangeInclusive;
 use core::time::Duration;
 
-use raft_core::{Append, LogIndex, LogPosition, Membership, MemoryLog, NodeId, StoredLog};
+use raft_core::engine::MemoryLog;
+use raft_core::log::{Append, StoredLog};
+use raft_core::{LogIndex, LogPosition, Membership, NodeId};
 use raft_replica::log::{DiskLog, MemoryFiles};
 
 use crate::random::Random;
 use crate::time::Time;
 
 /// An entry of a simulated log.
-pub type Entry = raft_core::Entry<u64>;
+pub type Entry = raft_core::engine::Entry<u64>;
 
 /// The commands that accompany an `AppendEntries` message.
 pub(crate) type Batch = Vec<Option<u64>>;

@@ -3,9 +3,10 @@
 use core::time::Duration;
 use std::collections::VecDeque;
 
+use raft_core::config::ConfigError;
+use raft_core::engine::{Engine, Next, Read};
 use raft_core::{
-    Action, Config, ConfigError, Event, LogIndex, Membership, Message, Next, Node, NodeId, Read,
-    Term, Timer, TimerAction,
+    Action, Config, Event, LogIndex, Membership, Message, NodeId, Term, Timer, TimerAction,
 };
 
 use super::clock::Clock;
@@ -47,7 +48,7 @@ pub(crate) struct Interrupt {
 /// Everything that is lost when the process stops.
 #[derive(Debug)]
 pub(crate) struct Process {
-    pub(crate) node: Node<Random, LocalTime, Batch>,
+    pub(crate) node: Engine<Random, LocalTime, Batch>,
     /// The last entry that the state machine has applied.
     pub(crate) applied: LogIndex,
     /// Reads that wait, each with the last entry that was committed when it arrived.
@@ -65,7 +66,7 @@ pub(crate) struct Process {
 }
 
 impl Process {
-    pub(crate) fn new(node: Node<Random, LocalTime, Batch>) -> Self {
+    pub(crate) fn new(node: Engine<Random, LocalTime, Batch>) -> Self {
         Process {
             node,
             applied: LogIndex(0),

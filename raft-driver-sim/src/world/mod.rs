@@ -19,10 +19,11 @@ mod trace;
 
 use core::time::Duration;
 
-use raft_core::{
-    Change, ConfigError, Event, HardState, LogIndex, LogPosition, Membership, NodeId,
-    ProposalRefusal, Role, RoleKind, State, Term, Timer,
-};
+use raft_core::config::ConfigError;
+use raft_core::log::Change;
+use raft_core::report::ProposalRefusal;
+use raft_core::state::{Role, RoleKind, State};
+use raft_core::{Event, HardState, LogIndex, LogPosition, Membership, NodeId, Term, Timer};
 
 use crate::checker::{Checker, Violation, logs};
 use crate::random::{Random, Stream};

@@ -141,7 +141,8 @@ fn draw_delay(conditions: &Conditions, random: &mut Random) -> Duration {
 mod tests {
     use super::*;
     use crate::random::{Chance, Stream};
-    use raft_core::{Term, TimeoutNow};
+    use raft_core::Term;
+    use raft_core::message::TimeoutNow;
 
     fn fates(conditions: Conditions, count: usize) -> Vec<Copies> {
         let random = Random::new(3, Stream::Network);

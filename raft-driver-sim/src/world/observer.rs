@@ -2,7 +2,8 @@
 
 use core::time::Duration;
 
-use raft_core::{Action, Event, LogIndex, LogPosition, Message, NodeId, State};
+use raft_core::state::State;
+use raft_core::{Action, Event, LogIndex, LogPosition, Message, NodeId};
 use serde::{Deserialize, Serialize};
 
 use super::{ClockRate, Entry};

@@ -2,9 +2,9 @@
 
 use core::time::Duration;
 
-use raft_core::{
-    Append, AppendEntriesResponse, AppendResult, Event, Log, LogAction, LogIndex, Message, NodeId,
-};
+use raft_core::log::{Append, Log, LogAction};
+use raft_core::message::{AppendEntriesResponse, AppendResult};
+use raft_core::{Event, LogIndex, Message, NodeId};
 
 use super::log::{Batch, Entry, Snapshot};
 use super::machine::Machine;

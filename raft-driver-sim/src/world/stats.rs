@@ -1,6 +1,7 @@
 //! Counters of a world.
 
-use raft_core::{Message, MessageKind, wire};
+use raft_core::message::MessageKind;
+use raft_core::{Message, wire};
 
 /// Counters since the world began.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]

@@ -2,7 +2,8 @@
 
 use std::io::Write;
 
-use raft_core::{Action, AppendResult, Event, LogPosition, Message, NodeId};
+use raft_core::message::AppendResult;
+use raft_core::{Action, Event, LogPosition, Message, NodeId};
 
 use super::{Observation, ObservedFault, Observer};
 use crate::time::Time;

@@ -2,7 +2,8 @@
 
 use std::time::Duration;
 
-use raft_core::{NodeId, State};
+use raft_core::NodeId;
+use raft_core::state::State;
 use raft_driver_sim::cluster::{Cluster, Crash, Setup};
 use raft_replica::member::Admin;
 use raft_replica::{At, StateMachine};

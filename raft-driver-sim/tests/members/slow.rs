@@ -2,7 +2,8 @@
 
 use std::time::Duration;
 
-use raft_core::{NodeId, RoleKind};
+use raft_core::NodeId;
+use raft_core::state::RoleKind;
 use raft_driver_sim::Conditions;
 use raft_driver_sim::cluster::{Crash, Ledger, Setup, Write};
 use raft_replica::member::{Admin, Lane, MemberChange, Work};

@@ -2,7 +2,9 @@
 
 use std::time::Duration;
 
-use raft_core::{Config, NodeId, Options, Term, TransferRefusal, Turn};
+use raft_core::config::Turn;
+use raft_core::report::TransferRefusal;
+use raft_core::{Config, NodeId, Options, Term};
 use raft_driver_sim::cluster::Setup;
 use raft_replica::member::{
     Admin, DriverHealth, Lane, ProgramState, Reply, TransferError, Work, takeover_wait,

@@ -2,7 +2,9 @@
 
 use std::time::Duration;
 
-use raft_core::{Action, Message, NodeId, Protocol, RoleKind, Term};
+use raft_core::config::Protocol;
+use raft_core::state::RoleKind;
+use raft_core::{Action, Message, NodeId, Term};
 use raft_driver_sim::{ClockRate, DiskOptions, Observation, Observer, Syncing, Time, World};
 
 use super::{Elections, MS, S, SEEDS, Scene, T, settings};

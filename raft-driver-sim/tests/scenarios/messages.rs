@@ -2,7 +2,9 @@
 
 use std::time::Duration;
 
-use raft_core::{LogIndex, LogPosition, Protocol, RoleKind};
+use raft_core::config::Protocol;
+use raft_core::state::RoleKind;
+use raft_core::{LogIndex, LogPosition};
 use raft_driver_sim::{Chance, Conditions, World};
 
 use super::{Elections, MS, S, SEEDS, Scene, T, settings};

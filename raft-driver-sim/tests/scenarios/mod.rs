@@ -10,7 +10,8 @@ mod table;
 
 use std::time::Duration;
 
-use raft_core::{Action, Leadership, NodeId, Options, Protocol, Term};
+use raft_core::config::Protocol;
+use raft_core::{Action, Leadership, NodeId, Options, Term};
 use raft_driver_sim::{Conditions, Observation, Observer, Settings, Time, World};
 
 const MS: Duration = Duration::from_millis(1);

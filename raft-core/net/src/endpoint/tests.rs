@@ -12,7 +12,8 @@ mod tcp;
 use std::time::Duration;
 
 use bytes::Bytes;
-use raft_core::{Heartbeat, Message, NodeId, Round, Term};
+use raft_core::message::{Heartbeat, Round};
+use raft_core::{Message, NodeId, Term};
 use raft_replica::member::{Channel, LinkEvent, LinkOrder, Packet};
 
 use crate::{Drops, Settings, Sink, Transmit};

@@ -1,6 +1,7 @@
 //! The status reports that nodes request from each other for `raft status --all`. The core never sees them.
 
-use raft_core::{LogIndex, NodeId, RoleKind, Term};
+use raft_core::state::RoleKind;
+use raft_core::{LogIndex, NodeId, Term};
 use serde::{Deserialize, Serialize};
 
 use super::drop_reason::DropReason;

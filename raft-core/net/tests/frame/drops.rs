@@ -1,6 +1,7 @@
 //! The reasons to drop a datagram.
 
-use raft_core::{Message, NodeId, Options, RequestVoteResponse, Term};
+use raft_core::message::RequestVoteResponse;
+use raft_core::{Message, NodeId, Options, Term};
 use raft_net::{DropReason, MAX_DATAGRAM, Opened, Transport};
 use raft_replica::files::{Identity, MAX_TERM};
 

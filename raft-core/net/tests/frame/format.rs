@@ -2,7 +2,9 @@
 
 use std::time::Duration;
 
-use raft_core::{Config, Message, NodeId, Options, Protocol, Term, TimeoutNow};
+use raft_core::config::Protocol;
+use raft_core::message::TimeoutNow;
+use raft_core::{Config, Message, NodeId, Options, Term};
 use raft_net::{Keyring, MAX_DATAGRAM, Opened, TimingDigest, Transport};
 use raft_replica::files::Identity;
 

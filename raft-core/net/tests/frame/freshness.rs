@@ -1,7 +1,8 @@
 //! Replays, restarts and clones.
 
 use quickcheck::{Arbitrary, Gen, TestResult};
-use raft_core::{Message, Term, TimeoutNow};
+use raft_core::message::TimeoutNow;
+use raft_core::{Message, Term};
 use raft_net::{DropReason, Opened, Transport};
 
 use super::nodes::{A, B, encrypted, exchange_challenges, pair, plaintext, send_challenge};

@@ -3,11 +3,11 @@
 use std::time::Duration;
 
 use quickcheck::{Arbitrary, Gen};
-use raft_core::{
-    Config, Heartbeat, HeartbeatResponse, LogIndex, LogPosition, Membership, Message, NodeId,
-    Options, RequestPreVote, RequestPreVoteResponse, RequestVote, RequestVoteResponse, Round, Term,
-    TimeoutNow,
+use raft_core::message::{
+    Heartbeat, HeartbeatResponse, RequestPreVote, RequestPreVoteResponse, RequestVote,
+    RequestVoteResponse, Round, TimeoutNow,
 };
+use raft_core::{Config, LogIndex, LogPosition, Membership, Message, NodeId, Options, Term};
 use raft_net::{Keyring, Opened, TimingDigest, Transport};
 use raft_replica::files::{Identity, MAX_TERM};
 

@@ -1,6 +1,7 @@
 //! The status reports that nodes request from each other for `raft status --all`.
 
-use raft_core::{LogIndex, NodeId, RoleKind, Term};
+use raft_core::state::RoleKind;
+use raft_core::{LogIndex, NodeId, Term};
 use raft_net::{DropReason, Opened, PeerReport};
 
 use super::nodes::{A, B, encrypted, pair};

@@ -1,6 +1,7 @@
 //! Collects appended entries into one frame, so that they cost one write and one sync.
 
-use raft_core::{Append, Change, LogIndex};
+use raft_core::LogIndex;
+use raft_core::log::{Append, Change};
 
 use super::frame::{Frame, kind};
 

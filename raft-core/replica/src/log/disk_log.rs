@@ -3,7 +3,8 @@
 use std::io;
 
 use bytes::Bytes;
-use raft_core::{Entry, LogIndex, LogPosition, Membership, MemoryLog, NodeId};
+use raft_core::engine::{Entry, MemoryLog};
+use raft_core::{LogIndex, LogPosition, Membership, NodeId};
 
 use super::batch::Batch;
 use super::error::OpenError;

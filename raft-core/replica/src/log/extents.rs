@@ -3,7 +3,8 @@
 use std::collections::VecDeque;
 
 use bytes::Bytes;
-use raft_core::{Entry, LogIndex};
+use raft_core::LogIndex;
+use raft_core::engine::Entry;
 
 use super::fields::entries_in;
 use super::frame::Cursor;

@@ -1,6 +1,8 @@
 //! Parses the fields of a record.
 
-use raft_core::{Change, Entry, LogIndex, NodeId, Term};
+use raft_core::engine::Entry;
+use raft_core::log::Change;
+use raft_core::{LogIndex, NodeId, Term};
 
 use super::frame::kind;
 

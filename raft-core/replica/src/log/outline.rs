@@ -3,9 +3,9 @@
 
 use std::collections::VecDeque;
 
-use raft_core::{
-    Append, Entries, Entry, LogError, LogIndex, LogPosition, Membership, MemoryLog, StoredLog, Term,
-};
+use raft_core::engine::{Entry, MemoryLog};
+use raft_core::log::{Append, Entries, LogError, StoredLog};
+use raft_core::{LogIndex, LogPosition, Membership, Term};
 
 /// Consecutive entries. Neighbours that have the same term and carry neither a command nor a change are merged into one run.
 #[derive(Debug)]

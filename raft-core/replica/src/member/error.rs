@@ -3,7 +3,9 @@
 use std::io;
 use std::path::PathBuf;
 
-use raft_core::{ConfigError, LogError, RestoreError};
+use raft_core::config::ConfigError;
+use raft_core::log::LogError;
+use raft_core::state::RestoreError;
 
 use super::conflict::Conflict;
 use crate::ApplyError;

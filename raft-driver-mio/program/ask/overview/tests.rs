@@ -1,4 +1,5 @@
-use raft_core::{LogIndex, RoleKind, Term};
+use raft_core::state::RoleKind;
+use raft_core::{LogIndex, Term};
 use raft_driver_mio::Status;
 use raft_driver_mio::status::{Cause, Condition, LogStatus};
 use serde_json::{from_value, json};

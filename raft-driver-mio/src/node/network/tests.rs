@@ -9,10 +9,8 @@ use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use mio::{Events, Poll, Token, Waker};
-use raft_core::{
-    Config, Heartbeat, HeartbeatResponse, LogIndex, Membership, Message, NodeId, Options, Round,
-    Term,
-};
+use raft_core::message::{Heartbeat, HeartbeatResponse, Round};
+use raft_core::{Config, LogIndex, Membership, Message, NodeId, Options, Term};
 use raft_net::{Event, Settings};
 use raft_replica::files::Identity;
 use raft_replica::member::{Channel, Input, LinkEvent, LinkOrder, Packet};

@@ -4,7 +4,7 @@ mod theirs;
 
 use std::process::ExitCode;
 
-use raft_driver_sim::raft_core::Protocol;
+use raft_driver_sim::raft_core::config::Protocol;
 use raft_driver_sim::scorecard::{Card, Ours, Sizes, best, compare};
 use theirs::Theirs;
 

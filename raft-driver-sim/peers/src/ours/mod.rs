@@ -9,9 +9,11 @@ mod split_mix;
 use std::collections::VecDeque;
 use std::hint::black_box;
 
+use raft_core::message::{Heartbeat, Round};
+use raft_core::state::{Role, State};
 use raft_core::{
-    Action, Actions, Config, Event, HardState, Heartbeat, LogPosition, Membership, Message, NodeId,
-    Options, Raft, Role, Round, State, Timer,
+    Action, Actions, Config, Event, HardState, LogPosition, Membership, Message, NodeId, Options,
+    Raft, Timer,
 };
 
 pub(crate) use replicate::{Applied, COMPACT_AFTER, KEEP, payload};

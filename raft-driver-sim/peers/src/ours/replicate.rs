@@ -6,9 +6,10 @@
 use std::time::Duration;
 
 use bytes::Bytes;
+use raft_core::engine::{Engine, MemoryLog, Next};
+use raft_core::log::{LogAction, StoredLog};
 use raft_core::{
-    Action, Config, Event, HardState, LogAction, LogIndex, Membership, MemoryLog, Message, Next,
-    Node, NodeId, Options, StoredLog, Timer,
+    Action, Config, Event, HardState, LogIndex, Membership, Message, NodeId, Options, Timer,
 };
 
 use super::SplitMix64;
@@ -59,7 +60,7 @@ impl Applied {
 }
 
 struct Replica {
-    node: Node<SplitMix64, Duration, Entries>,
+    node: Engine<SplitMix64, Duration, Entries>,
     log: MemoryLog<Bytes>,
     last_applied: LogIndex,
     applied: Applied,
@@ -102,7 +103,7 @@ impl Cluster {
             let config = Config::new(*id, Options::default()).expect("the defaults are valid");
             let log = StoredLog::new(members.clone());
             let rng = SplitMix64(id.0);
-            let node = Node::restore_with_log(config, HardState::first_boot(), log, rng);
+            let node = Engine::restore_with_log(config, HardState::first_boot(), log, rng);
             Replica {
                 node: node.expect("an empty disk"),
                 log: MemoryLog::new(members.clone()),

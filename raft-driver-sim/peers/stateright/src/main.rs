@@ -8,8 +8,10 @@ use std::convert::Infallible;
 use std::hash::{BuildHasher, BuildHasherDefault, DefaultHasher, Hash, Hasher};
 use std::process::ExitCode;
 
+use raft_core::config::Protocol;
+use raft_core::state::State;
 use raft_core::{Action, Actions, Config, Event, HardState, Leadership, LogPosition, Membership};
-use raft_core::{Message, NodeId, Options, Protocol, Raft, State, Term, Timer};
+use raft_core::{Message, NodeId, Options, Raft, Term, Timer};
 use stateright::{Checker, Model, Property};
 
 const SAFETY: &str = "no term has two leaders";

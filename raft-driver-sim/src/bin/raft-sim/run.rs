@@ -4,7 +4,7 @@ use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 
 use clap::Args;
-use raft_core::Protocol;
+use raft_core::config::Protocol;
 use raft_driver_sim::lab::{Lab, Network, Part, Test};
 use raft_driver_sim::scenario::bad_networks::BadNetwork;
 use raft_driver_sim::scenario::{NAMED, Scenario};

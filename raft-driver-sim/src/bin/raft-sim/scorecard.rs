@@ -3,7 +3,7 @@
 use std::process::ExitCode;
 
 use clap::Args;
-use raft_core::Protocol;
+use raft_core::config::Protocol;
 use raft_driver_sim::scorecard::{Card, Ours, Sizes};
 use serde_json::json;
 

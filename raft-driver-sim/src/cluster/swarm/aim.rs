@@ -6,7 +6,8 @@
 use core::time::Duration;
 use std::collections::{BTreeMap, BTreeSet};
 
-use raft_core::{NodeId, Role};
+use raft_core::NodeId;
+use raft_core::state::Role;
 
 use super::run::Run;
 use crate::cluster::Failure;

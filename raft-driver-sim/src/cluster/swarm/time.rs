@@ -9,7 +9,8 @@
 use core::time::Duration;
 use std::collections::BTreeMap;
 
-use raft_core::{LogIndex, NodeId, Role, Term};
+use raft_core::state::Role;
+use raft_core::{LogIndex, NodeId, Term};
 
 use crate::cluster::Cluster;
 use crate::cluster::any_ledger::AnyLedger;

@@ -2,7 +2,7 @@
 
 use core::ops::Range;
 
-use raft_core::MessageKind;
+use raft_core::message::MessageKind;
 
 use super::{Drawing, LEFT, LETTER_WIDTH, RIGHT, WIDTH};
 use crate::timeline::{Arrow, Batch, LogHistory, Positions, Timeline};

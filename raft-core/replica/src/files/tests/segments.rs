@@ -1,7 +1,9 @@
 //! The files of the log.
 
 use bytes::Bytes;
-use raft_core::{Append, Entries, LogIndex, LogPosition, MemoryLog, NodeId, Term};
+use raft_core::engine::MemoryLog;
+use raft_core::log::{Append, Entries};
+use raft_core::{LogIndex, LogPosition, NodeId, Term};
 
 use super::{Memory, at, members, with_folder};
 use crate::files::segments::{FOLDER, SegmentFiles, name};

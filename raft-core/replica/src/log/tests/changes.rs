@@ -1,7 +1,8 @@
 //! Everything that was written is read back.
 
 use quickcheck::{Arbitrary, Gen};
-use raft_core::{Change, NodeId};
+use raft_core::NodeId;
+use raft_core::log::Change;
 
 use super::{Both, Step, open, write};
 use crate::log::Batch;

@@ -5,9 +5,9 @@ mod crashes;
 mod damage;
 mod files;
 
-use raft_core::{
-    Append, Change, Entries, LogIndex, LogPosition, Membership, MemoryLog, NodeId, Term,
-};
+use raft_core::engine::MemoryLog;
+use raft_core::log::{Append, Change, Entries};
+use raft_core::{LogIndex, LogPosition, Membership, NodeId, Term};
 
 use super::{Batch, Cut, DiskLog, OpenError};
 use files::Faulty;

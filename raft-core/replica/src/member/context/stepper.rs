@@ -5,8 +5,10 @@
 use std::ops::{Deref, DerefMut};
 use std::time::Duration;
 
+use raft_core::engine::Engine;
+use raft_core::report::ProposalRefusal;
 use raft_core::trace::What;
-use raft_core::{Action, Event, Message, Node, NodeId, ProposalRefusal, Timer};
+use raft_core::{Action, Event, Message, NodeId, Timer};
 use rand_core::Rng;
 
 use super::Context;
@@ -15,7 +17,7 @@ use crate::member::settings::Settings;
 use crate::member::wire::frames::Contents;
 use crate::member::wire::probe::Probe;
 
-pub(crate) type Core = Node<Box<dyn Rng + Send>, Duration, Contents>;
+pub(crate) type Core = Engine<Box<dyn Rng + Send>, Duration, Contents>;
 
 /// The core as a component sees it. It can be read, and its waits can be changed, on which safety does not depend.
 pub(crate) struct SharedCore(Core);

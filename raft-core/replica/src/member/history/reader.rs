@@ -4,7 +4,8 @@ use std::collections::VecDeque;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use raft_core::{Entry, LogIndex, LogPosition};
+use raft_core::engine::Entry;
+use raft_core::{LogIndex, LogPosition};
 
 use super::error::ReplayError;
 use super::{History, Log, following};

@@ -5,7 +5,8 @@
 
 use std::time::Duration;
 
-use raft_core::{Message, Protocol};
+use raft_core::Message;
+use raft_core::config::Protocol;
 
 use crate::member::context::Context;
 use crate::member::times;

@@ -8,7 +8,8 @@
 
 use std::time::Duration;
 
-use raft_core::{Action, Message, Part, Report, Role, Timer, TimerAction};
+use raft_core::state::{Part, Role};
+use raft_core::{Action, Message, Report, Timer, TimerAction};
 
 use crate::member::context::Context;
 use crate::member::markers::Marker;

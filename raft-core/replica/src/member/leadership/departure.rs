@@ -10,7 +10,8 @@
 
 use std::time::Duration;
 
-use raft_core::{NodeId, Round, Term};
+use raft_core::message::Round;
+use raft_core::{NodeId, Term};
 
 use crate::invariants::{Violation, ensure};
 use crate::member::admin::Supervision;

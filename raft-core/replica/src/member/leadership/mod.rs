@@ -23,7 +23,8 @@ pub(super) mod takeover;
 
 use std::time::Duration;
 
-use raft_core::{Action, Event, Leadership, LostReason, NodeId, Report, Term, TransferRefusal};
+use raft_core::report::{LostReason, TransferRefusal};
+use raft_core::{Action, Event, Leadership, NodeId, Report, Term};
 use tracing::info;
 
 use super::admin::{Reply, Token, TransferError, Work};

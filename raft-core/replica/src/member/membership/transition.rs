@@ -1,6 +1,8 @@
 //! The one way in which a leader changes the membership, whether an operator, healing or scaling asks for it.
 
-use raft_core::{Change, ChangeRefusal, NodeId};
+use raft_core::NodeId;
+use raft_core::log::Change;
+use raft_core::report::ChangeRefusal;
 
 use super::majorities::{self, Role};
 use crate::member::address_book::AddressBook;

@@ -5,7 +5,8 @@
 
 use std::time::Duration;
 
-use raft_core::{Progress, Role, Round};
+use raft_core::message::Round;
+use raft_core::state::{Progress, Role};
 
 use super::Peer;
 use crate::member::times;

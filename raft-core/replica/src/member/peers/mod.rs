@@ -12,7 +12,8 @@ mod window;
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use raft_core::{Config, NodeId, State, Term};
+use raft_core::state::State;
+use raft_core::{Config, NodeId, Term};
 
 use super::gate::Gate;
 use super::times;

@@ -7,7 +7,9 @@ use std::cmp::Reverse;
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use raft_core::{AppendEntries, LogIndex, NodeId, SendMode};
+use raft_core::message::AppendEntries;
+use raft_core::state::SendMode;
+use raft_core::{LogIndex, NodeId};
 
 use super::batch_delay::BatchDelay;
 use crate::invariants::{Violation, ensure};

@@ -2,7 +2,8 @@
 //! [compare its history](crate::member::identity::lost_writes) with that of a peer. No snapshot may overwrite them before that comparison.
 
 use bytes::Bytes;
-use raft_core::{Entry, LogIndex, LogPosition};
+use raft_core::engine::Entry;
+use raft_core::{LogIndex, LogPosition};
 
 use crate::files::disk_record::TermStart;
 use crate::member::wire::record::is_addresses;

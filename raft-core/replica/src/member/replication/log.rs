@@ -8,7 +8,8 @@
 use std::collections::VecDeque;
 use std::time::Duration;
 
-use raft_core::{Append, LogIndex, LogPosition, Membership, NodeId};
+use raft_core::log::Append;
+use raft_core::{LogIndex, LogPosition, Membership, NodeId};
 
 use super::recent::{Chunk, Recent};
 use crate::files::snapshots::Snapshot;

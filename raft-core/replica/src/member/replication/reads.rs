@@ -5,7 +5,8 @@
 
 use std::collections::{BTreeMap, VecDeque};
 
-use raft_core::{LogIndex, NodeId, Read};
+use raft_core::engine::Read;
+use raft_core::{LogIndex, NodeId};
 
 use crate::invariants::{Violation, ensure};
 use crate::member::admin::Token;

@@ -3,7 +3,9 @@
 use std::collections::VecDeque;
 
 use bytes::Bytes;
-use raft_core::{Append, Entry, LogIndex, LogPosition};
+use raft_core::engine::Entry;
+use raft_core::log::Append;
+use raft_core::{LogIndex, LogPosition};
 
 use crate::invariants::{MAX_RECOUNTED, Violation, ensure};
 use crate::member::wire::frames::Contents;

@@ -2,10 +2,10 @@
 
 use std::fmt;
 
-use raft_core::{
-    LostReason, MessageKind, NoCampaignReason, RefusalReason, RoleKind, TransferRefusal,
-    TransitionReason,
-};
+use raft_core::TransitionReason;
+use raft_core::message::MessageKind;
+use raft_core::report::{LostReason, NoCampaignReason, RefusalReason, TransferRefusal};
+use raft_core::state::RoleKind;
 
 pub(crate) trait LogName {
     fn log_name(self) -> &'static str;

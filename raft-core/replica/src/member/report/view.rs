@@ -2,7 +2,9 @@
 
 use std::time::Duration;
 
-use raft_core::{LogIndex, LostReason, NodeId, RoleKind, Term};
+use raft_core::report::LostReason;
+use raft_core::state::RoleKind;
+use raft_core::{LogIndex, NodeId, Term};
 
 /// The role and the lease of a member. All of it is durable. Times are readings of the driver's clock.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

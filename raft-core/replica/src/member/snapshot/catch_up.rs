@@ -4,7 +4,8 @@
 //! A follower deletes its files only if the leader's snapshot is more up to date than its log. It then cannot lead until it has
 //! installed a snapshot.
 
-use raft_core::{AppendEntries, LogIndex, LogPosition, NodeId};
+use raft_core::message::AppendEntries;
+use raft_core::{LogIndex, LogPosition, NodeId};
 
 use super::Snapshots;
 use crate::member::context::Context;

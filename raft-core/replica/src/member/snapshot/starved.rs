@@ -5,7 +5,8 @@
 
 use std::collections::BTreeMap;
 
-use raft_core::{NodeId, SendMode};
+use raft_core::NodeId;
+use raft_core::state::SendMode;
 use tracing::warn;
 
 use crate::invariants::{Violation, ensure};

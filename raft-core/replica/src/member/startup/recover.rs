@@ -9,10 +9,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use raft_core::{
-    Action, Append, Change, Config, Entries, LogAction, LogIndex, LogPosition, Membership, NodeId,
-    Options, Raft, Term,
-};
+use raft_core::log::{Append, Change, Entries, LogAction};
+use raft_core::{Action, Config, LogIndex, LogPosition, Membership, NodeId, Options, Raft, Term};
 use rand_core::Rng;
 
 use super::files::{Opening, usable_snapshots};

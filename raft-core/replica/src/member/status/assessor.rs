@@ -2,7 +2,8 @@
 
 use std::time::Duration;
 
-use raft_core::{Message, NodeId, Round, Term};
+use raft_core::message::Round;
+use raft_core::{Message, NodeId, Term};
 
 use crate::invariants::{Violation, ensure};
 use crate::member::context::Context;

@@ -1,8 +1,9 @@
 //! Logs and counts the reports of the core. It makes no decision.
 
-use raft_core::{
-    DropReason, MessageKind, NoCampaignReason, NodeId, Report, RoleKind, Term, TransitionReason,
-};
+use raft_core::message::MessageKind;
+use raft_core::report::{DropReason, NoCampaignReason};
+use raft_core::state::RoleKind;
+use raft_core::{NodeId, Report, Term, TransitionReason};
 use tracing::{debug, info, warn};
 
 use crate::member::context::Context;

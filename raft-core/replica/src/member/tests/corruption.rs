@@ -1,6 +1,8 @@
 //! No corrupt packet leaves a member with files that it refuses.
 
-use raft_core::{AppendEntries, Entries, Heartbeat, LogPosition, Message, Round, Term, wire};
+use raft_core::log::Entries;
+use raft_core::message::{AppendEntries, Heartbeat, Round};
+use raft_core::{LogPosition, Message, Term, wire};
 
 use super::*;
 use crate::files::MAX_TERM;

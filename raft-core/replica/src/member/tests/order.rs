@@ -1,6 +1,7 @@
 //! The member waits for its jobs, however the driver's threads are scheduled.
 
-use raft_core::{AppendResult, Message};
+use raft_core::Message;
+use raft_core::message::AppendResult;
 
 use super::*;
 

@@ -3,10 +3,10 @@
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
 
-use raft_core::{
-    Action, Append, AppendEntries, Entries, HardState, Heartbeat, LogIndex, LogPosition, Message,
-    Next, RequestVote, Round, Term, TimeoutNow, wire,
-};
+use raft_core::engine::Next;
+use raft_core::log::{Append, Entries};
+use raft_core::message::{AppendEntries, Heartbeat, RequestVote, Round, TimeoutNow};
+use raft_core::{Action, HardState, LogIndex, LogPosition, Message, Term, wire};
 use rand_core::Rng;
 use tracing::span;
 
@@ -44,7 +44,10 @@ fn write(after: LogIndex, term: u64) -> Next<Contents> {
 
 /// Gives member 2 the actions of a faulty core, and checks that it stops with intact files.
 #[track_caller]
-fn assert_stops(invariant: &str, actions: impl FnOnce(&raft_core::State) -> Vec<Next<Contents>>) {
+fn assert_stops(
+    invariant: &str,
+    actions: impl FnOnce(&raft_core::state::State) -> Vec<Next<Contents>>,
+) {
     let mut hosts = settled();
     let before = hosts.member(2).state().clone();
     for action in actions(&before) {
@@ -100,7 +103,7 @@ fn a_member_stops_before_it_installs_a_snapshot_from_before_its_commit_index() {
     let before = hosts.member(2).state().last_log();
     let snapshots = Snapshots(hosts.host(2).memory.dir());
     let position = snapshots.reaching(LogPosition::default()).unwrap()[0];
-    let install = Action::Log(raft_core::LogAction::InstallSnapshot { position });
+    let install = Action::Log(raft_core::log::LogAction::InstallSnapshot { position });
     let member = hosts.host(2).member.member_mut();
     member.carry_out(Next::CarryOut(install));
     hosts.pass(T);

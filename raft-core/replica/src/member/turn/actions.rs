@@ -1,7 +1,10 @@
 //! Carries out the actions of the core.
 
+use raft_core::engine::Next;
+use raft_core::log::LogAction;
+use raft_core::report::DropReason;
 use raft_core::trace::What;
-use raft_core::{Action, DropReason, Leadership, LogAction, Message, Next, Report};
+use raft_core::{Action, Leadership, Message, Report};
 
 use super::Member;
 use crate::invariants::Violation;

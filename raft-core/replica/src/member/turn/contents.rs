@@ -3,7 +3,8 @@
 use std::path::PathBuf;
 
 use bytes::Bytes;
-use raft_core::{HardState, LogError, LogIndex, LogPosition, Membership, StoredLog};
+use raft_core::log::{LogError, StoredLog};
+use raft_core::{HardState, LogIndex, LogPosition, Membership};
 
 use crate::files::differences::Differences;
 use crate::files::disk_identity::DiskIdentity;

@@ -24,8 +24,10 @@ mod transfers;
 
 use std::time::Duration;
 
+use raft_core::engine::Engine;
+use raft_core::report::LostReason;
 use raft_core::trace::What;
-use raft_core::{Event, HardState, Leadership, LostReason, Node};
+use raft_core::{Event, HardState, Leadership};
 use rand_core::Rng;
 
 use super::context::Context;
@@ -128,7 +130,7 @@ fn core_with(
     rng: Box<dyn Rng + Send>,
 ) -> Result<Core, OpenError> {
     let log = stored(&log.entries, log.snapshot.as_ref())?.with_commit(log.commit);
-    Ok(Node::restore_with_log(
+    Ok(Engine::restore_with_log(
         settings.config.clone(),
         state,
         log,
@@ -147,7 +149,7 @@ impl Member {
         let admission_seed = rng.next_u64() ^ contents.salt;
         let node = match &contents.log {
             Some(log) => core_with(&settings, state, log, rng)?,
-            None => Node::without_log(Node::restore(
+            None => Engine::without_log(Engine::restore(
                 settings.config.clone(),
                 contents.voters,
                 state,

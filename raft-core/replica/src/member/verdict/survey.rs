@@ -2,7 +2,8 @@
 
 use std::collections::BTreeMap;
 
-use raft_core::{LogIndex, NodeId, RoleKind, Term};
+use raft_core::state::RoleKind;
+use raft_core::{LogIndex, NodeId, Term};
 
 use crate::member::report::stats::{LogStatus, MemberStatus};
 

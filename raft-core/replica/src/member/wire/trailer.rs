@@ -154,7 +154,8 @@ impl Trailer {
 
 #[cfg(test)]
 mod tests {
-    use raft_core::{HeartbeatResponse, Round, Term, wire};
+    use raft_core::message::{HeartbeatResponse, Round};
+    use raft_core::{Term, wire};
 
     use super::*;
     use crate::member::wire::assessment::{Impairment, MAX_IMPAIRMENTS};

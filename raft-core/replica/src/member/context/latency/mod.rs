@@ -17,7 +17,8 @@ mod samples;
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use raft_core::{AppendResult, LogIndex, NodeId};
+use raft_core::message::AppendResult;
+use raft_core::{LogIndex, NodeId};
 use tracing::warn;
 
 use super::Context;

@@ -2,7 +2,8 @@
 
 use std::ops::ControlFlow;
 
-use raft_core::{Event, LogPosition, NodeId, Role, Term};
+use raft_core::state::Role;
+use raft_core::{Event, LogPosition, NodeId, Term};
 
 use super::Components;
 use crate::files::MAX_TERM;

@@ -2,10 +2,9 @@
 
 use std::time::Duration;
 
-use raft_core::{
-    Action, AppendEntries, AppendResult, Entries, Event, LogAction, LogPosition, Message, NodeId,
-    Term,
-};
+use raft_core::log::{Entries, LogAction};
+use raft_core::message::{AppendEntries, AppendResult};
+use raft_core::{Action, Event, LogPosition, Message, NodeId, Term};
 
 use super::Components;
 use crate::files::StoreError;

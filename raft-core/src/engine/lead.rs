@@ -6,22 +6,22 @@ use core::time::Duration;
 use rand_core::Rng;
 
 use crate::action::{Action, LogAction};
-use crate::driver::merge::sent_entries;
-use crate::driver::{Node, Payload};
+use crate::engine::merge::sent_entries;
+use crate::engine::{Engine, Payload};
 use crate::message::Message;
 use crate::report::ProposalRefusal;
 use crate::types::{LogIndex, LogPosition, NodeId};
 use crate::{commit, replication};
 
-impl<R: Rng, I: Copy + Ord + Add<Duration, Output = I>, E: Payload> Node<R, I, E> {
+impl<R: Rng, I: Copy + Ord + Add<Duration, Output = I>, E: Payload> Engine<R, I, E> {
     /// Appends new entries to the leader's log, and returns the position of the last one.
     ///
-    /// The entries are committed when a [`Commit`](crate::LogAction::Commit) reaches this index and the entry there still has the returned
+    /// The entries are committed when a [`Commit`](crate::log::LogAction::Commit) reaches this index and the entry there still has the returned
     /// term. If it has another term, the proposal was overwritten. If a snapshot has replaced the log up to this index, only the state
     /// machine can show whether the proposal was applied.
     ///
     /// Consecutive proposals are batched into one message per follower. If the payload implements [`absorb`](Payload::absorb), they also
-    /// share one write and one [step](Node::latest_step), up to [`Options::window`](crate::Options::window) entries.
+    /// share one write and one [step](Engine::latest_step), up to [`Options::window`](crate::Options::window) entries.
     ///
     /// # Errors
     ///
@@ -77,7 +77,7 @@ impl<R: Rng, I: Copy + Ord + Add<Duration, Output = I>, E: Payload> Node<R, I, E
     }
 
     /// Omits the message that notifies each follower when the whole log is committed. A follower then learns of a commit with the next
-    /// entries or the next round of heartbeats, unless you call [`tell_commit`](Node::tell_commit) for it. The first commit of a term and
+    /// entries or the next round of heartbeats, unless you call [`tell_commit`](Engine::tell_commit) for it. The first commit of a term and
     /// the commit of a membership change are still announced immediately.
     pub fn tell_commits_on_request(&mut self) {
         if let Some(notices) = &mut self.actions.notices {

@@ -29,7 +29,9 @@ pub struct Entry<T> {
 /// The log entries that have not been compacted, held in memory. `T` is a command for the state machine.
 ///
 /// ```
-/// use raft_core::{Append, Entries, LogIndex, Membership, MemoryLog, NodeId, Term};
+/// use raft_core::engine::MemoryLog;
+/// use raft_core::log::{Append, Entries};
+/// use raft_core::{LogIndex, Membership, NodeId, Term};
 ///
 /// let mut log = MemoryLog::new(Membership::new(&[1, 2, 3].map(NodeId))?);
 /// let entries = Entries { term: Term(1), count: 2 };
@@ -56,7 +58,7 @@ impl<T> MemoryLog<T> {
     }
 
     /// The empty log of a node that joins a cluster. It learns the membership from its first snapshot, so it [requests
-    /// one](crate::LogAction::FetchSnapshot) even if the leader has not compacted its log.
+    /// one](crate::log::LogAction::FetchSnapshot) even if the leader has not compacted its log.
     pub fn joining() -> Self {
         MemoryLog {
             base: LogPosition::default(),
@@ -74,7 +76,7 @@ impl<T> MemoryLog<T> {
         }
     }
 
-    /// Executes a [`Next::Write`](crate::Next::Write). After a restart, replay the stored writes in order.
+    /// Executes a [`Next::Write`](crate::engine::Next::Write). After a restart, replay the stored writes in order.
     pub fn write(&mut self, append: &Append, commands: Vec<Option<T>>) {
         let Append {
             after,
@@ -161,7 +163,7 @@ impl<T> MemoryLog<T> {
     }
 
     /// Compacts the log: deletes the entries up to and including `through`, which a snapshot covers. `members` is the membership as of that
-    /// entry ([`State::members_at`](crate::State::members_at)). Step [`Event::Compacted`](crate::Event::Compacted) first.
+    /// entry ([`State::members_at`](crate::state::State::members_at)). Step [`Event::Compacted`](crate::Event::Compacted) first.
     ///
     /// Returns the deleted entries. Freeing millions of them can delay heartbeats, so drop a large result on another thread.
     #[doc(alias = "compact")]

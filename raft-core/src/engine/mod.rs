@@ -1,4 +1,13 @@
-//! [`Node`] implements the parts of a driver loop that are easy to get wrong: the order of actions, the timers and the lease.
+//! The ordering of writes and actions that [`Node`](crate::Node), the member of `raft-replica` and the simulator share. It is not a stable
+//! interface.
+
+mod lead;
+mod memory_log;
+mod merge;
+mod next;
+mod payload;
+mod read;
+mod writes;
 
 use alloc::boxed::Box;
 use core::ops::{Add, Sub};
@@ -8,14 +17,19 @@ use rand_core::Rng;
 
 use crate::action::{Action, Actions, LogAction};
 use crate::config::Config;
-use crate::driver::writes::Writes;
-use crate::driver::{Deadlines, Lease, Next, Payload};
+use crate::driver::{Deadlines, Lease};
 use crate::event::Event;
 use crate::membership::Membership;
 use crate::message::Message;
 use crate::raft::Raft;
 use crate::stored_log::{RestoreError, StoredLog};
 use crate::types::{HardState, LogPosition, NodeId};
+
+pub use memory_log::{Entry, MemoryLog};
+pub use next::Next;
+pub use payload::Payload;
+pub use read::{LeadershipLost, Read};
+use writes::Writes;
 
 /// While some actions are still pending, the executed ones are removed from the list only once there are this many.
 const DRAIN_THRESHOLD: usize = 64;
@@ -29,58 +43,31 @@ const ROUNDING_MARGIN: Duration = Duration::from_millis(1);
 /// A [`Raft`] state machine together with its [`Deadlines`], its [`Lease`] and its pending actions. `R` is the random generator, `I` is the
 /// driver's type for a point in time, and `E` holds the content of entries ([`Payload`]).
 ///
-/// A simple driver calls [`next`](Node::next) in a loop. The node then orders the actions, sets the timers and reads the clock for the
+/// A simple driver calls [`next`](Engine::next) in a loop. The node then orders the actions, sets the timers and reads the clock for the
 /// lease. It handles expired timers before it asks for more messages.
 ///
-/// A driver that needs to observe each step can instead call [`next_action`](Node::next_action), [`expire`](Node::expire) and
-/// [`step`](Node::step), on which `next` is built.
+/// A driver that needs to observe each step can instead call [`next_action`](Engine::next_action), [`expire`](Engine::expire) and
+/// [`step`](Engine::step), on which `next` is built.
 ///
 /// With a log, pending messages to the same follower are merged, and the commit index is piggybacked on the next entries. To benefit from
 /// this batching, pass in all input that has arrived before you execute the actions.
 ///
 /// Clone a node only for testing or model checking. Two running nodes with the same id could vote twice in a term.
-///
-/// ```
-/// use core::time::Duration;
-/// use raft_core::{Action, Config, HardState, LogPosition, Membership, Next, Node, NodeId, Options, Term};
-/// # struct Zero;
-/// # impl rand_core::TryRng for Zero {
-/// #     type Error = core::convert::Infallible;
-/// #     fn try_next_u32(&mut self) -> Result<u32, Self::Error> { Ok(0) }
-/// #     fn try_next_u64(&mut self) -> Result<u64, Self::Error> { Ok(0) }
-/// #     fn try_fill_bytes(&mut self, bytes: &mut [u8]) -> Result<(), Self::Error> { Ok(bytes.fill(0)) }
-/// # }
-/// # let generator = Zero;
-///
-/// let config = Config::new(NodeId(1), Options::default())?;
-/// let members = Membership::new(&[NodeId(1)])?;
-/// let mut node = Node::restore(config, members, HardState::first_boot(), LogPosition::default(), generator)?;
-/// let (mut now, mut disk) = (Duration::ZERO, HardState::first_boot());
-/// while node.lease().valid_at(now).is_none() {
-///     match node.next(|| now) {
-///         Next::CarryOut(Action::Persist(state)) => disk = state,
-///         Next::CarryOut(_) | Next::Write(..) | Next::Sync => {}
-///         Next::Wait(time) => now += time,
-///     }
-/// }
-/// assert_eq!(disk.current_term, Term(1));
-/// # Ok::<(), Box<dyn core::error::Error>>(())
-/// ```
 #[derive(Clone, Debug)]
-pub struct Node<R, I, E = ()> {
-    pub(super) raft: Raft<R>,
+pub struct Engine<R, I, E = ()> {
+    raft: Raft<R>,
     deadlines: Deadlines<I>,
     lease: Lease<I>,
-    pub(super) actions: Actions,
+    actions: Actions,
     /// How many of `actions` have been returned to the driver or moved to the queue in `writes`.
-    pub(super) carried_out: usize,
+    carried_out: usize,
     /// Whether a log write is not yet durable, or actions are still queued for one.
     writing: bool,
     /// None without a log.
-    pub(super) writes: Option<Box<Writes<I, E>>>,
+    writes: Option<Box<Writes<I, E>>>,
 }
 
-impl<R: Rng, I: Copy + Ord + Add<Duration, Output = I>> Node<R, I> {
+impl<R: Rng, I: Copy + Ord + Add<Duration, Output = I>> Engine<R, I> {
     /// Creates a node that only elects leaders, from its stored state. [`Raft::restore`] describes the arguments.
     ///
     /// # Errors
@@ -98,7 +85,7 @@ impl<R: Rng, I: Copy + Ord + Add<Duration, Output = I>> Node<R, I> {
     }
 }
 
-impl<R: Rng, I: Copy + Ord + Add<Duration, Output = I>, E: Payload> Node<R, I, E> {
+impl<R: Rng, I: Copy + Ord + Add<Duration, Output = I>, E: Payload> Engine<R, I, E> {
     /// Creates a node that replicates a log, from its stored state. [`Raft::restore_with_log`] describes the arguments.
     ///
     /// # Errors
@@ -118,8 +105,8 @@ impl<R: Rng, I: Copy + Ord + Add<Duration, Output = I>, E: Payload> Node<R, I, E
 
     /// Converts an election-only node to the type of a node with a log, so that one driver can handle both kinds. The node still has no
     /// log.
-    pub fn without_log(node: Node<R, I>) -> Self {
-        let Node {
+    pub fn without_log(node: Engine<R, I>) -> Self {
+        let Engine {
             raft,
             deadlines,
             lease,
@@ -127,7 +114,7 @@ impl<R: Rng, I: Copy + Ord + Add<Duration, Output = I>, E: Payload> Node<R, I, E
             carried_out,
             ..
         } = node;
-        Node {
+        Engine {
             raft,
             deadlines,
             lease,
@@ -140,7 +127,7 @@ impl<R: Rng, I: Copy + Ord + Add<Duration, Output = I>, E: Payload> Node<R, I, E
 
     fn start((raft, mut actions): (Raft<R>, Actions), writes: Option<Box<Writes<I, E>>>) -> Self {
         actions.notices = writes.is_some().then(Box::default);
-        Node {
+        Engine {
             deadlines: Deadlines::new(),
             lease: Lease::new(raft.config().lease()),
             raft,
@@ -180,10 +167,10 @@ impl<R: Rng, I: Copy + Ord + Add<Duration, Output = I>, E: Payload> Node<R, I, E
         }
     }
 
-    /// Handles an event. The returned actions are for inspection only: the driver executes them when [`next`](Node::next) or
-    /// [`next_action`](Node::next_action) returns them, after all earlier ones. You may step several events in a row.
+    /// Handles an event. The returned actions are for inspection only: the driver executes them when [`next`](Engine::next) or
+    /// [`next_action`](Engine::next_action) returns them, after all earlier ones. You may step several events in a row.
     ///
-    /// With a log, use [`receive`](Node::receive) for messages and [`propose`](Node::propose) for new entries. This method ignores an event
+    /// With a log, use [`receive`](Engine::receive) for messages and [`propose`](Engine::propose) for new entries. This method ignores an event
     /// that refers to entries, because their content is missing.
     #[inline]
     pub fn step(&mut self, event: Event) -> &[Action] {
@@ -236,7 +223,7 @@ impl<R: Rng, I: Copy + Ord + Add<Duration, Output = I>, E: Payload> Node<R, I, E
     }
 
     #[inline]
-    pub(super) fn begin_step(&mut self) {
+    fn begin_step(&mut self) {
         if self.carried_out == self.actions.len() {
             self.actions.clear();
             self.carried_out = 0;
@@ -256,13 +243,13 @@ impl<R: Rng, I: Copy + Ord + Add<Duration, Output = I>, E: Payload> Node<R, I, E
     }
 
     /// Keeps the entries of the latest step until its write is returned to the driver.
-    pub(super) fn queue_entries(&mut self, entries: E) {
+    fn queue_entries(&mut self, entries: E) {
         if let Some(writes) = &mut self.writes {
             writes.entries.push_back(entries);
         }
     }
 
-    /// Returns the next action to execute, and applies it to the timers and the lease. `now` reads the clock, as in [`next`](Node::next).
+    /// Returns the next action to execute, and applies it to the timers and the lease. `now` reads the clock, as in [`next`](Engine::next).
     /// The result is never [`Next::Wait`].
     #[inline]
     pub fn next_action(&mut self, now: impl Fn() -> I) -> Option<Next<E>> {
@@ -388,16 +375,14 @@ impl<R: Rng, I: Copy + Ord + Add<Duration, Output = I>, E: Payload> Node<R, I, E
         })
     }
 
-    /// For `raft-replica`: when the oldest entries of the current sync began to wait. Not a stable interface.
-    #[doc(hidden)]
+    /// For `raft-replica`: when the oldest entries of the current sync began to wait.
     #[inline]
     pub fn syncing_since(&self) -> Option<I> {
         self.writes.as_ref()?.sync_since
     }
 
     /// For `raft-replica`, which measures the disks: extends the leader's waits that include a sync by `sync_time`, and replaces the two
-    /// election timeouts of [`is_stalled`](Node::is_stalled). Safety depends on neither. Not a stable interface.
-    #[doc(hidden)]
+    /// election timeouts of [`is_stalled`](Engine::is_stalled). Safety depends on neither.
     pub fn allow_for_slow_disks(&mut self, sync_time: Duration, stall_timeout: Duration) {
         let rounds = sync_time.as_nanos() / self.raft.config.heartbeat_interval.as_nanos().max(1);
         self.raft.sync_rounds = u32::try_from(rounds).unwrap_or(u32::MAX);
@@ -411,7 +396,7 @@ impl<R: Rng, I: Copy + Ord + Add<Duration, Output = I>, E: Payload> Node<R, I, E
         self.actions.latest_step()
     }
 
-    /// Whether [`next_action`](Node::next_action) has nothing to return now.
+    /// Whether [`next_action`](Engine::next_action) has nothing to return now.
     pub fn is_idle(&self) -> bool {
         let pending = self.pending();
         match &self.writes {
@@ -426,7 +411,7 @@ impl<R: Rng, I: Copy + Ord + Add<Duration, Output = I>, E: Payload> Node<R, I, E
         self.actions.get(self.carried_out..).unwrap_or_default()
     }
 
-    /// Clears the earliest timer that is due and returns its event, for [`step`](Node::step).
+    /// Clears the earliest timer that is due and returns its event, for [`step`](Engine::step).
     #[must_use = "step this event: its timer has been cleared"]
     #[inline]
     pub fn expire(&mut self, now: I) -> Option<Event> {

@@ -4,7 +4,7 @@ use alloc::vec;
 use alloc::vec::Vec;
 
 /// The content of a batch of entries. The driver chooses the type, for example a `Vec` with one `Option<Command>` per entry, which is what
-/// [`MemoryLog`](crate::MemoryLog) stores.
+/// [`MemoryLog`](crate::engine::MemoryLog) stores.
 ///
 /// A node without a log uses `()`. A simulation that replicates positions only uses `u32`, the number of entries.
 pub trait Payload {

@@ -8,11 +8,11 @@ use core::time::Duration;
 
 use rand_core::Rng;
 
-use crate::driver::{Node, Payload};
+use crate::engine::{Engine, Payload};
 use crate::role::{Leader, Role};
 use crate::types::{LogIndex, Round, Term};
 
-/// A read request that a leader has accepted. Serve it from the state machine once [`Node::read_index`] returns an index and the state
+/// A read request that a leader has accepted. Serve it from the state machine once [`Engine::read_index`] returns an index and the state
 /// machine has applied the entry at that index.
 ///
 /// Reads become ready in the order of their arrival, so keep them in a queue and check the oldest one before each wait.
@@ -26,7 +26,7 @@ pub struct Read {
     index: LogIndex,
 }
 
-impl<R: Rng, I: Copy + Ord + Add<Duration, Output = I>, E: Payload> Node<R, I, E> {
+impl<R: Rng, I: Copy + Ord + Add<Duration, Output = I>, E: Payload> Engine<R, I, E> {
     /// Starts a read. Returns `None` if this node is not the leader or is transferring leadership; retry on the leader in that case. With a
     /// valid lease, the read does not have to wait for a round of heartbeats. `now` must be a clock reading taken after the request
     /// arrived.

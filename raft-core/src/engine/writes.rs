@@ -9,7 +9,7 @@ use core::ops::Add;
 use core::time::Duration;
 
 use crate::action::{Action, Append, LogAction};
-use crate::driver::{Next, Payload, merge};
+use crate::engine::{Next, Payload, merge};
 use crate::message::{AppendResult, Message};
 use crate::types::LogIndex;
 
