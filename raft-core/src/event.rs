@@ -10,8 +10,8 @@ use crate::types::{LogIndex, LogPosition, NodeId, Term};
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 pub enum Event {
-    /// A message arrived. The driver must have authenticated `from`. With a log, use [`Node::receive`](crate::engine::Engine::receive) instead, which
-    /// also accepts the content of the entries.
+    /// A message arrived. The driver must have authenticated `from`. It keeps the content of any entries until it executes the
+    /// [`Append`](crate::log::LogAction::Append) of this step.
     Receive {
         /// The node that sent the message.
         from: NodeId,
@@ -62,8 +62,8 @@ pub enum Event {
         /// The last entry to delete.
         through: LogIndex,
     },
-    /// The driver has received a complete snapshot, as requested by [`LogAction::FetchSnapshot`](crate::log::LogAction::FetchSnapshot), and has
-    /// made it durable.
+    /// The driver has received a complete snapshot, as requested by [`LogAction::FetchSnapshot`](crate::log::LogAction::FetchSnapshot). The
+    /// snapshot must be durable by the end of the [`InstallSnapshot`](crate::log::LogAction::InstallSnapshot) that this event may cause.
     SnapshotReceived {
         /// The last entry in the snapshot.
         position: LogPosition,

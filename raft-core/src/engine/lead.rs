@@ -8,6 +8,7 @@ use rand_core::Rng;
 use crate::action::{Action, LogAction};
 use crate::engine::merge::sent_entries;
 use crate::engine::{Engine, Payload};
+use crate::membership::{Change, ChangeRefusal};
 use crate::message::Message;
 use crate::report::ProposalRefusal;
 use crate::types::{LogIndex, LogPosition, NodeId};
@@ -38,6 +39,20 @@ impl<R: Rng, I: Copy + Ord + Add<Duration, Output = I>, E: Payload> Engine<R, I,
         if !entries.is_empty() {
             self.queue_entries(entries);
         }
+        Ok(self.raft.state().last_log())
+    }
+
+    /// Appends a membership change whose entry has this content, and returns its position.
+    pub(crate) fn change(
+        &mut self,
+        change: Change,
+        content: impl FnOnce() -> E,
+    ) -> Result<LogPosition, ChangeRefusal> {
+        self.raft.check_change(change, None)?;
+        self.begin_step();
+        replication::lead_entries(&mut self.raft, 1, Some(change), &mut self.actions)
+            .map_err(|_| ChangeRefusal::LogFull)?;
+        self.queue_entries(content());
         Ok(self.raft.state().last_log())
     }
 

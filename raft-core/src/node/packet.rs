@@ -1,0 +1,79 @@
+//! What one node sends to another. The order of the variants and fields is part of the encoding.
+
+use alloc::boxed::Box;
+
+use super::data::{Batch, Data};
+use super::log::Header;
+use crate::message::Message;
+use crate::types::{LogIndex, Term};
+
+/// Everything that one [`Node`](crate::Node) sends to another: votes, heartbeats, commands, parts of snapshots, and the messages of reads.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Packet(pub(super) Body);
+
+/// Identifies a round of reads or a snapshot, also across restarts. Otherwise a delayed response could confirm a new read.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[cfg_attr(feature = "wire", derive(serde::Serialize, serde::Deserialize))]
+pub(super) struct Nonce {
+    /// The number of the first record since the node started.
+    pub(super) start: u64,
+    pub(super) count: u64,
+}
+
+/// A part of a snapshot.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[cfg_attr(feature = "wire", derive(serde::Serialize, serde::Deserialize))]
+pub(super) struct Chunk {
+    pub(super) snapshot: Nonce,
+    /// Present if the offset is zero.
+    pub(super) header: Option<Header>,
+    pub(super) offset: u64,
+    pub(super) is_last: bool,
+    pub(super) bytes: Data,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[cfg_attr(feature = "wire", derive(serde::Serialize, serde::Deserialize))]
+pub(super) enum Body {
+    /// A message with the content of its entries.
+    Raft(Message, Batch),
+    /// A heartbeat or a request for a vote, with the sender's address. A receiver that lags may not have that address in its log.
+    Introduced(Message, Data),
+    /// Asks for a snapshot, or for its bytes from an offset on.
+    RequestChunk(Option<(Nonce, u64)>),
+    Chunk(Box<Chunk>),
+    /// A leader asks a voter for its term, to confirm reads.
+    RequestTerm(Nonce),
+    Term(Nonce, Term),
+    /// A follower asks the leader which entry its reads must wait for.
+    RequestReadIndex(Nonce),
+    ReadIndex(Nonce, LogIndex),
+}
+
+impl Packet {
+    /// Whether the packet carries entries or a part of a snapshot. Such packets should reach a node in order, or they are sent again. If
+    /// they can fill the link, send the other packets separately, so that heartbeats do not wait behind them.
+    pub fn is_bulk(&self) -> bool {
+        matches!(
+            self.0,
+            Body::Raft(Message::AppendEntries(_), _) | Body::Chunk(_)
+        )
+    }
+
+    /// The Raft message in the packet, for metrics and tests.
+    pub fn message(&self) -> Option<&Message> {
+        let (Body::Raft(message, _) | Body::Introduced(message, _)) = &self.0 else {
+            return None;
+        };
+        Some(message)
+    }
+
+    /// The state, if the packet holds a whole snapshot. If that state only names a file, make a durable copy of the sender's file before
+    /// you pass the packet to [`receive`](crate::Node::receive).
+    pub fn state(&self) -> Option<&[u8]> {
+        let Body::Chunk(chunk) = &self.0 else {
+            return None;
+        };
+        (chunk.offset == 0 && chunk.is_last).then_some(&chunk.bytes)
+    }
+}

@@ -1,0 +1,263 @@
+//! Linearizable reads on any member, without a clock (thesis section 6.4).
+//!
+//! The leader asks the voters for their terms. If a majority has no higher term, no later leader existed when the read arrived, so the
+//! entries that this leader has applied include every completed write. A follower asks the leader to do that, and then waits until it has
+//! applied the same entries.
+//!
+//! Requests are counted, and a response confirms all reads that arrived before its request was first sent. They do not start a round of
+//! heartbeats, because `Raft` measures stalls in rounds.
+
+use alloc::collections::{BTreeMap, VecDeque};
+
+use super::packet::{Body, Nonce};
+use super::{Failure, Next, Node, Packet, PacketRefusal, Time};
+use crate::types::{LogIndex, NodeId, Term};
+
+/// A node refuses further reads while this many are waiting.
+const MAX_READS: usize = 65_536;
+
+enum Reader<T> {
+    Local(T),
+    Follower(NodeId, Nonce),
+}
+
+struct Unconfirmed<T, I> {
+    reader: Reader<T>,
+    /// The count of the first request after the read arrived.
+    count: u64,
+    /// `None` until the node next reads the clock.
+    deadline: Option<I>,
+}
+
+struct Confirmed<T, I> {
+    ticket: T,
+    /// The entry that must be applied first.
+    index: LogIndex,
+    deadline: Option<I>,
+}
+
+pub(super) struct Reads<T, I> {
+    unconfirmed: VecDeque<Unconfirmed<T, I>>,
+    confirmed: VecDeque<Confirmed<T, I>>,
+    /// The count of the latest request, and when to repeat it.
+    count: u64,
+    repeat: Option<I>,
+    /// The latest request that each voter has answered with a term no higher than this node's. That stays true as the term grows.
+    answered: BTreeMap<NodeId, u64>,
+}
+
+impl<T, I> Reads<T, I> {
+    pub(super) fn new() -> Self {
+        Reads {
+            unconfirmed: VecDeque::new(),
+            confirmed: VecDeque::new(),
+            count: 0,
+            repeat: None,
+            answered: BTreeMap::new(),
+        }
+    }
+
+    #[inline]
+    pub(super) fn is_waiting(&self) -> bool {
+        !self.unconfirmed.is_empty() || !self.confirmed.is_empty()
+    }
+
+    fn is_full(&self) -> bool {
+        self.unconfirmed.len() + self.confirmed.len() >= MAX_READS
+    }
+
+    fn push(&mut self, reader: Reader<T>) {
+        self.unconfirmed.push_back(Unconfirmed {
+            reader,
+            count: self.count + 1,
+            deadline: None,
+        });
+    }
+}
+
+impl<T, I: Time> Node<T, I> {
+    /// Starts a linearizable read on any member. The ticket comes back in [`Ready`](Next::Ready) or [`Failed`](Next::Failed).
+    ///
+    /// The read writes nothing. It takes one round trip on the leader, and a follower adds another to reach the leader. At most 65,536
+    /// reads can wait.
+    #[doc(alias = "ReadIndex")]
+    pub fn read(&mut self, ticket: T) {
+        if self.reads.is_full() {
+            self.fail(ticket, Failure::Unavailable);
+        } else {
+            self.reads.push(Reader::Local(ticket));
+        }
+    }
+
+    pub(super) fn on_request_read_index(
+        &mut self,
+        from: NodeId,
+        nonce: Nonce,
+    ) -> Result<(), PacketRefusal> {
+        if !self.is_leader() {
+            return Err(PacketRefusal::NotLeader);
+        }
+        if self.reads.is_full() {
+            return Err(PacketRefusal::Busy);
+        }
+        self.reads.push(Reader::Follower(from, nonce));
+        Ok(())
+    }
+
+    pub(super) fn on_term(
+        &mut self,
+        from: NodeId,
+        nonce: Nonce,
+        term: Term,
+    ) -> Result<(), PacketRefusal> {
+        self.check_nonce(nonce)?;
+        let state = self.engine.raft().state();
+        let is_member = |id| state.membership().slot_of(id).is_some();
+        if term > state.current_term() || !is_member(from) {
+            return Err(PacketRefusal::Stale);
+        }
+        if !self.reads.answered.contains_key(&from) {
+            self.reads.answered.retain(|id, _| is_member(*id));
+        }
+        let answered = self.reads.answered.entry(from).or_default();
+        *answered = nonce.count.max(*answered);
+        Ok(())
+    }
+
+    pub(super) fn on_read_index(
+        &mut self,
+        nonce: Nonce,
+        index: LogIndex,
+    ) -> Result<(), PacketRefusal> {
+        self.check_nonce(nonce)?;
+        self.confirm_reads(nonce.count, index);
+        Ok(())
+    }
+
+    fn check_nonce(&self, nonce: Nonce) -> Result<(), PacketRefusal> {
+        if nonce.start != self.syncs.start {
+            Err(PacketRefusal::Stale)
+        } else if nonce.count > self.reads.count {
+            Err(PacketRefusal::Impossible)
+        } else {
+            Ok(())
+        }
+    }
+
+    fn confirm_reads(&mut self, count: u64, index: LogIndex) {
+        let confirmed = self
+            .reads
+            .unconfirmed
+            .partition_point(|it| it.count <= count);
+        for Unconfirmed {
+            reader, deadline, ..
+        } in self.reads.unconfirmed.drain(..confirmed)
+        {
+            match reader {
+                Reader::Local(ticket) => self.reads.confirmed.push_back(Confirmed {
+                    ticket,
+                    index,
+                    deadline,
+                }),
+                Reader::Follower(to, nonce) => self.out.push_back(Next::Send {
+                    to,
+                    packet: Packet(Body::ReadIndex(nonce, index)),
+                }),
+            }
+        }
+    }
+
+    /// Confirms, answers and fails reads, and sends the request for those that remain.
+    pub(super) fn advance_reads(&mut self, now: I) {
+        for read in self
+            .reads
+            .unconfirmed
+            .iter_mut()
+            .rev()
+            .take_while(|it| it.deadline.is_none())
+        {
+            read.deadline = Some(now + self.limits.request_timeout);
+        }
+        if let Some(count) = self.confirmed_count(now) {
+            self.confirm_reads(count, self.applied.index);
+        }
+        let (
+            Reads {
+                confirmed,
+                unconfirmed,
+                ..
+            },
+            applied,
+        ) = (&mut self.reads, self.applied.index);
+        while confirmed
+            .front()
+            .is_some_and(|it| it.index <= applied || it.deadline <= Some(now))
+        {
+            self.out
+                .extend(confirmed.pop_front().map(|it| match it.index <= applied {
+                    true => Next::Ready(it.ticket),
+                    false => Next::Failed(it.ticket, Failure::Unavailable),
+                }));
+        }
+        let expired = unconfirmed.partition_point(|it| it.deadline <= Some(now));
+        for read in unconfirmed.drain(..expired) {
+            if let Reader::Local(ticket) = read.reader {
+                self.out
+                    .push_back(Next::Failed(ticket, Failure::Unavailable));
+            }
+        }
+        self.request_confirmation(now);
+    }
+
+    /// The count up to which this node can confirm reads as the leader.
+    fn confirmed_count(&self, now: I) -> Option<u64> {
+        let (members, term) = (self.state().membership(), self.state().current_term());
+        // Until an entry of its own term is committed, a leader does not know how much is committed.
+        if !self.is_leader() || self.applied.term != term {
+            return None;
+        }
+        if self.limits.lease_reads && self.lease().valid_at(now) == Some(term) {
+            return Some(u64::MAX);
+        }
+        Some(members.reached(|slot| {
+            match members.in_slot(slot) {
+                Some(id) if id == self.config().id() => u64::MAX,
+                voter => voter
+                    .and_then(|id| self.reads.answered.get(&id).copied())
+                    .unwrap_or(0),
+            }
+        }))
+    }
+
+    fn request_confirmation(&mut self, now: I) {
+        let Some(newest) = self.reads.unconfirmed.back() else {
+            return;
+        };
+        let is_due = newest.count > self.reads.count || self.reads.repeat <= Some(now);
+        if !is_due || !self.syncs.is_start_durable() {
+            return;
+        }
+        self.reads.count = newest.count;
+        self.reads.repeat = Some(now + self.config().heartbeat_interval());
+        let nonce = Nonce {
+            start: self.syncs.start,
+            count: self.reads.count,
+        };
+        let (id, state) = (self.config().id(), self.engine.raft().state());
+        if self.is_leader() {
+            let request = |to| Next::Send {
+                to,
+                packet: Packet(Body::RequestTerm(nonce)),
+            };
+            self.out.extend(
+                state
+                    .membership()
+                    .voters()
+                    .filter(|it| *it != id)
+                    .map(request),
+            );
+        } else if let Some(leader) = state.leader().filter(|it| *it != id) {
+            self.send(leader, Body::RequestReadIndex(nonce));
+        }
+    }
+}
