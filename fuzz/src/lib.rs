@@ -16,6 +16,7 @@ mod message;
 pub mod node;
 mod number;
 mod picture;
+pub mod records;
 pub mod state_file;
 pub mod tcp;
 
@@ -38,10 +39,11 @@ pub struct Target {
 }
 
 /// All targets.
-pub const TARGETS: [Target; 15] = [
+pub const TARGETS: [Target; 16] = [
     scene::<node::Run>("node"),
     scene::<cluster::Run>("cluster"),
     scene::<figure2::Run>("figure2"),
+    other("records", records::check),
     other("frame", |bytes| check(bytes, frame::Run::check)),
     other("tcp", |bytes| check(bytes, tcp::Run::check)),
     other("state_file", |bytes| check(bytes, state_file::Run::check)),

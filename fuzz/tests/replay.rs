@@ -139,7 +139,7 @@ macro_rules! tests {
     };
 }
 
-tests! { node cluster figure2 frame tcp state_file log protocol commands scripts decoders backup image loss member }
+tests! { node cluster figure2 records frame tcp state_file log protocol commands scripts decoders backup image loss member }
 
 /// When the format of an input changes, the committed ones may do nothing any more.
 #[test]

@@ -161,8 +161,8 @@ pub struct HeartbeatResponse {
 /// Figure 2, AppendEntries RPC, arguments: "Invoked by leader to replicate log entries (section 5.3)." The message only describes a range
 /// of entries, and the driver transports their content alongside it. A driver may drop the message, or shorten its range.
 ///
-/// It may send the rest of the range in further messages only while the leader [streams](crate::state::State::streams_to) to the receiver.
-/// Otherwise each response makes the leader send the rest again, and the traffic to a removed member would multiply with every round trip.
+/// It may send the rest of the range in further messages only if the receiver is a member. The leader answers every response of a removed
+/// member with all remaining entries, so the traffic would multiply with each round trip.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 pub struct AppendEntries {

@@ -17,7 +17,7 @@ use crate::timers::Timers;
 use crate::types::{LogPosition, NodeId, Round, Term};
 
 /// A Raft node as a pure state machine, without a clock, a socket or a disk. [`step`](Raft::step) accepts an event and returns the actions
-/// for the driver to execute. [`Node`](crate::Node) wraps it, and also manages the timers, the lease and the writes to a log.
+/// for the driver to execute. [`Node`](crate::Node) is built on it, and adds the log, snapshots, reads and timers.
 ///
 /// Clone a node only for testing or model checking. Two running nodes with the same id could vote twice in a term.
 #[derive(Clone, Debug)]

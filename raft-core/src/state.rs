@@ -104,19 +104,6 @@ impl State {
         &self.role
     }
 
-    /// Whether this node leads, and sends entries to this member without waiting for responses. Only then may a driver send more than the
-    /// first part of an [`AppendEntries`](crate::message::AppendEntries) that it has split.
-    pub fn streams_to(&self, id: NodeId) -> bool {
-        let (Role::Leader(leader), Some(slot)) = (&self.role, self.membership.slot_of(id)) else {
-            return false;
-        };
-        let progress = leader
-            .replication
-            .as_ref()
-            .and_then(|it| it.progress.get(slot));
-        progress.is_some_and(|it| it.mode == SendMode::Stream)
-    }
-
     /// Whether the node is paused.
     pub fn paused(&self) -> bool {
         self.paused

@@ -11,6 +11,7 @@ mod contract;
 mod examples;
 mod links;
 mod log;
+mod node;
 mod readme;
 mod rules;
 mod seeded;

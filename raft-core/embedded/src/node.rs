@@ -5,10 +5,10 @@ use core::cell::Cell;
 use embassy_sync::blocking_mutex::Mutex;
 use embassy_sync::blocking_mutex::raw::CriticalSectionRawMutex;
 use embassy_time::with_timeout;
-use raft_core::engine::{Engine, Next};
 use raft_core::message::Round;
 use raft_core::{
-    Action, Config, Event, HardState, Leadership, LogPosition, Membership, Term, wire,
+    Action, Config, Deadlines, Event, HardState, Leadership, LogPosition, Membership, Raft, Term,
+    wire,
 };
 use rand_core::SeedableRng;
 use rand_pcg::Pcg32;
@@ -29,29 +29,41 @@ pub(crate) async fn run(
 ) {
     let rng = Pcg32::seed_from_u64(seed);
     let state = flash.lock(Cell::get);
-    let mut node = Engine::restore(config, members, state, LogPosition::default(), rng)
-        .expect("a node wrote this state");
+    let (mut raft, mut actions) =
+        Raft::restore(config, members, state, LogPosition::default(), rng)
+            .expect("a node wrote this state");
+    let mut timers = Deadlines::new();
     loop {
-        match node.next(timer::now) {
-            Next::CarryOut(action) => match action {
+        for action in &actions {
+            match *action {
                 Action::Persist(state) => flash.lock(|flash| flash.set(state)),
                 Action::Send { to, message } => {
-                    let mut buffer = [0; wire::MAX_LEN];
-                    network.send(to, wire::encode(&message, &mut buffer));
+                    network.send(to, wire::encode(&message, &mut [0; wire::MAX_LEN]))
                 }
+                Action::Timer(action) => timers.carry_out(&action, timer::now()),
                 Action::Leadership(Leadership::Confirmed { term, round }) => confirmed(term, round),
-                Action::Leadership(_) | Action::Log(_) | Action::Report(_) | Action::Timer(_) => {}
-            },
-            // Only with a log.
-            Next::Write(..) | Next::Sync => {}
-            Next::Wait(time) => {
-                let time = embassy_time::Duration::from_millis(time.as_millis() as u64);
-                if let Ok((from, datagram)) = with_timeout(time, network.receive()).await
-                    && let Ok(message) = wire::decode(&datagram)
-                {
-                    node.step(Event::Receive { from, message });
-                }
+                Action::Leadership(_) | Action::Log(_) | Action::Report(_) => {}
             }
+        }
+        // This reuses the list, so that a heartbeat allocates nothing.
+        raft.step_into(next_event(&mut timers, &network).await, &mut actions);
+    }
+}
+
+/// Expired timers come first, so that a flood of messages cannot stop the heartbeats.
+async fn next_event(timers: &mut Deadlines<core::time::Duration>, network: &impl Network) -> Event {
+    loop {
+        let now = timer::now();
+        if let Some(event) = timers.expire(now) {
+            return event;
+        }
+        let due = timers.earliest().expect("a voter always has a timer");
+        // The wait is rounded up to whole milliseconds.
+        let time = embassy_time::Duration::from_millis((due - now).as_millis() as u64 + 1);
+        if let Ok((from, datagram)) = with_timeout(time, network.receive()).await
+            && let Ok(message) = wire::decode(&datagram)
+        {
+            return Event::Receive { from, message };
         }
     }
 }

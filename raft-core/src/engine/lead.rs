@@ -9,7 +9,7 @@ use crate::action::{Action, LogAction};
 use crate::engine::merge::sent_entries;
 use crate::engine::{Engine, Payload};
 use crate::membership::{Change, ChangeRefusal};
-use crate::message::Message;
+use crate::message::{AppendEntries, Message};
 use crate::report::ProposalRefusal;
 use crate::types::{LogIndex, LogPosition, NodeId};
 use crate::{commit, replication};
@@ -89,6 +89,28 @@ impl<R: Rng, I: Copy + Ord + Add<Duration, Output = I>, E: Payload> Engine<R, I,
             }
         }
         extends
+    }
+
+    /// Whether these entries are for a removed member, and were sent to it within the last election timeout. Drop the message in that case.
+    ///
+    /// The core answers each response of such a member with more entries. So every message that was in flight at the removal would
+    /// otherwise start a copy of the whole remaining exchange.
+    #[inline]
+    pub fn repeats_to_removed(&mut self, to: NodeId, request: &AppendEntries) -> bool {
+        if request.entries.count == 0 || self.raft.state().membership().slot_of(to).is_some() {
+            return false;
+        }
+        let Some(writes) = &mut self.writes else {
+            return false;
+        };
+        let message = (to, request.term, request.prev_log.index);
+        let repeats = writes
+            .sent_to_removed
+            .is_some_and(|(last, round)| last == message && round >= self.raft.recent_round());
+        if !repeats {
+            writes.sent_to_removed = Some((message, request.round));
+        }
+        repeats
     }
 
     /// Omits the message that notifies each follower when the whole log is committed. A follower then learns of a commit with the next

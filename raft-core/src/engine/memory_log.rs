@@ -1,6 +1,5 @@
-//! An in-memory log. Most drivers keep one in addition to their log file, so that they can send and apply entries without reading the disk.
+//! A plain log in memory. The simulator keeps one for each node, and the tests of the log files compare those with it.
 
-use alloc::collections::VecDeque;
 use alloc::vec::Vec;
 
 use crate::action::Append;
@@ -11,12 +10,8 @@ use crate::message::Message;
 use crate::stored_log::StoredLog;
 use crate::types::{LogIndex, LogPosition, Term};
 
-/// After compaction, the log keeps capacity for up to this many entries, because it is likely to grow to its former length again.
-const MAX_RETAINED_CAPACITY: usize = 4_096;
-
 /// An entry of a log, as a driver stores it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
-#[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 pub struct Entry<T> {
     /// The term in which a leader received the entry.
     pub term: Term,
@@ -27,23 +22,7 @@ pub struct Entry<T> {
 }
 
 /// The log entries that have not been compacted, held in memory. `T` is a command for the state machine.
-///
-/// ```
-/// use raft_core::engine::MemoryLog;
-/// use raft_core::log::{Append, Entries};
-/// use raft_core::{LogIndex, Membership, NodeId, Term};
-///
-/// let mut log = MemoryLog::new(Membership::new(&[1, 2, 3].map(NodeId))?);
-/// let entries = Entries { term: Term(1), count: 2 };
-/// log.write(&Append { after: LogIndex(0), entries, change: None }, vec![Some("x = 3"), Some("y = 4")]);
-/// let committed: Vec<&str> = log.commands(LogIndex(0), LogIndex(1)).copied().collect();
-/// assert_eq!(committed, ["x = 3"]);
-/// # Ok::<(), Box<dyn core::error::Error>>(())
-/// ```
-///
-/// With the `serde` feature, a driver can persist the log by storing all of it after each compaction, and each individual write in between.
 #[derive(Clone, Debug, PartialEq, Eq)]
-#[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 pub struct MemoryLog<T> {
     base: LogPosition,
     /// The membership as of the base. `None` if the node has not joined its cluster yet.
@@ -76,13 +55,18 @@ impl<T> MemoryLog<T> {
         }
     }
 
-    /// Executes a [`Next::Write`](crate::engine::Next::Write). After a restart, replay the stored writes in order.
+    /// Executes a [`Next::Write`](crate::engine::Next::Write).
+    ///
+    /// # Panics
+    ///
+    /// If the write does not continue the log, because its entries would get other indexes.
     pub fn write(&mut self, append: &Append, commands: Vec<Option<T>>) {
         let Append {
             after,
             entries: Entries { term, .. },
             change,
         } = *append;
+        assert!(self.position(after).is_some(), "a write continues the log");
         self.entries.truncate(self.count_through(after));
         self.entries
             .extend(commands.into_iter().map(|command| Entry {
@@ -113,14 +97,12 @@ impl<T> MemoryLog<T> {
         for index in [after.next(), through] {
             self.entry(index).filter(|entry| entry.term == term)?;
         }
-        Some(clone_commands(self.between(after, through)))
-    }
-
-    /// The commands after the index `after`, up to and including `through`. Compacted entries are skipped.
-    pub fn commands(&self, after: LogIndex, through: LogIndex) -> impl Iterator<Item = &T> {
-        self.between(after, through)
-            .iter()
-            .filter_map(|entry| entry.command.as_ref())
+        Some(
+            self.between(after, through)
+                .iter()
+                .map(|entry| entry.command.clone())
+                .collect(),
+        )
     }
 
     fn between(&self, after: LogIndex, through: LogIndex) -> &[Entry<T>] {
@@ -164,16 +146,10 @@ impl<T> MemoryLog<T> {
 
     /// Compacts the log: deletes the entries up to and including `through`, which a snapshot covers. `members` is the membership as of that
     /// entry ([`State::members_at`](crate::state::State::members_at)). Step [`Event::Compacted`](crate::Event::Compacted) first.
-    ///
-    /// Returns the deleted entries. Freeing millions of them can delay heartbeats, so drop a large result on another thread.
-    #[doc(alias = "compact")]
-    pub fn delete(&mut self, through: LogPosition, members: Membership) -> VecDeque<Entry<T>> {
-        let count = self.count_through(through.index);
+    pub fn delete(&mut self, through: LogPosition, members: Membership) {
+        self.entries.drain(..self.count_through(through.index));
         self.base = through;
         self.members = Some(members);
-        let mut kept = Vec::with_capacity(self.entries.len().min(MAX_RETAINED_CAPACITY));
-        kept.extend(self.entries.drain(count..));
-        core::mem::replace(&mut self.entries, kept).into()
     }
 
     /// The metadata of the log, for restoring a node.
@@ -201,43 +177,4 @@ impl<T> MemoryLog<T> {
         let count = index.0.saturating_sub(self.base.index.0);
         usize::try_from(count).map_or(self.entries.len(), |count| count.min(self.entries.len()))
     }
-}
-
-/// Clones the commands of the entries. A CPU stalls when it moves a value that it has only just written, so the loop is unrolled to move
-/// each clone only after it has made the next one.
-#[inline]
-fn clone_commands<T: Clone>(mut entries: &[Entry<T>]) -> Vec<Option<T>> {
-    let mut commands = Vec::with_capacity(entries.len());
-    if let [
-        Entry {
-            command: Some(first),
-            ..
-        },
-        rest @ ..,
-    ] = entries
-    {
-        let mut even = first.clone();
-        entries = rest;
-        while let [
-            Entry {
-                command: Some(second),
-                ..
-            },
-            Entry {
-                command: Some(third),
-                ..
-            },
-            rest @ ..,
-        ] = entries
-        {
-            let odd = second.clone();
-            commands.push(Some(even));
-            even = third.clone();
-            commands.push(Some(odd));
-            entries = rest;
-        }
-        commands.push(Some(even));
-    }
-    commands.extend(entries.iter().map(|entry| entry.command.clone()));
-    commands
 }

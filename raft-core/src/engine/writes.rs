@@ -11,7 +11,7 @@ use core::time::Duration;
 use crate::action::{Action, Append, LogAction};
 use crate::engine::{Next, Payload, merge};
 use crate::message::{AppendResult, Message};
-use crate::types::LogIndex;
+use crate::types::{LogIndex, NodeId, Round, Term};
 
 /// The value of `stable` when all writes are durable.
 const WHOLE_LOG: LogIndex = LogIndex(u64::MAX);
@@ -52,6 +52,8 @@ pub(super) struct Writes<I, E> {
     stable: LogIndex,
     /// The value of `stable` after the current sync completes.
     next_stable: LogIndex,
+    /// The receiver, term and start of the last entries for a removed member, and the round in which they were sent.
+    pub(super) sent_to_removed: Option<((NodeId, Term, LogIndex), Round)>,
 }
 
 impl<I: Copy + Ord + Add<Duration, Output = I>, E: Payload> Writes<I, E> {
@@ -71,6 +73,7 @@ impl<I: Copy + Ord + Add<Duration, Output = I>, E: Payload> Writes<I, E> {
             committed,
             stable: WHOLE_LOG,
             next_stable: WHOLE_LOG,
+            sent_to_removed: None,
         }
     }
 

@@ -6,6 +6,7 @@ use super::{MAX_ADDRESS, Next, Node, NodeReport, Packet, PacketRefusal, Time};
 use crate::log::Entries;
 use crate::membership::Membership;
 use crate::message::{AppendEntries, Message};
+use crate::role::{Role, SendMode};
 use crate::types::{LogPosition, NodeId};
 
 impl<T, I: Time> Node<T, I> {
@@ -95,7 +96,7 @@ impl<T, I: Time> Node<T, I> {
         });
     }
 
-    /// Returns `None` if the entries of the message are no longer in the log.
+    /// Returns `None` if the message is redundant, or if its entries are no longer in the log.
     #[inline]
     pub(super) fn pack(&mut self, to: NodeId, message: Message) -> Option<Packet> {
         if let Message::AppendEntries(request) = message {
@@ -115,6 +116,9 @@ impl<T, I: Time> Node<T, I> {
 
     #[inline]
     fn pack_entries(&mut self, to: NodeId, mut request: AppendEntries) -> Option<Packet> {
+        if self.engine.repeats_to_removed(to, &request) {
+            return None;
+        }
         let Entries { term, count } = request.entries;
         let batch = self.log.read(
             request.prev_log.index,
@@ -122,7 +126,8 @@ impl<T, I: Time> Node<T, I> {
             self.limits.packet_bytes + PREFIX,
         )?;
         request.entries.count = batch.count;
-        if batch.count < count && self.state().streams_to(to) {
+        // Unless the leader streams, the response to this packet makes it send the rest.
+        if batch.count < count && self.streams_to(to) {
             let (prev_log, entries) = (
                 LogPosition {
                     term,
@@ -144,5 +149,19 @@ impl<T, I: Time> Node<T, I> {
             ));
         }
         Some(Packet(Body::Raft(Message::AppendEntries(request), batch)))
+    }
+
+    /// Whether this node leads, and sends entries to this member without waiting for responses.
+    fn streams_to(&self, id: NodeId) -> bool {
+        let (Role::Leader(leader), Some(slot)) =
+            (self.state().role(), self.state().membership().slot_of(id))
+        else {
+            return false;
+        };
+        let progress = leader
+            .replication
+            .as_ref()
+            .and_then(|it| it.progress.get(slot));
+        progress.is_some_and(|it| it.mode == SendMode::Stream)
     }
 }

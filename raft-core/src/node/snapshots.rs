@@ -8,6 +8,7 @@ use super::log::{Header, Log, Snapshot};
 use super::record::{Checkpoint, Content};
 use super::{Next, Node, NodeReport, Time};
 use crate::event::Event;
+use crate::types::LogIndex;
 
 /// The place of a snapshot in the log. Pass it to [`Node::snapshot`]: the node asks for no further snapshot until then.
 #[derive(Debug)]
@@ -18,6 +19,14 @@ pub struct SnapshotPoint {
     header: Box<Header>,
     /// How many bytes of entries the snapshot replaces, if it is taken to compact the log.
     compacts: Option<usize>,
+}
+
+impl SnapshotPoint {
+    /// The last entry that the state includes. If a state only names a file, put this index into the name. Once a record with a
+    /// [state](crate::Record::state) is durable, the node needs no file with a lower index.
+    pub fn index(&self) -> LogIndex {
+        self.header.position.index
+    }
 }
 
 #[derive(Debug, Default)]
@@ -129,6 +138,9 @@ impl<T, I: Time> Node<T, I> {
             .iter()
             .flat_map(|it| self.log.after(it.position.index))
             .collect();
+        if let Some(header) = &header {
+            self.withdraw_older_offer(header.position.index);
+        }
         self.snapshots.stored = header;
         // A large state is written less often, so that snapshots at most double the writes to the disk.
         self.snapshots.threshold = self.limits.snapshot_bytes.max(length.unwrap_or(0));

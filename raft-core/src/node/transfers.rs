@@ -109,6 +109,16 @@ impl<T, I: Time> Node<T, I> {
         }
     }
 
+    /// A state that fits into one packet may name a file, which the driver deletes once it has stored a newer one.
+    pub(super) fn withdraw_older_offer(&mut self, stored: LogIndex) {
+        let may_be_deleted = |it: &Snapshot| {
+            it.header.position.index < stored && it.state.len() <= self.limits.packet_bytes
+        };
+        self.transfers
+            .offer
+            .take_if(|it| may_be_deleted(&it.snapshot));
+    }
+
     pub(super) fn expire_offer(&mut self, now: I) {
         let deadline = now + self.config().election_timeout() * OFFER_TIMEOUTS;
         self.transfers

@@ -4,10 +4,8 @@ use core::fmt::Debug;
 use core::time::Duration;
 
 use raft_core::config::Protocol;
-use raft_core::engine::MemoryLog;
-use raft_core::log::{Append, Entries};
 use raft_core::state::State;
-use raft_core::{Action, HardState, LogIndex, Membership, NodeId, Options, Term};
+use raft_core::{Action, HardState, Membership, NodeId, Options, Term};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
@@ -92,22 +90,4 @@ fn members_that_no_cluster_can_have_are_refused() {
         let error = members.expect_err("an error");
         assert!(error.contains(expected), "{error}");
     }
-}
-
-#[test]
-fn a_log_is_read_as_it_was_written() {
-    let members = Membership::new(&[1, 2, 3].map(NodeId)).unwrap();
-    let mut log = MemoryLog::new(members.clone());
-    let entries = Entries {
-        term: Term(1),
-        count: 2,
-    };
-    let append = Append {
-        after: LogIndex(0),
-        entries,
-        change: None,
-    };
-    log.write(&append, vec![None, Some('a')]);
-    log.delete(log.position(LogIndex(1)).unwrap(), members);
-    round_trip(&log);
 }

@@ -189,28 +189,21 @@ fn entries_that_were_replaced_or_deleted_are_not_sent() {
 }
 
 #[test]
-fn a_short_and_a_long_log_return_their_deleted_entries() {
-    let members = Membership::new(&[NodeId(1)]).unwrap();
-    for count in [5, 5_000] {
-        let mut log = MemoryLog::new(members.clone());
-        let append = Append {
-            after: LogIndex(0),
-            entries: Entries {
-                term: Term(1),
-                count,
-            },
+#[should_panic = "a write continues the log"]
+fn a_write_beyond_the_end_of_a_log_is_refused() {
+    let mut log = MemoryLog::new(Membership::new(&[NodeId(1)]).unwrap());
+    let entries = Entries {
+        term: Term(1),
+        count: 1,
+    };
+    log.write(
+        &Append {
+            after: LogIndex(1),
+            entries,
             change: None,
-        };
-        log.write(&append, (1..=count).map(Some).collect());
-        let deleted = log.delete(at(1, 3), members.clone());
-        assert!(deleted.iter().filter_map(|it| it.command).eq(1..=3));
-        assert!(
-            log.commands(LogIndex(0), LogIndex(u64::MAX))
-                .copied()
-                .eq(4..=count)
-        );
-        assert_eq!(log.commands(LogIndex(5), LogIndex(4)).count(), 0);
-    }
+        },
+        vec![Some(1)],
+    );
 }
 
 fn heartbeat(round: u64) -> Message {

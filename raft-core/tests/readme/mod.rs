@@ -1,5 +1,7 @@
 //! Tests the loops in this crate's README, and the one in the main README. The other files here are exact copies of them.
 
+mod node;
+
 use std::time::Duration;
 
 use crate::common::split_mix::SplitMix64;

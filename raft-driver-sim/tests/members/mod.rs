@@ -20,6 +20,7 @@ mod pipelining;
 mod programs;
 mod quotas;
 mod readiness;
+mod removed;
 mod restored;
 mod slow;
 mod slow_links;

@@ -72,8 +72,8 @@ pub(crate) fn run(unit: &str, count: u64) -> bool {
         "restore" => repeat(Group::restored),
         "build" => repeat(Group::leaderless),
         "election" => repeat(Group::led),
-        "replicate" => replicate::replicate(1, nodes, count),
-        "propose" => replicate::replicate(nodes, 1, count),
+        // `Node` batches consecutive proposals itself.
+        "replicate" | "propose" => replicate::replicate(nodes, count),
         "payload" => replicate::only_payload(nodes * count),
         _ => return false,
     }

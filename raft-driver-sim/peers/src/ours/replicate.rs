@@ -1,25 +1,22 @@
-//! Replication among three nodes through `Node` and `MemoryLog`.
+//! Replication among three nodes through `Node`.
 //!
-//! Each entry is a shared buffer of its own, and each message a new list of them, as in crate `raft`. A cheaper payload
-//! would make the comparison measure the payload.
+//! Each command starts as a shared buffer of its own, as in crate `raft`, although `Node` only borrows it. A cheaper payload would make
+//! the comparison measure the payload.
 
+use std::collections::VecDeque;
+use std::hint::black_box;
 use std::time::Duration;
 
 use bytes::Bytes;
-use raft_core::engine::{Engine, MemoryLog, Next};
-use raft_core::log::{LogAction, StoredLog};
-use raft_core::{
-    Action, Config, Event, HardState, LogIndex, Membership, Message, NodeId, Options, Timer,
-};
-
-use super::SplitMix64;
+use raft_core::{Config, Limits, Next, Node, NodeId, Options, Packet, Record};
 
 const NODES: u64 = 3;
+const LEADER: NodeId = NodeId(1);
 
 /// The length of an entry in bytes.
 const ENTRY: usize = 16;
 
-/// Nodes compact their logs after so many entries, and keep the last ones.
+/// Nodes compact their logs after so many entries. Crate `raft` keeps the last ones, and `Node` those since its previous snapshot.
 pub(crate) const COMPACT_AFTER: u64 = 1_024;
 pub(crate) const KEEP: u64 = 128;
 
@@ -34,13 +31,10 @@ pub(crate) fn only_payload(count: u64) {
     for entry in (0..count).map(payload) {
         logs.push([entry.clone(), entry.clone(), entry]);
         if logs.len() as u64 == COMPACT_AFTER + KEEP {
-            std::hint::black_box(&mut logs).drain(..COMPACT_AFTER as usize);
+            black_box(&mut logs).drain(..COMPACT_AFTER as usize);
         }
     }
 }
-
-/// The entries of a proposal or of a message.
-type Entries = Vec<Option<Bytes>>;
 
 /// The state machine: the number of entries, and a checksum of their lengths and first bytes.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -60,33 +54,30 @@ impl Applied {
 }
 
 struct Replica {
-    node: Engine<SplitMix64, Duration, Entries>,
-    log: MemoryLog<Bytes>,
-    last_applied: LogIndex,
+    node: Node<()>,
     applied: Applied,
 }
 
 struct Cluster {
     replicas: Vec<Replica>,
-    /// The messages in flight, in order: sender, receiver, message and entries.
-    queue: Vec<(usize, NodeId, Message, Entries)>,
+    /// The packets in flight, in order, each with its sender and its receiver.
+    queue: VecDeque<(NodeId, NodeId, Packet)>,
+    now: Duration,
 }
 
-/// Makes `proposals` proposals of `batch` entries in a row, then commits them on all nodes. It does so `count` times.
-pub(crate) fn replicate(proposals: u64, batch: u64, count: u64) {
+/// Proposes `batch` commands in a row, then commits them on all nodes. It does so `count` times.
+pub(crate) fn replicate(batch: u64, count: u64) {
     let mut cluster = Cluster::led();
     let mut proposed = 0;
     for _ in 0..count {
-        for _ in 0..proposals {
-            let entries = (proposed..proposed + batch).map(payload).map(Some);
-            let taken = cluster.replicas[0].node.propose(entries.collect());
-            assert!(taken.is_ok(), "a leader takes entries");
-            proposed += batch;
+        for command in (proposed..proposed + batch).map(payload) {
+            cluster.replicas[0].node.propose(&command, ());
         }
-        cluster.run(0);
-        if proposed % COMPACT_AFTER < proposals * batch {
-            cluster.compact();
+        proposed += batch;
+        if proposed % COMPACT_AFTER < batch {
+            cluster.replicas.iter_mut().for_each(|it| it.node.compact());
         }
+        cluster.run(LEADER);
     }
     for replica in &cluster.replicas {
         assert_eq!(replica.applied.count, proposed);
@@ -97,77 +88,55 @@ pub(crate) fn replicate(proposals: u64, batch: u64, count: u64) {
 impl Cluster {
     /// Node 1 leads, and its first entry is committed.
     fn led() -> Self {
-        let voters: Vec<NodeId> = (1..=NODES).map(NodeId).collect();
-        let members = Membership::new(&voters).expect("three voters");
-        let restore = |id: &NodeId| {
-            let config = Config::new(*id, Options::default()).expect("the defaults are valid");
-            let log = StoredLog::new(members.clone());
-            let rng = SplitMix64(id.0);
-            let node = Engine::restore_with_log(config, HardState::first_boot(), log, rng);
+        let voters: Vec<_> = (1..=NODES).map(|id| (NodeId(id), id.to_string())).collect();
+        let restore = |id: NodeId| {
+            let config = Config::new(id, Options::default()).expect("the defaults are valid");
+            let record = Record::bootstrap(id, &voters, Vec::new()).expect("three voters");
+            let mut node =
+                Node::restore(config, Limits::default(), 0, [record]).expect("a first record");
+            if id != LEADER {
+                node.pause();
+            }
             Replica {
-                node: node.expect("an empty disk"),
-                log: MemoryLog::new(members.clone()),
-                last_applied: LogIndex(0),
+                node,
                 applied: Applied::default(),
             }
         };
         let mut cluster = Cluster {
-            replicas: voters.iter().map(restore).collect(),
-            queue: Vec::new(),
+            replicas: voters.iter().map(|it| restore(it.0)).collect(),
+            queue: VecDeque::new(),
+            now: Duration::ZERO,
         };
-        for index in [0, 1, 2, 0] {
-            let node = &mut cluster.replicas[index].node;
-            let timer = Timer::Election;
-            let number = node.raft().armed(timer).expect("a set timer");
-            node.step(Event::TimerFired { timer, number });
-            cluster.run(index);
+        while cluster.replicas[0].node.state().leader().is_none() {
+            cluster.now += Options::default().heartbeat_interval;
+            voters.iter().rev().for_each(|it| cluster.run(it.0));
         }
         cluster
     }
 
-    /// Executes the actions of a node, then delivers messages until none is left.
+    /// Polls a node, then delivers packets until none is left.
     #[inline(never)]
-    fn run(&mut self, mut index: usize) {
-        let mut delivered = 0;
+    fn run(&mut self, mut id: NodeId) {
         loop {
-            let replica = &mut self.replicas[index];
-            let Replica { node, log, .. } = replica;
-            while let Some(next) = node.next_action(|| Duration::ZERO) {
-                match next {
-                    Next::CarryOut(Action::Send { to, message }) => {
-                        let entries = log.read(&message).expect("recent entries");
-                        self.queue.push((index, to, message, entries));
-                    }
-                    Next::Write(append, entries) => log.write(&append, entries),
+            let Replica { node, applied } = &mut self.replicas[id.0 as usize - 1];
+            loop {
+                match node.next(|| self.now) {
+                    // The node's own log is its storage in memory, as `MemStorage` is for crate `raft`.
+                    Next::Write(record) | Next::Rewrite(record) => drop(black_box(record)),
                     Next::Sync => node.synced(),
-                    Next::CarryOut(Action::Log(LogAction::Commit { through })) => {
-                        for entry in log.commands(replica.last_applied, through.index) {
-                            replica.applied.add(entry);
-                        }
-                        replica.last_applied = through.index;
-                    }
-                    Next::CarryOut(_) | Next::Wait(_) => {}
+                    Next::Send { to, packet } => self.queue.push_back((id, to, packet)),
+                    Next::Apply { command, .. } => applied.add(&command),
+                    Next::Snapshot(point) => node.snapshot(point, Vec::new()),
+                    Next::Failed((), failure) => panic!("{failure}"),
+                    Next::Load(_) | Next::Ready(()) | Next::Report(_) => {}
+                    Next::Wait(_) => break,
                 }
             }
-            let Some((from, to, message, entries)) = self.queue.get_mut(delivered) else {
-                break;
+            let Some((from, to, packet)) = self.queue.pop_front() else {
+                return;
             };
-            let from = NodeId(*from as u64 + 1);
-            index = to.0 as usize - 1;
-            let entries = std::mem::take(entries);
-            self.replicas[index].node.receive(from, *message, entries);
-            delivered += 1;
-        }
-        self.queue.clear();
-    }
-
-    fn compact(&mut self) {
-        for replica in &mut self.replicas {
-            let Replica { node, log, .. } = replica;
-            let through = LogIndex(replica.last_applied.0 - KEEP);
-            node.step(Event::Compacted { through });
-            let position = log.position(through).expect("an applied entry");
-            log.delete(position, node.raft().state().membership().clone());
+            self.replicas[to.0 as usize - 1].node.receive(from, packet);
+            id = to;
         }
     }
 }

@@ -6,6 +6,7 @@ use std::ops::{Deref, DerefMut};
 use std::time::Duration;
 
 use raft_core::engine::Engine;
+use raft_core::message::AppendEntries;
 use raft_core::report::ProposalRefusal;
 use raft_core::trace::What;
 use raft_core::{Action, Event, Message, NodeId, Timer};
@@ -19,7 +20,7 @@ use crate::member::wire::probe::Probe;
 
 pub(crate) type Core = Engine<Box<dyn Rng + Send>, Duration, Contents>;
 
-/// The core as a component sees it. It can be read, and its waits can be changed, on which safety does not depend.
+/// The core as a component sees it. It can be read, and told about waits and sent messages, on which safety does not depend.
 pub(crate) struct SharedCore(Core);
 
 impl Deref for SharedCore {
@@ -37,6 +38,10 @@ impl SharedCore {
         if let Some(due) = deadlines.get(Timer::Election) {
             deadlines.reschedule(Timer::Election, due.max(earliest));
         }
+    }
+
+    pub(crate) fn repeats_to_removed(&mut self, to: NodeId, message: &AppendEntries) -> bool {
+        self.0.repeats_to_removed(to, message)
     }
 
     pub(super) fn allow_for_slow_disks(&mut self, sync_time: Duration, stall_timeout: Duration) {

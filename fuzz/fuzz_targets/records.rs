@@ -1,0 +1,4 @@
+//! See `src/records.rs`.
+#![no_main]
+
+libfuzzer_sys::fuzz_target!(|bytes: &[u8]| raft_fuzz::records::check(bytes));

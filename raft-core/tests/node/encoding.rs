@@ -1,0 +1,112 @@
+//! Version 1 of the encoding. `records.hex` and `packets.hex` are frozen: every later release must read them.
+
+use std::collections::BTreeMap;
+
+use raft_core::node::DecodeError;
+use raft_core::{Limits, Packet, Record};
+
+use super::cluster::Cluster;
+
+pub(super) fn unhex(text: &str) -> Vec<Vec<u8>> {
+    let byte = |pair: &[u8]| u8::from_str_radix(std::str::from_utf8(pair).unwrap(), 16).unwrap();
+    text.lines()
+        .map(|line| line.as_bytes().chunks(2).map(byte).collect())
+        .collect()
+}
+
+/// A run with every kind of record and packet.
+fn run() -> Cluster {
+    let mut cluster = Cluster::new(
+        3,
+        Limits {
+            packet_bytes: 5,
+            ..Limits::default()
+        },
+    );
+    cluster.write(1, "one");
+    cluster.write(1, "two");
+    cluster.host(1).holds_captures = true;
+    cluster.compact(1);
+    cluster.write(1, "three");
+    cluster.host(1).holds_captures = false;
+    let ticket = cluster.join(1, 4);
+    cluster.outcome(ticket).unwrap();
+    let ticket = cluster.read(2);
+    cluster.outcome(ticket).unwrap();
+    cluster.node(1).transfer(None, true).unwrap();
+    cluster.run_until(|it| !it.leads(1));
+    cluster
+}
+
+/// The third byte is the kind of the packet, and the fourth that of its message.
+fn kind(packet: &Packet) -> (u8, Option<u8>) {
+    let bytes = packet.encode();
+    (bytes[2], packet.message().map(|_| bytes[3]))
+}
+
+#[test]
+fn the_frozen_records_restore_their_state_and_members() {
+    let frozen = unhex(include_str!("records.hex"));
+    let records: Vec<Record> = frozen
+        .iter()
+        .map(|it| Record::decode(it).unwrap())
+        .collect();
+    assert_eq!(Vec::from_iter(records.iter().map(Record::encode)), frozen);
+    let mut cluster = run();
+    cluster.start(1, records);
+    assert_eq!(cluster.node(1).state().membership().voters().count(), 4);
+    assert_eq!(
+        cluster.node(1).address(raft_core::NodeId(4)),
+        Some("host-4")
+    );
+    cluster.poll(1);
+    assert_eq!(cluster.host(1).state, "one\ntwo\n");
+    cluster.run_until(|it| it.hosts[&1].state == "one\ntwo\nthree\n");
+}
+
+#[test]
+fn the_frozen_packets_keep_their_bytes_and_cover_every_kind() {
+    let frozen = unhex(include_str!("packets.hex"));
+    let packets: Vec<Packet> = frozen
+        .iter()
+        .map(|it| Packet::decode(it).unwrap())
+        .collect();
+    assert_eq!(Vec::from_iter(packets.iter().map(Packet::encode)), frozen);
+    let kinds: BTreeMap<_, _> = packets.iter().map(|it| (kind(it), it)).collect();
+    assert_eq!(kinds.len(), 15);
+    let sent = run().sent;
+    assert!(sent.iter().all(|it| kinds.contains_key(&kind(&it.packet))));
+    // The messages have the frozen encoding of `wire`. The other packets do not depend on timing, so the run repeats them.
+    assert!(
+        packets
+            .iter()
+            .filter(|it| it.message().is_none())
+            .all(|it| sent.iter().any(|sent| sent.packet == *it))
+    );
+}
+
+#[test]
+fn other_bytes_are_refused_with_their_cause() {
+    let (record, packet) = (
+        &unhex(include_str!("records.hex"))[0],
+        &unhex(include_str!("packets.hex"))[0],
+    );
+    assert!(
+        (0..record.len())
+            .all(|length| Record::decode(&record[..length]) == Err(DecodeError::Malformed))
+    );
+    assert_eq!(
+        Record::decode(&[record, &[0][..]].concat()),
+        Err(DecodeError::Malformed)
+    );
+    assert_eq!(Record::decode(packet), Err(DecodeError::Malformed));
+    assert_eq!(Packet::decode(record), Err(DecodeError::Malformed));
+    assert_eq!(
+        Record::decode(b"R\x02 anything"),
+        Err(DecodeError::Newer { version: 2 })
+    );
+    assert_eq!(
+        Packet::decode(b"P\x07"),
+        Err(DecodeError::Newer { version: 7 })
+    );
+}

@@ -1,0 +1,10 @@
+//! Directed schedules for `Node`. Random ones are in `raft-driver-sim`, whose checker runs a whole driver.
+
+mod cluster;
+mod encoding;
+mod packets;
+mod reads;
+mod records;
+mod requests;
+mod snapshots;
+mod upgrade;

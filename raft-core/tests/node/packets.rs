@@ -1,0 +1,170 @@
+//! The size and the number of packets, and packets that no correct node sends.
+
+use std::time::Duration;
+
+use raft_core::node::{MAX_ADDRESS, NodeReport, PacketRefusal};
+use raft_core::{Limits, Message, Next, Node, NodeId, Packet, Record};
+
+use super::cluster::{Cluster, TICK, config};
+
+#[test]
+fn no_packet_exceeds_the_limit() {
+    let mut cluster = Cluster::new(
+        3,
+        Limits {
+            packet_bytes: 1_000,
+            ..Limits::default()
+        },
+    );
+    cluster.cut.insert(3);
+    for length in (0..=1_000).step_by(50) {
+        (0..5).for_each(|_| _ = cluster.propose(1, &"x".repeat(length)));
+        cluster.settle();
+    }
+    cluster.cut.clear();
+    let ticket = cluster.join(1, 4);
+    cluster.outcome(ticket).unwrap();
+    cluster.run_until(|it| {
+        it.hosts
+            .values()
+            .all(|host| host.state == it.hosts[&1].state)
+    });
+    let longest = cluster.sent.iter().map(|it| it.packet.encode().len()).max();
+    assert!((1_000..1_100).contains(&longest.unwrap()), "{longest:?}");
+}
+
+#[test]
+fn the_longest_ids_and_addresses_stay_within_the_documented_overhead() {
+    let (id, address) = (NodeId(u64::MAX), "x".repeat(MAX_ADDRESS));
+    let voters: Vec<_> = (0..64).map(|it| (NodeId(id.0 - it), &address)).collect();
+    let record = Record::bootstrap(id, &voters, Vec::new()).unwrap();
+    // A record holds the same list of members as the first packet of a snapshot.
+    assert!(record.encode().len() <= 64 * 300);
+    let (mut node, mut now) = (
+        Node::<()>::restore(config(id.0), Limits::default(), 0, [record]).unwrap(),
+        Duration::ZERO,
+    );
+    let packet = loop {
+        match node.next(|| now) {
+            Next::Send { packet, .. } => break packet,
+            Next::Sync => node.synced(),
+            Next::Wait(time) => now += time,
+            _ => {}
+        }
+    };
+    let message = raft_core::wire::encode(
+        packet.message().unwrap(),
+        &mut [0; raft_core::wire::MAX_LEN],
+    )
+    .len();
+    assert!(
+        (MAX_ADDRESS..=400).contains(&(packet.encode().len() - message + raft_core::wire::MAX_LEN))
+    );
+}
+
+/// The leader answers each response of a removed member with all remaining entries.
+#[test]
+fn a_removed_member_that_lags_gets_each_packet_about_once() {
+    let mut cluster = Cluster::new(
+        3,
+        Limits {
+            packet_bytes: 10,
+            ..Limits::default()
+        },
+    );
+    cluster.cut.insert(3);
+    (0..12).for_each(|it| cluster.write(1, &format!("command{it}")));
+    let removal = cluster.request(1, |node, it| node.remove(NodeId(3), it));
+    cluster.outcome(removal).unwrap();
+    cluster.cut.clear();
+    cluster.sent.clear();
+    cluster.run_until(|it| it.hosts[&3].node.state().membership().voters().count() == 2);
+    let packets = cluster
+        .sent
+        .iter()
+        .filter(|it| it.to == 3 && it.packet.is_bulk())
+        .count();
+    assert!((13..20).contains(&packets), "{packets}");
+}
+
+#[test]
+fn the_packets_in_flight_at_a_removal_do_not_each_start_another_exchange() {
+    let mut cluster = Cluster::new(
+        3,
+        Limits {
+            packet_bytes: 10,
+            ..Limits::default()
+        },
+    );
+    let mut delayed = Vec::new();
+    cluster.cut.insert(3);
+    for number in 0..50 {
+        cluster.write(1, &format!("command{number}"));
+        if number == 9 {
+            delayed.extend(cluster.sent.iter().filter(|it| it.to == 3).cloned());
+        }
+    }
+    let removal = cluster.request(1, |node, it| node.remove(NodeId(3), it));
+    cluster.outcome(removal).unwrap();
+    cluster.cut.clear();
+    cluster.sent.clear();
+    cluster.in_flight = delayed;
+    cluster.settle();
+    assert_eq!(cluster.node(3).state().membership().voters().count(), 2);
+    let packets = cluster.sent.iter().filter(|it| it.to == 3).count();
+    assert!(packets <= 60, "{packets}");
+}
+
+#[test]
+fn a_member_that_lags_gets_all_its_packets_without_a_round_trip_for_each() {
+    let mut cluster = Cluster::new(
+        3,
+        Limits {
+            packet_bytes: 10,
+            ..Limits::default()
+        },
+    );
+    cluster.cut.insert(3);
+    (0..50).for_each(|it| cluster.write(1, &format!("command{it}")));
+    cluster.cut.clear();
+    cluster.now += 6 * TICK;
+    (0..10).for_each(|_| _ = cluster.hop());
+    assert_eq!(cluster.hosts[&3].state, cluster.hosts[&1].state);
+}
+
+#[test]
+fn entries_that_do_not_match_their_message_are_dropped_and_reported() {
+    let mut cluster = Cluster::new(3, Limits::default());
+    cluster.propose(1, "a");
+    cluster.poll(1);
+    let sent = cluster.in_flight.remove(0);
+    assert!(matches!(
+        sent.packet.message(),
+        Some(Message::AppendEntries(_))
+    ));
+    // The packet ends with the length of its entries, and the five bytes of the only one.
+    let bytes = sent.packet.encode();
+    let without_entries = Packet::decode(&[&bytes[..bytes.len() - 6], &[0]].concat()).unwrap();
+    cluster.node(2).receive(NodeId(1), without_entries);
+    cluster.poll(2);
+    let dropped = NodeReport::Dropped {
+        from: NodeId(1),
+        reason: PacketRefusal::Impossible,
+    };
+    assert_eq!(cluster.host(2).reports.last(), Some(&dropped));
+}
+
+#[test]
+fn a_node_whose_disk_hangs_drops_packets_and_says_so() {
+    let mut cluster = Cluster::new(3, Limits::default());
+    cluster.host(2).holds_syncs = true;
+    cluster.write(1, "a");
+    cluster.run(Duration::from_secs(2));
+    let dropped = NodeReport::Dropped {
+        from: NodeId(1),
+        reason: PacketRefusal::Busy,
+    };
+    assert_eq!(cluster.host(2).reports.last(), Some(&dropped));
+    cluster.host(2).holds_syncs = false;
+    cluster.run_until(|it| it.hosts[&2].state == "a\n");
+}
