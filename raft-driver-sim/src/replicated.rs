@@ -116,7 +116,7 @@ pub fn check_on_disk<D: Default, S: Storage>(
     check.seeds(seeds).run().map(Coverage::print)
 }
 
-/// A run in which a state machine violated an invariant.
+/// A run in which a state machine or a driver violated an invariant.
 #[derive(Clone)]
 pub struct CheckFailure {
     /// The seed of the run.
@@ -158,7 +158,7 @@ impl fmt::Debug for CheckFailure {
 impl std::error::Error for CheckFailure {}
 
 /// Runs the user's code, whose panic is an error like any other.
-fn attempt<T>(work: impl FnOnce() -> io::Result<T>) -> Result<T, String> {
+pub(crate) fn attempt<T>(work: impl FnOnce() -> io::Result<T>) -> Result<T, String> {
     match catch_unwind(AssertUnwindSafe(work)) {
         Ok(result) => result.map_err(|error| error.to_string()),
         Err(panic) => {

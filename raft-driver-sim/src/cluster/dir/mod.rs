@@ -435,10 +435,15 @@ impl SimDir {
     }
 
     /// Simulates the death of the process after this many further calls. Returns the number of calls so far.
-    pub(super) fn die_after(&self, calls: Option<u64>) -> u64 {
+    pub(crate) fn die_after(&self, calls: Option<u64>) -> u64 {
         let mut volume = self.volume();
         volume.fatal_call = calls.map(|calls| volume.calls + calls);
         volume.calls
+    }
+
+    /// Whether the process has reached the call in which it [dies](Self::die_after).
+    pub(crate) fn is_dead(&self) -> bool {
+        self.volume().is_dead()
     }
 
     pub(super) fn syncs(&self) -> u64 {

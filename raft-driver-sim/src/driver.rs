@@ -1,0 +1,311 @@
+//! Tests your own loop and storage around a [`Node`](raft_core::Node), with [`check_driver`].
+//!
+//! An ordinary test cannot see a missing sync, because a killed process loses nothing that it has written. So the checker runs five copies
+//! of your [`Driver`] on simulated disks, which keep, lose or tear each unsynced write when the power fails. It also kills and pauses
+//! processes, partitions the network, loses, duplicates and delays packets, and adds and removes members. Inputs and crashes fall between
+//! any two outputs, and crashes also between any two calls to the disk. The checker verifies that
+//!
+//! - the reads and writes are linearizable;
+//! - each request gets exactly one reply, unless its node crashes, and a write that had [no effect](Reply::NoEffect) is never applied;
+//! - a node restarts without an error, and remembers each term and vote that it has sent;
+//! - after the faults, all five nodes become voters, the cluster accepts a write, and every node can read it.
+//!
+//! # Example
+//!
+//! This driver is complete, except that its storage has no checksums: it writes all records to a new file at each sync.
+//!
+//! ```
+//! use std::time::Duration;
+//! use raft_core::state::State;
+//! use raft_core::{Failure, Next, Node, NodeId, Packet, Record};
+//! use raft_driver_sim::check_driver;
+//! use raft_driver_sim::driver::{Dir, Driver, Error, Job, Output, Reply, Request, SimDir, Start};
+//!
+//! struct Service {
+//!     /// A ticket is the id of the request, and whether it is a read.
+//!     node: Node<(u64, bool)>,
+//!     list: Vec<u64>,
+//!     records: Vec<Vec<u8>>,
+//!     disk: SimDir,
+//! }
+//!
+//! impl Driver for Service {
+//!     fn initial_state() -> Vec<u8> {
+//!         b"[]".to_vec()
+//!     }
+//!
+//!     fn start(Start { config, limits, seed, first, disk, .. }: Start) -> Result<Self, Error> {
+//!         let mut records = Vec::from_iter(first);
+//!         if records.is_empty() {
+//!             let file = disk.open("records")?;
+//!             let mut bytes = vec![0; file.length()? as usize];
+//!             file.read_at(0, &mut bytes)?;
+//!             for record in rmp_serde::from_slice::<Vec<Vec<u8>>>(&bytes)? {
+//!                 records.push(Record::decode(&record)?);
+//!             }
+//!         }
+//!         Ok(Service { node: Node::restore(config, limits, seed, records)?, list: Vec::new(), records: Vec::new(), disk })
+//!     }
+//!
+//!     fn receive(&mut self, from: NodeId, packet: Packet) {
+//!         self.node.receive(from, packet);
+//!     }
+//!
+//!     fn request(&mut self, id: u64, request: Request) {
+//!         match request {
+//!             Request::Append(number) => self.node.propose(&number.to_le_bytes(), (id, false)),
+//!             Request::Read => self.node.read((id, true)),
+//!             Request::AddVoter(node, address) => self.node.add_voter(node, &address, (id, false)),
+//!             Request::Remove(node) => self.node.remove(node, (id, false)),
+//!         }
+//!     }
+//!
+//!     fn poll(&mut self, now: Duration) -> Result<Option<Output<Self>>, Error> {
+//!         match self.node.next(|| now) {
+//!             Next::Write(record) => self.records.push(record.encode()),
+//!             Next::Rewrite(record) => self.records = vec![record.encode()],
+//!             Next::Sync => {
+//!                 let (disk, bytes) = (self.disk.clone(), rmp_serde::to_vec(&self.records)?);
+//!                 let store = move || {
+//!                     let file = disk.create("new")?;
+//!                     file.write_at(0, &bytes)?;
+//!                     file.sync()?;
+//!                     disk.rename("new", "records")?;
+//!                     Ok(disk.sync("")?)
+//!                 };
+//!                 return Ok(Some(Output::Spawn(Job::new(store, |service: &mut Self, ()| service.node.synced()))));
+//!             }
+//!             Next::Send { to, packet } => return Ok(self.node.address(to).map(|address| Output::Send(address.into(), packet))),
+//!             Next::Apply { command, ticket, .. } => {
+//!                 self.list.push(u64::from_le_bytes(command[..].try_into()?));
+//!                 return Ok(ticket.map(|(id, _)| Output::Reply(id, Reply::Done)));
+//!             }
+//!             Next::Load(state) => self.list = serde_json::from_slice(&state)?,
+//!             Next::Snapshot(point) => self.node.snapshot(point, serde_json::to_vec(&self.list)?),
+//!             Next::Ready((id, true)) => return Ok(Some(Output::Reply(id, Reply::List(self.list.clone())))),
+//!             Next::Ready((id, false)) => return Ok(Some(Output::Reply(id, Reply::Done))),
+//!             Next::Failed((id, _), Failure::Unknown) => return Ok(Some(Output::Reply(id, Reply::Unknown))),
+//!             Next::Failed((id, _), _) => return Ok(Some(Output::Reply(id, Reply::NoEffect))),
+//!             Next::Report(_) => {}
+//!             Next::Wait(time) => return Ok(Some(Output::Wait(time))),
+//!         }
+//!         Ok(None)
+//!     }
+//!
+//!     fn state(&self) -> &State {
+//!         self.node.state()
+//!     }
+//! }
+//!
+//! // A real test passes `DEFAULT_SEEDS`.
+//! let totals = check_driver::<Service>(0..1).unwrap();
+//! assert!(totals.writes > 0 && totals.crashes > 0);
+//! ```
+//!
+//! # Storage
+//!
+//! [`SimDir`] has the methods of [`Dir`], and its files have those of [`File`]. `sync("")` makes the names in the directory durable, and
+//! until then a power cut can undo a creation or a rename.
+//!
+//! A storage library can run on it if it lets you replace its file, as redb does with `StorageBackend`. [`File::read_at`] fills the whole
+//! buffer unless the file ends, and [`File::truncate`] also extends a file with zeros, like `set_len`. Open the file with [`Dir::open`]. At
+//! the [first start](Start::first), use [`Dir::create`] instead, and sync the directory.
+//!
+//! # What it cannot see
+//!
+//! - Storage that bypasses the simulated disk, such as RocksDB, and the few lines that call the real file system.
+//! - Your real transport and its authentication, your real threads, and a cached or drifting clock.
+//! - Commands of your state machine other than the one that appends a number.
+//! - I/O errors, a full disk, and damage to synced data, which a loader can mistake for a torn write.
+//! - A crash during the first start, and a program that bootstraps again after it has lost its files.
+
+mod clients;
+mod faults;
+mod history;
+mod run;
+mod votes;
+
+use core::fmt;
+use core::ops::Range;
+use core::time::Duration;
+
+use raft_core::state::State;
+use raft_core::{Config, Limits, NodeId, Packet, Record};
+
+#[doc(no_inline)]
+pub use crate::cluster::SimDir;
+use crate::replicated::CheckFailure;
+pub use raft_replica::files::{Dir, File};
+use run::Run;
+
+/// The seeds for an ordinary test. They find each of the common mistakes many times over.
+pub const DEFAULT_SEEDS: Range<u64> = 0..100;
+
+/// Any error of a driver. It fails the check, unless a simulated crash has caused it.
+pub type Error = Box<dyn std::error::Error>;
+
+/// Your loop and storage, as the checker runs them. One value is one process, and a crash drops it.
+///
+/// The replicated state must be able to hold a list of numbers, for example as the value of one key. A seed replays only if the driver
+/// reads no real clock, draws no random numbers of its own, and starts no threads.
+pub trait Driver: Sized + 'static {
+    /// The encoded state of a new cluster, in which the list is empty.
+    fn initial_state() -> Vec<u8>;
+
+    /// Opens the storage, and restores the node.
+    fn start(start: Start) -> Result<Self, Error>;
+
+    /// Handles a packet from another node.
+    fn receive(&mut self, from: NodeId, packet: Packet);
+
+    /// Handles a request of a client. A later [`Output::Reply`] must have the same `id`.
+    fn request(&mut self, id: u64, request: Request);
+
+    /// Executes one [`Next`](raft_core::Next), and returns its output if it has one. `now` is the time since the process started.
+    fn poll(&mut self, now: Duration) -> Result<Option<Output<Self>>, Error>;
+
+    /// Returns [`Node::state`](raft_core::Node::state).
+    fn state(&self) -> &State;
+}
+
+/// What a process starts with. Pass `config`, `limits` and `seed` to [`Node::restore`](raft_core::Node::restore).
+#[derive(Debug)]
+#[non_exhaustive]
+pub struct Start {
+    /// The id of the node, with the default options.
+    pub config: Config,
+    /// The limits of this run. They are mostly tiny, so that messages are split, snapshots travel in chunks, and logs are compacted.
+    pub limits: Limits,
+    /// The seed for the election timeouts.
+    pub seed: u64,
+    /// At the first start, the record that bootstraps or joins. At a restart it is `None`, and the records come from the disk.
+    pub first: Option<Record>,
+    /// The data directory. It is empty at the first start.
+    pub disk: SimDir,
+}
+
+/// A request of a client. It may arrive at any node.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Request {
+    /// Propose a command that appends this number to the list.
+    Append(u64),
+    /// Read the whole list.
+    Read,
+    /// Add a voter with this address.
+    AddVoter(NodeId, String),
+    /// Remove a member.
+    Remove(NodeId),
+}
+
+/// What the driver tells a client.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Reply {
+    /// The write or the membership change has succeeded.
+    Done,
+    /// The result of a read.
+    List(Vec<u64>),
+    /// The request has failed and will never take effect, so the client may repeat it.
+    NoEffect,
+    /// The request may have taken effect, or may do so later.
+    Unknown,
+}
+
+/// What the driver asks of its runtime.
+#[derive(Debug)]
+pub enum Output<D> {
+    /// Send a packet to this [address](raft_core::Node::address).
+    Send(String, Packet),
+    /// Reply to the request with this id.
+    Reply(u64, Reply),
+    /// Run a job on another thread.
+    Spawn(Job<D>),
+    /// Poll again after this time, or after the next input.
+    Wait(Duration),
+}
+
+/// Work for another thread, such as a sync or the encoding of a snapshot. Jobs run in any order, and a crash cancels them.
+pub struct Job<D>(Box<dyn FnOnce() -> Result<Completion<D>, Error>>);
+
+type Completion<D> = Box<dyn FnOnce(&mut D)>;
+
+impl<D> Job<D> {
+    /// The checker calls `work` after a random delay, and `finish` with its result after another. It polls the driver meanwhile.
+    pub fn new<R: 'static>(
+        work: impl FnOnce() -> Result<R, Error> + 'static,
+        finish: impl FnOnce(&mut D, R) + 'static,
+    ) -> Self {
+        Job(Box::new(|| {
+            let result = work()?;
+            Ok(Box::new(|driver: &mut D| finish(driver, result)))
+        }))
+    }
+}
+
+impl<D> fmt::Debug for Job<D> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Job").finish_non_exhaustive()
+    }
+}
+
+/// What happened in the runs of a check.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct Totals {
+    /// The power cuts and kills.
+    pub crashes: u64,
+    /// The acknowledged writes.
+    pub writes: u64,
+    /// The successful reads.
+    pub reads: u64,
+    /// The acknowledged membership changes.
+    pub changes: u64,
+    /// The requests whose reply was [`Reply::Unknown`].
+    pub unknown: u64,
+    /// The packets that were sent.
+    pub packets: u64,
+    /// The [jobs](Job) that were spawned.
+    pub jobs: u64,
+}
+
+/// Runs your own loop and storage as a simulated cluster under faults, once for each seed. Pass [`DEFAULT_SEEDS`] in an ordinary test.
+///
+/// The module [`driver`](self) has an example, and lists what is checked and what cannot be seen.
+///
+/// # Errors
+///
+/// The first [`CheckFailure`], which says how to replay its seed. `Timeline::new(&failure.recording).page()` draws the run as a
+/// [timeline](crate::timeline) with its roles, logs, Raft messages and faults.
+pub fn check_driver<D: Driver>(seeds: Range<u64>) -> Result<Totals, CheckFailure> {
+    let mut totals = Totals::default();
+    for seed in seeds {
+        let mut run = Run::<D>::new(seed, totals);
+        if let Err(explanation) = run.complete() {
+            return Err(replay::<D>(seed, explanation));
+        }
+        totals = run.totals;
+    }
+    Ok(totals)
+}
+
+/// Runs a failed seed again to record it, because recording every run would slow down those that pass.
+fn replay<D: Driver>(seed: u64, mut explanation: String) -> CheckFailure {
+    let mut run = Run::<D>::new(seed, Totals::default());
+    run.records = Some(Vec::new());
+    if run.complete().as_ref() != Err(&explanation) {
+        explanation += "\nThe driver is not deterministic: a second run of this seed, which the recording shows, ended differently.";
+    }
+    let command = format!(
+        "check_driver::<{}>({seed}..{})",
+        core::any::type_name::<D>(),
+        seed + 1
+    );
+    let mut recording = run.into_recording();
+    recording.header.failure = Some(explanation.clone());
+    explanation += &format!("\nTo replay it, call {command}.");
+    recording.header.command = Some(command);
+    CheckFailure {
+        seed,
+        explanation,
+        recording: Box::new(recording),
+    }
+}

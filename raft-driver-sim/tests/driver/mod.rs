@@ -1,0 +1,115 @@
+//! `check_driver` passes a correct driver, and finds each mistake that a driver of a `Node` can still make.
+
+mod faulty;
+
+use std::ops::Range;
+
+use raft_driver_sim::driver::{DEFAULT_SEEDS, Totals};
+use raft_driver_sim::timeline::Timeline;
+use raft_driver_sim::{CheckFailure, check_driver};
+
+use faulty::{Faulty, Mistake, PLANTED};
+
+fn check(mistake: Option<Mistake>, seeds: Range<u64>) -> Result<Totals, CheckFailure> {
+    PLANTED.set(mistake);
+    check_driver::<Faulty>(seeds)
+}
+
+#[test]
+fn a_correct_driver_passes_and_a_seed_repeats_its_run() {
+    let totals = check(None, 0..1).unwrap();
+    let Totals {
+        crashes,
+        writes,
+        reads,
+        changes,
+        jobs,
+        ..
+    } = totals;
+    assert!(
+        [crashes, writes, reads, changes, jobs]
+            .iter()
+            .all(|count| *count > 0),
+        "{totals:?}"
+    );
+    assert_eq!(check(None, 0..1).unwrap(), totals);
+    assert_ne!(check(None, 1..2).unwrap(), totals);
+}
+
+#[test]
+#[ignore = "slow: .ci/run runs it"]
+fn a_correct_driver_passes_the_default_seeds_in_ci() {
+    let totals = check(None, DEFAULT_SEEDS).unwrap();
+    assert!(totals.unknown > 0, "{totals:?}");
+}
+
+#[test]
+fn a_failure_says_how_to_replay_it_and_can_be_drawn() {
+    let mistake = Some(Mistake::SyncedWithoutSync);
+    let failure = check(mistake, 7..100).unwrap_err();
+    let seeds = failure.seed..failure.seed + 1;
+    let text = failure.to_string();
+    assert!(
+        text.contains(&format!("Faulty>({seeds:?})")) && !text.contains("deterministic"),
+        "{text}"
+    );
+    assert!(check(mistake, seeds).unwrap_err().recording == failure.recording);
+
+    let timeline = Timeline::new(&failure.recording);
+    assert!(timeline.leaderships() > 0 && !timeline.messages.is_empty());
+    assert!(timeline.lanes.len() == 5 && timeline.lanes.iter().all(|lane| lane.traced));
+    assert!(timeline.page().contains("<canvas"));
+}
+
+/// Each mistake, with a part of the explanation that it gets most often.
+const MISTAKES: [(Mistake, &str); 15] = [
+    (Mistake::SyncedWithoutSync, "has forgotten"),
+    (Mistake::SyncedBeforeSync, "has forgotten"),
+    (Mistake::LoadIgnoredAtRestart, "where an earlier read had"),
+    (Mistake::RewriteIgnoredAtInstallation, "are missing"),
+    (Mistake::VoteNotStored, "are missing"),
+    (Mistake::SnapshotIgnored, "cannot be added"),
+    (Mistake::NoDirectorySync, "fails to start"),
+    (Mistake::RewriteInPlace, "there are no records"),
+    (Mistake::RenameBeforeSync, "there are no records"),
+    (Mistake::LateCapture, "where an earlier read had"),
+    (Mistake::UnknownTreatedAsLost, "its reply was `NoEffect`"),
+    (Mistake::FailureIgnored, "has no reply"),
+    (Mistake::RepliesTwice, "a second reply"),
+    (Mistake::ReadsLocally, "not linearizable"),
+    (Mistake::Panics, "the planted panic"),
+];
+
+fn explanations(mistake: Mistake) -> impl Iterator<Item = String> {
+    DEFAULT_SEEDS
+        .filter_map(move |seed| Some(check(Some(mistake), seed..seed + 1).err()?.explanation))
+}
+
+#[test]
+#[ignore = "slow: .ci/run runs it"]
+fn each_mistake_is_found_within_the_default_seeds_in_ci() {
+    for (mistake, expected) in MISTAKES {
+        assert!(
+            explanations(mistake).any(|it| it.contains(expected)),
+            "{mistake:?}"
+        );
+    }
+}
+
+/// A mistake that only one or two seeds find would be missed in a slightly different driver.
+#[test]
+#[ignore = "slow: .ci/full runs it"]
+fn each_mistake_is_found_by_several_seeds() {
+    const SEVERAL: usize = 5;
+    let count = |(mistake, expected): (Mistake, &str)| {
+        let found: Vec<String> = explanations(mistake).collect();
+        let usual = found.iter().filter(|it| it.contains(expected)).count();
+        println!(
+            "{mistake:?}: {} seeds fail, {usual} of them with {expected:?}",
+            found.len()
+        );
+        found.len()
+    };
+    let counts = MISTAKES.map(count);
+    assert!(counts.iter().all(|count| *count >= SEVERAL), "{counts:?}");
+}
