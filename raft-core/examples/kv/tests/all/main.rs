@@ -1,0 +1,5 @@
+//! The tests of the example are in one binary, so that they are linked once.
+
+mod checker;
+mod damage;
+mod processes;
