@@ -122,6 +122,7 @@
 mod clients;
 mod faults;
 mod history;
+mod packets;
 mod run;
 mod votes;
 
@@ -274,7 +275,7 @@ pub struct Totals {
 /// # Errors
 ///
 /// The first [`CheckFailure`], which says how to replay its seed. `Timeline::new(&failure.recording).page()` draws the run as a
-/// [timeline](crate::timeline) with its roles, logs, Raft messages and faults.
+/// [timeline](crate::timeline) of the roles, logs, Raft messages and faults. It omits the packets of reads and snapshots.
 pub fn check_driver<D: Driver>(seeds: Range<u64>) -> Result<Totals, CheckFailure> {
     let mut totals = Totals::default();
     for seed in seeds {

@@ -5,7 +5,7 @@
 use core::time::Duration;
 use std::collections::VecDeque;
 
-use raft_core::{Action, Config, NodeId, Options, Packet, Record};
+use raft_core::{Config, NodeId, Options, Packet, Record};
 
 use super::faults::Plan;
 use super::history::History;
@@ -92,7 +92,7 @@ pub(super) struct Run<D> {
     pub(super) history: History,
     /// The id after those of the random requests.
     pub(super) first_recovery_request: u64,
-    votes: Votes,
+    pub(super) votes: Votes,
     pub(super) totals: Totals,
     /// `None` unless the run is recorded.
     pub(super) records: Option<Vec<timeline::Record>>,
@@ -324,60 +324,6 @@ impl<D: Driver> Run<D> {
             );
         }
         Ok(())
-    }
-
-    fn send(&mut self, from: usize, destination: &str, packet: &Packet) -> Result<(), String> {
-        let to = self
-            .plan
-            .addresses
-            .iter()
-            .position(|address| address == destination);
-        let to = to.ok_or_else(|| {
-            format!(
-                "node {from} sends a packet to {destination:?}, which is the address of no node"
-            )
-        })?;
-        self.totals.packets += 1;
-        let copies = self.network.copies_of(from, to, true);
-        if let Some(&message) = packet.message() {
-            let to = id(to);
-            self.record(from, What::Action(Action::Send { to, message }));
-            for delay in copies.into_iter().flatten() {
-                let arrives = (self.now + delay).as_nanos();
-                self.record(
-                    from,
-                    What::InFlight {
-                        to,
-                        message,
-                        arrives,
-                    },
-                );
-            }
-            if copies == [None, None] {
-                self.record(from, What::Lost { to, message });
-            }
-            self.votes.sent(id(from), to, &message)?;
-        }
-        for delay in copies.into_iter().flatten() {
-            let packet = Packet::decode(&packet.encode())
-                .map_err(|error| format!("a packet of node {from} cannot be decoded: {error}"))?;
-            self.agenda
-                .push(self.now + delay, Event::Arrival { from, to, packet });
-        }
-        Ok(())
-    }
-
-    fn arrive(&mut self, from: usize, to: usize, packet: Packet) {
-        if let (None, Some(&message)) = (&self.machines[to].process, packet.message()) {
-            self.record(
-                from,
-                What::Lost {
-                    to: id(to),
-                    message,
-                },
-            );
-        }
-        self.deliver(to, Input::Packet(from, packet));
     }
 
     pub(super) fn record(&mut self, node: usize, what: What) {
