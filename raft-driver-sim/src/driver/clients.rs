@@ -15,7 +15,9 @@ const REQUEST_INTERVAL: Duration = Duration::from_millis(120);
 const LONGEST_BURST: u64 = 4;
 /// The time between two attempts of the recovery phase.
 const RETRY_INTERVAL: Duration = Duration::from_millis(100);
-const RECOVERY_TIMEOUT: Duration = Duration::from_secs(90);
+/// These two are several times the longest `Limits::request_timeout` of a run.
+const REPLY_TIMEOUT: Duration = Duration::from_secs(40);
+const RECOVERY_TIMEOUT: Duration = Duration::from_secs(60);
 
 impl<D: Driver> Run<D> {
     /// The node that considers itself the leader of the highest term.
@@ -72,16 +74,18 @@ impl<D: Driver> Run<D> {
 
     /// Sends the next request of the recovery phase, one at a time. Returns whether the cluster has recovered.
     pub(super) fn advance_recovery(&mut self) -> Result<bool, String> {
-        let Some((problem, request)) = self.next_recovery_step() else {
-            return Ok(true);
-        };
-        if self.now > Plan::FAULTS.end + RECOVERY_TIMEOUT {
-            return Err(format!(
-                "{problem}, although the faults ended {RECOVERY_TIMEOUT:?} ago"
-            ));
-        }
-        if let Some((node, request)) = request {
-            self.submit(node, request);
+        match (self.history.oldest_open(), self.next_recovery_step()) {
+            (None, None) => return Ok(true),
+            (Some(open), _) if self.now > open.called + REPLY_TIMEOUT => {
+                return Err(format!("{open} has no reply"));
+            }
+            (None, Some((problem, _))) if self.now > Plan::FAULTS.end + RECOVERY_TIMEOUT => {
+                return Err(format!(
+                    "{problem}, although the faults ended over {RECOVERY_TIMEOUT:?} ago"
+                ));
+            }
+            (None, Some((_, Some((node, request))))) => self.submit(node, request),
+            _ => {}
         }
         self.agenda.push(self.now + RETRY_INTERVAL, Event::Client);
         Ok(false)
@@ -89,9 +93,6 @@ impl<D: Driver> Run<D> {
 
     /// What is still missing for a recovery, and the request that would supply it.
     fn next_recovery_step(&self) -> Option<(String, Option<(usize, Request)>)> {
-        if let Some(open) = self.history.oldest_open() {
-            return Some((format!("{open} has no reply"), None));
-        }
         let Some((leader, state)) = self.leader() else {
             return Some(("there is no leader".to_owned(), None));
         };

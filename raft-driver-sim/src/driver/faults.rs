@@ -10,6 +10,7 @@ use super::run::{Event, NODES, Run, id};
 use super::{Dir, Driver};
 use crate::cluster::address;
 use crate::random::{Chance, Random};
+use crate::replicated::attempt;
 use crate::settings::Conditions;
 use crate::time::{Time, nanos};
 use crate::timeline::What;
@@ -230,7 +231,12 @@ impl<D: Driver> Run<D> {
         // The disk dies in this call, so that no destructor can flush anything.
         disk.die_after(Some(0));
         drop(disk.sync(""));
-        self.machines[node].process = None;
+        let process = self.machines[node].process.take();
+        // A destructor may panic because of that, which a real process would not live to do.
+        drop(attempt(|| {
+            drop(process);
+            Ok(())
+        }));
         disk.die_after(None);
         if fault == ObservedFault::Crash {
             disk.cut_power(self.random.chance(Chance::percent(30)));

@@ -24,7 +24,7 @@ enum Outcome {
 pub(super) struct Call {
     node: usize,
     request: Request,
-    called: Time,
+    pub(super) called: Time,
     outcome: Outcome,
 }
 

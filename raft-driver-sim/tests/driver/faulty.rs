@@ -32,6 +32,8 @@ pub(super) enum Mistake {
 thread_local! {
     /// A type for each mistake would compile the node and the checker once for each.
     pub(super) static PLANTED: Cell<Option<Mistake>> = const { Cell::new(None) };
+    /// How many received packets held only a part of a snapshot.
+    pub(super) static CHUNKS: Cell<u64> = const { Cell::new(0) };
 }
 
 fn makes(mistake: Mistake) -> bool {
@@ -180,6 +182,8 @@ impl Driver for Faulty {
 
     fn receive(&mut self, from: NodeId, packet: Packet) {
         assert!(!makes(Mistake::Panics), "the planted panic");
+        let is_chunk = packet.is_bulk() && packet.message().is_none() && packet.state().is_none();
+        CHUNKS.set(CHUNKS.get() + u64::from(is_chunk));
         self.node.receive(from, packet);
     }
 

@@ -8,7 +8,7 @@ use raft_driver_sim::driver::{DEFAULT_SEEDS, Totals};
 use raft_driver_sim::timeline::Timeline;
 use raft_driver_sim::{CheckFailure, check_driver};
 
-use faulty::{Faulty, Mistake, PLANTED};
+use faulty::{CHUNKS, Faulty, Mistake, PLANTED};
 
 fn check(mistake: Option<Mistake>, seeds: Range<u64>) -> Result<Totals, CheckFailure> {
     PLANTED.set(mistake);
@@ -40,7 +40,8 @@ fn a_correct_driver_passes_and_a_seed_repeats_its_run() {
 #[ignore = "slow: .ci/run runs it"]
 fn a_correct_driver_passes_the_default_seeds_in_ci() {
     let totals = check(None, DEFAULT_SEEDS).unwrap();
-    assert!(totals.unknown > 0, "{totals:?}");
+    println!("{totals:?}, and {} chunks", CHUNKS.get());
+    assert!(totals.unknown > 0 && CHUNKS.get() > 0);
 }
 
 #[test]
