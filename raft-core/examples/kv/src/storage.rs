@@ -12,6 +12,7 @@ use crate::Result;
 
 const LOG: &str = "log";
 const NEW_LOG: &str = "log.new";
+const MISSING: &str = "there is no log: a first start needs --bootstrap or --join, and a node that has lost it needs a new id";
 
 /// The data directory: a real one, or that of the checker.
 pub trait Directory: Clone + Send + 'static {
@@ -85,8 +86,6 @@ impl<D: Directory> Storage<D> {
     }
 }
 
-const MISSING: &str = "there is no log: a first start needs --bootstrap or --join, and a node that has lost its log must join with a new id";
-
 /// The CRC is inverted, so that a run of zeros is not a valid empty record.
 fn checksum(body: &[u8]) -> [u8; 4] {
     (!crc32fast::hash(body)).to_le_bytes()
@@ -100,7 +99,7 @@ fn split(bytes: &[u8]) -> Option<(&[u8], &[u8])> {
     (checksum(body) == *sum).then_some((body, rest))
 }
 
-/// Returns the records before the first torn one. Dropping a record that had been synced could lose acknowledged writes, so that is an error.
+/// Returns the records before the first torn one. Damage to a synced record is an error, because dropping it could lose writes.
 fn parse(mut bytes: &[u8]) -> Result<Vec<Record>> {
     let mut records = Vec::new();
     while let Some((body, rest)) = split(bytes) {

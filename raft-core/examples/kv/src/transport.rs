@@ -1,8 +1,8 @@
 //! Packets over TCP. A node opens a connection with the line `peer ID`, and then sends each packet behind its length. Any other first line
 //! comes from a client.
 //!
-//! Raft repeats what is lost, so a packet is dropped whenever its connection is down or behind. A real service must authenticate the id, for
-//! example with TLS.
+//! Raft repeats what is lost, so a packet is dropped whenever its connection is down or behind. A real service must authenticate the id,
+//! for example with TLS.
 
 use std::collections::HashMap;
 use std::time::Duration;
