@@ -41,13 +41,10 @@ impl Directory for Files {
 
     fn rename_durably(&self, from: &str, to: &str) -> io::Result<()> {
         fs::rename(self.0.join(from), self.0.join(to))?;
-        // Windows cannot sync a directory. There, flushing the file commits the journal that holds the rename.
-        match cfg!(windows) {
-            true => File::options()
-                .write(true)
-                .open(self.0.join(to))?
-                .sync_all(),
-            false => File::open(&self.0)?.sync_all(),
-        }
+        let mut options = File::options();
+        // Windows needs write access and FILE_FLAG_BACKUP_SEMANTICS to sync a directory.
+        #[cfg(windows)]
+        std::os::windows::fs::OpenOptionsExt::custom_flags(options.write(true), 0x0200_0000);
+        options.read(true).open(&self.0)?.sync_all()
     }
 }
