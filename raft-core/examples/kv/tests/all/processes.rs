@@ -132,7 +132,7 @@ fn the_store_survives_the_death_of_its_leader_and_of_all_nodes() {
         assert_eq!(cluster.read(id, "colour"), "value blue");
     }
 
-    // Three of the four voters are a majority only if the new member votes.
+    // All nodes are killed. Three of the four restart from their files, including the new member.
     cluster.write("delete colour");
     cluster.nodes.clear();
     (2..=4).for_each(|id| cluster.start(id, &[]));
