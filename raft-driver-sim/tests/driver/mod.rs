@@ -45,6 +45,16 @@ fn a_correct_driver_passes_the_default_seeds_in_ci() {
 }
 
 #[test]
+fn the_manual_shows_the_driver_that_the_module_tests() {
+    let rustdoc = include_str!("../../src/driver.rs")
+        .replace("//! ", "")
+        .replace("//!", "");
+    let code =
+        &rustdoc[rustdoc.find("use std::time").unwrap()..rustdoc.find("\n// A real test").unwrap()];
+    assert!(include_str!("../../../raft-driver-mio/docs/manual/core.md").contains(code));
+}
+
+#[test]
 fn a_failure_says_how_to_replay_it_and_can_be_drawn() {
     let mistake = Some(Mistake::SyncedWithoutSync);
     let failure = check(mistake, 7..100).unwrap_err();
