@@ -5,7 +5,7 @@ use core::time::Duration;
 
 use raft_core::config::Protocol;
 use raft_core::state::State;
-use raft_core::{Action, HardState, Membership, NodeId, Options, Term};
+use raft_core::{Action, HardState, NodeId, Options, Term};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
