@@ -133,6 +133,37 @@ fn a_member_that_lags_gets_all_its_packets_without_a_round_trip_for_each() {
 }
 
 #[test]
+fn a_message_whose_entries_were_overwritten_while_it_waited_is_not_sent() {
+    let mut cluster = Cluster::new(3, Limits::default());
+    cluster.host(1).holds_syncs = true;
+    cluster.propose(1, "a");
+    cluster.settle();
+    // Its messages carry the commit of "a", which waits for the sync.
+    cluster.propose(1, "b");
+    cluster.poll(1);
+    let (stopped_at, frozen) = (cluster.now, cluster.hosts.remove(&1).unwrap());
+    cluster.sent.clear();
+    cluster.elect(2);
+    cluster.hosts.insert(1, frozen);
+    cluster.now = stopped_at;
+    for sent in std::mem::take(&mut cluster.sent)
+        .iter()
+        .filter(|it| it.to == 1 && it.packet.is_bulk())
+    {
+        // The first copy only makes node 1 step down.
+        cluster.deliver(sent);
+        cluster.deliver(sent);
+    }
+    cluster.host(1).holds_syncs = false;
+    cluster.poll(1);
+    let [former, new] = [1, 2].map(|id| cluster.hosts[&id].node.state().last_log());
+    assert_eq!(former, new);
+    assert!(!cluster.sent.iter().any(
+        |it| matches!(it.packet.message(), Some(Message::AppendEntries(it)) if it.entries.count > 0)
+    ));
+}
+
+#[test]
 fn entries_that_do_not_match_their_message_are_dropped_and_reported() {
     let mut cluster = Cluster::new(3, Limits::default());
     cluster.propose(1, "a");

@@ -113,6 +113,8 @@ fn a_delayed_response_confirms_no_later_read() {
         cluster.cut.insert(2);
         cluster.write(1, "a");
         if restarts {
+            // The restored state has the entry that the delayed response names.
+            cluster.compact(2);
             cluster.cut_power(2);
         }
         let read = cluster.read(2);

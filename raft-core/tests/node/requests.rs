@@ -221,3 +221,16 @@ fn a_leader_can_be_removed_after_a_transfer() {
             .eq([2, 3].map(NodeId))
     );
 }
+
+#[test]
+fn an_overwritten_change_takes_its_address_with_it() {
+    let mut cluster = Cluster::new(3, Limits::default());
+    cluster.cut.insert(1);
+    let ticket = cluster.request(1, |node, it| node.add_learner(NodeId(4), "host-4", it));
+    cluster.poll(1);
+    assert_eq!(cluster.node(1).address(NodeId(4)), Some("host-4"));
+    cluster.elect(2);
+    cluster.cut.clear();
+    assert_eq!(cluster.outcome(ticket), Err(Failure::Lost));
+    assert_eq!(cluster.node(1).address(NodeId(4)), None);
+}

@@ -101,6 +101,27 @@ fn a_transfer_starts_over_after_a_leader_change_or_a_restart() {
 }
 
 #[test]
+fn a_transfer_starts_over_when_the_leader_compacts_past_its_snapshot() {
+    let mut cluster = lagging(10);
+    let run_until_chunks = |cluster: &mut Cluster, count| {
+        while cluster.sent.iter().filter(|it| is_chunk(it)).count() < count {
+            cluster.now += TICK;
+            cluster.hop();
+            cluster.poll_all();
+        }
+    };
+    run_until_chunks(&mut cluster, 3);
+    cluster.cut.insert(3);
+    cluster.write(1, "more");
+    cluster.compact(1);
+    cluster.cut.clear();
+    // The first chunk of the new snapshot is lost, so the follower asks for the old one again.
+    run_until_chunks(&mut cluster, 4);
+    cluster.in_flight.clear();
+    cluster.run_until(has_caught_up);
+}
+
+#[test]
 fn a_snapshot_is_not_acknowledged_before_it_is_durable() {
     let mut cluster = lagging(1_000);
     cluster.host(3).holds_syncs = true;
