@@ -117,6 +117,7 @@
 //! - Your real transport and its authentication, your real threads, and a cached or drifting clock.
 //! - Commands of your state machine other than the one that appends a number.
 //! - I/O errors, a full disk, and damage to synced data, which a loader can mistake for a torn write.
+//! - A `Rewrite` that leaves the old records behind, which only wastes space.
 //! - A crash during the first start, and a program that bootstraps again after it has lost its files.
 
 mod clients;

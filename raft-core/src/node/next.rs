@@ -3,7 +3,7 @@
 use core::fmt;
 use core::time::Duration;
 
-use super::{Data, Packet, Record, SnapshotPoint};
+use super::{Data, MAX_ADDRESS, Packet, Record, SnapshotPoint};
 use crate::action::Leadership;
 use crate::membership::ChangeRefusal;
 use crate::report::Report;
@@ -57,7 +57,7 @@ pub enum Failure {
     NotLeader(Option<NodeId>),
     /// The node has too many requests, is transferring leadership, or could not confirm a read in time. Retry later.
     Unavailable,
-    /// The command is longer than [`Limits::packet_bytes`], or the address is longer than [`MAX_ADDRESS`](crate::node::MAX_ADDRESS).
+    /// The command is longer than [`Limits::packet_bytes`], or the address is longer than [`MAX_ADDRESS`].
     TooLarge,
     /// The membership change was refused.
     Refused(ChangeRefusal),
@@ -78,7 +78,10 @@ impl fmt::Display for Failure {
                 f.write_str("this node cannot serve the request now: try again")
             }
             Failure::TooLarge => {
-                f.write_str("the command exceeds packet_bytes, or the address exceeds MAX_ADDRESS")
+                write!(
+                    f,
+                    "the command exceeds packet_bytes, or the address exceeds {MAX_ADDRESS} bytes"
+                )
             }
             Failure::Refused(reason) => reason.fmt(f),
             Failure::Lost => f.write_str("a new leader has discarded the request: try again"),

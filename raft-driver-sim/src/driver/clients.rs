@@ -94,7 +94,11 @@ impl<D: Driver> Run<D> {
     /// What is still missing for a recovery, and the request that would supply it.
     fn next_recovery_step(&self) -> Option<(String, Option<(usize, Request)>)> {
         let Some((leader, state)) = self.leader() else {
-            return Some(("there is no leader".to_owned(), None));
+            return Some((
+                "there is no leader, for which the nodes must send their packets and call `synced`"
+                    .to_owned(),
+                None,
+            ));
         };
         let is_voter = |node: &usize| state.membership().voters().any(|voter| voter == id(*node));
         if let Some(node) = (0..NODES).find(|node| !is_voter(node)) {

@@ -201,7 +201,14 @@ impl<D: Driver> Run<D> {
             first,
             disk: self.machines[node].disk.clone(),
         };
-        let Some(driver) = self.call(node, "to start", |_| D::start(start))? else {
+        let hint = match start.first {
+            Some(_) => "",
+            None => {
+                "\nThe node was restarting after a crash. Is every record durable before `synced`, and is a `Rewrite` atomic?"
+            }
+        };
+        let started = self.call(node, "to start", |_| D::start(start));
+        let Some(driver) = started.map_err(|error| error + hint)? else {
             return Ok(());
         };
         let remembered = self
