@@ -6,7 +6,6 @@
 use serde::{Deserialize, Serialize};
 
 use super::bytes::{Bytes, Key};
-use super::deferred::DeferredSet;
 use super::reply::Reply;
 
 /// A batch of client commands that share one log entry. An empty batch only removes expired keys.
@@ -24,9 +23,6 @@ pub struct Command {
     pub(crate) value: u64,
     #[serde(rename = "w")]
     pub(crate) writes: Vec<Write>,
-    /// The writes that are [still in the log entry](super::deferred). Only a command that a replica is about to apply has any.
-    #[serde(skip)]
-    pub(crate) deferred: Vec<DeferredSet>,
     /// The approximate size in memory. It is not serialized, so it is only valid until the command is proposed.
     #[serde(skip)]
     pub(crate) size: usize,
@@ -44,7 +40,7 @@ impl Command {
     /// The number of replies that this command produces. If the replies are very large, the last commands do not run and their replies are
     /// missing.
     pub fn answers(&self) -> usize {
-        self.writes.len() + self.deferred.len()
+        self.writes.len()
     }
 
     /// The approximate size in memory, in bytes.

@@ -1,11 +1,9 @@
 //! Reads MessagePack of a known layout from memory, without the overhead of serde.
 //!
-//! The readers that use it accept only the forms that serde writes, and leave a log entry or a snapshot's key of any other form to serde.
-//! The fuzz target `decoders` checks that they agree with serde on what they do accept.
+//! The reader of snapshots accepts only the forms that serde writes, and leaves a key of any other form to serde. The fuzz target
+//! `decoders` checks that it agrees with serde on what it does accept.
 
 use rmp::Marker;
-
-use crate::value::value_length;
 
 /// The unread bytes. After a method has returned `None`, the position is arbitrary.
 #[derive(Clone, Copy)]
@@ -51,15 +49,5 @@ impl<'a> Cursor<'a> {
             _ => return None,
         };
         self.0.split_off(..length)
-    }
-
-    /// Reads the header of a list, and returns the number of its items.
-    pub(super) fn list(&mut self) -> Option<usize> {
-        Some(rmp::decode::read_array_len(&mut self.0).ok()? as usize)
-    }
-
-    /// Returns the encoding of the next value, whatever its type.
-    pub(super) fn value(&mut self) -> Option<&'a [u8]> {
-        self.0.split_off(..value_length(self.0)?)
     }
 }

@@ -221,7 +221,6 @@ impl Steps {
             memory: limits.memory,
             value: limits.value as u64,
             writes: Vec::with_capacity(count),
-            deferred: Vec::new(),
         };
         for step in self.waiting.range(..count) {
             command.size += step.size;

@@ -138,7 +138,6 @@ impl Response {
             memory: u64::MAX,
             value: u64::MAX,
             writes: vec![Write::Set(set)],
-            deferred: Vec::new(),
             size: value.len(),
         }
     }
