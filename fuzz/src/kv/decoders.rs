@@ -72,7 +72,7 @@ where
 
 fn load(image: &[u8], split: usize) -> Option<Vec<u8>> {
     let (start, end) = image.split_at(split % (image.len() + 1));
-    let store = Store::decoder().unwrap()(&mut start.chain(end));
+    let store = (Store::images().unwrap().read)(&mut start.chain(end));
     store.ok().as_ref().map(encode)
 }
 

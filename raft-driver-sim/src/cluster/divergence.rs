@@ -7,8 +7,9 @@
 use std::io;
 
 use raft_core::NodeId;
+use raft_replica::custom_encoding::Hashing;
 use raft_replica::member::{Compared, LogStatus};
-use raft_replica::{Fingerprinter, Hashing, Storage};
+use raft_replica::{Fingerprinter, Storage};
 
 use super::ledger::Ledger;
 

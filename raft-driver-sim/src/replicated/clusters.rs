@@ -6,8 +6,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 
 use raft_core::NodeId;
+use raft_replica::custom_encoding::Hashing;
 use raft_replica::member::Lane;
-use raft_replica::{Hashing, Refusal, Replica, Storage};
+use raft_replica::{Refusal, Replica, Storage};
 
 use super::recorded::{Recorded, Tape};
 use super::sequence::Step;

@@ -98,10 +98,6 @@ impl<S: Storage> StateMachine for Recorded<'_, S> {
         self.state.alarm()
     }
 
-    fn alarm_in_member(&self) -> Option<(Duration, S::Command)> {
-        self.state.alarm_in_member()
-    }
-
     fn least_term(&self) -> Term {
         self.state.least_term()
     }

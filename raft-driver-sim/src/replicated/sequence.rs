@@ -168,7 +168,7 @@ impl<'a, S: Storage, P: Default> Pair<'a, S, P> {
         let mut random = Random::new(at.seed, Stream::Script);
         let (state, mut previous, mut repeats) = (&mut self.states[0], None, 0);
         for _ in 0..MAX_FINAL_ALARMS {
-            let alarm = attempt(|| Ok(state.alarm_in_member())).map_err(stop("set its alarm"))?;
+            let alarm = attempt(|| Ok(state.alarm())).map_err(stop("set its alarm"))?;
             let alarm = alarm.filter(|(due, it)| *due < NEVER && S::needs(it) <= at.version);
             let hash = (self.check.fingerprint(state)).map_err(stop("hash its state"))?;
             let (Some((due, command)), Some(hash)) = (alarm, hash) else {

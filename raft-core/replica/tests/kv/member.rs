@@ -106,8 +106,9 @@ impl Member<'_> {
     pub(crate) fn pass(&mut self, time: Duration) {
         self.now.unix += time;
         self.now.cluster += time;
-        if let Some((due, command)) = self.replica.state().alarm()
-            && due <= self.now.cluster
+        let store = self.replica.state();
+        if let Some((due, command)) = store.alarm()
+            && store.next_expiry().map_or(due, |next| next.min(due)) <= self.now.cluster
         {
             self.propose(command);
         }

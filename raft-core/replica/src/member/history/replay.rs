@@ -226,7 +226,7 @@ impl<S: Storage> Replay<S> {
     /// Makes the calls that a member makes after each batch.
     fn check_usable(&self) -> Result<(), ReplayError> {
         let state = self.replica.state();
-        let calls = AssertUnwindSafe(|| drop((state.alarm_in_member(), state.size_hint())));
+        let calls = AssertUnwindSafe(|| drop((state.alarm(), state.size_hint())));
         catch_unwind(calls).map_err(|panic| ReplayError::Panicked {
             index: self.position.index,
             reason: text_of(&*panic),
