@@ -11,7 +11,7 @@ const SOURCES: [&str; 7] = [
     "src",
     "program",
     "files/src",
-    "rusqlite/src",
+    "apps/rusqlite/src",
     "../raft-core/src",
     "../raft-core/net/src",
     "../raft-core/replica/src",

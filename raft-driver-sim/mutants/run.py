@@ -48,7 +48,7 @@ SIM = "raft-driver-sim/tests"
 DRIVER = "raft-driver-mio"
 DRIVER_FILES = "raft-driver-mio/files"
 THREADS = "raft-driver-mio/testbed/threads"
-SQLITE = "raft-driver-mio/rusqlite"
+SQLITE = "raft-driver-mio/apps/rusqlite"
 FUZZ = "fuzz"
 # The arguments of `cargo test` for the packages outside the workspace.
 SEPARATE = {THREADS: ("--tests",), FUZZ: ("--no-default-features", "--test=replay")}

@@ -36,7 +36,9 @@ tracing-subscriber = {{ version = "0.3", default-features = false, features = ["
 
 def generate(source: Path, name: str) -> Path:
     """Generates a package with the lock file of that source, so that a release runs with its own dependencies."""
-    package, library = TARGET / name, source / "raft-driver-mio/rusqlite"
+    package, library = TARGET / name, source / "raft-driver-mio/apps/rusqlite"
+    if not library.is_dir():
+        library = source / "raft-driver-mio/rusqlite"  # up to 0.1.8
     shutil.rmtree(package, ignore_errors=True)
     package.mkdir(parents=True)
     (package / "Cargo.toml").write_text(MANIFEST.format(name=name, program=HERE / "service.rs", library=library))

@@ -1,7 +1,7 @@
 //! The settings of real members.
 
 #[allow(dead_code, reason = "the driver's tests use the rest")]
-#[path = "../../tests/common/cluster.rs"]
+#[path = "../../../tests/common/cluster.rs"]
 mod nodes;
 
 use std::path::PathBuf;

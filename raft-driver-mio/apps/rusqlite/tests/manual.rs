@@ -213,7 +213,7 @@ fn the_documents_show_this_code() {
     let code = words(concat!(
         include_str!("manual.rs"),
         include_str!("../examples/notes.rs"),
-        include_str!("../../testbed/service/examples/notes.rs")
+        include_str!("../../../testbed/service/examples/notes.rs")
     ));
     let code = code.replace("_in_ci()", "()");
     let section = |text: &'static str, title| {
@@ -222,8 +222,8 @@ fn the_documents_show_this_code() {
             .unwrap()
     };
     for text in [
-        include_str!("../../docs/manual/sqlite.md"),
-        section(include_str!("../../../README.md"), "Replicate SQLite"),
+        include_str!("../../../docs/manual/sqlite.md"),
+        section(include_str!("../../../../README.md"), "Replicate SQLite"),
         include_str!("../README.md"),
     ] {
         let blocks = Vec::from_iter(text.split("```").filter(|it| it.starts_with("rust")));

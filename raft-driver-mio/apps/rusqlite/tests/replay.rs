@@ -1,6 +1,6 @@
 //! Recovers a cluster from a procedure that stops every member.
 
-#[path = "../../tests/guide/replay/procedure.rs"]
+#[path = "../../../tests/guide/replay/procedure.rs"]
 mod procedure;
 
 use std::path::Path;
