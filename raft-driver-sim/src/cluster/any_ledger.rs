@@ -5,9 +5,10 @@ use std::io::{self, Read};
 
 use raft_core::NodeId;
 use raft_core::config::ConfigError;
+use raft_replica::custom_encoding::Hashing;
 use raft_replica::{
-    At, Fingerprinter, Hashing, InMemory, OnDisk, Replica, StateMachine, Storage, StoreImage,
-    Transactions, WriteImage,
+    At, Fingerprinter, InMemory, OnDisk, Replica, StateMachine, Storage, StoreImage, Transactions,
+    WriteImage,
 };
 
 use super::database::{GARBAGE, SimDatabase};

@@ -10,8 +10,9 @@ use std::io::{self, Read};
 use std::rc::Rc;
 
 use raft_core::{LogIndex, Term};
+use raft_replica::custom_encoding::Hashing;
 use raft_replica::{
-    At, Fingerprinter, Hashing, StateMachine, Storage, StoreImage, Transactions, WriteImage,
+    At, Fingerprinter, StateMachine, Storage, StoreImage, Transactions, WriteImage,
 };
 
 use super::sequence::Step;
