@@ -13,5 +13,6 @@ mod links;
 mod log;
 mod readme;
 mod rules;
-mod seeded;
 mod udp;
+
+use testkit::seeded;

@@ -24,9 +24,6 @@ mod output;
 mod reaper;
 mod recover;
 mod reload;
-#[cfg(test)]
-#[path = "../../raft-core/tests/seeded.rs"]
-mod seeded;
 #[cfg(target_os = "linux")]
 mod sys;
 #[path = "../src/system_call.rs"]

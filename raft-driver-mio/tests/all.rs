@@ -15,8 +15,6 @@ mod operator;
 mod readme;
 #[cfg(feature = "cli")]
 mod released;
-#[path = "../../raft-core/tests/seeded.rs"]
-mod seeded;
 mod state_file;
 mod threats;
 mod troubleshooting;

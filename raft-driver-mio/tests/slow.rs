@@ -3,5 +3,3 @@
 
 mod common;
 mod guide;
-#[path = "../../raft-core/tests/seeded.rs"]
-mod seeded;

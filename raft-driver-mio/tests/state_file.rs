@@ -466,7 +466,7 @@ fn the_name_of_a_cluster_may_have_255_bytes_and_no_more() {
     }
 }
 
-crate::seeded::properties! {
+testkit::seeded::properties! {
     fn persisted_state_is_found_again(term: u64, voted_for: Option<u64>, seconds: u64, nanoseconds: u32) -> bool {
         let state = HardState {
             current_term: Term(term.min(MAX_TERM.0)),

@@ -9,10 +9,10 @@ use raft_driver_sim::{Check, CheckFailure, check_upgrade};
 use raft_replica::{At, StateMachine};
 use serde::{Deserialize, Deserializer, Serialize};
 
-use crate::any_of::any_of;
 use crate::check_builder::{Envelope, Tagged};
 use crate::check_upgrade::{One, Renamed, Two, WithAlias, WithDefault};
 use crate::check_upgrade_types::{Aliased, Seat, Skipping};
+use testkit::any_of;
 
 any_of! { pub(crate) Value {
     Unit(()),

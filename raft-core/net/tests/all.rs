@@ -6,5 +6,3 @@ mod frame;
 mod network;
 mod replays;
 mod scripted;
-#[path = "../../tests/seeded.rs"]
-mod seeded;

@@ -5,11 +5,7 @@
     reason = "only the library must be pure"
 )]
 
-#[path = "../../tests/any_of.rs"]
-mod any_of;
 #[cfg(feature = "kv")]
 mod kv;
 mod layers;
 mod replica;
-#[path = "../../tests/seeded.rs"]
-mod seeded;

@@ -20,12 +20,11 @@ pub(crate) use raft_core::{
 mod actions;
 mod cluster;
 mod messages;
-pub(crate) mod split_mix;
 
 pub(crate) use actions::*;
 pub(crate) use cluster::Cluster;
 pub(crate) use messages::*;
-pub(crate) use split_mix::SplitMix64;
+pub(crate) use testkit::split_mix::{self, SplitMix64};
 
 /// T, the default election timeout.
 pub(crate) const T: Duration = Duration::from_millis(500);

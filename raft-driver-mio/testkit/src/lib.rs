@@ -1,12 +1,21 @@
 //! The fixture for tests that start real nodes: ports, directories, processes and waiting.
 //!
 //! It depends on none of our crates, so the tests of every layer can use it, and it is never compiled again for them. The part that needs
-//! the driver's types is `tests/common/cluster.rs` in `raft-driver-mio`.
+//! the driver's types is in `nodes/`.
+#![allow(missing_docs, reason = "only our own tests use it")]
 
+mod any_of;
+pub mod archive;
+pub mod executor;
 pub mod lines;
 mod ports;
 mod process;
+pub mod redis;
+#[cfg(unix)]
+pub mod released;
+pub mod seeded;
 pub mod skip;
+pub mod split_mix;
 pub mod system;
 
 use std::collections::BTreeMap;

@@ -11,7 +11,7 @@ include!("hotfix.rs");
 mod libfuzzer_sys {
     macro_rules! fuzz_target {
         (|$input:ident: $type:ty| $body:block) => {
-            crate::seeded::properties! {
+            testkit::seeded::properties! {
                 fn the_fuzz_target_finds_nothing($input: $type) -> () $body
             }
         };

@@ -9,9 +9,9 @@ use raft_driver_mio::raft_core::{Message, NodeId, Term};
 use raft_driver_mio::raft_net::{MAX_DATAGRAM, Opened};
 use raft_driver_mio::{Handle, Settings, start};
 
-use super::impostor::Impostor;
 use crate::common::cluster::{Cluster, status, when_free};
 use crate::common::{PATIENCE, wait_until};
+use test_nodes::impostor::Impostor;
 
 /// How many datagrams are sent before waiting for their arrival, so that the socket's buffer cannot overflow.
 const BATCH: usize = 16;

@@ -4,13 +4,13 @@ use std::net::UdpSocket;
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use super::duel::{deliver, heartbeat};
-use super::impostor::Impostor;
 use crate::common::PATIENCE;
 use crate::common::cluster::{Cluster, status, when_free};
 use raft_driver_mio::raft_core::state::RoleKind;
 use raft_driver_mio::raft_core::{NodeId, Term};
 use raft_driver_mio::raft_net::MAX_DATAGRAM;
 use raft_driver_mio::{Handle, Status, start};
+use test_nodes::impostor::Impostor;
 
 /// Pseudo-random numbers.
 fn numbers(seed: u64) -> impl FnMut() -> u64 {

@@ -7,10 +7,10 @@ use std::time::Duration;
 use raft_driver_mio::kv::{Server, Settings, Store, serve};
 use raft_driver_mio::{Replicated, replicate};
 
-use super::linearizable::{History, check_under_faults};
 use crate::common::cluster::{Cluster, Member};
 use crate::common::redis::Client;
 use crate::common::{PATIENCE, has_second_address, wait_until};
+use test_nodes::linearizable::{History, check_under_faults};
 
 fn connect(server: &Server) -> Client {
     Client::connect(server.address())

@@ -11,10 +11,10 @@ use raft_driver_mio::{
     ChangeError, NodeId, PeerAddress, PendingChange, Replicated, Settings, Start, replicate,
 };
 
-use super::linearizable::Stall;
 use super::replicated::{Visits, three};
 use crate::common::cluster::Cluster;
 use crate::common::{PATIENCE, wait_for, wait_until};
+use test_nodes::linearizable::Stall;
 
 /// Starts a new node that knows the address of one member, and returns it with its own address.
 pub(crate) fn join(cluster: &Cluster, id: u64) -> (Replicated<Visits>, PeerAddress) {

@@ -7,7 +7,6 @@ mod forgeries;
 pub(crate) mod futures;
 mod handover;
 mod hostile;
-mod impostor;
 #[cfg(feature = "kv")]
 mod kv;
 #[cfg(feature = "replication")]

@@ -12,10 +12,10 @@ use raft_driver_mio::raft_core::{NodeId, Options};
 use raft_driver_mio::{PeerAddress, Status, start};
 use rustix::process::Signal;
 
-use super::impostor::Impostor;
 use crate::common::cluster::{Cluster, leader};
 use crate::common::hosts::{Hosts, Node, finish, raft, ready, stderr, take_leader};
 use crate::common::{Done, wait_until};
+use test_nodes::impostor::Impostor;
 
 /// Long enough that a busy machine does not cause an election.
 const TIMING: &str = "heartbeat = \"20ms\"\nelection-timeout = \"4s\"\n";

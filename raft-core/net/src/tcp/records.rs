@@ -131,7 +131,7 @@ mod tests {
         assert_eq!(bytes, []);
     }
 
-    crate::seeded::properties! {
+    testkit::seeded::properties! {
         fn records_survive_any_division_of_the_stream(records: Vec<(Vec<u8>, u8)>) -> bool {
             let (mut queue, mut reader, mut received) = (Queue::default(), Reader::default(), Vec::new());
             let mut write = |queue: &mut Queue, most: usize| {

@@ -318,7 +318,7 @@ mod tests {
         }
     }
 
-    crate::seeded::properties! {
+    testkit::seeded::properties! {
         /// A replay of a fresh frame must not undo anything.
         fn a_replayed_frame_changes_nothing(renewals: Vec<bool>, replayed: usize) -> bool {
             let mut random = counting();

@@ -261,7 +261,7 @@ fn bytes_after_the_message_are_refused_though_the_checksum_holds() {
     ));
 }
 
-crate::seeded::properties! {
+testkit::seeded::properties! {
     /// Every bit of a datagram matters.
     fn a_datagram_with_one_bit_flipped_is_dropped(message: AnyMessage, with_key: bool) -> bool {
         let (mut a, mut b) = pair(if with_key { encrypted } else { plaintext });

@@ -206,7 +206,7 @@ fn an_encrypted_frame_hides_its_message() {
     }
 }
 
-crate::seeded::properties! {
+testkit::seeded::properties! {
     fn every_message_survives_a_round_trip(messages: Vec<AnyMessage>, with_key: bool) -> bool {
         let (mut a, mut b) = pair(if with_key { encrypted } else { plaintext });
         messages.iter().all(|AnyMessage(message)| {

@@ -278,7 +278,7 @@ impl World {
     }
 }
 
-crate::seeded::properties! {
+testkit::seeded::properties! {
     /// No recording from before a restart of its receiver or from before two renewals is accepted. No response is longer
     /// than its cause, every exchange of responses ends, and no history locks a node out.
     fn no_replay_is_accepted_late_amplified_or_locks_out_a_peer(steps: Vec<Step>) -> TestResult {

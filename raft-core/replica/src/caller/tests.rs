@@ -167,7 +167,7 @@ fn whatever_happens_to_requests_each_command_keeps_the_order_that_it_was_guarant
             }
         }
     }
-    crate::seeded::check(500, 100, holds as fn(_));
+    testkit::seeded::check(500, 100, holds as fn(_));
 }
 
 #[test]

@@ -134,6 +134,6 @@ mod tests {
         survives_another_binary(Some(Some(None::<u8>)));
         survives_another_binary((u128::MAX, 0.1_f32, std::net::Ipv4Addr::LOCALHOST));
         type Mixed = Vec<Result<(i64, Option<bool>), std::collections::BTreeMap<u64, String>>>;
-        crate::seeded::check(100, 8, survives_another_binary as fn(Mixed));
+        testkit::seeded::check(100, 8, survives_another_binary as fn(Mixed));
     }
 }

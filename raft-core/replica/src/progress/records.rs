@@ -197,7 +197,7 @@ mod tests {
             }
             assert!(stored.into_keys().eq(0..=2));
         }
-        crate::seeded::check(10, 100, holds as fn(_));
+        testkit::seeded::check(10, 100, holds as fn(_));
     }
 
     #[test]

@@ -7,7 +7,7 @@ use super::member::Member;
 const REQUESTS: &[u8] = b"*3\r\n$3\r\nSET\r\n$1\r\na\r\n$4\r\n\r\n*1\r\n*0\r\n\r\nGET a\r\n*-1\r\nECHO \"x\\x41\\n\"  'it\\'s'\r\nPING\nPING \"a b\"\r\n";
 const REPLIES: &str = "+OK\r\n$4\r\n\r\n*1\r\n-ERR wrong number of arguments for 'echo' command\r\n+PONG\r\n$3\r\na b\r\n";
 
-crate::seeded::properties! {
+testkit::seeded::properties! {
     /// The network may split a request anywhere.
     fn fragmented_requests_get_the_same_replies(lengths: Vec<usize>) -> bool {
         let mut member = Member::new();

@@ -246,7 +246,7 @@ fn check(name: &str, property: fn(Vec<Call>)) {
     let redis = Redis::start(name);
     if redis.is_some() {
         REDIS.set(redis);
-        crate::seeded::check(100, 60, property);
+        testkit::seeded::check(100, 60, property);
         REDIS.set(None);
     }
 }

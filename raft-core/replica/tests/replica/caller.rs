@@ -103,7 +103,7 @@ fn commands_keep_their_order_while_requests_are_lost_repeated_and_delayed() {
         member.settle(PATIENCE);
         member.replica.state().0.iter().copied().eq(0..count)
     }
-    crate::seeded::check(100, 100, holds as fn(_) -> bool);
+    testkit::seeded::check(100, 100, holds as fn(_) -> bool);
 }
 
 #[test]

@@ -1,13 +1,10 @@
 //! The settings of real members.
 
-#[allow(dead_code, reason = "the driver's tests use the rest")]
-#[path = "../../../tests/common/cluster.rs"]
-mod nodes;
-
 use std::path::PathBuf;
 
 use raft_driver_mio::status::Condition;
 use raft_rusqlite::{Db, NodeId, Procedure, Settings, Start};
+use test_nodes::cluster as nodes;
 pub(crate) use testkit::PATIENCE;
 
 pub(crate) const NODES: [u64; 3] = [1, 2, 3];

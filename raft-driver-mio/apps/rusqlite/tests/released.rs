@@ -3,8 +3,7 @@
 //!
 //! 0.1.6 has refused each write with `ANALYZE`. In later releases, all members have applied one, and member 3 has more of them in its log.
 
-#[path = "../../../tests/released/archive.rs"]
-mod archive;
+use testkit::archive;
 
 use std::fs;
 use std::io::Read;

@@ -1,8 +1,5 @@
 //! Recovers a cluster from a procedure that stops every member.
 
-#[path = "../../../tests/guide/replay/procedure.rs"]
-mod procedure;
-
 use std::path::Path;
 
 use raft_driver_mio::OnDisk;
@@ -10,13 +7,17 @@ use raft_rusqlite::{Command, Db, Sqlite};
 
 use crate::cluster::Cluster;
 use crate::member::{App, rows};
-pub(crate) use procedure::fail_on;
-use procedure::{Texts, assert_nothing_is_lost};
+pub(crate) use test_nodes::replay::fail_on;
+use test_nodes::replay::{self as procedure, Texts, assert_nothing_is_lost};
 
-impl Texts for OnDisk<Sqlite<App>> {
+struct Table;
+
+impl Texts for Table {
+    type State = OnDisk<Sqlite<App>>;
+
     const PROCESS: &str = "replay::process";
 
-    fn open(dir: &Path) -> Self {
+    fn open(dir: &Path) -> Self::State {
         OnDisk::new(Sqlite::for_test(dir, &["CREATE TABLE t(text)"]).unwrap())
     }
 
@@ -24,8 +25,8 @@ impl Texts for OnDisk<Sqlite<App>> {
         Command::call(App::Buggy(text))
     }
 
-    fn texts(&self) -> Vec<String> {
-        let all = self.read(|it| rows(it, "SELECT text FROM t")).unwrap();
+    fn texts(state: &Self::State) -> Vec<String> {
+        let all = state.read(|it| rows(it, "SELECT text FROM t")).unwrap();
         all.split(' ').map(String::from).collect()
     }
 
@@ -39,12 +40,12 @@ impl Texts for OnDisk<Sqlite<App>> {
 #[test]
 #[ignore = "other tests run it as a process"]
 fn process() {
-    procedure::process::<OnDisk<Sqlite<App>>>();
+    procedure::process::<Table>();
 }
 
 #[test]
 fn nothing_is_lost_after_an_abort_or_an_endless_loop() {
     for bug in ["abort", "loop"] {
-        assert_nothing_is_lost::<OnDisk<Sqlite<App>>>(bug);
+        assert_nothing_is_lost::<Table>(bug);
     }
 }

@@ -8,7 +8,7 @@ use crate::common::cluster::alone;
 use crate::common::{directory, wait_until};
 
 include!("try_activation.rs");
-include!("back_up.rs");
+include!("../../../testkit/nodes/replay/back_up.rs");
 
 type New = Notes<MIGRATING>;
 

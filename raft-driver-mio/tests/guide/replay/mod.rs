@@ -1,17 +1,10 @@
 //! Runs the code of the guide to replay.
 
 mod migration;
-pub(super) mod procedure;
 
 // These are never compiled as modules. Declaring them makes `cargo fmt` check the guide's code.
 #[cfg(any())]
-mod back_up;
-#[cfg(any())]
 mod compare;
-#[cfg(any())]
-mod find;
-#[cfg(any())]
-mod list;
 #[cfg(any())]
 mod stack;
 #[cfg(any())]
@@ -27,7 +20,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::common::cluster::alone;
 use crate::common::directory;
-use procedure::{Texts, assert_nothing_is_lost, fail_on};
+use test_nodes::replay::{self as procedure, Texts, assert_nothing_is_lost, fail_on};
 
 include!("compare.rs");
 include!("stack.rs");
@@ -89,6 +82,8 @@ fn use_stack_below(top: usize) {
 }
 
 impl Texts for Notes {
+    type State = Notes;
+
     const PROCESS: &str = "guide::replay::process";
 
     fn open(_: &Path) -> Notes {
@@ -99,18 +94,18 @@ impl Texts for Notes {
         vec![text]
     }
 
-    fn texts(&self) -> Vec<String> {
-        self.0.clone()
+    fn texts(notes: &Notes) -> Vec<String> {
+        notes.0.clone()
     }
 }
 
 #[test]
 fn the_document_shows_the_tested_code() {
     let code = [
-        include_str!("list.rs"),
-        include_str!("find.rs"),
+        include_str!("../../../testkit/nodes/replay/list.rs"),
+        include_str!("../../../testkit/nodes/replay/find.rs"),
         include_str!("stack.rs"),
-        include_str!("back_up.rs"),
+        include_str!("../../../testkit/nodes/replay/back_up.rs"),
         include_str!("compare.rs"),
     ];
     super::assert_shows(include_str!("../../../docs/reference/replay.md"), &code);

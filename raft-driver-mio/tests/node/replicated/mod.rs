@@ -10,7 +10,6 @@ mod kinds;
 mod nested;
 mod slow;
 
-use std::collections::BTreeMap;
 use std::io::{self, Read};
 use std::sync::mpsc::{SyncSender, sync_channel};
 use std::time::Duration;
@@ -21,35 +20,11 @@ use raft_driver_mio::raft_replica::{At, CommandError, Refusal, StateMachine, Sto
 use raft_driver_mio::{Replicated, replicate};
 use serde::{Deserialize, Serialize};
 
-use super::linearizable::Stall;
+pub(crate) use test_nodes::visits::{Visits, start, three};
+
 use crate::common::cluster::{Cluster, Member, when_free};
 use crate::common::{PATIENCE, wait_until};
-
-/// Counts visits of pages.
-#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
-pub(crate) struct Visits(pub(crate) BTreeMap<String, u64>);
-
-impl StateMachine for Visits {
-    type Command = String;
-    type Answer = u64;
-
-    fn apply(&mut self, page: String, _: &At) -> u64 {
-        let visits = self.0.entry(page).or_default();
-        *visits += 1;
-        *visits
-    }
-}
-
-pub(crate) fn start(member: &Member, first_start: bool) -> Replicated<Visits> {
-    when_free(|| replicate(member.settings(first_start), Visits::default()))
-}
-
-pub(crate) fn three() -> (Cluster, Vec<Replicated<Visits>>) {
-    let cluster = Cluster::bind(3, "127.0.0.1").expect("the loopback");
-    let members = cluster.members.iter().map(|member| start(member, true));
-    let members = members.collect();
-    (cluster, members)
-}
+use test_nodes::linearizable::Stall;
 
 #[test]
 fn any_member_accepts_commands_and_reads_them_back() {

@@ -3,7 +3,7 @@
 //! The functions that step a node are never inlined into the measuring loop, because a driver would not inline them.
 
 mod replicate;
-#[path = "../../../../raft-core/tests/common/split_mix.rs"]
+#[path = "../../../../raft-driver-mio/testkit/src/split_mix.rs"]
 mod split_mix;
 
 use std::collections::VecDeque;

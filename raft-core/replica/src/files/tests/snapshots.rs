@@ -1,7 +1,6 @@
 //! The files of snapshots.
 
-#[path = "../../../../../raft-driver-mio/tests/released/archive.rs"]
-mod archive;
+use testkit::archive;
 
 use std::io::{self, Read};
 

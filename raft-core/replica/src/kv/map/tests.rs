@@ -64,8 +64,8 @@ fn a_map_and_its_clones_behave_like_ordered_maps_in_ci() {
         changes.iter_mut().for_each(|(_, key, _)| *key %= 50);
         agrees(changes)
     };
-    crate::seeded::check(100, 300, few);
-    crate::seeded::check(20, 10_000, agrees as fn(_) -> bool);
+    testkit::seeded::check(100, 300, few);
+    testkit::seeded::check(20, 10_000, agrees as fn(_) -> bool);
 }
 
 /// A map is freed incrementally, without affecting its clones.

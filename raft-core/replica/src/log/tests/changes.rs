@@ -22,7 +22,7 @@ impl Arbitrary for Step {
     }
 }
 
-crate::seeded::properties! {
+testkit::seeded::properties! {
     fn any_log_is_read_as_it_was_written(steps: Vec<Step>, more: Vec<Step>) -> bool {
         let both = Both::after(&steps);
         let (disk, log, cut) = open(both.disk.files()).expect("a whole log");

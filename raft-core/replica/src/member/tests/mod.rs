@@ -29,8 +29,7 @@ use super::wire::handshake::Handshake;
 use super::*;
 use crate::files::tests::{Memory, Text};
 
-#[path = "../../../../tests/common/split_mix.rs"]
-mod split_mix;
+use testkit::split_mix;
 
 const T: Duration = Duration::from_millis(500);
 const STEP: Duration = Duration::from_millis(10);

@@ -115,7 +115,7 @@ fn no_type_refuses_its_own_image_in_ci() {
         SCHEMA.set(case.old.clone());
         accepts_own_images(case.value, || case.old.default_value());
     };
-    crate::seeded::check(8_000, 100, accepts as fn(Case));
+    testkit::seeded::check(8_000, 100, accepts as fn(Case));
 }
 
 #[test]
@@ -143,13 +143,13 @@ fn a_type_that_drops_values_when_it_is_read_accepts_its_own_image() {
 
 #[test]
 fn only_losses_are_reported() {
-    crate::seeded::check(300, 100, is_judged_correctly as fn(Case) -> TestResult);
+    testkit::seeded::check(300, 100, is_judged_correctly as fn(Case) -> TestResult);
 }
 
 #[test]
 #[ignore = "slow: .ci/run runs it"]
 fn only_losses_are_reported_in_ci() {
-    crate::seeded::check(8_000, 100, is_judged_correctly as fn(Case) -> TestResult);
+    testkit::seeded::check(8_000, 100, is_judged_correctly as fn(Case) -> TestResult);
     let counts = COUNTS.take();
     println!("{counts:?}");
     // The exceptions must not swallow the cases.

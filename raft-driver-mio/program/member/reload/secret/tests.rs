@@ -162,5 +162,5 @@ fn follows_the_model(steps: Vec<Step>) {
 
 #[test]
 fn a_password_follows_random_edits_of_its_file() {
-    crate::seeded::check(30, 20, follows_the_model as fn(Vec<Step>));
+    testkit::seeded::check(30, 20, follows_the_model as fn(Vec<Step>));
 }

@@ -1,6 +1,7 @@
 //! Turns types into values, because each type of state machine compiles much of the member again.
 
 /// Defines an enum of these types, whose values are serialized exactly like the one inside.
+#[macro_export]
 macro_rules! any_of {
     ($visibility:vis $name:ident { $($variant:ident($type:ty),)* }) => {
         #[derive(Clone, serde::Serialize)]
@@ -23,5 +24,3 @@ macro_rules! any_of {
         }
     };
 }
-
-pub(crate) use any_of;

@@ -7,10 +7,10 @@ use raft_driver_mio::raft_net::{Keyring, Opened, TimingDigest, Transport};
 use raft_driver_mio::raft_replica::files::Identity;
 
 /// One run of a node in a cluster of nodes 1, 2 and 3.
-pub(crate) struct Impostor(pub(crate) Transport);
+pub struct Impostor(pub Transport);
 
 impl Impostor {
-    pub(crate) fn new(cluster: &str, id: NodeId, options: &Options, key: &str) -> Impostor {
+    pub fn new(cluster: &str, id: NodeId, options: &Options, key: &str) -> Impostor {
         let keys = Keyring::parse(key).expect("a key");
         let voters = [NodeId(1), NodeId(2), NodeId(3)];
         let config = Config::new(id, *options).expect("a configuration");
@@ -20,12 +20,12 @@ impl Impostor {
         Impostor(Transport::new(&identity, timing, Some(keys), random))
     }
 
-    pub(crate) fn seal(&mut self, to: NodeId, message: Option<&Message>) -> Vec<u8> {
+    pub fn seal(&mut self, to: NodeId, message: Option<&Message>) -> Vec<u8> {
         self.0.seal(to, message).to_vec()
     }
 
     /// Returns the datagram's message, and the response to send.
-    pub(crate) fn open(&mut self, datagram: &[u8]) -> (Option<Message>, Option<Vec<u8>>) {
+    pub fn open(&mut self, datagram: &[u8]) -> (Option<Message>, Option<Vec<u8>>) {
         match self.0.open(datagram) {
             Opened::Message { message, .. } => (Some(message), None),
             Opened::Stale { answer, .. } => (None, Some(answer.to_vec())),

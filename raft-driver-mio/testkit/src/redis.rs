@@ -5,29 +5,29 @@ use std::net::{TcpStream, ToSocketAddrs};
 
 use super::PATIENCE;
 
-pub(crate) struct Client(pub(crate) BufReader<TcpStream>);
+pub struct Client(pub BufReader<TcpStream>);
 
 impl Client {
-    pub(crate) fn connect(address: impl ToSocketAddrs) -> Client {
+    pub fn connect(address: impl ToSocketAddrs) -> Client {
         let socket = TcpStream::connect(address).expect("a server");
         socket.set_read_timeout(Some(PATIENCE)).expect("a timeout");
         Client(BufReader::new(socket))
     }
 
-    pub(crate) fn send(&mut self, commands: &str) {
+    pub fn send(&mut self, commands: &str) {
         let socket = self.0.get_mut();
         socket.write_all(commands.as_bytes()).expect("sent");
     }
 
     /// The next line with its line break, or an empty string after the server has closed the connection.
-    pub(crate) fn line(&mut self) -> String {
+    pub fn line(&mut self) -> String {
         let mut line = String::new();
         self.0.read_line(&mut line).expect("a response");
         line
     }
 
     /// The next line without its line break. It skips the length of a bulk string.
-    pub(crate) fn response(&mut self) -> String {
+    pub fn response(&mut self) -> String {
         let mut line = self.line();
         if line.starts_with('$') && !line.starts_with("$-1") {
             line = self.line();
@@ -35,14 +35,14 @@ impl Client {
         line.trim_end().to_owned()
     }
 
-    pub(crate) fn ask(&mut self, command: &str) -> String {
+    pub fn ask(&mut self, command: &str) -> String {
         self.send(&format!("{command}\r\n"));
         self.response()
     }
 }
 
 /// Sends the commands and `QUIT` on a new connection, and returns all that the server sends.
-pub(crate) fn responses(address: &str, commands: &str) -> String {
+pub fn responses(address: &str, commands: &str) -> String {
     let (mut client, mut text) = (Client::connect(address), String::new());
     client.send(&format!("{commands}\r\nQUIT\r\n"));
     client.0.read_to_string(&mut text).expect("responses");

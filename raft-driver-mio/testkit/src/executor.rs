@@ -17,7 +17,7 @@ impl Wake for Unpark {
 }
 
 /// Runs a future on this thread. It is polled only when it has woken its task.
-pub(crate) fn block_on<F: Future>(future: F) -> F::Output {
+pub fn block_on<F: Future>(future: F) -> F::Output {
     let mut future = pin!(future);
     let waker = Waker::from(Arc::new(Unpark(thread::current())));
     loop {

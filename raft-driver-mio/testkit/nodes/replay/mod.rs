@@ -1,4 +1,12 @@
-//! Follows the procedure for a command that stops every member, on real processes. The tests of SQLite use this file too.
+//! Follows the procedure for a command that stops every member, on real processes. It runs the listings of `docs/reference/replay.md`.
+
+// These are never compiled as modules. Declaring them makes `cargo fmt` check the guide's code.
+#[cfg(any())]
+mod back_up;
+#[cfg(any())]
+mod find;
+#[cfg(any())]
+mod list;
 
 use std::collections::BTreeSet;
 use std::net::{SocketAddr, UdpSocket};
@@ -6,7 +14,7 @@ use std::process::Stdio;
 use std::{env, fs, thread};
 
 use raft_driver_mio::recovery::ReplayWarning;
-use raft_driver_mio::{NodeId, Settings, Start, replicate, restore};
+use raft_driver_mio::{NodeId, Settings, Start, StateMachine, replicate, restore};
 use testkit::{Lines, Process, child_test, wait_until};
 
 include!("list.rs");
@@ -17,20 +25,20 @@ include!("back_up.rs");
 const ROLE: &str = "TEST_REPLAY_ROLE";
 
 /// A list of texts. Its `apply` calls [`fail_on`] after it has added one.
-pub(crate) trait Texts:
-    Storage<Command: Debug + Send, Answer: Send + Sync> + Send + Sync + 'static
-{
+pub trait Texts: 'static {
+    type State: Storage<Command: Debug + Send, Answer: Send + Sync> + Send + Sync + 'static;
+
     /// The name of the test that calls [`process`].
     const PROCESS: &str;
 
-    fn open(dir: &Path) -> Self;
-    fn add(text: String) -> Self::Command;
-    fn texts(&self) -> Vec<String>;
+    fn open(dir: &Path) -> Self::State;
+    fn add(text: String) -> <Self::State as StateMachine>::Command;
+    fn texts(state: &Self::State) -> Vec<String>;
     /// For a state that has another way than `restore` to start from a backup.
     fn check_backup(_backup: &Path, _texts: &[String]) {}
 }
 
-pub(crate) fn fail_on(text: &str) {
+pub fn fail_on(text: &str) {
     let fail: fn() = match text {
         "panic" => || panic!("a planted bug"),
         "abort" => || std::process::abort(),
@@ -43,13 +51,13 @@ pub(crate) fn fail_on(text: &str) {
     fail();
 }
 
-pub(crate) fn process<S: Texts>() {
+pub fn process<S: Texts>() {
     let Ok(role) = env::var(ROLE) else { return };
     // The test harness may have left a line unfinished.
     println!();
     let (dir, state) = (Path::new("raft"), S::open(Path::new("db")));
     let Ok(id) = role.parse() else {
-        list::<S>(dir).unwrap();
+        list::<S::State>(dir).unwrap();
         return find_bad_entry(dir, state).unwrap();
     };
     let socket = UdpSocket::bind("127.0.0.1:0").unwrap();
@@ -110,7 +118,7 @@ impl Member {
     }
 }
 
-pub(crate) fn copy_folder(from: &Path, to: &Path) {
+pub fn copy_folder(from: &Path, to: &Path) {
     fs::create_dir(to).unwrap();
     for entry in fs::read_dir(from).unwrap().map(Result::unwrap) {
         match entry.path().is_dir() {
@@ -141,7 +149,7 @@ fn run_into<S: Texts>(bad: &str, root: &Path) -> Vec<String> {
     members.map(|it| it.finish("acknowledged ")).concat()
 }
 
-pub(crate) fn assert_nothing_is_lost<S: Texts>(bad: &str) {
+pub fn assert_nothing_is_lost<S: Texts>(bad: &str) {
     let root = tempfile::tempdir().unwrap();
     let path = |name: &str| root.path().join(name);
     let acknowledged = run_into::<S>(bad, root.path());

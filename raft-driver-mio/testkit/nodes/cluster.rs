@@ -1,4 +1,4 @@
-//! Runs nodes inside the test process, on ephemeral loopback ports. The tests of raft-rusqlite include this file too.
+//! Runs nodes inside the test process, on ephemeral loopback ports.
 
 use std::fmt::Debug;
 use std::net::{SocketAddr, UdpSocket};
@@ -13,11 +13,11 @@ use testkit::{directory, wait_for, wait_until};
 
 /// The election timeout of a test's nodes. Their leases outlast a pause of two seconds, so a busy machine changes no leader. A test may
 /// choose a shorter one only if it passes with any number of elections.
-pub(crate) const ELECTION_TIMEOUT: Duration = Duration::from_secs(3);
+pub const ELECTION_TIMEOUT: Duration = Duration::from_secs(3);
 /// The lease that goes with it.
-pub(crate) const LEASE_SECONDS: f64 = 2.4;
+pub const LEASE_SECONDS: f64 = 2.4;
 
-pub(crate) fn options() -> Options {
+pub fn options() -> Options {
     Options {
         election_timeout: ELECTION_TIMEOUT,
         ..Options::default()
@@ -25,7 +25,7 @@ pub(crate) fn options() -> Options {
 }
 
 /// The settings of node 1 as a cluster of its own. Its timeouts are the default ones, because no other node can depose it.
-pub(crate) fn alone(cluster: &str, state_dir: impl AsRef<Path>) -> Settings {
+pub fn alone(cluster: &str, state_dir: impl AsRef<Path>) -> Settings {
     let listen = SocketAddr::from(([127, 0, 0, 1], 0));
     let mut settings = Settings::new(cluster, NodeId(1), listen, state_dir.as_ref());
     settings.alone = true;
@@ -33,30 +33,30 @@ pub(crate) fn alone(cluster: &str, state_dir: impl AsRef<Path>) -> Settings {
 }
 
 /// One node of a cluster, which can be restarted.
-pub(crate) struct Member {
-    pub(crate) id: NodeId,
+pub struct Member {
+    pub id: NodeId,
     /// Holds the port while the node is down.
-    pub(crate) socket: UdpSocket,
-    pub(crate) state_dir: PathBuf,
+    pub socket: UdpSocket,
+    pub state_dir: PathBuf,
     peers: Vec<(NodeId, SocketAddr)>,
     keys: Keyring,
 }
 
 /// The nodes of a cluster and their data directories.
-pub(crate) struct Cluster {
-    pub(crate) members: Vec<Member>,
-    pub(crate) dir: TempDir,
+pub struct Cluster {
+    pub members: Vec<Member>,
+    pub dir: TempDir,
     /// The content of their key file.
-    pub(crate) key: String,
+    pub key: String,
 }
 
 impl Cluster {
     /// Binds the sockets of nodes 1, 2, ... before any of them starts, so that no other process takes their ports.
-    pub(crate) fn bind(count: u64, ip: &str) -> Option<Cluster> {
+    pub fn bind(count: u64, ip: &str) -> Option<Cluster> {
         Cluster::bind_in(directory(), count, ip)
     }
 
-    pub(crate) fn bind_in(dir: TempDir, count: u64, ip: &str) -> Option<Cluster> {
+    pub fn bind_in(dir: TempDir, count: u64, ip: &str) -> Option<Cluster> {
         let secrets = directory();
         let key = secrets.path().join("key");
         Keyring::write_new(&key).expect("a key");
@@ -82,14 +82,14 @@ impl Cluster {
         Some(Cluster { members, dir, key })
     }
 
-    pub(crate) fn start(&self) -> Vec<Handle> {
+    pub fn start(&self) -> Vec<Handle> {
         self.members
             .iter()
             .map(|member| member.start(true))
             .collect()
     }
 
-    pub(crate) fn member(&self, id: NodeId) -> &Member {
+    pub fn member(&self, id: NodeId) -> &Member {
         self.members
             .iter()
             .find(|member| member.id == id)
@@ -98,11 +98,11 @@ impl Cluster {
 }
 
 impl Member {
-    pub(crate) fn address(&self) -> SocketAddr {
+    pub fn address(&self) -> SocketAddr {
         self.socket.local_addr().expect("an address")
     }
 
-    pub(crate) fn settings(&self, first_start: bool) -> Settings {
+    pub fn settings(&self, first_start: bool) -> Settings {
         let socket = self.socket.try_clone().expect("a socket");
         let mut settings = Settings::new("test", self.id, socket, &self.state_dir);
         settings.peers = self
@@ -119,14 +119,14 @@ impl Member {
         settings
     }
 
-    pub(crate) fn start(&self, first_start: bool) -> Handle {
+    pub fn start(&self, first_start: bool) -> Handle {
         when_free(|| start(self.settings(first_start)))
     }
 }
 
 /// Starts a node in a previously used directory, retrying while it is locked. A process forked by a parallel test holds a copy of the lock
 /// until its exec.
-pub(crate) fn when_free<T: Debug>(start: impl Fn() -> Result<T, StartError>) -> T {
+pub fn when_free<T: Debug>(start: impl Fn() -> Result<T, StartError>) -> T {
     let mut started = start();
     wait_until("the lock is free", || {
         let locked = matches!(started, Err(StartError::Store(StoreError::Locked { .. })));
@@ -139,7 +139,7 @@ pub(crate) fn when_free<T: Debug>(start: impl Fn() -> Result<T, StartError>) -> 
 }
 
 /// Waits until one of `nodes` leads with a lease.
-pub(crate) fn leader(nodes: &[Handle]) -> (Handle, Term) {
+pub fn leader(nodes: &[Handle]) -> (Handle, Term) {
     let leads = |node: &Handle| Some((node.clone(), led(node)?));
     let (node, term) = wait_for("a leader with a lease", || nodes.iter().find_map(leads));
     // The lease is published in the middle of a turn. A status request waits until that turn has published the rest.
@@ -148,12 +148,12 @@ pub(crate) fn leader(nodes: &[Handle]) -> (Handle, Term) {
 }
 
 /// The term in which `node` leads with a lease now.
-pub(crate) fn led(node: &Handle) -> Option<Term> {
+pub fn led(node: &Handle) -> Option<Term> {
     node.lease().map(|(term, _)| term)
 }
 
 /// All nodes except `node`.
-pub(crate) fn others(nodes: &[Handle], node: &Handle) -> Vec<Handle> {
+pub fn others(nodes: &[Handle], node: &Handle) -> Vec<Handle> {
     nodes
         .iter()
         .filter(|other| other.id() != node.id())
@@ -161,6 +161,6 @@ pub(crate) fn others(nodes: &[Handle], node: &Handle) -> Vec<Handle> {
         .collect()
 }
 
-pub(crate) fn status(node: &Handle) -> Status {
+pub fn status(node: &Handle) -> Status {
     node.status().expect("a running node")
 }

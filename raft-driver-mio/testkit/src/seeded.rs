@@ -1,15 +1,9 @@
 //! Runs the quickcheck properties of all crates with a fixed seed, so that a failure can be repeated. `QUICKCHECK_SEED` sets another one.
-#![allow(
-    clippy::disallowed_methods,
-    unused_imports,
-    unused_macros,
-    reason = "the tests of several crates include this file"
-)]
 
 use quickcheck::{Gen, QuickCheck, Testable};
 
 /// Checks a property for so many inputs, whose collections have up to `size` items.
-pub(crate) fn check(tests: u64, size: usize, property: impl Testable) {
+pub fn check(tests: u64, size: usize, property: impl Testable) {
     let seed = std::env::var("QUICKCHECK_SEED")
         .map_or(1, |it| it.parse().expect("QUICKCHECK_SEED is a number"));
     println!("QUICKCHECK_SEED={seed}");
@@ -20,6 +14,7 @@ pub(crate) fn check(tests: u64, size: usize, property: impl Testable) {
 }
 
 /// Makes a test of each function, with quickcheck's usual number and size of inputs.
+#[macro_export]
 macro_rules! properties {
     ($($(#[$meta:meta])* fn $name:ident($($argument:ident: $type:ty),*) -> $result:ty $body:block)*) => {$(
         $(#[$meta])*
@@ -30,4 +25,4 @@ macro_rules! properties {
         }
     )*};
 }
-pub(crate) use properties;
+pub use crate::properties;

@@ -1,4 +1,4 @@
-//! Reads the archives that `.ci/freeze` writes. The unit tests of raft-replica include this file too.
+//! Reads the archives that `.ci/freeze` writes.
 
 use std::io::Read;
 use std::path::{Path, PathBuf};
@@ -6,7 +6,7 @@ use std::path::{Path, PathBuf};
 /// The files below `folder`, with their paths relative to it.
 ///
 /// A file `NAME+N` becomes `NAME`, and gets back the N zeros that `.ci/freeze` cut from its end.
-pub(super) fn files(archive: &[u8], folder: &str) -> Vec<(PathBuf, Vec<u8>)> {
+pub fn files(archive: &[u8], folder: &str) -> Vec<(PathBuf, Vec<u8>)> {
     let mut files = Vec::new();
     for entry in tar::Archive::new(archive).entries().expect("an archive") {
         let mut entry = entry.expect("an entry");
@@ -22,7 +22,7 @@ pub(super) fn files(archive: &[u8], folder: &str) -> Vec<(PathBuf, Vec<u8>)> {
     files
 }
 
-pub(super) fn read(archive: &[u8], name: &str) -> Vec<u8> {
+pub fn read(archive: &[u8], name: &str) -> Vec<u8> {
     match files(archive, name).pop() {
         Some((rest, content)) if rest.as_os_str().is_empty() => content,
         _ => panic!("the archive has no file {name}"),

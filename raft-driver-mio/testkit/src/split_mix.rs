@@ -1,5 +1,4 @@
-//! SplitMix64, a random generator with eight bytes of state. The tests of the member and the comparison with crate `raft` use this
-//! file too.
+//! SplitMix64, a random generator with eight bytes of state.
 
 use std::convert::Infallible;
 
@@ -7,7 +6,7 @@ use rand_core::{TryRng, utils};
 
 /// The generator. The field is its seed.
 #[derive(Clone, Debug)]
-pub(crate) struct SplitMix64(pub(crate) u64);
+pub struct SplitMix64(pub u64);
 
 impl TryRng for SplitMix64 {
     type Error = Infallible;
