@@ -1,6 +1,6 @@
 //! The reader of `raft restore`.
 
-#[path = "../../raft-driver-mio/program/kv/format.rs"]
+#[path = "../../raft-driver-mio/apps/cli/src/kv/format.rs"]
 mod format;
 
 use format::{Entry, Reader, Summary, cluster_of};

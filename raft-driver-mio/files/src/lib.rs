@@ -49,6 +49,7 @@
 //! Your loop then passes packets to [`Inline::handle`](raft_replica::member::Inline::handle), and executes the outputs of
 //! [`Inline::next`](raft_replica::member::Inline::next). The examples `tokio` and `one_thread` are complete programs.
 
+pub mod backups;
 mod descriptors;
 mod owner;
 mod read_only;

@@ -5,10 +5,9 @@ use std::fs::{self, File};
 use std::io::{self, BufReader, ErrorKind, Seek};
 use std::path::{Path, PathBuf};
 
+use raft_files::backups::{Backup, Kept, follow_links, keep_if_needed};
 use raft_replica::{Medium, Refusal, Replica, Storage, StoreImage, WriteContent, check_image};
 use tempfile::NamedTempFile;
-
-use super::previous::{Backup, Kept, follow_links, keep_if_needed};
 
 /// Checks that the state machine can restore an image.
 type Check = fn(&mut dyn io::Read) -> io::Result<()>;

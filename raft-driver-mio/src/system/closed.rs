@@ -1,6 +1,4 @@
 //! macOS rejects `setsockopt` once the peer has closed the connection, although its last bytes can still be read.
-//!
-//! The `raft` binary includes this file too, so it must not depend on the rest of the library.
 
 use std::io;
 

@@ -184,7 +184,7 @@ def main():
     for program in ("raft", "examples/hosts"):
         if not os.access(f"{arguments.bin}/{program}", os.X_OK):
             print(f"hosts: {arguments.bin}/{program} is missing: run "
-                  "cargo build --release -p raft-driver-mio --bin raft --example hosts", file=sys.stderr)
+                  "cargo build --release -p raft-cli --bin raft --example hosts", file=sys.stderr)
             return 2
     enter()
     if arguments.nice:

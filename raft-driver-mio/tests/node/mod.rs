@@ -1,4 +1,4 @@
-//! Nodes on real sockets, in this process and as processes.
+//! Nodes on real sockets, in this process.
 
 mod cluster;
 mod duel;
@@ -13,16 +13,8 @@ mod kv;
 mod linearizable;
 #[cfg(feature = "replication")]
 pub(crate) mod members;
-#[cfg(all(feature = "cli", target_os = "linux"))]
-mod mistakes;
 #[cfg(feature = "replication")]
 mod outages;
-#[cfg(all(feature = "cli", target_os = "linux"))]
-mod process;
-#[cfg(all(feature = "cli", target_os = "linux"))]
-mod refusals;
-#[cfg(all(feature = "cli", target_os = "linux"))]
-mod reload;
 mod replays;
 #[cfg(feature = "replication")]
 pub(crate) mod replicated;

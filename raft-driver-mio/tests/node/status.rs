@@ -1,4 +1,4 @@
-//! The log and the status of a node.
+//! The status of a node.
 
 use std::time::Duration;
 
@@ -7,24 +7,6 @@ use raft_driver_mio::raft_core::{NodeId, Options};
 use raft_driver_mio::{Settings, Start, start};
 
 use crate::common::PATIENCE;
-
-#[cfg(all(feature = "cli", target_os = "linux"))]
-#[test]
-fn a_node_without_a_majority_logs_it_once() {
-    use crate::common::wait_until;
-    use rustix::process::Signal;
-
-    let hosts = crate::common::hosts::Hosts::new(3);
-    let options = ["--init", "--election-timeout=150ms"];
-    let mut node = hosts.start(1, &options);
-    let campaigns = || node.status().map_or(0, |status| status.elections.timeout);
-    wait_until("it campaigns in vain", || campaigns() >= 4);
-    node.signal(Signal::TERM);
-    assert_eq!(node.wait(), Some(0));
-    let log = node.rest();
-    let said = |line: &&String| line.contains("reason=no_majority");
-    assert_eq!(log.iter().filter(said).count(), 1, "{log:?}");
-}
 
 #[test]
 fn a_status_never_shows_a_leadership_of_another_term() {

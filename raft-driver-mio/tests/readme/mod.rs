@@ -1,15 +1,13 @@
-//! Runs the README's commands, and the manual's first program, of which the README shows a part. The program runs exactly as printed, and
-//! `raft exec` is moved to loopback.
+//! Runs the manual's first program exactly as printed. The README shows a part of it.
 //!
 //! The other files here contain that chapter's Rust code. The simulator's tests run `check.rs`, and share `machine.rs`.
-#![cfg(all(feature = "cli", target_os = "linux"))]
+#![cfg(target_os = "linux")]
 
 use std::io::Write;
 use std::net::{TcpListener, UdpSocket};
 use std::process::{Command, Stdio};
 
-use crate::common::hosts::{Hosts, Lines, Node, Process, leader, raft, said};
-use crate::common::{directory, wait_until};
+use crate::common::{Lines, Process, directory, wait_until};
 
 // These are never compiled as modules. Declaring them makes `cargo fmt` check the printed code.
 #[cfg(any())]
@@ -36,17 +34,6 @@ fn blocks(document: &str, language: &str) -> Vec<String> {
     let blocks = document.split("```").skip(1).step_by(2);
     let code = |block: &str| Some(block.strip_prefix(language)?.split_once('\n')?.1.to_owned());
     blocks.filter_map(code).collect()
-}
-
-/// The words after `start` in the README's first command that starts with it.
-fn arguments(start: &str) -> Vec<String> {
-    let commands = blocks(&readme(), "sh").concat().replace("\\\n", "");
-    let rest = commands.lines().find_map(|line| line.strip_prefix(start));
-    let words = rest.expect(start).split_whitespace();
-    words
-        .take_while(|word| *word != "#")
-        .map(str::to_owned)
-        .collect()
 }
 
 /// Waits until the example's ports are free. The returned listener is a lock that keeps concurrent test runs from using them.
@@ -153,59 +140,4 @@ fn the_example_runs_as_printed_and_keeps_its_count_across_a_restart() {
             assert!(line.ends_with(&format!("visit {count}, 1 pages")), "{line}");
         }
     }
-}
-
-#[test]
-fn the_exec_command_is_valid_and_runs() {
-    let hosts = Hosts::new(3);
-    let commands = blocks(&readme(), "sh").concat();
-    for line in commands.lines().filter(|it| it.starts_with("raft keygen")) {
-        let words = line.split_whitespace().take_while(|word| *word != "#");
-        let (code, _, error) = said(raft(words.skip(1)).current_dir(&hosts.dir));
-        assert_eq!(code, Some(0), "{error}");
-    }
-
-    let printed = arguments("raft exec");
-    let options = printed.split(|word| word == "--").next().expect("options");
-    let (code, _, error) = said(raft(["check-config"]).args(options).current_dir(&hosts.dir));
-    assert_eq!(code, Some(0), "{error}");
-
-    let nodes = [1, 2, 3].map(|id| {
-        let mut command = raft(["exec"]);
-        let mut previous = "";
-        for word in options {
-            command.arg(match previous {
-                "--id" => id.to_string(),
-                "--peer" => [1, 2, 3]
-                    .map(|peer| format!("{peer}={}", hosts.address(peer)))
-                    .join(","),
-                "--state-dir" => hosts.path(id),
-                "--kv" => hosts.address(id),
-                _ if word.contains([':', '/']) => panic!("{word} may lead out of this test"),
-                _ => word.clone(),
-            });
-            previous = word;
-        }
-        command
-            .args(["--", "sleep", "10000"])
-            .current_dir(&hosts.dir);
-        Node::spawn(command, id, hosts.state_dir(id))
-    });
-    nodes[leader(&nodes) as usize - 1].line(&["event=program_started"]);
-    let password = format!("--kv-password-file={}", hosts.path("kv.password"));
-    let kv =
-        |id, words: &[&str]| said(raft(["kv", "--kv", &hosts.address(id), &password]).args(words));
-    let (code, _, error) = kv(1, &["set", "cursor", "17"]);
-    assert_eq!(code, Some(0), "{error}");
-    assert_eq!(kv(2, &["get", "cursor"]).1.trim(), "17");
-}
-
-/// The repository has several packages with binaries, so cargo needs a package name.
-#[test]
-fn the_install_command_names_this_package() {
-    let start = "cargo install --locked --profile dist --git URL";
-    let package = env!("CARGO_PKG_NAME");
-    assert_eq!(arguments(start), [package]);
-    let tutorial = include_str!("../../docs/manual/tutorial.md");
-    assert!(tutorial.contains(&format!("`{start} {package}`")));
 }

@@ -2,8 +2,6 @@
 
 mod backup;
 mod carriers;
-#[cfg(feature = "cli")]
-mod comparison;
 mod failures;
 mod initial_state;
 mod kinds;
