@@ -1,9 +1,6 @@
 //! The reader of `raft restore`.
 
-#[path = "../../raft-driver-mio/apps/cli/src/kv/format.rs"]
-mod format;
-
-use format::{Entry, Reader, Summary, cluster_of};
+use raft_kv::backup::{Entry, Reader, Summary, cluster_of};
 
 /// Checks the bytes as a file, as lines before a right checksum, and as keys and values.
 pub fn check(bytes: &[u8]) {

@@ -1,7 +1,8 @@
-//! For code that supervises work under a node's lease, and must stop it in time. Most applications need none of this.
+//! For code that supervises work under a node's lease, or runs a server beside the node. Most applications need none of this.
 //!
 //! To run a node on your own transport, storage or runtime, use [`raft_replica::member`], optionally with [`raft_net`].
 
 pub use raft_replica::member::{kill_budget, takeover_wait};
 
 pub use crate::clock::Instant;
+pub use crate::metrics::MetricsWriter;

@@ -68,29 +68,21 @@ impl Handle {
         let status = self.latest();
         let max_age = MAX_STATUS_AGE + self.config().heartbeat_interval();
         let responds = !status.stopped && status.age_seconds < max_age.as_secs_f64();
-        render(self, responds.then_some(&status), None)
+        render(self, responds.then_some(&status))
     }
 
-    /// For the `raft` binary, which waits for a fresh status and has hooks.
-    #[doc(hidden)]
-    pub fn metrics_of_binary(&self, status: Option<&Status>, hook_failures: u64) -> String {
-        render(self, status, Some(hook_failures))
+    /// Like [`metrics`](Handle::metrics), from a status that you have [requested](Handle::request_status). Pass `None` if the node has not
+    /// responded in time.
+    #[must_use]
+    pub fn metrics_from(&self, status: Option<&Status>) -> String {
+        render(self, status)
     }
-}
-
-/// The labels of all metrics of a node.
-pub(crate) fn labels(node: &Handle) -> String {
-    format!(
-        "cluster=\"{}\",node=\"{}\"",
-        node.latest().cluster,
-        node.id()
-    )
 }
 
 /// `status` is `None` if the node's event loop does not respond.
-fn render(node: &Handle, status: Option<&Status>, hook_failures: Option<u64>) -> String {
+fn render(node: &Handle, status: Option<&Status>) -> String {
     let (latest, program) = (node.latest(), node.program());
-    let mut text = Text::new(labels(node));
+    let mut text = MetricsWriter::new(node);
     let active = node.serving().is_some();
     text.value("is_leader", "Whether the node is active.", u8::from(active));
     let lease = node.lease().map_or(0.0, |(_, left)| left.as_secs_f64());
@@ -101,10 +93,6 @@ fn render(node: &Handle, status: Option<&Status>, hook_failures: Option<u64>) ->
     let restarts = program.as_ref().map_or(0, |program| program.restarts);
     let help = "How often the child process exited by itself or was unhealthy, and was scheduled for a restart.";
     text.value("child_restarts_total", help, restarts);
-    if let Some(failures) = hook_failures {
-        let help = "How often a hook failed or timed out.";
-        text.value("hook_failures_total", help, failures);
-    }
     if let Some(program) = program {
         let running = u8::from(program.pid.is_some());
         text.value(
@@ -153,7 +141,7 @@ fn render(node: &Handle, status: Option<&Status>, hook_failures: Option<u64>) ->
     text.out
 }
 
-fn render_conditions(text: &mut Text, present: &Value) {
+fn render_conditions(text: &mut MetricsWriter, present: &Value) {
     let values = [json!(0), json!(1)];
     let sample = |condition| {
         let name = json!(condition);
@@ -168,7 +156,7 @@ fn render_conditions(text: &mut Text, present: &Value) {
     );
 }
 
-fn render_log(text: &mut Text, log: &Value) {
+fn render_log(text: &mut MetricsWriter, log: &Value) {
     let is_stuck = !log["cannot_commit"].is_null();
     let help = "Whether commands sent to this node cannot be committed.";
     text.value("log_cannot_commit", help, is_stuck);
@@ -223,19 +211,35 @@ fn samples<'a>(status: &'a Value, label: &str, field: &str) -> Vec<(String, &'a 
     }
 }
 
-/// Metrics as text. Every name begins with `raft_`, and every sample has the labels `common`.
-pub(crate) struct Text {
-    pub(crate) out: String,
+/// Writes an application's metrics in the format of [`Handle::metrics`], and with the same labels. Append the result to those.
+#[derive(Clone, Debug)]
+pub struct MetricsWriter {
+    out: String,
+    /// The labels of every sample.
     common: String,
 }
 
-impl Text {
-    pub(crate) fn new(common: String) -> Text {
+impl MetricsWriter {
+    /// An empty text, whose samples name this node and its cluster.
+    pub fn new(node: &Handle) -> MetricsWriter {
+        let (cluster, id) = (node.latest().cluster, node.id());
+        let common = format!("cluster=\"{cluster}\",node=\"{id}\"");
         let out = String::new();
-        Text { out, common }
+        MetricsWriter { out, common }
     }
 
-    pub(crate) fn value(&mut self, name: &str, help: &str, value: impl Into<Value>) {
+    /// Adds the metric `raft_NAME`. It is a counter if the name ends in `_total`, and otherwise a gauge. `None` leaves out its sample.
+    pub fn add(&mut self, name: &str, help: &str, value: Option<u64>) {
+        self.value(name, help, value);
+    }
+
+    /// The lines of all metrics that were added.
+    #[must_use]
+    pub fn finish(self) -> String {
+        self.out
+    }
+
+    fn value(&mut self, name: &str, help: &str, value: impl Into<Value>) {
         self.family(name, help, &[(String::new(), &value.into())]);
     }
 

@@ -162,7 +162,6 @@ impl Shared {
             .store(cluster_id.unwrap_or(0), Ordering::SeqCst);
     }
 
-    #[cfg(feature = "replication")]
     pub(crate) fn cluster_id(&self) -> Option<u64> {
         Some(self.cluster_id.load(Ordering::SeqCst)).filter(|it| *it != 0)
     }

@@ -207,7 +207,7 @@ impl Default for Status {
 impl Status {
     /// Whether this node's own state is reported as differing.
     #[cfg(feature = "replication")]
-    pub(crate) fn differs(&self) -> bool {
+    pub fn differs(&self) -> bool {
         (self.log.as_ref()).is_some_and(|log| log.differing.contains(&self.node_id))
     }
 

@@ -3,7 +3,7 @@
 
 use raft_driver_sim::cluster::swarm::StoreSwarm;
 use raft_driver_sim::{Random, check_upgrade};
-use raft_replica::kv::{Command, Connection, Next, Now, Reply, Store};
+use raft_kv::{Command, Connection, Next, Now, Reply, Store};
 use raft_replica::{At, StateMachine};
 use serde::{Deserialize, Serialize};
 

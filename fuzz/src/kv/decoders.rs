@@ -3,7 +3,7 @@
 use std::io::Read;
 
 use raft_core::{LogIndex, LogPosition, Term};
-use raft_replica::kv::{Command, Reply, Store};
+use raft_kv::{Command, Reply, Store};
 use raft_replica::{ApplyError, At, Outcome, Replica, Session, Stamp, StateMachine, Storage};
 use serde::de::IgnoredAny;
 use serde::{Deserialize, Serialize};

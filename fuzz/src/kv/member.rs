@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use raft_core::{LogIndex, LogPosition, Term};
-use raft_replica::kv::{Command, Connection, Limits, Next, Now, Reply, Settings, Shared, Store};
+use raft_kv::{Command, Connection, Limits, Next, Now, Reply, Settings, Shared, Store};
 use raft_replica::{Replica, Session, Stamp};
 
 use super::wire::{Response, request, responses};

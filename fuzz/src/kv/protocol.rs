@@ -1,6 +1,6 @@
 //! The parser of the Redis protocol: any bytes, in packets of any size.
 
-use raft_replica::kv::{Limits, Next, Now};
+use raft_kv::{Limits, Next, Now};
 use raft_replica::{CommandError, Refusal};
 
 use super::member::connect;

@@ -1,7 +1,7 @@
 //! The recognition of lock scripts.
 
 use raft_replica::StateMachine;
-use raft_replica::kv::Store;
+use raft_kv::Store;
 
 use super::member::{Keys, Member};
 use super::wire::Response;

@@ -5,7 +5,7 @@ use std::time::Duration;
 use raft_core::Term;
 
 /// An assumed upper bound on the terms, and on the entries, that a surviving node or a backup has missed.
-pub(crate) const LEAP: u64 = 1_000_000;
+const LEAP: u64 = 1_000_000;
 
 /// A Unix time in milliseconds, in the year 2001. A clock that shows an earlier time has never been set.
 const MIN_PLAUSIBLE_UNIX_MILLIS: u64 = 1_000_000_000_000;

@@ -5,7 +5,5 @@
     reason = "only the library must be pure"
 )]
 
-#[cfg(feature = "kv")]
-mod kv;
 mod layers;
 mod replica;

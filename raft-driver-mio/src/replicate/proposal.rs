@@ -65,9 +65,8 @@ impl<S: StateMachine> Proposal<S> {
         self
     }
 
-    /// Lets the first poll send the command itself if the node is idle, which saves waking the node's thread. This is for the store's
-    /// thread, and may change in any release. The poll may call the wakers of other futures.
-    #[doc(hidden)]
+    /// Lets the first poll send the command itself if the node is idle, which saves waking the node's thread. Use it in an
+    /// [event loop](crate::Replicated::run_event_loop). The poll may call the wakers of other futures, so hold no lock that they take.
     pub fn sent_by_first_poll(mut self) -> Self {
         self.turn = Turn::CurrentThread;
         self

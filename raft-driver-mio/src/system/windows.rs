@@ -1,12 +1,5 @@
 //! The clock, sockets and key files on Windows.
 
-// The library fails before the binary is compiled, so this is the only error.
-#[cfg(feature = "kv")]
-compile_error!(
-    "the `raft` binary and the key/value store do not run on Windows: use WSL (https://learn.microsoft.com/windows/wsl/install). \
-     The library does run here, with `default-features = false` and the feature `replication`: see docs/reference/systems.md"
-);
-
 use std::fs::{File, Metadata};
 use std::io;
 use std::net::{SocketAddr, UdpSocket};

@@ -7,8 +7,6 @@ mod forgeries;
 pub(crate) mod futures;
 mod handover;
 mod hostile;
-#[cfg(feature = "kv")]
-mod kv;
 #[cfg(feature = "replication")]
 mod linearizable;
 #[cfg(feature = "replication")]

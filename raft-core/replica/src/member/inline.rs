@@ -257,9 +257,8 @@ impl<S: Storage> Inline<S> {
         token
     }
 
-    /// Whether a linearizable read may proceed at once.
-    #[cfg(feature = "kv")]
-    pub(crate) fn is_latest(&self, now: Duration) -> bool {
+    /// Whether a linearizable read may proceed at once, because this member holds the lease and has applied every committed entry.
+    pub fn is_latest(&self, now: Duration) -> bool {
         self.reads
             .is_latest(self.member.view(), self.member.time_for_lease(now))
     }
@@ -358,7 +357,6 @@ impl<S: Storage> Inline<S> {
     }
 
     /// The latest cluster time that this member has learned, from an entry or from a leader.
-    #[doc(hidden)]
     pub fn time(&self) -> Duration {
         let (term, time) = self.time;
         let replica = self.machine.replica();

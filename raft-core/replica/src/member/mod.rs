@@ -95,6 +95,7 @@ pub use startup::raise_term::raise_term;
 pub use startup::recover::{Survivor, recover, rehearse_recovery};
 pub use startup::verify::{Finding, Verified, verify};
 pub use startup::{Parts, open, open_with_backup, open_without_log};
+pub use times::HANDSHAKE_TIMEOUTS;
 pub use turn::Member;
 #[doc(hidden)]
 pub use watchdog::Watchdog;

@@ -19,8 +19,9 @@ pub(crate) const IN_TOUCH_TIMEOUTS: u32 = 4;
 pub(crate) const ELECTION_ROUND_TRIP_PERCENT: u32 = 150;
 /// A member that has needed this long to replace the file `disk` could not store a vote either. Two very slow syncs take less.
 pub(crate) const REPLACE_FILE_TIMEOUTS: u32 = 10;
-/// The time between periodic handshakes. After a change of identity, the fast rate lasts equally long.
-pub(crate) const HANDSHAKE_TIMEOUTS: u32 = 4;
+/// The time between periodic handshakes, in election timeouts. They carry the conditions of a member to its peers. After a change of
+/// identity, the fast rate lasts equally long.
+pub const HANDSHAKE_TIMEOUTS: u32 = 4;
 /// For how long a handshake shows that its sender is running. That allows for two lost ones.
 pub(crate) const RECENT_HANDSHAKE_TIMEOUTS: u32 = 12;
 /// For how long a member remembers what is not in its log: a node of another cluster, or an address. Such a node is heard only when it

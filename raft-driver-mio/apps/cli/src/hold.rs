@@ -2,7 +2,7 @@
 
 use raft_core::NodeId;
 use raft_driver_mio::Status;
-use raft_replica::kv::restore::MARK;
+use raft_kv::restore::MARK;
 use raft_replica::member::RehearsalHold;
 use tracing::warn;
 

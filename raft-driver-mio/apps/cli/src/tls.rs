@@ -8,7 +8,7 @@ use std::fmt::Display;
 use std::path::Path;
 use std::sync::Arc;
 
-use raft_driver_mio::kv::Access;
+use raft_kv::Access;
 use rustls::crypto::ring::default_provider;
 use rustls::{ClientConfig, RootCertStore};
 use zeroize::Zeroizing;

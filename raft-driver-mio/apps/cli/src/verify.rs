@@ -7,8 +7,8 @@ use std::process::ExitCode;
 
 use getrandom::SysRng;
 use raft_driver_mio::error::{StartError, StoreError};
-use raft_driver_mio::kv::Store;
 use raft_files::ReadOnlyDir;
+use raft_kv::Store;
 use raft_replica::files::file_system_remedy;
 use raft_replica::member::{self, Finding, OpenError, Verified};
 use rand_core::UnwrapErr;

@@ -10,7 +10,8 @@ use crate::common::hosts::{raft, said};
 mod wording;
 
 /// The libraries that run in a node, relative to this crate.
-const LIBRARIES: [&str; 5] = [
+const LIBRARIES: [&str; 6] = [
+    "../kv/src",
     "../../src",
     "../../files/src",
     "../../../raft-core/src",

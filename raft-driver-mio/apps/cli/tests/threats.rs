@@ -7,8 +7,9 @@ use std::path::Path;
 const TESTS: &str = include_str!("../../../../raft-core/docs/internals/guarantee-tests.md");
 
 /// The folders in which the module paths of the named tests begin, relative to this crate.
-const ROOTS: [&str; 6] = [
+const ROOTS: [&str; 7] = [
     "tests",
+    "../kv/tests",
     "../../tests",
     "../../../raft-core/tests",
     "../../../raft-core/net/tests",
@@ -81,7 +82,7 @@ fn the_named_tests_and_faults_exist() {
 #[test]
 fn quic_and_tls_types_are_not_in_the_public_api() {
     let here = Path::new(env!("CARGO_MANIFEST_DIR"));
-    let mut directories = ["../../src", "../../../raft-core/net/src"]
+    let mut directories = ["../kv/src", "../../src", "../../../raft-core/net/src"]
         .map(|it| here.join(it))
         .to_vec();
     let mut users = 0;

@@ -7,8 +7,9 @@ use std::path::Path;
 use raft_driver_mio::status::Condition;
 
 /// The code that runs in a node, relative to this crate.
-const SOURCES: [&str; 7] = [
+const SOURCES: [&str; 8] = [
     "src",
+    "../kv/src",
     "../rusqlite/src",
     "../../src",
     "../../files/src",
@@ -31,6 +32,7 @@ fn events_in(source: &str) -> Vec<String> {
         .filter(|(at, _)| !code[..*at].ends_with("compile_"))
         .map(|(at, name)| {
             let arguments = code[at + name.len()..].trim_start();
+            let arguments = arguments.trim_start_matches("target: TARGET,").trim_start();
             let event = arguments.strip_prefix("event = \"");
             let (event, _) = event
                 .and_then(|rest| rest.split_once('"'))

@@ -8,13 +8,13 @@ use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 
 use raft_files::backups::{Backup, Kept, follow_links, keep_if_needed};
+use raft_kv::backup::{Entry, Reader, Summary, cluster_of};
+use raft_kv::restore::MARK;
 use raft_replica::files::file_system_remedy;
-use raft_replica::kv::restore::MARK;
 use tempfile::{NamedTempFile, TempPath};
 
 use super::client::{Client, Target};
 use super::fencing;
-use super::format::{Entry, Reader, Summary, cluster_of};
 use super::restoring::{Expiring, Restoring};
 use super::stopping::Mark;
 use crate::ask::{self, Failure, NO};

@@ -3,7 +3,7 @@
 use std::io::{self, BufRead, BufReader, ErrorKind, Write};
 use std::path::PathBuf;
 
-use raft_driver_mio::raft_replica::kv::Reply;
+use raft_kv::Reply;
 
 use super::socket::Socket;
 use crate::ask::{Failure, UNREACHABLE};

@@ -5,7 +5,6 @@ mod client;
 mod closed;
 mod expiries;
 mod fencing;
-mod format;
 mod restoring;
 mod socket;
 mod stopping;

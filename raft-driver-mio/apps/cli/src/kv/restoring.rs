@@ -5,12 +5,12 @@
 //!
 //! A key that has expired in the backup is not written, because that would delete a permanent key of the same name.
 
-use raft_replica::kv::restore::MARK;
+use raft_kv::backup::Entry;
+use raft_kv::restore::MARK;
 
 use super::client::Client;
 use super::expiries::Expiries;
 use super::fencing;
-use super::format::Entry;
 use super::stopping::{self, Mark};
 use crate::ask::Failure;
 use crate::hold::Hold;

@@ -1,9 +1,9 @@
-//! Keeps the program of `raft exec` [stopped](raft_replica::kv::restore) while `raft restore` writes the keys.
+//! Keeps the program of `raft exec` [stopped](raft_kv::restore) while `raft restore` writes the keys.
 
 use std::hash::{BuildHasher, RandomState};
 use std::time::{Duration, Instant};
 
-use raft_replica::kv::restore::{MARK, Outcome, Request};
+use raft_kv::restore::{MARK, Outcome, Request};
 
 use super::client::Client;
 use super::fencing;

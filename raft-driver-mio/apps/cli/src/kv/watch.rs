@@ -4,10 +4,10 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use raft_driver_mio::raft_replica::Refusal;
+use raft_kv::backup::Text;
 use serde_json::json;
 
 use super::client::{Client, Target};
-use super::format::Text;
 use crate::ask::{Failure, UNREACHABLE};
 
 /// The interval between attempts to reconnect.

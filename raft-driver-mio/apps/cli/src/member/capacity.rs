@@ -6,9 +6,9 @@ use std::time::{Duration, Instant};
 use std::{io, thread};
 
 use raft_driver_mio::Replicated;
-use raft_driver_mio::kv::Store;
 use raft_driver_mio::status::Condition;
-use raft_replica::kv::MemoryGuard;
+use raft_kv::MemoryGuard;
+use raft_kv::Store;
 use tracing::info;
 
 use super::limits::{Capacity, Sizes};

@@ -1,8 +1,8 @@
 //! The limits of the key/value store, as options.
 
 use raft_driver_mio::MAX_COMMAND;
-use raft_driver_mio::kv::{CONNECTIONS, Limits};
-use raft_replica::kv::MemoryPlan;
+use raft_kv::MemoryPlan;
+use raft_kv::{CONNECTIONS, Limits};
 
 use super::{cgroup, memory};
 use crate::input::{self, size};

@@ -27,8 +27,8 @@ use raft_core::Config;
 use raft_driver_mio::driver::kill_budget;
 use raft_driver_mio::error::{NodeError, StartError, StoreError};
 use raft_driver_mio::input::{self, peers};
-use raft_driver_mio::kv::{self, Store};
 use raft_driver_mio::{Handle, Listen, Settings, replicate};
+use raft_kv::{self as kv, Store};
 use tracing::info;
 
 use crate::system_call;

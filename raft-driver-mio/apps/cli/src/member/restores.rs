@@ -1,4 +1,4 @@
-//! Watches the store for the [mark of a restore](raft_replica::kv::restore), and responds to it while this member leads.
+//! Watches the store for the [mark of a restore](raft_kv::restore), and responds to it while this member leads.
 //!
 //! Every member does this, because one without a program or without `--kv` may lead too. It has a thread of its own, so that the supervisor
 //! never waits for the state machine.
@@ -12,11 +12,11 @@ use std::{io, thread};
 
 use raft_core::{LogIndex, NodeId, Term};
 use raft_driver_mio::driver::Instant;
-use raft_driver_mio::kv::Store;
 use raft_driver_mio::status::{Condition, Member};
 use raft_driver_mio::{Replicated, Status};
+use raft_kv::Store;
+use raft_kv::restore::ProgramGate;
 use raft_replica::Refusal;
-use raft_replica::kv::restore::ProgramGate;
 
 use crate::ask::survey::Survey;
 

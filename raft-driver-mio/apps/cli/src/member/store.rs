@@ -3,7 +3,7 @@
 use std::net::TcpListener;
 use std::path::{Path, PathBuf};
 
-use raft_driver_mio::kv::Access;
+use raft_kv::Access;
 
 use super::peers::{Peer, parse_peer};
 use crate::input::address::{self, Listen};

@@ -3,7 +3,7 @@
 use std::collections::VecDeque;
 
 use raft_core::NodeId;
-use raft_replica::kv::Store;
+use raft_kv::Store;
 
 use super::history::{Age, History, Reply, Request};
 use super::servers::{Servers, Socket};

@@ -4,8 +4,8 @@ use core::time::Duration;
 use std::collections::BTreeMap;
 
 use raft_core::NodeId;
+use raft_kv::{MemoryGuard, Store};
 use raft_replica::StateMachine;
-use raft_replica::kv::{MemoryGuard, Store};
 
 use super::super::dice::Dice;
 use crate::cluster::{Cluster, Failure, Promise};

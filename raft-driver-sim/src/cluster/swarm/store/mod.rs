@@ -11,8 +11,8 @@ use std::collections::BTreeMap;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 
 use raft_core::NodeId;
-use raft_replica::kv::Store;
-use raft_replica::kv::restore::MAX_MARK_BYTES;
+use raft_kv::Store;
+use raft_kv::restore::MAX_MARK_BYTES;
 use raft_replica::member::{Admin, Work};
 
 use super::dice::Dice;
@@ -67,7 +67,7 @@ enum Fault {
     Isolation,
 }
 
-/// A run of a random cluster that replicates the [store](raft_replica::kv), with Redis clients on some of its members.
+/// A run of a random cluster that replicates the [store](raft_kv), with Redis clients on some of its members.
 ///
 /// Their replies must be [linearizable](Promise::Linearizable), and keys must [expire](Promise::Expires) in time. Members with a
 /// memory limit must [stay within it](Promise::BoundedMemory). No program of `raft exec` may run during a restore.

@@ -5,8 +5,8 @@ use core::time::Duration;
 use std::collections::BTreeMap;
 
 use raft_core::{NodeId, Term};
-use raft_replica::kv::restore::{Outcome, ProgramGate, Request};
-use raft_replica::kv::{Host, Store};
+use raft_kv::restore::{Outcome, ProgramGate, Request};
+use raft_kv::{Host, Store};
 use raft_replica::member::Admin;
 use raft_replica::{Refusal, Ticket};
 

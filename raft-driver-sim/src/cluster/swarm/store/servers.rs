@@ -7,7 +7,7 @@ use std::io::{self, ErrorKind, Read, Write};
 use std::rc::Rc;
 
 use raft_core::NodeId;
-use raft_replica::kv::{Service, Settings, Store};
+use raft_kv::{Service, Settings, Store};
 use raft_replica::member::Inline;
 
 use crate::cluster::{Cluster, Failure};

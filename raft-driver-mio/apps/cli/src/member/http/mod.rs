@@ -11,7 +11,7 @@ use std::thread;
 use std::time::{Duration, Instant};
 
 use raft_driver_mio::Handle;
-use raft_driver_mio::kv::Server;
+use raft_kv::Server;
 use tracing::info;
 
 use routes::Response;

@@ -4,6 +4,7 @@ use std::sync::atomic::Ordering;
 use std::sync::{Mutex, PoisonError};
 
 use raft_driver_mio::Status;
+use raft_driver_mio::driver::MetricsWriter;
 use serde_json::{Value, json};
 
 use super::source::Source;
@@ -87,7 +88,13 @@ pub(super) fn respond(method: &str, target: &str, source: &Mutex<Source>) -> Res
         "/metrics" => {
             let headers = "text/plain; version=0.0.4; charset=utf-8";
             let (node, failures) = (source.node.clone(), hooks::FAILURES.load(Ordering::Relaxed));
-            let mut text = node.metrics_of_binary(source.status(), failures);
+            let mut text = node.metrics_from(source.status());
+            let (mut own, help) = (
+                MetricsWriter::new(&node),
+                "How often a hook failed or timed out.",
+            );
+            own.add("hook_failures_total", help, Some(failures));
+            text += &own.finish();
             text.extend(source.store.upgrade().map(|store| store.metrics()));
             Response::new(OK, headers, text)
         }

@@ -4,8 +4,8 @@ use std::sync::Weak;
 use std::sync::mpsc::{Receiver, RecvTimeoutError, TryRecvError};
 use std::time::{Duration, Instant};
 
-use raft_driver_mio::kv::Server;
 use raft_driver_mio::{Handle, Status};
+use raft_kv::Server;
 
 /// How long a status is cached.
 const MAX_AGE: Duration = Duration::from_millis(50);

@@ -4,8 +4,8 @@ use std::fmt;
 use std::time::{Duration, SystemTime};
 
 use raft_driver_mio::Handle;
-use raft_driver_mio::kv::Access;
 use raft_driver_mio::status::Condition;
+use raft_kv::Access;
 use tracing::{error, warn};
 
 const DAY: Duration = Duration::from_secs(24 * 3600);

@@ -17,9 +17,9 @@ use std::thread;
 use std::time::{Duration, Instant, SystemTime};
 
 use raft_core::NodeId;
-use raft_driver_mio::kv::Server;
 use raft_driver_mio::status::Condition;
 use raft_driver_mio::{Handle, PeerAddress};
+use raft_kv::Server;
 use serde_json::{Value, json};
 use tracing::{error, info};
 

@@ -8,7 +8,7 @@ use std::path::{Path, PathBuf};
 use std::time::{Duration, SystemTime};
 
 use raft_driver_mio::Keyring;
-use raft_driver_mio::kv::Access;
+use raft_kv::Access;
 
 use super::credentials::Credentials;
 use super::expiry::{check_renewal, date};

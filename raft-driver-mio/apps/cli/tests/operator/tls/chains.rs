@@ -3,8 +3,8 @@
 use std::fs;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
-use raft_driver_mio::kv::Access;
 use raft_driver_mio::status::Condition;
+use raft_kv::Access;
 
 use super::{certify, check, openssl, serve};
 use crate::common::hosts::{Hosts, said};
