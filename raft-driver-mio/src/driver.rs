@@ -2,7 +2,7 @@
 //!
 //! To run a node on your own transport, storage or runtime, use [`raft_replica::member`], optionally with [`raft_net`].
 
-pub use raft_replica::member::{kill_budget, takeover_wait};
+pub use raft_replica::member::{Permit, Supervision, kill_budget, takeover_wait};
 
 pub use crate::clock::Instant;
 pub use crate::metrics::MetricsWriter;

@@ -1,4 +1,4 @@
-//! The results of the health check of `raft exec`, as the status shows them.
+//! The results of the health check of a child process, as the status shows them.
 
 use serde::{Deserialize, Serialize};
 

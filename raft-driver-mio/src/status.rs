@@ -139,8 +139,7 @@ pub struct Status {
     /// The results of that process's health check. `None` if it has none.
     #[serde(default)]
     pub program_health: Option<ProgramHealth>,
-    /// For the `raft` binary: whether a restore is running or was interrupted.
-    #[doc(hidden)]
+    /// Whether the application [reports](crate::Handle::set_restoring) that a restore of its data is running or was interrupted.
     #[serde(default)]
     pub restoring: bool,
     /// The node's lasting problems.

@@ -123,8 +123,7 @@ pub trait Database {
     }
 }
 
-/// The payload of an error of [`Database::import`] which blames the export, and not this host. Not a stable interface.
-#[doc(hidden)]
+/// The payload of an error of [`Database::import`] which blames the export, and not this host. The field says what is wrong with it.
 #[derive(Debug, thiserror::Error)]
 #[error("the export is damaged: {0}")]
 pub struct DamagedExport(pub String);

@@ -283,8 +283,11 @@ fn failed(action: &'static str, path: &Path) -> impl Fn(io::Error) -> StoreError
     move |error| StoreError::Io(path.to_owned(), action, error)
 }
 
-/// Makes the names in a folder durable. Not a stable interface.
-#[doc(hidden)]
+/// Makes the names in a folder durable.
+///
+/// # Errors
+///
+/// The folder cannot be opened or synced.
 pub fn sync_folder(path: &Path) -> io::Result<()> {
     match system::folder_options() {
         Some(options) => options.open(path)?.sync_all(),
@@ -292,8 +295,11 @@ pub fn sync_folder(path: &Path) -> io::Result<()> {
     }
 }
 
-/// Renames a file, and waits briefly if another program blocks that. Not a stable interface.
-#[doc(hidden)]
+/// Renames a file, and waits briefly if another program blocks that.
+///
+/// # Errors
+///
+/// As for [`std::fs::rename`].
 pub fn rename(from: &Path, to: &Path) -> io::Result<()> {
     system::rename(from, to)
 }

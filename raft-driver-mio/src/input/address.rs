@@ -28,10 +28,12 @@ impl Listen {
         Some(Listen { address, interface })
     }
 
+    /// The address without its port and interface.
     pub fn ip(&self) -> IpAddr {
         self.address.ip()
     }
 
+    /// The port.
     pub fn port(&self) -> u16 {
         self.address.port()
     }
@@ -61,6 +63,7 @@ impl fmt::Display for Listen {
     }
 }
 
+/// Parses `ADDRESS:PORT`.
 pub fn listen(text: &str) -> Result<Listen, String> {
     let address = match without_prefix(text.trim(), "localhost:") {
         Some(port) => format!("127.0.0.1:{port}").parse(),
@@ -75,6 +78,7 @@ pub fn listen(text: &str) -> Result<Listen, String> {
     })
 }
 
+/// Removes a prefix such as `udp://`, in any letter case. `None` if the text does not begin with it.
 pub fn without_prefix<'a>(text: &'a str, prefix: &str) -> Option<&'a str> {
     let (start, rest) = text.split_at_checked(prefix.len())?;
     start.eq_ignore_ascii_case(prefix).then_some(rest)

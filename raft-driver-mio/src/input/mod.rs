@@ -1,5 +1,5 @@
-//! Parsers that the `raft` binary shares with [`Settings::from_env`](crate::Settings::from_env). They tolerate the variations that people
-//! and editors produce. Not a stable interface.
+//! The parsers of [`Settings::from_env`](crate::Settings::from_env), for an application that reads the same values from its command line or a
+//! file. They tolerate the variations that people and editors produce. Each error is a sentence with the cause and the remedy.
 
 pub mod address;
 pub mod path;
@@ -33,6 +33,7 @@ pub fn list<T>(text: &str, item: fn(&str) -> Result<T, String>) -> Result<Box<[T
     items.filter(|text| !text.is_empty()).map(item).collect()
 }
 
+/// Parses a node id.
 pub fn parse_id(text: &str) -> Result<u64, String> {
     let error = |_| format!("`{text}` is not a valid node id: use a number, such as 2");
     text.trim().parse().map_err(error)
@@ -58,7 +59,7 @@ pub fn is_about_timing(error: &Invalid) -> bool {
     )
 }
 
-/// The binary's name for the setting that must change.
+/// The setting that must change, spelled as an option, such as `kill-delay`.
 pub fn option_of(error: &Invalid) -> Option<&'static str> {
     Some(match error {
         Invalid::ClusterName(_) => "cluster",

@@ -5,6 +5,7 @@ use std::path::{Path, PathBuf};
 
 use shellexpand::LookupError;
 
+/// Expands a path. An unset variable is an error.
 pub fn expand(path: &Path) -> Result<PathBuf, String> {
     let Some(text) = path.to_str() else {
         return Ok(path.to_owned());

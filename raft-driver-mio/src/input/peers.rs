@@ -8,8 +8,10 @@ use raft_core::NodeId;
 use super::address::Listen;
 use crate::PeerAddress;
 
+/// A node and its address.
 pub type Peer = (NodeId, PeerAddress);
 
+/// The name of this host.
 pub fn this_host() -> String {
     crate::system::host_name()
 }
@@ -29,6 +31,7 @@ pub fn listed_address(peers: &[Peer], id: NodeId) -> Option<Listen> {
     own.find_map(|(_, address)| Listen::of_peer(address))
 }
 
+/// Fails if two nodes have the same address.
 pub fn check_distinct(peers: &[Peer]) -> Result<(), String> {
     let mut seen = BTreeMap::new();
     for (id, address) in peers {
@@ -78,6 +81,7 @@ fn next_in_series(peers: &[Peer], host: &str) -> Option<Peer> {
     is_series.then_some((NodeId(id), address))
 }
 
+/// Parses `ID=HOST:PORT`.
 pub fn parse_peer(text: &str) -> Result<Peer, String> {
     let peer = text.split_once('=');
     let Some((id, address)) =

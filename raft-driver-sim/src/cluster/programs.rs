@@ -82,7 +82,7 @@ impl Supervisor {
         let is_new = self.seen.replace(view) != Some(view);
         if is_new && view.permit == Permit::Stop {
             self.requests
-                .push(Admin::Supervise(Supervision::ProgramStopped));
+                .push(Admin::Supervise(Supervision::WorkStopped));
         }
         match (self.stage, view.active_at(now)) {
             (Stage::Signalled, _) => {
@@ -114,7 +114,7 @@ impl Hosts<'_> {
     /// Makes the current process of a node act as `raft exec`, with a program that takes this long to stop. Not a stable interface.
     #[doc(hidden)]
     pub fn run_program(&mut self, node: NodeId, stop_time: Duration) {
-        if let Some(supervisor) = self.supervisor(node, Supervision::HasProgram { stop_time }) {
+        if let Some(supervisor) = self.supervisor(node, Supervision::HasWork { stop_time }) {
             supervisor.stop_time = Some(stop_time);
         }
     }

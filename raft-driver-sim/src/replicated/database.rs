@@ -36,7 +36,7 @@ use rules::Rules;
 /// - how you report and survive errors of the engine, such as a real full disk;
 /// - data that the fingerprint leaves out, or a dependence on the date, the time zone or the engine's version.
 ///
-/// Review those yourself, or kill real processes as `raft-driver-mio/apps/rusqlite/tests/processes.rs` does.
+/// Review those yourself, or kill real processes under load.
 ///
 /// # Errors
 ///

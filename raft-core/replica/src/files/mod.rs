@@ -48,9 +48,7 @@ pub use conformance::check_dir;
 pub use dir::{Dir, File};
 #[doc(hidden)]
 pub use disk_record::{has_seen_later_disk, stored_counter};
-#[doc(hidden)]
-pub use error::file_system_remedy;
-pub use error::{MAX_TERM, StoreError};
+pub use error::{MAX_TERM, StoreError, file_system_remedy};
 pub use identity::Identity;
 pub use state_file::StateFile;
 

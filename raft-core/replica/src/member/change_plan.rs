@@ -14,11 +14,11 @@ use super::change_error::ChangeError;
 use super::report::stats::LogStatus;
 use super::wire::goal::{MemberChange, Step};
 
-/// The remaining parts of a membership change. This is public for the drivers only, and may change in any release.
+/// The remaining parts of a membership change.
 ///
 /// Until it [is done](ChangePlan::is_done), periodically pass it to a member as [`Admin::Change`](super::Admin::Change).
 ///
-/// The `raft` binary sends it to a node that may run another release. A node rejects a plan that it cannot read completely.
+/// A client of the control socket sends it to a node that may run another release. A node rejects a plan that it cannot read completely.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct ChangePlan {

@@ -53,17 +53,15 @@ mod status;
 mod tests;
 pub(crate) mod times;
 mod turn;
-#[doc(hidden)]
 pub mod verdict;
 mod watchdog;
 mod wire;
 
 pub use crate::invariants::Violation;
-pub use admin::{Admin, CompactError, Reply, Token, TransferError, Work};
+pub use admin::{Admin, CompactError, Reply, Supervision, Token, TransferError, Work};
 #[doc(hidden)]
-pub use admin::{DriverHealth, ProgramState, Supervision};
+pub use admin::{DriverHealth, ProgramState};
 pub use change_error::ChangeError;
-#[doc(hidden)]
 pub use change_plan::ChangePlan;
 pub use conflict::Conflict;
 pub use error::{DataLoss, Failure, OpenError};
@@ -82,13 +80,9 @@ pub use peers::rtt::Contact;
 pub use replication::pending_reads::PendingReads;
 #[doc(hidden)]
 pub use report::names::snake_case;
-#[doc(hidden)]
-pub use report::stats::RehearsalHold;
-pub use report::stats::{Elections, LogStatus, MemberStatus, Stats};
+pub use report::stats::{Elections, LogStatus, MemberStatus, RehearsalHold, Stats};
 pub use report::timings::{TIMING_BOUNDS, Timings};
-#[doc(hidden)]
-pub use report::view::Permit;
-pub use report::view::{Tenure, View};
+pub use report::view::{Permit, Tenure, View};
 pub use settings::{CompareSchedule, Limits, Settings, Start};
 pub use startup::files::Opening;
 pub use startup::raise_term::raise_term;
@@ -99,7 +93,6 @@ pub use times::HANDSHAKE_TIMEOUTS;
 pub use turn::Member;
 #[doc(hidden)]
 pub use watchdog::Watchdog;
-#[doc(hidden)]
 pub use wire::assessment::Impairment;
 pub use wire::cause::Cause;
 pub use wire::compared::{CompareError, Compared, ComparedMember, Comparison};

@@ -1,12 +1,12 @@
-//! Keeps the orderly stop of a voter from killing the program of `raft exec`.
+//! Keeps the orderly stop of a voter from killing the leader's work, such as a child process.
 //!
-//! The program is killed when the leader's lease ends, and the lease needs a majority. So a voter that is leaving says so in its
+//! The work is killed when the leader's lease ends, and the lease needs a majority. So a voter that is leaving says so in its
 //! handshakes, and keeps responding to heartbeats until the leader releases it. The leader does that as soon as a majority responds without
-//! the leaving voters. If none does, it has its program stopped first. Only the leader decides, so two voters cannot each leave because
+//! the leaving voters. If none does, it has its work stopped first. Only the leader decides, so two voters cannot each leave because
 //! the other one stays, and the order of the signals does not matter.
 //!
-//! The invariant is that the leader releases a voter that it needs only after its program has exited. Leases and votes depend on none of
-//! this, so a wait that ends early can cut the program's stop short, but cannot let two instances run.
+//! The invariant is that the leader releases a voter that it needs only after its work has ended. Leases and votes depend on none of
+//! this, so a wait that ends early can cut the work's stop short, but cannot let two instances run.
 
 use std::time::Duration;
 
@@ -23,14 +23,14 @@ use crate::member::wire::condition::DepartureReport;
 
 #[derive(Debug, Default)]
 pub(crate) struct Departures {
-    /// The longest time that this node's program takes to stop. `None` if it has none, or will not run it again.
+    /// The longest time that this node's work takes to stop. `None` if it has none, or will not run it again.
     stop_time: Option<Duration>,
     own: Departure,
-    /// `None` unless this member leads, has a program, and knows of a leaving voter.
+    /// `None` unless this member leads, has work, and knows of a leaving voter.
     quorum_check: Option<QuorumCheck>,
 }
 
-/// The stages of this member's own stop. Only the `raft` binary ever leaves the first one.
+/// The stages of this member's own stop. Only a driver that reports its [`Supervision`] ever leaves the first one.
 #[derive(Clone, Copy, Debug, Default)]
 enum Departure {
     #[default]
@@ -110,13 +110,11 @@ impl Departures {
 
     pub(crate) fn supervise(&mut self, cx: &Context, news: Supervision) {
         match (news, self.own, &mut self.quorum_check) {
-            (Supervision::HasProgram { stop_time }, ..) => self.stop_time = Some(stop_time),
+            (Supervision::HasWork { stop_time }, ..) => self.stop_time = Some(stop_time),
             (Supervision::WillShutDown, Departure::None, _) => {
                 self.own = Departure::Planned { at: cx.now }
             }
-            (Supervision::ProgramStopped, _, Some(it))
-                if it.outcome == Outcome::ProgramMustStop =>
-            {
+            (Supervision::WorkStopped, _, Some(it)) if it.outcome == Outcome::ProgramMustStop => {
                 it.outcome = Outcome::ProgramHasStopped
             }
             _ => {}
@@ -153,7 +151,7 @@ impl Departures {
         cx.known_leader()
     }
 
-    /// If this member must delay its exit for the leader's program, when to look again.
+    /// If this member must delay its exit for the leader's work, when to look again.
     pub(crate) fn stays_until(&self, cx: &Context) -> Option<Duration> {
         let Departure::Leaving { at, next_request } = self.own else {
             return None;
@@ -175,7 +173,7 @@ impl Departures {
         (cx.now < deadline).then_some(deadline.min(next_request))
     }
 
-    /// When this node's own stop reaches its program. If the other voters are about to be stopped too, a program that exits sooner
+    /// When this node's own stop reaches its work. If the other voters are about to be stopped too, work that exits sooner
     /// would start on one of them. It keeps serving meanwhile, so the delay causes no downtime.
     fn program_stops_at(&self, cx: &Context) -> Option<Duration> {
         match self.own {

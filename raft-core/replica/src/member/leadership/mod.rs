@@ -1,6 +1,6 @@
 //! Tracks this member's leadership, and ends it in an orderly way.
 //!
-//! The core transfers leadership in one step, but a driver may run work under its lease, such as the child process of `raft exec`, and two
+//! The core transfers leadership in one step, but a driver may run work under its lease, such as a child process, and two
 //! leaders must never do that work at the same time. So a transfer has up to three stages: the driver stops its work, the successor
 //! receives the rest of the log, and the successor campaigns. A leader that shuts down waits until it has a successor. Each stage has a
 //! deadline.

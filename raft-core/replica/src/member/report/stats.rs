@@ -95,8 +95,7 @@ pub struct LogStatus {
     pub other_cluster: Option<NodeId>,
     /// Whether this node belongs to a cluster that was made from a copy by [a rehearsal](crate::member::rehearse_recovery).
     pub rehearsal: bool,
-    /// For the `raft` binary: why this member of a rehearsal must run no program or hook.
-    #[doc(hidden)]
+    /// Why this member of a rehearsal must start no work that affects other systems.
     pub rehearsal_hold: Option<RehearsalHold>,
     /// Why commands that are given to this node are not committed.
     pub cannot_commit: Option<Cause>,
@@ -122,9 +121,7 @@ pub struct LogStatus {
     /// The members that keep a higher version from becoming active, because of their binary or their limit, or because they have never
     /// started. It includes those that wait for a replacement disk. It is empty if this node knows of no higher version.
     pub version_held_by: Vec<NodeId>,
-    /// For the verdict: the number of healthy voters minus the quorum size. `None` without a heartbeat of a leader.
-    /// Not a stable interface.
-    #[doc(hidden)]
+    /// The number of healthy voters minus the quorum size. `None` without a heartbeat of a leader.
     pub spare_voters: Option<usize>,
 }
 
@@ -196,8 +193,7 @@ pub struct MemberStatus {
     /// Its lasting problems. For another member, these are the ones that it has announced.
     #[serde(default)]
     pub conditions: BTreeSet<Condition>,
-    /// For the verdict: why the leader does not count on this voter. Not a stable interface.
-    #[doc(hidden)]
+    /// Why the leader does not count on this voter.
     #[serde(default)]
     pub doubt: Option<Impairment>,
 }

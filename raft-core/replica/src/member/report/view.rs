@@ -30,14 +30,13 @@ pub struct View {
     pub removed: bool,
     /// Whether the driver must end each linearizable read with [`Refusal::WrongState`](crate::Refusal::WrongState), once it has caught up.
     pub has_wrong_state: bool,
-    /// What `raft exec` may do with its program.
-    #[doc(hidden)]
+    /// What the leader's [work](crate::member::Supervision) may do.
     pub permit: Permit,
     /// The latest entry that this member has committed in its own term as a leader.
     pub(crate) committed: Option<(Term, LogIndex)>,
 }
 
-/// What the stops of voters allow a leader's program to do. It needs the lease in any case. Not a stable interface.
+/// What the stops of voters allow the leader's [work](crate::member::Supervision) to do. It needs the lease in any case.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Permit {
     /// It may start.

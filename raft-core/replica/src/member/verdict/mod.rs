@@ -1,5 +1,4 @@
-//! Sums up a [`Survey`] in one line, such as `healthy, tolerates 1 failure`. This is for the `raft` binary and the simulator, and is not a
-//! stable interface.
+//! Sums up a [`Survey`] in one line, such as `healthy, tolerates 1 failure`. A tool for operators can show that line.
 //!
 //! An operator stops a node on the strength of this line. So it never promises more than the reports show: a voter counts only if it has
 //! responded, follows the leader, responds to its heartbeats, accepts entries, has caught up, and hears the other voters. The simulator

@@ -31,8 +31,7 @@ pub enum Cause {
 }
 
 impl Cause {
-    /// For drivers: the [remedy](Cause::remedy) on a node that may already use TCP.
-    #[doc(hidden)]
+    /// The [remedy](Cause::remedy) on a node that may already use TCP.
     pub fn remedy_for(self, has_tcp: bool) -> &'static str {
         match self {
             Cause::NoStream if has_tcp => {

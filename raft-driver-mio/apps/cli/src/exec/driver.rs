@@ -97,7 +97,7 @@ pub(crate) fn run(member: Member, signals: Signals, plan: Plan) -> Result<u8, Re
     extend_lease(&handle, keepers.link());
     handle.set_program(ProgramStatus::default());
     let stop_time = settings.stop_time();
-    handle.supervise(Supervision::HasProgram { stop_time });
+    handle.supervise(Supervision::HasWork { stop_time });
     let mut driver = Driver {
         handle,
         options: plan.options,

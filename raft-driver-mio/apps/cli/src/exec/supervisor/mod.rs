@@ -168,7 +168,7 @@ impl Supervisor {
             return self.act(Action::Finish(self.exit.map(|it| it.status)));
         }
         if seen.permit == Permit::Stop {
-            self.act(Action::Supervise(Supervision::ProgramStopped));
+            self.act(Action::Supervise(Supervision::WorkStopped));
         }
         if self.awaits_transfer {
             // The next step depends on the node's response.

@@ -119,7 +119,7 @@ impl Node {
             Action::Supervise(Supervision::WillShutDown) if self.phase == Phase::Running => {
                 self.phase = Phase::WillShutDown;
             }
-            Action::Supervise(Supervision::ProgramStopped) if self.voters == Voters::Wait => {
+            Action::Supervise(Supervision::WorkStopped) if self.voters == Voters::Wait => {
                 self.voters = Voters::Released;
             }
             Action::Transfer => self.transfer = Transfer::Requested,

@@ -170,7 +170,7 @@ impl World {
                 is_empty,
                 "leadership is given up only when all processes are dead",
             ),
-            Action::Supervise(Supervision::ProgramStopped) => (
+            Action::Supervise(Supervision::WorkStopped) => (
                 is_empty,
                 "voters are released only when all processes are dead",
             ),
