@@ -21,8 +21,8 @@ const LAYERS: &[&[&str]] = &[
     &["error", "settings"],
     &["wire"],
     // What a member exchanges with its driver.
-    &["report"],
-    &["change_plan", "verdict"],
+    &["status/report"],
+    &["change_plan", "status/verdict"],
     &["admin"],
     &["jobs"],
     &["history", "io"],
@@ -47,6 +47,15 @@ const LAYERS: &[&[&str]] = &[
     &["*"],
     &["tests"],
 ];
+
+/// The entry of [`LAYERS`] for a path below `member`. It is the first name, unless a folder inside that one has an entry of its own.
+fn part(path: &[&str]) -> String {
+    let nested = path[..path.len().min(2)].join("/");
+    match LAYERS.concat().contains(&nested.as_str()) {
+        true => nested,
+        false => path[0].to_owned(),
+    }
+}
 
 fn layer(module: &str) -> usize {
     let layer = LAYERS.iter().position(|it| it.contains(&module));
@@ -139,12 +148,12 @@ fn paths<'a>(module: &[&'a str], code: &'a str) -> Vec<Vec<&'a str>> {
 }
 
 /// For each name that `member/mod.rs` imports or re-exports, the module that it comes from.
-fn reexports(code: &str) -> BTreeMap<&str, &str> {
+fn reexports(code: &str) -> BTreeMap<&str, String> {
     let (tokens, mut names) = (tokens(code), BTreeMap::new());
     for statement in tokens.split(|it| *it == ";") {
         if let Some(start) = statement.iter().position(|it| *it == "use") {
             for path in read_paths(&mut &statement[start + 1..], Vec::new()) {
-                names.insert(path[path.len() - 1], path[0]);
+                names.insert(path[path.len() - 1], part(&path));
             }
         }
     }
@@ -152,17 +161,19 @@ fn reexports(code: &str) -> BTreeMap<&str, &str> {
 }
 
 /// The other folders and top-level files that a file names. `file` is relative to `member/`.
-fn imports(file: &str, code: &str, reexports: &BTreeMap<&str, &str>) -> Vec<String> {
+fn imports(file: &str, code: &str, reexports: &BTreeMap<&str, String>) -> Vec<String> {
     let names = file.trim_end_matches(".rs").split('/');
     let module = ["crate", "member"].into_iter().chain(names);
     let module: Vec<_> = module.filter(|it| *it != "mod").collect();
     let imported = |path: Vec<&str>| match path[..] {
         ["crate", "member"] | ["crate", "member", "*"] => Some("*".to_owned()),
-        ["crate", "member", name, ..] => Some((*reexports.get(name).unwrap_or(&name)).to_owned()),
+        ["crate", "member", name, ..] => {
+            Some(reexports.get(name).cloned().unwrap_or(part(&path[2..])))
+        }
         _ => None,
     };
     let imports = paths(&module, code).into_iter().filter_map(imported);
-    imports.filter(|it| it != module[2]).collect()
+    imports.filter(|it| *it != part(&module[2..])).collect()
 }
 
 /// The files under a folder, relative to it.
@@ -184,7 +195,7 @@ fn each_part_of_the_member_imports_only_lower_layers() {
     let read = |file: &str| fs::read_to_string(member.join(file)).unwrap();
     let (root, files) = (read("mod.rs"), files(&member));
     let reexports = reexports(&root);
-    let part = |file: &str| file.split(['/', '.']).next().unwrap().to_owned();
+    let part = |file: &str| part(&Vec::from_iter(file.split(['/', '.'])));
     let mut violations = Vec::new();
     for file in files.iter().filter(|it| *it != "mod.rs") {
         let own = layer(&part(file));

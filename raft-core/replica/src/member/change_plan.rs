@@ -11,7 +11,7 @@ use raft_core::NodeId;
 use serde::{Deserialize, Serialize};
 
 use super::change_error::ChangeError;
-use super::report::stats::LogStatus;
+use super::status::report::stats::LogStatus;
 use super::wire::goal::{MemberChange, Step};
 
 /// The remaining parts of a membership change.
@@ -196,7 +196,7 @@ impl ChangePlan {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::member::report::stats::MemberStatus;
+    use crate::member::status::report::stats::MemberStatus;
 
     const OWN: NodeId = NodeId(1);
     const OLD: NodeId = NodeId(2);

@@ -41,7 +41,6 @@ mod peers;
 mod plausibility;
 mod random;
 mod replication;
-mod report;
 mod reserve;
 mod settings;
 mod snapshot;
@@ -53,7 +52,6 @@ mod status;
 mod tests;
 pub(crate) mod times;
 mod turn;
-pub mod verdict;
 mod watchdog;
 mod wire;
 
@@ -78,17 +76,18 @@ pub use jobs::{Done, Job, Lane};
 pub use leadership::takeover::{kill_budget, takeover_wait};
 pub use peers::rtt::Contact;
 pub use replication::pending_reads::PendingReads;
-#[doc(hidden)]
-pub use report::names::snake_case;
-pub use report::stats::{Elections, LogStatus, MemberStatus, RehearsalHold, Stats};
-pub use report::timings::{TIMING_BOUNDS, Timings};
-pub use report::view::{Permit, Tenure, View};
 pub use settings::{CompareSchedule, Limits, Settings, Start};
 pub use startup::files::Opening;
 pub use startup::raise_term::raise_term;
 pub use startup::recover::{Survivor, recover, rehearse_recovery};
 pub use startup::verify::{Finding, Verified, verify};
 pub use startup::{Parts, open, open_with_backup, open_without_log};
+#[doc(hidden)]
+pub use status::report::names::snake_case;
+pub use status::report::stats::{Elections, LogStatus, MemberStatus, RehearsalHold, Stats};
+pub use status::report::timings::{TIMING_BOUNDS, Timings};
+pub use status::report::view::{Permit, Tenure, View};
+pub use status::verdict;
 pub use times::HANDSHAKE_TIMEOUTS;
 pub use turn::Member;
 #[doc(hidden)]

@@ -8,7 +8,7 @@ use raft_core::trace::What;
 use raft_core::{HardState, LogPosition, Term};
 
 use super::jobs::Task;
-use super::report::timings::Timings;
+use super::status::report::timings::Timings;
 use crate::files::disk_identity::DiskIdentity;
 use crate::invariants::{Violation, ensure};
 use crate::member::context::Context;

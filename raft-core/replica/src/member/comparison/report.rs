@@ -13,7 +13,7 @@ use crate::files::differences::{Differences, MAX_MEMBERS};
 use crate::member::context::Context;
 use crate::member::jobs::Task;
 use crate::member::markers::Marker;
-use crate::member::report::stats::LogStatus;
+use crate::member::status::report::stats::LogStatus;
 use crate::member::wire::compared::Comparison;
 use crate::member::wire::handshake::DivergenceStatus;
 

@@ -11,7 +11,7 @@ use std::time::Duration;
 use super::Admission;
 use crate::invariants::{Violation, ensure};
 use crate::member::context::Context;
-use crate::member::report::stats::RehearsalHold;
+use crate::member::status::report::stats::RehearsalHold;
 use crate::member::times;
 
 #[derive(Clone, Copy, Default, PartialEq)]

@@ -17,7 +17,7 @@ use crate::invariants::{Violation, ensure};
 use crate::member::admin::Supervision;
 use crate::member::context::Context;
 use crate::member::peers::Peer;
-use crate::member::report::view::Permit;
+use crate::member::status::report::view::Permit;
 use crate::member::times;
 use crate::member::wire::condition::DepartureReport;
 

@@ -26,7 +26,7 @@ use crate::invariants::{Violation, ensure};
 use crate::member::context::Context;
 use crate::member::markers::Marker;
 use crate::member::peers::Peer;
-use crate::member::peers::health::Suitability;
+use crate::member::peers::reliability::Suitability;
 use crate::member::times;
 
 /// Why another voter should lead.

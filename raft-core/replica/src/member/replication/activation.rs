@@ -11,7 +11,7 @@ use super::applier::Applier;
 use crate::member::address_book::AddressBook;
 use crate::member::context::Context;
 use crate::member::jobs::Versions;
-use crate::member::report::stats::LogStatus;
+use crate::member::status::report::stats::LogStatus;
 
 #[derive(Default)]
 pub(crate) struct Activation {

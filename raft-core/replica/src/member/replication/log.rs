@@ -18,11 +18,11 @@ use crate::log::Batch;
 use crate::member::context::Context;
 use crate::member::jobs::{ImageTask, LogResult, LogTask, ReadRequest, Removal, Task};
 use crate::member::markers::Marker;
-use crate::member::report::timings::Timings;
 use crate::member::space::Space;
 use crate::member::space::policy::Level;
 use crate::member::space::probe::{Probe, SnapshotSpace};
 use crate::member::state_writer::StateWriter;
+use crate::member::status::report::timings::Timings;
 use crate::member::times;
 use crate::member::wire::frames::Contents;
 

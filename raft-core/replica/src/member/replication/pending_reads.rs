@@ -10,7 +10,7 @@ use raft_core::LogIndex;
 
 use crate::member::admin::Token;
 use crate::member::io::Input;
-use crate::member::report::view::View;
+use crate::member::status::report::view::View;
 
 /// The linearizable reads of one member, for a driver that runs the [`Parts`](crate::member::Parts) itself. [`Inline`](crate::member::Inline) has its own.
 ///

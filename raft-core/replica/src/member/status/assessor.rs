@@ -1,4 +1,4 @@
-//! Sums up on which voters a leader can [count](crate::member::peers::health), and keeps that [`Assessment`] on its followers.
+//! Sums up on which voters a leader can [count](crate::member::peers::reliability), and keeps that [`Assessment`] on its followers.
 
 use std::time::Duration;
 
@@ -7,7 +7,7 @@ use raft_core::{Message, NodeId, Term};
 
 use crate::invariants::{Violation, ensure};
 use crate::member::context::Context;
-use crate::member::report::stats::LogStatus;
+use crate::member::status::report::stats::LogStatus;
 use crate::member::times;
 use crate::member::wire::assessment::{Assessment, Impairment};
 use crate::member::wire::trailer::Trailer;

@@ -7,8 +7,8 @@ use raft_core::{NodeId, Report, Term, TransitionReason};
 use tracing::{debug, info, warn};
 
 use crate::member::context::Context;
-use crate::member::report::names::LogName;
-use crate::member::report::stats::Elections;
+use crate::member::status::report::names::LogName;
+use crate::member::status::report::stats::Elections;
 
 #[derive(Debug)]
 pub(crate) struct Counters {

@@ -14,7 +14,7 @@ use crate::member::context::Context;
 use crate::member::links::Links;
 use crate::member::membership::scaling;
 use crate::member::peers::Peer;
-use crate::member::report::stats::{LogStatus, MemberStatus};
+use crate::member::status::report::stats::{LogStatus, MemberStatus};
 use crate::member::times;
 use crate::member::wire::assessment::{Assessment, Impairment};
 use crate::member::wire::cause::Cause;

@@ -7,6 +7,9 @@
 //! Everything else is for operators: the [`Stats`](super::Stats), the log events in [`counters`], the diagnosis in [`health`], each
 //! member's [`lag`], and the voters on which the [`assessor`] counts. Safety depends on none of these. Their names
 //! appear in logs, metrics and JSON, and are stable.
+//!
+//! [`report`] defines the values, and [`verdict`] sums them up in one line. Both are below the components in the order of imports, while the
+//! other modules here observe the components.
 
 pub(super) mod assessor;
 pub(super) mod counters;
@@ -14,3 +17,5 @@ pub(super) mod health;
 pub(super) mod lag;
 pub(super) mod publisher;
 mod reach;
+pub(super) mod report;
+pub mod verdict;

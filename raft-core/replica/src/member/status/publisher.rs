@@ -7,7 +7,7 @@ use crate::invariants::{Violation, ensure};
 use crate::member::context::Context;
 use crate::member::io::{News, Notice, Output};
 use crate::member::leadership::LeadershipState;
-use crate::member::report::view::View;
+use crate::member::status::report::view::View;
 
 pub(crate) struct Publisher {
     view: View,

@@ -10,8 +10,8 @@ use crate::member::context::Context;
 use crate::member::identity::OwnLog;
 use crate::member::leadership::slow::Fitness;
 use crate::member::replication::activation;
-use crate::member::report::stats::LogStatus;
 use crate::member::state_writer::StateWriter;
+use crate::member::status::report::stats::LogStatus;
 use crate::stamp::Stamp;
 
 impl Fitness for Components {

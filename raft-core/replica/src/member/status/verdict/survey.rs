@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use raft_core::state::RoleKind;
 use raft_core::{LogIndex, NodeId, Term};
 
-use crate::member::report::stats::{LogStatus, MemberStatus};
+use crate::member::status::report::stats::{LogStatus, MemberStatus};
 
 /// What a node says about itself. Every release reports these fields.
 #[derive(Clone, Copy, Debug)]

@@ -19,9 +19,9 @@ use std::collections::BTreeMap;
 
 use raft_core::NodeId;
 
-use super::wire::assessment::Impairment;
-use super::wire::cause::Cause;
-use super::wire::condition::{Condition, Scope};
+use crate::member::wire::assessment::Impairment;
+use crate::member::wire::cause::Cause;
+use crate::member::wire::condition::{Condition, Scope};
 pub use problem::HealthProblem;
 pub use survey::{Report, Survey};
 
