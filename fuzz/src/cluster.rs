@@ -12,7 +12,7 @@ use raft_core::config::Protocol;
 use raft_core::log::Change;
 use raft_core::state::State;
 use raft_core::{LogIndex, NodeId, Options};
-use raft_driver_sim::scenario::{Fault, NodeFault, Nodes};
+use raft_driver_sim::campaign::scenario::{Fault, NodeFault, Nodes};
 use raft_driver_sim::timeline::{Header, header_of};
 use raft_driver_sim::{
     Chance, ClockRate, Conditions, DiskOptions, LogOptions, Observer, Settings, Syncing, World,

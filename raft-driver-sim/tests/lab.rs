@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use raft_core::config::Protocol;
 use raft_driver_sim::Trace;
-use raft_driver_sim::lab::{Comparison, Lab, Network, Outcome, Part, Summary, Test};
+use raft_driver_sim::campaign::lab::{Comparison, Lab, Network, Outcome, Part, Summary, Test};
 
 const SEEDS: std::ops::RangeInclusive<u64> = 1..=200;
 

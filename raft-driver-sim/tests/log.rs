@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use raft_core::NodeId;
 use raft_core::log::Change;
-use raft_driver_sim::scenario::NodeFault;
+use raft_driver_sim::campaign::scenario::NodeFault;
 use raft_driver_sim::{Chance, Conditions, DiskOptions, LogOptions, Settings, Syncing, World};
 
 const SECOND: Duration = Duration::from_secs(1);

@@ -6,7 +6,7 @@ use std::time::Duration;
 use raft_core::message::MessageKind;
 use raft_core::state::RoleKind;
 use raft_core::{LogIndex, NodeId, Options};
-use raft_driver_sim::scenario::Scenario;
+use raft_driver_sim::campaign::scenario::Scenario;
 use raft_driver_sim::timeline::{Lane, Recorder, Recording, RoleSpan, Timeline, header_of};
 use raft_driver_sim::{LogOptions, Observation, Observer, Settings, World};
 

@@ -3,7 +3,7 @@
 use std::sync::LazyLock;
 
 use raft_core::config::Protocol;
-use raft_driver_sim::scorecard::{Card, Ours, Row, Sizes};
+use raft_driver_sim::campaign::scorecard::{Card, Ours, Row, Sizes};
 
 const SIZES: Sizes = Sizes {
     crashes: 30,

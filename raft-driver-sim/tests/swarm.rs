@@ -1,8 +1,8 @@
 //! Random clusters under random faults keep all invariants, and elect a stable leader after the faults.
 
 use raft_driver_sim::Chance;
-use raft_driver_sim::scenario::{NodeFault, Step};
-use raft_driver_sim::swarm::Swarm;
+use raft_driver_sim::campaign::scenario::{NodeFault, Step};
+use raft_driver_sim::campaign::swarm::Swarm;
 
 /// About 13 simulated hours.
 const SEEDS: std::ops::RangeInclusive<u64> = 1..=200;

@@ -6,7 +6,7 @@
 
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
-use raft_driver_sim::scenario::{NAMED, Scenario};
+use raft_driver_sim::campaign::scenario::{NAMED, Scenario};
 use raft_driver_sim::timeline::Timeline;
 
 struct Texts {

@@ -6,7 +6,7 @@ use crate::time::Time;
 
 /// An invariant of a cluster.
 ///
-/// The bounds are those of the [swarm](crate::cluster::swarm), and T is the election timeout. Unless a variant says otherwise, its
+/// The bounds are those of the swarm of members, and T is the election timeout. Unless a variant says otherwise, its
 /// deadlines apply in the recovery phase, in which only a minority of the voters has faults.
 ///
 /// Some deadlines are extended by 3 s: those for electing a leader, catching up, storing counters, responding, becoming ready, changing the

@@ -3,7 +3,7 @@
 //!
 //! Each job runs after a random delay, so different seeds explore the races between lanes. Packets travel only between members that know
 //! each other's address. Every step checks the [invariants](Promise) `OneLeader`, `Durable`, `EqualStates`, `Runs` and `ReportsHealth`. The
-//! [`swarm`] and the [`search`] check more.
+//! The swarm and the [`search`] check more.
 //!
 //! [`Cluster::new`] takes your own state machine, for example to test a timer without waiting for it. The guide "Test your application"
 //! shows that.
@@ -62,6 +62,7 @@ mod safety;
 pub mod search;
 mod setup;
 mod shelf;
+#[cfg(feature = "campaign")]
 pub mod swarm;
 mod traffic;
 mod transport;

@@ -4,8 +4,8 @@ use std::fs;
 use std::path::Path;
 use std::process::Command;
 
-use raft_driver_sim::scenario::{Scenario, Step};
-use raft_driver_sim::swarm::Swarm;
+use raft_driver_sim::campaign::scenario::{Scenario, Step};
+use raft_driver_sim::campaign::swarm::Swarm;
 use raft_driver_sim::timeline::{Recording, Timeline};
 use tempfile::TempDir;
 

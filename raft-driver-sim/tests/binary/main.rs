@@ -124,7 +124,7 @@ fn the_swarm_reports_its_runs_and_replays_a_saved_run() {
 
     let directory = std::path::Path::new(env!("CARGO_TARGET_TMPDIR"));
     let file = directory.join("swarm-replay.json");
-    let run = raft_driver_sim::swarm::Swarm::new(3);
+    let run = raft_driver_sim::campaign::swarm::Swarm::new(3);
     let text = serde_json::to_string(&run).expect("plain data");
     std::fs::write(&file, text).expect("the directory is there");
     let file = file.to_str().expect("a path of letters");

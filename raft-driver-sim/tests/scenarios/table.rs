@@ -1,6 +1,6 @@
 //! Checks the published table of outcomes under known network and machine failures.
 
-use raft_driver_sim::scenario::bad_networks::Table;
+use raft_driver_sim::campaign::scenario::bad_networks::Table;
 
 /// The table in `raft-core/docs/internals/bad-networks.md` matches the simulation exactly.
 #[test]

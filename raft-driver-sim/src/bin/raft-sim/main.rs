@@ -22,7 +22,7 @@ use std::io::Write;
 use std::process::ExitCode;
 
 use clap::{Parser, Subcommand};
-use raft_driver_sim::lab::Part;
+use raft_driver_sim::campaign::lab::Part;
 
 /// A deterministic simulator for Raft clusters. The same seed produces the same run on any machine.
 #[derive(Debug, Parser)]

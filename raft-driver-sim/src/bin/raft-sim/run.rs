@@ -5,10 +5,10 @@ use std::process::ExitCode;
 
 use clap::Args;
 use raft_core::config::Protocol;
-use raft_driver_sim::lab::{Lab, Network, Part, Test};
-use raft_driver_sim::scenario::bad_networks::BadNetwork;
-use raft_driver_sim::scenario::{NAMED, Scenario};
-use raft_driver_sim::swarm::Swarm;
+use raft_driver_sim::campaign::lab::{Lab, Network, Part, Test};
+use raft_driver_sim::campaign::scenario::bad_networks::BadNetwork;
+use raft_driver_sim::campaign::scenario::{NAMED, Scenario};
+use raft_driver_sim::campaign::swarm::Swarm;
 use raft_driver_sim::timeline::{Recording, Timeline};
 
 use crate::files::{self, in_file, quoted, read_json, read_text};
@@ -175,9 +175,8 @@ fn draw(
 ) -> Result<(), String> {
     let window = match &output.window {
         None => window,
-        Some(text) => {
-            raft_driver_sim::scenario::window(text).map_err(|error| format!("--window: {error}"))?
-        }
+        Some(text) => raft_driver_sim::campaign::scenario::window(text)
+            .map_err(|error| format!("--window: {error}"))?,
     };
     let timeline = Timeline::new(recording);
     let write = |option: &str, file: &Option<PathBuf>, text: &dyn Fn() -> Vec<u8>| {

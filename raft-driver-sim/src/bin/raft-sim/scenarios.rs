@@ -3,7 +3,7 @@
 use std::process::ExitCode;
 
 use clap::Args;
-use raft_driver_sim::scenario::bad_networks::Table;
+use raft_driver_sim::campaign::scenario::bad_networks::Table;
 
 #[derive(Debug, Args)]
 pub(crate) struct Arguments {

@@ -4,7 +4,7 @@ use std::process::ExitCode;
 
 use clap::Args;
 use raft_core::config::Protocol;
-use raft_driver_sim::scorecard::{Card, Ours, Sizes};
+use raft_driver_sim::campaign::scorecard::{Card, Ours, Sizes};
 use serde_json::json;
 
 #[derive(Debug, Args)]

@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use clap::Args;
 use raft_driver_sim::Trace;
-use raft_driver_sim::swarm::{Failure, Passed, Swarm};
+use raft_driver_sim::campaign::swarm::{Failure, Passed, Swarm};
 use serde_json::json;
 
 use crate::files::{self, in_file, quoted, read_json};

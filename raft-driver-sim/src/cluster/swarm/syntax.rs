@@ -10,10 +10,10 @@ use super::step::{
     Check, DatabaseFault, Fault, File, HostFault, Lasting, Load, Loss, Mistake, Network,
     OtherHosts, Recovering, Restoring, Slowness, Step, Stopping, Syncs, Target, Transfer, Trial,
 };
+use crate::campaign::scenario::Span;
 use crate::cluster::Crash;
 use crate::cluster::database::ExportError;
 use crate::cluster::versions::Binary;
-use crate::scenario::Span;
 
 /// The longest duration in a step. It keeps an edited file from overflowing the clock.
 const MAX_DURATION: Duration = Duration::from_secs(24 * 3_600);

@@ -4,7 +4,7 @@ use core::time::Duration;
 use std::collections::BTreeSet;
 
 use super::{Failure, Swarm};
-use crate::scenario::{NodeFault, Step};
+use crate::campaign::scenario::{NodeFault, Step};
 use crate::settings::{LogOptions, Settings, Syncing};
 
 /// The first run that fails when no node waits for its disk.

@@ -158,7 +158,7 @@ impl fmt::Display for Comparison {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::scorecard::Row;
+    use crate::campaign::scorecard::Row;
 
     fn cell(value: f64, error: f64, more_is_better: bool) -> Cell {
         Cell {

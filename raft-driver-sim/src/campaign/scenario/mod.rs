@@ -14,7 +14,7 @@ use core::time::Duration;
 
 use raft_core::config::ConfigError;
 
-use crate::lab::{Lab, Test};
+use crate::campaign::lab::{Lab, Test};
 use crate::settings::Settings;
 use crate::time::{Time, nanos};
 use crate::timeline::{Recorder, Recording, header_of};
@@ -29,7 +29,7 @@ macro_rules! named {
     ($($name:literal),* $(,)?) => {
         /// The built-in scenarios, as pairs of a name and the text of the file.
         pub const NAMED: &[(&str, &str)] = &[
-            $(($name, include_str!(concat!("../../scenarios/", $name, ".toml")))),*
+            $(($name, include_str!(concat!("../../../scenarios/", $name, ".toml")))),*
         ];
     };
 }

@@ -8,8 +8,8 @@ use raft_core::log::Change;
 use raft_core::{LogIndex, Membership, NodeId, Options};
 
 use super::{STRAGGLER_DELAY_TIMEOUTS, Swarm};
+use crate::campaign::scenario::{Fault, NodeFault, Nodes, Step};
 use crate::random::{Chance, Random, Stream};
-use crate::scenario::{Fault, NodeFault, Nodes, Step};
 use crate::settings::{Conditions, DiskOptions, LogOptions, Settings, Syncing};
 use crate::time::nanos;
 use crate::world::ClockRate;

@@ -14,7 +14,7 @@ mod shrink;
 mod tests;
 
 #[doc(hidden)]
-pub use crate::scenario::Step;
+pub use crate::campaign::scenario::Step;
 pub use shrink::Shrunk;
 
 use core::fmt;
@@ -25,9 +25,9 @@ use raft_core::state::{Role, State};
 use raft_core::{Membership, NodeId, Options};
 use serde::{Deserialize, Serialize};
 
+use crate::campaign::scenario::{self, Fault, NodeFault, ScenarioError};
 use crate::checker::Violation;
 use crate::random::Chance;
-use crate::scenario::{self, Fault, NodeFault, ScenarioError};
 use crate::settings::{Conditions, Settings};
 use crate::time::Time;
 use crate::timeline::Recording;

@@ -3,8 +3,8 @@
 use core::time::Duration;
 
 use super::{Failure, Swarm};
+use crate::campaign::scenario::Step;
 use crate::random::Chance;
-use crate::scenario::Step;
 use crate::settings::{DiskOptions, LogOptions, Settings};
 use crate::time::Time;
 

@@ -107,7 +107,7 @@ impl BadNetwork {
         struct File {
             network: Vec<BadNetwork>,
         }
-        let file = include_str!("../../scenarios/bad-networks.toml");
+        let file = include_str!("../../../scenarios/bad-networks.toml");
         let file: File = toml::from_str(file).expect("the list is valid");
         file.network
     }

@@ -9,7 +9,7 @@ use serde::Deserialize;
 use super::fault::check_script;
 use super::units::{Percent, Span, Spans};
 use super::{Run, Scenario, ScenarioError, Step};
-use crate::lab::{Lab, Test};
+use crate::campaign::lab::{Lab, Test};
 use crate::settings::{Conditions, DiskOptions, LogOptions, Settings};
 use crate::time::nanos;
 

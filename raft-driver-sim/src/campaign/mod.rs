@@ -1,0 +1,15 @@
+//! The tests that this project runs on its own code, through the `raft-sim` binary. An application needs none of them, so they are compiled
+//! only with the feature `campaign`.
+//!
+//! | module | what it runs |
+//! |---|---|
+//! | [`swarm`] | bare cores under random faults |
+//! | [`cluster::swarm`](crate::cluster::swarm) | whole members under random faults. It is there because it needs the private parts of the cluster |
+//! | [`scenario`] | scripted faults |
+//! | [`lab`] | the tests of MIT 6.5840 |
+//! | [`scorecard`] | benchmarks of elections |
+
+pub mod lab;
+pub mod scenario;
+pub mod scorecard;
+pub mod swarm;
