@@ -34,4 +34,4 @@ jobs:
           persist-credentials: false
       - run: rustup default 1.95.0
       - run: cargo run --locked -p raft-files --example one_thread
-      - run: cargo test --locked --no-fail-fast --workspace --no-default-features --features replication
+      - run: cargo test --locked --no-fail-fast --workspace --exclude raft-cli --no-default-features --features replication

@@ -48,12 +48,14 @@ SIM = "raft-driver-sim/tests"
 DRIVER = "raft-driver-mio"
 DRIVER_FILES = "raft-driver-mio/files"
 THREADS = "raft-driver-mio/testbed/threads"
+CLI = "raft-driver-mio/apps/cli"
+KV = "raft-driver-mio/apps/kv"
 SQLITE = "raft-driver-mio/apps/rusqlite"
 FUZZ = "fuzz"
 # The arguments of `cargo test` for the packages outside the workspace.
 SEPARATE = {THREADS: ("--tests",), FUZZ: ("--no-default-features", "--test=replay")}
 # The tests of these packages have deadlines in real time, so a busy machine can make them fail.
-REAL_TIME = (DRIVER, DRIVER_FILES, SQLITE)
+REAL_TIME = (DRIVER, DRIVER_FILES, CLI, KV, SQLITE)
 # The folder of the package, the name of the test binary (None for all), and the arguments that select the tests.
 LAYERS = {
     "rules": (CORE, "all", ["rules::"]),
@@ -67,8 +69,9 @@ LAYERS = {
     "simulated-replica": (SIM, "all", ["replicated::"]),
     "lab-4": (SIM, "all", ["lab_4"]),
     "member": (REPLICA, "unit", ["member::", "files::", "sequence::", "caller::"]),
-    "store": (REPLICA, "all", ["kv::"]),
-    "store-units": (REPLICA, "unit", ["kv::"]),
+    "store": (KV, "all", ["kv::"]),
+    "store-units": (KV, "raft_kv", []),
+    "store-server": (KV, "all", ["server::"]),
     "simulated-store": (SIM, "all", ["kv::"]),
     "net": ("raft-core/net", None, []),
     "simulated-member": (SIM, "all", ["members::"]),
@@ -77,16 +80,16 @@ LAYERS = {
     "replicated": (DRIVER, "all", ["node::"]),
     "files": (DRIVER_FILES, "all", ["kernel::"]),
     "threads": (THREADS, None, []),
-    "system-calls": (DRIVER, "all", ["syncs::"]),
-    "reload-model": (DRIVER, "raft", ["reload::secret::"]),
-    "hooks": (DRIVER, "all", ["exec::hooks::"]),
-    "http": (DRIVER, "all", ["operator::http::"]),
-    "exec": (DRIVER, "all", ["exec::faults::", "exec::health::", "exec::kernel::", "exec::orderly::", "exec::outages::"]),
-    "exec-restore": (DRIVER, "all", ["exec::restore::"]),
-    "backups": (DRIVER, "all", ["operator::backups::", "operator::tokens::"]),
-    "memory": (DRIVER, "all", ["operator::memory::"]),
-    "supervisor": (DRIVER, "raft", ["exec::supervisor::"]),
-    "health-schedule": (DRIVER, "raft", ["exec::health::"]),
+    "system-calls": (CLI, "all", ["syncs::"]),
+    "reload-model": (CLI, "raft", ["reload::secret::"]),
+    "hooks": (CLI, "all", ["exec::hooks::"]),
+    "http": (CLI, "all", ["operator::http::"]),
+    "exec": (CLI, "all", ["exec::faults::", "exec::health::", "exec::kernel::", "exec::orderly::", "exec::outages::"]),
+    "exec-restore": (CLI, "all", ["exec::restore::"]),
+    "backups": (CLI, "all", ["operator::backups::", "operator::tokens::"]),
+    "memory": (CLI, "all", ["operator::memory::"]),
+    "supervisor": (CLI, "raft", ["exec::supervisor::"]),
+    "health-schedule": (CLI, "raft", ["exec::health::"]),
     "sockets": (DRIVER, "raft_driver_mio", ["node::"]),
     "environment": (DRIVER, "raft_driver_mio", ["environment::"]),
     "sqlite": (SQLITE, "library", []),
@@ -123,8 +126,8 @@ def plant():
         fail(f"there are {len(BUGS)} bugs, and the limit is {MAX_BUGS}: delete one for each that you add")
     core = ROOT / "raft-core" / "src"
     roots = [core / "lib.rs", *(ROOT / "raft-core" / name / "src" / "lib.rs" for name in ["replica", "net"])]
-    roots += [ROOT / "raft-driver-mio" / name for name in ["src/lib.rs", "files/src/lib.rs", "program/main.rs"]]
-    roots += [ROOT / SQLITE / "src/lib.rs"]
+    roots += [ROOT / "raft-driver-mio" / name for name in ["src/lib.rs", "files/src/lib.rs"]]
+    roots += [ROOT / CLI / "src/main.rs", ROOT / KV / "src/lib.rs", ROOT / SQLITE / "src/lib.rs"]
     changed = {root: root.read_text() + PLANTED for root in roots}
     for name, bug in BUGS.items():
         if len(bug["layers"]) < bug["least"] or not set(bug["layers"]) <= set(LAYERS):

@@ -368,7 +368,7 @@ fn is_file(path: &Path) -> Result<bool, StoreError> {
     }
 }
 
-/// The syncs of files and directories are tested at the system call level, in `tests/operator/syncs.rs` and `tests/exec/hung.rs` of raft-driver-mio.
+/// The syncs of files and directories are tested at the system call level, by `operator::syncs` and `exec::hung` of the binary.
 #[cfg(test)]
 mod tests {
     use super::*;

@@ -1,4 +1,4 @@
-# Three members, and two more that start only when they are named. ../docs/reference/packages.md shows how to create the image and the two secrets.
+# Three members, and two more that start only when they are named. docs/reference/packages.md shows how to create the image and the two secrets.
 
 # Compose's own `secrets` mounts single files, which hides a file that an editor or `mv` has replaced.
 x-secrets: &secrets ./secrets:/run/secrets:ro

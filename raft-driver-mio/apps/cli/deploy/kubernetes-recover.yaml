@@ -1,4 +1,4 @@
-# Runs `raft recover` on the volume of a stopped pod. ../docs/reference/recovery.md has the procedure, which fills in the pod's number.
+# Runs `raft recover` on the volume of a stopped pod. docs/reference/recovery.md has the procedure, which fills in the pod's number.
 apiVersion: v1
 kind: Pod
 metadata:

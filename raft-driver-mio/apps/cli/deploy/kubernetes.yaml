@@ -1,4 +1,4 @@
-# Three members. ../docs/reference/packages.md shows how to create the image and the secret.
+# Three members. docs/reference/packages.md shows how to create the image and the secret.
 apiVersion: v1
 kind: Service
 metadata:
@@ -37,7 +37,7 @@ metadata:
   name: raft
 spec:
   serviceName: raft-peers
-  # From 3 to 5. The voters follow this number: see ../docs/reference/scaling.md.
+  # From 3 to 5. The voters follow this number: see docs/reference/scaling.md.
   replicas: 3
   # Bootstrap needs all members at once. Updates still replace one pod at a time.
   podManagementPolicy: Parallel

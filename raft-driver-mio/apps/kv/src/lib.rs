@@ -3,19 +3,14 @@
 //! Pass a [`Store`] to `raft_driver_mio::replicate`, and then call `serve` on each member. The `raft` binary does that with its option
 //! `--kv`. The repository's `raft-driver-mio/docs/reference/kv.md` describes the commands and their guarantees.
 //!
-//! Only the server, which is the default feature `server`, performs I/O. Everything else is pure, so the simulator and your own runtime can
-//! run it: [`Store`] is the state machine, and a [`Service`] serves it to all clients of a member, with a [`Connection`] for each.
+//! Only the server performs I/O. It is the default feature `server`, and exists only on Unix. Everything else is pure, so the simulator and
+//! your own runtime can run it. [`Store`] is the state machine, and a [`Service`] serves it to all clients of a member, with a
+//! [`Connection`] for each.
 //!
 //! # Log events
 //!
 //! The `tracing` targets of the store begin with `raft_replica::kv`, and those of its server with `raft_driver_mio::kv`. They do not follow
 //! the paths of the modules, because users' filters name them.
-
-#[cfg(all(feature = "server", windows))]
-compile_error!(
-    "the `raft` binary and the server of the key/value store do not run on Windows: use WSL \
-     (https://learn.microsoft.com/windows/wsl/install). The libraries do run here: see raft-driver-mio/docs/reference/systems.md"
-);
 
 pub mod backup;
 mod budget;

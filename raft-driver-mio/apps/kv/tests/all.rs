@@ -8,5 +8,5 @@
 mod kv;
 #[cfg(unix)]
 mod released;
-#[cfg(feature = "server")]
+#[cfg(all(feature = "server", unix))]
 mod server;

@@ -9,7 +9,7 @@ from itertools import pairwise
 from pathlib import Path
 from typing import NamedTuple, Self
 
-sys.path.append(str(Path(__file__).resolve().parents[2] / "testbed"))
+sys.path.append(str(Path(__file__).resolve().parents[4] / "testbed"))
 
 from harness.client import Client
 

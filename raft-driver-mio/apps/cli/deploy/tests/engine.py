@@ -13,7 +13,7 @@ from pathlib import Path
 from tempfile import TemporaryDirectory
 from typing import Any
 
-sys.path.append(str(Path(__file__).resolve().parents[2] / "testbed"))
+sys.path.append(str(Path(__file__).resolve().parents[4] / "testbed"))
 
 from harness import checks
 from harness.checks import Failure, attempt, require, run

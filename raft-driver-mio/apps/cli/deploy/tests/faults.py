@@ -21,7 +21,7 @@ from threading import Event
 from typing import Any
 
 sys.dont_write_bytecode = True
-sys.path.append(str(Path(__file__).resolve().parents[2] / "testbed"))
+sys.path.append(str(Path(__file__).resolve().parents[4] / "testbed"))
 
 from engine import (
     DEPLOY,

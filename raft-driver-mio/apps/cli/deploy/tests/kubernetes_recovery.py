@@ -21,7 +21,7 @@ sys.dont_write_bytecode = True
 from engine import DEPLOY, require
 from kubernetes import StatefulSet, run_in_namespace, wait_until
 
-GUIDE = DEPLOY.parent / "docs/reference/recovery.md"
+GUIDE = DEPLOY.parents[2] / "docs/reference/recovery.md"
 HEADING = "## A majority is lost on Kubernetes\n"
 MANIFEST = DEPLOY / "kubernetes-recover.yaml"
 # In seconds. Empty pods that do not wait for the survivor bootstrap after 4.

@@ -126,7 +126,7 @@ def deb(directory: Path, cleanup: ExitStack) -> None:
 
 def nginx(directory: Path, cleanup: ExitStack) -> None:
     """Follows the recipe for the packaged unit."""
-    sections = (DEPLOY.parent / "docs/reference/services.md").read_text().split("\n## ")
+    sections = (DEPLOY.parents[2] / "docs/reference/services.md").read_text().split("\n## ")
     [recipe] = [it for it in sections if it.startswith("Run nginx")]
     commands, drop_in = re.findall(r"```\w+\n(.*?)```", recipe, flags=re.DOTALL)
     (directory / "drop-in").write_text(drop_in)
