@@ -55,7 +55,7 @@ FUZZ = "fuzz"
 # The arguments of `cargo test` for the packages outside the workspace.
 SEPARATE = {THREADS: ("--tests",), FUZZ: ("--no-default-features", "--test=replay")}
 # The tests of these packages have deadlines in real time, so a busy machine can make them fail.
-REAL_TIME = (DRIVER, DRIVER_FILES, CLI, KV, SQLITE)
+REAL_TIME = (DRIVER, DRIVER_FILES, CLI, SQLITE)
 # The folder of the package, the name of the test binary (None for all), and the arguments that select the tests.
 LAYERS = {
     "rules": (CORE, "all", ["rules::"]),
@@ -71,7 +71,6 @@ LAYERS = {
     "member": (REPLICA, "unit", ["member::", "files::", "sequence::", "caller::"]),
     "store": (KV, "all", ["kv::"]),
     "store-units": (KV, "raft_kv", []),
-    "store-server": (KV, "all", ["server::"]),
     "simulated-store": (SIM, "all", ["kv::"]),
     "net": ("raft-core/net", None, []),
     "simulated-member": (SIM, "all", ["members::"]),

@@ -1,7 +1,7 @@
 //! The commands of the store. Each line of an input is a command, and an empty line lets a second pass.
 
-use raft_replica::StateMachine;
 use raft_kv::{Limits, Store};
+use raft_replica::StateMachine;
 
 use super::member::{Keys, Member, connect};
 use super::wire::Response;

@@ -1,7 +1,7 @@
 //! The recognition of lock scripts.
 
-use raft_replica::StateMachine;
 use raft_kv::Store;
+use raft_replica::StateMachine;
 
 use super::member::{Keys, Member};
 use super::wire::Response;

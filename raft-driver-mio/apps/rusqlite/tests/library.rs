@@ -1,4 +1,4 @@
-//! All tests form one binary, which saves build time. On Windows, `.ci/visits` runs the example instead.
+//! All tests form one binary, which saves build time. On Windows, `testbed/release/visits` runs the example instead.
 #![cfg(unix)]
 
 mod analyze;

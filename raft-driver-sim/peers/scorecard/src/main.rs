@@ -4,8 +4,8 @@ mod theirs;
 
 use std::process::ExitCode;
 
-use raft_driver_sim::raft_core::config::Protocol;
 use raft_driver_sim::campaign::scorecard::{Card, Ours, Sizes, best, compare};
+use raft_driver_sim::raft_core::config::Protocol;
 use theirs::Theirs;
 
 fn main() -> ExitCode {

@@ -4,7 +4,9 @@ use protobuf::Message as _;
 use raft::eraftpb::{HardState, Message};
 use raft::storage::MemStorage;
 use raft::{Config, RawNode, StateRole};
-use raft_driver_sim::campaign::scorecard::{Contender, ELECTION_TIMEOUT, HEARTBEAT_INTERVAL, Node, Outbox};
+use raft_driver_sim::campaign::scorecard::{
+    Contender, ELECTION_TIMEOUT, HEARTBEAT_INTERVAL, Node, Outbox,
+};
 use slog::{Discard, Logger, o};
 
 /// Crate `raft` with some of its two switches on.
