@@ -1,5 +1,5 @@
-//! The parsers of [`Settings::from_env`](crate::Settings::from_env), for an application that reads the same values from its command line or a
-//! file. They tolerate the variations that people and editors produce. Each error is a sentence with the cause and the remedy.
+//! The parsers of [`Settings::from_env`](crate::Settings::from_env), for an application that reads the same values from its command line or
+//! a file. They tolerate the variations that people and editors produce. Each error is a sentence with the cause and the remedy.
 
 pub mod address;
 pub mod path;

@@ -4,7 +4,7 @@
 //! | module | what it runs |
 //! |---|---|
 //! | [`swarm`] | bare cores under random faults |
-//! | [`cluster::swarm`](crate::cluster::swarm) | whole members under random faults. It is there because it needs the private parts of the cluster |
+//! | [`cluster::swarm`](crate::cluster::swarm) | whole members under random faults. It needs private parts of the cluster |
 //! | [`scenario`] | scripted faults |
 //! | [`lab`] | the tests of MIT 6.5840 |
 //! | [`scorecard`] | benchmarks of elections |

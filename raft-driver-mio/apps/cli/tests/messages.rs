@@ -32,7 +32,7 @@ const LIBRARY_ONLY: [&str; 9] = [
     "serde_json::value::Value",
 ];
 
-/// The string literals of a source file, except those of attributes that no user sees at run time, and those of its tests.
+/// The string literals of a source file, except those of attributes and log targets, which are no messages, and those of its tests.
 fn literals(source: &str) -> Vec<String> {
     let mut rest = source
         .split("#[cfg(test)]\nmod tests {")
@@ -58,7 +58,8 @@ fn literals(source: &str) -> Vec<String> {
         let (literal, after) = rest.split_at(end.expect("a closing quote"));
         rest = &after[1..];
         let attributes = ["from = ", "into = ", "with = ", "_if = ", "default = "];
-        if !attributes.iter().any(|it| before.ends_with(it)) {
+        let is_target = before.ends_with("const TARGET: &str = ");
+        if !is_target && !attributes.iter().any(|it| before.ends_with(it)) {
             let words = literal.split_whitespace().filter(|word| *word != "\\");
             literals.push(words.collect::<Vec<_>>().join(" "));
         }

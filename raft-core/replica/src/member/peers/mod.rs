@@ -2,7 +2,8 @@
 //!
 //! If each component kept its own observations, a transfer could choose the voter that the status reports as full. So only
 //! [`turn`](super::turn) writes the records, and every transfer, membership change and status reads them through a [`Peer`]. [`liveness`]
-//! tells whether it responds, [`rtt`] how fast, and [`reliability`] what it can be relied on for. Votes, commits and leases depend on none of this.
+//! tells whether it responds, [`rtt`] how fast, and [`reliability`] what it can be relied on for. Votes, commits and leases depend on none
+//! of this.
 
 pub(super) mod liveness;
 pub(super) mod reliability;

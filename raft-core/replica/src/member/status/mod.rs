@@ -8,8 +8,8 @@
 //! member's [`lag`], and the voters on which the [`assessor`] counts. Safety depends on none of these. Their names
 //! appear in logs, metrics and JSON, and are stable.
 //!
-//! [`report`] defines the values, and [`verdict`] sums them up in one line. Both are below the components in the order of imports, while the
-//! other modules here observe the components.
+//! [`report`] defines the values, and [`verdict`] sums them up in one line. Both are below the components in the order of imports, while
+//! the other modules here observe the components.
 
 pub(super) mod assessor;
 pub(super) mod counters;

@@ -9,8 +9,7 @@ use raft_replica::member::HANDSHAKE_TIMEOUTS;
 use super::{ACCEPTS_SECONDS, key};
 use crate::bytes::Bytes;
 use crate::command::{Command, Expiry, Set, When, Write};
-use crate::store::LEAP;
-use crate::store::Store;
+use crate::store::{LEAP, Store};
 
 /// How long a node needs to conclude that its program has outlived the kill.
 const DETECTION_TIME: Duration = Duration::from_secs(3);

@@ -33,14 +33,14 @@ impl<H: Host, S: Read + Write> Service<H, S> {
         self.shared.set_member_ids(ids);
     }
 
-    /// Sets whether this member's state [differs](raft_replica::member::LogStatus::differing). `INFO` shows it as `state_differs`, so that a
-    /// backup can warn.
+    /// Sets whether this member's state [differs](raft_replica::member::LogStatus::differing). `INFO` shows it as `state_differs`, so that
+    /// a backup can warn.
     pub fn set_differs(&mut self, differs: bool) {
         self.load.differs = differs;
     }
 
-    /// Sets the [cluster id](raft_replica::member::Member::identity). `INFO` shows it as `raft_cluster_id`, or 0 for none, so that a backup can
-    /// tell whether it would replace that of another cluster.
+    /// Sets the [cluster id](raft_replica::member::Member::identity). `INFO` shows it as `raft_cluster_id`, or 0 for none, so that a backup
+    /// can tell whether it would replace that of another cluster.
     pub fn set_cluster_id(&mut self, cluster_id: Option<u64>) {
         self.load.cluster_id = cluster_id.unwrap_or(0);
     }

@@ -150,8 +150,8 @@ impl<H: Host, S: Read + Write> Service<H, S> {
     /// Serves the clients. Returns how long the driver may sleep before the next turn, unless a socket becomes ready or the host has a
     /// result. `unix` is the time since the Unix epoch.
     ///
-    /// With [`Inline`](raft_replica::member::Inline), call this at each [`Output::Wait`](raft_replica::member::Output::Wait), and sleep for the shorter
-    /// of the two durations. Do not take results from the member yourself, because the service collects them.
+    /// With [`Inline`](raft_replica::member::Inline), call this at each [`Output::Wait`](raft_replica::member::Output::Wait), and sleep for
+    /// the shorter of the two durations. Do not take results from the member yourself, because the service collects them.
     pub fn turn(&mut self, host: &mut H, now: &dyn Fn() -> Duration, unix: Duration) -> Duration {
         let (began, members) = (now(), self.members.clone());
         let cluster = self.cluster_time(host.time(), began);

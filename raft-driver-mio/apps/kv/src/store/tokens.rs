@@ -6,8 +6,8 @@
 
 use serde::{Deserialize, Serialize};
 
-/// The least step by which [`term_after_loss`](raft_replica::term_after_loss) raises the term. It decides the effect of stored entries, so it
-/// can never change.
+/// The least step by which [`term_after_loss`](raft_replica::term_after_loss) raises the term. It decides the effect of stored entries, so
+/// it can never change.
 pub(crate) const LEAP: u64 = 1_000_000;
 
 const TOKENS_PER_TERM: u64 = 1_000;
