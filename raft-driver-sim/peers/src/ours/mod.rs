@@ -3,8 +3,6 @@
 //! The functions that step a node are never inlined into the measuring loop, because a driver would not inline them.
 
 mod replicate;
-#[path = "../../../../raft-driver-mio/testkit/src/split_mix.rs"]
-mod split_mix;
 
 use std::collections::VecDeque;
 use std::hint::black_box;
@@ -17,7 +15,7 @@ use raft_core::{
 };
 
 pub(crate) use replicate::{Applied, COMPACT_AFTER, KEEP, payload};
-pub(crate) use split_mix::SplitMix64;
+pub(crate) use testkit::split_mix::SplitMix64;
 
 /// The units and their descriptions. A number at the end is the number of nodes, or of entries.
 pub(crate) const UNITS: [(&str, &str); 17] = [
