@@ -20,9 +20,12 @@ const LIBRARIES: [&str; 6] = [
 ];
 
 /// Names in messages that are meant for the author of a program, and that the binary leaves alone.
-const LIBRARY_ONLY: [&str; 9] = [
+const LIBRARY_ONLY: [&str; 12] = [
     "Handle::diagnosis",
     "Limits::largest_packet",
+    "Node::snapshot",
+    "Record::bootstrap",
+    "Record::joining",
     "Settings::dropped",
     "Start::ReplaceVoters",
     "StateMachine::DROPPED",
