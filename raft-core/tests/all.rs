@@ -14,5 +14,6 @@ mod log;
 mod node;
 mod readme;
 mod rules;
-mod seeded;
 mod udp;
+
+use testkit::seeded;

@@ -139,8 +139,7 @@ pub struct Status {
     /// The results of that process's health check. `None` if it has none.
     #[serde(default)]
     pub program_health: Option<ProgramHealth>,
-    /// For the `raft` binary: whether a restore is running or was interrupted.
-    #[doc(hidden)]
+    /// Whether the application [reports](crate::Handle::set_restoring) that a restore of its data is running or was interrupted.
     #[serde(default)]
     pub restoring: bool,
     /// The node's lasting problems.
@@ -207,7 +206,7 @@ impl Default for Status {
 impl Status {
     /// Whether this node's own state is reported as differing.
     #[cfg(feature = "replication")]
-    pub(crate) fn differs(&self) -> bool {
+    pub fn differs(&self) -> bool {
         (self.log.as_ref()).is_some_and(|log| log.differing.contains(&self.node_id))
     }
 

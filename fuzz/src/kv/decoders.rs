@@ -3,7 +3,7 @@
 use std::io::Read;
 
 use raft_core::{LogIndex, LogPosition, Term};
-use raft_replica::kv::{Command, Reply, Store};
+use raft_kv::{Command, Reply, Store};
 use raft_replica::{ApplyError, At, Outcome, Replica, Session, Stamp, StateMachine, Storage};
 use serde::de::IgnoredAny;
 use serde::{Deserialize, Serialize};
@@ -72,7 +72,7 @@ where
 
 fn load(image: &[u8], split: usize) -> Option<Vec<u8>> {
     let (start, end) = image.split_at(split % (image.len() + 1));
-    let store = Store::decoder().unwrap()(&mut start.chain(end));
+    let store = (Store::images().unwrap().read)(&mut start.chain(end));
     store.ok().as_ref().map(encode)
 }
 

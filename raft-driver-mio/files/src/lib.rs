@@ -49,6 +49,7 @@
 //! Your loop then passes packets to [`Inline::handle`](raft_replica::member::Inline::handle), and executes the outputs of
 //! [`Inline::next`](raft_replica::member::Inline::next). The examples `tokio` and `one_thread` are complete programs.
 
+pub mod backups;
 mod descriptors;
 mod owner;
 mod read_only;
@@ -282,8 +283,11 @@ fn failed(action: &'static str, path: &Path) -> impl Fn(io::Error) -> StoreError
     move |error| StoreError::Io(path.to_owned(), action, error)
 }
 
-/// Makes the names in a folder durable. Not a stable interface.
-#[doc(hidden)]
+/// Makes the names in a folder durable.
+///
+/// # Errors
+///
+/// The folder cannot be opened or synced.
 pub fn sync_folder(path: &Path) -> io::Result<()> {
     match system::folder_options() {
         Some(options) => options.open(path)?.sync_all(),
@@ -291,8 +295,11 @@ pub fn sync_folder(path: &Path) -> io::Result<()> {
     }
 }
 
-/// Renames a file, and waits briefly if another program blocks that. Not a stable interface.
-#[doc(hidden)]
+/// Renames a file, and waits briefly if another program blocks that.
+///
+/// # Errors
+///
+/// As for [`std::fs::rename`].
 pub fn rename(from: &Path, to: &Path) -> io::Result<()> {
     system::rename(from, to)
 }
@@ -361,7 +368,7 @@ fn is_file(path: &Path) -> Result<bool, StoreError> {
     }
 }
 
-/// The syncs of files and directories are tested at the system call level, in `tests/operator/syncs.rs` and `tests/exec/hung.rs` of raft-driver-mio.
+/// The syncs of files and directories are tested at the system call level, by `operator::syncs` and `exec::hung` of the binary.
 #[cfg(test)]
 mod tests {
     use super::*;

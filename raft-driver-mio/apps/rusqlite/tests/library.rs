@@ -1,0 +1,30 @@
+//! All tests form one binary, which saves build time. On Windows, `testbed/release/visits` runs the example instead.
+#![cfg(unix)]
+
+mod analyze;
+mod calls;
+mod cluster;
+mod counters;
+mod damage;
+mod dates;
+mod django;
+mod durability;
+mod engines;
+mod files;
+mod foreign_keys;
+mod host_errors;
+mod manual;
+mod member;
+mod migrations;
+mod panics;
+mod processes;
+mod queries;
+mod random_sql;
+mod released;
+mod replay;
+mod rows;
+mod rules;
+mod schedule;
+mod shortages;
+mod space;
+mod temporary;
