@@ -6,15 +6,10 @@ use std::fmt;
 use std::io;
 use std::net::SocketAddr;
 use std::path::PathBuf;
-use std::time::Duration;
 
-use raft_core::config::ConfigError;
 use raft_core::state::RestoreError;
-use raft_core::{Config, NodeId};
 use raft_replica::files::file_system_remedy;
 use raft_replica::member::{Failure, OpenError};
-
-use crate::settings::{MAX_CLUSTER_NAME, MIN_SCALING_TIMEOUTS};
 
 pub use raft_replica::ApplyError;
 pub use raft_replica::files::StoreError;
@@ -26,6 +21,8 @@ pub use crate::address::PeerAddressError;
 pub use crate::keys::KeyError;
 #[cfg(feature = "replication")]
 pub use crate::replicate::BackupError;
+pub use crate::setting::Setting;
+pub use crate::settings_error::SettingsError;
 
 /// `main` prints a returned error with `Debug`. Forwarding to `Display` shows the user the message and its remedy.
 macro_rules! debug_as_display {
@@ -89,109 +86,6 @@ pub enum StartError {
     /// This backup cannot be read.
     #[error("{0}: the backup cannot be restored: {1}")]
     Backup(PathBuf, io::Error),
-}
-
-/// Invalid settings. The message says how to fix them.
-#[derive(Clone, PartialEq, Eq, thiserror::Error)]
-#[non_exhaustive]
-pub enum SettingsError {
-    /// The core rejects the voters or the timing.
-    #[error("{0}")]
-    Core(ConfigError),
-    /// A problem that has no variant of its own.
-    #[error("{0}")]
-    Other(String),
-    /// The cluster's name is empty, too long, or has a forbidden character.
-    #[error(
-        "`{0}` is not a valid name for a cluster: use 1 to {MAX_CLUSTER_NAME} letters, digits, `.`, `_` and `-`"
-    )]
-    ClusterName(String),
-    /// The node listens on this address, which is not loopback, and has no key.
-    #[error(
-        "{0} is not loopback, and there is no key: create one with Keyring::write_new and give it to every node with \
-         Settings::keys, or allow unencrypted traffic with Settings::insecure"
-    )]
-    NoKey(SocketAddr),
-    /// A member has this address, which is not loopback, and the node has no key.
-    #[error(
-        "the member at {0} is not on loopback, and there is no key: create one with Keyring::write_new and start every node with \
-         Settings::keys, or allow unencrypted traffic with Settings::insecure"
-    )]
-    PeerWithoutKey(String),
-    /// The node has no peers, but is not [alone](crate::Settings::alone).
-    #[error(
-        "no peers are configured: list the other voters with Settings::peers, or use Settings::alone for a single-node cluster, \
-         in which the node elects itself"
-    )]
-    NoPeers,
-    /// The node has peers, but is [alone](crate::Settings::alone).
-    #[error(
-        "peers are configured, but Settings::alone is for a single-node cluster: remove either it or Settings::peers"
-    )]
-    AloneWithPeers,
-    /// The peers list this node's own id more than once.
-    #[error("node {0} is listed twice: specify one address per node")]
-    ListedTwice(NodeId),
-    /// The address of this peer has another IP version than the last field, on which the node listens.
-    #[error(
-        "{1} of node {0} cannot be reached from {2}: use IPv4 or IPv6 throughout, or listen on [::]:{port}", port = .2.port()
-    )]
-    PeerIpVersion(NodeId, SocketAddr, SocketAddr),
-    /// The address of this peer is a wildcard, or has port 0.
-    #[error(
-        "{1} of node {0} is not a valid destination: use the address and port at which that node can be reached"
-    )]
-    PeerWildcard(NodeId, SocketAddr),
-    /// This peer has the node's own address.
-    #[error(
-        "node {0} has the same address as this node, {1}: use the address on which node {0} listens"
-    )]
-    PeerHasOwnAddress(NodeId, SocketAddr),
-    /// This [preferred](crate::Settings::prefer) node is not a voter, or is listed twice.
-    #[error(
-        "node {0} is not a voter, or is listed twice: Settings::prefer takes distinct ids of this node or its peers, most \
-         preferred first"
-    )]
-    Preference(NodeId),
-    /// [`take_back`](crate::Settings::take_back) is set, but no node is preferred.
-    #[error(
-        "no node is preferred: list the preferred nodes with Settings::prefer, or remove Settings::take_back"
-    )]
-    TakeBackWithoutPreference,
-    /// This [kill delay](crate::Settings::kill_delay) is too long.
-    #[error("{0:?} is longer than {most:?}: reduce Settings::kill_delay", most = Config::MAX_ELECTION_TIMEOUT)]
-    KillDelay(Duration),
-    /// Automatic scaling is on, but the start is not [`Start::Auto`](crate::Start::Auto).
-    #[error("Settings::auto_scale needs Start::Auto, not Start::Found or Start::Join")]
-    ScalingWithoutAuto,
-    /// Automatic scaling would remove a silent node too early: the configured time, and the minimum.
-    #[error(
-        "{0:?} is less than {MIN_SCALING_TIMEOUTS} election timeouts: set Settings::auto_scale to at least {1:?}"
-    )]
-    ScalingTooFast(Duration, Duration),
-    /// Automatic scaling is on, but this node does not know at which address the others reach it.
-    #[error(
-        "this node listens on all addresses, and cannot tell the others where it is: add {0}=HOST:PORT to its Settings::peers"
-    )]
-    ScalingWithoutAddress(NodeId),
-    /// The settings contradict the data directory.
-    #[error("{0}")]
-    Conflict(Conflict),
-    /// This [environment variable](crate::Settings::from_env) is missing or wrong. The second field has the cause and the remedy.
-    #[error("{0}: {1}")]
-    Variable(String, String),
-}
-
-impl From<ConfigError> for SettingsError {
-    fn from(error: ConfigError) -> SettingsError {
-        SettingsError::Core(error)
-    }
-}
-
-impl From<String> for SettingsError {
-    fn from(text: String) -> SettingsError {
-        SettingsError::Other(text)
-    }
 }
 
 /// The error that stopped a running node, as [`join`](crate::Handle::join) and [`failure`](crate::Handle::failure) return it. The node's

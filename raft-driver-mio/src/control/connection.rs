@@ -22,7 +22,6 @@ pub(super) struct Client {
     state: State,
     pub(super) ready: bool,
     last_active: Instant,
-    reword: fn(String) -> String,
 }
 
 /// What a client does once its output is written.
@@ -44,9 +43,8 @@ pub(super) enum Progress {
 }
 
 impl Client {
-    pub(super) fn new(stream: ControlStream, reword: fn(String) -> String) -> Client {
+    pub(super) fn new(stream: ControlStream) -> Client {
         Client {
-            reword,
             stream,
             input: Vec::new(),
             output: Vec::new(),
@@ -179,7 +177,7 @@ impl Client {
     }
 
     fn reply(&mut self, response: String) {
-        self.output = (self.reword)(response).into_bytes();
+        self.output = response.into_bytes();
         self.output.push(b'\n');
     }
 }

@@ -1,16 +1,16 @@
-//! The parsers of [`Settings::from_env`](crate::Settings::from_env), for an application that reads the same values from its command line or
-//! a file. They tolerate the variations that people and editors produce. Each error is a sentence with the cause and the remedy.
+//! The [`Values`] and parsers of [`Settings::from_env`](crate::Settings::from_env), for an application that also reads a command line or a
+//! file. They tolerate the variations that people and editors produce. Each error is a sentence with the cause and the remedy.
 
 pub mod address;
 pub mod path;
 pub mod peers;
+pub(crate) mod values;
 
 use std::path::Path;
 
-use raft_core::config::ConfigError;
-
 use crate::Keyring;
-use crate::error::SettingsError as Invalid;
+
+pub use crate::setting::Values;
 
 /// Parses a boolean from an environment variable or the configuration file.
 pub fn switch(text: &str) -> Result<bool, String> {
@@ -49,34 +49,4 @@ pub fn read_keys(path: &Path) -> Result<Keyring, String> {
         Keyring::read(path)
     };
     keys.map_err(|error| error.to_string())
-}
-
-/// Whether the heartbeat interval or the election timeout must change.
-pub fn is_about_timing(error: &Invalid) -> bool {
-    matches!(
-        error,
-        Invalid::Core(ConfigError::HeartbeatInterval { .. } | ConfigError::ElectionTimeout { .. })
-    )
-}
-
-/// The setting that must change, spelled as an option, such as `kill-delay`.
-pub fn option_of(error: &Invalid) -> Option<&'static str> {
-    Some(match error {
-        Invalid::ClusterName(_) => "cluster",
-        Invalid::NoKey(_) => "listen",
-        Invalid::AloneWithPeers => "alone",
-        Invalid::NoPeers
-        | Invalid::ListedTwice(_)
-        | Invalid::PeerWithoutKey(_)
-        | Invalid::PeerIpVersion(..)
-        | Invalid::PeerWildcard(..)
-        | Invalid::PeerHasOwnAddress(..) => "peer",
-        Invalid::Preference(_) => "prefer",
-        Invalid::TakeBackWithoutPreference => "take-back",
-        Invalid::KillDelay(_) => "kill-delay",
-        Invalid::ScalingWithoutAuto
-        | Invalid::ScalingTooFast(..)
-        | Invalid::ScalingWithoutAddress(_) => "auto-scale",
-        _ => return None,
-    })
 }

@@ -80,7 +80,7 @@ pub(crate) fn run(args: Args) -> ExitCode {
 
 fn check(options: &Options) -> Result<String, String> {
     let nodes = match &options.config {
-        Some(path) if options.id.is_none() => config::nodes(path)?,
+        Some(path) if options.shared.values.id.is_none() => config::nodes(path)?,
         _ => Vec::new(),
     };
     let Some((first, others)) = nodes.split_first() else {
@@ -97,14 +97,15 @@ fn check_node(node: Option<u64>) -> Result<String, String> {
     let (mut args, _) = config::read::<Args>(node)?;
     args.hooks.check()?;
     let options = &mut args.options;
-    let encrypted = options.key_file.is_some();
+    let values = &mut options.shared.values;
+    let encrypted = values.key_file.is_some();
     // These paths are defined, and credentials are readable, only inside the systemd service.
-    for path in [&mut options.state_dir, &mut options.trace] {
+    for path in [&mut values.state_dir, &mut values.trace] {
         if path.as_deref().is_some_and(requires_systemd) {
             *path = Some(".".into());
         }
     }
-    let credential = options.key_file.take_if(|it| requires_systemd(it));
+    let credential = values.key_file.take_if(|it| requires_systemd(it));
     let mut settings = match options.store.requires_systemd() {
         true => options.settings_without_store_files()?,
         false => options.settings()?,

@@ -20,6 +20,11 @@ pub(crate) fn print(text: impl AsRef<[u8]>) -> bool {
     written.and_then(|()| out.flush()).is_ok()
 }
 
+/// Like [`print`], for text from a node, whose remedies may use the library's names.
+pub(crate) fn print_remedies(text: String) -> bool {
+    print(for_operator(text))
+}
+
 /// Prints an error to standard error, unless that is closed.
 pub(crate) fn print_error(subcommand: &str, error: impl Display) {
     let _ = std::io::stderr().write_all(error_line(subcommand, error).as_bytes());

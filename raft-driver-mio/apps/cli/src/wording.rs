@@ -1,25 +1,15 @@
-//! Rewords the library's messages for an operator.
+//! Rewords the remedies of a running node for an operator.
 //!
 //! A remedy in the library names a setting or a method, because a program that embeds it has neither our options nor our commands. Such
-//! messages reach this binary as text: in errors, log events, the status and the responses of other nodes. So the names are replaced in
-//! the text, just before it is printed or sent on the control socket.
-//! `tests/messages.rs` checks that the table covers every name.
+//! remedies reach this binary as text, also from other processes: in the status of an embedded node, and in the responses of other
+//! members. So the names are replaced just before the text is printed. `tests/messages.rs` checks that every name is covered.
 
-/// The name in the library, and the option or command that does the same. A name comes before any other that it starts with.
-pub(crate) const NAMES: [(&str, &str); 28] = [
-    ("Start::Auto", "--auto"),
+use raft_driver_mio::error::Setting;
+
+/// What is no [`Setting`], and the option or command that does the same. A name comes before any other that it starts with.
+const COMMANDS: [(&str, &str); 16] = [
     ("Start::Found", "--init"),
     ("Start::Join", "--join"),
-    ("Settings::alone", "--alone"),
-    ("Settings::auto_scale", "--auto-scale"),
-    ("Settings::insecure", "--insecure"),
-    ("Settings::keys", "--key-file"),
-    ("Settings::kill_delay", "--kill-delay"),
-    ("Settings::learners", "--learners"),
-    ("Settings::peers", "--peer"),
-    ("Settings::prefer", "--prefer"),
-    ("Settings::take_back", "--take-back"),
-    ("Settings::tcp", "--tcp"),
     ("Handle::add_read_replica", "raft add --learner"),
     ("Handle::add_voter", "raft add"),
     ("Handle::confirm_copy", "raft confirm-copy"),
@@ -32,17 +22,26 @@ pub(crate) const NAMES: [(&str, &str); 28] = [
     ("Keyring::write_new_with_id", "raft keygen --id N"),
     ("Keyring::write_new", "raft keygen"),
     ("LogStatus::members", "raft members"),
-    ("Options::election_timeout", "--election-timeout"),
     ("Replicated::compare", "raft compare"),
     ("raft_driver_mio::recover", "raft recover"),
 ];
+
+/// Each name of the library, and its replacement.
+pub(crate) fn names() -> impl Iterator<Item = (String, String)> {
+    // Only an application with a state machine of its own has these two.
+    let settings = Setting::ALL
+        .iter()
+        .filter(|it| !matches!(it, Setting::MaxVersion | Setting::Dropped));
+    let options = settings.map(|it| (it.to_string(), format!("--{}", it.option())));
+    options.chain(COMMANDS.map(|(name, command)| (name.to_owned(), command.to_owned())))
+}
 
 /// Replaces the library's names in `text`, which may be JSON.
 pub(crate) fn for_operator(text: impl Into<String>) -> String {
     let mut text = text.into();
     if text.contains("::") {
-        for (name, replacement) in NAMES {
-            text = text.replace(name, replacement);
+        for (name, replacement) in names() {
+            text = text.replace(&name, &replacement);
         }
     }
     text

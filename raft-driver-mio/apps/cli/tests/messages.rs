@@ -20,13 +20,14 @@ const LIBRARIES: [&str; 6] = [
 ];
 
 /// Names in messages that are meant for the author of a program, and that the binary leaves alone.
-const LIBRARY_ONLY: [&str; 12] = [
+const LIBRARY_ONLY: [&str; 13] = [
     "Handle::diagnosis",
     "Limits::largest_packet",
     "Node::snapshot",
     "Record::bootstrap",
     "Record::joining",
     "Settings::dropped",
+    "Settings::max_version",
     "Start::ReplaceVoters",
     "StateMachine::DROPPED",
     "Storage::save",
@@ -127,18 +128,19 @@ fn the_binary_rewords_every_name_that_an_operator_can_see() {
     let messages = messages();
     let all = messages.iter().flat_map(|message| words(message));
     let used: BTreeSet<_> = all.filter(|word| is_name(word)).collect();
-    let known = wording::NAMES.iter().map(|(name, _)| *name);
+    let known: Vec<String> = wording::names().map(|(name, _)| name).collect();
+    let known = known.iter().map(String::as_str);
     assert_eq!(used, known.chain(LIBRARY_ONLY).collect());
 }
 
 #[test]
 fn each_name_becomes_an_option_or_a_command_that_exists() {
-    for (name, replacement) in wording::NAMES {
+    for (name, replacement) in wording::names() {
         assert_eq!(wording::for_operator(name), replacement);
         let command = replacement.strip_prefix("raft ").unwrap_or("node");
         let (code, help, _) = said(raft(command.split(' ').take(1)).arg("--help"));
         assert_eq!(code, Some(0), "{replacement}");
-        for option in words(replacement).filter(|word| is_option(word)) {
+        for option in words(&replacement).filter(|word| is_option(word)) {
             assert!(words(&help).any(|word| word == option), "{replacement}");
         }
     }

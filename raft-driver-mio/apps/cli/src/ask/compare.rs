@@ -55,7 +55,7 @@ fn compare(args: &Args) -> Result<u8, Failure> {
     let response = client::ask_within(&dir, &Request::Compare, args.timeout).map_err(explain)?;
     let comparison =
         Comparison::deserialize(&response["comparison"]).map_err(|_| AskError::Incomprehensible)?;
-    crate::output::print(match args.json {
+    crate::output::print_remedies(match args.json {
         true => format!("{}\n", response["comparison"]),
         false => {
             let reported = client::status(&dir)?.log.unwrap_or_default().differing;

@@ -84,7 +84,7 @@ fn show(args: &LeaderArgs) -> Result<u8, Failure> {
         Some(address) => format!("{leader} {address}"),
         None => leader.to_string(),
     };
-    crate::output::print(&(text + "\n"));
+    crate::output::print_remedies(text + "\n");
     Ok(0)
 }
 
@@ -113,7 +113,7 @@ fn test(args: &IsLeaderArgs) -> Result<u8, Failure> {
         (format!("no: {leader}"), code)
     };
     if !args.quiet {
-        crate::output::print(&(text + "\n"));
+        crate::output::print_remedies(text + "\n");
     }
     Ok(code)
 }

@@ -169,9 +169,9 @@ fn show(args: &MembersArgs) -> Result<u8, Failure> {
         let error = "this node has not joined its cluster yet: raft status says what it waits for";
         return Err(Failure::new(error.to_owned(), NO));
     }
-    crate::output::print(&match args.json {
+    crate::output::print_remedies(match args.json {
         true => serde_json::to_string(&members).map_err(|_| AskError::Incomprehensible)? + "\n",
-        false => crate::wording::for_operator(overview::of(&survey)),
+        false => overview::of(&survey),
     });
     Ok(0)
 }

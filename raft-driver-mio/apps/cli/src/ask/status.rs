@@ -118,7 +118,7 @@ fn show(args: &Args) -> Result<u8, Failure> {
     } else {
         describe(&status) + &others
     };
-    crate::output::print(crate::wording::for_operator(text));
+    crate::output::print_remedies(text);
     Ok(exit_status(&status, args.all))
 }
 

@@ -86,7 +86,7 @@ fn follow(args: &WatchArgs) -> Result<u8, Failure> {
         } else {
             describe(&change)
         };
-        if !crate::output::print(crate::wording::for_operator(line + "\n")) {
+        if !crate::output::print_remedies(line + "\n") {
             break;
         }
         let stopped = |_| Failure::new("the node has stopped".to_owned(), UNREACHABLE);

@@ -46,7 +46,6 @@ pub(super) fn run(dir: &Path, numbers: &[String]) -> Result<()> {
         settings = settings.with_start(Start::Found);
     }
     settings.control_socket = true;
-    settings.reword = crate::wording::for_operator;
     let count = replicate(settings, Count(0))?;
     for line in io::stdin().lines() {
         line?;

@@ -6,9 +6,11 @@ use raft_driver_mio::input::address::{self, without_prefix};
 
 const REDIS_PORT: u16 = 6379;
 
+pub(crate) const HOST_NAME_HINT: &str =
+    "If a [[node]] entry has a host name as its address, add `listen` to it";
+
 pub(crate) fn listen(text: &str) -> Result<Listen, String> {
-    let hint = "If a [[node]] entry has a host name as its address, add `listen` to it";
-    address::listen(text).map_err(|error| format!("{error}. {hint}"))
+    address::listen(text).map_err(|error| format!("{error}. {HOST_NAME_HINT}"))
 }
 
 pub(crate) fn listen_http(text: &str) -> Result<Listen, String> {

@@ -6,6 +6,7 @@ use std::path::{Path, PathBuf};
 
 use clap::parser::ValueSource;
 use clap::{Arg, ArgAction, ArgMatches, Command, FromArgMatches};
+use raft_driver_mio::input::parse_id;
 use serde::Deserialize;
 use toml::{Table, Value};
 
@@ -29,7 +30,7 @@ pub(crate) fn read<A: FromArgMatches>(node: Option<u64>) -> Result<(A, RawOption
         // Only --id names the local node. The positional id of a command such as `raft remove` names another one.
         let is_own_id = |arg: &Arg| arg.get_long() == Some("id");
         if command.get_arguments().any(is_own_id) {
-            let id = node.or_else(|| given.get_one("id").copied());
+            let id = node.or_else(|| parse_id(given.get_one::<OsString>("id")?.to_str()?).ok());
             file.select(id, &given).map_err(named)?;
         } else {
             file.select_store();

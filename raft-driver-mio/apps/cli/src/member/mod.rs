@@ -14,6 +14,7 @@ mod memory;
 pub(crate) mod options;
 mod reload;
 mod restores;
+mod shared;
 pub(crate) mod store;
 pub(crate) mod systemd;
 mod table;
@@ -25,8 +26,8 @@ use std::time::Duration;
 
 use raft_core::Config;
 use raft_driver_mio::driver::kill_budget;
-use raft_driver_mio::error::{NodeError, StartError, StoreError};
-use raft_driver_mio::input::{self, peers};
+use raft_driver_mio::error::{NodeError, SettingsError, StartError, StoreError};
+use raft_driver_mio::input::peers;
 use raft_driver_mio::{Handle, Listen, Settings, replicate};
 use raft_kv::{self as kv, Store};
 use tracing::info;
@@ -234,17 +235,17 @@ pub(crate) fn time_to_kill(
 
 /// Formats the error for the command line. An invalid setting begins with the name of its option.
 pub(crate) fn explain(error: &StartError) -> String {
-    let StartError::Settings(invalid) = error else {
-        return error.to_string();
-    };
-    if input::is_about_timing(invalid) {
-        return format!("{error}: adjust --heartbeat and --election-timeout")
-            .replace("heartbeat_interval", "heartbeat")
-            .replace("election_timeout", "election timeout");
+    match error {
+        StartError::Settings(invalid) => explain_invalid(invalid),
+        _ => error.to_string(),
     }
-    match input::option_of(invalid) {
-        Some(option) => format!("{option}: {error}"),
-        None => error.to_string(),
+}
+
+fn explain_invalid(error: &SettingsError) -> String {
+    let text = error.describe(|setting| format!("--{}", setting.option()));
+    match error.setting() {
+        Some(setting) => format!("{}: {text}", setting.option()),
+        None => text,
     }
 }
 

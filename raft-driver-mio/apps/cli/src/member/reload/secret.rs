@@ -137,7 +137,9 @@ impl Secret {
             Ok::<_, String>(path.transpose()?.map(|path| credentials.original(path)))
         };
         let mut all = Vec::new();
-        all.extend(find("key-file", &options.key_file)?.map(|path| Files::Keys([path])));
+        all.extend(
+            find("key-file", &options.shared.values.key_file)?.map(|path| Files::Keys([path])),
+        );
         if options.kv.is_some() {
             let password = find("kv-password-file", &options.store.kv_password_file)?;
             let chain = find("kv-tls-cert-file", &options.store.kv_tls_cert_file)?;
