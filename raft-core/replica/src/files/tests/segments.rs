@@ -243,8 +243,8 @@ fn last_with(memory: &Memory, snapshot: LogPosition) -> Option<LogPosition> {
     let (mut disk, found, repairs) = inspect(Some((snapshot, members()))).ok()?;
     disk.repair(&repairs).unwrap();
     let last = found.last().index.0;
-    disk.write(&mut batch(&mut MemoryLog::joining(), last, 9, 1, 1))
-        .unwrap();
+    let mut log = MemoryLog::behind(found.last(), members());
+    disk.write(&mut batch(&mut log, last, 9, 1, 1)).unwrap();
     let (mut disk, again, _) = inspect(None).unwrap();
     assert_eq!(
         (again.base(), again.last()),
