@@ -9,9 +9,9 @@ use std::time::{Duration, SystemTime};
 
 use allocation_counter::measure;
 use raft_driver_mio::raft_core::{LogIndex, LogPosition, Term};
+use raft_driver_mio::raft_replica::custom_encoding::Hashing;
 use raft_driver_mio::raft_replica::{
-    At, CommandError, Hashing, Outcome, Refusal, Replica, Session, Shape, Stamp, StateMachine,
-    Storage,
+    At, CommandError, Outcome, Refusal, Replica, Session, Shape, Stamp, StateMachine, Storage,
 };
 use serde::{Deserialize, Serialize};
 use serde_json::json;
