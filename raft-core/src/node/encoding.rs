@@ -33,7 +33,7 @@ impl Record {
 impl Packet {
     /// Encodes the packet. The bytes do not state their length, so a stream must add it.
     pub fn encode(&self) -> Vec<u8> {
-        encode(PACKET, &self.0)
+        encode(PACKET, &(self.cluster, &self.body))
     }
 
     /// Decodes a packet that occupies all of `bytes`.
@@ -42,7 +42,7 @@ impl Packet {
     ///
     /// [`DecodeError`] if these are not the bytes of a packet, or if a later release sent them. Drop them in that case.
     pub fn decode(bytes: &[u8]) -> Result<Packet, DecodeError> {
-        decode(PACKET, bytes).map(Packet)
+        decode(PACKET, bytes).map(|(cluster, body)| Packet { cluster, body })
     }
 }
 

@@ -9,10 +9,17 @@ use crate::log::{Append, Change, Entries, LogError, StoredLog};
 use crate::membership::Membership;
 use crate::types::{LogIndex, LogPosition, NodeId};
 
+/// A hash of the initial members, their addresses and the initial state. Nodes that began differently can have entries with equal terms
+/// and indexes, and would take each other's logs for their own.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[cfg_attr(feature = "wire", derive(serde::Serialize, serde::Deserialize))]
+pub(super) struct ClusterId(pub(super) u32);
+
 /// Everything about a snapshot except its state.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[cfg_attr(feature = "wire", derive(serde::Serialize, serde::Deserialize))]
 pub(super) struct Header {
+    pub(super) cluster: ClusterId,
     /// The last entry in the snapshot.
     pub(super) position: LogPosition,
     pub(super) members: Membership,

@@ -43,7 +43,7 @@ pub use snapshots::SnapshotPoint;
 pub use upgrade::{OldLog, OldStorage};
 
 use data::Batch;
-use log::{Log, Run, distance};
+use log::{ClusterId, Log, Run, distance};
 use random::SplitMix64;
 use reads::Reads;
 use record::{Content, Replayed};
@@ -76,6 +76,8 @@ type Core<I> = Engine<SplitMix64, I, Batch>;
 pub struct Node<T, I = Duration> {
     engine: Core<I>,
     limits: Limits,
+    /// `None` until the node has joined its cluster.
+    cluster: Option<ClusterId>,
     /// What `next` returns before anything else.
     out: VecDeque<Next<T>>,
     /// The hard state and the log, as of the latest record.
@@ -132,6 +134,7 @@ impl<T, I: Time> Node<T, I> {
         let mut node = Node {
             engine: engine.map_err(RecordError::Invalid)?,
             limits: limits.clamped(),
+            cluster: None,
             out: VecDeque::new(),
             hard,
             log: Log::default(),
@@ -221,7 +224,10 @@ impl<T, I: Time> Node<T, I> {
             Action::Send { to, message } => {
                 return Some(Next::Send {
                     to,
-                    packet: self.pack(to, message)?,
+                    packet: Packet {
+                        cluster: self.cluster,
+                        body: self.pack(to, message)?,
+                    },
                 });
             }
             Action::Leadership(change) => {

@@ -13,14 +13,24 @@ impl<T, I: Time> Node<T, I> {
     /// Handles a packet. The driver must have authenticated `from`. A packet that the node cannot use is dropped and reported.
     #[inline]
     pub fn receive(&mut self, from: NodeId, packet: Packet) {
-        if let Err(reason) = self.dispatch(from, packet.0) {
+        if let Err(reason) = self.dispatch(from, packet) {
             self.out
                 .push_back(Next::Report(NodeReport::Dropped { from, reason }));
         }
     }
 
     #[inline]
-    fn dispatch(&mut self, from: NodeId, body: Body) -> Result<(), PacketRefusal> {
+    fn dispatch(
+        &mut self,
+        from: NodeId,
+        Packet { cluster, body }: Packet,
+    ) -> Result<(), PacketRefusal> {
+        if cluster
+            .zip(self.cluster)
+            .is_some_and(|(theirs, own)| theirs != own)
+        {
+            return Err(PacketRefusal::OtherCluster);
+        }
         if self.is_stalled {
             return Err(PacketRefusal::Busy);
         }
@@ -92,13 +102,16 @@ impl<T, I: Time> Node<T, I> {
     pub(super) fn send(&mut self, to: NodeId, body: Body) {
         self.out.push_back(Next::Send {
             to,
-            packet: Packet(body),
+            packet: Packet {
+                cluster: self.cluster,
+                body,
+            },
         });
     }
 
     /// Returns `None` if the message is redundant, or if its entries are no longer in the log.
     #[inline]
-    pub(super) fn pack(&mut self, to: NodeId, message: Message) -> Option<Packet> {
+    pub(super) fn pack(&mut self, to: NodeId, message: Message) -> Option<Body> {
         if let Message::AppendEntries(request) = message {
             if request.entries.count > 0 {
                 return self.pack_entries(to, request);
@@ -108,14 +121,14 @@ impl<T, I: Time> Node<T, I> {
             Message::Heartbeat(_) | Message::RequestVote(_) | Message::RequestPreVote(_)
         ) {
             if let Some(address) = self.log.address(self.config().id(), self.log.last()) {
-                return Some(Packet(Body::Introduced(message, address.clone())));
+                return Some(Body::Introduced(message, address.clone()));
             }
         }
-        Some(Packet(Body::Raft(message, Batch::default())))
+        Some(Body::Raft(message, Batch::default()))
     }
 
     #[inline]
-    fn pack_entries(&mut self, to: NodeId, mut request: AppendEntries) -> Option<Packet> {
+    fn pack_entries(&mut self, to: NodeId, mut request: AppendEntries) -> Option<Body> {
         if self.engine.repeats_to_removed(to, &request) {
             return None;
         }
@@ -148,7 +161,7 @@ impl<T, I: Time> Node<T, I> {
                 },
             ));
         }
-        Some(Packet(Body::Raft(Message::AppendEntries(request), batch)))
+        Some(Body::Raft(Message::AppendEntries(request), batch))
     }
 
     /// Whether this node leads, and sends entries to this member without waiting for responses.

@@ -118,6 +118,7 @@ in_words! {
     /// Why a node dropped a packet.
     #[non_exhaustive]
     PacketRefusal {
+        OtherCluster => "its sender began with other initial voters or another initial state, so it belongs to another cluster",
         Stale => "it is late or repeated",
         Impossible => "no correct node would have sent it",
         NotLeader => "it asks for a read index, and this node does not lead",
@@ -125,14 +126,14 @@ in_words! {
     }
 }
 
-/// The limits of a [`Node`](crate::Node). The members need not agree on them.
+/// The limits of a [`Node`](crate::Node). The members need not agree on them, but a command that one has accepted travels whole.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Limits {
     /// The most bytes of commands or of a state in one packet, and so the length of the longest command. The encoding adds at most 400
     /// bytes, and another 300 per member to the first packet of a snapshot. At most 1 GiB. Default: 1 MiB.
     pub packet_bytes: usize,
     /// A snapshot replaces the stored entries once they take this much memory, or as much as the previous state if that was larger. About
-    /// twice that amount stays in memory, for followers that lag. Default: 16 MiB.
+    /// twice that amount stays in memory for followers that lag, and up to ten times while one receives a snapshot. Default: 16 MiB.
     pub snapshot_bytes: usize,
     /// How long a request may wait for a leader, a majority or a new member before it fails. Default: 10 s.
     pub request_timeout: Duration,

@@ -3,18 +3,24 @@
 use alloc::boxed::Box;
 
 use super::data::{Batch, Data};
-use super::log::Header;
+use super::log::{ClusterId, Header};
 use crate::message::Message;
-use crate::types::{LogIndex, Term};
+use crate::types::{LogIndex, NodeId, Term};
 
 /// Everything that one [`Node`](crate::Node) sends to another: votes, heartbeats, commands, parts of snapshots, and the messages of reads.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Packet(pub(super) Body);
+pub struct Packet {
+    /// `None` if the sender has not joined a cluster yet.
+    pub(super) cluster: Option<ClusterId>,
+    pub(super) body: Body,
+}
 
-/// Identifies a round of reads or a snapshot, also across restarts. Otherwise a delayed response could confirm a new read.
+/// Identifies a round of reads or a snapshot, also across restarts and after a new node has taken over an address.
+/// Otherwise a delayed response could confirm a new read.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[cfg_attr(feature = "wire", derive(serde::Serialize, serde::Deserialize))]
 pub(super) struct Nonce {
+    pub(super) node: NodeId,
     /// The number of the first record since the node started.
     pub(super) start: u64,
     pub(super) count: u64,
@@ -55,14 +61,14 @@ impl Packet {
     /// they can fill the link, send the other packets separately, so that heartbeats do not wait behind them.
     pub fn is_bulk(&self) -> bool {
         matches!(
-            self.0,
+            self.body,
             Body::Raft(Message::AppendEntries(_), _) | Body::Chunk(_)
         )
     }
 
     /// The Raft message in the packet, for metrics and tests.
     pub fn message(&self) -> Option<&Message> {
-        let (Body::Raft(message, _) | Body::Introduced(message, _)) = &self.0 else {
+        let (Body::Raft(message, _) | Body::Introduced(message, _)) = &self.body else {
             return None;
         };
         Some(message)
@@ -71,7 +77,7 @@ impl Packet {
     /// The state, if the packet holds a whole snapshot. If that state only names a file, make a durable copy of the sender's file before
     /// you pass the packet to [`receive`](crate::Node::receive).
     pub fn state(&self) -> Option<&[u8]> {
-        let Body::Chunk(chunk) = &self.0 else {
+        let Body::Chunk(chunk) = &self.body else {
             return None;
         };
         (chunk.offset == 0 && chunk.is_last).then_some(&chunk.bytes)

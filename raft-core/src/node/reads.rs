@@ -135,7 +135,7 @@ impl<T, I: Time> Node<T, I> {
     }
 
     fn check_nonce(&self, nonce: Nonce) -> Result<(), PacketRefusal> {
-        if nonce.start != self.syncs.start {
+        if nonce != self.syncs.nonce(nonce.count) {
             Err(PacketRefusal::Stale)
         } else if nonce.count > self.reads.count {
             Err(PacketRefusal::Impossible)
@@ -161,7 +161,10 @@ impl<T, I: Time> Node<T, I> {
                 }),
                 Reader::Follower(to, nonce) => self.out.push_back(Next::Send {
                     to,
-                    packet: Packet(Body::ReadIndex(nonce, index)),
+                    packet: Packet {
+                        cluster: self.cluster,
+                        body: Body::ReadIndex(nonce, index),
+                    },
                 }),
             }
         }
@@ -239,15 +242,15 @@ impl<T, I: Time> Node<T, I> {
         }
         self.reads.count = newest.count;
         self.reads.repeat = Some(now + self.config().heartbeat_interval());
-        let nonce = Nonce {
-            start: self.syncs.start,
-            count: self.reads.count,
-        };
+        let nonce = self.syncs.nonce(self.reads.count);
         let (id, state) = (self.config().id(), self.engine.raft().state());
         if self.is_leader() {
             let request = |to| Next::Send {
                 to,
-                packet: Packet(Body::RequestTerm(nonce)),
+                packet: Packet {
+                    cluster: self.cluster,
+                    body: Body::RequestTerm(nonce),
+                },
             };
             self.out.extend(
                 state

@@ -7,7 +7,7 @@ use core::fmt;
 
 use super::MAX_ADDRESS;
 use super::data::Data;
-use super::log::{Header, Log, Run, Snapshot};
+use super::log::{ClusterId, Header, Log, Run, Snapshot};
 use crate::config::ConfigError;
 use crate::membership::Membership;
 use crate::stored_log::RestoreError;
@@ -50,7 +50,8 @@ pub(super) struct Checkpoint {
 
 impl Record {
     /// The record with which an initial member starts for the first time. All initial members must be given the same voters, each with its
-    /// address, and the same initial state.
+    /// address, and the same bytes as the initial state. Nodes that differ in these belong to different clusters, and drop each other's
+    /// packets.
     ///
     /// # Errors
     ///
@@ -65,7 +66,13 @@ impl Record {
         if !ids.contains(&id) {
             return Err(RecordError::Invalid(RestoreError::NotAVoter { id }));
         }
-        let header = header(LogPosition::default(), members, voters)?;
+        let addresses = addresses_of(&members, voters)?;
+        let header = Header {
+            cluster: cluster_id(&addresses, &state),
+            position: LogPosition::default(),
+            members,
+            addresses,
+        };
         let snapshot = Some(Snapshot {
             header,
             state: Data::new(state),
@@ -137,18 +144,30 @@ pub(super) fn address_of(
         .ok_or(RecordError::Address { id })
 }
 
-pub(super) fn header(
-    position: LogPosition,
-    members: Membership,
+pub(super) fn addresses_of(
+    members: &Membership,
     addresses: &[(NodeId, impl AsRef<str>)],
-) -> Result<Header, RecordError> {
-    let address = |id| Ok((id, Data::new(address_of(id, addresses)?.to_vec())));
-    let addresses = members.iter().map(address).collect::<Result<_, _>>()?;
-    Ok(Header {
-        position,
-        members,
-        addresses,
-    })
+) -> Result<Vec<(NodeId, Data)>, RecordError> {
+    members
+        .iter()
+        .map(|id| Ok((id, Data::new(address_of(id, addresses)?.to_vec()))))
+        .collect()
+}
+
+/// FNV-1a. It must never change, because the initial members of one cluster may run different releases.
+fn cluster_id(addresses: &[(NodeId, Data)], state: &[u8]) -> ClusterId {
+    const OFFSET_BASIS: u32 = 0x811C_9DC5;
+    const PRIME: u32 = 0x0100_0193;
+    let members = addresses.iter().flat_map(|(id, address)| {
+        id.0.to_le_bytes()
+            .into_iter()
+            .chain([address.len() as u8])
+            .chain(address.iter().copied())
+    });
+    let bytes = members.chain(state.iter().copied());
+    ClusterId(bytes.fold(OFFSET_BASIS, |hash, byte| {
+        (hash ^ u32::from(byte)).wrapping_mul(PRIME)
+    }))
 }
 
 /// What a sequence of records amounts to.

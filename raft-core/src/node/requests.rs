@@ -111,7 +111,8 @@ impl<T, I: Time> Node<T, I> {
         self.request_change(Change::AddLearner(id), Some(address), ticket);
     }
 
-    /// On the leader, removes another member. The ticket comes back in [`Ready`](Next::Ready) or [`Failed`](Next::Failed).
+    /// On the leader, removes another member. The ticket comes back in [`Ready`](Next::Ready) or [`Failed`](Next::Failed). Under
+    /// [plain Raft](crate::config::Protocol::Plain), a removed member that has missed its removal disrupts the others until you stop it.
     pub fn remove(&mut self, id: NodeId, ticket: T) {
         self.request_change(Change::Remove(id), None, ticket);
     }

@@ -36,6 +36,8 @@ pub(super) struct Snapshots {
     /// The memory of the entries that were applied since that snapshot, and the amount at which another one is due.
     pub(super) grown: usize,
     threshold: usize,
+    /// Whether the driver has called `compact` since the last capture.
+    is_requested: bool,
     /// Whether the driver has a `SnapshotPoint`.
     is_capturing: bool,
 }
@@ -65,10 +67,12 @@ impl<T, I: Time> Node<T, I> {
         if let Some(replaced) = point.compacts {
             self.snapshots.grown = self.snapshots.grown.saturating_sub(replaced);
             // The entries since the previous snapshot stay in memory, for followers that lag.
-            self.engine.step(Event::Compacted {
-                through: previous.position.index,
-            });
-            self.log.compact(&previous);
+            if !self.transfers.postpones_compaction(previous.position.index) {
+                self.engine.step(Event::Compacted {
+                    through: previous.position.index,
+                });
+                self.log.compact(&previous);
+            }
             self.rewrite(Some(snapshot));
             self.syncs.request();
         }
@@ -76,13 +80,14 @@ impl<T, I: Time> Node<T, I> {
 
     /// Takes a snapshot and shortens the stored log now, without waiting for [`Limits::snapshot_bytes`](crate::Limits::snapshot_bytes).
     pub fn compact(&mut self) {
-        self.snapshots.grown = self.snapshots.grown.max(self.snapshots.threshold);
+        self.snapshots.is_requested = true;
     }
 
     /// Asks the driver for its state, if the log has grown too long or a follower needs a snapshot.
     #[inline]
     pub(super) fn capture_if_due(&mut self) {
-        let compacts = self.snapshots.grown >= self.snapshots.threshold;
+        let compacts =
+            self.snapshots.grown >= self.snapshots.threshold || self.snapshots.is_requested;
         if (compacts || self.transfers.is_wanted()) && !self.snapshots.is_capturing {
             self.capture(compacts);
         }
@@ -92,21 +97,21 @@ impl<T, I: Time> Node<T, I> {
     fn capture(&mut self, compacts: bool) {
         let position = self.applied;
         // There are no members while the node has not joined, or while a received snapshot waits to be installed.
-        let members = self
-            .state()
-            .members_at(position.index)
-            .filter(|_| self.snapshots.stored.is_some());
-        let Some(members) = members.cloned() else {
+        let Some((cluster, members)) = self
+            .cluster
+            .zip(self.state().members_at(position.index).cloned())
+        else {
             return;
         };
         let addresses = members
             .iter()
             .filter_map(|id| Some((id, self.log.address(id, position.index)?.clone())))
             .collect();
-        self.snapshots.is_capturing = true;
+        (self.snapshots.is_capturing, self.snapshots.is_requested) = (true, false);
         self.out.push_back(Next::Snapshot(SnapshotPoint {
             start: self.syncs.start,
             header: Box::new(Header {
+                cluster,
                 position,
                 members,
                 addresses,
@@ -121,6 +126,7 @@ impl<T, I: Time> Node<T, I> {
         self.log = log;
         if let Some(Snapshot { header, state }) = &snapshot {
             (self.applied, self.commit) = (header.position, header.position.index);
+            self.cluster = Some(header.cluster);
             self.snapshots.grown = 0;
             self.out.push_back(Next::Load(state.clone()));
             self.requests.skip(header.position.index, &mut self.out);

@@ -1,6 +1,7 @@
 //! Numbers the records, and tracks which of them are durable. At most one sync runs at a time, and it covers the records that the driver
 //! had received when it began.
 
+use super::packet::Nonce;
 use super::record::{Content, Numbered, Record};
 use crate::types::NodeId;
 
@@ -92,6 +93,15 @@ impl Syncs {
     #[inline]
     pub(super) fn is_at_barrier(&self) -> bool {
         self.durable < self.barrier
+    }
+
+    /// A value that no other node and no other start uses, once the start is durable.
+    pub(super) fn nonce(&self, count: u64) -> Nonce {
+        Nonce {
+            node: self.node,
+            start: self.start,
+            count,
+        }
     }
 
     pub(super) fn is_start_durable(&self) -> bool {

@@ -22,12 +22,18 @@ const MAX_DOUBLINGS: u32 = 4;
 /// A leader frees its snapshot when nobody has asked for it for this many election timeouts, which is longer than that wait.
 const OFFER_TIMEOUTS: u32 = 4 << MAX_DOUBLINGS;
 
+/// The entries after an offered snapshot stay in memory for this many further compactions. Otherwise, under steady writes, a slow transfer
+/// would start over forever.
+const MAX_POSTPONED: u32 = 8;
+
 struct Offer<I> {
     /// Two snapshots of the same state may have different bytes, so the position does not identify them.
     nonce: Nonce,
     snapshot: Snapshot,
     /// `None` if a chunk was requested since the node last read the clock.
     deadline: Option<I>,
+    /// How many compactions have kept the entries after this snapshot in memory.
+    postponed: u32,
 }
 
 struct Download<I> {
@@ -83,6 +89,19 @@ impl<I> Transfers<I> {
         self.offer.is_some()
     }
 
+    /// Whether the entries up to this one must stay in memory, for a follower that is receiving an older snapshot.
+    pub(super) fn postpones_compaction(&mut self, through: LogIndex) -> bool {
+        let Some(offer) = self
+            .offer
+            .as_mut()
+            .filter(|it| it.snapshot.header.position.index < through)
+        else {
+            return false;
+        };
+        offer.postponed += 1;
+        offer.postponed <= MAX_POSTPONED
+    }
+
     #[inline]
     pub(super) fn cancel_download(&mut self) {
         self.download = None;
@@ -94,14 +113,12 @@ impl<T, I: Time> Node<T, I> {
     pub(super) fn offer(&mut self, snapshot: &Snapshot) {
         if self.transfers.is_wanted() {
             self.transfers.offers += 1;
-            let nonce = Nonce {
-                start: self.syncs.start,
-                count: self.transfers.offers,
-            };
+            let nonce = self.syncs.nonce(self.transfers.offers);
             self.transfers.offer = Some(Box::new(Offer {
                 nonce,
                 snapshot: snapshot.clone(),
                 deadline: None,
+                postponed: 0,
             }));
             for to in core::mem::take(&mut self.transfers.waiting) {
                 self.send_chunk(to, None);

@@ -3,13 +3,16 @@
 use alloc::vec::Vec;
 
 use super::data::{Batch, Data};
-use super::log::{Run, Snapshot};
-use super::record::{Checkpoint, address_of, header};
+use super::log::{ClusterId, Header, Run, Snapshot};
+use super::record::{Checkpoint, address_of, addresses_of};
 use super::{Limits, Record, RecordError};
 use crate::log::{Append, Change, Entries, LogError};
 use crate::membership::Membership;
 use crate::stored_log::RestoreError;
 use crate::types::{HardState, LogIndex, LogPosition, NodeId, Term};
+
+/// The data of 0.1.8 does not show how its cluster began, so all converted clusters share an id.
+const CONVERTED: ClusterId = ClusterId(0);
 
 /// What a program of 0.1.8 has stored for one node. `C` is its type of commands.
 #[derive(Debug)]
@@ -106,7 +109,12 @@ impl<C> OldStorage<C> {
         }
         let snapshot = match snapshot {
             Some((position, members, state)) => Some(Snapshot {
-                header: header(position, members, addresses)?,
+                header: Header {
+                    cluster: CONVERTED,
+                    position,
+                    addresses: addresses_of(&members, addresses)?,
+                    members,
+                },
                 state: Data::new(state),
             }),
             None if tail.is_empty() => None,

@@ -26,7 +26,8 @@ fn run() -> Cluster {
     cluster.write(1, "one");
     cluster.write(1, "two");
     cluster.host(1).holds_captures = true;
-    cluster.compact(1);
+    cluster.node(1).compact();
+    cluster.poll(1);
     cluster.write(1, "three");
     cluster.host(1).holds_captures = false;
     let ticket = cluster.join(1, 4);
@@ -38,10 +39,11 @@ fn run() -> Cluster {
     cluster
 }
 
-/// The third byte is the kind of the packet, and the fourth that of its message.
+/// The kind of a packet follows the version and the cluster's id, and the kind of its message follows that.
 fn kind(packet: &Packet) -> (u8, Option<u8>) {
     let bytes = packet.encode();
-    (bytes[2], packet.message().map(|_| bytes[3]))
+    let (_, body) = postcard::take_from_bytes::<Option<u32>>(&bytes[2..]).unwrap();
+    (body[0], packet.message().map(|_| body[1]))
 }
 
 #[test]

@@ -3,9 +3,10 @@
 use std::time::Duration;
 
 use raft_core::node::{MAX_ADDRESS, NodeReport, PacketRefusal};
-use raft_core::{Limits, Message, Next, Node, NodeId, Packet, Record};
+use raft_core::report::ChangeRefusal;
+use raft_core::{Failure, Limits, Message, Next, Node, NodeId, Packet, Record};
 
-use super::cluster::{Cluster, TICK, config};
+use super::cluster::{Cluster, TICK, address, config};
 
 #[test]
 fn no_packet_exceeds_the_limit() {
@@ -35,8 +36,8 @@ fn no_packet_exceeds_the_limit() {
 
 #[test]
 fn the_longest_ids_and_addresses_stay_within_the_documented_overhead() {
-    let (id, address) = (NodeId(u64::MAX), "x".repeat(MAX_ADDRESS));
-    let voters: Vec<_> = (0..64).map(|it| (NodeId(id.0 - it), &address)).collect();
+    let (id, longest) = (NodeId(u64::MAX), "x".repeat(MAX_ADDRESS));
+    let voters: Vec<_> = (0..64).map(|it| (NodeId(id.0 - it), &longest)).collect();
     let record = Record::bootstrap(id, &voters, Vec::new()).unwrap();
     // A record holds the same list of members as the first packet of a snapshot.
     assert!(record.encode().len() <= 64 * 300);
@@ -198,4 +199,36 @@ fn a_node_whose_disk_hangs_drops_packets_and_says_so() {
     assert_eq!(cluster.host(2).reports.last(), Some(&dropped));
     cluster.host(2).holds_syncs = false;
     cluster.run_until(|it| it.hosts[&2].state == "a\n");
+}
+
+#[test]
+fn a_node_that_began_differently_neither_follows_nor_becomes_a_voter() {
+    let voters = |count| Vec::from_iter((1..=count).map(|id| (NodeId(id), address(id))));
+    let mut elsewhere = voters(3);
+    elsewhere[1].1 = "elsewhere".into();
+    for (id, voters, state) in [
+        (3, voters(3), "other\n"),
+        (3, elsewhere, ""),
+        (4, voters(4), ""),
+    ] {
+        let mut cluster = Cluster::new(3, Limits::default());
+        cluster.start(
+            id,
+            vec![Record::bootstrap(NodeId(id), &voters, state.into()).unwrap()],
+        );
+        cluster.node(id).pause();
+        let added = cluster.request(1, |node, it| node.add_voter(NodeId(4), "host-4", it));
+        cluster.write(1, "a");
+        if id == 4 {
+            assert_eq!(
+                cluster.outcome(added),
+                Err(Failure::Refused(ChangeRefusal::Behind))
+            );
+        }
+        assert_eq!(cluster.host(id).state, state);
+        assert!(cluster.host(id).reports.contains(&NodeReport::Dropped {
+            from: NodeId(1),
+            reason: PacketRefusal::OtherCluster
+        }));
+    }
 }

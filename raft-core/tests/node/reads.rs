@@ -126,6 +126,21 @@ fn a_delayed_response_confirms_no_later_read() {
 }
 
 #[test]
+fn a_response_for_another_node_confirms_no_read() {
+    let mut cluster = Cluster::new(3, Limits::default());
+    hops(&mut cluster, 2);
+    let mut response = cluster.sent.last().unwrap().clone();
+    response.to = 3;
+    cluster.cut.insert(3);
+    cluster.write(1, "a");
+    let read = cluster.read(3);
+    cluster.settle();
+    cluster.cut.clear();
+    cluster.deliver(&response);
+    assert_eq!(cluster.outcome(read), Ok("a\n".into()));
+}
+
+#[test]
 fn reads_without_a_majority_are_bounded_and_fail() {
     let mut cluster = Cluster::new(3, Limits::default());
     cluster.cut.insert(1);

@@ -113,7 +113,8 @@ fn a_transfer_starts_over_when_the_leader_compacts_past_its_snapshot() {
     run_until_chunks(&mut cluster, 3);
     cluster.cut.insert(3);
     cluster.write(1, "more");
-    cluster.compact(1);
+    // The first eight compactions keep the entries for the transfer.
+    (0..5).for_each(|_| cluster.compact(1));
     cluster.cut.clear();
     // The first chunk of the new snapshot is lost, so the follower asks for the old one again.
     run_until_chunks(&mut cluster, 4);
@@ -164,7 +165,8 @@ fn a_late_capture_keeps_the_entries_that_followed_it() {
     let mut cluster = Cluster::new(1, Limits::default());
     cluster.write(1, "a");
     cluster.host(1).holds_captures = true;
-    cluster.compact(1);
+    cluster.node(1).compact();
+    cluster.poll(1);
     cluster.write(1, "b");
     cluster.host(1).holds_captures = false;
     cluster.poll(1);
@@ -223,4 +225,32 @@ fn a_state_that_may_name_a_deleted_file_is_not_sent_again() {
         .filter_map(|it| it.packet.state())
         .collect();
     assert_eq!(states, [cluster.hosts[&1].records[0].state().unwrap()]);
+}
+
+#[test]
+fn a_slow_transfer_survives_several_compactions() {
+    let (mut cluster, mut chunks) = (lagging(10), 0);
+    while !has_caught_up(&cluster) {
+        cluster.now += TICK;
+        cluster.hop();
+        let sent = cluster.sent.iter().filter(|it| is_chunk(it)).count();
+        if std::mem::replace(&mut chunks, sent) < sent && sent % 3 == 0 {
+            cluster.propose(1, "more");
+            cluster.compact(1);
+        }
+        assert!(chunks <= 10, "the transfer has started over");
+    }
+}
+
+#[test]
+fn a_request_for_a_compaction_during_a_capture_causes_another_one() {
+    let mut cluster = Cluster::new(1, Limits::default());
+    cluster.host(1).holds_captures = true;
+    cluster.node(1).compact();
+    cluster.poll(1);
+    cluster.write(1, "a");
+    cluster.node(1).compact();
+    cluster.host(1).holds_captures = false;
+    cluster.poll(1);
+    assert_eq!(cluster.host(1).records[0].state(), Some(&b"a\n"[..]));
 }

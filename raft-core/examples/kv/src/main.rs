@@ -23,7 +23,7 @@ use kv_example::Result;
 use kv_example::service::{Input, Output, Service};
 use kv_example::storage::Storage;
 use kv_example::store::Reply;
-use raft_core::node::NodeReport;
+use raft_core::node::{NodeReport, PacketRefusal};
 use raft_core::{Config, Node, Options, Report};
 use tokio::net::TcpListener;
 use tokio::sync::{mpsc, oneshot};
@@ -70,6 +70,12 @@ async fn run() -> Result<std::convert::Infallible> {
             }
             Some(Output::Report(NodeReport::Raft(Report::Transition { role, term, .. }))) => {
                 eprintln!("node {} is {role} in term {term}", arguments.id);
+            }
+            Some(Output::Report(NodeReport::Dropped {
+                from,
+                reason: reason @ PacketRefusal::OtherCluster,
+            })) => {
+                eprintln!("a packet of node {from} was dropped: {reason}");
             }
             Some(Output::Report(_)) | None => {}
             Some(Output::Wait(time)) => {

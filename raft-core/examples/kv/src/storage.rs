@@ -1,4 +1,4 @@
-//! Stores the records in one file, each behind its length and checksum.
+//! Stores the records in one file, each behind its length and checksums.
 //!
 //! Records wait in memory until the node asks for a sync, so the loop never touches the disk. The node runs one sync at a time, which keeps
 //! the writes in order.
@@ -71,8 +71,8 @@ impl<D: Directory> Storage<D> {
         move || {
             let mut bytes = Vec::new();
             for body in records.iter().map(Record::encode) {
-                bytes.extend(u32::try_from(body.len())?.to_le_bytes());
-                bytes.extend(checksum(&body));
+                let length = u32::try_from(body.len())?.to_le_bytes();
+                bytes.extend([length, checksum(&length), checksum(&body)].as_flattened());
                 bytes.extend(body);
             }
             if !replaces {
@@ -94,7 +94,8 @@ fn checksum(body: &[u8]) -> [u8; 4] {
 /// Splits off the first record, if it is intact.
 fn split(bytes: &[u8]) -> Option<(&[u8], &[u8])> {
     let (length, rest) = bytes.split_first_chunk()?;
-    let (sum, rest) = rest.split_first_chunk()?;
+    // The length has a checksum of its own, so that the search for a later record is quick.
+    let (sum, rest) = rest.strip_prefix(&checksum(length))?.split_first_chunk()?;
     let (body, rest) = rest.split_at_checked(u32::from_le_bytes(*length) as usize)?;
     (checksum(body) == *sum).then_some((body, rest))
 }
