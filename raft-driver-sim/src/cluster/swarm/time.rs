@@ -30,7 +30,8 @@ pub(super) struct Lead {
     /// When the log of a candidate or a leader was last seen to end at an index.
     log_ends: BTreeMap<(Term, NodeId, LogIndex), Time>,
     /// The last entry that was checked, and the cluster's time as of it.
-    checked: (LogIndex, Duration),
+    checked: LogIndex,
+    checked_time: Duration,
 }
 
 impl Lead {
@@ -62,11 +63,11 @@ impl Lead {
                 .insert((state.current_term(), node, state.last_log().index), now);
         }
         // The commit index would not do, because an only voter raises it before the entry is synced.
-        for index in (self.checked.0.0 + 1..=machine.applied().0).map(LogIndex) {
+        for index in (self.checked.0 + 1..=machine.applied().0).map(LogIndex) {
             let Some(stamped) = member.stamped_time(index) else {
                 break;
             };
-            self.checked = (index, self.checked.1.max(stamped));
+            (self.checked, self.checked_time) = (index, self.checked_time.max(stamped));
             let term = state.log().and_then(|log| log.term_at(index));
             let absent_at = term.and_then(|term| {
                 let leader = *cluster.leaders().get(&term)?;
@@ -74,12 +75,11 @@ impl Lead {
                 self.log_ends.range(earlier).next_back()
             });
             if let Some((_, &absent_at)) = absent_at.filter(|_| !stamped.is_zero()) {
-                self.applied(absent_at, now, self.checked.1)?;
+                self.applied(absent_at, now, self.checked_time)?;
             }
         }
-        self.checked = self
-            .checked
-            .max((machine.applied(), machine.replica().time()));
+        (self.checked, self.checked_time) =
+            (self.checked, self.checked_time).max((machine.applied(), machine.replica().time()));
         Ok(())
     }
 

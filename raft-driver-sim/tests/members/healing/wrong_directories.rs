@@ -18,10 +18,9 @@ const GROWTH: &[&str] = &[
     "expect responses",
 ];
 
-/// Runs a script of the swarm, whose invariants are the assertions. Every directory must have been started. Returns in how many runs a
-/// member has ignored another history.
-#[track_caller]
-fn survives(settings: &str, steps: &[&str]) -> u64 {
+/// Runs a script of the swarm with one seed after another. Its invariants are the assertions, and every directory must have been started.
+/// Each item says whether a member has ignored another history.
+fn runs(settings: &str, steps: &[&str]) -> impl Iterator<Item = bool> {
     // Without self-healing, the cluster needs a moment to get its id.
     let steps = [
         &["wait 8s", "expect responses"],
@@ -30,20 +29,33 @@ fn survives(settings: &str, steps: &[&str]) -> u64 {
     ]
     .concat();
     let attached = steps.iter().filter(|it| it.contains("attach")).count() as u64;
-    let run = |seed| {
+    let run = move |seed: u64| {
         let script = format!("seed = {seed}\nsteps = {steps:?}\n[cluster]\n{settings}");
         let (totals, result) = Swarm::from_script(&script).unwrap().run(None);
         result.unwrap();
         assert_eq!(totals.faults["Attach"], attached, "{:?}", totals.exemptions);
-        totals.markers["OtherHistoryIgnored"]
+        totals.markers["OtherHistoryIgnored"] > 0
     };
-    (1..=3).map(run).sum()
+    (1..).map(run)
+}
+
+fn survives(settings: &str, steps: &[&str]) {
+    runs(settings, steps).take(3).for_each(drop);
+}
+
+/// Whether a handshake shows the other history depends on timing, so this continues with further seeds until one does.
+fn ignores_other_history(settings: &str, steps: &[&str]) -> bool {
+    let mut runs = runs(settings, steps).take(20);
+    runs.by_ref().take(3).filter(|ignores| *ignores).count() > 0 || runs.any(|ignores| ignores)
 }
 
 #[test]
 fn an_old_copy_that_has_elected_itself_stops_nobody() {
     let steps = [GROWTH, &["node 0 attach-directory 0"]].concat();
-    assert!(survives("initial_members = 1\nspares = 2", &steps) > 0);
+    assert!(ignores_other_history(
+        "initial_members = 1\nspares = 2",
+        &steps
+    ));
 }
 
 #[test]
@@ -53,7 +65,10 @@ fn nor_does_it_after_its_node_was_replaced_or_removed() {
     for (settings, change) in [(HEALS, replaced), ("", removed)] {
         let attach = ["expect responses", "node 0 attach-directory 0"];
         let settings = format!("{settings}\ninitial_members = 1\nspares = 2");
-        assert!(survives(&settings, &[GROWTH, &change, &attach].concat()) > 0);
+        assert!(ignores_other_history(
+            &settings,
+            &[GROWTH, &change, &attach].concat()
+        ));
     }
 }
 

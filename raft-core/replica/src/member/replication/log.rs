@@ -20,7 +20,7 @@ use crate::member::jobs::{ImageTask, LogResult, LogTask, ReadRequest, Removal, T
 use crate::member::markers::Marker;
 use crate::member::space::Space;
 use crate::member::space::policy::Level;
-use crate::member::space::probe::{Probe, SnapshotSpace};
+use crate::member::space::write_test::{Probe, SnapshotSpace};
 use crate::member::state_writer::StateWriter;
 use crate::member::status::report::timings::Timings;
 use crate::member::times;

@@ -9,7 +9,7 @@
 //! | the entry is kept in memory and written to disk | [`recent`], [`log`] |
 //! | the leader sends it to each follower, as fast as the link allows | [`batching`], [`send_queues`], [`links`](super::links), [`frames`](super::wire::frames) |
 //! | a link that keeps breaking is retried slowly, and reported | [`breaks`] |
-//! | once committed, it goes to the state machine | [`replay`], [`applier`] |
+//! | once committed, it goes to the state machine | [`restart`], [`applier`] |
 //! | a linearizable read waits for the entries before it | [`reads`], [`pending_reads`] |
 //!
 //! The invariants are that the core hears of a sync only after the entries are durable, that the state machine gets only committed
@@ -28,7 +28,7 @@ mod openings;
 pub(super) mod pending_reads;
 pub(super) mod reads;
 pub(super) mod recent;
-pub(super) mod replay;
 pub(super) mod requests;
+pub(super) mod restart;
 pub(super) mod send_queues;
 pub(super) mod unanswered;

@@ -6,7 +6,7 @@ use crate::member::context::Context;
 use crate::member::replication::applier::Applier;
 use crate::member::replication::log::Log;
 use crate::member::space::policy::{Cleanup, Usage};
-use crate::member::space::probe::SnapshotSpace;
+use crate::member::space::write_test::SnapshotSpace;
 
 impl Snapshots {
     /// Whether a snapshot is being written or downloaded.

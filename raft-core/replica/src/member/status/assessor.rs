@@ -20,7 +20,8 @@ pub(crate) struct Assessor {
 
 #[derive(Clone, Copy)]
 struct Dated {
-    round: (Term, Round),
+    term: Term,
+    round: Round,
     at: Duration,
     /// `None` if the heartbeat had none.
     assessment: Option<Assessment>,
@@ -46,7 +47,7 @@ fn summarize(cx: &Context, impairments: &Impairments) -> Assessment {
 impl Assessor {
     pub(super) fn check(&self, cx: &Context) -> Result<(), Violation> {
         ensure(
-            (self.latest).is_none_or(|it| it.round.0 <= cx.state().current_term()),
+            (self.latest).is_none_or(|it| it.term <= cx.state().current_term()),
             "an assessment of the voters is from a term that has begun",
         )
     }
@@ -54,13 +55,16 @@ impl Assessor {
     /// The assessment for the heartbeats of the present round, if one was made.
     pub(super) fn of_round(&self, cx: &Context) -> Option<Assessment> {
         let round = (cx.state().current_term(), cx.state().round());
-        self.latest.filter(|it| it.round == round)?.assessment
+        self.latest
+            .filter(|it| (it.term, it.round) == round)?
+            .assessment
     }
 
     pub(super) fn begin_round(&mut self, cx: &Context, impairments: &Impairments) -> Assessment {
         let assessment = summarize(cx, impairments);
         self.latest = Some(Dated {
-            round: (cx.state().current_term(), cx.state().round()),
+            term: cx.state().current_term(),
+            round: cx.state().round(),
             at: cx.now,
             assessment: Some(assessment),
         });
@@ -79,10 +83,11 @@ impl Assessor {
             && cx.state().leader() == Some(from)
             && self
                 .latest
-                .is_none_or(|old| old.round <= (it.term, it.round))
+                .is_none_or(|old| (old.term, old.round) <= (it.term, it.round))
         {
             self.latest = Some(Dated {
-                round: (it.term, it.round),
+                term: it.term,
+                round: it.round,
                 at: cx.now,
                 assessment: trailer.and_then(Trailer::assessment),
             });
@@ -97,7 +102,7 @@ impl Assessor {
         status: &mut LogStatus,
     ) {
         let is_present = |it: &Dated| {
-            it.round.0 == cx.state().current_term()
+            it.term == cx.state().current_term()
                 && cx.since(it.at) <= times::SILENCE_TIMEOUTS * cx.election_timeout()
         };
         let heartbeat = self.latest.filter(is_present).map(|it| it.assessment);

@@ -47,7 +47,8 @@ struct Fault {
 struct Instruction {
     address: u32,
     opcode: String,
-    operands: (i64, i64),
+    p1: i64,
+    p2: i64,
     text: String,
 }
 
@@ -202,7 +203,8 @@ impl Instruction {
         Ok(Instruction {
             address: row.get("addr")?,
             opcode: row.get("opcode")?,
-            operands: (row.get("p1")?, row.get("p2")?),
+            p1: row.get("p1")?,
+            p2: row.get("p2")?,
             text: String::from_utf8_lossy(text).into(),
         })
     }
@@ -214,12 +216,12 @@ fn calls<'a>(
     functions: &'a [(String, i32)],
 ) -> Vec<(&'a str, Vec<Option<&'a str>>)> {
     let strings = program.iter().filter(|it| it.opcode == "String8");
-    let strings = BTreeMap::from_iter(strings.map(|it| (it.operands.1, &*it.text)));
+    let strings = BTreeMap::from_iter(strings.map(|it| (it.p2, &*it.text)));
     let call = |instruction: &Instruction| {
         let (name, arity) = (functions.iter())
             .find(|(name, arity)| instruction.text == format!("{name}({arity})"))?;
         // The first operand has a bit for each constant argument, and the second is the register of the first argument.
-        let (constants, first) = (instruction.operands.0 as u32, instruction.operands.1);
+        let (constants, first) = (instruction.p1 as u32, instruction.p2);
         let count = u32::try_from(*arity).unwrap_or(u32::BITS - constants.leading_zeros());
         let argument = |index: u32| {
             let string = strings.get(&(first + i64::from(index)));

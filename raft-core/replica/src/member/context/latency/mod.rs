@@ -43,7 +43,8 @@ pub(crate) struct Latencies {
     progress_at: Duration,
     /// When entries were last seen waiting for this member's disk, and how long they had waited. A leader sends nothing meanwhile, so
     /// its followers need [some time](Context::aftermath) afterwards to end their silence.
-    recent_wait: (Duration, Duration),
+    recent_wait: Duration,
+    recent_wait_at: Duration,
     /// When the entries of a hung sync began to wait. The verdict stands until that sync ends, because a silent leader learns nothing.
     hung_since: Option<Duration>,
     /// How long a slow link delays the acknowledgement of entries. Without an allowance for it, a busy leader would give up each transfer
@@ -241,11 +242,12 @@ impl Context {
         let (wait, since_or_now) = (self.sync_wait(), since.unwrap_or(self.now));
         let stall_timeout = self.latencies.progress_at.saturating_sub(since_or_now)
             + self.stall_timeout(since_or_now);
-        let (seen_at, earlier) = self.latencies.recent_wait;
-        if wait > earlier || self.since(seen_at) > self.aftermath() {
-            self.latencies.recent_wait = (self.now, wait);
+        if wait > self.latencies.recent_wait
+            || self.since(self.latencies.recent_wait_at) > self.aftermath()
+        {
+            (self.latencies.recent_wait, self.latencies.recent_wait_at) = (wait, self.now);
         }
-        let sync_time = self.latencies.recent_wait.1
+        let sync_time = self.latencies.recent_wait
             + self.latencies.slow_link
             + SYNCS_PER_ACKNOWLEDGEMENT * self.expected_sync();
         let least = times::MIN_SYNC_HANG_TIMEOUTS * self.election_timeout();
