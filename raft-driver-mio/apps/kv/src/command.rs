@@ -1,7 +1,7 @@
 //! Parsed commands: writes, which go into the log, and reads.
 //!
-//! These types are stored in the log and in snapshots of client sessions, so they follow the rules under "When types change" in the crate
-//! documentation. The serialized names are single letters, because every member writes them to disk with each entry.
+//! These types are stored in the log and in snapshots of client sessions, so they follow the rules under "When types change" in the
+//! documentation of `raft-replica`. The serialized names are single letters, because every member writes them to disk with each entry.
 
 use serde::{Deserialize, Serialize};
 
