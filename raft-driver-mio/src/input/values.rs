@@ -121,10 +121,6 @@ impl Values {
     /// [`SettingsError`] if there is neither.
     pub fn listen_address(&self, id: NodeId, peers: &[Peer]) -> Result<Listen, SettingsError> {
         let listen = self.listen.clone().or(peers::listed_address(peers, id));
-        listen.ok_or(if peers.is_empty() && !self.alone {
-            SettingsError::NoPeers
-        } else {
-            SettingsError::NoListenAddress(id)
-        })
+        listen.ok_or(SettingsError::NoListenAddress(id))
     }
 }

@@ -94,10 +94,9 @@ fn released_keys_and_variables_remain() {
 /// Tests share the environment of their process, so this searches the code of `Settings::from_env` for the names.
 #[test]
 fn released_variables_of_the_library_remain() {
-    let file = include_str!("../../../../src/environment.rs");
-    let code = file.split("#[cfg(test)]").next().expect("a text");
     for (_, name) in released("library variables") {
-        assert!(code.contains(&format!("{name:?}")), "gone: {name}");
+        let mut settings = raft_driver_mio::error::Setting::ALL.iter();
+        assert!(settings.any(|it| it.variable() == name), "gone: {name}");
     }
 }
 

@@ -5,7 +5,7 @@ use raft_driver_mio::status::TIMING_BOUNDS;
 use rustix::process::Signal;
 use serde_json::{Value, json};
 
-use crate::common::hosts::{Hosts, Node, leader, raft};
+use crate::common::hosts::{Hosts, Node, leader, raft, said};
 use crate::common::wait_until;
 
 fn three(hosts: &Hosts) -> Vec<Node> {
@@ -315,7 +315,7 @@ fn many_requests_for_reports_send_few_datagrams_in_ci() {
 }
 
 #[test]
-fn a_remedy_on_the_control_socket_names_a_command_as_the_printed_one_does() {
+fn a_remedy_in_the_status_names_a_command_also_in_json() {
     let hosts = Hosts::new(2);
     let mut alone = hosts.options(1);
     alone.retain(|it| !it.starts_with("--peer"));
@@ -324,11 +324,15 @@ fn a_remedy_on_the_control_socket_names_a_command_as_the_printed_one_does() {
     let mut waiting = raft(hosts.options(2));
     waiting.arg("--auto");
     let waiting = Node::spawn(waiting, 2, hosts.state_dir(2));
-    let mut remedy = String::new();
     wait_until("node 2 waits to be added", || {
-        let status = waiting.status().and_then(|it| it.log?.waits_for);
-        remedy = status.unwrap_or_default();
-        remedy.contains("has no member")
+        let remedy = waiting.status().and_then(|it| it.log?.waits_for);
+        remedy.is_some_and(|it| it.contains("has no member"))
     });
-    assert_eq!(remedy, "the cluster has no member 2: add it with raft add");
+    for arguments in [&["status"][..], &["status", "--json"]] {
+        let (_, text, _) = said(&mut hosts.command(2, arguments));
+        assert!(
+            text.contains("the cluster has no member 2: add it with raft add"),
+            "{text}"
+        );
+    }
 }
