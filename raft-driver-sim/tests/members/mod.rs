@@ -92,6 +92,13 @@ macro_rules! scripts {
     )*};
 }
 
+#[test]
+#[cfg(feature = "wire")]
+fn a_clone_serves_the_clients_that_the_other_members_refuse() {
+    let totals = replay(include_str!("scripts/clone-beside-wrong-states.toml"));
+    assert!(totals.commands > 0);
+}
+
 #[track_caller]
 fn replay_to(script: &str, name: &str) {
     let totals = replay(script);

@@ -182,7 +182,12 @@ impl Run<'_> {
         if timeouts.is_multiple_of(PATIENCE_TIMEOUTS) {
             self.forget_commands()?;
         }
-        for node in self.operator.members() {
+        // A clone may have taken a member's place, and the other members may refuse their clients because of a wrong state.
+        let members = self.operator.members();
+        let is_clone =
+            |it: &NodeId| !members.contains(it) && members.contains(&self.node_id_of(*it));
+        let clones = Vec::from_iter(self.running().into_iter().filter(is_clone));
+        for node in members.into_iter().chain(clones) {
             if self.clients.is_idle(&self.cluster, node) {
                 self.clients.write(&mut self.cluster, node, Write::pad(0));
             }
