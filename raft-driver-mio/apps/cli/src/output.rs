@@ -20,7 +20,7 @@ pub(crate) fn print(text: impl AsRef<[u8]>) -> bool {
     written.and_then(|()| out.flush()).is_ok()
 }
 
-/// Like [`print`], for text from a node, whose remedies may use the library's names.
+/// Like [`print()`], for text from a node, whose remedies may use the library's names.
 pub(crate) fn print_remedies(text: String) -> bool {
     print(for_operator(text))
 }
