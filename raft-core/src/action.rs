@@ -22,7 +22,7 @@ use crate::types::{HardState, LogIndex, LogPosition, NodeId, Round, Term};
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 pub enum Action {
     /// Replace the stored state with this one, and make it durable before you execute any later action. If the write fails, drop the node
-    /// and restore it from disk.
+    /// and restore it from disk. A driver that overlaps its log writes must observe the exception in [`Action::rests_on_log`].
     Persist(HardState),
     /// Send a message. The network may lose, duplicate, reorder and delay it.
     Send {
@@ -44,6 +44,9 @@ pub enum Action {
 impl Action {
     /// Whether the action depends on the log. Such an action may have to wait for a log write to become durable, while other actions can
     /// overtake it.
+    ///
+    /// There is one exception. A [`Persist`](Action::Persist) of this node's vote for itself in a new term must not overtake a
+    /// [`Commit`](LogAction::Commit) of a term that this node has led, and all later actions wait with it.
     #[inline]
     pub const fn rests_on_log(&self) -> bool {
         matches!(

@@ -1,5 +1,5 @@
 //! The trace format: one JSON header line, followed by one JSON record per event. Drivers write traces, and the simulator renders them as
-//! timelines. `raft-core/docs/internals/timelines.md` has an example.
+//! timelines. The records are in time order, and a node appends a new header when it restarts.
 
 use alloc::string::String;
 use alloc::vec::Vec;

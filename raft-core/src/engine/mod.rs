@@ -15,7 +15,7 @@ use core::time::Duration;
 
 use rand_core::Rng;
 
-use crate::action::{Action, Actions, LogAction};
+use crate::action::{Action, Actions, Leadership, LogAction};
 use crate::config::Config;
 use crate::driver::{Deadlines, Lease};
 use crate::event::Event;
@@ -98,9 +98,9 @@ impl<R: Rng, I: Copy + Ord + Add<Duration, Output = I>, E: Payload> Engine<R, I,
         rng: R,
     ) -> Result<Self, RestoreError> {
         let stall_timeout = 2 * config.election_timeout();
-        let writes = Some(Box::new(Writes::new(log.log.commit(), stall_timeout)));
+        let writes = Writes::new(config.id(), log.log.commit(), stall_timeout);
         let restored = Raft::restore_with_log(config, hard_state, log, rng)?;
-        Ok(Self::start(restored, writes))
+        Ok(Self::start(restored, Some(Box::new(writes))))
     }
 
     /// Converts an election-only node to the type of a node with a log, so that one driver can handle both kinds. The node still has no
@@ -151,7 +151,7 @@ impl<R: Rng, I: Copy + Ord + Add<Duration, Output = I>, E: Payload> Engine<R, I,
             if let Some(next) = self.next_action(&now) {
                 return next;
             }
-            if self.writing && self.stalls(&now) {
+            if self.writing && (self.stalls(&now) || self.campaign_waits()) {
                 return Next::Wait(self.raft.config().election_timeout());
             }
             let read = now();
@@ -279,6 +279,10 @@ impl<R: Rng, I: Copy + Ord + Add<Duration, Output = I>, E: Payload> Engine<R, I,
             } else if let Action::Timer(timer) = action {
                 self.deadlines.carry_out(timer, now());
             } else if let Action::Leadership(change) = action {
+                if let (Leadership::Gained { term, .. }, Some(writes)) = (change, &mut self.writes)
+                {
+                    writes.led = Some(*term);
+                }
                 self.lease.carry_out(change, now);
             }
         }
@@ -308,14 +312,21 @@ impl<R: Rng, I: Copy + Ord + Add<Duration, Output = I>, E: Payload> Engine<R, I,
             return false;
         };
         if !writes.holds_back(action) {
-            return true;
+            return !writes.delays_campaign(action, &[]);
         }
         // A single action need not be queued, because nothing can overtake it or merge with it.
         if later.is_empty() && !writes.has_queue() {
             return false;
         }
         self.hold_back();
-        self.carried_out < self.actions.len()
+        self.carried_out < self.actions.len() && !self.campaign_waits()
+    }
+
+    /// Whether the next pending action begins a campaign that must wait for a write.
+    #[inline]
+    fn campaign_waits(&self) -> bool {
+        let next = self.pending().first().zip(self.writes.as_ref());
+        next.is_some_and(|(action, writes)| writes.delays_campaign(action, &[]))
     }
 
     /// Queues pending actions, up to the first one that may overtake the writes that are not yet durable.
@@ -361,11 +372,14 @@ impl<R: Rng, I: Copy + Ord + Add<Duration, Output = I>, E: Payload> Engine<R, I,
 
     /// Whether entries have been waiting for a sync for more than two election timeouts. A stalled node returns no actions, so its
     /// heartbeats stop and another node is elected. Do not pass it messages while it is stalled.
+    ///
+    /// A former leader is also stalled while its campaign waits for the sync of entries that it has committed. Its state is ahead of its
+    /// stored term and vote then, and it returns only the actions that precede the campaign.
     pub fn is_stalled(&self, now: I) -> bool {
-        self.stalls(|| now)
+        self.stalls(|| now) || self.campaign_waits()
     }
 
-    /// Like `is_stalled`, but reads the clock only while a sync is in progress.
+    /// Whether the current sync has taken too long. Reads the clock only while one is in progress.
     #[inline]
     fn stalls(&self, now: impl Fn() -> I) -> bool {
         let writes = self.writes.as_ref();

@@ -11,14 +11,15 @@ use core::time::Duration;
 use crate::action::{Action, Append, LogAction};
 use crate::engine::{Next, Payload, merge};
 use crate::message::{AppendResult, Message};
-use crate::types::{LogIndex, NodeId, Round, Term};
+use crate::types::{HardState, LogIndex, NodeId, Round, Term};
 
 /// The value of `stable` when all writes are durable.
 const WHOLE_LOG: LogIndex = LogIndex(u64::MAX);
 
 /// The writes of a node's log, and the actions that wait for them.
 ///
-/// Control actions (hard state, timers, leadership, heartbeats and votes) never wait here. The others keep their order, except that:
+/// Control actions (hard state, timers, leadership, heartbeats and votes) are never queued here, and only a
+/// [former leader's campaign](Writes::delays_campaign) waits for a write. The others keep their order, except that:
 /// - a write may overtake queued actions, but not the installation of a snapshot;
 /// - a leader's `AppendEntries` may overtake an unsynced write, if the commit index that it carries has already been executed;
 /// - a commit may overtake unsynced writes of later entries, unless they change the membership, and the [acknowledgements](passes) of
@@ -52,12 +53,15 @@ pub(super) struct Writes<I, E> {
     stable: LogIndex,
     /// The value of `stable` after the current sync completes.
     next_stable: LogIndex,
+    /// This node, and the last term in which it has gained leadership.
+    id: NodeId,
+    pub(super) led: Option<Term>,
     /// The receiver, term and start of the last entries for a removed member, and the round in which they were sent.
     pub(super) sent_to_removed: Option<((NodeId, Term, LogIndex), Round)>,
 }
 
 impl<I: Copy + Ord + Add<Duration, Output = I>, E: Payload> Writes<I, E> {
-    pub(super) fn new(committed: LogIndex, stall_timeout: Duration) -> Self {
+    pub(super) fn new(id: NodeId, committed: LogIndex, stall_timeout: Duration) -> Self {
         Writes {
             entries: VecDeque::new(),
             waiting: VecDeque::new(),
@@ -73,6 +77,8 @@ impl<I: Copy + Ord + Add<Duration, Output = I>, E: Payload> Writes<I, E> {
             committed,
             stable: WHOLE_LOG,
             next_stable: WHOLE_LOG,
+            id,
+            led: None,
             sent_to_removed: None,
         }
     }
@@ -97,6 +103,25 @@ impl<I: Copy + Ord + Add<Duration, Output = I>, E: Payload> Writes<I, E> {
                 action.rests_on_log() && (!self.commits_stable(action) || self.place(action) > 0)
             }
         }
+    }
+
+    /// Whether the action stores this node's vote for itself in a later term, while a commit of the term that it has led still waits. The
+    /// action then waits too, and so do all later ones. `earlier` holds the actions before it that have not been queued yet.
+    ///
+    /// A leader counts its own copy of an entry before that is durable, and may append a membership change on the strength of that
+    /// commit. If it campaigned with that log and then lost the entry in a crash, its election would rest on a commit that never happened.
+    #[inline]
+    pub(super) fn delays_campaign(&self, action: &Action, earlier: &[Action]) -> bool {
+        matches!(action, Action::Persist(hard) if self.precedes_own_commit(hard, earlier))
+    }
+
+    #[cold]
+    fn precedes_own_commit(&self, hard: &HardState, earlier: &[Action]) -> bool {
+        let mut waiting = self.waiting.iter().map(|(_, it)| it).chain(earlier);
+        let is_own_commit = |it: &Action| matches!(it, Action::Log(LogAction::Commit { through }) if Some(through.term) == self.led);
+        hard.voted_for == Some(self.id)
+            && Some(hard.current_term) > self.led
+            && waiting.any(is_own_commit)
     }
 
     /// Whether the action commits only durable entries. The commit index is piggybacked on later entries, and must not have to wait for
@@ -172,7 +197,10 @@ impl<I: Copy + Ord + Add<Duration, Output = I>, E: Payload> Writes<I, E> {
     pub(super) fn is_idle(&self, pending: &[Action]) -> bool {
         let begins = self.sync_since.is_none() && self.written > self.synced;
         let (mut after_snapshot, complete) = (false, self.is_complete());
-        let has_ready = pending.iter().enumerate().any(|(offset, action)| {
+        let mut reachable = pending.iter().enumerate().take_while(|(offset, action)| {
+            !self.delays_campaign(action, pending.get(..*offset).unwrap_or_default())
+        });
+        let has_ready = reachable.any(|(offset, action)| {
             let waits = (!complete && self.holds_back(action))
                 || (after_snapshot && action.rests_on_log())
                 || (self.commits_stable(action)

@@ -1,4 +1,18 @@
 //! [`Node`], and the types that appear in its errors and reports.
+//!
+//! # Why `Node` is safe
+//!
+//! `Node` and the member share the *engine*, which lets many writes share a sync. `engine/writes.rs` explains which actions may overtake a
+//! sync. `Node` adds these rules:
+//!
+//! - **One record holds the snapshot, the vote and the remaining log**, so no crash can separate them.
+//! - **Nothing that follows a vote or a received snapshot is executed until its record is durable.** The core learns of a snapshot before
+//!   that, just as it learns of an entry before it is synced.
+//! - **Each packet carries a hash of how its cluster began**, so that the logs of two clusters never mix. It cannot tell apart two clusters
+//!   with the same addresses and initial state, or two that were converted from 0.1.8.
+//! - **Commands are not forwarded to the leader.** A repeated packet would run one twice, which only the member's sessions prevent.
+//!
+//! `requests.rs` explains when a proposal has failed, `reads.rs` why reads are linearizable, and `packet.rs` how addresses travel.
 
 mod data;
 #[cfg(feature = "wire")]
@@ -73,6 +87,23 @@ type Core<I> = Engine<SplitMix64, I, Batch>;
 ///
 /// Commands and states are bytes, in an encoding of your choice. `T` is a *ticket*: any value that identifies a request, such as the sender
 /// of a channel. Each ticket comes back exactly once, within about [`Limits::request_timeout`]. `I` is a point in time.
+///
+/// # Runtimes
+///
+/// Callback-based runtimes such as libuv need one function that executes what `Node::next` returns until it is `Wait`, and then sets a
+/// timer. Call it at startup and after each input.
+///
+/// `Node` does no I/O, so thousands of nodes can share a socket, a disk and a timer wheel. To share a sync, write the records of all nodes,
+/// sync once, and then call `synced` on those that had asked for it. When a heartbeat postpones a deadline, you can leave the old timer in
+/// the wheel: when it fires, `next` returns the remaining time.
+///
+/// The entries since the last two snapshots stay in memory. The member of `raft-replica` can read older ones from disk.
+///
+/// # Acting as the leader
+///
+/// Stop long-running work when the [lease](crate#leadership-and-leases) expires. No action announces this, so after each
+/// `NodeReport::Leadership`, pass `node.lease().term_and_end()` to the thread that does the work. To shut down without an outage, stop the
+/// work, and then call [`transfer`](Node::transfer).
 pub struct Node<T, I = Duration> {
     engine: Core<I>,
     limits: Limits,

@@ -5,9 +5,13 @@ use std::collections::VecDeque;
 
 use raft_core::engine::{Engine, Next};
 use raft_core::log::{Change, LogAction, StoredLog};
-use raft_core::message::{AppendEntries, AppendEntriesResponse, AppendResult, RequestVote};
+use raft_core::message::{
+    AppendEntries, AppendEntriesResponse, AppendResult, RequestPreVoteResponse, RequestVote,
+    TimeoutNow,
+};
 use raft_core::{
-    Action, Config, Event, HardState, LogIndex, Membership, Message, NodeId, Options, Term, Timer,
+    Action, Config, Event, HardState, Leadership, LogIndex, Membership, Message, NodeId, Options,
+    Term, Timer,
 };
 use rand_core::Rng;
 
@@ -30,6 +34,8 @@ struct Tracked {
     node: Engine<SplitMix64, Duration, u32>,
     actions: Vec<(Action, Fate)>,
     committed: LogIndex,
+    /// The last term in which the node has gained leadership.
+    led: Term,
     /// All messages that were handed out.
     sent: Vec<Action>,
 }
@@ -62,6 +68,7 @@ impl Tracked {
             node,
             actions: Vec::new(),
             committed: LogIndex(0),
+            led: Term(0),
             sent: Vec::new(),
         };
         tracked.stepped();
@@ -171,6 +178,9 @@ impl Tracked {
         if let Action::Log(LogAction::Commit { through }) = action {
             self.committed = through.index;
         }
+        if let Action::Leadership(Leadership::Gained { term, .. }) = action {
+            self.led = term;
+        }
         // Keep the list short.
         let done = self.actions.iter().take_while(|(_, it)| *it == Fate::Done);
         self.actions.drain(..done.count());
@@ -184,6 +194,10 @@ impl Tracked {
         if entries(earlier).is_some() {
             // It may have become a part of a later message.
             return true;
+        }
+        if let (Action::Persist(hard), Action::Log(Commit { through })) = (action, earlier) {
+            let campaigns = hard.voted_for == Some(self.node.raft().config().id());
+            return !(campaigns && self.led == through.term && self.led < hard.current_term);
         }
         if !earlier.rests_on_log() || !action.rests_on_log() {
             // Control actions overtake log actions, and nothing overtakes them.
@@ -451,6 +465,88 @@ fn a_vote_does_not_wait_for_the_log() {
     follower.receive(3, Message::RequestVote(request));
     let (sent, _) = follower.drain();
     assert!(matches!(sent[..], [(3, Message::RequestVoteResponse(it))] if it.vote_granted));
+}
+
+/// A leader of term 1 that has counted its entry 2, which is not durable yet.
+fn leader_ahead_of_its_disk() -> Tracked {
+    let mut leader = leader();
+    leader.propose(1);
+    leader.drain();
+    respond(&mut leader, 2);
+    leader.drain();
+    leader
+}
+
+/// The number of vote requests that the node sends at once, and after its next sync.
+fn vote_requests(node: &mut Tracked) -> [usize; 2] {
+    [(); 2].map(|()| {
+        let sent = node.drain().0.into_iter();
+        node.synced();
+        sent.filter(|it| matches!(it.1, Message::RequestVote(_)))
+            .count()
+    })
+}
+
+/// Node 2 leads this term, and hands over to the node.
+fn hand_over(node: &mut Tracked, term: u64) {
+    let (term, stopped) = (Term(term), false);
+    node.receive(2, Message::TimeoutNow(TimeoutNow { term, stopped }));
+}
+
+// Without it: the node campaigns with a commit, and perhaps a membership change that rests on it, which a crash then undoes.
+#[test]
+fn a_former_leader_campaigns_only_when_its_commits_are_durable() {
+    let mut node = leader_ahead_of_its_disk();
+    node.fire(Timer::Election);
+    node.fire(Timer::Election);
+    let state = node.node.raft().state();
+    let response = RequestPreVoteResponse {
+        term: Term(1),
+        nonce: state.pre_vote_nonce(),
+        vote_granted: true,
+        leading: false,
+    };
+    node.receive(2, Message::RequestPreVoteResponse(response));
+    node.drain();
+    assert!(node.node.is_stalled(Duration::ZERO));
+    assert_eq!(vote_requests(&mut node), [0, 2]);
+    assert_eq!(node.committed, LogIndex(2));
+    assert!(!node.node.is_stalled(Duration::ZERO));
+}
+
+#[test]
+fn a_campaign_waits_for_those_commits_after_another_leader_too() {
+    let mut node = leader_ahead_of_its_disk();
+    node.receive(2, Message::AppendEntries(entries(2, at(1, 2), 2, 1)));
+    hand_over(&mut node, 2);
+    // The write of the second leader's entry needs another sync, which the campaign does not wait for.
+    assert_eq!(vote_requests(&mut node), [0, 2]);
+}
+
+// Without it: a slow disk delays an election for no reason.
+#[test]
+fn no_other_campaign_or_vote_waits_for_the_log() {
+    let mut follower = busy_follower();
+    follower.receive(2, Message::AppendEntries(committed(probe(1, at(1, 3)), 3)));
+    hand_over(&mut follower, 1);
+    assert_eq!(vote_requests(&mut follower), [2, 0]);
+
+    let mut uncounted = leader();
+    uncounted.propose(1);
+    hand_over(&mut uncounted, 2);
+    assert_eq!(vote_requests(&mut uncounted), [2, 0]);
+
+    let mut voter = leader_ahead_of_its_disk();
+    voter.fire(Timer::Election);
+    voter.drain();
+    let request = RequestVote {
+        term: Term(2),
+        last_log: at(1, 2),
+        leadership_transfer: false,
+    };
+    voter.receive(2, Message::RequestVote(request));
+    let (sent, _) = voter.drain();
+    assert!(matches!(sent[..], [(2, Message::RequestVoteResponse(it))] if it.vote_granted));
 }
 
 // Without it: installing the snapshot deletes the entries that were written after it.
