@@ -2,6 +2,10 @@
 //!
 //! A *call* is a datagram in which a node announces its address to a node that may not know it yet. A call is authenticated but could be a
 //! replay, so this module bounds how many of them reach the member.
+//!
+//! A silent peer is called every two election timeouts. The call names the address on which its sender listens or, if that is a wildcard,
+//! its address in the log. The receiver checks the key, the initial members and the timing settings, and sends one empty frame there, which
+//! starts the exchange of challenges. The caller gets only responses until it sends a fresh frame.
 
 use std::time::Duration;
 

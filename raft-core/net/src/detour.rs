@@ -7,6 +7,9 @@
 //! The sender may also be a clone. Only the member can tell, so a detour exists only while the member says that the peer
 //! [may move](raft_replica::member::Peer::may_move), and the member learns which handshakes came through it. The invariant is that a frame
 //! outside a detour is fresh only if its sender receives at the configured address. So all challenges expire when a detour ends.
+//!
+//! A source gets its trial after one election timeout of stale frames. The detour ends after two minutes, or when the peer falls silent or
+//! sends no handshake. It also ends when the name resolves to the new address, and only then do the challenges stay valid.
 
 use std::net::SocketAddr;
 use std::time::Duration;

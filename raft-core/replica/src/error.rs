@@ -147,7 +147,7 @@ pub(crate) const CHOOSE_INITIAL_STATE: &str = "if this member has the state that
 pub enum ApplyError {
     /// The state machine panicked. Every member with the same binary stops at this entry, also after a restart. If you cannot fix `apply`
     /// quickly, follow the procedure in the documentation of `raft_driver_mio::History`.
-    #[error("the state machine panicked in `apply` at entry {} ({reason}): fix the bug, and restart all members with the new binary; to debug the command, or to continue from before it, see `History` and docs/manual/failures.md in raft-driver-mio", at.index)]
+    #[error("the state machine panicked in `apply` at entry {} ({reason}): fix the bug, and restart all members with the new binary; to debug the command, or to continue from before it, see `History` and docs/reference/replay.md in raft-driver-mio", at.index)]
     Panicked {
         /// The command's position in the log, with its time and seed.
         at: At,

@@ -14,6 +14,7 @@ const LAYERS: &[&[&str]] = &[
         "change_error",
         "conflict",
         "markers",
+        "node_map",
         "random",
         "reserve",
         "times",

@@ -332,6 +332,60 @@ fn hiccups_do_not_move_the_leadership_in_ci() {
     assert_eq!(lease_term(&cluster, first), Some(term));
 }
 
+/// Writes without a pause for this many periods. At the start of each, the disks of these nodes complete nothing for `stall`.
+fn stutter(cluster: &mut Nodes, nodes: &[NodeId], stall: Duration, period: Duration, periods: u32) {
+    let client = others(nodes[0])[0];
+    for _ in 0..periods {
+        let end = cluster.now() + period;
+        nodes
+            .iter()
+            .for_each(|node| cluster.set_stalled(*node, Lane::Log, true));
+        cluster.propose(client, &Write::pad(10)).unwrap();
+        cluster.run_for(stall).unwrap();
+        nodes
+            .iter()
+            .for_each(|node| cluster.set_stalled(*node, Lane::Log, false));
+        while cluster.now() < end {
+            latency(cluster, client, 10);
+        }
+    }
+}
+
+#[test]
+fn a_leader_whose_disk_stalls_for_most_of_each_second_is_replaced() {
+    let mut cluster = settled(&Setup::default(), 1);
+    // The successor has the same fault later, once it has been healthy for long enough to give way at once.
+    for _ in 0..2 {
+        let ((slow, _), before) = (leader(&mut cluster), elections(&cluster));
+        stutter(&mut cluster, &[slow], SECOND * 8 / 10, SECOND, 8);
+        assert_ne!(leader(&mut cluster).0, slow);
+        write_for(&mut cluster, slow, 30 * SECOND);
+        assert_eq!(elections(&cluster), before + 1);
+    }
+}
+
+#[test]
+#[ignore = "slow: .ci/run runs it"]
+fn brief_or_shared_stalls_do_not_move_the_leadership_in_ci() {
+    for (is_shared, stall, period, periods) in [
+        (false, 800, 1_000, 3),
+        (false, 600, 1_000, 30),
+        (false, 900, 3_000, 7),
+        (true, 800, 1_000, 20),
+    ] {
+        let mut cluster = settled(&Setup::default(), 1);
+        let (first, term) = leader(&mut cluster);
+        let nodes = if is_shared { &VOTERS[..] } else { &[first] };
+        let [stall, period] = [stall, period].map(Duration::from_millis);
+        stutter(&mut cluster, nodes, stall, period, periods);
+        assert_eq!(
+            lease_term(&cluster, first),
+            Some(term),
+            "{stall:?} of {period:?}"
+        );
+    }
+}
+
 #[test]
 #[ignore = "slow: .ci/run runs it"]
 fn a_slow_leader_stays_if_it_is_told_to_or_if_a_transfer_would_not_help_in_ci() {

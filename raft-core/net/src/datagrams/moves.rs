@@ -3,6 +3,10 @@
 //! Two peers that have both moved cannot reach each other at all, although each reaches a third node. A rollout would then take that node
 //! away, and with it the majority. So the third node sends *referrals*: it names the new address of each peer to the others. A referral
 //! may be a replay, so it only causes a trial.
+//!
+//! The frames of a former cluster's host are stale too, because a new host has its node id. So a member reads the handshakes in stale
+//! frames, and responds to their source. That response is fresh for the old node only if it has sent its challenge there. A survivor that
+//! has moved, or a rehearsal, gets the same kind of response, which only lets both sides report a second cluster.
 
 use std::mem::take;
 use std::net::SocketAddr;

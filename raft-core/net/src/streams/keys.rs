@@ -1,4 +1,6 @@
 //! Derives the TLS identities and other stream keys from the cluster keys, so that a cluster needs one key file and no certificates.
+//!
+//! A node's identity in TLS 1.3 is an Ed25519 key, which HKDF-SHA256 derives from a cluster key and the node id.
 
 use std::fmt;
 use std::sync::Arc;

@@ -4,6 +4,8 @@
 //! nonces are separate from the challenges of frames, which must reach only a peer's configured address.
 //!
 //! A sign of life is an empty record. The acceptor sends one only in response to bytes, so it shows that both directions work.
+//!
+//! Any other record before the third greeting closes the connection, and is counted like a dropped datagram.
 
 use std::net::SocketAddr;
 use std::time::Duration;

@@ -4,7 +4,8 @@
 //! address and the expected peer has greeted it there, and UDP otherwise. Connections are opened only to configured addresses, and only
 //! while datagrams go there, so the rules about who may be contacted apply unchanged.
 //!
-//! Challenges therefore never travel on an accepted connection, whose other end could be any host.
+//! Challenges therefore never travel on an accepted connection, whose other end could be any host. It carries back only its greeting, signs
+//! of life, and the response to a former cluster. Source addresses play no part, so there are no detours over TCP.
 
 mod connection;
 mod records;
@@ -23,7 +24,8 @@ use crate::transport::{Challenge, DropReason, Transport};
 use connection::{End, Lane, Phase};
 use route::{MAX_MISSED, Route};
 
-/// The limit on accepted connections that are not fresh, or not from a peer.
+/// The limit on accepted connections that are not fresh, or not from a peer. A new one displaces the oldest that has not greeted, or else
+/// the oldest.
 const MAX_STRANGERS: usize = 64;
 /// The limit on the other accepted connections of each node id. A peer needs two, and the rest is for its former ones and for clones.
 const MAX_PER_PEER: usize = 8;
@@ -33,7 +35,8 @@ const WANTED_TIMEOUTS: u32 = 5;
 const STALE_TIMEOUTS: u32 = 2;
 /// While they continue, a connection is replaced at this age in election timeouts.
 const RETIREMENT_TIMEOUTS: u32 = 8;
-/// A segment of this size fits into the MTU of 1,280 bytes that the transport requires.
+/// A segment of this size fits into the MTU of 1,280 bytes that the transport requires. Some paths drop larger packets without an ICMP
+/// message, which stalls TCP for good. So frames always use this size, and streams do once their connection alone has stalled.
 const SMALL_SEGMENT: u16 = 1_220;
 
 #[derive(Debug)]

@@ -15,6 +15,7 @@ use crate::rate::RateLimit;
 const FIRST_PAUSES_PER_LEASE: u32 = 32;
 /// Each pause is longer than the previous one by this fraction, up to the election timeout.
 const GROWTH_DIVISOR: u32 = 4;
+/// How many frames a new connection repeats, unless they are older than the lease.
 pub(super) const MAX_MISSED: usize = 16;
 
 /// The way to one peer.

@@ -1,4 +1,17 @@
 //! The payloads that a frame can carry, and their encoding.
+//!
+//! The payload is empty, a message encoded by `raft_core::wire`, or one of the following.
+//!
+//! | first byte | followed by | purpose |
+//! |---|---|---|
+//! | `0x80` | version 2, then zeros up to a total of 80 bytes | status request, for `raft status --all` |
+//! | `0x81` | version 2, then a `PeerReport` in postcard | status response; no longer than the request, and at most 20 per second to each peer |
+//! | `0x82` | version 1, then `HOST:PORT` | call |
+//! | `0x83` | up to 128 bytes | `Packet::Datagram`: a message or a round-trip probe, with the member's header. A heartbeat or its response may have a trailer |
+//! | `0x84` | CRC-32 of the whole handshake, fragment number from 0, fragment count, up to 420 bytes | `Packet::Hello`: a handshake of up to 4 KiB; retransmissions fill in lost fragments |
+//! | `0x85` | 0 for a request or 1 for a response; a long probe pads the datagram to 1,200 bytes with zeros | MTU probe; the response has the same length and shares the rate limit of status responses |
+//! | `0x86` | a node id in 8 bytes, then `ADDRESS:PORT` | referral |
+//! | `0x87` | nothing | greeting, only over TCP |
 
 use std::net::SocketAddr;
 

@@ -2,6 +2,7 @@
 //!
 //! A frame consists of a cleartext header, a nonce, the encrypted body and payload, and an XChaCha20-Poly1305 tag. Without a key, the nonce
 //! is omitted and a CRC-32 replaces the tag. Nothing after the header is parsed until the tag or checksum has been verified.
+//! `tests/frame/format.rs` has the layout, and pins its bytes.
 
 use std::fmt;
 use std::hash::{DefaultHasher, Hasher};
@@ -85,7 +86,7 @@ pub(super) struct Codec {
     read: Vec<u8>,
     /// The sender of the last datagram, if that was authentic.
     sender: Option<NodeId>,
-    /// The nonce generator. While it is `None`, each nonce comes from the driver's random source.
+    /// The nonce generator, which is reseeded every two election timeouts. While it is `None`, nonces come from the driver's random source.
     nonces: Option<ChaCha20Rng>,
 }
 

@@ -5,6 +5,10 @@
 //! old challenge or an earlier process of the peer.
 //!
 //! A *run* is one process of a node, identified by its boot id.
+//!
+//! A stale frame gets an empty response with the current challenge, so that a live sender can retry. A fresh empty one gets a response only
+//! after a silence, so a replay triggers at most two. A frame that is held back acts like a slow one, and can delay an election by one
+//! election timeout.
 
 use raft_core::NodeId;
 

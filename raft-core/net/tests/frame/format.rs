@@ -1,4 +1,25 @@
 //! The bytes of frames.
+//!
+//! This is version 2. Numbers are little-endian, and varints are LEB128. Datagrams longer than 1,200 bytes are rejected.
+//!
+//! | part | bytes | content |
+//! |---|---|---|
+//! | header, in cleartext | 1 | `0x21` with a key, `0x20` without |
+//! | | 1 | key id, or 0 without a key |
+//! | | 4 | CRC-32 of the cluster name |
+//! | | 1 to 10 | source node id, varint |
+//! | | 1 to 10 | destination node id, varint |
+//! | nonce, only with a key | 24 | random |
+//! | body, encrypted with a key | 4 | boot id |
+//! | | 4 | digest of the heartbeat interval, election timeout, lease, takeover wait and protocol |
+//! | | 4 | digest of the initial voters, or zero if a joining node does not know them yet |
+//! | | 8 | challenge: a 4-byte counter and 4 random bytes |
+//! | | 8 | echo, or zero if no challenge is known |
+//! | | the rest | payload |
+//! | trailer | 16 or 4 | Poly1305 tag, or CRC-32 without a key |
+//!
+//! The trailer covers the length of the cluster name (8 bytes), the name, the header and the body. Rejecting a forged datagram costs at
+//! most one decryption.
 
 use std::time::Duration;
 
@@ -97,7 +118,7 @@ fn the_timing_digest_covers_exactly_the_shared_settings() {
     assert_ne!(digest(default, ms(1)), ours);
 }
 
-/// The sizes in raft-core/docs/internals/transport.md.
+/// The sizes in the table above.
 #[test]
 fn sizes_of_datagrams() {
     let sizes = |term, index, round| {

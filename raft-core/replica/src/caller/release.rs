@@ -12,9 +12,8 @@ impl<S: StateMachine> Caller<S> {
         let is_idle = (self.has_cached_results || self.awaits_release)
             && self.stop_reason.is_none()
             && self.session.oldest().is_none();
-        let (released, backoff) = self.last_release;
-        let since = self.last_submit.max(released);
-        is_idle.then(|| since.saturating_add(backoff.of(self.retry_timeout)))
+        let since = self.last_submit.max(self.last_release);
+        is_idle.then(|| since.saturating_add(self.release_backoff.of(self.retry_timeout)))
     }
 
     /// Schedules an empty request, which acknowledges the received results so that the members can drop them.
@@ -36,7 +35,7 @@ impl<S: StateMachine> Caller<S> {
         predecessors.retain(has_results);
         self.awaits_release = has_results(&own) || !predecessors.is_empty();
         if !self.awaits_release {
-            self.last_release.1.reset();
+            self.release_backoff.reset();
         }
     }
 }

@@ -42,7 +42,8 @@ impl<S: StateMachine> Caller<S> {
         };
         if let Some((ticket, size)) = self.session.split_or_drop(sent) {
             self.displaced.push(ticket);
-            self.too_large = (size, now + TOO_LARGE_BACKOFF);
+            self.too_large_size = size;
+            self.too_large_until = now + TOO_LARGE_BACKOFF;
         }
         self.send_again();
     }

@@ -3,6 +3,9 @@
 //!
 //! It holds the number of a segment (8 bytes), a length of that segment (8), the term (8) and the index (8) of a committed entry, and their
 //! CRC-32 (4), little-endian. It is overwritten in place, which needs no free space. A missing or torn file is ignored.
+//!
+//! The member writes it one second after a write to the log, and at shutdown. On a slow disk it does so less often. At its next start, it
+//! applies the log up to the committed entry.
 
 use std::io::{self, ErrorKind};
 

@@ -51,6 +51,8 @@ use crate::{Caller, CommandError, Prepared, Refusal, StateMachine, Storage, Tick
 ///    election.
 /// 10. If members can be added, take the addresses from [`LinkOrder::Peers`](super::LinkOrder::Peers). Report a packet from any other node
 ///     as [`LinkEvent::Called`](super::LinkEvent::Called), because that node may have been added while this member was down.
+///
+/// A transport may also [follow a peer that has moved](super::Peer::may_move), and [stop a former cluster](super::Peer::recovery).
 pub struct Inline<S: StateMachine> {
     member: Member,
     disk: Disk,

@@ -1,6 +1,6 @@
 //! Flow control: the send credit for each peer's channels, and the control messages that wait for credit.
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::VecDeque;
 
 use raft_core::NodeId;
 
@@ -8,6 +8,7 @@ use crate::invariants::{Violation, ensure};
 use crate::member::context::Context;
 use crate::member::io::Output;
 use crate::member::markers::Marker;
+use crate::member::node_map::NodeMap;
 use crate::member::times::UNUSED_LINK_TIMEOUTS;
 use crate::member::wire::frames::{ControlMessage, Frame};
 use crate::member::wire::header::Header;
@@ -17,7 +18,7 @@ use crate::member::wire::packet::{Channel, LinkOrder, Packet};
 const MAX_CONTROL_MESSAGES: usize = 16;
 
 #[derive(Default)]
-pub(crate) struct Links(BTreeMap<NodeId, Link>);
+pub(crate) struct Links(NodeMap<Link>);
 
 #[derive(Default)]
 struct Link {
@@ -52,7 +53,7 @@ impl Links {
     }
 
     fn window(&mut self, peer: NodeId, channel: Channel) -> &mut Window {
-        let link = self.0.entry(peer).or_default();
+        let link = self.0.get_or_default(peer);
         link.unused = 0;
         link.has_sent_snapshot |= channel == Channel::Bulk;
         match channel {
@@ -92,7 +93,7 @@ impl Links {
         if self.request_credit(cx, to, Channel::Ordered) {
             return self.send_frame(cx, to, &Frame::Control(control));
         }
-        let controls = &mut self.0.entry(to).or_default().controls;
+        let controls = &mut self.0.get_or_default(to).controls;
         controls.retain(|waiting| *waiting != control);
         if controls.len() == MAX_CONTROL_MESSAGES {
             controls.pop_front();
@@ -111,7 +112,7 @@ impl Links {
             credit,
             is_requested: false,
         };
-        for control in std::mem::take(&mut self.0.entry(peer).or_default().controls) {
+        for control in std::mem::take(&mut self.0.get_or_default(peer).controls) {
             // The node may have been added again while this one has waited. Its new disk would refuse all commands.
             if control != ControlMessage::Removed || cx.votes(peer).is_none() {
                 self.send_control(cx, peer, control);

@@ -37,6 +37,7 @@ mod leadership;
 mod links;
 mod markers;
 mod membership;
+mod node_map;
 mod peers;
 mod plausibility;
 mod random;

@@ -28,6 +28,7 @@ pub(crate) const RECENT_HANDSHAKE_TIMEOUTS: u32 = 12;
 /// calls.
 pub(crate) const STRANGER_TIMEOUTS: u32 = 20;
 /// How long an unused connection of a read replica stays open, unless it leads to the leader. Any request on it has been repeated by then.
+/// A connection that has carried a snapshot stays open.
 pub(crate) const UNUSED_LINK_TIMEOUTS: u32 = 8;
 /// How long empty nodes listen for one with data before they bootstrap, and a rehearsal for its former cluster. A transport calls a peer
 /// after at most six election timeouts.
@@ -158,6 +159,7 @@ pub(crate) const RETRY_TIMEOUTS: u32 = 4;
 /// That time doubles five times, so a caller that has not repeated a request for this long has given it up.
 pub(crate) const LAST_RETRY_TIMEOUTS: u32 = 33 * RETRY_TIMEOUTS;
 /// How long a busy member collects work that no client waits for. It is also at most a tenth of the heartbeat interval.
+/// A listener on a follower can see a change later by this time, unless that follower also serves writes or linearizable reads.
 pub(crate) const MAX_BATCH_DELAY: Duration = Duration::from_millis(5);
 /// Alarms within this time share an entry.
 pub(crate) const ALARM_INTERVAL: Duration = Duration::from_millis(10);
@@ -178,6 +180,7 @@ pub(crate) const COMPARISON_TIMEOUTS: u32 = 60;
 /// A clone of the state that takes this long is too slow for a comparison that nobody has asked for.
 pub(crate) const SLOW_CLONE: Duration = Duration::from_millis(200);
 /// A slow clone counts for this many times its duration. It may have been a hiccup, but measuring again pauses the leader.
+/// A requested comparison measures again in any case.
 pub(crate) const SLOW_CLONE_FACTOR: u32 = 10_000;
 /// For how long a fast clone counts. The state may grow quickly, and measuring again costs little.
 pub(crate) const FAST_CLONE_LIFETIME: Duration = Duration::from_secs(10);

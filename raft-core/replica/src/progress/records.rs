@@ -16,6 +16,7 @@ use serde::de::DeserializeOwned;
 use super::foreign::write_verified;
 use super::{AppliedState, Owner, SessionState};
 use crate::StateMachine;
+use crate::collect::map_of;
 use crate::outcome::SessionId;
 
 /// The other keys are session ids. Those are log indexes, which begin at 1.
@@ -99,7 +100,7 @@ impl<A: Clone + Serialize + DeserializeOwned> AppliedState<A> {
             cluster,
             ..self.without_sessions()
         };
-        let mut records = BTreeMap::from([(HEAD, Some(head.encode()?))]);
+        let mut records = map_of([(HEAD, Some(head.encode()?))]);
         let mut keys = self
             .parts
             .keys()

@@ -2,13 +2,13 @@
 //!
 //! Between batches, the progress in memory equals the one that the database has committed.
 
-use std::collections::BTreeMap;
 use std::io::{self, Read};
 
 use raft_core::LogPosition;
 
 use super::{Durability, Replica};
 use crate::activity::Method;
+use crate::collect::map_of;
 use crate::database::Transactions;
 use crate::error::CHOOSE_INITIAL_STATE;
 use crate::image::ChunkReader;
@@ -102,7 +102,7 @@ impl<S: Storage> Replica<S> {
         let records = progress
             .changed_records(through, self.owner, self.record_part)?
             .into_iter();
-        let records: BTreeMap<_, _> = records.filter_map(|(key, it)| Some((key, it?))).collect();
+        let records = map_of(records.filter_map(|(key, it)| Some((key, it?))));
         self.call_mut(Method::Import, |it| {
             database(it)?.import(&mut chunks, &records)
         })?;

@@ -7,6 +7,7 @@ use serde::Serialize;
 
 use super::Hashing;
 use super::walk::{Fold, Group, Leaf};
+use crate::collect::map_of;
 
 /// A value as serde sees it. As for running members, the order of maps and sets does not count, and all NaNs are equal.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -45,7 +46,10 @@ impl Fold for Shape {
     }
 
     fn some(self) -> Self {
-        Shape::Map([(Shape::leaf(Leaf::Text("Some"), Hashing::Ordered), self)].into())
+        Shape::Map(map_of([(
+            Shape::leaf(Leaf::Text("Some"), Hashing::Ordered),
+            self,
+        )]))
     }
 
     fn begin(group: Group) -> Self {

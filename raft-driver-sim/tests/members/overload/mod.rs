@@ -1,4 +1,11 @@
 //! An overload ends when its cause does, and clients that time out cause no extra work.
+//!
+//! The swarm has only three pending commands on each member. So this test has clients that arrive at half the capacity, however slow the
+//! results are. It combines a failover, a slow command, slow disks, a slow link and a tenfold burst with clients on the leader, on a
+//! follower and on all members, and with equal and mixed timeouts. The log must stay below twice the submitted bytes. With three attempts,
+//! no call may time out later than 15 s after the trigger has ended. Further rows have a link that stays saturated, syncs of 300 ms, and
+//! timeouts from 0.1 to 3.3 s. Each row also runs with commands that keep their order. At least 0.9 as many clients must be served as with
+//! those.
 
 mod clients;
 

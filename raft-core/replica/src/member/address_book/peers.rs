@@ -8,6 +8,7 @@ use raft_core::{Membership, NodeId};
 use tracing::warn;
 
 use super::AddressBook;
+use crate::collect::map_of;
 use crate::member::context::Context;
 use crate::member::io::{News, Notice, Output};
 use crate::member::links::Links;
@@ -52,7 +53,7 @@ impl AddressBook {
         self.has_unknown_caller = true;
         // It may be a voter that was added meanwhile, and the only one that is up.
         if let Some(address) = address {
-            self.hint([(id, address)].into());
+            self.hint(map_of([(id, address)]));
         }
     }
 
@@ -126,7 +127,7 @@ impl AddressBook {
             .state()
             .leader()
             .and_then(|id| Some((id, self.of_peer(id)?.clone())));
-        let mut addresses: Addresses = leader.into_iter().collect();
+        let mut addresses = map_of(leader);
         // An extra node that has left may return on another host, and would never be heard at its logged address.
         let mut logged = self.latest().addresses.clone();
         logged.retain(|id, _| !(self.hints.contains_key(id) && self.has_left(cx, *id)));

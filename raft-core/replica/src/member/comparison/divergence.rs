@@ -9,13 +9,13 @@
 //! This member knows the results of the comparisons that it has seen. In addition, each peer states its own divergence status in its handshakes,
 //! because only the peer knows whose snapshot it has received.
 
-use std::collections::BTreeMap;
 use std::time::Duration;
 
 use raft_core::NodeId;
 
 use crate::files::differences::Differences;
 use crate::member::context::Context;
+use crate::member::node_map::NodeMap;
 use crate::member::peers::Peer;
 use crate::member::wire::handshake::DivergenceStatus;
 
@@ -23,7 +23,7 @@ use crate::member::wire::handshake::DivergenceStatus;
 pub(crate) struct Divergence {
     pub(super) differences: Differences,
     /// When a comparison last found each member equal. What it has stated until then is outdated.
-    pub(super) confirmed: BTreeMap<NodeId, Duration>,
+    pub(super) confirmed: NodeMap<Duration>,
 }
 
 impl Divergence {

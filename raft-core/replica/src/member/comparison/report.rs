@@ -104,7 +104,9 @@ impl Report {
             BTreeSet::new()
         };
         let times = &mut self.divergence.confirmed;
-        times.extend(confirmed.iter().map(|id| (*id, cx.now)));
+        for id in &confirmed {
+            times.insert(*id, cx.now);
+        }
         times.retain(|id, _| cx.handshakes.contains_key(id));
         self.update(
             cx,

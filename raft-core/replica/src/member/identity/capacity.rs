@@ -24,8 +24,12 @@ impl Capacity {
 
     /// Call this while the disk is not admitted. Its own files count as free space if they belong to the cluster that it asks.
     pub(super) fn poll(&mut self, cx: &mut Context) {
-        let mut with_leader = cx.handshakes.values().filter(|(it, _)| it.leader.is_some());
-        let cluster_id = with_leader.find_map(|(it, _)| it.disk_identity.cluster_id);
+        let cluster_id = cx.handshakes.values().find_map(|(handshake, _)| {
+            handshake
+                .leader
+                .as_ref()
+                .and(handshake.disk_identity.cluster_id)
+        });
         if let Some(cluster_id) = cluster_id.filter(|_| self.next_measurement <= cx.now) {
             self.next_measurement = Duration::MAX;
             cx.run(Task::MeasureCapacity { cluster_id });

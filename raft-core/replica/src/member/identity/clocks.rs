@@ -3,13 +3,13 @@
 //! Raft and the leases use only monotonic clocks. But the member that receives an absolute expiry time converts it to a duration with its
 //! own wall clock, so a key lives too long or too briefly by that clock's error. Each handshake therefore carries its sender's time.
 
-use std::collections::BTreeMap;
 use std::time::Duration;
 
 use raft_core::NodeId;
 use tracing::{info, warn};
 
 use crate::member::context::Context;
+use crate::member::node_map::NodeMap;
 use crate::member::times;
 
 #[derive(Default)]
@@ -17,7 +17,7 @@ pub(crate) struct Clocks {
     /// The driver's latest reading of the wall clock, and the monotonic time of that reading.
     reading: Option<(Duration, Duration)>,
     /// The peers whose clocks differ.
-    skewed: BTreeMap<NodeId, Skew>,
+    skewed: NodeMap<Skew>,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq)]

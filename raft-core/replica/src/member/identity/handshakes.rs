@@ -4,6 +4,7 @@ use raft_core::NodeId;
 
 use super::rules::{self, Decision};
 use super::{Admission, NewCore, Pending, Route, local_node, successors};
+use crate::collect::map_of;
 use crate::files::StoreError;
 use crate::files::disk_identity::DiskStatus;
 use crate::member::address_book::AddressBook;
@@ -55,14 +56,14 @@ impl Admission {
             && book.of_peer(*leader).is_none()
             && cx.is_joining()
         {
-            book.hint([(*leader, address.clone())].into());
+            book.hint(map_of([(*leader, address.clone())]));
         }
         // A node that has to wait stays a peer, so that it keeps learning why.
         if let Some(address) = scaling::requested_address(cx, &handshake)
             && self.disk_identity.is_admitted()
             && cx.votes(from).is_none()
         {
-            book.hint([(from, address.clone())].into());
+            book.hint(map_of([(from, address.clone())]));
         }
         if theirs.cluster_id.is_some() && theirs.cluster_id == self.disk_identity.cluster_id {
             cx.gate.expect(from, theirs.incarnation);

@@ -9,6 +9,10 @@
 //! - The core reports a leader's message that contradicts a committed entry.
 //!
 //! Only committed entries are compared, and those never change. So a handshake that is late or repeated cannot cause a false alarm.
+//!
+//! If this member wins an election first, its followers exit instead, because they too hold acknowledged writes that their leader lacks. If
+//! it hears only the old copy, or peers that it has seen removed, it keeps its files, runs without a leader, and reports a second cluster.
+//! `docs/internals/healing.md` in raft-core says when the evidence is gone.
 
 use raft_core::{LogIndex, LogPosition};
 

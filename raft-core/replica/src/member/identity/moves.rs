@@ -5,8 +5,10 @@
 //!
 //! A process announces its stop in a last handshake, and writes its random number into the file `disk`. Its successor names that number.
 //! No copy from before the stop knows it, and an empty or replaced disk does not either.
+//!
+//! A detour is only for a peer that is configured by name, and nobody heals or joins through one. A member that does not know a node at all
+//! needs none: it reaches that node at the address that it announces.
 
-use std::collections::BTreeMap;
 use std::time::Duration;
 
 use raft_core::NodeId;
@@ -16,6 +18,7 @@ use crate::member::address_book::AddressBook;
 use crate::member::context::Context;
 use crate::member::gate::Gate;
 use crate::member::markers::Marker;
+use crate::member::node_map::NodeMap;
 use crate::member::times;
 use crate::member::wire::handshake::{Handshake, Successor};
 
@@ -29,7 +32,7 @@ enum Restart {
 }
 
 #[derive(Debug, Default)]
-pub(crate) struct Moves(BTreeMap<NodeId, Restart>);
+pub(crate) struct Moves(NodeMap<Restart>);
 
 impl Moves {
     pub(super) fn check(&self, cx: &Context, is_admitted: bool) -> Result<(), Violation> {

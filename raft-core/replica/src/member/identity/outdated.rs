@@ -3,7 +3,6 @@
 //! This member would send them messages that they drop or misread, so the cluster would fail in ways that name no cause. Most show their
 //! level in their handshakes. The oldest release sends none, so a packet without a header passes only after its sender's handshake.
 
-use std::collections::BTreeMap;
 use std::time::Duration;
 
 use raft_core::NodeId;
@@ -12,6 +11,7 @@ use tracing::error;
 use super::waiting::is_remembered;
 use crate::member::context::Context;
 use crate::member::gate::UNCHECKED;
+use crate::member::node_map::NodeMap;
 use crate::member::times;
 #[cfg(doc)]
 use crate::member::wire::handshake::Level;
@@ -23,7 +23,7 @@ pub(super) const REMEDY: &str = "it runs a release before 0.1.6, or its handshak
     first, or stop all its nodes and start this release on all of them";
 
 #[derive(Default)]
-pub(super) struct OutdatedPeers(BTreeMap<NodeId, Suspect>);
+pub(super) struct OutdatedPeers(NodeMap<Suspect>);
 
 struct Suspect {
     first_heard: Duration,
@@ -60,7 +60,7 @@ impl OutdatedPeers {
     /// Refuses a peer once it has been heard for this long without a current handshake.
     fn heard(&mut self, cx: &Context, from: NodeId, patience: Duration) -> &'static str {
         self.0.retain(|_, it| is_remembered(cx, it.last_heard));
-        let suspect = self.0.entry(from).or_insert(Suspect {
+        let suspect = self.0.get_or_insert_with(from, || Suspect {
             first_heard: cx.now,
             last_heard: cx.now,
             is_refused: false,

@@ -5,6 +5,14 @@
 //! to come from that cluster, or if nothing shows that they hold any data.
 //!
 //! The invariant is that a node asks no cluster to admit it, and accepts no packet of one, before its [`StateOrigin`] allows that cluster.
+//!
+//! The progress that a state machine saves names the disk id of its directory, and the cluster id. A restart that finds another disk id
+//! fails and overwrites nothing, and progress beyond the log counts as an old copy. A node whose state has applied entries never
+//! bootstraps.
+//!
+//! Progress that was saved before the cluster had its id has no cluster id. It qualifies if its disk id is that of the data directory, or
+//! the one that the cluster records for this node. The cluster forgets a replaced disk, so such a node may be refused if it restarts in the
+//! middle of its healing.
 
 use raft_core::NodeId;
 

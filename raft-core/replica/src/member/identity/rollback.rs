@@ -2,7 +2,8 @@
 //! could elect a leader that is missing acknowledged writes.
 //!
 //! Each disk has a counter that rises after its log, term or vote has changed. A member announces a value only when it is synced, and
-//! its peers store the highest one. So no crash can take a disk below a value that a peer has seen: only an old copy can.
+//! its peers store the highest one. So no crash can take a disk below a value that a peer has seen: only an old copy can. The counter
+//! rises at most once a second. A node whose counter went back is ignored, and gives up its disk when a peer tells it so.
 
 use std::time::Duration;
 

@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 
 use raft_core::{LogPosition, Membership, NodeId};
 
+use crate::collect::map_of;
 use crate::files::ADDED_AGAIN;
 use crate::files::disk_identity::{BootstrapRecord, DiskId, DiskIdentity, DiskStatus};
 use crate::member::wire::handshake::{Handshake, Handshakes};
@@ -163,7 +164,7 @@ impl LocalNode<'_> {
     ) -> Option<Decision> {
         let own = self.disk_identity;
         let known = |id: &NodeId| (*id, own.bootstrap.0.get(id).copied().unwrap_or_default());
-        let mut bootstrap = BootstrapRecord(configured.iter().map(known).collect());
+        let mut bootstrap = BootstrapRecord(map_of(configured.iter().map(known)));
         let highest = *bootstrap
             .0
             .entry(self.id)

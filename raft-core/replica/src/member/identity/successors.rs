@@ -3,6 +3,10 @@
 //! After a real disaster, the nodes of the former cluster must stop, and empty nodes must join the recovered one. But a rehearsal on a
 //! copy of a disk looks the same: it has the key, and its log has the addresses of the real members. So a *successor* gets its authority
 //! only from the addresses and the membership that the receiver itself holds. Any other successor is reported as a second cluster.
+//!
+//! [`trust`](super::trust) decides which disk may speak for a successor: the survivor's, or one that has replaced it since. It excludes a
+//! declared rehearsal, whose mark is in the bootstrap record that all its members store. The sender must also respond at the address of a
+//! current member, which may be a read replica. A source address is no evidence, because NAT changes it.
 
 use raft_core::{LogIndex, NodeId};
 

@@ -8,6 +8,8 @@
 //!
 //! A recovered cluster is judged by the disk that its survivor had at the recovery, so it speaks only under the survivor's node id. Nothing
 //! on that disk tells a real recovery from a rehearsal, so the operator declares a rehearsal, which then makes no claim at all.
+//!
+//! If an untrusted peer has committed different entries, the member drops its packets, and reports a second cluster.
 
 use raft_core::NodeId;
 

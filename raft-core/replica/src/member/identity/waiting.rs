@@ -1,6 +1,5 @@
 //! Explains to the operator why a member does not vote yet, and warns of unsafe setups.
 
-use std::collections::BTreeMap;
 use std::fmt;
 use std::time::Duration;
 
@@ -15,6 +14,7 @@ use crate::files::disk_identity::{DiskIdentity, DiskStatus};
 use crate::member::address_book::AddressBook;
 use crate::member::context::Context;
 use crate::member::membership::scaling;
+use crate::member::node_map::NodeMap;
 use crate::member::times;
 use crate::member::wire::handshake::{
     Handshake, JoinRejected, Scaling, configured_ids, is_majority,
@@ -243,7 +243,7 @@ fn is_catching_up(cx: &Context, own: &DiskIdentity, book: &AddressBook) -> bool 
 #[derive(Default)]
 pub(super) struct Warnings {
     /// The nodes of other clusters, and when each was last heard.
-    foreign_peers: BTreeMap<NodeId, Duration>,
+    foreign_peers: NodeMap<Duration>,
     /// The latest such node that runs beside the peer with the same id, whose handshakes must not end the report.
     stranger: Option<(NodeId, Duration)>,
     pub(super) has_short_peer_list: bool,

@@ -7,6 +7,9 @@
 //!
 //! The invariant is that the leader releases a voter that it needs only after its work has ended. Leases and votes depend on none of
 //! this, so a wait that ends early can cut the work's stop short, but cannot let two instances run.
+//!
+//! While the leader waits for that majority, it starts no work, which also covers a successor whose predecessor is leaving. It counts on a
+//! crashed voter for about one heartbeat, so it may release a second voter in that time although no majority remains.
 
 use std::time::Duration;
 

@@ -4,7 +4,6 @@
 //! program may fail a second after each start. So a voter that has led only briefly must wait, twice as long each time. Every member keeps
 //! that count, because any of them may be the next leader.
 
-use std::collections::BTreeMap;
 use std::time::Duration;
 
 use raft_core::NodeId;
@@ -13,6 +12,7 @@ use tracing::info;
 use crate::backoff::Backoff;
 use crate::member::context::Context;
 use crate::member::markers::Marker;
+use crate::member::node_map::NodeMap;
 use crate::member::times;
 
 #[derive(Debug, Default)]
@@ -20,7 +20,7 @@ pub(super) struct PreferredLeaders {
     /// The latest leader that this member has known, and since when.
     leader: Option<(NodeId, Duration)>,
     /// The preferred voters whose latest leadership was brief.
-    failures: BTreeMap<NodeId, Failure>,
+    failures: NodeMap<Failure>,
 }
 
 #[derive(Clone, Copy, Debug)]

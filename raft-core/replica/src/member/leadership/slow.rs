@@ -7,7 +7,6 @@
 //! A [transfer](super::succession) interrupts the leader's work, so it needs evidence that it will help: the slowness must last for
 //! seconds, and the followers must have shown that they are much faster.
 
-use std::collections::BTreeMap;
 use std::time::Duration;
 
 use raft_core::NodeId;
@@ -16,12 +15,16 @@ use super::quorum_rtt::QuorumRtts;
 use super::slow_link::{self, SLOW_FACTOR};
 use super::succession::Reason;
 use crate::member::context::Context;
+use crate::member::node_map::NodeMap;
 use crate::member::peers::Peer;
 use crate::member::times;
 
-/// The slow syncs must outnumber the others by this many. Anything less is a hiccup.
+/// Fast time counts this many times as much as slow time, so a disk must be slow for more than two thirds of the time. At one half, a few
+/// hiccups in a row would move the leadership, and so would followers that stall as long as the leader, but at other moments.
+const FAST_WEIGHT: u32 = 2;
+/// The slow time must exceed the fast time by this many slow syncs. Anything less is a hiccup.
 const MIN_SLOW_SYNCS: u32 = 3;
-/// This many fast syncs in a row always end a streak.
+/// The surplus is limited to this many slow syncs, so that a streak ends soon after the disk has recovered.
 const MAX_SLOW_SYNCS: u32 = 8;
 
 /// What a leader knows about its own state machine.
@@ -46,19 +49,64 @@ pub(crate) struct SlowLeader {
     /// Since when no majority of the voters has applied the commits.
     minority_since: Option<Duration>,
     /// The voters that would lead better because of their links: since when, and their latest quorum RTT.
-    closer: BTreeMap<NodeId, (Duration, Duration)>,
+    closer: NodeMap<(Duration, Duration)>,
     /// Since when this leader has shown no sign of slowness.
     healthy_since: Duration,
     is_latest_sync_slow: bool,
 }
 
-/// A period in which most syncs of the leader were slow.
+/// A period in which the leader's disk was slow for most of the time.
+///
+/// Syncs are weighed by their time. A disk that stalls for most of each second completes hundreds of fast syncs for each slow one.
 #[derive(Clone, Copy, Debug)]
 struct Streak {
     began: Duration,
+    /// When the latest slow sync ended, and when the latest sync of any kind did.
+    latest_slow: Duration,
     latest: Duration,
-    /// The number of slow syncs, less the number of others.
-    surplus: u32,
+    slow_syncs: u32,
+    slow_time: Duration,
+    /// The time of the slow syncs, less the weighted time in which the disk was fast.
+    surplus: Duration,
+}
+
+impl Streak {
+    fn new(began: Duration) -> Streak {
+        Streak {
+            began,
+            latest_slow: began,
+            latest: began,
+            slow_syncs: 0,
+            slow_time: Duration::ZERO,
+            surplus: Duration::ZERO,
+        }
+    }
+
+    fn mean_slow_sync(&self) -> Duration {
+        self.slow_time / self.slow_syncs
+    }
+
+    fn after_slow_sync(mut self, now: Duration, took: Duration) -> Streak {
+        (self.latest_slow, self.latest) = (now, now);
+        self.slow_syncs = self.slow_syncs.saturating_add(1);
+        self.slow_time += took;
+        self.surplus = (self.surplus + took).min(MAX_SLOW_SYNCS * self.mean_slow_sync());
+        self
+    }
+
+    /// A fast sync stands for all the time since the previous sync, or rare hiccups would add up on a leader that is mostly idle. But it
+    /// outweighs no more than one slow sync, because a long pause says nothing about the disk.
+    fn after_fast_sync(mut self, now: Duration) -> Option<Streak> {
+        let weight = (FAST_WEIGHT * now.saturating_sub(self.latest)).min(self.mean_slow_sync());
+        self.latest = now;
+        self.surplus = self.surplus.saturating_sub(weight);
+        (!self.surplus.is_zero()).then_some(self)
+    }
+
+    fn has_lasted(&self) -> bool {
+        self.surplus >= MIN_SLOW_SYNCS * self.mean_slow_sync()
+            && self.latest.saturating_sub(self.began) >= times::MIN_SLOW_TIME
+    }
 }
 
 fn is_slower(time: Duration, other: Duration) -> bool {
@@ -121,24 +169,17 @@ impl SlowLeader {
     pub(super) fn synced(&mut self, cx: &Context, took: Duration) -> Option<Reason> {
         self.is_latest_sync_slow = took > times::SLOW_SYNC_MARGIN && is_slow_sync(cx, took);
         if !self.is_latest_sync_slow {
-            self.streak = self.streak.filter(|it| it.surplus > 1).map(|it| Streak {
-                surplus: it.surplus - 1,
-                ..it
-            });
+            self.streak = self.streak.and_then(|it| it.after_fast_sync(cx.now));
             return None;
         }
         let gap = times::SAMPLE_TIMEOUTS * cx.election_timeout();
-        let earlier = self.streak.filter(|it| cx.since(it.latest) <= gap);
-        let streak = Streak {
-            began: earlier.map_or(cx.now.saturating_sub(took), |it| it.began),
-            latest: cx.now,
-            surplus: earlier.map_or(1, |it| MAX_SLOW_SYNCS.min(it.surplus + 1)),
-        };
+        let earlier = self.streak.filter(|it| cx.since(it.latest_slow) <= gap);
+        let streak = earlier
+            .unwrap_or(Streak::new(cx.now.saturating_sub(took)))
+            .after_slow_sync(cx.now, took);
         self.streak = Some(streak);
         self.healthy_since = cx.now;
-        let has_lasted =
-            streak.surplus >= MIN_SLOW_SYNCS && cx.since(streak.began) >= times::MIN_SLOW_TIME;
-        has_lasted.then_some(Reason::SlowDisk)
+        streak.has_lasted().then_some(Reason::SlowDisk)
     }
 
     /// Checks the leader's state machine. It delays only the leader's own clients until its backlog nears the limit.

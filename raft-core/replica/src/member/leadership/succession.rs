@@ -43,8 +43,8 @@ pub(crate) enum Reason {
     /// An export hangs if it has written nothing for [`times::MIN_EXPORT_HANG`], and for at least [`times::HANG_TIMEOUTS`]. It keeps failing
     /// after three errors in a row, not counting a lack of space.
     BlockedExport,
-    /// For at least [`times::MIN_SLOW_TIME`], the leader's slow syncs have outnumbered its others, by three or more. That delays all
-    /// writes, because a leader reports a commit only after its own sync.
+    /// For at least [`times::MIN_SLOW_TIME`], the leader's disk has been slow for more than two thirds of the time, in three syncs or
+    /// more. That delays all writes, because a leader reports a commit only after its own sync.
     ///
     /// A sync is slow if it takes more than four times as long as those of a majority, plus [`times::SLOW_SYNC_MARGIN`], and also more
     /// than twice that majority's response time, which includes the network.

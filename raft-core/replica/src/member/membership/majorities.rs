@@ -6,13 +6,18 @@
 //!
 //! A node id that waits for a replacement disk keeps its *place*, but has no vote. A change that leaves a list short of places is refused.
 //! One that leaves it short of votes only waits for the listed nodes to rejoin, which is always allowed.
+//!
+//! Read replicas are ignored. Healing begins with a removal, so the rule applies to it too, and three listed voters of five heal one after
+//! the other. An extra node is promoted only while the permanent voters keep a strict majority, because a tie would block their healing. A
+//! leader checks only the lists of members from which it has had a handshake since its start. Any other member warns when it returns.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 
 use raft_core::NodeId;
 
 use crate::member::address_book::AddressBook;
 use crate::member::context::Context;
+use crate::member::node_map::NodeMap;
 use crate::member::wire::handshake::{JoinRejected, configured_ids};
 
 type Ids = BTreeSet<NodeId>;
@@ -35,7 +40,7 @@ struct View {
     places: Ids,
     extra: Ids,
     /// The nodes with which each node would bootstrap.
-    lists: BTreeMap<NodeId, Ids>,
+    lists: NodeMap<Ids>,
 }
 
 /// The nodes with which a member would bootstrap, if it is known to do so.
@@ -147,7 +152,7 @@ mod tests {
         View {
             voters: ids(voters),
             places: ids(places),
-            lists: [(NodeId(0), ids(list))].into(),
+            lists: NodeMap::from_iter([(NodeId(0), ids(list))]),
             ..View::default()
         }
     }
@@ -160,7 +165,7 @@ mod tests {
             voters.flat_map(move |voters| [0b1, 0b11, 0b111].map(|it| view(voters, places, it)))
         });
         for before in views {
-            let list = &before.lists[&NodeId(0)];
+            let list = before.lists.get(&NodeId(0)).unwrap();
             let omits = |it: &View| 2 * (&it.voters - list).len() > it.voters.len();
             for id in (1..NODES).map(NodeId) {
                 for role in [Role::NoPlace, Role::Waiting, Role::Voter] {

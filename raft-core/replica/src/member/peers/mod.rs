@@ -10,7 +10,6 @@ pub(super) mod reliability;
 pub(super) mod rtt;
 mod window;
 
-use std::collections::BTreeMap;
 use std::time::Duration;
 
 use raft_core::state::State;
@@ -22,12 +21,13 @@ use super::wire::cause::Cause;
 use super::wire::condition::SelfReport;
 use super::wire::handshake::Handshakes;
 use super::wire::trailer::{ElectionHealth, FollowerReport};
+use crate::member::node_map::NodeMap;
 use liveness::Willingness;
 use rtt::{Contact, Path, Rounds};
 
 #[derive(Default)]
 pub(crate) struct Peers {
-    records: BTreeMap<NodeId, Record>,
+    records: NodeMap<Record>,
     /// Stands for a peer of which nothing is known.
     blank: Record,
     pub(crate) own: Own,
@@ -103,7 +103,7 @@ impl<'a> Peer<'a> {
 
 impl Peers {
     pub(crate) fn record(&mut self, id: NodeId) -> &mut Record {
-        self.records.entry(id).or_default()
+        self.records.get_or_default(id)
     }
 
     pub(crate) fn is_any_full(&self) -> bool {

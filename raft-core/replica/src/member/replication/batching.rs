@@ -4,7 +4,6 @@
 //! a majority, so that it syncs less often. If a fast follower fails, commits wait for one delay, after which another follower ranks first.
 
 use std::cmp::Reverse;
-use std::collections::BTreeMap;
 use std::time::Duration;
 
 use raft_core::message::AppendEntries;
@@ -14,10 +13,11 @@ use raft_core::{LogIndex, NodeId};
 use super::batch_delay::BatchDelay;
 use crate::invariants::{Violation, ensure};
 use crate::member::context::Context;
+use crate::member::node_map::NodeMap;
 
 #[derive(Default)]
 pub(crate) struct Batching {
-    followers: BTreeMap<NodeId, Follower>,
+    followers: NodeMap<Follower>,
     responses: u64,
 }
 
@@ -49,7 +49,7 @@ impl Batching {
         next: AppendEntries,
     ) -> [Option<AppendEntries>; 2] {
         let is_spare = self.is_spare(cx, to);
-        let follower = self.followers.entry(to).or_default();
+        let follower = self.followers.get_or_default(to);
         let held = follower.held.take();
         let (earlier, message) = match held.and_then(|held| held.merged_with(&next)) {
             Some(both) => (None, both),

@@ -4,16 +4,15 @@
 //! hanging disk, that would add thousands per hour to every snapshot, and could evict those of other clients. A copy is useless while the
 //! follower has not stored the previous one, which comes earlier in the log.
 
-use std::collections::BTreeMap;
-
 use raft_core::{LogIndex, NodeId};
 
 use crate::member::context::Context;
+use crate::member::node_map::NodeMap;
 use crate::request::opens_session;
 
 /// On a leader: each follower's latest request for a session that was proposed in this term, and its index.
 #[derive(Default)]
-pub(super) struct Openings(BTreeMap<NodeId, (Vec<u8>, LogIndex)>);
+pub(super) struct Openings(NodeMap<(Vec<u8>, LogIndex)>);
 
 impl Openings {
     pub(super) fn is_on_its_way(&self, cx: &Context, from: NodeId, request: &[u8]) -> bool {

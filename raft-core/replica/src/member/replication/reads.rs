@@ -3,7 +3,7 @@
 //! The leader gets it from the core, and a follower asks the leader. An index is valid only for reads that began before it was
 //! requested. It is then valid for all of them, so any number of pending reads needs constant memory.
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::VecDeque;
 
 use raft_core::engine::Read;
 use raft_core::{LogIndex, NodeId};
@@ -13,6 +13,7 @@ use crate::member::admin::Token;
 use crate::member::context::Context;
 use crate::member::io::Notice;
 use crate::member::links::Links;
+use crate::member::node_map::NodeMap;
 use crate::member::wire::frames::ControlMessage;
 
 /// How many retried requests may still get their response. On a slow link, a response takes longer than the retry interval.
@@ -24,7 +25,7 @@ pub(crate) struct Reads {
     /// A leader's read for a local client.
     own: Option<(Read, Token)>,
     /// A leader's reads for its followers, with the ids of their requests.
-    for_peers: BTreeMap<NodeId, (Read, u64)>,
+    for_peers: NodeMap<(Read, u64)>,
     /// A follower's requests without a response, each with its commit index at that time. Reads that begin meanwhile share the next one.
     asked: VecDeque<(u64, Token, LogIndex)>,
     request: u64,
@@ -38,7 +39,7 @@ impl Reads {
         Reads {
             latest: None,
             own: None,
-            for_peers: BTreeMap::new(),
+            for_peers: NodeMap::default(),
             asked: VecDeque::new(),
             request,
             age: 0,
@@ -74,7 +75,8 @@ impl Reads {
             return;
         }
         if let Some(read) = cx.node.read(cx.now) {
-            self.for_peers.entry(follower).or_insert((read, request));
+            self.for_peers
+                .get_or_insert_with(follower, || (read, request));
         }
     }
 

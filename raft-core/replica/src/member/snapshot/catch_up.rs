@@ -3,6 +3,9 @@
 //!
 //! A follower deletes its files only if the leader's snapshot is more up to date than its log. It then cannot lead until it has
 //! installed a snapshot.
+//!
+//! It deletes them only if that snapshot would then fit. A *placeholder*, which is a snapshot without state, records the position of the
+//! awaited one across restarts. A follower with a database deletes only its log, and only if it cannot compact that with a checkpoint.
 
 use raft_core::message::AppendEntries;
 use raft_core::{LogIndex, LogPosition, NodeId};

@@ -2,8 +2,9 @@
 //!
 //! A transfer needs its snapshot and all entries that are written meanwhile. If those do not fit, writes win:
 //! [`retention`](super::retention) deletes the entries, and the follower starts over. That may repeat for as long as the load lasts.
-
-use std::collections::BTreeMap;
+//!
+//! If writes take the fraction f of the follower's link, the policy implies that the disk must hold the state 2 + 4f / (1 − f) times, plus
+//! the reserve. That is an estimate, so prefer the reference's sizing rule, which has been tested.
 
 use raft_core::NodeId;
 use raft_core::state::SendMode;
@@ -12,6 +13,7 @@ use tracing::warn;
 use crate::invariants::{Violation, ensure};
 use crate::member::context::Context;
 use crate::member::markers::Marker;
+use crate::member::node_map::NodeMap;
 use crate::member::wire::cause::Cause;
 
 /// The first attempt may have begun with an old snapshot, so only a second loss shows that the space does not suffice.
@@ -20,7 +22,7 @@ const LOSSES_BEFORE_REPORT: u32 = 2;
 #[derive(Default)]
 pub(crate) struct Starved {
     /// How often each follower has lost the entries that it needed, since it last had all.
-    losses: BTreeMap<NodeId, u32>,
+    losses: NodeMap<u32>,
 }
 
 impl Starved {
@@ -35,7 +37,7 @@ impl Starved {
 
     /// Entries that this follower needs were deleted for lack of space.
     pub(super) fn entries_lost(&mut self, cx: &Context, follower: NodeId) {
-        let losses = self.losses.entry(follower).or_default();
+        let losses = self.losses.get_or_default(follower);
         *losses = losses.saturating_add(1);
         if *losses == LOSSES_BEFORE_REPORT {
             cx.mark(Marker::FollowerStarved);

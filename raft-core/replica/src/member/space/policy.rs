@@ -1,4 +1,8 @@
 //! The disk-space policy: pure functions from measured sizes to decisions. The [parent module](super) has it as a table.
+//!
+//! A deletion can commit only after the entries before it. So while a follower has little space to spare, the leader leaves at most the
+//! size of the reserve uncommitted. A new leader does not know yet which followers are full, so it accepts even less until its first
+//! commit.
 
 use crate::member::reserve::{Reserve, Role};
 

@@ -11,6 +11,18 @@
 //!
 //! Only this folder gives the core an input, because only it has the [`Stepper`]. The components return their decisions, and [`transfers`]
 //! carries out those that end a leadership.
+//!
+//! Lanes run independently, so the member also enforces these orderings itself:
+//!
+//! - The state file, which holds the term and vote, is durable before the log is truncated.
+//! - A snapshot is durable before it is installed, and before the entries that it covers are deleted.
+//! - A new `View` is published before any packet that reveals a commit or gives up a lease.
+//! - A snapshot that finishes late never replaces a newer one.
+//! - Addresses follow the log: truncation reverts them, and a snapshot stores those that were valid at its index.
+//!
+//! Every wait for a peer ends when the leader changes or the connection breaks. Queues of packets, requests and entries are bounded, but
+//! local reads and admin requests are not. `plausibility.rs` rejects impossible numbers in packets, and `times.rs` explains the shared
+//! waits.
 
 mod actions;
 mod components;
@@ -97,6 +109,7 @@ enum Phase {
     /// The log is being reset to follow a snapshot. The core's actions wait, because they may acknowledge that snapshot.
     Installing,
     /// A sync of the log [hangs](super::context::latency). The member falls silent, so that another one becomes the leader.
+    /// It is also silent while its campaign waits for the sync of entries that it committed as the leader.
     Stalled,
     Running,
 }

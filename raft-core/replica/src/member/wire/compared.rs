@@ -1,12 +1,13 @@
 //! The result of a comparison, and the rule that decides which members differ.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use std::fmt;
 
 use raft_core::{LogIndex, NodeId};
 use serde::{Deserialize, Serialize};
 
 use super::comparison::{Fingerprint, Response};
+use crate::member::node_map::NodeMap;
 
 /// The result of comparing the states of all members after one entry.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -97,7 +98,7 @@ impl fmt::Debug for CompareError {
 }
 
 impl Comparison {
-    pub(crate) fn of(index: LogIndex, responses: &BTreeMap<NodeId, Response>) -> Comparison {
+    pub(crate) fn of(index: LogIndex, responses: &NodeMap<Response>) -> Comparison {
         let count = |matches: &dyn Fn(Fingerprint) -> bool| {
             let all = responses.values().flatten();
             all.filter(|it| matches(**it)).count()

@@ -154,7 +154,7 @@ fn is_declared(path: &str, dropped: &[&str]) -> bool {
 /// Sorts the paths of fields, and removes the declared ones.
 fn undeclared(mut paths: Vec<String>, dropped: &[&str]) -> Vec<String> {
     paths.retain(|path| !is_declared(path, dropped));
-    paths.sort();
+    paths.sort_unstable();
     paths.dedup();
     paths
 }

@@ -14,7 +14,6 @@
 
 mod samples;
 
-use std::collections::BTreeMap;
 use std::time::Duration;
 
 use raft_core::message::AppendResult;
@@ -23,6 +22,7 @@ use tracing::warn;
 
 use super::Context;
 use crate::member::markers::Marker;
+use crate::member::node_map::NodeMap;
 use crate::member::times;
 use samples::Samples;
 
@@ -38,7 +38,7 @@ const SYNCS_PER_ACKNOWLEDGEMENT: u32 = 4;
 #[derive(Debug, Default)]
 pub(crate) struct Latencies {
     own: Samples,
-    followers: BTreeMap<NodeId, Follower>,
+    followers: NodeMap<Follower>,
     /// When the log last completed a slow job, or a part of a deletion. Such a disk is not hung, however many jobs precede a write.
     progress_at: Duration,
     /// When entries were last seen waiting for this member's disk, and how long they had waited. A leader sends nothing meanwhile, so
@@ -74,7 +74,7 @@ impl Follower {
 impl Latencies {
     /// Call this when entries leave for a follower. Time in the leader's queues says nothing about that follower.
     pub(crate) fn entries_sent(&mut self, to: NodeId, last: LogIndex, now: Duration) {
-        let follower = self.followers.entry(to).or_default();
+        let follower = self.followers.get_or_default(to);
         follower.awaited.get_or_insert((last, now));
     }
 
