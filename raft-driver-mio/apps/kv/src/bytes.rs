@@ -17,6 +17,11 @@ pub(crate) const MAX_INLINE_BYTES: usize = 22;
 const CACHE_LINE_BYTES: usize = 64;
 const TOUCHED_LINES: usize = 5;
 
+/// An allocation may be unused for up to one part in this many.
+const SPARE_FRACTION: usize = 4;
+/// A shorter value gets no spare bytes when it is appended to, because copying it costs less than the rest of the command.
+const MIN_BYTES_WITH_SPARE: usize = 4096;
+
 /// An immutable byte string, such as a value. Cloning it does not allocate.
 #[derive(Clone)]
 pub struct Bytes(Repr);
@@ -68,7 +73,8 @@ impl Bytes {
             return None;
         };
         let spare = old.len().checked_sub(new.len());
-        let spare = spare.filter(|spare| reuse == Reuse::Always || *spare <= old.len() / 4);
+        let spare =
+            spare.filter(|spare| reuse == Reuse::Always || *spare <= old.len() / SPARE_FRACTION);
         let Some(spare) = spare.and_then(|spare| u32::try_from(spare).ok()) else {
             *self = new;
             return None;
@@ -80,6 +86,26 @@ impl Bytes {
         }
         *unused = spare;
         None
+    }
+
+    /// Appends in place if possible. Otherwise a large string gets spare bytes, so that the time to build it grows only with its length.
+    pub(crate) fn append(&mut self, more: &[u8], reuse: Reuse) {
+        let (before, length) = (self.len(), self.len() + more.len());
+        if let Repr::Shared(unused, bytes) = &mut self.0
+            && let Some(free) = Arc::get_mut(bytes).and_then(|it| it.get_mut(before..length))
+        {
+            free.copy_from_slice(more);
+            *unused -= more.len() as u32;
+            return;
+        }
+        *self = match reuse {
+            Reuse::IfSimilar if before >= MIN_BYTES_WITH_SPARE => {
+                let spare = vec![0; before / SPARE_FRACTION];
+                let bytes = [self, more, &spare].concat();
+                Bytes(Repr::Shared(spare.len() as u32, bytes.into()))
+            }
+            _ => [self, more].concat().into(),
+        };
     }
 
     /// Whether a clone refers to the same allocation.
@@ -186,7 +212,7 @@ impl<'de> Deserialize<'de> for Bytes {
 ///
 /// Keys are ordered by their hash. A single number can therefore serve as the cursor from which `SCAN` resumes, and most comparisons do not
 /// have to follow a pointer to the name.
-#[derive(Clone, PartialEq, Eq, Deserialize)]
+#[derive(Clone, Default, PartialEq, Eq, Deserialize)]
 #[serde(from = "Bytes")]
 pub(crate) struct Key {
     hash: u64,
@@ -196,7 +222,11 @@ pub(crate) struct Key {
 impl Key {
     /// The smallest key with this hash.
     pub(crate) fn first(hash: u64) -> Self {
-        let name = Bytes::default();
+        Key::stored(hash, Bytes::default())
+    }
+
+    /// A key from the parts that a map stores.
+    pub(crate) fn stored(hash: u64, name: Bytes) -> Self {
         Key { hash, name }
     }
 
@@ -232,23 +262,19 @@ impl Serialize for Key {
 }
 
 impl Ranked for Key {
-    fn least() -> Self {
-        Key::first(0)
-    }
+    type Rest = Bytes;
 
-    fn rank(&self) -> u64 {
-        self.hash
+    fn parts(&self) -> (u64, &Bytes) {
+        (self.hash, &self.name)
     }
 }
 
 /// An expiry time and its key.
 impl Ranked for (u64, Key) {
-    fn least() -> Self {
-        (0, Key::least())
-    }
+    type Rest = Key;
 
-    fn rank(&self) -> u64 {
-        self.0
+    fn parts(&self) -> (u64, &Key) {
+        (self.0, &self.1)
     }
 }
 
@@ -269,5 +295,39 @@ impl PartialOrd for Key {
 impl fmt::Debug for Key {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         self.name.fmt(f)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn appending_rarely_moves_a_large_string_and_never_changes_a_clone() {
+        let (mut bytes, mut model, mut clones, mut moves) = (Bytes::default(), vec![], vec![], 0);
+        for number in 0..10_000_u32 {
+            let (more, before) = (number.to_le_bytes().repeat(25), bytes.as_ptr());
+            bytes.append(&more, Reuse::IfSimilar);
+            model.extend(more);
+            moves += usize::from(bytes.as_ptr() != before);
+            if number % 1_000 == 0 {
+                clones.push(bytes.clone());
+            }
+        }
+        assert_eq!(*bytes, model);
+        assert!(
+            bytes.share() <= model.len() * 5 / 4 && moves < 100,
+            "{moves}"
+        );
+        for (clone, count) in clones.iter().zip((1..).step_by(1_000)) {
+            assert_eq!(**clone, model[..100 * count]);
+        }
+    }
+
+    #[test]
+    fn a_member_that_is_short_of_memory_reserves_nothing() {
+        let mut bytes = Bytes::from(vec![1; 100_000]);
+        bytes.append(b"more", Reuse::Always);
+        assert_eq!((bytes.len(), bytes.share()), (100_004, 100_004));
     }
 }

@@ -18,8 +18,8 @@ pub(crate) const LOOKUP_BATCH: usize = 16;
 const MERGE_THRESHOLD: usize = MAX_ITEMS / 4;
 
 #[derive(Clone, Debug)]
-pub(crate) struct Map<K, V> {
-    root: Node<K, V>,
+pub(crate) struct Map<K: Ranked, V> {
+    root: Node<K::Rest, V>,
     len: usize,
 }
 
@@ -30,7 +30,7 @@ enum Node<K, V> {
     Branch(Arc<Items<K, Node<K, V>>>),
 }
 
-impl<K, V> Default for Map<K, V> {
+impl<K: Ranked, V> Default for Map<K, V> {
     fn default() -> Self {
         Map {
             root: Node::Leaf(Arc::default()),
@@ -45,7 +45,7 @@ impl<K: Ranked, V: Clone> Map<K, V> {
     }
 
     pub(crate) fn get(&self, key: &K) -> Option<&V> {
-        let mut node = &self.root;
+        let (mut node, key) = (&self.root, key.parts());
         loop {
             match node {
                 Node::Branch(children) => node = &children[children.floor(key)].1,
@@ -58,8 +58,8 @@ impl<K: Ranked, V: Clone> Map<K, V> {
     }
 
     /// Returns the stored key and its value. Copies the shared nodes on the path, even if the key is missing.
-    pub(crate) fn get_mut(&mut self, key: &K) -> Option<(&K, &mut V)> {
-        let mut node = &mut self.root;
+    pub(crate) fn get_mut(&mut self, key: &K) -> Option<(&K::Rest, &mut V)> {
+        let (mut node, key) = (&mut self.root, key.parts());
         loop {
             match node {
                 Node::Branch(children) => {
@@ -76,12 +76,12 @@ impl<K: Ranked, V: Clone> Map<K, V> {
 
     /// For each of the first [`LOOKUP_BATCH`] ranks, finds an entry with that rank or a nearby one. The searches descend in lockstep, so
     /// that their cache misses overlap.
-    pub(crate) fn near(&self, ranks: &[u64]) -> [Option<&(K, V)>; LOOKUP_BATCH] {
+    pub(crate) fn near(&self, ranks: &[u64]) -> [Option<&(K::Rest, V)>; LOOKUP_BATCH] {
         let (mut nodes, mut found) = ([&self.root; LOOKUP_BATCH], [None; LOOKUP_BATCH]);
         let mut is_done = ranks.is_empty();
         while !is_done {
             // A CPU looks only some 200 instructions ahead, so the loads of all searches overlap only in a loop that does nothing else.
-            let touch = |sum, node: &&Node<K, V>| match node {
+            let touch = |sum, node: &&Node<K::Rest, V>| match node {
                 Node::Branch(children) => sum ^ children.touch(),
                 Node::Leaf(entries) => sum ^ entries.touch(),
             };
@@ -102,10 +102,12 @@ impl<K: Ranked, V: Clone> Map<K, V> {
     }
 
     pub(crate) fn insert(&mut self, key: K, value: V) -> Option<V> {
-        let (old, right) = self.root.insert(key, value);
+        let (old, right) = self.root.insert(key.parts(), value);
         if let Some(right) = right {
             let left = std::mem::replace(&mut self.root, Node::Leaf(Arc::default()));
-            let children = Items::new(vec![(K::least(), left), right.with_key()]);
+            let mut children = Items::default();
+            children.insert(0, 0, (Default::default(), left));
+            right.add_to(&mut children, 1);
             self.root = Node::Branch(Arc::new(children));
         }
         self.len += usize::from(old.is_none());
@@ -115,7 +117,7 @@ impl<K: Ranked, V: Clone> Map<K, V> {
     pub(crate) fn remove(&mut self, key: &K) -> Option<V> {
         // Check first, so that removing a missing key does not copy shared nodes.
         self.get(key)?;
-        let old = self.root.remove(key);
+        let old = self.root.remove(key.parts());
         while let Node::Branch(children) = &self.root
             && let [(_, only)] = &children[..]
         {
@@ -136,16 +138,16 @@ impl<K: Ranked, V: Clone> Map<K, V> {
         count
     }
 
-    /// Visits the entries in order, and releases each leaf right after visiting it. The clone for a snapshot therefore retains only the old
+    /// Visits the ranks and the entries of each leaf in order, and releases the leaf right after visiting it. The clone for a snapshot therefore retains only the old
     /// values that it has not written yet.
     pub(crate) fn consume<E>(
         self,
-        mut visit: impl FnMut(&[(K, V)]) -> Result<(), E>,
+        mut visit: impl FnMut(&[u64], &[(K::Rest, V)]) -> Result<(), E>,
     ) -> Result<(), E> {
         let mut rest = vec![self.root];
         while let Some(node) = rest.pop() {
             match node {
-                Node::Leaf(entries) => visit(&entries)?,
+                Node::Leaf(entries) => visit(entries.ranks(), &entries)?,
                 Node::Branch(children) => {
                     rest.extend(children.iter().rev().map(|(_, it)| it.clone()))
                 }
@@ -154,52 +156,51 @@ impl<K: Ranked, V: Clone> Map<K, V> {
         Ok(())
     }
 
-    pub(crate) fn iter(&self) -> Iter<'_, K, V> {
+    pub(crate) fn iter(&self) -> Iter<'_, K::Rest, V> {
         let mut iter = Iter::default();
         iter.descend(&self.root, None);
         iter
     }
 
     /// Iterates from the first key that is not less than `key`.
-    pub(crate) fn from(&self, key: &K) -> Iter<'_, K, V> {
+    pub(crate) fn from(&self, key: &K) -> Iter<'_, K::Rest, V> {
         let mut iter = Iter::default();
-        iter.descend(&self.root, Some(key));
+        iter.descend(&self.root, Some(key.parts()));
         iter
     }
 }
 
-impl<K: Ranked, V: Clone> Node<K, V> {
+impl<K: Ord + Clone, V: Clone> Node<K, V> {
     /// Returns the old value, and the new right sibling if the node was split.
-    fn insert(&mut self, key: K, value: V) -> (Option<V>, Option<Self>) {
+    fn insert(&mut self, key: (u64, &K), value: V) -> (Option<V>, Option<Self>) {
         match self {
-            Node::Leaf(entries) => match (entries.search(&key), Arc::make_mut(entries)) {
+            Node::Leaf(entries) => match (entries.search(key), Arc::make_mut(entries)) {
                 (Ok(at), entries) => (Some(std::mem::replace(entries.at_mut(at), value)), None),
                 (Err(at), entries) => {
-                    let right = entries.insert(at, (key, value));
+                    let right = entries.insert(at, key.0, (key.1.clone(), value));
                     (None, right.map(Arc::new).map(Node::Leaf))
                 }
             },
             Node::Branch(children) => {
-                let at = children.floor(&key);
+                let at = children.floor(key);
                 let children = Arc::make_mut(children);
                 let (old, right) = children.at_mut(at).insert(key, value);
-                let right =
-                    right.and_then(|right| children.insert(at + 1, right.with_key()).map(Arc::new));
+                let right = right.and_then(|right| right.add_to(children, at + 1).map(Arc::new));
                 (old, right.map(Node::Branch))
             }
         }
     }
 
-    /// Pairs a non-empty node with its first key, as its parent stores it.
-    fn with_key(self) -> (K, Self) {
-        let key = match &self {
-            Node::Leaf(entries) => &entries[0].0,
-            Node::Branch(children) => &children[0].0,
+    /// Inserts a non-empty node into its parent, under its first key.
+    fn add_to(self, parent: &mut Items<K, Self>, at: usize) -> Option<Items<K, Self>> {
+        let (rank, key) = match &self {
+            Node::Leaf(entries) => (entries.ranks()[0], &entries[0].0),
+            Node::Branch(children) => (children.ranks()[0], &children[0].0),
         };
-        (key.clone(), self)
+        parent.insert(at, rank, (key.clone(), self))
     }
 
-    fn remove(&mut self, key: &K) -> Option<V> {
+    fn remove(&mut self, key: (u64, &K)) -> Option<V> {
         match self {
             Node::Leaf(entries) => {
                 let at = entries.search(key).ok()?;
@@ -243,7 +244,7 @@ impl<K: Ranked, V: Clone> Node<K, V> {
 }
 
 /// Merges the child after `left` into `left`, if both fit into one node.
-fn merge<K: Ranked, V: Clone>(children: &mut Items<K, Node<K, V>>, left: usize) {
+fn merge<K: Ord + Clone, V: Clone>(children: &mut Items<K, Node<K, V>>, left: usize) {
     if children[left].1.len() + children[left + 1].1.len() > MAX_ITEMS {
         return;
     }
@@ -258,24 +259,24 @@ fn merge<K: Ranked, V: Clone>(children: &mut Items<K, Node<K, V>>, left: usize) 
     }
 }
 
-/// Iterates over the entries in key order.
+/// Iterates in key order. An item has the rank of a key, the [rest](Ranked::Rest) of the key, and the value.
 pub(crate) struct Iter<'a, K, V> {
     /// The unvisited children at each level, from the root down.
     branches: Vec<std::slice::Iter<'a, (K, Node<K, V>)>>,
-    entries: std::slice::Iter<'a, (K, V)>,
+    entries: std::iter::Zip<std::slice::Iter<'a, u64>, std::slice::Iter<'a, (K, V)>>,
 }
 
 impl<K, V> Default for Iter<'_, K, V> {
     fn default() -> Self {
         Iter {
             branches: Vec::new(),
-            entries: [].iter(),
+            entries: [].iter().zip(&[]),
         }
     }
 }
 
-impl<'a, K: Ranked, V> Iter<'a, K, V> {
-    fn descend(&mut self, mut node: &'a Node<K, V>, from: Option<&K>) {
+impl<'a, K: Ord, V> Iter<'a, K, V> {
+    fn descend(&mut self, mut node: &'a Node<K, V>, from: Option<(u64, &K)>) {
         loop {
             match node {
                 Node::Branch(children) => {
@@ -285,7 +286,8 @@ impl<'a, K: Ranked, V> Iter<'a, K, V> {
                 }
                 Node::Leaf(entries) => {
                     let less = |key| entries.search(key).unwrap_or_else(|at| at);
-                    self.entries = entries[from.map_or(0, less)..].iter();
+                    let at = from.map_or(0, less);
+                    self.entries = entries.ranks()[at..].iter().zip(&entries[at..]);
                     return;
                 }
             }
@@ -293,13 +295,13 @@ impl<'a, K: Ranked, V> Iter<'a, K, V> {
     }
 }
 
-impl<'a, K: Ranked, V> Iterator for Iter<'a, K, V> {
-    type Item = &'a (K, V);
+impl<'a, K: Ord, V> Iterator for Iter<'a, K, V> {
+    type Item = (u64, &'a K, &'a V);
 
     fn next(&mut self) -> Option<Self::Item> {
         loop {
-            if let Some(entry) = self.entries.next() {
-                return Some(entry);
+            if let Some((rank, (key, value))) = self.entries.next() {
+                return Some((*rank, key, value));
             }
             match self.branches.last_mut()?.next() {
                 Some((_, node)) => self.descend(node, None),

@@ -11,16 +11,16 @@ const RANKS_PER_CACHE_LINE: usize = 8;
 /// A node grows by this many items at a time. Doubling would leave a third of the memory unused.
 const GROWTH: usize = 4;
 
-/// A key that is ordered primarily by a number, its rank.
-pub(crate) trait Ranked: Ord + Clone {
-    /// The smallest key.
-    fn least() -> Self;
+/// A key that is ordered primarily by a number, its rank. A map stores the rank apart from the rest of the key.
+pub(crate) trait Ranked {
+    /// Orders the keys of one rank. The default must be the smallest.
+    type Rest: Ord + Clone + Default;
 
-    /// The rank, which must not decrease as keys increase.
-    fn rank(&self) -> u64;
+    /// The rank, and the rest.
+    fn parts(&self) -> (u64, &Self::Rest);
 }
 
-/// Items sorted by key. Their ranks are stored in a separate array, so a search reads only the items with a matching rank.
+/// Items sorted by key. Their ranks are stored only in a separate array, so a search reads only the items with a matching rank.
 #[derive(Clone, Debug)]
 // The list comes first, so that it shares a cache line with the reference count of the `Arc`.
 #[repr(C)]
@@ -47,10 +47,9 @@ impl<K, T> Deref for Items<K, T> {
     }
 }
 
-impl<K: Ranked, T> Items<K, T> {
-    pub(super) fn new(list: Vec<(K, T)>) -> Self {
-        let ranks = std::array::from_fn(|at| list.get(at).map_or(u64::MAX, |it| it.0.rank()));
-        Items { list, ranks }
+impl<K: Ord, T> Items<K, T> {
+    pub(super) fn ranks(&self) -> &[u64] {
+        &self.ranks[..self.len()]
     }
 
     /// Loads the ranks into the CPU cache. Pass the result to `black_box`, or the loads are optimized away.
@@ -80,8 +79,7 @@ impl<K: Ranked, T> Items<K, T> {
 
     /// The position of a key, or the position at which it would be inserted.
     #[inline]
-    pub(super) fn search(&self, key: &K) -> Result<usize, usize> {
-        let rank = key.rank();
+    pub(super) fn search(&self, (rank, key): (u64, &K)) -> Result<usize, usize> {
         let first = self.below(rank);
         let mut end = first;
         while self.ranks.get(end) == Some(&rank) && end < self.len() {
@@ -95,7 +93,7 @@ impl<K: Ranked, T> Items<K, T> {
 
     /// The position of the last key that is not greater than `key`.
     #[inline]
-    pub(super) fn floor(&self, key: &K) -> usize {
+    pub(super) fn floor(&self, key: (u64, &K)) -> usize {
         self.search(key).unwrap_or_else(|at| at.saturating_sub(1))
     }
 
@@ -109,7 +107,7 @@ impl<K: Ranked, T> Items<K, T> {
     }
 
     /// Returns the new right sibling if the node was split.
-    pub(super) fn insert(&mut self, at: usize, item: (K, T)) -> Option<Self> {
+    pub(super) fn insert(&mut self, at: usize, rank: u64, item: (K, T)) -> Option<Self> {
         if self.len() == MAX_ITEMS {
             // Splitting at the end keeps nodes full when keys are inserted in ascending order.
             let middle = if at == MAX_ITEMS {
@@ -117,18 +115,22 @@ impl<K: Ranked, T> Items<K, T> {
             } else {
                 MAX_ITEMS / 2
             };
-            let mut right = Items::new(self.list.split_off(middle));
+            let mut right = Items {
+                list: self.list.split_off(middle),
+                ..Items::default()
+            };
+            right.ranks[..MAX_ITEMS - middle].copy_from_slice(&self.ranks[middle..]);
             self.ranks[middle..].fill(u64::MAX);
             self.list.shrink_to(middle + GROWTH);
             match at.checked_sub(middle) {
-                Some(at) => right.insert(at, item),
-                None => self.insert(at, item),
+                Some(at) => right.insert(at, rank, item),
+                None => self.insert(at, rank, item),
             };
             return Some(right);
         }
         self.list.reserve_exact(GROWTH - self.len() % GROWTH);
         self.ranks.copy_within(at..MAX_ITEMS - 1, at + 1);
-        self.ranks[at] = item.0.rank();
+        self.ranks[at] = rank;
         self.list.insert(at, item);
         None
     }

@@ -5,12 +5,10 @@ use super::{MAX_ITEMS, Map, Ranked};
 
 /// Several keys share each rank, and many share the maximum rank.
 impl Ranked for u16 {
-    fn least() -> u16 {
-        0
-    }
+    type Rest = u16;
 
-    fn rank(&self) -> u64 {
-        u64::from(self / 3).saturating_mul(u64::MAX / 20_000)
+    fn parts(&self) -> (u64, &u16) {
+        (u64::from(self / 3).saturating_mul(u64::MAX / 20_000), self)
     }
 }
 
@@ -20,7 +18,7 @@ fn a_consumed_map_releases_the_entries_that_were_visited() {
     for key in 0..5_000 {
         map.insert(key, Arc::clone(&value));
     }
-    let visited = map.consume(|leaf| {
+    let visited = map.consume(|_, leaf| {
         assert_eq!(usize::from(leaf[0].0), seen);
         assert!(Arc::strong_count(&value) <= 5_000 - seen + MAX_ITEMS);
         seen += leaf.len();
@@ -49,9 +47,10 @@ fn agrees(changes: Vec<(bool, u16, u8)>) -> bool {
     clones.push((map, model));
     clones.iter().all(|(map, model)| {
         let entries = |from| model.range(from..).map(|(key, value)| (*key, *value));
-        let is_equal_from = |key| map.from(&key).copied().eq(entries(key));
+        let copy = |(_, key, value): (u64, &u16, &u8)| (*key, *value);
+        let is_equal_from = |key| map.from(&key).map(copy).eq(entries(key));
         map.len() == model.len()
-            && map.iter().copied().eq(entries(0))
+            && map.iter().map(copy).eq(entries(0))
             && [0, 7, 500, 40_000, u16::MAX].into_iter().all(is_equal_from)
     })
 }
@@ -104,7 +103,7 @@ fn a_queue_leaves_nothing_behind() {
             assert_eq!(map.remove(&(key - 1_000)), Some(()));
         }
     }
-    assert_eq!(map.iter().next(), Some(&(9_000, ())));
+    assert_eq!(map.iter().next().map(|it| *it.1), Some(9_000));
     for key in 9_000..10_000 {
         map.remove(&key);
     }

@@ -1,4 +1,8 @@
 //! A member's side of a restore.
+//!
+//! The leader learns of the condition `program_survived` only a moment after an isolated or frozen node has returned. Such a node already
+//! says that it is unfit, so a restore waits for 3 s plus eight election timeouts whenever a node is unfit. If the leader then still does
+//! not know why a voter is unfit, the restore warns and continues, as it does for a voter that does not respond.
 
 use std::collections::BTreeMap;
 use std::time::Duration;

@@ -6,6 +6,7 @@ use super::{ACCEPTS_SECONDS, MARK};
 
 /// For how many milliseconds the program stays stopped if a restore is interrupted before its first key.
 const LIFETIME_MILLIS: &str = "15000";
+/// Each poll is a write, and their number measures the time. A restore waits twice, for a fraction of a second.
 const POLL_INTERVAL: Duration = Duration::from_millis(50);
 /// After this many polls without a response, the leader does not know the mark. Each poll commits an entry, as a response would, so neither
 /// an election nor a slow disk uses them up.

@@ -13,8 +13,10 @@ use crate::contact::Contact;
 use crate::interest::Interest;
 use crate::store::ChangeId;
 
-/// The minimum interval between two checks of the watchers, so that the changes of many entries share one packet.
-const MIN_CHECK_INTERVAL: Duration = Duration::from_millis(10);
+/// After a check, the next one waits this long for the check itself and for each client that was woken. So a few clients get each
+/// change at once, and many get the changes of several entries in one packet.
+const PAUSE_PER_CLIENT: Duration = Duration::from_micros(100);
+const MAX_PAUSE: Duration = Duration::from_millis(10);
 
 pub(super) struct Watchers<H: Host> {
     clients: BTreeMap<usize, Watcher>,
@@ -139,7 +141,6 @@ impl<H: Host> Watchers<H> {
     pub(super) fn check(&mut self, host: &mut H, now: Duration) -> Option<Due> {
         self.deadline(host).filter(|due| *due <= now)?;
         self.is_needed = false;
-        self.allowed = now + MIN_CHECK_INTERVAL;
         let mut due = Due {
             changed: BTreeSet::new(),
             skipped: self.index.seen,
@@ -164,6 +165,8 @@ impl<H: Host> Watchers<H> {
             }
             self.examined = applied;
         }
+        let woken = due.changed.len() + due.timed_out.len();
+        self.allowed = now + MAX_PAUSE.min(PAUSE_PER_CLIENT * (1 + woken as u32));
         Some(due)
     }
 

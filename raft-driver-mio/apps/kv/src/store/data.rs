@@ -4,6 +4,7 @@ use crate::budget::Budget;
 use crate::bytes::{Bytes, Key, Reuse};
 use crate::command::{Expiry, Only, Set, When};
 use crate::limits::limit_exceeded;
+use crate::map::LOOKUP_BATCH;
 use crate::reply::{Refused, Reply};
 use crate::request::integer;
 
@@ -81,7 +82,7 @@ impl Data {
         self.changes.ends_at_flush = !context.is_version_1;
         for _ in 0..MAX_REMOVALS_PER_ENTRY {
             match self.keys.expiring.iter().next() {
-                Some(((due, key), _)) if *due <= context.now => {
+                Some((due, key, _)) if due <= context.now => {
                     self.expire(&key.clone(), context.index)
                 }
                 _ => return,
@@ -139,15 +140,15 @@ impl Data {
         self.changes.add(index, Event::Flushed, &Bytes::default());
     }
 
-    /// Enforces the memory limit. At the limit, only writes that would grow the state are rejected.
+    /// Enforces the memory limit. At the limit, only writes that would grow the state are rejected. `new` has the keys, and the lengths of
+    /// their new values.
     pub(super) fn check_memory<'a>(
         &self,
-        new: impl IntoIterator<Item = (&'a Key, &'a Bytes), IntoIter: Clone>,
+        new: impl IntoIterator<Item = (&'a Key, usize), IntoIter: Clone>,
         context: &ApplyContext,
         budget: &mut Budget,
     ) -> Result<(), Refused> {
-        let size =
-            |(key, value): (&Key, &Bytes)| KEY_OVERHEAD + (key.name().len() + value.len()) as u64;
+        let size = |(key, length): (&Key, usize)| KEY_OVERHEAD + (key.name().len() + length) as u64;
         let used = self.keys.memory + context.other_memory;
         let new = new.into_iter();
         if used + new.clone().map(size).sum::<u64>() <= context.memory {
@@ -191,7 +192,7 @@ impl Data {
         let old_value = old.map(|old| old.value.clone());
         let is_allowed = self.allows(&set.key, &set.when);
         if is_allowed {
-            self.check_memory([(&set.key, &set.value)], context, budget)?;
+            self.check_memory([(&set.key, set.value.len())], context, budget)?;
             self.replace(set.key, set.value, set.expiry, Event::Set, context);
         }
         Ok(match (set.get, is_allowed) {
@@ -214,13 +215,18 @@ impl Data {
             return Ok(Reply::Integer(0));
         }
         self.check_memory(
-            pairs.iter().map(|(key, value)| (key, value)),
+            pairs.iter().map(|(key, value)| (key, value.len())),
             context,
             budget,
         )?;
         let count = if counts { pairs.len() } else { 1 };
-        for (key, value) in pairs {
-            self.replace(key, value, expiry, Event::Set, context);
+        let mut pairs = pairs.into_iter();
+        while pairs.len() > 0 {
+            self.keys
+                .prefetch(pairs.as_slice().iter().map(|(key, _)| key));
+            for (key, value) in pairs.by_ref().take(LOOKUP_BATCH) {
+                self.replace(key, value, expiry, Event::Set, context);
+            }
         }
         Ok(match when {
             When::Always => Reply::OK,
@@ -239,8 +245,9 @@ impl Data {
         let old = old.unwrap_or(Some(0)).ok_or(Reply::NO_INTEGER)?;
         let overflow = Reply::error("ERR increment or decrement would overflow");
         let new = old.checked_add(by).ok_or(overflow)?;
-        let value = new.to_string().as_str().into();
-        self.change(key, value, Event::Increased, context, budget)?;
+        let value = Bytes::from(new.to_string().as_str());
+        self.check_memory([(&key, value.len())], context, budget)?;
+        self.replace(key, value, Expiry::Keep, Event::Increased, context);
         Ok(Reply::Integer(new))
     }
 
@@ -251,30 +258,16 @@ impl Data {
         context: &ApplyContext,
         budget: &mut Budget,
     ) -> Result<Reply, Refused> {
-        let old = self.keys.get(&key).map(|entry| &entry.value[..]);
-        let old = old.unwrap_or_default();
-        let length = old.len() + more.len();
+        let length = self.keys.get(&key).map_or(0, |old| old.value.len()) + more.len();
         if length as u64 > context.value {
             return Err(budget.refuse(limit_exceeded("value", context.value, "the value")));
         }
         budget.work((length / BYTES_PER_STEP) as u64)?;
-        let value = [old, more].concat();
-        self.change(key, value.into(), Event::Appended, context, budget)?;
+        self.check_memory([(&key, length)], context, budget)?;
+        let mut value = self.keys.take_value(&key).unwrap_or_default();
+        value.append(more, context.reuse);
+        self.replace(key, value, Expiry::Keep, Event::Appended, context);
         Ok(Reply::count(length))
-    }
-
-    /// Changes the value, and keeps the expiry.
-    fn change(
-        &mut self,
-        key: Key,
-        value: Bytes,
-        event: Event,
-        context: &ApplyContext,
-        budget: &mut Budget,
-    ) -> Result<(), Refused> {
-        self.check_memory([(&key, &value)], context, budget)?;
-        self.replace(key, value, Expiry::Keep, event, context);
-        Ok(())
     }
 
     fn replace(

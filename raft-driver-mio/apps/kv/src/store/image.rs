@@ -179,17 +179,19 @@ impl Serialize for Unwritten {
         let mut keys = self.0.take();
         // Without a known length, the serializer would buffer all entries first.
         let mut list = serializer.serialize_seq(Some(keys.entries.len()))?;
-        std::mem::take(&mut keys.entries).consume(|leaf| {
+        std::mem::take(&mut keys.entries).consume(|hashes, leaf| {
             // Touch all values in a tight loop, so that the CPU loads them in parallel.
             black_box(leaf.iter().fold(0, |sum, (_, it)| sum ^ it.value.touch()));
-            leaf.iter().try_for_each(|(key, entry)| {
+            for (hash, (name, entry)) in hashes.iter().zip(leaf) {
+                let unix = || keys.unix_expiry(&Key::stored(*hash, name.clone()), entry);
                 list.serialize_element(&Saved {
-                    key: key.name(),
+                    key: name,
                     value: &entry.value,
                     index: entry.index,
-                    expiry: (entry.due != NEVER).then(|| (entry.due, keys.unix_expiry(key, entry))),
-                })
-            })
+                    expiry: (entry.due != NEVER).then(|| (entry.due, unix())),
+                })?;
+            }
+            Ok(())
         })?;
         list.end()
     }

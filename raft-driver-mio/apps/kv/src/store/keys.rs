@@ -10,7 +10,7 @@ use crate::map::{LOOKUP_BATCH, Map};
 /// The maximum number of expired or flushed keys that are removed per entry, so that no command waits for a million removals.
 pub(super) const MAX_REMOVALS_PER_ENTRY: usize = 1_000;
 
-/// The memory overhead of a key, in addition to its name and value.
+/// The memory that a key counts for, in addition to its name and value. All members must agree on it, so it must never change.
 pub(crate) const KEY_OVERHEAD: u64 = 170;
 
 /// The expiry time of a key that does not expire.
@@ -94,7 +94,7 @@ impl Keys {
     pub(super) fn prefetch<'a>(
         &self,
         keys: impl Iterator<Item = &'a Key>,
-    ) -> [Option<&(Key, Entry)>; LOOKUP_BATCH] {
+    ) -> [Option<&(Bytes, Entry)>; LOOKUP_BATCH] {
         let (mut hashes, mut count) = ([0; LOOKUP_BATCH], 0);
         for key in keys.take(LOOKUP_BATCH) {
             hashes[count] = key.hash();
@@ -103,9 +103,11 @@ impl Keys {
         let near = self.entries.near(&hashes[..count]);
         // The entries have the addresses of the names and values, so they are loaded first, in a loop of their own.
         let found = || near.iter().flatten();
-        black_box(found().fold(0, |sum, (key, entry)| sum ^ key.hash() ^ entry.index));
-        black_box(found().fold(0, |sum, (key, entry)| {
-            sum ^ key.name().first().unwrap_or(&0) ^ entry.value.touch()
+        black_box(found().fold(0, |sum, (name, entry)| {
+            sum ^ name.len() as u64 ^ entry.index
+        }));
+        black_box(found().fold(0, |sum, (name, entry)| {
+            sum ^ name.first().unwrap_or(&0) ^ entry.value.touch()
         }));
         near
     }
@@ -117,7 +119,7 @@ impl Keys {
     ) -> impl Iterator<Item = Option<&Bytes>> {
         keys.clone().zip(self.prefetch(keys)).map(|(key, near)| {
             let entry = match near {
-                Some((found, entry)) if found == key && self.is_live(entry) => Some(entry),
+                Some((found, entry)) if found == key.name() && self.is_live(entry) => Some(entry),
                 _ => self.get(key),
             };
             entry.map(|entry| &entry.value)
@@ -151,7 +153,7 @@ impl Keys {
     /// Hides the keys that expired before `horizon`.
     pub(super) fn advance(&mut self, horizon: u64) {
         let live = self.expiring.from(&(self.horizon, Key::first(0)));
-        self.overdue += live.take_while(|((due, _), _)| *due < horizon).count();
+        self.overdue += live.take_while(|(due, ..)| *due < horizon).count();
         self.horizon = self.horizon.max(horizon);
     }
 
@@ -182,8 +184,9 @@ impl Keys {
         let found = self.entries.get_mut(&key);
         if entry.due != NEVER {
             // Use the stored key, so that both maps share the allocation of a long name.
-            let name = found.as_ref().map_or(&key, |(stored, _)| stored);
-            self.expiring.insert((entry.due, name.clone()), unix);
+            let name = found.as_ref().map_or(key.name(), |(stored, _)| stored);
+            let stored = Key::stored(key.hash(), name.clone());
+            self.expiring.insert((entry.due, stored), unix);
         }
         let Some((_, old)) = found else {
             Arc::make_mut(&mut self.created)[bucket_of(&key)] = entry.index;
@@ -198,6 +201,14 @@ impl Keys {
         old.due = entry.due;
         old.index = entry.index;
         old.value.overwrite(entry.value, reuse)
+    }
+
+    /// Takes the value of a key, which keeps an empty one.
+    pub(super) fn take_value(&mut self, key: &Key) -> Option<Bytes> {
+        self.get(key)?;
+        let value = std::mem::take(&mut self.entries.get_mut(key)?.1.value);
+        self.memory -= value.len() as u64;
+        Some(value)
     }
 
     /// Moves the value of a key back into the allocation of its `old` one, if it fits.
@@ -250,11 +261,8 @@ mod tests {
             let key = Bytes::from(vec![b'k'; 1_000]).into();
             keys.put(key, Entry { value, due, index }, 0, Reuse::IfSimilar);
         }
-        let (stored, _) = keys.entries.iter().next().unwrap();
-        let ((due, expiring), _) = keys.expiring.iter().next().unwrap();
-        assert_eq!(
-            (*due, expiring.name().as_ptr()),
-            (2, stored.name().as_ptr())
-        );
+        let (_, stored, _) = keys.entries.iter().next().unwrap();
+        let (due, expiring, _) = keys.expiring.iter().next().unwrap();
+        assert_eq!((due, expiring.name().as_ptr()), (2, stored.as_ptr()));
     }
 }

@@ -151,7 +151,7 @@ impl StateMachine for Store {
     }
 
     fn alarm(&self) -> Option<(Duration, Command)> {
-        let keys = self.keys().expiring.iter().next().map(|((due, _), _)| *due);
+        let keys = self.keys().expiring.iter().next().map(|(due, ..)| due);
         let due = keys.into_iter().chain(self.replies.next_expiry()).min()?;
         Some((Duration::from_micros(due), Command::default()))
     }
@@ -177,9 +177,9 @@ impl Store {
     /// The cluster time at which the leader should propose [`Command::default`] if nothing else is proposed, either to expire a key or to
     /// record the elapsed time for the next leader. A [member](raft_replica::member) needs no such help, and writes far fewer entries.
     pub fn next_expiry(&self) -> Option<Duration> {
-        let ((due, _), _) = self.keys().expiring.iter().next()?;
+        let (due, ..) = self.keys().expiring.iter().next()?;
         Some(Duration::from_micros(
-            *due.min(&(self.time + TIME_ENTRY_INTERVAL)),
+            due.min(self.time + TIME_ENTRY_INTERVAL),
         ))
     }
 

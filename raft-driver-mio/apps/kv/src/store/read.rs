@@ -1,6 +1,7 @@
 //! Runs read-only commands.
 
 use std::convert::Infallible;
+use std::hint::black_box;
 use std::time::Duration;
 
 use crate::budget::{Budget, STEPS_PER_SLICE, VISIT_STEPS};
@@ -140,11 +141,11 @@ impl Keys {
         budget: &mut Budget,
     ) -> Result<u64, Refused> {
         let (mut seen, begin) = (0, budget.steps);
-        self.scan_until(cursor, |key, entry| {
+        self.scan_until(cursor, |_, name, entry| {
             seen += 1;
             budget.work(VISIT_STEPS)?;
-            if self.is_live(entry) && matches(pattern, key.name(), budget)? {
-                found.push(budget.charge(key.name())?);
+            if self.is_live(entry) && matches(pattern, name, budget)? {
+                found.push(budget.charge(name)?);
             }
             Ok(seen >= count || budget.steps - begin >= steps)
         })
@@ -169,37 +170,51 @@ impl Keys {
         prefix: &[u8],
         times: (Duration, Duration),
     ) -> (u64, Vec<Reply>) {
-        let (mut seen, mut size, mut found) = (0, 0, Vec::new());
-        let Ok(next) = self.scan_until::<Infallible>(cursor, |key, entry| {
+        let (mut seen, mut size, mut chosen) = (0, 0, Vec::new());
+        let Ok(next) = self.scan_until::<Infallible>(cursor, |hash, name, entry| {
             seen += 1;
-            if self.is_live(entry) && key.name().starts_with(prefix) {
-                let expiry = match entry.due {
-                    NEVER => -1,
-                    _ => self.date(key, entry, times),
-                };
-                let [name, value] = [key.name(), &entry.value].map(|it| Reply::Bytes(it.clone()));
-                size += name.size() + value.size();
-                found.extend([name, value, Reply::Integer(expiry)]);
+            if self.is_live(entry) && name.starts_with(prefix) {
+                size += 2 * Reply::OK.size() + name.len() + entry.value.len();
+                chosen.push((hash, name, entry));
             }
             Ok(seen >= MAX_SCANNED_KEYS || size >= SCAN_PART_BYTES)
         });
+        // Touch all values in a tight loop, so that the CPU loads them in parallel. Each clone would otherwise wait for a cache miss.
+        black_box(
+            chosen
+                .iter()
+                .fold(0, |sum, (.., entry)| sum ^ entry.value.touch()),
+        );
+        let mut found = Vec::with_capacity(3 * chosen.len());
+        for (hash, name, entry) in chosen {
+            let expiry = match entry.due {
+                NEVER => -1,
+                _ => self.date(&Key::stored(hash, name.clone()), entry, times),
+            };
+            let [name, value] = [name.clone(), entry.value.clone()];
+            found.extend([
+                Reply::Bytes(name),
+                Reply::Bytes(value),
+                Reply::Integer(expiry),
+            ]);
+        }
         (next, found)
     }
 
-    /// Passes keys to `take` until it returns true. Returns the next cursor, or 0 at the end.
-    fn scan_until<E>(
-        &self,
+    /// Passes the hash, the name and the entry of each key to `take` until it returns true. Returns the next cursor, or 0 at the end.
+    fn scan_until<'a, E>(
+        &'a self,
         cursor: u64,
-        mut take: impl FnMut(&Key, &Entry) -> Result<bool, E>,
+        mut take: impl FnMut(u64, &'a Bytes, &'a Entry) -> Result<bool, E>,
     ) -> Result<u64, E> {
         let (mut has_enough, mut last) = (false, None);
-        for (key, entry) in self.entries.from(&Key::first(cursor)) {
+        for (hash, name, entry) in self.entries.from(&Key::first(cursor)) {
             // A cursor is a hash, so a scan can only stop between keys with different hashes.
-            if has_enough && last != Some(key.hash()) {
-                return Ok(key.hash());
+            if has_enough && last != Some(hash) {
+                return Ok(hash);
             }
-            last = Some(key.hash());
-            has_enough = take(key, entry)?;
+            last = Some(hash);
+            has_enough = take(hash, name, entry)?;
         }
         Ok(0)
     }

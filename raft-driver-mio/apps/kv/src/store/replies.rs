@@ -42,15 +42,15 @@ impl StoredReplies {
     /// When to propose an entry that expires replies. They must also expire in an idle cluster, because they may fill its disks. The time
     /// is rounded up to a whole second, so that one entry expires many replies.
     pub(super) fn next_expiry(&self) -> Option<u64> {
-        let ((due, _), ()) = self.by_time.iter().next()?;
+        let (due, ..) = self.by_time.iter().next()?;
         Some(due.next_multiple_of(1_000_000))
     }
 
     pub(super) fn expire(&mut self, now: u64) {
         for _ in 0..MAX_REMOVALS_PER_ENTRY {
             match self.by_time.iter().next() {
-                Some((first, ())) if first.0 <= now => {
-                    let first = first.clone();
+                Some((due, id, ())) if due <= now => {
+                    let first = (due, id.clone());
                     self.by_time.remove(&first);
                     if let Some((_, reply)) = self.kept.remove(&first.1) {
                         self.memory -= memory(&first.1, &reply);
@@ -69,7 +69,7 @@ fn memory(id: &Key, reply: &Reply) -> u64 {
 impl Serialize for StoredReplies {
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
         let mut list = serializer.serialize_seq(Some(self.kept.len()))?;
-        for (id, (due, reply)) in self.kept.iter() {
+        for (_, id, (due, reply)) in self.kept.iter() {
             list.serialize_element(&(id, due, reply))?;
         }
         list.end()

@@ -1,7 +1,7 @@
 //! Applies the commands of one log entry, including limits, transactions and `RAFT ONCE`.
 
 use crate::budget::{Budget, MAX_STEPS, STEPS_PER_SLICE, too_large};
-use crate::bytes::{Bytes, Key};
+use crate::bytes::Key;
 use crate::command::{Read, Set, Write};
 use crate::limits::{MAX_REPLY_BYTES, once_memory};
 use crate::map::LOOKUP_BATCH;
@@ -151,9 +151,7 @@ impl Store {
             return reply.clone();
         }
         let fits = match context.is_version_1 {
-            true => self
-                .data
-                .check_memory([(&id, &Bytes::default())], context, budget),
+            true => self.data.check_memory([(&id, 0)], context, budget),
             false => self.check_reply_memory(&id, &write, context),
         };
         if let Err(refused) = fits {
@@ -200,7 +198,12 @@ impl Store {
 /// The key to prefetch for a write.
 fn single_key(write: &Write) -> Option<&Key> {
     match write {
-        Write::Set(Set { key, .. }) | Write::Add { key, .. } => Some(key),
+        Write::Set(Set { key, .. })
+        | Write::Add { key, .. }
+        | Write::Append { key, .. }
+        | Write::Expire { key, .. }
+        | Write::Take { key } => Some(key),
+        Write::Delete { keys, .. } => keys.first(),
         _ => None,
     }
 }

@@ -51,6 +51,25 @@ fn idle_clients_add_no_work_to_writes_of_other_keys() {
 }
 
 #[test]
+fn a_few_subscribers_get_each_message_at_once_and_many_share_packets() {
+    for (subscribers, expected) in [(1, 20..=20), (200, 1..=2)] {
+        let mut server = server_with((0..subscribers).map(|_| "SUBSCRIBE news".to_owned()));
+        server.send(&["PING"]);
+        server.pass(CHECK_INTERVAL);
+        let delivers = |_: &u32| {
+            server.send_as(subscribers, "PUBLISH news hello");
+            server.pass(Duration::from_micros(500));
+            server.output(0).contains("hello")
+        };
+        let deliveries = (0..20).filter(delivers).count();
+        assert!(
+            expected.contains(&deliveries),
+            "{deliveries} for {subscribers}"
+        );
+    }
+}
+
+#[test]
 fn an_idle_client_does_not_fall_behind_the_history() {
     let lines = [
         "XREAD BLOCK 0 STREAMS changes:news $",
