@@ -1,18 +1,20 @@
-//! Measures proposal throughput and latency for three members on this machine, with 1, 50 and 1,000 calling th and with 1, 64 and
-//! 4,096 futures on one thread.
+//! Measures proposal throughput and latency for three members on this machine, with 1, 50 and 1,000 calling threads, and with
+//! 1, 64 and 4,096 futures on one thread.
 //!
 //! ```sh
 //! cargo bench --profile dist -p raft-driver-mio --bench replicate
 //! ```
 //!
 //! For comparison, it first measures a bare 4 KiB append and sync. Finally, it restarts a member that lags by 1 GB. `ROW_MS` sets the
-//! duration of each row, and `PARTS` selects from `callers,futures,reads,catch-up,types,overload`.
+//! duration of each row, and `PARTS` selects from `callers,futures,waits,catch-up,types,overload`.
 
 #[path = "replicate/overload.rs"]
 mod overload;
 #[cfg(target_os = "linux")]
 #[path = "replicate/types.rs"]
 mod types;
+#[path = "replicate/waits.rs"]
+mod waits;
 
 use std::collections::VecDeque;
 use std::fs::File;
@@ -93,9 +95,12 @@ fn main() {
             measure_futures(leader, futures);
         }
     }
+    let is_follower = |member: &&Replicated<Register>| member.id() != leader.id();
+    let follower = members.iter().find(is_follower).expect("a follower");
+    if is_chosen("waits") {
+        waits::measure(leader, follower);
+    }
     if is_chosen("catch-up") {
-        let is_follower = |member: &&Replicated<Register>| member.id() != leader.id();
-        let follower = members.iter().find(is_follower).expect("a follower");
         catch_up(directory.path(), leader, follower, &addresses);
     }
 }

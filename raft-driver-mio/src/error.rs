@@ -131,7 +131,7 @@ pub enum NodeError {
     Panicked,
     /// The cluster has detected that this node's data directory must never vote again.
     ///
-    /// Follow the message, and read this crate's `docs/reference/irreversible.md` before you delete anything.
+    /// Follow the message, and read this crate's `docs/reference/troubleshooting.md` before you delete anything.
     #[error("{0}")]
     Lost(StoreError),
     /// A bug in this library was about to corrupt the log or the vote. The write was not made, so the files are intact.

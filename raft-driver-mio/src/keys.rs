@@ -133,7 +133,7 @@ impl Keyring {
         Keyring::write_secret(path, &head)
     }
 
-    /// Creates a private file with a random password for the store, in the same way as a key file.
+    /// Creates a private file with a random password for an application's clients, in the same way as a key file.
     ///
     /// # Errors
     ///

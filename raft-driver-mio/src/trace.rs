@@ -1,5 +1,5 @@
 //! Traces a node as JSON lines: each event and action of the core with its time, and the state after each event.
-//! `raft-core/docs/internals/timelines.md` describes the format, and `raft-sim view` renders it.
+//! The module `driver::trace` of raft-core describes the format, and `raft-sim view` renders it.
 //!
 //! A separate thread writes the file, because a slow disk must not stall the node. If that thread falls too far behind, records are
 //! dropped, and the trace says how many.

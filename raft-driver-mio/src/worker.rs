@@ -47,6 +47,11 @@ impl<T: Send + 'static> Worker<T> {
         self
     }
 
+    /// Another way to send work. The thread runs until that is dropped too.
+    pub(crate) fn sender(&self) -> Option<Sender<T>> {
+        self.work.clone()
+    }
+
     /// Returns false if the thread has panicked.
     pub(crate) fn send(&self, work: T) -> bool {
         self.work

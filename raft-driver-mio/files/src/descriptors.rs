@@ -12,6 +12,7 @@ use std::time::Duration;
 
 use crate::system::{RESERVED, is_shortage};
 
+/// How often to try again while the process has no free descriptor. The kernel does not say when one is closed.
 const RETRY_INTERVAL: Duration = Duration::from_millis(20);
 
 #[derive(Debug)]

@@ -4,7 +4,7 @@ use std::io::{self, BufRead, BufReader, ErrorKind, Write};
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
-use serde::de::DeserializeOwned;
+use serde::Deserialize;
 use serde_json::Value;
 
 use super::Request;
@@ -55,14 +55,17 @@ fn error_in(response: &Value) -> AskError {
 /// # Errors
 ///
 /// The node does not respond.
+#[inline]
 pub fn status(state_dir: &Path) -> Result<Status, AskError> {
     status_within(state_dir, TIMEOUT)
 }
 
 /// Like [`status`], with a custom timeout.
+// Only a program that calls an inline function compiles it, and here that includes the large decoder of the status.
+#[inline]
 pub fn status_within(state_dir: &Path, timeout: Duration) -> Result<Status, AskError> {
     let response = ask_within(state_dir, &Request::Status, timeout)?;
-    serde_json::from_value(response).map_err(|_| AskError::Incomprehensible)
+    Status::deserialize(&response).map_err(|_| AskError::Incomprehensible)
 }
 
 /// Subscribes to the node that uses `state_dir`. It sends its status immediately, and again after each change.
@@ -96,8 +99,10 @@ impl Watch {
     /// # Errors
     ///
     /// The node has stopped, or did not send its first status within the timeout.
+    #[inline]
     pub fn next(&mut self, deadline: Option<Instant>) -> Result<Option<Status>, AskError> {
-        self.next_line(deadline)
+        let status = |line: Value| Status::deserialize(&line).map_err(|_| error_in(&line));
+        self.next_line(deadline)?.map(status).transpose()
     }
 
     /// Connects to the node and sends a request.
@@ -123,10 +128,7 @@ impl Watch {
         AskError::Silent { path, timeout }
     }
 
-    fn next_line<T: DeserializeOwned>(
-        &mut self,
-        deadline: Option<Instant>,
-    ) -> Result<Option<T>, AskError> {
+    fn next_line(&mut self, deadline: Option<Instant>) -> Result<Option<Value>, AskError> {
         let unreachable = |error| AskError::Unreachable {
             path: self.path.clone(),
             error,
@@ -156,7 +158,7 @@ impl Watch {
         let line = std::mem::take(&mut self.line);
         serde_json::from_slice(&line)
             .map(Some)
-            .map_err(|_| error_in(&serde_json::from_slice(&line).unwrap_or_default()))
+            .map_err(|_| AskError::Incomprehensible)
     }
 }
 

@@ -1,6 +1,7 @@
 //! Assigns each lane of jobs to a thread.
 
 use std::sync::Arc;
+use std::sync::mpsc::Sender;
 use std::time::Duration;
 
 use raft_files::StateDir;
@@ -20,12 +21,21 @@ pub(crate) trait StateThread: Send {
     /// An input for the member if a command has begun since the last call.
     fn progress(&mut self) -> Option<Input>;
     fn publish(&mut self, view: &View);
+    /// Names the thread on which to clone the state.
+    fn clone_on(&self, thread: Sender<LaneWork>);
+}
+
+/// What a lane's thread runs.
+pub(crate) enum LaneWork {
+    Job(Job),
+    /// Work of the state machine's thread, which must allocate its memory on this one.
+    Borrowed(Box<dyn FnOnce() + Send>),
 }
 
 pub(crate) struct Lanes {
     /// Runs the jobs of lanes that have no worker, on the node's thread.
     disk: Disk,
-    workers: Vec<(Lane, Worker<Job>)>,
+    workers: Vec<(Lane, Worker<LaneWork>)>,
     pub(super) state: Option<Box<dyn StateThread>>,
     dir: Arc<StateDir>,
 }
@@ -51,7 +61,13 @@ impl Lanes {
             } else {
                 Turn::NodeThread
             };
-            let worker = Worker::start(name, move |job| requests.done(disk.run(job), turn))?;
+            let worker = Worker::start(name, move |work| match work {
+                LaneWork::Job(job) => requests.done(disk.run(job), turn),
+                LaneWork::Borrowed(run) => run(),
+            })?;
+            if let (Lane::Image, Some(state), Some(thread)) = (lane, &state, worker.sender()) {
+                state.clone_on(thread);
+            }
             // Writing a large snapshot must not delay shutdown. Detaching is safe, because the file cannot be renamed into place once the
             // directory is closed.
             workers.push((
@@ -77,7 +93,7 @@ impl Lanes {
             self.workers.iter().find(|(lane, _)| *lane == job.lane()),
             &mut self.state,
         ) {
-            (Some((_, worker)), _) => worker.send(job),
+            (Some((_, worker)), _) => worker.send(LaneWork::Job(job)),
             (None, Some(state)) if job.lane() == Lane::Apply => state.run(job),
             (None, _) => return Ok(Some(self.disk.run(job))),
         };

@@ -58,18 +58,12 @@ pub(crate) fn limit_segments(socket: &Socket, size: u16) -> io::Result<()> {
 /// Connects with a timeout. A hung node accepts no connections, so `connect` blocks once its backlog is full.
 #[cfg(target_os = "linux")]
 pub(crate) fn connect_control(path: &Path, timeout: Duration) -> io::Result<ControlClient> {
-    use rustix::net::{AddressFamily, SocketAddrUnix, SocketFlags, SocketType, socket_with};
+    use socket2::{Domain, SockAddr, Type};
 
-    let socket = socket_with(
-        AddressFamily::UNIX,
-        SocketType::STREAM,
-        SocketFlags::CLOEXEC,
-        None,
-    )?;
-    let stream = ControlClient::from(socket);
-    stream.set_write_timeout(Some(timeout))?;
-    rustix::net::connect(&stream, &SocketAddrUnix::new(path)?)?;
-    Ok(stream)
+    let socket = Socket::new(Domain::UNIX, Type::STREAM, None)?;
+    socket.set_write_timeout(Some(timeout))?;
+    socket.connect(&SockAddr::unix(path)?)?;
+    Ok(socket.into())
 }
 
 /// Other systems refuse the connection immediately if the backlog is full.

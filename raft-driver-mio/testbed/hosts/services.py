@@ -3,6 +3,9 @@
 
 RAFT is the binary, target/debug/raft by default. The services are address, nginx and postgres. A run fails if two hosts ever have the
 address, or listen on the server's port. Everything runs in new namespaces. Exit status 77: root or a program is missing.
+
+The recipes run exactly as they are printed, and the servers and their nodes are also killed. PostgreSQL must keep every row, and
+need no crash recovery after an orderly stop. A run takes about three minutes.
 """
 
 import contextlib

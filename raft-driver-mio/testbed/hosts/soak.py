@@ -3,6 +3,9 @@
 
 One cluster runs a program with workers and a health check, and another runs hooks. Each of these takes a file lock that its children inherit,
 so the kernel sees any overlap without asking raft. Everything runs in new namespaces. Exit status 77: a privilege or a program is missing.
+
+A run takes 20 minutes by default. It fails if a lock shows two instances of the program, two health checks, or two hooks of one
+node.
 """
 
 import argparse

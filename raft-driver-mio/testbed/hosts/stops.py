@@ -5,6 +5,9 @@ It stops the leader, transfers the leadership, stops all nodes together, and sto
 
 The servers are postgres, supervisord, gunicorn and dumb-init. POSTGRES names the prefix of PostgreSQL 18 or later, which
 `.ci/install services` provides. Everything runs in new namespaces. Exit status 77: root or a program is missing.
+
+Each server is stopped ten times without raft, and ten times in each of the four ways. Apart from their numbers, the servers must
+log the same lines in all cases, and PostgreSQL must keep its unlogged table.
 """
 
 import os

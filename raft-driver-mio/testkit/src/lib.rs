@@ -2,6 +2,11 @@
 //!
 //! It depends on none of our crates, so the tests of every layer can use it, and it is never compiled again for them. The part that needs
 //! the driver's types is in `nodes/`.
+//!
+//! On Windows, the tests that need the binary, Redis, FIFOs or a limit on open files are not compiled, and those of file modes are reported
+//! as ignored. On macOS, the tests raise the limit on open files themselves. A test that needs a second loopback address, strace or OpenSSL
+//! is skipped with its reason. The tests of `raft exec`, of containers, and some others that start `raft` processes are compiled only on
+//! Linux. Each such group is reported as one ignored test, with its reason.
 #![allow(missing_docs, reason = "only our own tests use it")]
 
 mod any_of;

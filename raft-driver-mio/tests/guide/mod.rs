@@ -72,8 +72,8 @@ fn the_guide_shows_the_tested_code() {
         include_str!("outbox.rs"),
     ];
     assert_shows(GUIDE, &code);
-    let failures = include_str!("../../docs/manual/failures.md");
-    assert_shows(failures, &[include_str!("dated_backup.rs")]);
+    let recovery = include_str!("../../docs/manual/recovery.md");
+    assert_shows(recovery, &[include_str!("dated_backup.rs")]);
 }
 
 #[test]

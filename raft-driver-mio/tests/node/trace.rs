@@ -9,7 +9,7 @@ use serde_json::Value;
 
 use crate::common::cluster::{Cluster, leader};
 
-/// The possible records of a real node, according to raft-core/docs/internals/timelines.md.
+/// The possible records of a real node, according to raft-core/src/driver/trace.rs.
 const KEYS: [&str; 6] = ["started", "event", "action", "synced", "dropped", "stopped"];
 
 /// Sender, receiver and content.

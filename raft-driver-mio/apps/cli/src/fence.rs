@@ -28,7 +28,7 @@ const FAILED: u8 = 125;
 
 /// The header of the fence file.
 const MAGIC: &str = "raft-fence 1";
-/// Interval between attempts to take the lock.
+/// Interval between attempts to take the lock, because a blocking lock has no timeout.
 const LOCK_RETRY_DELAY: Duration = Duration::from_millis(10);
 
 /// Run a command unless a later leader has already run one

@@ -21,6 +21,7 @@ mod member;
 mod node;
 mod notification;
 mod output;
+mod polling;
 mod reaper;
 mod recover;
 mod reload;

@@ -1,10 +1,10 @@
-//! Checks that raft-core/docs/internals/guarantee-tests.md covers every threat of docs/reference/security.md with tests and faults that
-//! exist, and that no QUIC or TLS type is in the public API.
+//! Checks that threats.txt covers every threat of docs/reference/security.md with tests and faults that exist,
+//! and that no QUIC or TLS type is in the public API.
 
 use std::fs;
 use std::path::Path;
 
-const TESTS: &str = include_str!("../../../../raft-core/docs/internals/guarantee-tests.md");
+const TESTS: &str = include_str!("threats.txt");
 
 /// The folders in which the module paths of the named tests begin, relative to this crate.
 const ROOTS: [&str; 7] = [

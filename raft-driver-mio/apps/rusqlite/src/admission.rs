@@ -2,6 +2,9 @@
 //!
 //! Once a command is in the log, every member runs it with whatever release and engine it has. So a write that they would run differently
 //! has to be refused before that. Each member announces what it has through the log.
+//!
+//! A member cannot see in advance whether a procedure or a trigger reads a counter. So a wrong value is refused there once all members have
+//! announced revision 3, but those calls leave the way back open. The log shows them with revision 0, which 0.1.8 runs as revision 1.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex};
@@ -12,7 +15,8 @@ use crate::engine::{self, Announcement, Engine};
 use crate::session::{counters::Counters, text};
 use crate::{Command, Db, Error, NodeId, Procedure, Statement, error::refuse};
 
-/// A member announces its revision a moment after its start, so a write that needs it waits this many times before it is refused.
+/// A member announces its revision a moment after its start, so a write that needs it waits this many times before it is refused. It
+/// does not wake up for each entry, because it would then read again and again in a busy cluster.
 const REVISION_ATTEMPTS: u32 = 50;
 const REVISION_DELAY: Duration = Duration::from_millis(100);
 

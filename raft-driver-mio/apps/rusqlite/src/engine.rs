@@ -26,7 +26,9 @@ const EXTENSIONS: &str = "SELECT lower(name), narg FROM pragma_function_list WHE
     UNION SELECT lower(name), NULL FROM pragma_collation_list";
 /// Earlier versions can corrupt a database when one connection checkpoints while another writes, as ours do.
 const OLDEST_SAFE_VERSION: [u32; 3] = [3, 51, 3];
+/// Only a condition in the status waits for this.
 const WATCH_INTERVAL: Duration = Duration::from_secs(1);
+/// The pause after a refusal that lasts until the cluster or an operator has acted. A healthy member never waits for it.
 pub(crate) const RETRY_DELAY: Duration = Duration::from_secs(1);
 
 pub(crate) struct Engine {

@@ -14,7 +14,7 @@ use raft_core::{Config, LogIndex, Membership, Message, NodeId, Options, Term};
 use raft_net::{Event, Settings};
 use raft_replica::files::Identity;
 use raft_replica::member::{Channel, Input, LinkEvent, LinkOrder, Packet};
-use rustix::net::sockopt::set_socket_recv_buffer_size;
+use socket2::SockRef;
 
 use super::Network;
 use crate::clock::now;
@@ -69,7 +69,9 @@ fn connected() -> [Node; 2] {
         settings.election_timeout = TEST_TIMEOUT;
         settings.peers = vec![peer];
         socket.set_nonblocking(true).unwrap();
-        set_socket_recv_buffer_size(&socket, 1 << 19).unwrap();
+        SockRef::from(&socket)
+            .set_recv_buffer_size(1 << 19)
+            .unwrap();
         let poll = Poll::new().unwrap();
         let waker = Arc::new(Waker::new(poll.registry(), Token(1)).unwrap());
         Node {

@@ -189,7 +189,7 @@ fn a_backup_warns_if_another_binary_has_applied_the_entry() {
 
     let error = replay.step().unwrap_err().to_string();
     assert!(
-        error.contains("an empty text") && error.contains("manual/failures.md"),
+        error.contains("an empty text") && error.contains("reference/replay.md"),
         "{error}"
     );
     assert!(matches!(replay.step(), Err(ReplayError::Stopped(at)) if at == bad));

@@ -7,13 +7,14 @@ use std::time::{Duration, Instant};
 use raft_driver_mio::Status;
 use raft_driver_mio::control::client::{self, AskError, Watch};
 
-const POLL_INTERVAL: Duration = Duration::from_millis(20);
+use crate::polling::Polling;
 
 pub(super) struct Changes<'a> {
     state_dir: &'a Path,
     timeout: Duration,
     /// `None` once the node has refused it.
     watch: Option<Watch>,
+    polling: Polling,
 }
 
 impl Changes<'_> {
@@ -23,6 +24,7 @@ impl Changes<'_> {
             state_dir,
             timeout,
             watch: Some(client::watch_within(state_dir, timeout)?),
+            polling: Polling::begin(),
         })
     }
 
@@ -31,7 +33,7 @@ impl Changes<'_> {
         match self.watch.as_mut().map(|watch| watch.next(deadline)) {
             Some(Err(AskError::Refused(_))) => self.watch = None,
             Some(next) => return next,
-            None => std::thread::sleep(POLL_INTERVAL),
+            None => self.polling.sleep(),
         }
         match deadline.is_some_and(|at| at <= Instant::now()) {
             true => Ok(None),

@@ -19,8 +19,8 @@ const INCOMPLETE: u8 = 2;
 /// Compare the states of all members, and name those that differ
 ///
 /// Each member hashes its state after the same log entry, and writes pause only while an application's state is cloned for that.
-/// A difference stops nothing, and stays in `raft status`
-/// until a comparison finds that member equal again. You can run this command on any member.
+/// A member that differs from the majority refuses its clients, until a comparison finds it equal again.
+/// You can run this command on any member.
 #[derive(Debug, clap::Args)]
 #[command(after_help = "\
 Exit status:

@@ -18,9 +18,8 @@ use raft_driver_mio::raft_replica::member::MemberChange;
 
 use super::survey::Survey;
 use super::{Failure, NO, TIMED_OUT, Target, overview};
+use crate::polling::Polling;
 
-/// The interval at which a change request is repeated.
-const POLL_INTERVAL: Duration = Duration::from_millis(50);
 /// How long a step must be stuck before its reason is printed. Most steps are faster.
 const REPORT_DELAY: Duration = Duration::from_secs(1);
 
@@ -268,9 +267,10 @@ impl Change {
         let state_dir = self.target.state_dir()?;
         let deadline = Instant::now().checked_add(self.timeout);
         let (mut latest, mut since) = (String::new(), Instant::now());
-        let mut reported = BTreeSet::new();
+        let (mut reported, mut polling) = (BTreeSet::new(), Polling::begin());
         while !plan.is_done() {
             if advance(&state_dir, &mut plan)? {
+                polling = Polling::begin();
                 continue;
             }
             if plan.waits_for() != latest {
@@ -279,7 +279,7 @@ impl Change {
                 crate::output::print_error(command, format_args!("waiting: {latest}"));
             }
             // The deadline is checked after the pause, so that a command that was suspended in it takes no late step.
-            std::thread::sleep(POLL_INTERVAL);
+            polling.sleep();
             if deadline.is_some_and(|at| at <= Instant::now()) {
                 // The member knows what it waits for, but often not why.
                 let survey = Survey::take(&state_dir, None).ok();

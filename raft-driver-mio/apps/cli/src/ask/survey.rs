@@ -12,12 +12,12 @@ use raft_driver_mio::control::{Request, client};
 use raft_driver_mio::raft_replica::member::verdict::{self, Report};
 
 use super::Failure;
+use crate::polling::Polling;
 
 /// How often the request to the peers is repeated, because datagrams can be lost.
 const RESEND_INTERVAL: Duration = Duration::from_millis(100);
 /// How long the peers have to respond by default, and to catch up in any case.
 const PEERS_TIMEOUT: Duration = Duration::from_secs(1);
-const POLL_INTERVAL: Duration = Duration::from_millis(5);
 
 /// The status of a node, with only those reports of its peers that arrived during the survey.
 pub(crate) struct Survey {
@@ -43,7 +43,7 @@ impl Survey {
     /// Returns once all peers have reported and caught up, or after the timeout.
     pub(crate) fn take(state_dir: &Path, timeout: Option<Duration>) -> Result<Survey, Failure> {
         let own_timeout = timeout.unwrap_or(client::TIMEOUT);
-        let began = Instant::now();
+        let (began, polling) = (Instant::now(), Polling::begin());
         let (mut requested, mut goal): (Option<Instant>, _) = (None, None);
         loop {
             if requested.is_none_or(|at| at.elapsed() >= RESEND_INTERVAL) {
@@ -65,7 +65,7 @@ impl Survey {
             if all && is_settled || waited >= timeout.unwrap_or(PEERS_TIMEOUT) {
                 return Ok(survey);
             }
-            std::thread::sleep(POLL_INTERVAL);
+            polling.sleep();
         }
     }
 

@@ -10,9 +10,7 @@ use raft_driver_mio::duration;
 use super::changes::Changes;
 use super::{Failure, TIMED_OUT, Target, UNREACHABLE, describe};
 use crate::hold::Hold;
-
-/// The interval between attempts to reach a node that does not respond.
-const RECONNECT_DELAY: Duration = Duration::from_millis(50);
+use crate::polling::Polling;
 
 const NO_RESPONSE: &str = "the node has not responded";
 
@@ -113,7 +111,7 @@ fn wait_for(args: &WaitArgs) -> Result<u8, Failure> {
             at.saturating_duration_since(Instant::now())
         })
     };
-    let (mut latest, mut reported) = (None, None);
+    let (mut latest, mut reported, polling) = (None, None, Polling::begin());
     let mut next_report = Instant::now() + REPORT_INTERVAL;
     loop {
         let mut states = Changes::of(&state_dir, left().min(client::TIMEOUT));
@@ -160,7 +158,7 @@ fn wait_for(args: &WaitArgs) -> Result<u8, Failure> {
                 );
             }
         }
-        std::thread::sleep(left().min(RECONNECT_DELAY));
+        std::thread::sleep(left().min(polling.pause()));
     }
 }
 

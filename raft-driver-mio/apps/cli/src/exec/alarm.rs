@@ -1,4 +1,7 @@
 //! Wakes the keeper at its deadline, even if SIGSTOP has suspended it. Nobody else could kill the child if the supervisor is suspended too.
+//!
+//! Timers send SIGCONT at that deadline, and three more times within a second in case another SIGSTOP follows. A keeper without a child has
+//! a deadline every second.
 
 use std::io;
 use std::os::fd::{AsFd, BorrowedFd, OwnedFd};

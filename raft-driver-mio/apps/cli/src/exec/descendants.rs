@@ -16,7 +16,7 @@ use crate::system_call::failed;
 /// The delay before retrying a failed read of /proc.
 const PROC_RETRY_DELAY: Duration = Duration::from_millis(10);
 
-/// How often a kill with a deadline looks whether its processes have died.
+/// How often a kill with a deadline looks whether its processes have died, because `waitpid` has no timeout.
 const REAP_INTERVAL: Duration = Duration::from_millis(1);
 
 /// The position of the number of threads in /proc/PID/stat, among the fields after the name.

@@ -4,6 +4,11 @@
 //! period, in which they compete again. With many busy threads in the child, the supervisor misses enough periods to lose the lease.
 //!
 //! A lease cannot be stretched, so the child is made to yield instead. Where that is not enough, a warning names the cause.
+//!
+//! | quota | the child runs | because |
+//! |---|---|---|
+//! | any, on the node's own control group | at the lowest priority | the supervisor then goes first in each period. If other services share the quota, the child keeps its priority, so that it does not yield to them too |
+//! | at most one CPU | on a single CPU | it uses up the quota more slowly, and the supervisor finds another CPU free |
 
 use std::io;
 use std::sync::mpsc::{RecvTimeoutError, SyncSender, sync_channel};

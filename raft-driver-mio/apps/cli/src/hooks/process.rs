@@ -26,7 +26,8 @@ const INHERITED: [&str; 10] = [
     "TMPDIR",
     "XDG_RUNTIME_DIR",
 ];
-/// The interval at which a running hook is polled.
+/// The interval at which a running hook is polled. Its thread must also notice a timeout or a change of the leadership, so it cannot block
+/// on the process. Starting a script takes about as long.
 const POLL_INTERVAL: Duration = Duration::from_millis(5);
 
 pub(super) struct Process {

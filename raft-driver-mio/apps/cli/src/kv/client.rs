@@ -107,11 +107,20 @@ impl Client {
             .then(|| String::from_utf8_lossy(&values.concat()).into_owned()))
     }
 
-    fn receive(&mut self) -> Result<(Values, Vec<bool>), Failure> {
+    /// Sends the buffered commands, so that the member can run them while this process does something else.
+    pub(super) fn flush(&mut self) -> Result<(), Failure> {
         let sent = self.socket.get_mut().write_all(&self.unsent);
         self.unsent.clear();
-        let response = sent.and_then(|()| read(&mut self.socket));
-        response.map_err(|error| Failure::new(format!("{}: {error}", self.address), UNREACHABLE))
+        sent.map_err(|error| self.unreachable(&error))
+    }
+
+    fn receive(&mut self) -> Result<(Values, Vec<bool>), Failure> {
+        self.flush()?;
+        read(&mut self.socket).map_err(|error| self.unreachable(&error))
+    }
+
+    fn unreachable(&self, error: &io::Error) -> Failure {
+        Failure::new(format!("{}: {error}", self.address), UNREACHABLE)
     }
 
     pub(super) fn ask(&mut self, words: &[impl AsRef<[u8]>]) -> Result<Values, Failure> {
@@ -126,11 +135,15 @@ impl Client {
         is_forced: bool,
         mut take: impl FnMut(&[u8], &[u8], Option<u64>) -> Result<(), Failure>,
     ) -> Result<(), Failure> {
-        let mut cursor = b"0".to_vec();
-        loop {
-            let mut words = vec![b"RAFT", b"SCAN", &cursor[..], prefix.as_bytes()];
+        let request = |client: &mut Client, cursor: &[u8]| {
+            let mut words = vec![b"RAFT", b"SCAN", cursor, prefix.as_bytes()];
             words.extend(is_forced.then_some(&b"FORCE"[..]));
-            let values = self.ask(&words)?;
+            client.send(&words);
+            client.flush()
+        };
+        request(self, b"0")?;
+        loop {
+            let values = self.response()?;
             let Some((next, entries)) = values.split_first() else {
                 let text = format!(
                     "{}: this server is not a raft key/value store",
@@ -138,6 +151,9 @@ impl Client {
                 );
                 return Err(Failure::new(text, UNREACHABLE));
             };
+            if next != b"0" {
+                request(self, next)?;
+            }
             for entry in entries.chunks_exact(3) {
                 let end = String::from_utf8_lossy(&entry[2]).parse().ok();
                 take(&entry[0], &entry[1], end)?;
@@ -145,7 +161,6 @@ impl Client {
             if next == b"0" {
                 return Ok(());
             }
-            cursor.clone_from(next);
         }
     }
 }
@@ -153,9 +168,10 @@ impl Client {
 /// Reads one RESP2 response. Returns its values, and a list with true for each status such as `OK`, and false for each nil.
 fn read(input: &mut impl BufRead) -> io::Result<(Values, Vec<bool>)> {
     let (mut values, mut successes, mut missing) = (Vec::new(), Vec::new(), 1);
+    let mut line = String::new();
     while missing > 0 {
         missing -= 1;
-        let mut line = String::new();
+        line.clear();
         input
             .read_line(&mut line)
             .map_err(|error| match error.kind() {

@@ -7,13 +7,12 @@ use raft_driver_mio::raft_replica::term_after_loss;
 
 use super::client::Client;
 use crate::ask::{Failure, UNREACHABLE};
+use crate::polling::Polling;
 
 /// How long the members of a new cluster may take to agree on their store version. That takes several syncs, which may be slow.
 const VERSION_TIMEOUT: Duration = Duration::from_secs(30);
 /// How long they may take to elect a leader in the higher term.
 const ELECTION_TIMEOUT: Duration = Duration::from_secs(60);
-
-const POLL_INTERVAL: Duration = Duration::from_millis(50);
 
 /// The term to record in a backup. Older releases do not report one.
 pub(super) fn term(client: &mut Client) -> Result<Option<u64>, Failure> {
@@ -22,11 +21,11 @@ pub(super) fn term(client: &mut Client) -> Result<Option<u64>, Failure> {
 
 /// Raises the term above any that the lost cluster can have reached. Returns false if a member's release is too old to support that.
 pub(super) fn raise(client: &mut Client, known: Option<u64>) -> Result<bool, Failure> {
-    let began = Instant::now();
+    let (began, polling) = (Instant::now(), Polling::begin());
     loop {
         match field(client, "store_version:")? {
             Some(2..) => break,
-            Some(_) if began.elapsed() < VERSION_TIMEOUT => std::thread::sleep(POLL_INTERVAL),
+            Some(_) if began.elapsed() < VERSION_TIMEOUT => polling.sleep(),
             _ => return Ok(false),
         }
     }
@@ -40,7 +39,7 @@ pub(super) fn raise(client: &mut Client, known: Option<u64>) -> Result<bool, Fai
         {
             return Ok(true);
         }
-        std::thread::sleep(POLL_INTERVAL);
+        polling.sleep();
     }
     Err(Failure::new(
         format!("{}: timed out raising the term to {least}", client.address),

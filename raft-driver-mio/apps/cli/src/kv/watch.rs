@@ -10,7 +10,7 @@ use serde_json::json;
 use super::client::{Client, Target};
 use crate::ask::{Failure, UNREACHABLE};
 
-/// The interval between attempts to reconnect.
+/// The interval between attempts to reconnect. Nothing announces that a node is back, and all watchers of a lost node retry together.
 const RECONNECT_DELAY: Duration = Duration::from_millis(500);
 
 /// How long each request blocks, in milliseconds. The store discards old changes, so the cursor must advance often even if only other keys

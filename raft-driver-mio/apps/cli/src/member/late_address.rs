@@ -19,7 +19,7 @@ use super::options::Options;
 use super::{Refusal, explain, systemd};
 use crate::input::address::Listen;
 
-/// How often a missing address is checked.
+/// How often a missing address is checked. A notification would need other code for each system, and configuring an address takes longer.
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
 
 /// What a start does if an address is missing.

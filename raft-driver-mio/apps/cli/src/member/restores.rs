@@ -22,7 +22,7 @@ use crate::ask::survey::Survey;
 
 /// The mark is polled, because waking up for each entry would slow a busy store down.
 const POLL_INTERVAL: Duration = Duration::from_millis(200);
-/// The interval while the program's start waits for a read.
+/// The longest wait for the read on which the program's start depends. An applied entry ends it earlier.
 const READ_INTERVAL: Duration = Duration::from_millis(10);
 /// How long a response may take to commit before it is repeated.
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(1);

@@ -18,7 +18,8 @@ pub(super) const DAMAGED: &str = "-damaged";
 const SIDECARS: [&str; 4] = ["-wal", "-shm", "-journal", DAMAGED];
 /// A copy is synced after this many bytes. One large sync would delay those of the log on the same disk.
 pub(crate) const SYNC_STEP: u64 = 4 << 20;
-/// A member that was dropped in this process releases its lock a moment later.
+/// A member that was dropped in this process releases its lock a moment later. The lock is polled, because a blocking one has no
+/// timeout.
 const LOCK_ATTEMPTS: u32 = 100;
 const LOCK_DELAY: Duration = Duration::from_millis(50);
 

@@ -8,6 +8,14 @@
 //! With the full limit, the WAL is checkpointed once it has 4 MiB, or 32 MiB under continuous writes, and is truncated when the writes stop.
 //! Calls wait for [`BRIEF_WAIT`] from 16 MiB, and for [`MAX_WAIT`] at 64 MiB, in addition to the checkpoint's own writes and syncs. The
 //! caller of a long read waits if the WAL has half of its limit. On a small disk, all these sizes shrink with the limit.
+//!
+//! Free pages are returned after their commit, in steps of up to 4 MiB and at most four times a second. Up to 4 MiB of them stay in the
+//! file for later rows. SQLite searches all free pages for each one that it returns. So once they exceed 16 MiB, writes wait after each
+//! further deletion until as much has been returned as it has freed. That works for parts of up to 50 MiB. During a long read, the pages
+//! that a deletion moves stay in the WAL. If that reaches a quarter of the free space, the remaining parts return their space slowly too.
+//!
+//! While one thread repeats a long query, other calls wait for up to 2 s only once, and not again until ten seconds have passed without a
+//! long query.
 
 use std::{ops::Range, time::Duration};
 

@@ -15,6 +15,7 @@ use super::turns::Round;
 use super::{number, pool::OpenFile, script};
 use crate::Procedure;
 
+/// The time between two rounds of upkeep, for which no client waits.
 const INTERVAL: Duration = Duration::from_secs(1);
 /// The load is heavy if the latest commit is more recent than this.
 const HEAVY_GAP: Duration = Duration::from_millis(100);
@@ -25,6 +26,7 @@ const VACUUM_INTERVAL: Duration = Duration::from_millis(250);
 const MAX_VACUUM_TIME: Duration = Duration::from_millis(50);
 /// Each pass moves what was committed during the previous one, so less is left for the time in which the writer waits.
 const PASSES: usize = 3;
+/// How often a checkpoint tries again while readers hold the log. SQLite does not say when they have left.
 const POLL_INTERVAL: Duration = Duration::from_millis(5);
 
 /// Dropping this ends the thread.

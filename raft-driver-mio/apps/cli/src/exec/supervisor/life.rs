@@ -1,4 +1,42 @@
 //! The life of one run of the child, and what its end means.
+//!
+//! ```text
+//!           start               stop                 deadline
+//!   Idle ─────────▶ Running ───────────▶ Stopping ─────────────▶ Overdue
+//!    ▲ ▲               │                    │                       │
+//!    │ │               └──────────┬─────────┴───────────────────────┘
+//!    │ │   the keeper reports     │
+//!    │ └── that all are dead ─────┤ the keeper dies,
+//!    │                            │ or reports a survivor
+//!    │                            ▼
+//!    ├────── all are dead ──── Orphaned
+//!    │                            │ a process has outlived its kill
+//!    │                            ▼
+//!    └────── all are dead ──── Survived
+//! ```
+//!
+//! CMD is the child, and G the time allowed for killing it.
+//!
+//! | state | meaning | it lasts until |
+//! |---|---|---|
+//! | `Idle` | No process of CMD is alive. | the node is the active leader, has a keeper, and no backoff, restore, transfer or stop is in the way |
+//! | `Running` | The keeper has been told to start CMD. Once it has, the node is active. | CMD exits or fails its health check, the lease ends, or a shutdown, a transfer, a restore or leaving voters need CMD to stop |
+//! | `Stopping` | The keeper has been told to stop CMD, in order or because the lease is lost. A lost lease cuts an orderly stop short. The node is inactive, even with a new lease. | `--stop-timeout` plus 1 s, or after a lost lease, `--grace` plus half of the rest of G |
+//! | `Overdue` | The supervisor has killed the keeper. | the keeper's socket closes |
+//! | `Orphaned` | The supervisor kills what the keeper has left behind. The node is inactive, and shows no pid. A keeper that dies in `Idle` leads here too. | 1 s, or 0.1 s if the keeper has already waited for that second |
+//! | `Survived` | The node is also unfit, and has the condition `program_survived`. It repeats the kill every second. | the last process is dead, however long that takes |
+//!
+//! The end of a run takes effect on the return to `Idle`. If CMD has exited by itself or was unhealthy, the node backs off and transfers
+//! leadership, or exits with `--once`. If it was stopped for a transfer, that transfer now continues.
+//!
+//! Only the keeper learns of CMD's exit, so the time for which the node can show a dead CMD as running depends on it:
+//!
+//! | when CMD exits | the node is inactive | the status shows no pid |
+//! |---|---|---|
+//! | by itself | once the keeper has killed the other processes, or after 1 s | at the same time |
+//! | during an orderly stop | since the stop began | once the other processes have exited, or after `--stop-timeout` plus 1 s |
+//! | while the keeper is suspended | once its alarm has resumed it, which takes at most a lease | at the same time |
+//! | while the keeper hangs, as under a debugger | when the lease ends, a stop begins, or unread lease extensions have filled the keeper's socket, which takes about 280 heartbeats with the default size of Linux's buffers | once the supervisor has killed the keeper |
 
 use std::time::Duration;
 

@@ -7,7 +7,7 @@ use std::time::{Duration, Instant};
 use raft_driver_mio::{Handle, Status};
 use raft_kv::Server;
 
-/// How long a status is cached.
+/// How long a status is cached, so that a flood of requests does not reach the node. No request waits for it.
 const MAX_AGE: Duration = Duration::from_millis(50);
 /// How long to wait for the node's response.
 const STATUS_TIMEOUT: Duration = Duration::from_millis(250);

@@ -1,0 +1,1 @@
+"""The wide table: every feature, timed beside the fastest peer."""
