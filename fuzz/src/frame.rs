@@ -364,7 +364,7 @@ fn random(seed: u64) -> Random {
     Random::new(seed, Stream::Script)
 }
 
-/// Makes a frame to `to` without a key. `raft-core/docs/internals/transport.md` describes the bytes.
+/// Makes a frame to `to` without a key. `raft-core/net/tests/frame/format.rs` describes the bytes.
 fn forge(to: usize, inner: &[u8]) -> Vec<u8> {
     let mut frame = vec![0x20, 0];
     frame.extend_from_slice(&crc32fast::hash(CLUSTER.as_bytes()).to_le_bytes());

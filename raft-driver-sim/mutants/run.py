@@ -12,6 +12,23 @@ One build, in target/mutants, holds all bugs. The variable PLANTED_BUG chooses o
 A run without NAME skips the bugs that were already found in the same sources. Delete target/mutants/found to repeat them.
 Exit status: 0 every bug is found by each of its layers; 1 a bug is missed or undecided, or a test fails without one;
 2 a bug cannot be planted, or the changed core does not compile.
+
+A layer is a suite of tests, and includes its slow ones, whose names end in `_in_ci`. Each test runs in a process of its own, and
+must first pass without the bug. The output of a failed test is in target/mutants/logs.
+
+The driver's tests have deadlines in real time, so a busy machine can make them fail. Such a test must therefore fail a second
+time, while it keeps passing without the bug in another process.
+
+These are the verdicts:
+
+- found: A test fails with the bug.
+- found as a hang: A test of the driver fails or is killed after 25 seconds or more, and under the same load it passes at least
+  ten times faster without the bug.
+- UNDECIDED: A test timed out in any other way, or its failure was not confirmed. The bug has not been found. Repeat it on an idle
+  machine, or make the test fail sooner.
+- MISSED: No test fails because of the bug.
+
+The first lines of bugs.toml say how to add a bug.
 """
 
 import hashlib
@@ -63,6 +80,7 @@ LAYERS = {
     "log": (CORE, "all", ["log::", "--skip", "any_order"]),
     "any-order": (CORE, "all", ["any_order"]),
     "explorer": (SIM, "all", ["explore::"]),
+    "specification": (SIM, "all", ["conformance::follows::"]),
     "swarm": (SIM, "all", ["swarm::"]),
     "simulated-log": (SIM, "all", ["log::"]),
     "replica": (REPLICA, "all", ["replica::"]),

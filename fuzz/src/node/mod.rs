@@ -331,10 +331,9 @@ impl<O: Observer> World<O> {
 
     /// Executes the next action, or returns how long to wait.
     fn next(&mut self) -> Option<Duration> {
-        let stalled = self.node.is_stalled(self.now);
         let action = self.node.next_action(|| self.now);
         let next = action.unwrap_or_else(|| {
-            if !stalled {
+            if !self.node.is_stalled(self.now) {
                 self.expire();
             }
             self.node.next(|| self.now)
@@ -359,7 +358,7 @@ impl<O: Observer> World<O> {
                 }
                 None
             }
-            Next::Wait(time) if stalled => {
+            Next::Wait(time) if self.node.is_stalled(self.now) => {
                 assert_eq!(time, self.config.election_timeout());
                 Some(time)
             }

@@ -5,10 +5,12 @@
 //! |---|---|
 //! | [`swarm`] | bare cores under random faults |
 //! | [`cluster::swarm`](crate::cluster::swarm) | whole members under random faults. It needs private parts of the cluster |
+//! | [`conformance`] | bare cores under the faults that exercise every action of the proved specification |
 //! | [`scenario`] | scripted faults |
 //! | [`lab`] | the tests of MIT 6.5840 |
 //! | [`scorecard`] | benchmarks of elections |
 
+pub mod conformance;
 pub mod lab;
 pub mod scenario;
 pub mod scorecard;

@@ -82,21 +82,6 @@ pub(crate) fn wrote(
     }
 }
 
-/// Checks that a follower acknowledges only entries that are durable.
-pub(crate) fn acknowledged(
-    checker: &mut Checker,
-    time: Time,
-    index: usize,
-    through: LogIndex,
-    is_durable: bool,
-) {
-    if !is_durable {
-        checker.violate(time, index, Invariant::Durability, || {
-            format!("it acknowledges entry {through}, which is not on its disk")
-        });
-    }
-}
-
 /// State machine safety: "if a server has applied a log entry at a given index to its state machine, no other server will
 /// ever apply a different log entry for the same index." `term` is the current term of the node.
 pub(crate) fn applied(
@@ -147,17 +132,6 @@ pub(crate) fn read_served(
     if applied < committed && checker.check_leases {
         checker.violate(time, index, Invariant::LinearizableReads, || {
             format!("it serves a read at entry {applied}, but entry {committed} was committed before the read began")
-        });
-    }
-}
-
-/// Checks that an installed snapshot covers only committed entries.
-pub(crate) fn installed(checker: &mut Checker, time: Time, index: usize, position: LogPosition) {
-    let committed = checker.logs.committed(position.index).copied();
-    let known = position.index > checker.logs.forgotten;
-    if known && committed.is_none_or(|(entry, _)| entry.term != position.term) {
-        checker.violate(time, index, Invariant::StateMachineSafety, || {
-            format!("it installs a snapshot up to {position:?}, where {committed:?} is committed")
         });
     }
 }

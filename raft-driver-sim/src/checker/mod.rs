@@ -31,6 +31,7 @@ use self::rounds::Rounds;
 pub(crate) use self::single_step::check_alone;
 pub(crate) use self::step::Step;
 use self::transfer::Transfer;
+use crate::conformance::{Checked, Conformance};
 use crate::settings::Settings;
 use crate::time::{LocalTime, Time};
 
@@ -82,6 +83,8 @@ pub enum Invariant {
     /// stop. That time ends T, less clock drift, after the start of the earlier leader's last confirmed round, or T - L after it started a
     /// transfer without `stopped`.
     OneLease,
+    /// Each step of a node with a log, and each action that its driver executes, is allowed by the specification whose safety is proved.
+    Specification,
 }
 
 /// A violated invariant, which indicates a bug in the core or in the code that drives it.
@@ -182,11 +185,15 @@ pub(crate) struct Checker {
     transfers: BTreeMap<Term, Transfer>,
     violation: Option<Violation>,
     logs: logs::Logs,
+    /// `None` if the nodes have no log.
+    pub(crate) conformance: Option<Conformance>,
     /// The configuration of each node.
     options: Vec<Options>,
     /// The shortest election timeout of all nodes.
     shortest_timeout: Duration,
     check_leases: bool,
+    /// If set, the violations of all other invariants are ignored.
+    pub(crate) only: Option<Invariant>,
     seed: u64,
     replay: Option<String>,
 }
@@ -202,6 +209,7 @@ impl Checker {
             transfers: BTreeMap::new(),
             violation: None,
             logs: logs::Logs::default(),
+            conformance: None,
             shortest_timeout: options
                 .iter()
                 .map(|options| options.election_timeout)
@@ -209,6 +217,7 @@ impl Checker {
                 .unwrap_or_default(),
             options,
             check_leases: true,
+            only: None,
             seed,
             replay: settings.replay.clone(),
         }
@@ -216,6 +225,22 @@ impl Checker {
 
     pub(crate) fn violation(&self) -> Option<&Violation> {
         self.violation.as_ref()
+    }
+
+    /// Tells the checker of the specification what a node has done. After a violation, its state means nothing.
+    pub(crate) fn conform(
+        &mut self,
+        time: Time,
+        index: usize,
+        check: impl FnOnce(&mut Conformance, NodeId) -> Checked,
+    ) {
+        if let (Some(conformance), None) = (&mut self.conformance, &self.violation)
+            && let Err(mismatch) = check(conformance, NodeId(index as u64))
+        {
+            self.violate(time, index, Invariant::Specification, || {
+                mismatch.to_string()
+            });
+        }
     }
 
     /// Stops checking leases, because a clock has drifted more than leases tolerate.
@@ -264,7 +289,7 @@ impl Checker {
         invariant: Invariant,
         explanation: impl FnOnce() -> String,
     ) {
-        if self.violation.is_none() {
+        if self.violation.is_none() && self.only.is_none_or(|only| only == invariant) {
             self.violation = Some(Violation {
                 time,
                 node: NodeId(index as u64),

@@ -3,6 +3,12 @@
 //! A clean campaign proves nothing about what its checks let pass. So a check may do that only through [`Hosts::exempts`], which counts
 //! it for the campaign's report. An exemption names a cause that makes the invariant impossible to keep. It covers only the node, command
 //! or error that this cause affects, and the caller decides from the present state whether the cause still exists.
+//!
+//! For example, a member must stop if its disk fails. Other situations need an operator, who deletes data or enlarges a disk. A disk counts
+//! as full only if the simulated disk agrees with its member, and an enlarged disk shrinks again once the data is deleted.
+//!
+//! On small disks, a write that fits is at most half the reserve, because a larger one can leave no space for a snapshot. If the state
+//! outgrows the disks, members catch up only under a light load.
 
 use std::cell::Cell;
 use std::collections::BTreeMap;

@@ -35,7 +35,8 @@ pub struct Bounds {
     /// The maximum number of membership changes in a log, at most 2. Default: 0.
     #[serde(default)]
     pub changes: u64,
-    /// Whether log writes are asynchronous, so that votes, heartbeats and timers can overtake them. Default: no.
+    /// Whether log writes are asynchronous, so that votes, heartbeats and timers can overtake them. A campaign still waits for
+    /// the commits that the node has counted as a leader. Default: no.
     #[serde(default)]
     pub slow_log: bool,
     /// Whether nodes also get [`RaiseTerm`](raft_core::Event::RaiseTerm) and any true [`LearnCommit`](raft_core::Event::LearnCommit).

@@ -7,6 +7,7 @@ use raft_core::{Action, Config, Event, HardState, Leadership, LogIndex, Message,
 
 use super::bounds::Bounds;
 use super::ensure::ensure;
+use super::journal::Record;
 use super::log::Log;
 use crate::checker::{Step, check_alone};
 use crate::settings::Settings;
@@ -61,11 +62,20 @@ pub(super) struct Disk {
     pub(super) me: NodeId,
     pub(super) holds: HardState,
     pub(super) log: Option<Log>,
+    /// What the node has done in this step. Empty without a log.
+    pub(super) journal: Vec<Record>,
 }
 
 impl Disk {
+    pub(super) fn record(&mut self, record: impl FnOnce() -> Record) {
+        if self.log.is_some() {
+            self.journal.push(record());
+        }
+    }
+
     /// Executes an action, and checks that the state it depends on is on disk. `after` is the node's state after the whole step.
     pub(super) fn carry_out(&mut self, action: &Action, after: &State) -> Result<(), String> {
+        self.record(|| Record::Executed(*action));
         match *action {
             Action::Persist(next) => {
                 let disk = core::mem::replace(&mut self.holds, next);

@@ -74,6 +74,9 @@ pub(super) struct KeyLog {
     /// The actions that wait for a slow log.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     waiting: Vec<Action>,
+    /// The last of their commits that this node has counted as a leader.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    counted: Option<LogPosition>,
     /// A bit mask of the voters.
     pub(super) voters: u8,
     /// The last entry known to match the current leader's log, and the highest commit index received from that leader.
@@ -329,6 +332,7 @@ impl KeyLog {
             snapshot: Some(log.snapshot).filter(|snapshot| snapshot.index > log.base.index),
             commit: log.committed,
             waiting: log.waiting.clone(),
+            counted: log.counted,
             voters: state
                 .membership()
                 .voters()

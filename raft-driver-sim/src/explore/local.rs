@@ -10,6 +10,7 @@ use super::ExploreError;
 use super::bounds::Bounds;
 use super::check::Disk;
 use super::facts::Commits;
+use super::journal::Record;
 use super::key::{Key, Lease, Promise, number};
 use super::log::Log;
 use super::step::Input;
@@ -62,9 +63,10 @@ impl Local {
                 me: config.id(),
                 holds: HardState::first_boot(),
                 log: log.clone(),
+                journal: Vec::new(),
             };
             let commits = bounds.facts.then(Vec::new);
-            restore(config, &members, &disk).map(|local| Local { commits, ..local })
+            restore(config, &members, &disk).map(|(local, _)| Local { commits, ..local })
         });
         nodes.collect::<Result<_, _>>().map_err(ExploreError::Start)
     }
@@ -154,13 +156,15 @@ impl Local {
 
     /// The node after a restart. It still refuses votes, because part one of its election timeout starts again. Its lease is kept too,
     /// because the application may keep running under it.
-    pub(super) fn restarted(&self, disk: &Disk, lease: Option<Lease>) -> Result<Local, String> {
-        Ok(Local {
+    pub(super) fn restarted(&self, disk: &Disk, lease: Option<Lease>) -> Result<Restored, String> {
+        let (local, journal) = restore(self.raft.config(), self.raft.state().membership(), disk)?;
+        let local = Local {
             promises: self.promises.clone(),
             commits: self.commits.clone(),
             lease,
-            ..restore(self.raft.config(), self.raft.state().membership(), disk)?
-        })
+            ..local
+        };
+        Ok((local, journal))
     }
 
     /// If `message` acknowledges a leader's round, records that this node must now refuse votes.
@@ -189,7 +193,10 @@ impl Local {
     }
 }
 
-fn restore(config: &Config, members: &Membership, disk: &Disk) -> Result<Local, String> {
+/// A restored node, and the journal of its disk up to the end of the restart.
+type Restored = (Local, Vec<Record>);
+
+fn restore(config: &Config, members: &Membership, disk: &Disk) -> Result<Restored, String> {
     let config = config.clone();
     let holds = disk.holds;
     let restored = match &disk.log {
@@ -201,18 +208,26 @@ fn restore(config: &Config, members: &Membership, disk: &Disk) -> Result<Local, 
     if let Some(log) = &mut disk.log {
         log.committed = log.base.index;
         log.waiting.clear();
+        log.counted = None;
+        disk.journal.push(Record::Restarted {
+            disk: holds,
+            base: log.base,
+            last: log.last(),
+        });
     }
+    disk.record(|| Record::stepped(None, &actions, raft.state()));
     for action in &actions {
         disk.carry_out(action, raft.state())?;
     }
     disk.finish(raft.state())?;
-    Ok(Local {
+    let local = Local {
         raft,
         promises: Vec::new(),
         lease: None,
         log: disk.log,
         commits: None,
-    })
+    };
+    Ok((local, disk.journal))
 }
 
 /// The event for a received snapshot. The membership is the current one, because snapshots are never combined with membership changes.

@@ -32,6 +32,8 @@ pub(super) struct Log {
     pub(super) committed: LogIndex,
     /// The pending writes of a slow log, and the actions that depend on them. The first element is a write.
     pub(super) waiting: Vec<Action>,
+    /// The last commit in `waiting` that this node has counted as a leader.
+    pub(super) counted: Option<LogPosition>,
     /// Whether [keys](super::key::Key) include what a leader sends next. Only the liveness check depends on that.
     pub(super) exact: bool,
     /// Whether heartbeat acknowledgements have any effect.
@@ -48,6 +50,7 @@ impl Log {
             entries: Vec::new(),
             committed: LogIndex(0),
             waiting: Vec::new(),
+            counted: None,
             exact,
             counts_acks: bounds.counts_acks(),
             transfers_leadership: bounds.transfers_leadership(),
@@ -161,7 +164,10 @@ impl Log {
             .skip(1)
             .position(|action| appends(action).is_some());
         let end = next.map_or(self.waiting.len(), |next| next + 1);
-        self.waiting.drain(..end).collect()
+        let actions: Vec<Action> = self.waiting.drain(..end).collect();
+        self.counted
+            .take_if(|&mut through| actions.contains(&Action::Log(LogAction::Commit { through })));
+        actions
     }
 
     /// The log once all pending writes have completed.

@@ -12,6 +12,7 @@ use raft_core::{Action, Leadership, LogIndex, LogPosition, Message, NodeId, Term
 use super::bounds::Bounds;
 use super::check::{Disk, check_step};
 use super::facts;
+use super::journal::Record;
 use super::key::{Lease, number};
 use super::local::Local;
 use super::log::{Log, appends};
@@ -27,6 +28,7 @@ pub(super) struct Outcome {
     pub(super) crash: Option<Crash>,
     pub(super) quorum_events: QuorumEvents,
     pub(super) written: Written,
+    pub(super) journal: Vec<Record>,
 }
 
 /// What a node concluded in a completed step. Each conclusion needs a majority, which the [history](super::history) must confirm.
@@ -78,6 +80,7 @@ impl Local {
             me: self.raft.config().id(),
             holds: before.hard_state(),
             log: self.log.clone(),
+            journal: Vec::new(),
         };
         let mut execution = Execution {
             bounds,
@@ -95,8 +98,10 @@ impl Local {
         let (event, actions) = match (&event, *input) {
             (Some(event), _) => (event, execution.after.raft.step(event.clone())),
             (None, Input::Crash) => {
+                let (local, journal) = self.restarted(&execution.disk, lease)?;
                 return Ok(vec![Outcome {
-                    local: self.restarted(&execution.disk, lease)?,
+                    local,
+                    journal,
                     sent: Vec::new(),
                     crash: None,
                     quorum_events: QuorumEvents::default(),
@@ -111,13 +116,14 @@ impl Local {
             }
         };
         let after = execution.after.raft.state();
-        if exceeds_bounds(after, bounds) {
+        if exceeds_bounds(after, bounds) || self.campaign_waits(after) {
             return Ok(Vec::new());
         }
         check_step(bounds, self.raft.config(), before, event, &actions, after)?;
         if bounds.facts {
             facts::check(input, before, &actions, after)?;
         }
+        (execution.disk).record(|| Record::stepped(Some(event), &actions, after));
         let fired = matches!(input, Input::TimerFired { timer } if *timer == Timer::Election);
         if fired && before.in_part_one() {
             execution.after.promises.clear();
@@ -128,6 +134,14 @@ impl Local {
         execution.quorum_events.pre_vote_won =
             pre_vote_won(before, input, execution.after.raft.state());
         Ok(execution.finish())
+    }
+
+    /// Whether the step begins a campaign while a commit that this node has counted waits for a slow log. A driver executes nothing
+    /// of such a step until the write is complete, which is the same as taking the step then.
+    fn campaign_waits(&self, after: &State) -> bool {
+        let campaigns = after.current_term() > self.raft.state().current_term()
+            && after.voted_for() == Some(self.raft.config().id());
+        campaigns && self.log.as_ref().is_some_and(|log| log.counted.is_some())
     }
 }
 
@@ -164,6 +178,13 @@ impl Execution<'_> {
         let waits = writes || (action.rests_on_log() && !log.waiting.is_empty());
         if waits {
             log.wait(*action);
+            let state = self.after.raft.state();
+            if let Action::Log(LogAction::Commit { through }) = *action
+                && leads(state)
+                && through.term == state.current_term()
+            {
+                log.counted = Some(through);
+            }
         }
         if writes && leads(self.after.raft.state()) {
             self.publish(self.disk.log.as_ref().map(Log::sent));
@@ -203,8 +224,10 @@ impl Execution<'_> {
     /// Adds the outcome in which the node crashes at this point.
     fn crash(&mut self, after: usize, written: Option<u32>) -> Result<(), String> {
         if self.bounds.crashes {
+            let (local, journal) = self.after.restarted(&self.disk, self.after.lease)?;
             self.crashes.push(Outcome {
-                local: self.after.restarted(&self.disk, self.after.lease)?,
+                local,
+                journal,
                 sent: self.sent.clone(),
                 crash: Some(Crash { after, written }),
                 quorum_events: QuorumEvents::default(),
@@ -241,10 +264,16 @@ impl Execution<'_> {
 
     /// Makes the leader's whole log available to all other nodes: see [`ranges`](super::ranges).
     fn publish(&mut self, log: Option<Log>) {
-        let Some(log) = log else {
+        let state = self.after.raft.state();
+        // Behind a waiting commit, a slow log may still hold entries that the node has replaced since. A real leader sends nothing until
+        // that commit is executed.
+        let is_current = |log: &Log| {
+            let last = log.last();
+            state.log().and_then(|it| it.term_at(last.index)) == Some(last.term)
+        };
+        let Some(log) = log.filter(is_current) else {
             return;
         };
-        let state = self.after.raft.state();
         let message = AppendEntries {
             term: state.current_term(),
             round: state.round(),
@@ -264,6 +293,9 @@ impl Execution<'_> {
             let others = others.filter(|to| is_published_to(state, *to, &message));
             let sent = others.map(|to| (to, Message::AppendEntries(message)));
             self.sent.extend(sent);
+            let (to, message) = (self.disk.me, Message::AppendEntries(message));
+            self.disk
+                .record(|| Record::Executed(Action::Send { to, message }));
         }
     }
 
@@ -327,6 +359,7 @@ impl Execution<'_> {
         self.after.log = self.disk.log;
         let completed = Outcome {
             local: self.after,
+            journal: self.disk.journal,
             sent: self.sent,
             crash: None,
             quorum_events: self.quorum_events,

@@ -1,7 +1,7 @@
 //! Executes and checks one sequence of steps, for replays and random walks. Unlike a search, a run uses no tables, so its length is
 //! unlimited.
 
-use raft_core::Raft;
+use raft_core::{NodeId, Raft};
 
 use super::ExploreError;
 use super::bounds::Bounds;
@@ -14,6 +14,7 @@ use super::messages::Envelope;
 use super::outcome::{Outcome, QuorumEvents, Written};
 use super::ranges::{covers, snapshot};
 use super::step::{Input, Step};
+use crate::conformance::Conformance;
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) enum Effect {
@@ -35,6 +36,7 @@ pub(super) struct Run {
     /// For each node, the distinct messages ever sent to it, oldest first.
     pub(super) received: Vec<Vec<Envelope>>,
     committed: Committed,
+    conformance: Conformance,
 }
 
 impl Run {
@@ -46,6 +48,7 @@ impl Run {
             keys: nodes.iter().map(Local::key).collect(),
             received: vec![Vec::new(); nodes.len()],
             committed: Committed::default(),
+            conformance: Conformance::new(nodes.len(), nodes[0].raft.state().membership()),
             nodes,
         })
     }
@@ -70,6 +73,10 @@ impl Run {
         let Some(outcome) = outcomes.into_iter().find(wanted) else {
             return Ok(Effect::Impossible);
         };
+        for record in &outcome.journal {
+            let checked = record.check(&mut self.conformance, NodeId(step.node.into()));
+            checked.map_err(|mismatch| format!("Specification: {mismatch}"))?;
+        }
         let mut sent = Vec::new();
         for (to, message) in outcome.sent {
             let from = step.node;

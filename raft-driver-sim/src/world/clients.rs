@@ -3,6 +3,7 @@
 use raft_core::report::ProposalRefusal;
 use raft_core::{Event, LogPosition, NodeId};
 
+use super::machine::PendingRead;
 use super::{Observer, World, driver, step};
 use crate::checker::logs;
 
@@ -39,7 +40,18 @@ pub(super) fn read(world: &mut World<impl Observer>, node: NodeId) -> bool {
     let process = world.machines[index].process.as_mut();
     let read = process.and_then(|process| {
         let read = process.node.read(local)?;
-        process.reads.push_back((read, committed));
+        let state = process.node.raft().state();
+        let has_lease = process.node.lease().valid_at(local) == Some(state.current_term());
+        world.reads += 1;
+        let number = (!has_lease).then_some(world.reads);
+        world.checker.conform(world.now, index, |it, id| {
+            number.map_or(Ok(()), |number| it.read_began(id, number, state))
+        });
+        process.reads.push_back(PendingRead {
+            read,
+            committed,
+            number,
+        });
         Some(read)
     });
     driver::serve(world, index);

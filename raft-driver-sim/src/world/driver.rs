@@ -7,6 +7,7 @@ use super::observer::{Observation, Observer};
 use super::queue::Due;
 use super::{World, replicate, step};
 use crate::checker::{history, leases, rounds};
+use crate::conformance::Conformance;
 use crate::time::LocalTime;
 
 /// Runs a node until it has nothing more to do at the current time. Pending actions are executed before new events are handled, and due
@@ -99,6 +100,7 @@ fn carry_out_pending(world: &mut World<impl Observer>, index: usize) {
 
 fn carry_out(world: &mut World<impl Observer>, index: usize, action: Action, local: LocalTime) {
     world.observe(index, Observation::Action(&action));
+    (world.checker).conform(world.now, index, |it, id| it.executed(id, &action));
     match action {
         Action::Persist(hard_state) => {
             let machine = &mut world.machines[index];
@@ -113,6 +115,8 @@ fn carry_out(world: &mut World<impl Observer>, index: usize, action: Action, loc
                     starts: machine.starts,
                 };
                 world.queue.push(world.now + takes, due);
+            } else {
+                (world.checker).conform(world.now, index, Conformance::persisted);
             }
         }
         Action::Send { to, message } => send(world, index, to, message),
@@ -183,9 +187,6 @@ fn send(world: &mut World<impl Observer>, index: usize, to: NodeId, message: Mes
     if world.settings.check {
         let durable = &world.machines[index].disk.durable;
         history::sent(&mut world.checker, world.now, index, to, &message, durable);
-        if let Message::AppendEntriesResponse(response) = &message {
-            replicate::check_acknowledged(world, index, response);
-        }
     }
     world.stats.count_sent(&message, world.settings.meter);
     let to_index = to.0 as usize;

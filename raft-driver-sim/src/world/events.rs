@@ -4,10 +4,11 @@ use raft_core::engine::Engine;
 use raft_core::state::RoleKind;
 use raft_core::{Event, NodeId};
 
-use super::log::Snapshot;
+use super::log::{LogDisk, Snapshot};
 use super::machine::Process;
 use super::queue::Due;
 use super::{Observation, Observer, World, clients, driver, replicate};
+use crate::conformance::Conformance;
 use crate::random::{Random, Stream};
 
 pub(super) fn handle(world: &mut World<impl Observer>, due: Due) {
@@ -47,6 +48,7 @@ pub(super) fn handle(world: &mut World<impl Observer>, due: Due) {
             if world.machines[node].starts == starts && world.machines[node].process.is_some() {
                 world.machines[node].disk.synced();
                 world.observe(node, Observation::Synced);
+                (world.checker).conform(world.now, node, Conformance::persisted);
                 driver::serve(world, node);
             }
         }
@@ -80,6 +82,14 @@ pub(super) fn start(world: &mut World<impl Observer>, index: usize) {
     match restored {
         Ok(node) => {
             let state = node.raft().state();
+            if let Some(log) = machine.log.as_ref().map(LogDisk::written) {
+                world.checker.conform(world.now, index, |it, id| {
+                    if starts > 0 {
+                        it.restarted(id, &durable, log.base(), log.last())?;
+                    }
+                    it.stepped(id, None, node.latest_step(), state)
+                });
+            }
             if world.settings.check {
                 world
                     .checker

@@ -39,9 +39,6 @@ pub(crate) struct LogDisk {
     /// The writes since the last sync began. They are in the memory of the process.
     unwritten: raft_replica::log::Batch,
     disk: DiskLog<MemoryFiles>,
-    /// The last entry that survives a crash, and the last one that the current sync covers.
-    durable: LogIndex,
-    syncing: LogIndex,
     /// Entries to delete after the current sync.
     deleted: Option<(LogPosition, Membership)>,
     /// How long a sync takes. `None` if the log shares the disk of the term and vote.
@@ -66,8 +63,6 @@ impl LogDisk {
             disk: disk
                 .expect(MEMORY_NEVER_FAILS)
                 .with_segments_of(SEGMENT_BYTES),
-            durable: LogIndex(0),
-            syncing: LogIndex(0),
             deleted: None,
             sync: sync_max.map(|most| Duration::ZERO..=most),
             snapshot: None,
@@ -84,8 +79,6 @@ impl LogDisk {
         let bytes: Vec<Option<[u8; 8]>> = batch.iter().map(|it| it.map(u64::to_le_bytes)).collect();
         self.unwritten.add(append, &bytes);
         self.written.write(append, batch);
-        self.durable = self.durable.min(append.after);
-        self.syncing = self.syncing.min(append.after);
     }
 
     pub(crate) fn begin_sync(&mut self) {
@@ -94,20 +87,14 @@ impl LogDisk {
                 .write(&mut self.unwritten)
                 .expect(MEMORY_NEVER_FAILS);
             self.unwritten.clear();
-            self.syncing = self.last();
         }
     }
 
     pub(crate) fn synced(&mut self) {
         self.disk.files_mut().synced();
-        self.durable = self.syncing;
         if let Some((through, members)) = self.deleted.take() {
             self.delete(through, &members);
         }
-    }
-
-    fn last(&self) -> LogIndex {
-        LogIndex(self.written.base().index.0 + self.written.entries().len() as u64)
     }
 
     /// Simulates a power loss, which a random prefix of the unsynced bytes survives.
@@ -133,13 +120,6 @@ impl LogDisk {
         self.written = log;
         self.unwritten.clear();
         self.deleted = None;
-        self.durable = self.last();
-        self.syncing = self.durable;
-    }
-
-    /// Whether the entry survives a crash.
-    pub(crate) fn is_durable(&self, index: LogIndex) -> bool {
-        index <= self.durable.max(self.written.base().index)
     }
 
     pub(crate) fn is_syncing(&self) -> bool {
@@ -171,8 +151,6 @@ impl LogDisk {
             self.unwritten.clear();
             self.deleted = None;
             self.written = MemoryLog::behind(position, members);
-            self.durable = position.index;
-            self.syncing = position.index;
         }
     }
 }

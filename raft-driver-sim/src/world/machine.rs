@@ -45,14 +45,23 @@ pub(crate) struct Interrupt {
     pub(crate) crash: bool,
 }
 
+/// A read that a leader has accepted.
+#[derive(Debug)]
+pub(crate) struct PendingRead {
+    pub(crate) read: Read,
+    /// The last entry that was committed when it arrived.
+    pub(crate) committed: LogIndex,
+    /// Its number in the specification. `None` if it relies on a lease, which is not specified.
+    pub(crate) number: Option<u64>,
+}
+
 /// Everything that is lost when the process stops.
 #[derive(Debug)]
 pub(crate) struct Process {
     pub(crate) node: Engine<Random, LocalTime, Batch>,
     /// The last entry that the state machine has applied.
     pub(crate) applied: LogIndex,
-    /// Reads that wait, each with the last entry that was committed when it arrived.
-    pub(crate) reads: VecDeque<(Read, LogIndex)>,
+    pub(crate) reads: VecDeque<PendingRead>,
     /// Whether a snapshot transfer to this node is in progress.
     pub(crate) receiving_snapshot: bool,
     /// The term in which this node is leader, according to the actions executed so far.

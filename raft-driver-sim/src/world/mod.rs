@@ -25,7 +25,8 @@ use raft_core::report::ProposalRefusal;
 use raft_core::state::{Role, RoleKind, State};
 use raft_core::{Event, HardState, LogIndex, LogPosition, Membership, NodeId, Term, Timer};
 
-use crate::checker::{Checker, Violation, logs};
+use crate::checker::{Checker, Invariant, Violation, logs};
+use crate::conformance::Conformance;
 use crate::random::{Random, Stream};
 use crate::settings::{Conditions, DiskOptions, Settings};
 use crate::time::{LocalTime, Time};
@@ -53,6 +54,8 @@ pub struct World<O = ()> {
     stats: Stats,
     /// The number of commands that clients have proposed.
     commands: u64,
+    /// The number of reads that a leader has accepted.
+    reads: u64,
     seed: u64,
     queue: Queue,
     observer: O,
@@ -96,6 +99,7 @@ impl<O: Observer> World<O> {
             ),
             checker: Checker::new(settings, seed),
             commands: 0,
+            reads: 0,
             machines,
             stats: Stats::default(),
             seed,
@@ -103,6 +107,9 @@ impl<O: Observer> World<O> {
             observer,
             settings: settings.clone(),
         };
+        if settings.check && settings.log.is_some() && settings.nodes <= Conformance::MAX_NODES {
+            world.checker.conformance = Some(Conformance::new(settings.nodes, &members));
+        }
         for index in 0..world.machines.len() {
             events::start(&mut world, index);
         }
@@ -214,12 +221,24 @@ impl<O: Observer> World<O> {
 
     /// Asks a node to change the membership (see [`Event::ChangeMembers`]).
     pub fn change_members(&mut self, node: NodeId, change: Change) {
+        let since = None;
+        self.deliver(node, Event::ChangeMembers { change, since });
+    }
+
+    /// Gives a running node an event that is neither a message nor a timer.
+    pub(crate) fn deliver(&mut self, node: NodeId, event: Event) {
         let index = self.index(node);
-        let event = Event::ChangeMembers {
-            change,
-            since: None,
-        };
         driver::deliver_event(self, index, event);
+    }
+
+    /// Ignores the violations of all other invariants.
+    pub(crate) fn check_only(&mut self, invariant: Invariant) {
+        self.checker.only = Some(invariant);
+    }
+
+    /// The checker of the specification, if the nodes have a log.
+    pub(crate) fn conformance(&mut self) -> Option<&mut Conformance> {
+        self.checker.conformance.as_mut()
     }
 
     /// Proposes `count` commands with unique values. The result is as for [`World::propose`].

@@ -3,14 +3,14 @@
 use core::time::Duration;
 
 use raft_core::log::{Append, Log, LogAction};
-use raft_core::message::{AppendEntriesResponse, AppendResult};
 use raft_core::{Event, LogIndex, Message, NodeId};
 
 use super::log::{Batch, Entry, Snapshot};
-use super::machine::Machine;
+use super::machine::{Machine, PendingRead};
 use super::queue::Due;
 use super::{Observation, Observer, World, step};
 use crate::checker::logs;
+use crate::conformance::Conformance;
 use crate::settings::Syncing;
 
 /// Takes a snapshot, and deletes the log up to `keep` entries before it.
@@ -85,6 +85,7 @@ pub(super) fn write_log(
 ) {
     let action = raft_core::Action::Log(LogAction::Append(*append));
     world.observe(index, Observation::Action(&action));
+    (world.checker).conform(world.now, index, |it, id| it.executed(id, &action));
     let Some(log) = &mut world.machines[index].log else {
         return;
     };
@@ -99,29 +100,15 @@ pub(super) fn write_log(
     }
 }
 
-/// Checks that the entries that a node acknowledges are durable. Responses from earlier terms are skipped, because another leader may have
-/// replaced those entries since.
-pub(super) fn check_acknowledged(
-    world: &mut World<impl Observer>,
-    index: usize,
-    response: &AppendEntriesResponse,
-) {
-    let Machine { log, process, .. } = &world.machines[index];
-    if let (Some(log), Some(process)) = (log, process)
-        && let AppendResult::Matched { through } = response.result
-        && response.term == process.node.raft().state().current_term()
-    {
-        let is_durable = log.is_durable(through);
-        logs::acknowledged(&mut world.checker, world.now, index, through, is_durable);
-    }
-}
-
 pub(super) fn sync_log(world: &mut World<impl Observer>, index: usize) {
     let machine = &mut world.machines[index];
     let Some(log) = &mut machine.log else {
         return;
     };
     log.begin_sync();
+    if let Some(conformance) = &mut world.checker.conformance {
+        conformance.sync_began(NodeId(index as u64));
+    }
     let takes = match &log.sync {
         Some(range) => machine.disk.draw(range),
         None => machine.disk.sync_time(),
@@ -152,6 +139,7 @@ pub(super) fn log_synced(world: &mut World<impl Observer>, index: usize) {
     if let (Some(log), Some(process)) = (&mut machine.log, &mut machine.process) {
         log.synced();
         process.node.synced();
+        (world.checker).conform(world.now, index, Conformance::synced);
     }
 }
 
@@ -169,9 +157,6 @@ pub(super) fn carry_out_log(world: &mut World<impl Observer>, index: usize, acti
                 process.applied = position.index;
                 world.observe(index, Observation::Loaded { position });
             }
-            if world.settings.check {
-                logs::installed(&mut world.checker, world.now, index, position);
-            }
         }
     }
 }
@@ -181,18 +166,26 @@ pub(super) fn serve_reads(world: &mut World<impl Observer>, index: usize) {
     let Some(process) = &mut world.machines[index].process else {
         return;
     };
-    while let Some((read, committed)) = process.reads.front() {
-        match process.node.read_index(read) {
+    while let Some(pending) = process.reads.front() {
+        let PendingRead {
+            number, committed, ..
+        } = *pending;
+        match process.node.read_index(&pending.read) {
             Ok(Some(needed)) if process.applied >= needed => {
                 let applied = process.applied;
-                let committed = *committed;
                 world.stats.reads += 1;
+                world.checker.conform(world.now, index, |it, id| {
+                    number.map_or(Ok(()), |read| it.read_served(id, read, applied))
+                });
                 logs::read_served(&mut world.checker, world.now, index, applied, committed);
             }
             Ok(_) => return,
             Err(_) => {}
         }
         process.reads.pop_front();
+        if let (Some(conformance), Some(read)) = (&mut world.checker.conformance, number) {
+            conformance.read_ended(NodeId(index as u64), read);
+        }
     }
 }
 

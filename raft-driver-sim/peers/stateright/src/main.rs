@@ -2,6 +2,9 @@
 //!
 //! Any message that was ever sent may arrive at any time, any timer may fire, and any node may restart from its disk. No term may have two
 //! leaders. The program fails unless that holds with a correct driver, and is violated by a driver that does not persist votes.
+//!
+//! All searches have one term. Plain Raft runs on three nodes, with both drivers, and the default protocol on two. The counterexample's
+//! steps are printed.
 
 use std::collections::BTreeSet;
 use std::convert::Infallible;

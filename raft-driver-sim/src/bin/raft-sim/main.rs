@@ -7,6 +7,7 @@ macro_rules! say {
     };
 }
 
+mod conform;
 mod explore;
 mod files;
 mod lab;
@@ -55,6 +56,9 @@ enum Command {
     /// Model-check a small cluster. With --members, inject every fault at every point of a scenario.
     #[command(after_help = explore::EXIT_STATUS)]
     Explore(explore::Arguments),
+    /// Check runs of the core, with membership changes, snapshots and crashes, against the proved specification.
+    #[command(after_help = EXIT_STATUS)]
+    Conform(conform::Arguments),
     /// Record one run and draw its timeline.
     #[command(after_help = run::EXIT_STATUS)]
     Run(run::Arguments),
@@ -81,6 +85,7 @@ fn main() -> ExitCode {
         Command::Lab4(arguments) => lab::run(&arguments, Part::Service),
         Command::Swarm(arguments) => swarm::run(&arguments),
         Command::Explore(arguments) => explore::run(&arguments),
+        Command::Conform(arguments) => conform::conform(&arguments),
         Command::Run(arguments) => run::run(&arguments),
         Command::View(arguments) => view::run(&arguments),
         Command::Scenarios(arguments) => scenarios::run(&arguments),

@@ -1,4 +1,4 @@
-//! Parses and validates scenario files, whose format is described in `raft-core/docs/internals/scenario-files.md`.
+//! Parses and validates scenario files, whose format is described in the [parent module](super).
 
 use core::time::Duration;
 

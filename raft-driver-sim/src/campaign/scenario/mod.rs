@@ -1,5 +1,80 @@
-//! Scenarios: the settings of a cluster together with a timed script of faults. `raft-core/docs/internals/scenario-files.md` describes the
-//! file format.
+//! Scenarios: the settings of a cluster together with a timed script of faults.
+//!
+//! # Scenario files
+//!
+//! A scenario is a TOML file that describes a simulated cluster and a script of faults. Run one with `raft-sim run --scenario FILE`. The
+//! built-in scenarios in `scenarios/` are good starting points.
+//!
+//! ```toml
+//! title = "The leader crashes, and another is elected"
+//! about = "What the reader of a picture should notice."
+//! nodes = 3                       # nodes 0 to 2; at most 64
+//! duration = "3s"
+//! heartbeat = "100ms"             # default 50ms
+//! election-timeout = "300ms"      # T; default 500ms
+//! script = ["1s crash leader", "1900ms restart all"]
+//!
+//! [network]
+//! delay = "8ms..20ms"             # default 100us..1ms
+//! loss = "10%"
+//! ```
+//!
+//! # Other keys
+//!
+//! | key | meaning |
+//! |---|---|
+//! | `seed` | the default for `--seed`; 1 if omitted |
+//! | `picture` | the time window of the SVG picture, such as `"500ms..2s"`; the whole run if omitted |
+//! | `protocol` | `"standard"` (the default) or `"plain"` |
+//! | `disk` | how long a write takes, such as `"1ms..5ms"`; 0 if omitted |
+//! | `network.duplication` | the share of messages that arrive twice |
+//! | `network.straggling`, `network.straggler-delay` | the share of messages that are delayed further, and their maximum delay |
+//! | `postponing = false` | simulates a driver bug: heartbeats and votes do not restart the election timer |
+//! | `heartbeats-stretched = 10` | simulates a driver bug: the heartbeat interval is ten times too long |
+//! | `lab3a` | runs a Lab 3A test (`"initial"`, `"reelection"` or `"many"`) in place of `nodes`, `duration` and `script` |
+//!
+//! Durations are written like `50ms`, `1.5s` or `1m30s`. `heartbeat` can be at most a third of `election-timeout`.
+//!
+//! # Faults
+//!
+//! Each line of `script` is a time followed by a fault, in chronological order. `WHO`, `A` and `B` are `leader`, `followers`, `all`, or
+//! node ids such as `0, 2`. Roles are evaluated when the fault happens.
+//!
+//! | fault | effect |
+//! |---|---|
+//! | `crash WHO`, `crash WHO after 3` | the machine loses power, now or after three more actions |
+//! | `kill WHO`, `restart WHO` | the process is killed, or restarts from its disk |
+//! | `pause WHO`, `pause WHO after 3`, `resume WHO` | the process is suspended or resumed |
+//! | `isolate WHO`, `cut A -> B`, `cut A - B` | links drop all messages, in one or both directions |
+//! | `heal`, `heal A -> B`, `heal A - B` | links are restored |
+//! | `partition 0 1 \| 2 3` | nodes reach only their own group |
+//! | `links 0-1 1-2` | only these pairs are connected |
+//! | `transfer WHO`, `transfer WHO to 2` | the node transfers leadership; append `stopped` to skip the wait for its work to stop |
+//! | `campaign WHO` | the node's clock jumps ahead until it campaigns |
+//! | `forbid-campaigns WHO`, `allow-campaigns WHO` | the node stops or resumes campaigning; it still votes |
+//! | `clock WHO 101%` | the clock runs at this rate; `0%` stops it |
+//! | `disk WHO 1ms..5ms` | writes take this long |
+//! | `delay 1ms..5ms`, `loss 10%`, `duplication 5%` | network conditions change |
+//! | `log WHO 7` | the node's log position moves to index 7 in the highest term; only without `[log]` |
+//!
+//! # Log replication
+//!
+//! By default the nodes only elect a leader. Add a `[log]` table, even an empty one, to replicate commands and enable the faults below.
+//!
+//! ```toml
+//! [log]
+//! joining = 1                     # the last node is not an initial member; add it with `members leader add 2`; default 0
+//! propose-every = "50ms"          # how often clients write and read on each leader; default never
+//! snapshot-every = 20             # committed entries from one snapshot to the next; default never
+//! keep = 5                        # entries kept before a snapshot; default 0
+//! ```
+//!
+//! | fault | effect |
+//! |---|---|
+//! | `propose WHO 5` | clients send the node five commands, which only a leader accepts |
+//! | `compact WHO 10` | the node takes a snapshot and keeps the ten entries before it |
+//! | `members WHO add 3` | the node is asked to add node 3, and may refuse; likewise `promote` and `remove` |
+//! | `log-disk WHO 1ms..5ms` | writes to the log take this long |
 
 pub mod bad_networks;
 mod fault;

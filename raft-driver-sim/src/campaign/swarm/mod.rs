@@ -6,6 +6,10 @@
 //! second time limit.
 //!
 //! A run is plain data, so it can be saved to a file, replayed, and [shrunk](Swarm::shrink) to a smaller run that still fails.
+//!
+//! A cluster has up to 64 nodes, sometimes with a different election timeout on each. Most clusters replicate a log, with reads, snapshots
+//! and membership changes. The faults include crashes between any two actions, lost unsynced writes, pauses, clock drift, slow disks,
+//! partitions, and lost or late messages. Invariants are checked after every step.
 
 mod bound;
 mod draw;

@@ -2,6 +2,26 @@
 //!
 //! Many rules matter only for a round trip, such as between an election and its first commit. A fault at a random time almost never hits
 //! such a window, and two in a row never do.
+//!
+//! | window | in a step | under `faults` in a campaign's JSON report |
+//! |---|---|---|
+//! | a marker has been reached | `rare-marker` | `RareMarker` |
+//! | between a vote and its result | `vote` | `VoteCast` |
+//! | between an election and its first commit | `new-leader` | `BeforeFirstCommit` |
+//! | between a leader's first heartbeat and its first entry, on a follower | `new-follower` | `BeforeFirstEntry` |
+//! | between an entry and its commit | `uncommitted-entry` | `Uncommitted` |
+//! | the same for a membership change | `uncommitted-membership` | `ChangingMembers` |
+//! | between a commit and its application | `unapplied-entry` | `Unapplied` |
+//! | during a leadership transfer | `transfer` | `Transferring` |
+//!
+//! In a file for `--replay`, these steps kill a leader, and then its successor before its first commit:
+//!
+//! ```toml
+//! steps = ["expect responses", "leader kill", "wait-for new-leader plus-turns 0 at-most 10s", "leader kill", "expect responses"]
+//! ```
+//!
+//! A window that is already open does not count, and the next step also runs after a timeout. With `--html`, the output says which node has
+//! entered the window.
 
 use core::time::Duration;
 use std::collections::{BTreeMap, BTreeSet};

@@ -1,4 +1,7 @@
 //! Measures for how much of a run each invariant is really checked.
+//!
+//! The report gives the share of the simulated time for which each invariant was checked. An invariant of the recovery phase counts only
+//! while its deadline runs. If an invariant has checks in both phases, the report gives a single share for all of them.
 
 use core::time::Duration;
 use std::collections::BTreeMap;

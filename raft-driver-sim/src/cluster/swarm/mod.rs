@@ -1,5 +1,5 @@
-//! Random clusters of complete members under random faults. `raft-core/docs/internals/campaign.md` describes the method and its
-//! limits, and [`Promise`](crate::cluster::Promise) gives the bounds.
+//! Random clusters of complete members under random faults. [`Promise`](crate::cluster::Promise) defines each invariant with its bounds.
+//! T is the election timeout.
 //!
 //! A run alternates between a *fault phase*, in which any fault may happen, and a *recovery phase*, in which only a minority has faults
 //! and the others must make progress.
@@ -10,6 +10,51 @@
 //! let (totals, result) = Swarm::new(4).brief().run(None);
 //! assert!(result.is_ok() && totals.commands > 0);
 //! ```
+//!
+//! # What a run does
+//!
+//! A seed chooses the cluster: its size, its timing, any combination of features, and size limits of a few KiB, so that snapshots and full
+//! queues are common. Clients write and read on every member, while two phases alternate:
+//!
+//! - The **fault phase** injects a random half of the kinds of faults, on any number of nodes. They hit processes, disks, databases, links
+//!   and clocks. Meanwhile an operator changes the membership, upgrades the application, and makes mistakes, such as attaching any data
+//!   directory that the run has had to any one host.
+//! - In the **recovery phase**, only a minority of the voters and any read replicas remain faulty. The other nodes must make progress under
+//!   a load that their links can carry.
+//!
+//! Finally all machines lose power, and the cluster is recovered from one member. `step.rs` defines each fault and each action of the
+//! operator.
+//!
+//! Three of five seeds use the real transport, on links that carry at least 64 KiB per T, and `--wire` makes all seeds use it. Half of
+//! those runs have host names and DNS caches, a third have a node behind NAT, and one in 16 has a key. Independently, a host's peers may
+//! share one uplink that queues 2 T of traffic, datagrams may overtake each other, and those for an absent host may wait for ARP in a
+//! bounded send buffer. A fifth of these runs have TCP connections, which keep the order, stall and are reset. UDP is then either blocked,
+//! or each process draws whether it has TCP.
+//!
+//! # Limits of the fault model
+//!
+//! - A power cut loses all unsynced file contents and names, or a random part of them. A killed process keeps its page cache, and after a
+//!   failed sync the data is only in that cache.
+//! - A quota or the inodes run out only on a node that has applied an entry. That node must keep running. Only if it has since lost its log
+//!   may its next start fail.
+//! - Bits never flip in the last write of a log segment, because that is indistinguishable from a torn write.
+//! - An old copy is restored only with self-healing, only from the node's current incarnation, and only if another voter has stored a later
+//!   counter for that disk, or must have by now. That voter is made reachable, in time or before any other, and the copy must then be
+//!   refused. If the copy has new birth times, that voter stays unreachable for longer, and the copy restarts meanwhile.
+//! - A node that moves to a current copy of its files is confirmed by the operator within 4 T.
+//! - The clones that nothing stops are left out: a clone gets a new address, and is neither of an only voter nor of a node that has moved
+//!   in order since the cluster was last complete. Stray hosts are switched off before `recover`.
+//! - A removed node is recovered only while every member knows of the removal and none has lost its disk, because the others cannot tell
+//!   that from a real recovery.
+//! - A wrong directory is not started if it is one that the members cannot tell from a real one, and the report counts these as exemptions.
+//!   The operator attaches a wrong directory only after the cluster has got its id, and while no two machines run with the same node id.
+//!   With self-healing, all addresses must also be current. Removed nodes are switched off meanwhile.
+//! - The operator shortens the peer lists of nodes only while no member is missing, and while the log has the current address of each. The
+//!   run then waits for 2 T, so that the leader hears of the short lists. No host is replaced while a list is short.
+//! - With scaling, the bootstrap nodes alone must be able to spare the lost disks and the stopped extra nodes, and the operator adds no
+//!   voters.
+//! - A follower that has returned over a slow link is paused before the checks that change the leader.
+//! - `recover` is skipped if a member with an intact disk has no log position to compare.
 
 mod aim;
 mod bounds;

@@ -1,4 +1,21 @@
 //! A run as data, and the TOML file that holds it.
+//!
+//! In this example a clock is far slower than leases allow, so two nodes hold a lease at once:
+//!
+//! ```toml
+//! seed = 1
+//! steps = [
+//!     "expect responses",
+//!     "leader clock-percent 10",
+//!     "leader partition-with 0",
+//!     "wait 10s",
+//! ]
+//!
+//! [cluster]
+//! initial_members = 5
+//! ```
+//!
+//! An `expect` step first ends all faults except those marked `stays`. `syntax.rs` lists the steps. The format may change between releases.
 
 use serde::{Deserialize, Serialize};
 

@@ -2,6 +2,12 @@
 //!
 //! On disks that are nearly full, a cluster can reach states in which nothing fits. A rule for each of them would cost more than it is
 //! worth, provided that the status names the full disk and that more space ends the stall. So such a stall is only counted.
+//!
+//! If a deadline passes while a healthy member reports a full disk, and the simulated disk agrees, the swarm enlarges all disks, and waits
+//! once more. A disk also counts as full if it has no space for an export that the majority needs. If the cluster then continues, the run
+//! counts a *stall* and goes on, because the status has named a remedy that works. Any other missed deadline is a failure. A campaign fails
+//! if it counts more than two stalls per 1,000 runs, rounded up, and the report names their seeds. The scripts in the default tests may
+//! count none.
 
 use raft_core::NodeId;
 use raft_replica::member::Cause;

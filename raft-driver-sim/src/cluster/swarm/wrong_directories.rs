@@ -2,7 +2,7 @@
 //!
 //! No other member may exit or give up its disk because of it, and a connected majority of the others keeps committing. The host runs with
 //! its own settings, and gets its own directory back afterwards. Only three kinds of directories are not started, because the members
-//! cannot tell them from real ones. `raft-driver-mio/docs/reference/irreversible.md` lists them as limits.
+//! cannot tell them from real ones. `raft-driver-mio/docs/reference/troubleshooting.md` lists them.
 
 use raft_core::NodeId;
 use raft_replica::files::has_seen_later_disk;

@@ -2,6 +2,15 @@
 //!
 //! During an ordinary fault phase, the cluster often has no majority, so few windows open. An *episode* therefore begins with a healthy
 //! cluster, gives it one thing to do, and aims up to three faults in a row at that.
+//!
+//! The seeds 1, 4, 7 and so on do this. They wait until a member enters a window, and inject a crash, a partition, a stalled job or a
+//! leader change within the next eight turns.
+//!
+//! - In a fault phase, the window is a marker that a process reaches for the first time. If N processes of the run have reached that
+//!   marker, it triggers a fault with a chance of 1 in N, which prefers the rare ones.
+//! - Each recovery phase is followed by episodes. The task of one is an election after an idle time, commands beside a full disk, an
+//!   upgrade that is rolled back, or an operator's request. The cluster must recover after each. The episodes were designed with known bugs
+//!   in mind, so other bugs may take longer to find.
 
 use core::time::Duration;
 

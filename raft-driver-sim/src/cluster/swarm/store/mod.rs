@@ -1,4 +1,8 @@
 //! Random clusters that serve the key/value store.
+//!
+//! `raft-sim swarm --members --kv` runs them, without shrinking or markers. Half of the runs have small limits, and a client that is
+//! disconnected for its use of memory. In a third, each member has a program, and an operator keeps restoring backups, during which no
+//! program may run. That operator also pauses all nodes at times.
 
 mod client;
 mod history;
