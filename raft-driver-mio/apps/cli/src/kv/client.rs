@@ -108,7 +108,7 @@ impl Client {
     }
 
     /// Sends the buffered commands, so that the member can run them while this process does something else.
-    pub(super) fn flush(&mut self) -> Result<(), Failure> {
+    fn flush(&mut self) -> Result<(), Failure> {
         let sent = self.socket.get_mut().write_all(&self.unsent);
         self.unsent.clear();
         sent.map_err(|error| self.unreachable(&error))

@@ -29,13 +29,6 @@ pub(super) enum Expiring {
     Overwrite,
 }
 
-struct Sent {
-    /// The number of commands between `MULTI` and `EXEC`.
-    commands: usize,
-    live: Vec<Entry>,
-    expired: Vec<Entry>,
-}
-
 pub(super) struct Restoring<'a> {
     client: &'a mut Client,
     expiring: Expiring,
@@ -46,8 +39,6 @@ pub(super) struct Restoring<'a> {
     batch: Vec<Entry>,
     batch_bytes: usize,
     max_batch_bytes: usize,
-    /// The transaction that the member runs while the next batch is read from the file.
-    sent: Option<Sent>,
     written: u64,
     skipped: u64,
     /// The first of the skipped keys.
@@ -68,7 +59,6 @@ impl Restoring<'_> {
             mark,
             batch: Vec::new(),
             batch_bytes: 0,
-            sent: None,
             written: 0,
             skipped: 0,
             named: Vec::new(),
@@ -92,7 +82,6 @@ impl Restoring<'_> {
     /// Completes the restore, prints its warnings, and returns the number of keys that were written or had expired.
     pub(super) fn finish(mut self) -> Result<u64, Failure> {
         self.flush()?;
-        self.confirm()?;
         let is_held = match self.mark.take() {
             Some(mark) => mark.release(self.client).map(|()| false)?,
             None => !self.client.ask(&["GET", MARK])?.is_empty(),
@@ -112,9 +101,8 @@ impl Restoring<'_> {
         Ok(self.written)
     }
 
-    /// Sends the batch as one transaction, which depends on the mark. A restore that was suspended could otherwise write beside the program.
+    /// Writes the batch as one transaction, which depends on the mark. A restore that was suspended could otherwise write beside the program.
     fn flush(&mut self) -> Result<(), Failure> {
-        self.confirm()?;
         let batch = std::mem::take(&mut self.batch).into_iter();
         self.batch_bytes = 0;
         if let Some(mark) = &self.mark {
@@ -135,26 +123,7 @@ impl Restoring<'_> {
         }
         live.iter().for_each(|entry| self.set(entry));
         self.client.send(&["EXEC"]);
-        let commands = deleted.len() + live.len();
-        self.sent = Some(Sent {
-            commands,
-            live,
-            expired,
-        });
-        self.client.flush()
-    }
-
-    /// Waits for the result of the transaction that was sent last.
-    fn confirm(&mut self) -> Result<(), Failure> {
-        let Some(Sent {
-            commands,
-            live,
-            expired,
-        }) = self.sent.take()
-        else {
-            return Ok(());
-        };
-        (0..=commands).try_for_each(|_| self.client.response().map(drop))?;
+        (0..=deleted.len() + live.len()).try_for_each(|_| self.client.response().map(drop))?;
         let successes = self.client.successes()?;
         if successes.len() != live.len() {
             return Err(stopping::displaced());
