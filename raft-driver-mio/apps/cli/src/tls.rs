@@ -15,14 +15,9 @@ use zeroize::Zeroizing;
 
 use crate::input::{file, path};
 
-pub(crate) fn serve(access: &mut Access, chain: &Path, key: &Path) -> Result<(), String> {
-    let certificates = read("kv-tls-cert-file", chain)?;
-    let set = access.set_certificate(&certificates, &read("kv-tls-key-file", key)?);
-    set.map_err(|error| format!("kv: {} and {}: {error}", chain.display(), key.display()))
-}
-
 pub(crate) fn client(authorities: &Path) -> Result<Arc<ClientConfig>, String> {
     const OPTION: &str = "kv-tls-ca-file";
+    let authorities = &path::expand(OPTION, authorities)?;
     let mut roots = RootCertStore::empty();
     let text = read(OPTION, authorities)?;
     let certificates =
@@ -37,7 +32,7 @@ pub(crate) fn client(authorities: &Path) -> Result<Arc<ClientConfig>, String> {
 }
 
 /// Accepts any encoding that extends ASCII, because OpenSSL writes names in Latin-1 between the sections of a PEM file.
-fn read(option: &str, path: &Path) -> Result<Zeroizing<String>, String> {
+pub(crate) fn read(option: &str, path: &Path) -> Result<Zeroizing<String>, String> {
     let unusable = |problem: &dyn Display| {
         wrong(
             option,
@@ -45,7 +40,7 @@ fn read(option: &str, path: &Path) -> Result<Zeroizing<String>, String> {
             format!("{problem}: specify a readable PEM file"),
         )
     };
-    let bytes = file::read_bytes(&path::expand(option, path)?).map(Zeroizing::new);
+    let bytes = file::read_bytes(path).map(Zeroizing::new);
     let bytes = bytes.map_err(|error| unusable(&error))?;
     Ok(Zeroizing::new(String::from_utf8_lossy(&bytes).into_owned()))
 }

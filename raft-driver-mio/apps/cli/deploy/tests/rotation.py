@@ -125,7 +125,8 @@ EARLIER_INSTALLATION = """
     # That user cannot be given a file either, so the store's password is in one that all can read.
     install -m 644 /mnt/password /etc/public-password
     mkdir /etc/systemd/system/raft.service.d
-    printf '[Service]\\nEnvironment=RAFT_KV_PASSWORD_FILE=/etc/public-password\\n' >/etc/systemd/system/raft.service.d/password.conf
+    printf '[Service]\\nEnvironment=RAFT_KV_PASSWORD_FILE=/etc/public-password RAFT_INSECURE=1\\n' \\
+        >/etc/systemd/system/raft.service.d/password.conf
     systemctl daemon-reload
     systemctl enable --now raft
 """

@@ -46,7 +46,8 @@ impl Target {
             needs_tls,
         } = address::Store::parse(&address).map_err(|error| wrong(format!("kv: {error}")))?;
         let password = target.kv_password_file.as_deref();
-        let password = password.map(store::read_password).transpose();
+        let read = |file| store::read_password(&path::expand(store::PASSWORD_FILE, file)?);
+        let password = password.map(read).transpose();
         if needs_tls && target.kv_tls_ca_file.is_none() {
             let text = "kv-tls-ca-file: missing: specify the trusted certificates, such as /etc/ssl/certs/ca-certificates.crt";
             return Err(wrong(text.to_owned()));

@@ -5,7 +5,6 @@ mod capacity;
 pub(crate) mod cgroup;
 pub(crate) mod config;
 mod http;
-mod keys;
 mod late_address;
 mod limits;
 mod log;
@@ -119,7 +118,9 @@ pub(crate) fn start(
     let kv = bind("kv", options.kv.as_ref())?;
     let sentinel = bind("kv-sentinel", options.sentinel())?;
     let (access, sizes) = (
-        options.store.access(options.kv.as_ref())?,
+        options
+            .store
+            .access(options.kv.as_ref(), settings.insecure)?,
         options.limits.sizes()?,
     );
     let (peers, keys) = (settings.peers.clone(), settings.keys.clone());

@@ -72,7 +72,7 @@ impl Options {
     /// The settings of the node. Reads the key file, and checks the files of the store.
     pub(crate) fn settings(&self) -> Result<Settings, String> {
         let settings = self.settings_without_store_files()?;
-        self.store.access(self.kv.as_ref())?;
+        self.store.access(self.kv.as_ref(), settings.insecure)?;
         Ok(settings)
     }
 

@@ -72,7 +72,7 @@ const OPTIONS: [(Setting, Form, &str); 20] = [
         "Vote, but do not campaign for leadership"),
     (Setting::Insecure, Form::Switch,
         "Allow non-loopback addresses without --key-file, so that anyone who can reach them can act as a member. Also allow a store on \
-         loopback without --kv-password-file, so that every local user can read and change it"),
+         loopback without --kv-password-file, or with secrets that all users can read, so that every local user can read and change it"),
     (Setting::Trace, Form::One("FILE"),
         "Record every event of this node in FILE, for raft-sim view. At 256 MiB the file is renamed to FILE.1"),
 ];

@@ -1,6 +1,7 @@
 //! The options for the clients of a member's key/value store.
 
 use std::net::TcpListener;
+use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 
 use raft_kv::Access;
@@ -8,6 +9,14 @@ use raft_kv::Access;
 use super::peers::{Peer, parse_peer};
 use crate::input::address::{self, Listen};
 use crate::input::{self, path};
+use crate::tls;
+
+pub(crate) const PASSWORD_FILE: &str = "kv-password-file";
+pub(super) const CHAIN_FILE: &str = "kv-tls-cert-file";
+pub(super) const PRIVATE_KEY_FILE: &str = "kv-tls-key-file";
+
+const OTHERS_MAY_READ: u32 = 0o004;
+const OTHERS_MAY_ENTER: u32 = 0o001;
 
 // No doc comment, because clap would use it as the subcommand's description.
 #[derive(Clone, Debug, clap::Args)]
@@ -79,15 +88,25 @@ impl StoreOptions {
     }
 
     /// Reads the password and the certificate, if the member serves a store.
-    pub(crate) fn access(&self, listen: Option<&Listen>) -> Result<Access, String> {
+    pub(crate) fn access(
+        &self,
+        listen: Option<&Listen>,
+        is_insecure: bool,
+    ) -> Result<Access, String> {
         let mut access = Access::default();
         if listen.is_none() {
             return Ok(access);
         }
-        let password = self.kv_password_file.as_deref();
-        access.password = password.map(read_password).transpose()?;
+        if let Some(file) = &self.kv_password_file {
+            let file = path::expand(PASSWORD_FILE, file)?;
+            set_password(&mut access, &file, is_insecure)?;
+        }
         if let (Some(chain), Some(key)) = (&self.kv_tls_cert_file, &self.kv_tls_key_file) {
-            crate::tls::serve(&mut access, chain, key)?;
+            let (chain, key) = (
+                path::expand(CHAIN_FILE, chain)?,
+                path::expand(PRIVATE_KEY_FILE, key)?,
+            );
+            set_certificate(&mut access, &chain, &key, is_insecure)?;
         }
         for (id, address) in self.kv_address.concat() {
             if access.addresses.insert(id, address).is_some() {
@@ -122,10 +141,52 @@ pub(super) fn bind(name: &str, address: Option<&Listen>) -> Result<Option<TcpLis
     address.map(bind).transpose()
 }
 
-/// Reads the file with the password of the key/value store.
+pub(super) fn set_password(
+    access: &mut Access,
+    file: &Path,
+    is_insecure: bool,
+) -> Result<(), String> {
+    access.password = Some(read_password(file)?);
+    check_private(PASSWORD_FILE, file, is_insecure)
+}
+
+pub(super) fn set_certificate(
+    access: &mut Access,
+    chain: &Path,
+    key: &Path,
+    is_insecure: bool,
+) -> Result<(), String> {
+    let certificates = tls::read(CHAIN_FILE, chain)?;
+    let set = access.set_certificate(&certificates, &tls::read(PRIVATE_KEY_FILE, key)?);
+    set.map_err(|error| format!("kv: {} and {}: {error}", chain.display(), key.display()))?;
+    check_private(PRIVATE_KEY_FILE, key, is_insecure)
+}
+
+/// Refuses a secret that every user of this host can read. Unlike the cluster key, it may be shared with a group, as its clients need.
+fn check_private(option: &str, file: &Path, is_insecure: bool) -> Result<(), String> {
+    // A pipe has no path, and its mode says nothing about who can read it.
+    let Some(real) = file.canonicalize().ok().filter(|it| it.is_file()) else {
+        return Ok(());
+    };
+    let allows = |path: &Path, bit| path.metadata().is_ok_and(|it| it.mode() & bit != 0);
+    let mut folders = real.ancestors().skip(1);
+    if is_insecure
+        || !allows(&real, OTHERS_MAY_READ)
+        || !folders.all(|it| allows(it, OTHERS_MAY_ENTER))
+    {
+        return Ok(());
+    }
+    Err(format!(
+        "{option}: {}: every user of this host can read it: for a mounted secret, use mode 0440 and one of this user's groups; otherwise \
+         run: chmod o-rwx {}",
+        file.display(),
+        shlex::try_quote(&real.to_string_lossy()).unwrap_or_default()
+    ))
+}
+
+/// Reads the file with the password of the key/value store. The path must be expanded already.
 pub(crate) fn read_password(path: &Path) -> Result<String, String> {
-    let path = path::expand("kv-password-file", path)?;
-    let password = input::file::read(&path);
+    let password = input::file::read(path);
     let error = |error| {
         let (exists, path) = (path.try_exists(), path.display());
         let create = match exists {

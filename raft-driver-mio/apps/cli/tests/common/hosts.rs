@@ -1,7 +1,9 @@
 //! Runs nodes as `raft` processes, each on its own ports of 127.0.0.1.
 
 use std::ffi::OsStr;
+use std::fs::{self, Permissions};
 use std::io::Read;
+use std::os::unix::fs::PermissionsExt;
 use std::path::PathBuf;
 use std::process::{Command, Output, Stdio};
 
@@ -107,6 +109,12 @@ impl Hosts {
     pub(crate) fn path(&self, name: impl ToString) -> String {
         let path = self.dir.path().join(name.to_string());
         path.to_str().expect("UTF-8").to_owned()
+    }
+
+    /// Edits the file in place, if it exists.
+    pub(crate) fn write_secret(&self, name: &str, text: &str) {
+        fs::write(self.path(name), text).expect("a file");
+        fs::set_permissions(self.path(name), Permissions::from_mode(0o600)).expect("a mode");
     }
 
     pub(crate) fn state_dir(&self, id: u64) -> PathBuf {

@@ -11,7 +11,7 @@ use crate::common::redis::{Client, responses};
 use crate::common::{PATIENCE, bind_udp, has_second_address, wait_until};
 
 fn start(hosts: &Hosts, id: u64, more: &[&str]) -> Node {
-    fs::write(hosts.path(format!("password{id}")), "secret").expect("a file");
+    hosts.write_secret(&format!("password{id}"), "secret");
     let mut command = hosts.command(id, &["node", "--init", hosts.election_timeout]);
     command.arg(format!("--id={id}")).args(more);
     command.args(["--kv-password-file", &hosts.path(format!("password{id}"))]);

@@ -541,7 +541,7 @@ fn check_installed(hosts: &Hosts, file: &str) -> (Option<i32>, String, String) {
     let text = fs::read_to_string(file).expect("a file");
     assert!(text.contains("kv-password-file = \"/etc/raft/password\""));
     let password = hosts.path("password");
-    fs::write(&password, "secret").expect("a file");
+    hosts.write_secret("password", "secret");
     said(raft(["check-config", "--config", file]).args(["--kv-password-file", &password]))
 }
 

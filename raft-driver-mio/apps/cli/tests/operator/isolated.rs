@@ -59,7 +59,7 @@ fn link_local_addresses_may_name_their_interface() {
     for id in [1, 2] {
         network.run("ip", &format!("address add fe80::{id}/64 dev lo nodad"));
     }
-    std::fs::write(network.hosts.path("password"), "secret").expect("a file");
+    network.hosts.write_secret("password", "secret");
     let store = "--kv=[fe80::1%lo]:6379 --kv-password-file=password";
     let first = format!("node --peer=1=[fe80::1%lo]:7400,2=[fe80::2%lo]:7400 {store}");
     let second = "node --listen=[fe80::2%lo]:7400 --peer=1=[fe80::1%other0]:7400";

@@ -7,9 +7,10 @@
 mod chains;
 mod waves;
 
-use std::fs;
+use std::fs::{self, Permissions};
 use std::io::{Read, Write};
 use std::net::TcpStream;
+use std::os::unix::fs::PermissionsExt;
 use std::process::Command;
 
 use rustix::process::Signal;
@@ -96,6 +97,29 @@ fn clients_use_the_store_over_tls() {
         Ok(output) => assert_eq!(output.stdout, b"kept\n", "{output:?}"),
         Err(_) => skip("redis-cli"),
     }
+}
+
+#[test]
+#[cfg_attr(target_os = "macos", ignore = "it needs OpenSSL, not LibreSSL")]
+fn a_private_key_that_all_users_can_read_is_refused() {
+    let hosts = Hosts::new(1);
+    certify(&hosts, "own", 1);
+    for (name, mode) in [("", 0o755), ("own.key", 0o644)] {
+        fs::set_permissions(hosts.path(name), Permissions::from_mode(mode)).expect("a mode");
+    }
+    let mut command = hosts.member(
+        "node",
+        1,
+        &["--kv", &hosts.address(1), "--kv-password-file=key"],
+    );
+    command.args(["--kv-tls-cert-file=own.crt", "--kv-tls-key-file=own.key"]);
+    command.env_remove("RAFT_INSECURE");
+    let (status, _, error) = said(command.current_dir(hosts.dir.path()));
+    assert_eq!(status, Some(78), "{error}");
+    assert!(
+        error.contains("kv-tls-key-file: own.key: every user"),
+        "{error}"
+    );
 }
 
 #[test]

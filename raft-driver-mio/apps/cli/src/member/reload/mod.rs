@@ -164,7 +164,10 @@ impl Reloader {
             ));
         }
         let mut values = self.values.clone();
-        values.access.addresses = options.store.access(options.kv.as_ref())?.addresses;
+        values.access.addresses = options
+            .store
+            .access(options.kv.as_ref(), settings.insecure)?
+            .addresses;
         let mut secrets = Secret::all(&options, &self.credentials)?;
         // The operator says that the files are complete, so they need not settle.
         for secret in &mut secrets {

@@ -8,6 +8,7 @@ use std::path::{Path, PathBuf};
 use std::time::{Duration, SystemTime};
 
 use raft_driver_mio::Keyring;
+use raft_driver_mio::input::read_keys;
 use raft_kv::Access;
 
 use super::credentials::Credentials;
@@ -16,7 +17,7 @@ use super::settle::{Sample, Settle};
 use super::writers::Writers;
 use crate::input::{file, path};
 use crate::member::options::Options;
-use crate::member::{keys, store};
+use crate::member::store;
 
 /// The secrets of a node, and the addresses that its store advertises.
 #[derive(Clone)]
@@ -61,6 +62,7 @@ fn describe_keys(keys: &Keyring) -> [String; 2] {
     ]
 }
 
+/// The paths are expanded.
 enum Files {
     Keys([PathBuf; 1]),
     Password([PathBuf; 1]),
@@ -98,11 +100,14 @@ impl Files {
         ))
     }
 
-    fn read(&self, values: &mut Values) -> Result<(), String> {
+    fn read(&self, values: &mut Values, is_insecure: bool) -> Result<(), String> {
+        let access = &mut values.access;
         match self {
-            Files::Keys([path]) => values.keys = Some(keys::read(path)?),
-            Files::Password([path]) => values.access.password = Some(store::read_password(path)?),
-            Files::Certificate([chain, key]) => crate::tls::serve(&mut values.access, chain, key)?,
+            Files::Keys([path]) => values.keys = Some(read_keys(path)?),
+            Files::Password([path]) => store::set_password(access, path, is_insecure)?,
+            Files::Certificate([chain, key]) => {
+                store::set_certificate(access, chain, key, is_insecure)?
+            }
         }
         Ok(())
     }
@@ -122,6 +127,7 @@ fn sample(path: &Path, writers: &mut Writers) -> Sample {
 
 pub(super) struct Secret {
     files: Files,
+    is_insecure: bool,
     /// Why the node cannot see changes to one of the files, if it is a credential.
     stale_credential: Option<String>,
     settle: Settle,
@@ -141,19 +147,19 @@ impl Secret {
             find("key-file", &options.shared.values.key_file)?.map(|path| Files::Keys([path])),
         );
         if options.kv.is_some() {
-            let password = find("kv-password-file", &options.store.kv_password_file)?;
-            let chain = find("kv-tls-cert-file", &options.store.kv_tls_cert_file)?;
-            let key = find("kv-tls-key-file", &options.store.kv_tls_key_file)?;
+            let password = find(store::PASSWORD_FILE, &options.store.kv_password_file)?;
+            let chain = find(store::CHAIN_FILE, &options.store.kv_tls_cert_file)?;
+            let key = find(store::PRIVATE_KEY_FILE, &options.store.kv_tls_key_file)?;
             all.extend(password.map(|path| Files::Password([path])));
             all.extend(chain.zip(key).map(|pair| Files::Certificate(pair.into())));
         }
         Ok(all
             .into_iter()
-            .map(|files| Secret::new(files, credentials))
+            .map(|files| Secret::new(files, credentials, options.shared.values.insecure))
             .collect())
     }
 
-    fn new(files: Files, credentials: &Credentials) -> Secret {
+    fn new(files: Files, credentials: &Credentials, is_insecure: bool) -> Secret {
         Secret {
             stale_credential: files
                 .paths()
@@ -162,6 +168,7 @@ impl Secret {
             settle: Settle::default(),
             retry_at: None,
             files,
+            is_insecure,
         }
     }
 
@@ -175,7 +182,7 @@ impl Secret {
     /// Returns `old` with the secret that the files hold now, or why they are refused.
     pub(super) fn read(&mut self, old: &Values, wall_clock: SystemTime) -> Result<Values, String> {
         let mut new = old.clone();
-        self.files.read(&mut new)?;
+        self.files.read(&mut new, self.is_insecure)?;
         if let Files::Certificate([chain, _]) = &self.files
             && let Err(unusable) = check_renewal(&old.access, &new.access, wall_clock)
         {

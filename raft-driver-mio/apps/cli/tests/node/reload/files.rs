@@ -19,12 +19,6 @@ fn keys(ids: &[u8]) -> String {
     ids.iter().map(line).collect()
 }
 
-/// Edits the file in place, if it exists.
-fn write(hosts: &Hosts, name: &str, text: &str) {
-    fs::write(hosts.path(name), text).expect("a file");
-    fs::set_permissions(hosts.path(name), Permissions::from_mode(0o600)).expect("a mode");
-}
-
 fn start_with(hosts: &Hosts, variables: &[(&str, String)]) -> Node {
     let (address, password) = (hosts.address(1), hosts.path("password"));
     let mut command = hosts.member(
@@ -42,8 +36,8 @@ fn start_with(hosts: &Hosts, variables: &[(&str, String)]) -> Node {
 
 fn start_node(ids: &[u8]) -> (Hosts, Node) {
     let hosts = Hosts::new(1);
-    write(&hosts, "key", &keys(ids));
-    write(&hosts, "password", "first\n");
+    hosts.write_secret("key", &keys(ids));
+    hosts.write_secret("password", "first\n");
     let node = start_with(&hosts, &[]);
     (hosts, node)
 }
@@ -79,8 +73,8 @@ fn secrets_follow_a_swapped_link() {
     // As Kubernetes does it. A secret from a literal has no line break.
     let mount = |version: &str, ids: &[u8], password: &str| {
         fs::create_dir(hosts.path(version)).expect("a directory");
-        write(&hosts, &format!("{version}/key"), &keys(ids));
-        write(&hosts, &format!("{version}/password"), password);
+        hosts.write_secret(&format!("{version}/key"), &keys(ids));
+        hosts.write_secret(&format!("{version}/password"), password);
         symlink(version, hosts.path("next")).expect("a link");
         fs::rename(hosts.path("next"), hosts.path("..data")).expect("a link");
     };
@@ -98,20 +92,80 @@ fn secrets_follow_a_swapped_link() {
 }
 
 #[test]
+#[cfg_attr(target_os = "macos", ignore = "its temporary directory is private")]
+fn a_password_that_all_users_can_read_is_refused_at_the_start_and_at_a_reload() {
+    let hosts = Hosts::new(1);
+    let set_mode = |name, mode| {
+        fs::set_permissions(hosts.path(name), Permissions::from_mode(mode)).expect("a mode")
+    };
+    let (address, password) = (hosts.address(1), hosts.path("password"));
+    let options = ["--kv", &address, "--kv-password-file", &password];
+    hosts.write_secret("password", "first");
+    for (folder, file, is_insecure, is_accepted) in [
+        (0o755, 0o644, "false", false),
+        (0o711, 0o604, "false", false),
+        (0o755, 0o644, "true", true),
+        (0o750, 0o644, "false", true),
+        (0o755, 0o660, "false", true),
+    ] {
+        set_mode("", folder);
+        set_mode("password", file);
+        let mut command = raft(["check-config"]);
+        command.args(&hosts.options(1)[1..]).args(options);
+        let (status, _, error) = said(command.env("RAFT_INSECURE", is_insecure));
+        assert_eq!(
+            status == Some(0),
+            is_accepted,
+            "{folder:o} {file:o}: {error}"
+        );
+        assert!(
+            is_accepted || error.contains("run: chmod o-rwx /"),
+            "{error}"
+        );
+    }
+    let node = start_with(&hosts, &[("RAFT_INSECURE", "false".to_owned())]);
+    set_mode("password", 0o644);
+    fs::write(&password, "second").expect("a file");
+    node.line(&[
+        "event=reload_failed",
+        "trigger=file",
+        "every user of this host can read it",
+    ]);
+    assert!(accepts(&hosts, "first"));
+    set_mode("password", 0o640);
+    node.line(&["event=reloaded", "trigger=file changed=password"]);
+    assert!(accepts(&hosts, "second"));
+}
+
+#[test]
+fn a_path_is_expanded_only_once_at_a_reload() {
+    let hosts = Hosts::new(1);
+    hosts.write_secret("pass$word", "first");
+    let (address, password) = (hosts.address(1), hosts.path("pass$$word"));
+    let node = hosts.start(1, &["--kv", &address, "--kv-password-file", &password]);
+    crate::common::wait_until("it reloads", || {
+        !reload(&hosts).1.contains("still starting") && accepts(&hosts, "first")
+    });
+    hosts.write_secret("pass$word", "second");
+    assert_eq!(reload(&hosts).0, Some(0));
+    node.line(&["event=reloaded", "changed=password"]);
+    assert!(accepts(&hosts, "second"));
+}
+
+#[test]
 fn an_invalid_file_holds_up_no_other_and_a_change_can_be_undone() {
     let (hosts, node) = start_node(&[1]);
-    write(&hosts, "password", "");
+    hosts.write_secret("password", "");
     // As `cat` joins a file without its final line break to one from `raft keygen`.
-    write(
-        &hosts,
+    hosts.write_secret(
         "key",
         &format!("{}# raft key file\n{}", keys(&[1]).trim_end(), keys(&[2])),
     );
     node.line(&["event=reload_failed", "is empty"]);
     node.line(&["event=keys_replaced", "opens=1,2"]);
     assert!(accepts(&hosts, "first"));
-    write(&hosts, "password", "sec");
-    write(&hosts, "key", &keys(&[1]));
+    hosts.write_secret("password", "sec");
+    hosts.write_secret("key", &keys(&[1]));
     node.line(&["event=reloaded", "changed=password"]);
     assert!(node.line(&["event=keys_replaced"]).ends_with("opens=1"));
     assert!(accepts(&hosts, "sec"));
@@ -162,7 +216,7 @@ fn a_named_pipe_is_refused_and_blocks_no_later_reload() {
             "{error}"
         );
         fs::remove_file(hosts.path(name)).expect("a pipe");
-        write(&hosts, name, text);
+        hosts.write_secret(name, text);
         node.line(&["event=reloaded", &format!("trigger=file changed={name}")]);
     }
 }
@@ -170,26 +224,26 @@ fn a_named_pipe_is_refused_and_blocks_no_later_reload() {
 #[test]
 fn a_reload_reports_exactly_what_changed() {
     let (hosts, node) = start_node(&[1]);
-    write(&hosts, "key", &format!("# The same key.\n{}", keys(&[1])));
-    write(&hosts, "password", "first\r\n");
+    hosts.write_secret("key", &format!("# The same key.\n{}", keys(&[1])));
+    hosts.write_secret("password", "first\r\n");
     let same = "nothing changed: the node was up to date\nkeys: encrypts with 1, accepts 1\nkey fingerprints: 1=4a3c77c9\n";
     assert_eq!(reload(&hosts), (Some(0), same.to_owned()));
 
     // The password changes only in a reload that succeeds. While its file is open, it does not change by itself.
     let mut password = File::create(hosts.path("password")).expect("a file");
     password.write_all(b"second").expect("written");
-    write(&hosts, "key", "1:short\n");
+    hosts.write_secret("key", "1:short\n");
     let (status, text) = reload(&hosts);
     assert!(status == Some(1) && text.contains("line 1"), "{text}");
     assert!(accepts(&hosts, "first"));
-    write(&hosts, "key", &keys(&[1]));
+    hosts.write_secret("key", &keys(&[1]));
     assert_eq!(reload(&hosts).1.lines().next(), Some("changed: password"));
     node.line(&["event=reloaded", "trigger=command changed=password"]);
     assert_eq!(reload(&hosts), (Some(0), same.to_owned()));
     assert!(!node.log().contains("keys_replaced"));
 
     // Another key under the same id.
-    write(&hosts, "key", &format!("1:{}\n", "ab".repeat(32)));
+    hosts.write_secret("key", &format!("1:{}\n", "ab".repeat(32)));
     let (status, text) = reload(&hosts);
     assert_eq!(status, Some(0));
     assert!(text.ends_with("\nkey fingerprints: 1=9553f61c\n"), "{text}");
@@ -201,16 +255,16 @@ fn a_credential_follows_its_original_or_fails_the_reload() {
     let hosts = Hosts::new(1);
     fs::create_dir(hosts.path("etc")).expect("a directory");
     for (name, text) in [("key", &*keys(&[1])), ("password", "first\n")] {
-        write(&hosts, name, text);
+        hosts.write_secret(name, text);
     }
-    write(&hosts, "etc/key", &keys(&[1]));
-    write(&hosts, "etc/password", "not the original\n");
+    hosts.write_secret("etc/key", &keys(&[1]));
+    hosts.write_secret("etc/password", "not the original\n");
     let variables = [
         ("CREDENTIALS_DIRECTORY", hosts.path("")),
         ("CONFIGURATION_DIRECTORY", hosts.path("etc")),
     ];
     let node = start_with(&hosts, &variables);
-    write(&hosts, "etc/key", &keys(&[1, 2]));
+    hosts.write_secret("etc/key", &keys(&[1, 2]));
     node.line(&["event=keys_replaced", "opens=1,2"]);
     let (status, text) = reload(&hosts);
     assert_eq!(status, Some(1));

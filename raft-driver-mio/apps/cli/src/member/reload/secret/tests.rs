@@ -93,7 +93,11 @@ fn follows_the_model(steps: Vec<Step>) {
     let dir = tempfile::tempdir().expect("a directory");
     let path = dir.path().join("password");
     fs::write(&path, "").expect("a file");
-    let mut secret = Secret::new(Files::Password([path.clone()]), &Credentials::default());
+    let mut secret = Secret::new(
+        Files::Password([path.clone()]),
+        &Credentials::default(),
+        true,
+    );
     let mut editor = Editor {
         dir,
         path,
