@@ -21,6 +21,9 @@ const RESPONSE_SYNCS: u32 = 80;
 const MEMBERS_PER_LIMIT: usize = 5;
 /// A slow leader may delay commands for this many election timeouts. By default, this is 10 s.
 const SLOW_LEADER_TIMEOUTS: u32 = 20;
+/// A stuttering disk stalls for this share of each period. A longer stall would end the leadership by itself.
+const STUTTER_PERCENT: u32 = 80;
+const STUTTER_PERIOD_TIMEOUTS: u32 = 2;
 /// A leader waits longer before its next transfer, unless it has been healthy for this long.
 const HEALTHY_TENURE: Duration = Duration::from_secs(12);
 /// Longer than a preferred voter needs to get the leadership back.
@@ -203,6 +206,7 @@ impl Run<'_> {
                 self.slow_down(&[leader], Syncs::About(percent));
                 0
             }
+            Slowness::Stutter => return self.expect_stutterer_to_give_way(leader, client),
             Slowness::Link(percent) => {
                 self.lengthen_round_trips(&[leader], percent);
                 0
@@ -235,6 +239,33 @@ impl Run<'_> {
             let text = format!("the leadership has returned to the slow node {leader}");
             return Err(self.cluster.broken(Promise::KeepsLeader, text));
         }
+        self.end_slowness(&[leader]);
+        Ok(())
+    }
+
+    /// Writes without a pause, so that the leader completes several fast syncs for each one that stalls.
+    fn expect_stutterer_to_give_way(
+        &mut self,
+        leader: NodeId,
+        client: NodeId,
+    ) -> Result<(), Failure> {
+        let (began, timeout) = (self.cluster.now(), self.plan.timeout());
+        let period = timeout * STUTTER_PERIOD_TIMEOUTS;
+        while self.leader() == Some(leader) {
+            let start = self.cluster.now();
+            if start.since(began) > timeout * SLOW_LEADER_TIMEOUTS {
+                let text = format!("node {leader} still leads, although its disk stutters");
+                return Err(self.cluster.broken(Promise::Latency, text));
+            }
+            self.cluster.set_stalled(leader, Lane::Log, true);
+            self.clients.write(&mut self.cluster, client, Write::pad(0));
+            self.pass(period * STUTTER_PERCENT / 100)?;
+            self.cluster.set_stalled(leader, Lane::Log, false);
+            while self.cluster.now() < start + period {
+                self.time_command(client, Write::pad(0))?;
+            }
+        }
+        self.was_checked(Promise::Latency, began);
         self.end_slowness(&[leader]);
         Ok(())
     }

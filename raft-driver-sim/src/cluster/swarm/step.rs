@@ -282,6 +282,8 @@ pub(super) enum Syncs {
 pub(super) enum Slowness {
     /// Each sync takes about this percentage of the election timeout.
     Disk(u32),
+    /// Its disk is fast, but completes nothing for most of the time.
+    Stutter,
     StuckStateMachine,
     /// Its round trips grow by this percentage of the election timeout.
     Link(u32),

@@ -279,6 +279,7 @@ syntax! {
     Slowness {
         (Slowness::Disk(percent)) = ["slow-syncs" "percent-of-timeout" percent],
         (Slowness::Link(percent)) = ["round-trips" "percent-of-timeout" percent],
+        (Slowness::Stutter) = ["stuttering-disk"],
         (Slowness::StuckStateMachine) = ["stuck-state-machine"],
     }
     Transfer {

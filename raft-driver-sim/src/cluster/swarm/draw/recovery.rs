@@ -116,6 +116,7 @@ impl Draw<'_, '_> {
             3 => Check::SlowLeader(Slowness::StuckStateMachine),
             4 => Check::SlowLeader(Slowness::Link(self.dice.pick(&[50, 70, 120]))),
             5 => Check::SlowLinks(self.dice.pick(&[70, 120])),
+            6 => Check::SlowLeader(Slowness::Stutter),
             _ => return Ok(()),
         };
         self.run.perform(Step::Expect(check))
