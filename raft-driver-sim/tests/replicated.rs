@@ -89,6 +89,10 @@ impl Storage for OnDisk {
     fn saved(&self) -> io::Result<Option<Vec<u8>>> {
         Ok(self.file.borrow().1.clone())
     }
+
+    fn holds_data(&self) -> io::Result<Option<bool>> {
+        Ok(Some(!self.list.is_empty()))
+    }
 }
 
 #[test]
@@ -147,6 +151,10 @@ impl Storage for WithHeader {
 
     fn saved(&self) -> io::Result<Option<Vec<u8>>> {
         self.0.saved()
+    }
+
+    fn holds_data(&self) -> io::Result<Option<bool>> {
+        self.0.holds_data()
     }
 }
 

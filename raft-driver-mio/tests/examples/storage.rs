@@ -112,6 +112,10 @@ impl Storage for Visits {
             Ok(progress.get(())?.map(|saved| saved.value().to_vec()))
         })
     }
+
+    fn holds_data(&self) -> io::Result<Option<bool>> {
+        Ok(Some(!self.all()?.is_empty()))
+    }
 }
 
 /// Runs member `id` on the port `base_port + id`. Its files are in the directory `database-ID`.

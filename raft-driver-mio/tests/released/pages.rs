@@ -63,4 +63,8 @@ impl Storage for Pages {
     fn saved(&self) -> io::Result<Option<Vec<u8>>> {
         Ok(self.progress.clone())
     }
+
+    fn holds_data(&self) -> io::Result<Option<bool>> {
+        Ok(Some(self.commands > 0))
+    }
 }

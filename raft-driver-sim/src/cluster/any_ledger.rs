@@ -174,7 +174,7 @@ impl Storage for AnyLedger {
 
     fn holds_data(&self) -> io::Result<Option<bool>> {
         match self {
-            AnyLedger::InMemory(..) => Ok(None),
+            AnyLedger::InMemory(state, ..) => state.holds_data(),
             AnyLedger::Database(database) => Storage::holds_data(&**database),
         }
     }

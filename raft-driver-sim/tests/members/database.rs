@@ -23,6 +23,7 @@ struct Contents {
     rows: Vec<u8>,
     progress: Option<Vec<u8>>,
     declines_saves: bool,
+    cannot_tell: bool,
 }
 
 type File = Rc<RefCell<Contents>>;
@@ -73,6 +74,10 @@ impl Storage for Database {
 
     fn saved(&self) -> io::Result<Option<Vec<u8>>> {
         Ok(self.file.borrow().progress.clone())
+    }
+
+    fn holds_data(&self) -> io::Result<Option<bool>> {
+        Ok((!self.file.borrow().cannot_tell).then_some(!self.rows.is_empty()))
     }
 }
 
@@ -164,6 +169,25 @@ fn a_node_that_joins_keeps_the_files_of_another_cluster_and_overwrites_those_of_
     let add = MemberChange::Add(D, address(D));
     hosts.change_members(A, &add, WITHIN).unwrap();
     assert_eq!(hosts.read(D, WITHIN).unwrap().rows, [7; 3]);
+}
+
+#[test]
+fn a_node_that_joins_keeps_files_that_may_hold_data_which_was_never_replicated() {
+    for cannot_tell in [false, true] {
+        let (mut hosts, files) = cluster(1);
+        insert(&mut hosts, 7, 3);
+        let own = Contents {
+            rows: vec![9],
+            cannot_tell,
+            ..Contents::default()
+        };
+        files[3].replace(own.clone());
+        hosts.expect_error(D, "may hold data that the cluster does not have");
+        hosts.settings_mut(D).start = Start::Join;
+        hosts.start(D);
+        assert!(hosts.run_until(WITHIN, |it| it.view(D).is_none()).unwrap());
+        assert_eq!(*files[3].borrow(), own);
+    }
 }
 
 #[test]

@@ -722,6 +722,10 @@ impl Storage for Saving {
     fn saved(&self) -> io::Result<Option<Vec<u8>>> {
         Ok(self.0.progress()?.remove(&0))
     }
+
+    fn holds_data(&self) -> io::Result<Option<bool>> {
+        self.0.holds_data()
+    }
 }
 
 #[test]

@@ -63,6 +63,10 @@ impl Storage for Fragile {
     fn restore(&mut self, _: &mut dyn Read) -> io::Result<()> {
         Ok(())
     }
+
+    fn holds_data(&self) -> io::Result<Option<bool>> {
+        Ok(Some(false))
+    }
 }
 
 fn fragile() -> (Cluster, Replicated<Fragile>) {

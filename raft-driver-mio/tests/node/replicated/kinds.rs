@@ -79,6 +79,10 @@ impl Storage for Stored {
     fn saved(&self) -> io::Result<Option<Vec<u8>>> {
         Ok(self.disk().1.get(&0).cloned())
     }
+
+    fn holds_data(&self) -> io::Result<Option<bool>> {
+        Ok(Some(self.0 != 0))
+    }
 }
 
 impl Database for Stored {

@@ -223,6 +223,10 @@ impl Storage for Large {
     fn restore(&mut self, _: &mut dyn Read) -> io::Result<()> {
         Ok(())
     }
+
+    fn holds_data(&self) -> io::Result<Option<bool>> {
+        Ok(Some(false))
+    }
 }
 
 #[test]

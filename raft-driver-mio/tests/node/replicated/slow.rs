@@ -71,6 +71,10 @@ impl Storage for Gated {
         self.count = serde_json::from_reader(image)?;
         Ok(())
     }
+
+    fn holds_data(&self) -> io::Result<Option<bool>> {
+        Ok(Some(false))
+    }
 }
 
 /// Starts a single member. Dropping the sender lets its state machine continue for good.

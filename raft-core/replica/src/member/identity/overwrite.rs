@@ -2,7 +2,7 @@
 //!
 //! A node that joins or heals receives the cluster's state. The files of its data directory are set aside first, but the files of a state
 //! machine on disk cannot be, and they may be the only copy of another application's data. So they are overwritten only if they are known
-//! to come from that cluster, or if nothing shows that they hold any data.
+//! to come from that cluster, or to hold no data.
 //!
 //! The invariant is that a node asks no cluster to admit it, and accepts no packet of one, before its [`StateOrigin`] allows that cluster.
 //!

@@ -84,8 +84,7 @@ impl SavedState {
 fn unused_origin<S: Storage>(replica: &Replica<S>) -> io::Result<StateOrigin> {
     Ok(match replica.state().holds_data()? {
         _ if replica.initial_state().is_restored => StateOrigin::Backup { is_on_disk: true },
-        Some(true) => StateOrigin::OwnData,
-        None if replica.is_database() => StateOrigin::OwnData,
-        Some(false) | None => StateOrigin::Replaceable,
+        Some(true) | None => StateOrigin::OwnData,
+        Some(false) => StateOrigin::Replaceable,
     })
 }
