@@ -180,6 +180,7 @@ scripts! {
     a_node_that_is_added_again_is_not_told_of_its_earlier_removal_in_ci: "removal-note-for-a-new-disk" reaches RemovedMemberRejoins,
     #[ignore = "slow: .ci/run runs it"]
     a_slow_leader_is_replaced_during_a_long_deletion_in_ci: "long-deletion-on-a-slow-leader" reaches SlowDeletionNotExcused,
+    a_stall_counts_even_if_it_hits_the_job_before_a_sync: "stall-before-the-sync" reaches SlowDiskTransfers,
     #[ignore = "slow: .ci/run runs it"]
     a_deletion_that_begins_a_segment_costs_no_election_in_ci: "deletion-begins-a-segment" reaches SlowSyncTolerated,
     #[ignore = "slow: .ci/run runs it"]

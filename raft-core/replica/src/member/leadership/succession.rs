@@ -138,7 +138,8 @@ impl Reason {
             ),
         };
         cx.mark(marker);
-        let sync_seconds = cx.usual_sync().as_secs_f64();
+        // Most syncs of a disk that stutters are fast, so the usual time alone would hide the reason.
+        let sync_seconds = cx.usual_sync().max(cx.expected_sync()).as_secs_f64();
         warn!(event = "slow_leader", node, to, reason, sync_seconds);
     }
 }

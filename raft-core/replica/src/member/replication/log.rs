@@ -70,6 +70,8 @@ pub(crate) struct Log {
     probe: Probe,
     is_probing: bool,
     syncs: Timings,
+    /// How long the entries of the next sync have waited for housekeeping.
+    held_up: Duration,
 }
 
 /// What the member waits for from the running task.
@@ -113,6 +115,7 @@ impl Log {
             probe: Probe::UNTRIED,
             is_probing: false,
             syncs: Timings::default(),
+            held_up: Duration::ZERO,
         }
     }
 
@@ -174,6 +177,11 @@ impl Log {
 
     pub(crate) fn syncs(&self) -> Timings {
         self.syncs
+    }
+
+    /// How long the entries of the sync that has just ended have waited for jobs that take a healthy disk no time.
+    pub(crate) fn take_held_up(&mut self) -> Duration {
+        std::mem::take(&mut self.held_up)
     }
 
     pub(crate) fn is_installing(&self) -> bool {
@@ -436,6 +444,9 @@ impl Log {
                 task => self.tasks.push_front(task),
             }
             return false;
+        }
+        if probed.is_none() && matches!(result.task, LogTask::RecordEnd { .. } | LogTask::Measure) {
+            self.held_up += cx.sync_wait().min(cx.since(began));
         }
         if let Some(removal) = result.remaining {
             self.continue_removal(cx, removal, cx.since(began));

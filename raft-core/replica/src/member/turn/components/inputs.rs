@@ -229,7 +229,9 @@ impl Components {
                     if took > cx.settings.config.heartbeat_interval() {
                         cx.adapt_timeouts();
                     }
-                    if let Some(reason) = leadership.log_synced(cx, took) {
+                    // A stall may hit the job before the sync, and delays the entries all the same.
+                    let delay = took + self.log.take_held_up();
+                    if let Some(reason) = leadership.log_synced(cx, delay) {
                         transfers::consider(cx, leadership, Some(self), reason);
                     }
                 }
