@@ -15,7 +15,7 @@ pub(crate) const PASSWORD_FILE: &str = "kv-password-file";
 pub(super) const CHAIN_FILE: &str = "kv-tls-cert-file";
 pub(super) const PRIVATE_KEY_FILE: &str = "kv-tls-key-file";
 
-const OTHERS_MAY_READ: u32 = 0o004;
+const OTHERS_MAY_READ_OR_WRITE: u32 = 0o006;
 const OTHERS_MAY_ENTER: u32 = 0o001;
 
 // No doc comment, because clap would use it as the subcommand's description.
@@ -159,10 +159,14 @@ pub(super) fn set_certificate(
     let certificates = tls::read(CHAIN_FILE, chain)?;
     let set = access.set_certificate(&certificates, &tls::read(PRIVATE_KEY_FILE, key)?);
     set.map_err(|error| format!("kv: {} and {}: {error}", chain.display(), key.display()))?;
+    // Some tools write the key into the same file as the certificate.
+    if certificates.contains("PRIVATE KEY-----") {
+        check_private(CHAIN_FILE, chain, is_insecure)?;
+    }
     check_private(PRIVATE_KEY_FILE, key, is_insecure)
 }
 
-/// Refuses a secret that every user of this host can read. Unlike the cluster key, it may be shared with a group, as its clients need.
+/// Refuses a secret that is open to every user of this host. Unlike the cluster key, it may be shared with a group, as its clients need.
 fn check_private(option: &str, file: &Path, is_insecure: bool) -> Result<(), String> {
     // A pipe has no path, and its mode says nothing about who can read it.
     let Some(real) = file.canonicalize().ok().filter(|it| it.is_file()) else {
@@ -171,14 +175,14 @@ fn check_private(option: &str, file: &Path, is_insecure: bool) -> Result<(), Str
     let allows = |path: &Path, bit| path.metadata().is_ok_and(|it| it.mode() & bit != 0);
     let mut folders = real.ancestors().skip(1);
     if is_insecure
-        || !allows(&real, OTHERS_MAY_READ)
+        || !allows(&real, OTHERS_MAY_READ_OR_WRITE)
         || !folders.all(|it| allows(it, OTHERS_MAY_ENTER))
     {
         return Ok(());
     }
     Err(format!(
-        "{option}: {}: every user of this host can read it: for a mounted secret, use mode 0440 and one of this user's groups; otherwise \
-         run: chmod o-rwx {}",
+        "{option}: {}: it holds a secret, and every user of this host can read or change it: for a mounted secret, use mode 0440 and one \
+         of this user's groups; otherwise run: chmod o-rwx {}",
         file.display(),
         shlex::try_quote(&real.to_string_lossy()).unwrap_or_default()
     ))

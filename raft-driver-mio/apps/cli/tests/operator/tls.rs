@@ -104,22 +104,33 @@ fn clients_use_the_store_over_tls() {
 fn a_private_key_that_all_users_can_read_is_refused() {
     let hosts = Hosts::new(1);
     certify(&hosts, "own", 1);
-    for (name, mode) in [("", 0o755), ("own.key", 0o644)] {
-        fs::set_permissions(hosts.path(name), Permissions::from_mode(mode)).expect("a mode");
+    let read = |name| fs::read_to_string(hosts.path(name)).expect("a file");
+    fs::write(hosts.path("both.pem"), read("own.crt") + &read("own.key")).expect("a file");
+    let set_mode = |name, mode| {
+        fs::set_permissions(hosts.path(name), Permissions::from_mode(mode)).expect("a mode")
+    };
+    for (name, mode) in [("", 0o755), ("own.crt", 0o644), ("both.pem", 0o644)] {
+        set_mode(name, mode);
     }
-    let mut command = hosts.member(
-        "node",
-        1,
-        &["--kv", &hosts.address(1), "--kv-password-file=key"],
-    );
-    command.args(["--kv-tls-cert-file=own.crt", "--kv-tls-key-file=own.key"]);
-    command.env_remove("RAFT_INSECURE");
-    let (status, _, error) = said(command.current_dir(hosts.dir.path()));
-    assert_eq!(status, Some(78), "{error}");
-    assert!(
-        error.contains("kv-tls-key-file: own.key: every user"),
-        "{error}"
-    );
+    for (chain, key_mode, refused) in [
+        ("own.crt", 0o644, "kv-tls-key-file: own.key"),
+        ("both.pem", 0o600, "kv-tls-cert-file: both.pem"),
+    ] {
+        set_mode("own.key", key_mode);
+        let mut command = hosts.member(
+            "node",
+            1,
+            &["--kv", &hosts.address(1), "--kv-password-file=key"],
+        );
+        command.args(["--kv-tls-cert-file", chain, "--kv-tls-key-file=own.key"]);
+        command.env_remove("RAFT_INSECURE");
+        let (status, _, error) = said(command.current_dir(hosts.dir.path()));
+        assert_eq!(status, Some(78), "{error}");
+        assert!(
+            error.contains(&format!("{refused}: it holds a secret")),
+            "{error}"
+        );
+    }
 }
 
 #[test]

@@ -104,6 +104,7 @@ fn a_password_that_all_users_can_read_is_refused_at_the_start_and_at_a_reload() 
     for (folder, file, is_insecure, is_accepted) in [
         (0o755, 0o644, "false", false),
         (0o711, 0o604, "false", false),
+        (0o755, 0o602, "false", false),
         (0o755, 0o644, "true", true),
         (0o750, 0o644, "false", true),
         (0o755, 0o660, "false", true),
@@ -129,7 +130,7 @@ fn a_password_that_all_users_can_read_is_refused_at_the_start_and_at_a_reload() 
     node.line(&[
         "event=reload_failed",
         "trigger=file",
-        "every user of this host can read it",
+        "every user of this host can read or change it",
     ]);
     assert!(accepts(&hosts, "first"));
     set_mode("password", 0o640);
