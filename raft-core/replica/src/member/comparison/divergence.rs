@@ -55,8 +55,7 @@ impl Divergence {
 
     /// Whether this member leaves its clients to a voter with a better state.
     pub(crate) fn refuses_clients(&self, cx: &Context) -> bool {
-        let is_wrong =
-            |it: Peer<'_>| it.is_damaged() || self.of(cx, it.id) == DivergenceStatus::Minority;
+        let is_wrong = |it: Peer<'_>| it.is_damaged() || self.is_outvoted(cx, it.id);
         // Without a leader nobody serves, and a command that was accepted then would get its result from this state later.
         let can_serve = |it: Peer<'_>| match cx.known_leader() {
             Some(leader) if leader == cx.id => it.can_serve(),
