@@ -119,9 +119,8 @@ impl Run<'_> {
         }
         self.forget_commands()?;
         self.wait(Promise::Answers, RESPONSE_TIMEOUTS, &mut |it| {
-            let node = *healthy
-                .iter()
-                .find(|id| !it.clients.have_read.contains(id))?;
+            let mut servers = healthy.iter().map(|id| it.server_for(*id));
+            let node = servers.find(|id| !it.clients.have_read.contains(id))?;
             it.clients.read(&mut it.cluster, node);
             Some(format!("node {node} serves no read on a filled disk"))
         })?;
