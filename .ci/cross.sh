@@ -10,7 +10,7 @@ from_conda() { # FOLDER PACKAGE...
 }
 
 if command -v micromamba >/dev/null 2>&1; then
-    from_conda cross rust=1.96.0 rust-src=1.96.0 "rust-std-$msvc" "rust-std-$macos" "rust-std-$wasm"
+    from_conda cross rust=1.100 rust-src=1.100 "rust-std-$msvc" "rust-std-$macos" "rust-std-$wasm"
     export PATH="$target/tools/cross/bin:$PATH"
 elif ! rustup target add "$msvc" "$mingw" "$macos" "$wasm"; then
     echo "Rust for other systems is missing: install rustup or micromamba"

@@ -21,7 +21,7 @@ jobs:
         with:
           persist-credentials: false
       # A newer clippy has new warnings.
-      - run: rustup default 1.95.0
+      - run: rustup default 1.100.1
       # Without micromamba, cargo-deny must be compiled.
       - uses: mamba-org/setup-micromamba@v2
         with:

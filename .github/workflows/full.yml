@@ -41,7 +41,7 @@ jobs:
           persist-credentials: false
           # The checks of compatibility build earlier releases.
           fetch-depth: 0
-      - run: rustup default 1.95.0
+      - run: rustup default 1.100.1
       # The steps that need zig, PostgreSQL 18 or Jedis get them from conda-forge.
       - uses: mamba-org/setup-micromamba@v2
         with:

@@ -21,7 +21,7 @@ jobs:
       - uses: actions/checkout@v5
         with:
           persist-credentials: false
-      - run: rustup default 1.95.0
+      - run: rustup default 1.100.1
       - run: cargo run --locked --bin raft -- demo
       - run: cargo test --locked --no-fail-fast --workspace
 
@@ -32,6 +32,6 @@ jobs:
       - uses: actions/checkout@v5
         with:
           persist-credentials: false
-      - run: rustup default 1.95.0
+      - run: rustup default 1.100.1
       - run: cargo run --locked -p raft-files --example one_thread
       - run: cargo test --locked --no-fail-fast --workspace --exclude raft-cli --no-default-features --features replication

@@ -63,10 +63,10 @@ pub(crate) fn check_change(
     let mut changed = members.clone();
     let slot = changed.apply(change, log.last());
     let recent = raft.recent_round();
-    if let Change::Promote(_) = change {
-        if !leader.has_caught_up(slot, recent) {
-            return Err(ChangeRefusal::Behind);
-        }
+    if let Change::Promote(_) = change
+        && !leader.has_caught_up(slot, recent)
+    {
+        return Err(ChangeRefusal::Behind);
     }
     let alive = |slot| leader.answered.get(slot).is_some_and(|it| *it >= recent);
     let keeps_up =

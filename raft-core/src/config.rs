@@ -116,7 +116,7 @@ impl Config {
     /// The shortest heartbeat interval.
     pub const MIN_HEARTBEAT: Duration = Duration::from_micros(100);
     /// The longest election timeout.
-    pub const MAX_ELECTION_TIMEOUT: Duration = Duration::from_secs(24 * 60 * 60);
+    pub const MAX_ELECTION_TIMEOUT: Duration = Duration::from_hours(24);
 
     /// Validates a configuration.
     ///

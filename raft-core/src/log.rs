@@ -40,7 +40,7 @@ pub struct Log {
     /// The last compacted entry.
     base: LogPosition,
     /// In ascending order. Empty if the log has no entries.
-    runs: SmallVec<[Run; 2]>,
+    runs: SmallVec<Run, 2>,
     last: LogPosition,
     /// The membership before each change that is still in the log, oldest first. [`State`](crate::state::State) holds the current one.
     earlier: Vec<Membership>,

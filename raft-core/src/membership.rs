@@ -25,7 +25,7 @@ use crate::words::in_words;
 #[doc(alias("configuration", "ConfState"))]
 pub struct Membership {
     /// Indexed by slot, including free slots. Up to three members need no allocation.
-    members: SmallVec<[NodeId; 3]>,
+    members: SmallVec<NodeId, 3>,
     voters: MemberSet,
     learners: MemberSet,
     /// The position of the latest membership change.
@@ -39,7 +39,7 @@ mod stored {
 
     #[derive(serde::Deserialize)]
     pub(super) struct Membership {
-        members: SmallVec<[NodeId; 3]>,
+        members: SmallVec<NodeId, 3>,
         voters: MemberSet,
         learners: MemberSet,
         entry: LogPosition,
@@ -93,11 +93,10 @@ impl Membership {
         if count > MAX_MEMBERS {
             return Err(ConfigError::TooManyVoters { count });
         }
-        let mut members: SmallVec<[NodeId; 3]> = SmallVec::from_slice(voters);
+        let mut members: SmallVec<NodeId, 3> = SmallVec::from(voters);
         members.sort_unstable();
-        let repeated = members.windows(2).find(|pair| pair.first() == pair.last());
-        match repeated.and_then(|pair| pair.first()) {
-            Some(id) => Err(ConfigError::RepeatedVoter { id: *id }),
+        match members.array_windows().find(|[a, b]| a == b) {
+            Some([id, _]) => Err(ConfigError::RepeatedVoter { id: *id }),
             None => Ok(Membership {
                 voters: (0..count).fold(MemberSet::default(), MemberSet::with),
                 members,

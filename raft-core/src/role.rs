@@ -145,7 +145,7 @@ pub struct Leader {
 #[non_exhaustive]
 pub struct Replication {
     /// Indexed by slot in the [`Membership`](crate::Membership). The leader's own `matched` is the end of its log.
-    pub progress: SmallVec<[Progress; 3]>,
+    pub progress: SmallVec<Progress, 3>,
     /// The index of the no-op entry that starts the leader's term. Until it is committed, the leader serves no reads and accepts no
     /// membership changes.
     pub first: LogIndex,

@@ -189,12 +189,12 @@ impl<R: Rng> Raft<R> {
     /// Handles an event, and appends the resulting actions to the list. Only the heartbeat handler is inlined, to keep that path short.
     #[inline(always)]
     pub(crate) fn handle(&mut self, event: Event, actions: &mut Actions) {
-        if let Event::Receive { from, message } = &event {
-            if let Some(request) = self.expected_heartbeat(*from, message) {
-                rounds::on_heartbeat(self, *from, request, actions);
-                debug_assert_eq!(self.state.check(&self.config), Ok(()));
-                return;
-            }
+        if let Event::Receive { from, message } = &event
+            && let Some(request) = self.expected_heartbeat(*from, message)
+        {
+            rounds::on_heartbeat(self, *from, request, actions);
+            debug_assert_eq!(self.state.check(&self.config), Ok(()));
+            return;
         }
         self.handle_other(event, actions);
         debug_assert_eq!(self.state.check(&self.config), Ok(()));

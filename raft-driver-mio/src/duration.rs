@@ -35,7 +35,7 @@ mod tests {
         assert_eq!(parse("1.5s"), Ok(Duration::from_millis(1500)));
         assert_eq!(parse("250us"), Ok(Duration::from_micros(250)));
         assert_eq!(parse("2m"), Ok(Duration::from_secs(120)));
-        assert_eq!(parse("1 h"), Ok(Duration::from_secs(3600)));
+        assert_eq!(parse("1 h"), Ok(Duration::from_hours(1)));
         assert_eq!(parse("0s"), Ok(Duration::ZERO));
         for (text, millis) in [
             ("1m30s", 90_000),

@@ -76,7 +76,7 @@ impl Storage for OnDisk {
     fn restore(&mut self, image: &mut dyn io::Read) -> io::Result<()> {
         let mut bytes = Vec::new();
         image.read_to_end(&mut bytes)?;
-        let numbers = bytes.chunks_exact(8).map(|it| it.try_into().unwrap());
+        let numbers = bytes.as_chunks().0.iter().copied();
         self.list = numbers.map(u64::from_le_bytes).collect();
         Ok(())
     }

@@ -49,11 +49,11 @@ fn run_steps(disks: Prepared, input: &[u8]) -> Cluster {
     let mut cluster = disks.cluster();
     cluster.start_all();
     cluster.turns_left = MAX_TURNS;
-    for pair in input.chunks_exact(2) {
+    for &[step, argument] in input.as_chunks().0 {
         if cluster.turns_left == 0 {
             break;
         }
-        Step::decode(pair[0]).perform(&mut cluster, pair[1]);
+        Step::decode(step).perform(&mut cluster, argument);
     }
     cluster
 }

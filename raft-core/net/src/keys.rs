@@ -141,7 +141,7 @@ fn parse_line(line: &str) -> Result<ClusterKey, String> {
         ));
     }
     let mut key = Zeroizing::new([0; KEY_LEN]);
-    for (byte, pair) in key.iter_mut().zip(digits.as_bytes().chunks_exact(2)) {
+    for (byte, pair) in key.iter_mut().zip(digits.as_bytes().as_chunks::<2>().0) {
         *byte = pair
             .iter()
             .try_fold(0, |value, digit| {

@@ -35,7 +35,7 @@ use writes::Writes;
 const DRAIN_THRESHOLD: usize = 64;
 
 /// How long a node without timers waits.
-const LONGEST_WAIT: Duration = Duration::from_secs(3_600);
+const LONGEST_WAIT: Duration = Duration::from_hours(1);
 
 /// Added to each wait, because many runtimes round timeouts down to milliseconds.
 const ROUNDING_MARGIN: Duration = Duration::from_millis(1);

@@ -50,7 +50,8 @@ fn encode(kind: u8, value: &impl Serialize) -> Vec<u8> {
     let mut bytes = Vec::with_capacity(crate::wire::MAX_LEN);
     bytes.extend([kind, VERSION]);
     // Neither the values nor a growing buffer can cause an error.
-    postcard::to_extend(value, bytes).unwrap_or_default()
+    postcard::to_extend(value, &mut bytes).unwrap_or_default();
+    bytes
 }
 
 fn decode<T: DeserializeOwned>(kind: u8, bytes: &[u8]) -> Result<T, DecodeError> {

@@ -119,10 +119,9 @@ impl<T, I: Time> Node<T, I> {
         } else if matches!(
             message,
             Message::Heartbeat(_) | Message::RequestVote(_) | Message::RequestPreVote(_)
-        ) {
-            if let Some(address) = self.log.address(self.config().id(), self.log.last()) {
-                return Some(Body::Introduced(message, address.clone()));
-            }
+        ) && let Some(address) = self.log.address(self.config().id(), self.log.last())
+        {
+            return Some(Body::Introduced(message, address.clone()));
         }
         Some(Body::Raft(message, Batch::default()))
     }

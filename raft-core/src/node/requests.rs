@@ -53,12 +53,10 @@ impl<T, I> Requests<T, I> {
     /// terms. A truncation rules out nothing, because another node may still commit the deleted entries (Figure 8).
     #[inline]
     pub(super) fn settle(&mut self, entry: LogPosition, out: &mut VecDeque<Next<T>>) -> Option<T> {
-        while self
+        while let Some(request) = self
             .appended
-            .front()
-            .is_some_and(|it| it.position.index <= entry.index || it.position.term < entry.term)
+            .pop_front_if(|it| it.position.index <= entry.index || it.position.term < entry.term)
         {
-            let request = self.appended.pop_front()?;
             if request.position == entry {
                 return Some(request.ticket);
             }

@@ -10,7 +10,7 @@ fn cluster_without_time(setup: u8) -> Cluster {
     let protocol = options(setup).protocol;
     let mut cluster = Cluster::with(n, |id| Options {
         protocol,
-        witness: id == 1 && setup % 3 == 0,
+        witness: id == 1 && setup.is_multiple_of(3),
         ..Options::default()
     });
     cluster.checks_leases = false;

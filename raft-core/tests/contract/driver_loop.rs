@@ -201,5 +201,5 @@ fn a_node_without_a_timer_waits_for_an_hour() {
     while let Some(due) = drain(&mut node, now, &mut Vec::new()) {
         now = due;
     }
-    assert_eq!(node.next(|| now), Next::Wait(Duration::from_secs(3_600)));
+    assert_eq!(node.next(|| now), Next::Wait(Duration::from_hours(1)));
 }

@@ -87,7 +87,7 @@ fn durations_have_bounds_and_the_errors_name_them() {
         ..Options::default()
     };
     let (most, least) = (Config::MAX_ELECTION_TIMEOUT, Config::MIN_HEARTBEAT);
-    assert_eq!(most, Duration::from_secs(24 * 3_600));
+    assert_eq!(most, Duration::from_hours(24));
     // 99/101 of 505 ms is exactly 495 ms.
     for accepted in [
         of(ms(100), ms(300), None),

@@ -11,10 +11,10 @@ use testkit::{Lines, Ports, Process, wait_for};
 
 fn example(name: &str) -> Command {
     let test = std::env::current_exe().unwrap();
-    let path = test.parent().unwrap().with_file_name("examples").join(name);
-    let path = path.with_extension(std::env::consts::EXE_EXTENSION);
-    assert!(path.exists(), "run cargo build -p raft-files --examples");
-    Command::new(path)
+    let file = format!("examples/{name}{}", std::env::consts::EXE_SUFFIX);
+    let mut paths = test.ancestors().map(|dir| dir.join(&file));
+    let path = paths.find(|it| it.exists());
+    Command::new(path.expect("run cargo build -p raft-files --examples"))
 }
 
 #[test]

@@ -29,7 +29,7 @@ pub(crate) fn flag(field: &mut bool, text: &OsStr) -> Parsed {
 
 /// A path is expanded only when it is needed, because its variables may be set only where the node runs.
 pub(crate) fn unexpanded(field: &mut Option<PathBuf>, text: &OsStr) -> Parsed {
-    let path = Some(PathBuf::from(text)).filter(|_| !text.is_empty());
+    let path = (!text.is_empty()).then(|| PathBuf::from(text));
     *field = Some(path.ok_or("the path is empty: give one, or leave the setting out")?);
     Ok(())
 }

@@ -29,6 +29,7 @@ pub(crate) trait StateThread: Send {
 pub(crate) enum LaneWork {
     Job(Job),
     /// Work of the state machine's thread, which must allocate its memory on this one.
+    #[cfg(feature = "replication")]
     Borrowed(Box<dyn FnOnce() + Send>),
 }
 
@@ -63,6 +64,7 @@ impl Lanes {
             };
             let worker = Worker::start(name, move |work| match work {
                 LaneWork::Job(job) => requests.done(disk.run(job), turn),
+                #[cfg(feature = "replication")]
                 LaneWork::Borrowed(run) => run(),
             })?;
             if let (Lane::Image, Some(state), Some(thread)) = (lane, &state, worker.sender()) {

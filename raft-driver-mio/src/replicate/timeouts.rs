@@ -95,7 +95,7 @@ mod tests {
     use super::super::oneshot::wait;
     use super::*;
 
-    const HOUR: Duration = Duration::from_secs(3_600);
+    const HOUR: Duration = Duration::from_hours(1);
 
     #[test]
     fn a_future_times_out_even_if_the_thread_was_idle() {

@@ -95,7 +95,7 @@ fn header(cluster: &str, node: &str, peer: &str, key: &str) -> Result<Vec<u8>, B
     let (key, peer, node): (u8, u64, u64) = (key.parse()?, peer.parse()?, node.parse()?);
     let cluster = crc32fast::hash(cluster.as_bytes()).to_le_bytes();
     let header = (0x21_u8, key, cluster, peer, node);
-    Ok(postcard::to_extend(&header, Vec::new())?)
+    Ok(postcard::to_vec(&header)?)
 }
 
 fn flood(

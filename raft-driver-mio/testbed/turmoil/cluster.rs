@@ -160,7 +160,7 @@ impl Cluster {
             .rng_seed(seed)
             .tick_duration(Duration::from_millis(5))
             .max_message_latency(Duration::from_millis(20))
-            .simulation_duration(Duration::from_secs(3_600))
+            .simulation_duration(Duration::from_hours(1))
             .build();
         let dirs = ALL.map(|index| SimDir::new(Random::new(seed, Stream::Disk { index })));
         let history = Rc::<RefCell<History>>::default();

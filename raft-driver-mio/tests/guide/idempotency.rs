@@ -1,4 +1,4 @@
-const KEY_LIFETIME: Duration = Duration::from_secs(24 * 3_600);
+const KEY_LIFETIME: Duration = Duration::from_hours(24);
 
 #[derive(Clone, Default, Serialize, Deserialize)]
 struct Jobs {

@@ -16,7 +16,7 @@ use test_nodes::impostor::Impostor;
 /// How many datagrams are sent before waiting for their arrival, so that the socket's buffer cannot overflow.
 const BATCH: usize = 16;
 /// Long enough that the node's timers never fire during a test.
-const ELECTION_TIMEOUT: Duration = Duration::from_secs(3600);
+const ELECTION_TIMEOUT: Duration = Duration::from_hours(1);
 
 pub(crate) struct Duel {
     cluster: Cluster,

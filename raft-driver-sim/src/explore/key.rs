@@ -315,7 +315,7 @@ impl KeyLog {
         match { appends }.find(covers) {
             Some(append) => {
                 let last = append.after.0 + u64::from(append.entries.count);
-                Some(append.entries.term).filter(|_| index <= last)
+                (index <= last).then_some(append.entries.term)
             }
             None => self.term_at(index),
         }
@@ -376,7 +376,7 @@ fn followers(leader: &Leader, raft: &Raft<impl Rng>, log: &Log) -> Vec<Follower>
         match own == Some(slot) {
             true => Follower::default(),
             false => Follower {
-                matched: Some(matched).filter(|_| matters).unwrap_or_default(),
+                matched: if matters { matched } else { Default::default() },
                 next: log.exact.then_some((next, mode)),
             },
         }

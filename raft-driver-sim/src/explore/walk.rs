@@ -241,7 +241,7 @@ impl Part<'_> {
         let some = Links::only(nodes, |_, _| self.random.below(4) < share);
         let mut networks = vec![Links::all(nodes)];
         // Only the members need working links, and they may have changed.
-        networks.extend(Some(some).filter(|_| run.bounds.changes == 0));
+        networks.extend((run.bounds.changes == 0).then_some(some));
         let recovery = Recovery::new(networks);
         let result = recovery.try_all(&run.rafts());
         self.walked.recoveries += recovery.counts().iter().sum::<u64>();

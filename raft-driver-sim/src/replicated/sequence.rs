@@ -26,7 +26,7 @@ const MAX_LISTED: usize = 30;
 /// How many alarms fire at most after the last command. A periodic one never ends.
 const MAX_FINAL_ALARMS: u64 = 60;
 /// How late they fire, so that it does not matter how `apply` rounds or compares a deadline.
-const ALARM_DELAY: Duration = Duration::from_secs(3_600);
+const ALARM_DELAY: Duration = Duration::from_hours(1);
 /// An alarm is stuck after this many commands in a row without an effect. One is not enough, because the effect may depend on the seed.
 const STUCK_AFTER: usize = 30;
 

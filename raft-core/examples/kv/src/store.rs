@@ -56,5 +56,5 @@ impl Store {
 
 /// Encodes a command or a state.
 pub fn encode(value: &impl Serialize) -> Result<Vec<u8>> {
-    Ok(postcard::to_extend(value, Vec::new())?)
+    Ok(postcard::to_vec(value)?)
 }

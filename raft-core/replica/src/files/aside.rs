@@ -131,7 +131,7 @@ fn damaged(dir: &dyn Dir) -> io::Result<Vec<String>> {
 fn data_of_cluster(dir: &dyn Dir, prefix: &str, cluster_id: u64) -> io::Result<Vec<String>> {
     let mut names = own::paths(dir, prefix, snapshots::FOLDER)?;
     names.extend(own::paths(dir, prefix, segments::FOLDER)?);
-    let id = postcard::to_extend(&cluster_id, Vec::new()).map_err(io::Error::other)?;
+    let id = postcard::to_vec(&cluster_id).map_err(io::Error::other)?;
     let has_id = |name: &String| {
         let start = dir.open(name).and_then(|it| read_part(it, 0, SEARCHED));
         start.is_ok_and(|bytes| bytes.windows(id.len()).any(|it| it == id))

@@ -147,7 +147,7 @@ impl DiskRecord {
 
     fn encode(&self, birth: Birth) -> Vec<u8> {
         // Only a sequence without a length cannot be written, and there is none.
-        let mut bytes = postcard::to_extend(&(self, birth), MAGIC.to_vec()).unwrap_or_default();
+        let mut bytes = postcard::to_vec(&(MAGIC, self, birth)).unwrap_or_default();
         bytes.extend(crc32fast::hash(&bytes).to_le_bytes());
         bytes
     }

@@ -64,17 +64,13 @@ impl Snapshot {
     }
 
     /// The first bytes of the file, and the header.
-    fn encode(&self) -> postcard::Result<(&[u8; 8], Vec<u8>)> {
-        Ok(match self.awaits {
-            None if self.kind == Kind::Checkpoint => {
-                (CHECKPOINT, postcard::to_extend(self, Vec::new())?)
-            }
-            None => (MAGIC, postcard::to_extend(self, Vec::new())?),
-            Some(awaits) => (
-                PLACEHOLDER,
-                postcard::to_extend(&(self, awaits), Vec::new())?,
-            ),
-        })
+    fn encode(&self) -> io::Result<(&[u8; 8], Vec<u8>)> {
+        let (magic, header) = match self.awaits {
+            None if self.kind == Kind::Checkpoint => (CHECKPOINT, postcard::to_vec(self)),
+            None => (MAGIC, postcard::to_vec(self)),
+            Some(awaits) => (PLACEHOLDER, postcard::to_vec(&(self, awaits))),
+        };
+        Ok((magic, header.map_err(io::Error::other)?))
     }
 
     fn decode(magic: &[u8; 8], header: &[u8]) -> Option<Snapshot> {
@@ -146,7 +142,7 @@ impl Snapshots {
     ) -> io::Result<Snapshot> {
         let temporary = name(snapshot.position, WRITING_SUFFIX);
         let write = || {
-            let (magic, header) = snapshot.encode().map_err(io::Error::other)?;
+            let (magic, header) = snapshot.encode()?;
             let [length, checksum] =
                 [header.len() as u32, crc32fast::hash(&header)].map(u32::to_le_bytes);
             let header = [&magic[..], &length, &checksum, &header].concat();

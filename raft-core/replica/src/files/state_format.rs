@@ -49,10 +49,7 @@ pub(super) fn encode(
 ) -> Vec<u8> {
     // Only a sequence without a length cannot be written, and there is none.
     let (version, disk_identity) = disk_identity.map_or((3, Vec::new()), |it| {
-        (
-            VERSION,
-            postcard::to_extend(it, Vec::new()).unwrap_or_default(),
-        )
+        (VERSION, postcard::to_vec(it).unwrap_or_default())
     });
     let Identity {
         cluster,

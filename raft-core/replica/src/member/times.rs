@@ -114,7 +114,7 @@ pub(crate) const MIN_SLOW_TIME: Duration = Duration::from_secs(3);
 /// improve matters.
 pub(crate) const HEALTHY_TIME: Duration = Duration::from_secs(10);
 /// The longest pause between two transfers, and the time for which the healing of a node id delays the next one.
-pub(crate) const LONGEST_BACKOFF: Duration = Duration::from_secs(3_600);
+pub(crate) const LONGEST_BACKOFF: Duration = Duration::from_hours(1);
 /// How long a preferred voter must respond without a gap before it gets the leadership.
 pub(crate) const PREFERRED_TIMEOUTS: u32 = 10;
 /// How long it must then lead for the transfer to count as a success. That outlasts the slow start of a program that never becomes healthy.

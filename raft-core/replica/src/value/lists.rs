@@ -61,6 +61,7 @@ mod tests {
     fn only_a_known_list_of_values_keeps_its_order() {
         for (name, is_list) in [
             ("smallvec::SmallVec<[u8; 4]>", true),
+            ("smallvec::SmallVec<u8, 4>", true),
             ("&&alloc::sync::Arc<im::vector::Vector<u8>>", true),
             ("alloc::borrow::Cow<'_, im::vector::Vector<u8>>", true),
             ("smallvec::SmallVec<[&u8; 4]>", false),

@@ -438,8 +438,9 @@ fn members_are_upgraded_one_after_another_and_then_run_new_commands() {
     new.commit(&entry, &mut [&mut other, &mut session]);
     new.run(&mut session, stamp);
     assert_eq!(session.answer(named), Some(Ok(2)));
-    for index in upgraded.applied().index.0 as usize..new.entries.len() {
-        let applied = upgraded.apply(position(index + 1), &new.entries[index]);
+    let known = upgraded.applied().index.0 as usize;
+    for (index, entry) in new.entries.iter().enumerate().skip(known) {
+        let applied = upgraded.apply(position(index + 1), entry);
         assert!(applied.is_ok());
     }
     assert_eq!(upgraded.state(), new.replica.state());

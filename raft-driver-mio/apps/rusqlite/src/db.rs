@@ -18,7 +18,7 @@ use crate::{
 };
 
 /// A comparison reads all the data, but nothing else finds a member that differs.
-const COMPARE_INTERVAL: Duration = Duration::from_secs(24 * 3600);
+const COMPARE_INTERVAL: Duration = Duration::from_hours(24);
 
 /// One member of a replicated SQLite. Clone it to use it from several threads or tasks.
 ///

@@ -39,7 +39,7 @@ types! {
         Boxed(Box<imbl::Vector<u8>>),
         OrdMap(imbl::OrdMap<u8, u8>),
         ImblSet(imbl::HashSet<u8>),
-        SmallVec(smallvec::SmallVec<[u8; 2]>),
+        SmallVec(smallvec::SmallVec<u8, 2>),
         IndexMap(indexmap::IndexMap<String, u8>),
         IndexSet(indexmap::IndexSet<u8>),
         HashMap(HashMap<String, u8>),

@@ -16,7 +16,7 @@ use raft_driver_mio::{
 };
 use tokio::signal::unix::{SignalKind, signal};
 
-const BACKUP_INTERVAL: Duration = Duration::from_secs(3_600);
+const BACKUP_INTERVAL: Duration = Duration::from_hours(1);
 const BACKUP_RETRY: Duration = Duration::from_secs(60);
 /// How long a stop waits for the requests in progress.
 const DRAIN_TIMEOUT: Duration = Duration::from_secs(10);

@@ -16,7 +16,7 @@ use crate::cluster::database::ExportError;
 use crate::cluster::versions::Binary;
 
 /// The longest duration in a step. It keeps an edited file from overflowing the clock.
-const MAX_DURATION: Duration = Duration::from_secs(24 * 3_600);
+const MAX_DURATION: Duration = Duration::from_hours(24);
 
 pub(super) fn print(step: &Step) -> String {
     let mut words = Vec::new();

@@ -15,7 +15,7 @@ use crate::replicated::workload::{Clock, next_command};
 use crate::replicated::{Check, Coverage, attempt, refused, written};
 
 /// A client that was idle for this long opens another session, because an expired one would lose its command.
-const SESSION_RENEWAL: Duration = Duration::from_secs(30 * 60);
+const SESSION_RENEWAL: Duration = Duration::from_mins(30);
 /// How many commands are tried as the first one after the activation.
 const FIRST_COMMANDS: u64 = 20;
 

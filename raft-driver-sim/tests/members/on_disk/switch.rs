@@ -75,10 +75,10 @@ fn members_that_have_switched_and_members_that_have_not_heal_each_other() {
     let mut hosts = Cluster::new(&setup(), 1, open, None).unwrap();
     let mut rows = vec![INITIAL_ROW];
     let mut insert_and_compare = |hosts: &mut Cluster<Program>, count| {
-        for _ in 0..count {
-            rows.push(7);
-            assert_eq!(hosts.call(B, &7, TIMEOUT).unwrap(), Ok(rows.len()));
+        for length in (rows.len() + 1..).take(count) {
+            assert_eq!(hosts.call(B, &7, TIMEOUT).unwrap(), Ok(length));
         }
+        rows.resize(rows.len() + count, 7);
         for node in VOTERS {
             hosts.read(node, TIMEOUT).unwrap();
         }

@@ -76,7 +76,7 @@ impl Snapshots {
     pub(crate) fn offered(&mut self, cx: &mut Context, from: NodeId, position: LogPosition) {
         let is_acceptable = match self.has_state() {
             true => {
-                self.uncompared_leader = Some(from).filter(|_| !is_history_compared(cx, from));
+                self.uncompared_leader = (!is_history_compared(cx, from)).then_some(from);
                 self.uncompared_leader.is_none()
             }
             // The core does not install a snapshot whose last entry is in its log.

@@ -26,7 +26,7 @@ fn frame(term: Term) -> Vec<u8> {
         leader_commit: raft_core::LogIndex(0),
         compacted: false,
     };
-    postcard::to_extend(&(0u8, message, 0u8), Vec::new()).unwrap()
+    postcard::to_vec(&(0u8, message, 0u8)).unwrap()
 }
 
 fn assert_all_restart(hosts: &mut Hosts) {
@@ -99,7 +99,7 @@ fn a_snapshot_with_an_impossible_position_is_not_received() {
         hosts.pass(8 * T);
         let cluster_id = hosts.member(2).identity().unwrap();
         // `ControlMessage::HaveSnapshot`.
-        let control = postcard::to_extend(&(2u8, 3u8, term, index), Vec::new()).unwrap();
+        let control = postcard::to_vec(&(2u8, 3u8, term, index)).unwrap();
         let frame = Header {
             process: None,
             cluster_id,

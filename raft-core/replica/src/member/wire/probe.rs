@@ -36,7 +36,7 @@ impl Probe {
 
     pub(crate) fn encode(self) -> Vec<u8> {
         // Only a sequence without a length cannot be written, and there is none.
-        postcard::to_extend(&self, vec![Probe::MARK]).unwrap_or_default()
+        postcard::to_vec(&(Probe::MARK, self)).unwrap_or_default()
     }
 
     pub(crate) fn decode(bytes: &[u8]) -> Option<Probe> {

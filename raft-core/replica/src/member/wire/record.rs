@@ -49,7 +49,7 @@ pub(crate) fn is_addresses(entry: &[u8]) -> bool {
 impl Update {
     pub(crate) fn encode(&self) -> Bytes {
         // Only a sequence without a length cannot be written, and there is none.
-        postcard::to_extend(self, vec![ADDRESSES])
+        postcard::to_vec(&(ADDRESSES, self))
             .unwrap_or_default()
             .into()
     }

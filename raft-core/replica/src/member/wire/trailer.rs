@@ -105,23 +105,23 @@ impl Trailer {
         let Packet::Datagram(bytes) = packet else {
             return;
         };
-        let before = Vec::from(bytes.clone());
-        let longer = match self {
+        let mut longer = Vec::from(bytes.clone());
+        let written = match self {
             Trailer::Leader {
                 reading: Some(reading),
                 assessment: Some(assessment),
                 ..
-            } => postcard::to_extend(&(self, reading, assessment), before),
+            } => postcard::to_extend(&(self, reading, assessment), &mut longer),
             Trailer::Leader {
                 reading: Some(reading),
                 ..
-            } => postcard::to_extend(&(self, reading), before),
+            } => postcard::to_extend(&(self, reading), &mut longer),
             Trailer::Follower(it) if it.election_health != ElectionHealth::default() => {
-                postcard::to_extend(&(self, it.election_health), before)
+                postcard::to_extend(&(self, it.election_health), &mut longer)
             }
-            _ => postcard::to_extend(&self, before),
+            _ => postcard::to_extend(&self, &mut longer),
         };
-        if let Ok(longer) = longer {
+        if written.is_ok() {
             *bytes = longer.into();
         }
     }

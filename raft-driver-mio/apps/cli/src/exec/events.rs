@@ -15,7 +15,7 @@ use crate::member::Restores;
 use crate::member::background::Task;
 
 /// Timeout when nothing is due.
-pub(super) const IDLE_TIMEOUT: Duration = Duration::from_secs(3600);
+pub(super) const IDLE_TIMEOUT: Duration = Duration::from_hours(1);
 
 /// What wakes the driver.
 pub(super) enum Input {

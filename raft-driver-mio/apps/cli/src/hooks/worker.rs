@@ -25,7 +25,7 @@ use crate::notification::{Event, Notifier};
 pub(crate) static FAILURES: AtomicU64 = AtomicU64::new(0);
 
 /// Timeout when nothing is due.
-const IDLE_TIMEOUT: Duration = Duration::from_secs(3600);
+const IDLE_TIMEOUT: Duration = Duration::from_hours(1);
 
 enum Wake {
     /// The state of the node changed.

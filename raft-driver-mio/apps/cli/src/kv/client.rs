@@ -155,9 +155,8 @@ impl Client {
             if next != b"0" {
                 request(self, next)?;
             }
-            for entry in entries.chunks_exact(3) {
-                let end = String::from_utf8_lossy(&entry[2]).parse().ok();
-                take(&entry[0], &entry[1], end)?;
+            for [key, value, end] in entries.as_chunks().0 {
+                take(key, value, String::from_utf8_lossy(end).parse().ok())?;
             }
             if next == b"0" {
                 return Ok(());

@@ -92,11 +92,11 @@ impl Watch<'_> {
             }
             let mut changed = BTreeSet::new();
             // Skip the stream's name.
-            for change in response.get(1..).unwrap_or_default().chunks_exact(5) {
-                last.clone_from(&change[0]);
-                match &change[2][..] {
+            for [id, _, command, _, key] in response.get(1..).unwrap_or_default().as_chunks().0 {
+                last.clone_from(id);
+                match &command[..] {
                     b"flushall" => changed.extend(self.shown.keys().cloned()),
-                    _ => changed.extend([change[4].clone()]),
+                    _ => changed.extend([key.clone()]),
                 }
             }
             for key in changed {

@@ -86,7 +86,7 @@ fn a_map_frees_its_entries_in_pieces() {
         map.free(1_000);
         left.push(Arc::strong_count(&value));
     }
-    let steps = left.windows(2).map(|it| it[0] - it[1]);
+    let steps = left.array_windows().map(|[a, b]| a - b);
     assert!(
         steps.clone().all(|freed| (1..=1_100).contains(&freed)),
         "{left:?}"

@@ -94,9 +94,7 @@ impl Changes {
 
     /// Removes the changes after `last`, to roll back a transaction.
     pub(super) fn undo_after(&mut self, last: ChangeId) {
-        while self.blocks.back().is_some_and(|it| it.last() > last)
-            && let Some(block) = self.blocks.pop_back()
-        {
+        while let Some(block) = self.blocks.pop_back_if(|it| it.last() > last) {
             self.count -= block.len();
             self.size -= block.size;
             for kept in block.from(0) {

@@ -73,7 +73,7 @@ pub(crate) fn as_text(path: &Path) -> io::Result<&str> {
 pub(crate) fn current(dir: &Path) -> io::Result<PathBuf> {
     let databases = numbered(dir)?.into_iter().filter(|it| it.1 == "sqlite");
     let numbers = Vec::from_iter(databases.map(|it| it.0));
-    if let Some([older, newer]) = numbers.windows(2).find(|it| it[1] - it[0] > 1) {
+    if let Some([older, newer]) = numbers.array_windows().find(|[a, b]| b - a > 1) {
         return Err(io::Error::other(format!(
             "only one of {older}.sqlite and {newer}.sqlite can be this member's database: move the other out of its directory"
         )));

@@ -49,7 +49,7 @@ impl Draw<'_, '_> {
                 dice.pick(&[Transfer::Requested, Transfer::Voluntary(work)]),
                 dice.pick(&[None, Some(other)]),
             ),
-            19 => Fault::ShutDown(Some(work).filter(|_| !dice.one_in(4))),
+            19 => Fault::ShutDown((!dice.one_in(4)).then_some(work)),
             20 => Fault::NoCampaigns,
             21 => Fault::LargeWrite,
             22 => Fault::DeleteAll,

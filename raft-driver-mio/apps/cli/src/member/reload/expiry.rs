@@ -8,7 +8,7 @@ use raft_driver_mio::status::Condition;
 use raft_kv::Access;
 use tracing::{error, warn};
 
-const DAY: Duration = Duration::from_secs(24 * 3600);
+const DAY: Duration = Duration::from_hours(24);
 /// Tools usually renew a certificate 30 days before it expires, so they have had two weeks to try.
 const WARNING_PERIOD: Duration = DAY.saturating_mul(14);
 

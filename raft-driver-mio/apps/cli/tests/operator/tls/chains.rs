@@ -249,7 +249,7 @@ fn comments_in_a_key_file_are_skipped() {
 #[test]
 #[cfg_attr(target_os = "macos", ignore = "it needs OpenSSL, not LibreSSL")]
 fn a_certificate_is_loaded_only_between_its_dates() {
-    const HOUR: Duration = Duration::from_secs(3600);
+    const HOUR: Duration = Duration::from_hours(1);
     let (hosts, node) = super::start();
     let (own, now) = (read(&hosts, "own.crt"), SystemTime::now());
     let append = |name, times| {
