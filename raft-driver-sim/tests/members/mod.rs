@@ -125,6 +125,8 @@ scripts! {
     large_results_fit_into_the_records_of_a_database: "large-results" reaches LargeResults,
     #[ignore = "slow: .ci/run runs it"]
     deletions_from_a_slow_log_do_not_hold_up_its_writes_in_ci: "deletions-on-slow-disks" reaches SlowSyncTolerated,
+    #[cfg(feature = "wire")]
+    a_rehearsal_does_not_hide_the_leader_from_a_wiped_member: "rehearsal-of-an-unlisted-leader" reaches ReplacementPromoted,
     a_transfer_to_an_old_copy_loses_no_write: "transfer-to-old-copy" reaches OldCopyRefused,
     #[ignore = "slow: .ci/run runs it"]
     a_permanent_voter_returns_after_a_recovery_without_it_in_ci: "recovery-with-a-vacant-id" reaches ExtraNodeReturned,

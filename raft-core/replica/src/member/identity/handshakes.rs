@@ -53,8 +53,8 @@ impl Admission {
             cx.gate.set_foreign(from, is_foreign);
         }
         if let Some((leader, Some(address))) = &handshake.leader
-            && book.of_peer(*leader).is_none()
             && cx.is_joining()
+            && (book.of_peer(*leader).is_none() || successors::overrules(cx, from, theirs, *leader))
         {
             book.hint(map_of([(*leader, address.clone())]));
         }

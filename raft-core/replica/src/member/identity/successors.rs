@@ -61,6 +61,15 @@ pub(super) fn rival(cx: &Context, theirs: &DiskIdentity) -> Option<NodeId> {
     listed_members(cx).find_map(|(id, it)| is_rival(it).then_some(id))
 }
 
+/// Whether the address that `from` gives for its `leader` replaces the one that this node has from a hint.
+///
+/// A rehearsal has the node id of a real member. If it calls first, and that member leads, an empty node would never reach its own cluster.
+pub(super) fn overrules(cx: &Context, from: NodeId, theirs: &DiskIdentity, leader: NodeId) -> bool {
+    let is_listed = |id| cx.settings.peers.contains_key(&id);
+    let responds = recently_heard(cx, leader).is_some_and(|it| it.cluster_id == theirs.cluster_id);
+    is_listed(from) && !is_listed(leader) && !responds
+}
+
 /// The listed nodes that have recently said that they belong to a cluster.
 fn listed_members(cx: &Context) -> impl Iterator<Item = (NodeId, &Handshake)> {
     let listed = cx.settings.peers.keys();
