@@ -127,6 +127,7 @@ scripts! {
     deletions_from_a_slow_log_do_not_hold_up_its_writes_in_ci: "deletions-on-slow-disks" reaches SlowSyncTolerated,
     #[cfg(feature = "wire")]
     a_rehearsal_does_not_hide_the_leader_from_a_wiped_member: "rehearsal-of-an-unlisted-leader" reaches ReplacementPromoted,
+    without_a_hint_a_long_write_stays_until_the_next_checkpoint: "long-write-without-hint" reaches NoSizeHint,
     a_transfer_to_an_old_copy_loses_no_write: "transfer-to-old-copy" reaches OldCopyRefused,
     #[ignore = "slow: .ci/run runs it"]
     a_permanent_voter_returns_after_a_recovery_without_it_in_ci: "recovery-with-a-vacant-id" reaches ExtraNodeReturned,

@@ -446,10 +446,11 @@ impl Run<'_> {
         let reserve = self.plan.limits().segment() / 8 + 512;
         let bound =
             2 * self.plan.limits().segment() + reserve + self.empty_snapshot() + 4 * ENTRY_OVERHEAD;
-        // Without a hint, a member keeps the usual entries until its next checkpoint, and the file that holds them may end with a request
-        // of large writes.
-        let unnoticed =
-            self.plan.limits().log + MAX_PENDING_COMMANDS as u64 * self.plan.large_write();
+        // Without a hint, a member keeps the usual entries until its next checkpoint. A file ends with a whole write, which may hold a
+        // request of large writes, or all entries that have arrived during a slow sync.
+        let large_request = MAX_PENDING_COMMANDS as u64 * self.plan.large_write();
+        let last_write = large_request.max(self.plan.limits().uncommitted as u64);
+        let unnoticed = self.plan.limits().log + last_write;
         for node in self.healthy() {
             let used = self.cluster.disk(node).used();
             // It also keeps the export that it has offered to a member whose disk is full, and the entries after that export.
