@@ -10,7 +10,6 @@ mod network;
 mod node;
 mod timer;
 
-use core::cell::Cell;
 use core::sync::atomic::{AtomicUsize, Ordering};
 
 use cortex_m_semihosting::debug::{self, EXIT_SUCCESS};
@@ -54,7 +53,7 @@ const VOTERS: [NodeId; 3] = [NodeId(1), NodeId(2), NodeId(3)];
 static BOARDS: [Board; 3] = [const {
     Board {
         // The factory writes this state, for the first start of the node.
-        flash: Mutex::new(Cell::new(HardState::first_boot())),
+        flash: Mutex::new(HardState::first_boot()),
         inbox: Channel::new(),
         on: Signal::new(),
         off: Signal::new(),
@@ -131,7 +130,7 @@ async fn main(spawner: Spawner) {
         latest = term;
         if let Some(board) = without_power.take() {
             let board: &Board = board;
-            let term = board.flash.lock(Cell::get).current_term;
+            let term = board.flash.lock(|stored| stored.current_term);
             hprintln!("{:?}: power is back for a node of term {}", now, term);
             board.on.signal(());
         }

@@ -1,7 +1,5 @@
 //! The loop of a node on this board.
 
-use core::cell::Cell;
-
 use embassy_sync::blocking_mutex::Mutex;
 use embassy_sync::blocking_mutex::raw::CriticalSectionRawMutex;
 use embassy_time::with_timeout;
@@ -17,7 +15,7 @@ use crate::network::Network;
 use crate::timer;
 
 /// The state that survives a loss of power. A real board writes a page of flash memory and waits for it.
-pub(crate) type Flash = Mutex<CriticalSectionRawMutex, Cell<HardState>>;
+pub(crate) type Flash = Mutex<CriticalSectionRawMutex, HardState>;
 
 /// Runs a node. Dropping the future simulates a power failure. `confirmed` is called for each round that a majority has acknowledged.
 pub(crate) async fn run(
@@ -28,7 +26,7 @@ pub(crate) async fn run(
     confirmed: impl Fn(Term, Round),
 ) {
     let rng = Pcg32::seed_from_u64(seed);
-    let state = flash.lock(Cell::get);
+    let state = flash.lock(|stored| *stored);
     let (mut raft, mut actions) =
         Raft::restore(config, members, state, LogPosition::default(), rng)
             .expect("a node wrote this state");
@@ -36,7 +34,7 @@ pub(crate) async fn run(
     loop {
         for action in &actions {
             match *action {
-                Action::Persist(state) => flash.lock(|flash| flash.set(state)),
+                Action::Persist(state) => flash.lock(|stored| *stored = state),
                 Action::Send { to, message } => {
                     network.send(to, wire::encode(&message, &mut [0; wire::MAX_LEN]))
                 }
