@@ -81,6 +81,7 @@ fn heal(cluster: &mut Cluster) {
         });
         let is_exporting = || cluster.file(leader, "raft/snapshots", "tmp").is_some();
         let (mut in_export, mut overall) = (Duration::ZERO, Duration::ZERO);
+        let mut waited = None;
         while !is_healed.load(Relaxed) {
             let (was_exporting, sent) = (is_exporting(), Instant::now());
             cluster.ask(leader, "write");
@@ -88,9 +89,12 @@ fn heal(cluster: &mut Cluster) {
             overall = overall.max(took);
             if was_exporting || is_exporting() {
                 in_export = in_export.max(took);
+                waited.get_or_insert(began.elapsed());
             }
             thread::sleep(Duration::from_millis(5));
         }
+        let waited = waited.expect("the leader has exported its database");
+        println!("  wait before the export: {waited:.1?}");
         println!("  slowest write: {in_export:.0?} during the export, {overall:.0?} in all");
     });
 }
