@@ -346,11 +346,15 @@ fn a_read_on_a_follower_does_not_share_the_confirmation_of_an_earlier_one() {
     let ticket = cluster.propose(leader, &Write::put(0, 10)).unwrap();
     cluster.run_for(T * 8 / 10).unwrap();
     let earlier = cluster.begin_read(near).unwrap();
+    cluster.run_for(T / 20).unwrap();
+    // A follower that knew of the commit would reject the earlier index by itself.
+    cluster.set_cut(leader, near, true);
     run_until(&mut cluster, |it| {
         it.next_answer(leader).is_some_and(|it| it.0 == ticket)
     });
     let later = cluster.begin_read(near).unwrap();
     // This makes the follower ask again at once.
+    cluster.set_cut(leader, near, false);
     cluster.disconnect(near, leader);
     cluster.run_for(4 * T).unwrap();
     assert!(cluster.member(near).unwrap().read(later).is_none());

@@ -173,13 +173,15 @@ fn a_leader_whose_database_stays_full_is_neither_ready_nor_overloaded() {
     }
     test.hosts.propose(leader, &1).unwrap();
     test.hosts.run_for(3 * SETTLE).unwrap();
-    // The retries are periodic, so one sample could fall between two of them.
     for _ in 0..SETTLE.div_duration_f64(T) as u32 {
+        // A driver with threads reports each command that a retry begins.
+        let member = test.hosts.member_mut(leader).unwrap();
+        member.handle(raft_replica::member::Input::Applying);
+        test.hosts.run_for(T).unwrap();
         for (node, status) in VOTERS.map(|node| (node, test.status(node))) {
             let shown = (status.is_ready(node), status.overloaded_leader);
             assert_eq!(shown, (false, None), "{node:?}");
         }
-        test.hosts.run_for(T).unwrap();
     }
 }
 

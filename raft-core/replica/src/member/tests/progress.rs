@@ -1,6 +1,10 @@
 //! A cluster with a majority does not stay stuck, and a member that has lost its disk does not come back.
 
+use raft_core::LogPosition;
+
 use super::*;
+use crate::member::wire::frames::{ControlMessage, Frame};
+use crate::member::wire::header::Header;
 
 fn is_transfer(packet: &Packet) -> bool {
     matches!(packet, Packet::BulkBegan(_))
@@ -60,6 +64,27 @@ fn an_added_voter_that_was_wiped_cannot_join_under_its_id() {
                 .is_empty()
         );
     }
+}
+
+/// The handshake stops such a node first. This is the second line of defence, so the test itself asks for the snapshot.
+#[test]
+fn an_added_voter_is_offered_no_snapshot_from_before_its_promotion() {
+    let mut hosts = Hosts::bootstrap(&[1, 2, 3]);
+    add_fourth(&mut hosts);
+    let promotion = hosts.member(1).state().membership().since();
+    assert!(hosts.log(1).snapshot < promotion);
+    let header = Header {
+        process: None,
+        cluster_id: hosts.member(1).identity().unwrap(),
+        from: 0,
+        to: 0,
+    };
+    let at_least = LogPosition::default();
+    let request = Frame::Control(ControlMessage::NeedSnapshot { at_least }).encode();
+    let packet = Packet::Frame(vec![header.before(&request.concat()).into()]);
+    hosts.deliver(NodeId(4), NodeId(1), packet);
+    // It takes a new one instead.
+    hosts.until(|hosts| hosts.log(1).snapshot >= promotion);
 }
 
 #[test]
