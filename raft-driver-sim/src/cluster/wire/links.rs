@@ -69,6 +69,12 @@ impl Links {
         })
     }
 
+    /// How long the queue of a path takes to drain.
+    pub(super) fn queued(&self, now: Time, (from, to): (usize, usize)) -> Duration {
+        let free_at = self.uplinks[from].max(self.lines[from][to].free_at);
+        free_at.max(now) - now
+    }
+
     /// When the copies of a datagram arrive: none, one or two.
     pub(super) fn arrivals(
         &mut self,

@@ -260,7 +260,11 @@ impl Connections {
             });
             let Some(arrival) = arrival else {
                 let backoff = 1 << half.losses.min(MAX_BACKOFFS);
-                let due = wires.now + self.timeout * backoff / RETRANSMISSIONS_PER_TIMEOUT;
+                let wait = self.timeout * backoff / RETRANSMISSIONS_PER_TIMEOUT;
+                // A bulk sender halves its window. Otherwise it would keep the queue full, and starve every other connection.
+                let bulk = path.filter(|_| length == SEGMENT);
+                let queued = bulk.map_or(Duration::ZERO, |it| links.queued(wires.now, it));
+                let due = wires.now + wait.max(queued / 2);
                 (half.losses, half.is_stalled) = (half.losses + 1, true);
                 self.agenda.push(due, (side, Due::Retransmission));
                 break;
