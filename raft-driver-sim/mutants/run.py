@@ -275,7 +275,10 @@ def confirm(test: Test, bug: str) -> str | None:
     result = repetition.result()
     if result.status == 0 or any(it.status != 0 for it in controls):
         return None
-    if result.seconds < SHORTEST_DEADLINE:
+    # A test that is slow anyway ends early at an assertion. Our deadlines have other messages.
+    is_early = result.seconds < min(it.seconds for it in controls)
+    is_assertion = "assertion failed" in (WORK / "logs" / bug / test.name).read_text(errors="replace")
+    if result.seconds < SHORTEST_DEADLINE or (is_early and is_assertion):
         return "found"
     return "found as a hang" if result.seconds >= MARGIN * max(it.seconds for it in controls) else None
 

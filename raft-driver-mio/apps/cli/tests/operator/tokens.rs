@@ -71,7 +71,13 @@ fn a_released_backup_is_restored_twice_and_a_survivor_is_recovered() {
 
 #[test]
 fn a_backup_from_ahead_of_the_clock_raises_them_too() {
-    let (old, mut last) = (Hosts::new(1), (0, 0));
+    // Each of these nodes waits for two elections, and has no peer that could cause another.
+    let alone = || {
+        let mut hosts = Hosts::new(1);
+        hosts.election_timeout = "--election-timeout=500ms";
+        hosts
+    };
+    let (old, mut last) = (alone(), (0, 0));
     let (lost, file) = (start(&old, 1), old.path("backup"));
     wait_for_version_2(&old);
     rise(&old, &lost, &mut last);
@@ -81,7 +87,7 @@ fn a_backup_from_ahead_of_the_clock_raises_them_too() {
     run(&old, "backup", &file);
     rise(&old, &lost, &mut last);
     for source in [&file, "-", "/dev/stdin"] {
-        let new = Hosts::new(1);
+        let new = alone();
         let node = start(&new, 1);
         let (pipe, mut writer) = std::io::pipe().expect("a pipe");
         writer
