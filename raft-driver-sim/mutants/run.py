@@ -21,7 +21,8 @@ time, while it keeps passing without the bug in another process.
 
 These are the verdicts:
 
-- found: A test fails with the bug.
+- found: A test fails with the bug. A test of the driver must do so within 25 seconds, or at an assertion and sooner than it
+  passes without the bug.
 - found as a hang: A test of the driver fails or is killed after 25 seconds or more, and under the same load it passes at least
   ten times faster without the bug.
 - UNDECIDED: A test timed out in any other way, or its failure was not confirmed. The bug has not been found. Repeat it on an idle

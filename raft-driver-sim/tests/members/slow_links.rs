@@ -353,8 +353,8 @@ fn a_read_on_a_follower_does_not_share_the_confirmation_of_an_earlier_one() {
         it.next_answer(leader).is_some_and(|it| it.0 == ticket)
     });
     let later = cluster.begin_read(near).unwrap();
-    // This makes the follower ask again at once.
     cluster.set_cut(leader, near, false);
+    // This makes the follower ask again at once.
     cluster.disconnect(near, leader);
     cluster.run_for(4 * T).unwrap();
     assert!(cluster.member(near).unwrap().read(later).is_none());

@@ -66,7 +66,7 @@ fn an_added_voter_that_was_wiped_cannot_join_under_its_id() {
     }
 }
 
-/// The handshake stops such a node first. This is the second line of defence, so the test itself asks for the snapshot.
+/// This rule protects against a wiped voter. The handshake stops one before it can ask for a snapshot, so the test asks in its place.
 #[test]
 fn an_added_voter_is_offered_no_snapshot_from_before_its_promotion() {
     let mut hosts = Hosts::bootstrap(&[1, 2, 3]);
