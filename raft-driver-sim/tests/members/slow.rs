@@ -489,6 +489,33 @@ fn a_stuck_leader_that_is_cut_off_from_a_voter_is_replaced() {
     }
 }
 
+/// The other follower still gets its handshakes, but could not make it apply commands either.
+#[test]
+fn a_voter_that_receives_nothing_moves_the_leadership_only_once_it_hears_a_follower() {
+    for wire in [false, true] {
+        let mut setup = Setup::default();
+        setup.wire = wire;
+        let mut cluster = settled(&setup, 1);
+        // The successor gets the same fault.
+        for _ in 0..2 {
+            let (stuck, term) = leader(&mut cluster);
+            let [bridge, deaf] = others(stuck);
+            cluster.set_stalled(stuck, Lane::Apply, true);
+            cluster.set_cut(stuck, deaf, true);
+            cluster.set_cut(bridge, deaf, true);
+            write_for(&mut cluster, bridge, 12 * SECOND);
+            assert_eq!(lease_term(&cluster, stuck), Some(term), "{wire}");
+            cluster.set_cut(bridge, deaf, false);
+            write_for(&mut cluster, bridge, 8 * SECOND);
+            assert_eq!(cluster.leader(), Some(bridge), "{wire}");
+            assert!(latency(&mut cluster, deaf, 10) < 5 * SECOND);
+            cluster.heal(stuck);
+            cluster.partition(&VOTERS);
+            cluster.run_for(15 * SECOND).unwrap();
+        }
+    }
+}
+
 #[test]
 fn a_leader_stays_if_a_majority_applies_or_no_successor_would_reach_one() {
     for is_down in [false, true] {

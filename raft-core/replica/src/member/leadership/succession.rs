@@ -52,8 +52,9 @@ pub(crate) enum Reason {
     /// The leader has not caught up for [`times::MIN_SLOW_TIME`], half of `Limits::uncommitted` waits to be applied, and a follower has kept
     /// up for [`times::HEALTHY_TIME`]. A leader proposes nothing while too many commands wait to be applied.
     StuckStateMachine,
-    /// For [`times::MIN_SLOW_TIME`], no majority of the voters has applied the commits, and a follower hears enough voters that this
-    /// leader does not. Their clients would otherwise wait for as long as the link is cut, although the verdict has counted on them.
+    /// For [`times::MIN_SLOW_TIME`], no majority of the voters has applied the commits, and a follower has working links to enough voters
+    /// that are silent towards this leader. Their clients would otherwise wait for as long as the link is cut, although the verdict has
+    /// counted on them.
     CutOff,
     /// For [`times::CLOSER_PERIODS`] periods between surveys of the links, the leader's round trip to a majority was more than four times
     /// that of another voter, plus [`times::SLOW_LINK_MARGIN`]. Every write waits for that link, and the lease may end before it is renewed.

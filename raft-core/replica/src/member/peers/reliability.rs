@@ -134,12 +134,12 @@ impl Peer<'_> {
             .or(misses_voters.then_some(Impairment::MissesVoters))
     }
 
-    /// Whether it hears a voter that is silent towards this leader. The silence must have lasted until this peer would have reported a voter
-    /// that is down.
+    /// Whether it has a link in both directions to a voter that is silent towards this leader. The silence must have lasted until this peer
+    /// would have reported a voter that is down or receives nothing.
     pub(crate) fn bridges_to(self, voter: Peer<'_>) -> bool {
         let timeouts = times::RECENT_HANDSHAKE_TIMEOUTS + times::SILENCE_TIMEOUTS;
-        voter.liveness(timeouts) == Liveness::Silent
-            && self.record().log.election_health.unheard & voter.bit() == 0
+        let ElectionHealth { unheard, deaf, .. } = self.record().log.election_health;
+        voter.liveness(timeouts) == Liveness::Silent && (unheard | deaf) & voter.bit() == 0
     }
 
     /// `None` if it would refuse to succeed this leader, or could not win.
@@ -181,10 +181,12 @@ impl Peer<'_> {
                 && !it.is_late()
                 && !it.is_unmeasured()
         };
-        let others = self.voters().filter(|it| it.id != self.id);
+        let is_deaf = |it: Peer<'_>| is_heard(it) && it.ignores_probes();
+        let others = || self.voters().filter(|it| it.id != self.id);
         ElectionHealth {
-            unheard: others.filter(|it| !is_heard(*it)).map(Peer::bit).sum(),
+            unheard: others().filter(|it| !is_heard(*it)).map(Peer::bit).sum(),
             cannot_vote: self.cannot_vote(),
+            deaf: others().filter(|it| is_deaf(*it)).map(Peer::bit).sum(),
         }
     }
 }

@@ -207,8 +207,8 @@ impl Member {
             log.components.message_accepted(cx, from, &message);
         }
         if matches!(message, Message::Heartbeat(_)) && cx.state().leader() == Some(from) {
-            let votes = cx.votes(cx.id) == Some(true);
-            cx.peers_mut().on_heartbeat(from, votes);
+            let (now, votes) = (cx.now, cx.votes(cx.id) == Some(true));
+            cx.peers_mut().on_heartbeat(now, from, votes);
             if votes {
                 probe_new_voters(cx);
             }

@@ -66,6 +66,9 @@ pub(crate) struct ElectionHealth {
     /// The voters that it does not hear, with a bit for each slot.
     pub(crate) unheard: u64,
     pub(crate) cannot_vote: bool,
+    /// The voters that it hears, but that do not hear it. It follows the other fields, and is left out if there are none.
+    #[serde(skip)]
+    pub(crate) deaf: u64,
 }
 
 /// The message in a [`Packet::Datagram`], and its trailer. `None` if either is malformed.
@@ -90,7 +93,9 @@ pub(crate) fn decode(datagram: &[u8]) -> Option<(Message, Option<(usize, Trailer
                     }
                 }
                 Trailer::Follower(it) => {
-                    it.election_health = postcard::from_bytes(appended).unwrap_or_default()
+                    let (health, rest) = postcard::take_from_bytes(appended).unwrap_or_default();
+                    let deaf = postcard::from_bytes(rest).unwrap_or_default();
+                    it.election_health = ElectionHealth { deaf, ..health };
                 }
                 Trailer::Voter(_) => {}
             }
@@ -116,6 +121,10 @@ impl Trailer {
                 reading: Some(reading),
                 ..
             } => postcard::to_extend(&(self, reading), &mut longer),
+            Trailer::Follower(it) if it.election_health.deaf != 0 => {
+                let health = it.election_health;
+                postcard::to_extend(&(self, health, health.deaf), &mut longer)
+            }
             Trailer::Follower(it) if it.election_health != ElectionHealth::default() => {
                 postcard::to_extend(&(self, it.election_health), &mut longer)
             }
@@ -192,7 +201,7 @@ mod tests {
             spare: 1,
             impairments: [Some((2, Impairment::DiskFull)), None, None, None],
         };
-        let follower = |unheard| {
+        let follower = |unheard, deaf| {
             Trailer::Follower(FollowerReport {
                 applied: LogIndex(7),
                 lag: Some(3),
@@ -200,6 +209,7 @@ mod tests {
                 election_health: ElectionHealth {
                     unheard,
                     cannot_vote: unheard != 0,
+                    deaf,
                 },
             })
         };
@@ -210,8 +220,9 @@ mod tests {
                 leader(Some(reading), Some(assessment)),
                 &[0, 172, 2, 2, 5, 3, 8, 1, 1, 2, 3, 0, 0, 0],
             ),
-            (follower(0), &[1, 7, 1, 3, 1]),
-            (follower(4), &[1, 7, 1, 3, 1, 4, 1]),
+            (follower(0, 0), &[1, 7, 1, 3, 1]),
+            (follower(4, 0), &[1, 7, 1, 3, 1, 4, 1]),
+            (follower(0, 2), &[1, 7, 1, 3, 1, 0, 0, 2]),
             (Trailer::Voter(reading), &[2, 3, 8]),
         ] {
             let (message, plain) = longest_response();
@@ -220,8 +231,10 @@ mod tests {
             assert_eq!(packet.to_bytes(), [&plain.to_bytes()[..], bytes].concat());
             assert_eq!(packet.message(), Some(message));
             // A later release may append a field, after all that are optional.
-            let appended: &[u8] = if trailer == follower(0) {
-                &[0, 0, 9]
+            let appended: &[u8] = if trailer == follower(0, 0) {
+                &[0, 0, 0, 9]
+            } else if trailer == follower(4, 0) {
+                &[0, 9]
             } else {
                 &[9]
             };
