@@ -4,7 +4,9 @@ use raft_core::{LogIndex, NodeId};
 use raft_driver_sim::cluster::{Crash, Setup, Write};
 use raft_replica::member::{Admin, CompactError, Lane, Reply, Token};
 
-use super::helpers::{Nodes, T, TIMEOUT, VOTERS, bootstrap, log_status, read, run_until, write};
+use super::helpers::{
+    Nodes, T, TIMEOUT, VOTERS, bootstrap, lead, leader, log_status, others, read, run_until, write,
+};
 
 fn await_reply(cluster: &mut Nodes, token: Token) -> Result<LogIndex, CompactError> {
     let mut reply = None;
@@ -84,5 +86,39 @@ fn the_waiting_requests_are_limited_and_end_with_the_member() {
     cluster.admin(node, Admin::Abort);
     for token in tokens {
         assert_eq!(await_reply(&mut cluster, token), Err(CompactError::Stopped));
+    }
+}
+
+/// Its own snapshot does not fit beside its files. It can store a small entry in its reserve, but then needs no snapshot, and stays full.
+#[test]
+fn a_full_follower_takes_the_smaller_snapshot_of_the_leader_before_it_uses_its_reserve() {
+    let mut setup = Setup::default();
+    setup.limits.log = 32 << 10;
+    let mut cluster = bootstrap(&setup);
+    let overwrite = |cluster: &mut Nodes, node, bytes| {
+        for key in 0..30 {
+            let result = cluster.call(node, &Write::put(key, bytes), TIMEOUT);
+            result.unwrap().unwrap();
+        }
+        cluster.run_for(10 * T).unwrap();
+    };
+    for _ in 0..2 {
+        let (first, _) = leader(&mut cluster);
+        let [successor, full] = others(first);
+        overwrite(&mut cluster, first, 2_000);
+        compact(&mut cluster, full).unwrap();
+        cluster.set_stalled(full, Lane::Image, true);
+        overwrite(&mut cluster, first, 400);
+        let capacity = cluster.disk(full).used() + 4_000;
+        cluster.disk(full).set_capacity(capacity);
+        cluster.set_stalled(full, Lane::Image, false);
+        cluster.run_for(20 * T).unwrap();
+        assert!(cluster.disk(full).used() > capacity - 8_000);
+        write(&mut cluster, first);
+        cluster.run_for(10 * T).unwrap();
+        assert!(cluster.disk(full).used() < capacity / 2);
+        write(&mut cluster, full);
+        cluster.disk(full).set_capacity(u64::MAX);
+        lead(&mut cluster, successor);
     }
 }

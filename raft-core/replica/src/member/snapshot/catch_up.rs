@@ -130,8 +130,13 @@ impl Snapshots {
         if space.level() >= Level::Compact && !is_settled {
             return;
         }
-        // After one download has run out of space, the announced size saves further attempts.
-        let Some(size) = offer.size.filter(|_| self.receiver.is_out_of_space()) else {
+        // The announced size counts only after a download has run out of space, or a snapshot of this member's own state has failed. In
+        // the latter case, a download that must fail would last until the member has stored the entries in its reserve. It would then
+        // need no snapshot, and stay full.
+        let is_out_of_space = self.receiver.is_out_of_space();
+        let cannot_compact =
+            cx.snapshot_kind.snapshot_holds_state() && self.compaction.has_failed();
+        let Some(size) = offer.size.filter(|_| is_out_of_space || cannot_compact) else {
             return self.receiver.begin(cx, offer);
         };
         let usage = space.usage();
@@ -149,7 +154,7 @@ impl Snapshots {
         {
             self.receiver.abandon();
             self.compaction.discard_state(cx, offer.position);
-        } else if log.free() <= size {
+        } else if is_out_of_space && log.free() <= size {
             self.receiver.abandon();
         } else {
             self.receiver.begin(cx, offer);
