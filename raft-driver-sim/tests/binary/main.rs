@@ -3,6 +3,8 @@
 mod explore;
 mod input;
 mod released;
+#[cfg(unix)]
+mod shell;
 
 use std::process::{Command, Output};
 
