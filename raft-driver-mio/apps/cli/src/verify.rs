@@ -142,6 +142,8 @@ fn describe(path: &Path, verified: &Verified) -> String {
     let has = |is_it: fn(&Finding) -> bool| findings.iter().any(is_it);
     let result = if has(|it| matches!(it, Finding::Damage(_))) {
         "damaged, but the node can start"
+    } else if has(|it| matches!(it, Finding::StateDiscarded)) {
+        "intact, but without a state"
     } else if has(|it| matches!(it, Finding::Rehearsal)) {
         "intact, but from a rehearsal"
     } else if has(|it| matches!(it, Finding::StateDiffers)) {

@@ -60,6 +60,8 @@ pub enum Finding {
     StateDiffers,
     /// The directory belongs to a [rehearsal](crate::member::rehearse_recovery).
     Rehearsal,
+    /// The member has deleted its state to make space for the leader's snapshot, which has not arrived. A recovery refuses the directory.
+    StateDiscarded,
 }
 
 impl fmt::Display for Finding {
@@ -85,6 +87,9 @@ impl fmt::Display for Finding {
             ),
             Finding::Rehearsal => f.write_str(
                 "this directory belongs to a rehearsal, so do not choose it to recover the real cluster, although it has a higher term",
+            ),
+            Finding::StateDiscarded => f.write_str(
+                "this node has deleted its state to make space for the leader's snapshot, so recover from another node or a backup",
             ),
             Finding::StateDiffers => f.write_str(
                 "a comparison has found that the state of this node differs from that of other members; recover from another node, unless \
@@ -120,6 +125,9 @@ pub fn verify<S: Storage>(
     findings.extend(unread_damage(&dir)?);
     if last != LogPosition::default() && DiskRecord::read(&*dir)?.is_none() {
         findings.push(Finding::NoDiskRecord(dir.path(disk_record::NAME)));
+    }
+    if has_discarded_state(&dir)? {
+        findings.push(Finding::StateDiscarded);
     }
     if differences::includes(&*dir, settings.config.id()) {
         findings.push(Finding::StateDiffers);
@@ -207,6 +215,13 @@ fn read_without_state(
     files.check_end(last)?;
     let _ = Raft::restore_with_log(settings.config.clone(), files.state.state(), log, rng)?;
     Ok((files, last))
+}
+
+/// A damaged header is another finding.
+fn has_discarded_state(dir: &Arc<dyn Dir>) -> Result<bool, StoreError> {
+    let snapshots = Snapshots(Arc::clone(dir));
+    let newest = snapshots.reaching(LogPosition::default())?.first().copied();
+    Ok(newest.is_some_and(|it| snapshots.header(it).is_ok_and(|it| it.is_placeholder())))
 }
 
 /// What a start would repair in the log.

@@ -139,13 +139,18 @@ fn the_directories_and_backups_of_all_releases_are_intact_in_ci() {
     // The backup of an application is an image, like the initial state.
     let images = files.iter().filter(|path| path.ends_with("founding"));
     let directories = states.filter_map(|state| state.parent());
-    let mut checked = 0;
+    let is_placeholder =
+        |path: &PathBuf| fs::read(path).is_ok_and(|it| it.starts_with(b"raftgap1"));
+    let (mut checked, mut without_state) = (0, 0);
     for path in directories.chain(backups.chain(images).map(PathBuf::as_path)) {
         let (status, text) = verify(path);
         assert!(status == Some(0) && text.contains(": intact"), "{text}");
+        let has_placeholder = tree(path).iter().any(is_placeholder);
+        assert_eq!(text.contains("without a state"), has_placeholder, "{text}");
         checked += 1;
+        without_state += u32::from(has_placeholder);
     }
-    assert!(checked >= 30, "{checked}");
+    assert!(checked >= 30 && without_state > 0, "{checked}");
 }
 
 #[test]
