@@ -89,7 +89,7 @@ impl fmt::Display for Finding {
                 "this directory belongs to a rehearsal, so do not choose it to recover the real cluster, although it has a higher term",
             ),
             Finding::StateDiscarded => f.write_str(
-                "this node has deleted its state to make space for the leader's snapshot, so recover from another node or a backup",
+                "this node has deleted its state to make space for the leader's snapshot; it can start, but a recovery cannot use it",
             ),
             Finding::StateDiffers => f.write_str(
                 "a comparison has found that the state of this node differs from that of other members; recover from another node, unless \
@@ -217,7 +217,7 @@ fn read_without_state(
     Ok((files, last))
 }
 
-/// A damaged header is another finding.
+/// Whether the newest snapshot is a placeholder. [`unread_damage`] reports a header that cannot be read.
 fn has_discarded_state(dir: &Arc<dyn Dir>) -> Result<bool, StoreError> {
     let snapshots = Snapshots(Arc::clone(dir));
     let newest = snapshots.reaching(LogPosition::default())?.first().copied();
