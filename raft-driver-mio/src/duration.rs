@@ -2,6 +2,9 @@
 
 use std::time::Duration;
 
+use jiff::SpanRelativeTo;
+use jiff::fmt::friendly::SpanParser;
+
 /// About 31 years, so that sums of durations do not overflow.
 const MAX_DURATION: Duration = Duration::from_secs(1_000_000_000);
 
@@ -18,11 +21,28 @@ pub struct DurationError(String);
 ///
 /// The text is not a duration, or exceeds 31 years.
 pub fn parse(text: &str) -> Result<Duration, DurationError> {
-    // For humantime, `5M` is five months.
-    humantime::parse_duration(&text.trim().to_ascii_lowercase())
-        .ok()
+    parse_lowercase(&text.trim().to_ascii_lowercase())
         .filter(|duration| *duration < MAX_DURATION)
         .ok_or_else(|| DurationError(text.to_owned()))
+}
+
+fn parse_lowercase(text: &str) -> Option<Duration> {
+    if text == "0" {
+        return Some(Duration::ZERO);
+    }
+    // jiff would read `1,500ms` as 1.5 ms, and `1:30:00` has no units.
+    if text.contains([',', ':']) {
+        return None;
+    }
+    // jiff has no fractions of a day, but it has those of an hour.
+    if let Some(days) = text.trim_end_matches(['a', 'y', 's']).strip_suffix('d')
+        && days.trim().parse::<f64>().is_ok()
+    {
+        return parse_lowercase(&format!("{days}h"))?.checked_mul(24);
+    }
+    let span = SpanParser::new().parse_span(text).ok()?;
+    let duration = span.to_duration(SpanRelativeTo::days_are_24_hours());
+    duration.ok()?.try_into().ok()
 }
 
 #[cfg(test)]
@@ -44,6 +64,11 @@ mod tests {
             (" 1M\r", 60_000),
             ("500000µs", 500),
             ("1d", 86_400_000),
+            ("0.5d", 43_200_000),
+            ("1.5 days", 129_600_000),
+            ("1d 12h", 129_600_000),
+            ("1w", 604_800_000),
+            ("0.25h", 900_000),
             ("0", 0),
         ] {
             assert_eq!(parse(text), Ok(Duration::from_millis(millis)), "{text}");
@@ -64,6 +89,11 @@ mod tests {
             "5 parsecs",
             "1e9h",
             "9999999999999999h",
+            "18446744073709551615s1000000000ns",
+            "1,500ms",
+            "1:30:00",
+            "5s ago",
+            "-1.5d",
             "٣s",
         ] {
             let error = parse(text).expect_err(text).to_string();

@@ -1,12 +1,10 @@
 use std::path::PathBuf;
-use std::time::SystemTime;
 
 use raft_driver_mio::BackupError;
 
 fn back_up(shop: &Replicated<Shop>, folder: &std::path::Path) -> Result<PathBuf, BackupError> {
-    let now = humantime::format_rfc3339_seconds(SystemTime::now());
-    // Some file systems allow no colon in a name.
-    let path = folder.join(format!("shop-{now}-{}.backup", shop.id()).replace(':', ""));
+    let now = jiff::Timestamp::now().strftime("%Y-%m-%dT%H%M%SZ");
+    let path = folder.join(format!("shop-{now}-{}.backup", shop.id()));
     shop.backup(&path)?;
     Ok(path)
 }

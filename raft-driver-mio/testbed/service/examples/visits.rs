@@ -6,7 +6,7 @@
 use std::collections::BTreeMap;
 use std::error::Error;
 use std::path::PathBuf;
-use std::time::{Duration, SystemTime};
+use std::time::Duration;
 
 use axum::extract::{Path, State};
 use axum::http::StatusCode;
@@ -78,8 +78,8 @@ async fn metrics(State(node): State<Node>) -> String {
 
 async fn back_up_regularly(node: Node, folder: PathBuf) {
     loop {
-        let now = humantime::format_rfc3339_seconds(SystemTime::now());
-        let name = format!("visits-{now}-{}.backup", node.id()).replace(':', "");
+        let now = jiff::Timestamp::now().strftime("%Y-%m-%dT%H%M%SZ");
+        let name = format!("visits-{now}-{}.backup", node.id());
         let (node, path) = (node.clone(), folder.join(name));
         let pause = match tokio::task::spawn_blocking(move || node.backup(path)).await {
             Ok(Ok(_)) => BACKUP_INTERVAL,

@@ -5,6 +5,7 @@ use core::ops::RangeInclusive;
 use core::str::FromStr;
 use core::time::Duration;
 
+use jiff::fmt::friendly::SpanParser;
 use serde::{Deserialize, Deserializer};
 
 use super::ScenarioError;
@@ -62,9 +63,14 @@ impl FromStr for Span {
     type Err = ScenarioError;
 
     fn from_str(text: &str) -> Result<Self, ScenarioError> {
-        // For humantime, `5M` is five months.
-        humantime::parse_duration(&text.to_ascii_lowercase())
+        if text == "0" {
+            return Ok(Span(Duration::ZERO));
+        }
+        SpanParser::new()
+            .parse_unsigned_duration(text.trim().to_ascii_lowercase())
             .ok()
+            // jiff would read `1,500ms` as 1.5 ms.
+            .filter(|_| !text.contains(','))
             .filter(|duration| u64::try_from(duration.as_nanos()).is_ok())
             .map(Span)
             .ok_or_else(|| {
@@ -184,6 +190,8 @@ mod tests {
             "1.s",
             "99999999999999m",
             "1m30",
+            "1,500ms",
+            "18446744073709551615s1000000000ns",
         ] {
             let error = text.parse::<Span>().expect_err(text);
             assert!(

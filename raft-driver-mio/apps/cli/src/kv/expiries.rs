@@ -5,6 +5,8 @@
 
 use std::time::{Duration, Instant, UNIX_EPOCH};
 
+use jiff::Timestamp;
+
 use super::client::Client;
 use crate::ask::Failure;
 
@@ -65,10 +67,8 @@ impl Expiries {
             false if expired > 0 => String::new(),
             false => return None,
         };
-        // Later times cannot be formatted.
-        let end_of_year_9999 = Duration::from_secs(253_402_300_799);
-        let time =
-            humantime::format_rfc3339_seconds(UNIX_EPOCH + self.member.min(end_of_year_9999));
+        let time = Timestamp::UNIX_EPOCH.checked_add(self.member);
+        let time = time.unwrap_or(Timestamp::MAX);
         let deleted = match expired {
             0 => String::new(),
             _ => format!(
@@ -76,7 +76,7 @@ impl Expiries {
             ),
         };
         Some(format!(
-            "{deleted}the member's clock showed {time}{skew}: if that time is wrong, correct it and restore again with --overwrite-expiring"
+            "{deleted}the member's clock showed {time:.0}{skew}: if that time is wrong, correct it and restore again with --overwrite-expiring"
         ))
     }
 }

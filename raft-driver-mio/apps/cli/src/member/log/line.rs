@@ -2,9 +2,8 @@
 
 use std::fmt::{self, Write as _};
 use std::os::fd::AsFd;
-use std::time::SystemTime;
 
-use humantime::format_rfc3339_micros;
+use jiff::Timestamp;
 use raft_driver_mio::driver::Instant;
 use serde_json::Value;
 use tracing::Level;
@@ -52,10 +51,7 @@ impl Style {
             line.text.push('{');
         }
         if !self.journal {
-            line.add(
-                "ts",
-                format_rfc3339_micros(SystemTime::now()).to_string().into(),
-            );
+            line.add("ts", format!("{:.6}", Timestamp::now()).into());
             let since = Instant::now().since_start().as_secs_f64();
             // Microseconds are precise enough.
             line.add_plain("since", &format!("{since:.6}"));

@@ -1,7 +1,7 @@
 //! Warns before the store's certificate expires, and keeps one that clients would reject from replacing it.
 
 use std::fmt;
-use std::time::{Duration, SystemTime};
+use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use raft_driver_mio::Handle;
 use raft_driver_mio::status::Condition;
@@ -123,7 +123,10 @@ pub(super) fn check_renewal(old: &Access, new: &Access, now: SystemTime) -> Resu
 }
 
 pub(super) fn date(time: SystemTime) -> String {
-    humantime::format_rfc3339_seconds(time).to_string()
+    // A certificate that never expires has the last second of the year 9999, which is beyond jiff's timestamps.
+    let since_epoch = time.duration_since(UNIX_EPOCH).unwrap_or_default();
+    let epoch = jiff::civil::date(1970, 1, 1).at(0, 0, 0, 0);
+    format!("{:.0}Z", epoch.saturating_add(since_epoch))
 }
 
 #[cfg(test)]

@@ -3,6 +3,7 @@
 use std::fs;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
+use jiff::Timestamp;
 use raft_driver_mio::status::Condition;
 use raft_kv::Access;
 
@@ -50,8 +51,8 @@ fn exported_expiry(hosts: &Hosts) -> String {
     let is_sample = |line: &&str| line.starts_with("raft_kv_certificate_expiry_timestamp_seconds{");
     let sample = metrics.lines().find(is_sample).expect("the metric");
     let seconds = sample.rsplit(' ').next().and_then(|it| it.parse().ok());
-    let date = UNIX_EPOCH + Duration::from_secs(seconds.expect("a number"));
-    humantime::format_rfc3339_seconds(date).to_string()
+    let date = Timestamp::from_second(seconds.expect("a number"));
+    date.expect("a date").to_string()
 }
 
 fn length(chain: &str, key: &str) -> Result<usize, String> {
@@ -191,10 +192,9 @@ fn a_node_serves_a_whole_chain_warns_of_its_expiry_and_follows_a_renewal() {
 
 /// Creates NAME.crt for own.key. It is valid between these times, and has an extension that rustls does not know.
 fn issue_between(hosts: &Hosts, name: &str, times: [SystemTime; 2]) -> String {
-    let dates = times.map(|it| {
-        humantime::format_rfc3339_seconds(it)
-            .to_string()
-            .replace(['-', 'T', ':'], "")
+    let dates = times.map(|time| {
+        let time = Timestamp::try_from(time).expect("a date");
+        time.strftime("%Y%m%d%H%M%SZ").to_string()
     });
     issue_with_dates(hosts, name, dates.each_ref().map(String::as_str))
 }
