@@ -126,9 +126,9 @@ impl Storage for AnyLedger {
         }
     }
 
-    fn verified_image(&self) -> Option<StoreImage> {
+    fn verified_image(&self, dropped: &[String]) -> Option<StoreImage> {
         match self {
-            AnyLedger::InMemory(state, ..) => state.verified_image(),
+            AnyLedger::InMemory(state, ..) => state.verified_image(dropped),
             AnyLedger::Database(_) => None,
         }
     }

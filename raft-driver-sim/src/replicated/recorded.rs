@@ -109,8 +109,8 @@ impl<S: Storage> Storage for Recorded<'_, S> {
         self.state.image()
     }
 
-    fn verified_image(&self) -> Option<StoreImage> {
-        self.state.verified_image()
+    fn verified_image(&self, dropped: &[String]) -> Option<StoreImage> {
+        self.state.verified_image(dropped)
     }
 
     fn restore(&mut self, image: &mut dyn Read) -> io::Result<()> {

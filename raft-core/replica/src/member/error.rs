@@ -11,6 +11,7 @@ use super::conflict::Conflict;
 use crate::ApplyError;
 use crate::files::{StoreError, last_state};
 use crate::invariants::Violation;
+use crate::value::loss::name_fields;
 
 /// Why a member does not start.
 #[derive(Debug, thiserror::Error)]
@@ -66,17 +67,13 @@ pub enum Failure {
     Violation(#[from] Violation),
 }
 
-/// How many fields a message names.
-const MAX_NAMED_FIELDS: usize = 20;
-
 /// This release of the application would drop or change stored values. The file that holds them is unchanged.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error(
-    "{}: this release would lose the stored values of `{}`{}: go back to the release that wrote them, or keep the stored name with \
+    "{}: this release would lose the stored values of {}: go back to the release that wrote them, or keep the stored name with \
      #[serde(rename)]; if the loss is intended, list the field in StateMachine::DROPPED, Settings::dropped or RAFT_DROPPED{}",
     file.display(),
-    fields[..fields.len().min(MAX_NAMED_FIELDS)].join("`, `"),
-    if fields.len() > MAX_NAMED_FIELDS { " and others" } else { "" },
+    name_fields(fields),
     if file.ends_with(last_state::NAME) { DISCARD } else { "" },
 )]
 #[non_exhaustive]

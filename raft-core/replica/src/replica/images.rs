@@ -8,10 +8,10 @@ use raft_core::{LogIndex, LogPosition};
 use super::Replica;
 use crate::activity::Method;
 use crate::image::ChunkReader;
-use crate::medium::{self, AfterProgress, Medium, StoreImage};
+use crate::medium::{self, AfterProgress, StoreImage};
 use crate::progress::AppliedState;
 use crate::storage::{Storage, WriteImage};
-use crate::value::{self, not_read_back};
+use crate::value::not_read_back;
 
 impl<S: Storage> Replica<S> {
     /// Verifies that an image of this state machine can be restored. Do this before deleting the entries that the image covers.
@@ -31,7 +31,8 @@ impl<S: Storage> Replica<S> {
 
     /// Captures an image of the replica. The returned function can write it on another thread while further entries are applied.
     ///
-    /// [Save](Replica::save) an on-disk state machine first, or its image may miss the latest commands.
+    /// [Save](Replica::save) an on-disk state machine first, or its image may miss the latest commands. For a state in
+    /// memory, the function fails if that state would read back changed.
     ///
     /// # Errors
     ///
@@ -73,6 +74,19 @@ impl<S: Storage> Replica<S> {
 
     fn image_with(&self, progress: &AppliedState<S::Answer>) -> io::Result<WriteImage> {
         self.check()?;
+        if self.state.in_memory().is_some() {
+            // Only a stored image can be verified.
+            let store = self.snapshot_with(progress)?;
+            return Ok(Box::new(move |to| {
+                let mut image = Vec::new();
+                store(&mut image)?;
+                to.write_all(&image)
+            }));
+        }
+        self.unverified_image(progress)
+    }
+
+    fn unverified_image(&self, progress: &AppliedState<S::Answer>) -> io::Result<WriteImage> {
         if self.is_database() && !self.has_contents() {
             return Err(io::Error::other("the database is missing"));
         }
@@ -91,22 +105,7 @@ impl<S: Storage> Replica<S> {
     /// For drivers: stores an [image](Replica::image), and [verifies](Replica::check_image) it.
     #[doc(hidden)]
     pub fn checked(image: WriteImage) -> StoreImage {
-        let store: fn(WriteImage, &mut dyn Medium) -> io::Result<()> = Self::store;
-        Box::new(move |medium| store(image, medium))
-    }
-
-    fn store(image: WriteImage, medium: &mut dyn Medium) -> io::Result<()> {
-        medium.replace(image)?;
-        let Some(decode) = S::decoder().filter(|_| S::images().is_none()) else {
-            return Self::check_image(medium.content()?);
-        };
-        let progress = &value::read_bytes(&mut ChunkReader::new(medium.content()?)?)?;
-        AppliedState::<S::Answer>::read::<S>(&progress[..])?;
-        let medium = &mut AfterProgress { medium, progress };
-        let state = decode(&mut medium.content()?).map_err(not_read_back)?;
-        state
-            .in_memory()
-            .map_or(Ok(()), |it| it.exempt_own_alarms(medium))
+        medium::checked(image, |image| Self::check_image(image))
     }
 
     /// An [image](Replica::image) that is verified in its file.
@@ -116,8 +115,9 @@ impl<S: Storage> Replica<S> {
 
     fn snapshot_with(&self, progress: &AppliedState<S::Answer>) -> io::Result<StoreImage> {
         self.check()?;
-        let Some(state) = self.call(Method::Image, S::verified_image) else {
-            return self.image_with(progress).map(Self::checked);
+        let Some(state) = self.call(Method::Image, |state| state.verified_image(&self.dropped))
+        else {
+            return self.unverified_image(progress).map(Self::checked);
         };
         let progress = self.with_writer(progress).write();
         Ok(Box::new(move |medium| {
@@ -161,6 +161,6 @@ impl<S: Storage> Replica<S> {
 
     /// A new cluster has no use for the sessions, and a result that cannot be serialized would prevent the image.
     pub(crate) fn image_without_sessions(&self) -> io::Result<WriteImage> {
-        self.image_with(&self.with_writer(&self.progress.without_sessions()))
+        self.image_with(&self.progress.without_sessions())
     }
 }

@@ -9,7 +9,7 @@ use serde::Serialize;
 use serde::de::{DeserializeOwned, IgnoredAny};
 
 use super::fingerprint::Fingerprint;
-use super::loss::InMemory;
+use super::loss::ReadBack;
 use super::walk::Walk;
 use super::{MAX_STATE_DEPTH, blame, invalid, not_read_back, tree};
 use crate::encoding::{decode, encode_to};
@@ -79,29 +79,36 @@ pub(crate) fn write<T: Serialize + DeserializeOwned>(
         return Form::Plain.write(to, value);
     }
     let mut bytes = Vec::new();
-    store_losslessly(&mut bytes, value, fingerprint)?;
+    if let Some(read) = store_in_best_form(&mut bytes, value, fingerprint)? {
+        let changed = blame::explain(value, io::Result::Ok(read));
+        return Err(not_read_back(invalid(changed)));
+    }
     to.write_all(&bytes)
 }
 
-/// Writes a value, and verifies that it can be read. This holds one more copy of the value at most.
+/// Writes a state, and verifies that it reads back unchanged, except for its caches and the fields
+/// that are `dropped`. This holds one more copy of the state at most.
 pub(crate) fn store<T: Serialize + DeserializeOwned + 'static>(
     medium: &mut dyn Medium,
-    value: T,
+    state: T,
+    dropped: &[&str],
 ) -> io::Result<()> {
-    let (fingerprint, is_in_doubt) = inspect(&value)?;
-    if is_in_doubt {
-        return store_losslessly(medium, &value, fingerprint);
+    let (fingerprint, is_in_doubt) = inspect(&state)?;
+    let (changed, form) = if is_in_doubt {
+        let changed = store_in_best_form(medium, &state, fingerprint)?;
+        drop(state);
+        (changed, Form::Tree)
+    } else {
+        // This frees the state before its copy is decoded.
+        medium.replace(Box::new(move |to| Form::Plain.write(to, &state)))?;
+        let read: T = read(&mut medium.content()?).map_err(not_read_back)?;
+        let changed = Some(read).filter(|read| !has_fingerprint(read, fingerprint));
+        (changed, Form::Plain)
+    };
+    match changed {
+        Some(read) => ReadBack::new(read).check(medium, form, dropped),
+        None => Ok(()),
     }
-    // This frees the value before its copy is decoded.
-    medium.replace(Box::new(move |to| Form::Plain.write(to, &value)))?;
-    let read: T = read(&mut medium.content()?).map_err(not_read_back)?;
-    // The type may mean to do this, as with a cache that it does not deserialize. An error would let that program's log fill the disk.
-    if !has_fingerprint(&read, fingerprint) {
-        let remedy = "unless that is intended, fix the type before any member restarts: raft_driver_sim::check names the field";
-        tracing::warn!(event = "state_reads_back_changed", remedy);
-        InMemory::new(&read).exempt_own_alarms(medium)?;
-    }
-    Ok(())
 }
 
 fn has_fingerprint(value: &impl Serialize, fingerprint: Fingerprint) -> bool {
@@ -117,23 +124,24 @@ fn inspect(value: &impl Serialize) -> io::Result<(Fingerprint, bool)> {
     Ok((fingerprint, walk.needs_round_trip()))
 }
 
-/// Leaves the first form that decodes to the value's fingerprint in the medium.
-fn store_losslessly<T: Serialize + DeserializeOwned>(
+/// Leaves the first form that decodes to the value's fingerprint in the medium. If neither does, it
+/// leaves the tree form, and returns what that decodes to.
+fn store_in_best_form<T: Serialize + DeserializeOwned>(
     medium: &mut dyn Medium,
     value: &T,
     fingerprint: Fingerprint,
-) -> io::Result<()> {
+) -> io::Result<Option<T>> {
     let mut round_trip = |form: Form| {
         medium.replace(Box::new(|to| form.write(to, value)))?;
         io::Result::Ok(read::<T>(&mut medium.content()?))
     };
     let is_equal = |read: &T| has_fingerprint(read, fingerprint);
     if round_trip(Form::Plain)?.is_ok_and(|read| is_equal(&read)) {
-        return Ok(());
+        return Ok(None);
     }
     match round_trip(Form::Tree)? {
-        Ok(read) if is_equal(&read) => Ok(()),
-        read => Err(not_read_back(invalid(blame::explain(value, read)))),
+        Ok(read) => Ok(Some(read).filter(|read| !is_equal(read))),
+        failed => Err(not_read_back(invalid(blame::explain(value, failed)))),
     }
 }
 

@@ -197,7 +197,6 @@ changes! {
     swapped_fields_of_one_type_are_missed: (1_u8, 2_u8) => (u8, u8), Quiet;
 }
 
-/// The tree form is chosen only if it reads back completely, so it never has a cache.
 #[test]
 fn a_cache_may_be_dropped() {
     let it = Cached {
@@ -223,7 +222,10 @@ fn a_cache_may_be_dropped() {
         cache: "text".to_owned(),
     };
     let it = (Some(Ok::<u8, u8>(1)), it);
-    load::<(Option<Result<u8, u8>>, FlatCache), 1>(State { it, form: None }, Quiet);
+    // This struct omits its empty cache without a trace, so its own image must be declared.
+    let own = Replica::open(State::<_> { it, form: None }).unwrap();
+    let error = own.image().unwrap()(&mut Vec::new()).unwrap_err();
+    assert!(error.to_string().contains("`it.cache`"), "{error}");
 }
 
 #[test]

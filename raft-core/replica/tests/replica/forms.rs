@@ -56,7 +56,7 @@ fn golden_forms_of_a_state() {
     for (quota, released) in [(None, PLAIN), (Some(None), TREE)] {
         let (state, mut written, mut stored) = (sample(quota), Vec::new(), Vec::new());
         state.image().unwrap()(&mut written).unwrap();
-        state.verified_image().unwrap()(&mut stored).unwrap();
+        state.verified_image(&[]).unwrap()(&mut stored).unwrap();
         assert_eq!([written, stored], [released; 2]);
         assert_eq!(Files::decoder().unwrap()(&mut &*released).unwrap(), state);
     }

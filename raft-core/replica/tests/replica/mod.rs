@@ -4,6 +4,7 @@ mod caller;
 mod evolution;
 mod forms;
 mod generated;
+mod read_back;
 mod values;
 
 use std::time::Duration;

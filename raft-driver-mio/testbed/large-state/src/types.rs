@@ -201,7 +201,7 @@ fn restart(replica: &Replica<Holder>) -> Option<Replica<Holder>> {
     let stored = measure(|| result = replica.backup(None).unwrap()(&mut file));
     assert!(stored.bytes_max <= 2 * SIZE + BUFFERS, "{stored:?}");
     if let Err(error) = result {
-        assert!(error.to_string().contains("`payload`"), "{error}");
+        assert!(error.to_string().contains("payload"), "{error}");
         return None;
     }
     let mut restored = Replica::open(Holder::default()).unwrap();
@@ -272,13 +272,13 @@ fn a_state_survives_or_is_refused_with_its_field() {
 }
 
 #[test]
-fn a_snapshot_warns_of_a_type_that_changes_its_own_value() {
-    let warns = |number| {
+fn a_snapshot_fails_for_a_type_that_changes_its_own_value() {
+    let is_stored = |number| {
         let (replica, _) = open(holding(&PLACES[0](Value::Number(number))));
-        log_of(|| assert!(restart(&replica).is_some())).contains("state_reads_back_changed")
+        restart(&replica).is_some()
     };
-    assert!(warns(Number::Integer(u64::MAX)));
-    assert!(!warns(Number::Float(0.5)));
+    assert!(!is_stored(Number::Integer(u64::MAX)));
+    assert!(is_stored(Number::Float(0.5)));
 }
 
 #[test]

@@ -59,6 +59,8 @@ pub(super) struct Counts {
     pub(super) lists: u64,
     pub(super) items: u64,
     pub(super) bytes: Histogram,
+    /// The sum of the hashes of all tokens, as they are encoded.
+    pub(super) content: u64,
     /// The next five are sums of hashes.
     pub(super) keys: u64,
     pub(super) texts: u64,
@@ -144,7 +146,7 @@ impl Census {
     }
 
     /// A field and those around it, without the root.
-    fn lineage(&self, index: usize) -> impl Iterator<Item = usize> {
+    pub(super) fn lineage(&self, index: usize) -> impl Iterator<Item = usize> {
         std::iter::successors(Some(index), |it| Some(self.0[*it].parent))
             .take_while(|it| *it != ROOT)
     }
@@ -213,6 +215,8 @@ struct Counter<'a> {
     /// The beginning of an incomplete token.
     rest: Vec<u8>,
     written: u64,
+    /// The hash of the next token, which includes the fillers before it.
+    content: u64,
 }
 
 impl<'a> Counter<'a> {
@@ -230,6 +234,7 @@ impl<'a> Counter<'a> {
             open: vec![root],
             rest: Vec::new(),
             written: 0,
+            content: 0,
         }
     }
 
@@ -260,7 +265,7 @@ impl<'a> Counter<'a> {
         child
     }
 
-    fn count(&mut self, token: Token<'_>, Range { start, end }: Range<u64>) {
+    fn count(&mut self, token: Token<'_>, content: u64, Range { start, end }: Range<u64>) {
         while self.open.pop_if(|it| it.left == 0).is_some() {}
         let Some(mut around) = self.open.pop() else {
             return;
@@ -298,6 +303,7 @@ impl<'a> Counter<'a> {
         if !is_key || is_apart {
             counts.start.get_or_insert(start);
         }
+        add(&mut counts.content, content);
         match token {
             Token::Integer(number) => counts.add_number(&number.to_le_bytes()),
             Token::Bytes(bytes) => counts.add_number(bytes),
@@ -342,10 +348,15 @@ impl Write for Counter<'_> {
             Form::Tree => tokens::tree(rest),
         } {
             let [start, end] = [rest, after].map(|it| self.written - it.len() as u64);
-            rest = after;
-            if !matches!(token, Token::Filler) {
-                self.count(token, start..end);
+            // A struct gets shorter if it omits a cache, so the keys of a map count instead of its length.
+            if !matches!(token, Token::Map(_)) {
+                self.content = mix(self.content, hash(&rest[..rest.len() - after.len()]));
             }
+            if !matches!(token, Token::Filler) {
+                let content = std::mem::take(&mut self.content);
+                self.count(token, content, start..end);
+            }
+            rest = after;
             if self.census.0.len() > MAX_FIELDS {
                 return Err(invalid("the state has too many fields"));
             }

@@ -7,7 +7,7 @@ use std::io::{self, Read};
 use std::ops::Range;
 
 use super::census::{ANY_KEY, Census, Counts, Grain, Histogram, ROOT};
-use super::{InMemory, Reopen, State, Tally, is_declared, undeclared};
+use super::{Decoder, InMemory, Reopen, State, Tally, is_declared, undeclared};
 use crate::value::fields::{SENTINEL_NUMBER, SENTINEL_TEXT};
 use crate::value::names::Names;
 use crate::value::state::Form;
@@ -16,7 +16,7 @@ use crate::value::state::Form;
 const MAX_TRIALS: usize = 4;
 /// In the plain form, this wraps the value after it so that a type refuses it, unless it does not read that value. It is eight lists around
 /// a map with the key nil. The lists are not enough: serde reads a struct from a list, and its first field may be a JSON value.
-const WRAPPER: &[u8] = b"\x91\x91\x91\x91\x91\x91\x91\x91\x81\xc0";
+pub(super) const WRAPPER: &[u8] = b"\x91\x91\x91\x91\x91\x91\x91\x91\x81\xc0";
 
 impl InMemory<'_> {
     pub(super) fn compare(
@@ -47,7 +47,7 @@ impl InMemory<'_> {
         } else {
             &[WRAPPER, SENTINEL_NUMBER].concat()
         };
-        // The tree form is written only for a state that reads back completely, which has no cache.
+        // The writer of the tree form has exempted any cache that would raise an alarm.
         let is_in_cache = |index: usize| match stored.0[index].counts.start {
             Some(at) if index != ROOT && !tally.is_tree => self.accepts(image, &(at..at), WRAPPER),
             _ => Ok(false),
@@ -81,7 +81,7 @@ impl InMemory<'_> {
             .take(MAX_TRIALS)
         {
             // With an alias, any other name is refused, or gives another state. A cache accepts any value.
-            let trial = self.read_with(image, &place, SENTINEL_TEXT)?;
+            let trial = read_with(self.0.decoder(), image, &place, SENTINEL_TEXT)?;
             if trial.is_some_and(|it| InMemory(&*it).tally(form).is_ok_and(|it| it == own_tally))
                 && !self.accepts(image, &place, SENTINEL_NUMBER)?
             {
@@ -96,22 +96,20 @@ impl InMemory<'_> {
 
     /// Whether the image still decodes with another value in this place.
     fn accepts(self, image: Reopen<'_>, place: &Range<u64>, value: &[u8]) -> io::Result<bool> {
-        Ok(self.read_with(image, place, value)?.is_some())
+        Ok(read_with(self.0.decoder(), image, place, value)?.is_some())
     }
+}
 
-    fn read_with(
-        self,
-        image: Reopen<'_>,
-        place: &Range<u64>,
-        value: &[u8],
-    ) -> io::Result<Option<Box<dyn State>>> {
-        let mut rest = image()?;
-        io::copy(&mut rest.by_ref().take(place.end), &mut io::sink())?;
-        Ok(self
-            .0
-            .read(&mut image()?.take(place.start).chain(value).chain(rest))
-            .ok())
-    }
+/// The state that the image decodes to with another value in this place, if it decodes.
+pub(super) fn read_with(
+    decode: Decoder,
+    image: Reopen<'_>,
+    place: &Range<u64>,
+    value: &[u8],
+) -> io::Result<Option<Box<dyn State>>> {
+    let mut rest = image()?;
+    io::copy(&mut rest.by_ref().take(place.end), &mut io::sink())?;
+    Ok(decode(&mut image()?.take(place.start).chain(value).chain(rest)).ok())
 }
 
 struct Comparison<'a> {

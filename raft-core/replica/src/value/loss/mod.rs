@@ -6,8 +6,10 @@
 //! Many changes of a type are harmless, and a type may drop a cache on purpose. So a difference counts only if no such change explains it:
 //! the check misses a loss rather than raise a false alarm. A false alarm on a binary's own image would keep all members down after a power
 //! cut. So the writer runs the check too, and appends the fields that it reports to the state, where they are exempt for every reader.
+//! It stores no image that has [`changes`] outside caches and dropped fields, so only those can become exempt.
 
 mod census;
+mod changes;
 mod load;
 mod tokens;
 
@@ -17,11 +19,11 @@ use std::panic::{AssertUnwindSafe, catch_unwind};
 use serde::Serialize;
 use serde::de::{DeserializeOwned, IgnoredAny};
 
-use super::MAX_STATE_DEPTH;
 use super::fingerprint::Fingerprint;
 use super::names::Names;
 use super::state::{self, Form};
 use super::walk::Walk;
+use super::{MAX_STATE_DEPTH, invalid};
 use crate::encoding::encode;
 use crate::medium::Medium;
 
@@ -36,8 +38,61 @@ trait State {
     fn write(&self, form: Form, to: &mut dyn Write) -> io::Result<()>;
     /// Fails if the state has more than `max_parts`, or is too deep to be encoded.
     fn names(&self, max_parts: u64) -> io::Result<Names>;
-    /// Decodes another state of this type.
-    fn read(&self, from: &mut dyn Read) -> io::Result<Box<dyn State>>;
+    fn decoder(&self) -> Decoder;
+}
+
+/// Decodes another state of the same type.
+type Decoder = fn(&mut dyn Read) -> io::Result<Box<dyn State>>;
+
+/// A state that differs from the one that was written, and is owned so that it can be freed early.
+pub(super) struct ReadBack(Box<dyn State>);
+
+impl ReadBack {
+    pub(super) fn new(state: impl Serialize + DeserializeOwned + 'static) -> Self {
+        ReadBack(Box::new(state))
+    }
+
+    /// Fails unless only caches and `dropped` fields differ from the image in the medium.
+    pub(super) fn check(
+        self,
+        medium: &mut dyn Medium,
+        form: Form,
+        dropped: &[&str],
+    ) -> io::Result<()> {
+        InMemory(&*self.0).exempt_own_alarms(medium)?;
+        let compare = || changes::changed_fields(self.0, &|| medium.content(), form, dropped);
+        // A trial feeds a wrong value to the user's code, which may panic.
+        let fields = catch_unwind(AssertUnwindSafe(compare)).unwrap_or(Ok(None))?;
+        match fields {
+            Some(fields) if fields.is_empty() => Ok(()),
+            fields => Err(invalid(Changed(fields.unwrap_or_default()))),
+        }
+    }
+}
+
+/// How many fields a message names.
+const MAX_NAMED_FIELDS: usize = 20;
+
+/// The fields of a state that a restart would change. It is empty if they are not known.
+#[derive(Debug, thiserror::Error)]
+#[error(
+    "a restart would change {}, because the state's `Deserialize` does not restore what its \
+     `Serialize` writes: fix the type, for example by putting the more specific variant of an \
+     untagged enum first; if the change is intended, list the field in StateMachine::DROPPED, \
+     Settings::dropped or RAFT_DROPPED",
+    if .0.is_empty() { "the state".to_owned() } else { name_fields(.0) }
+)]
+struct Changed(Vec<String>);
+
+/// Lists the paths of fields in a message.
+pub(crate) fn name_fields(fields: &[String]) -> String {
+    let named = &fields[..fields.len().min(MAX_NAMED_FIELDS)];
+    let others = if named.len() < fields.len() {
+        " and others"
+    } else {
+        ""
+    };
+    format!("`{}`{others}", named.join("`, `"))
 }
 
 impl<T: Serialize + DeserializeOwned + 'static> State for T {
@@ -53,8 +108,8 @@ impl<T: Serialize + DeserializeOwned + 'static> State for T {
         Ok(*walk.names.unwrap_or_default())
     }
 
-    fn read(&self, from: &mut dyn Read) -> io::Result<Box<dyn State>> {
-        Ok(Box::new(state::read::<T>(from)?))
+    fn decoder(&self) -> Decoder {
+        |from| Ok(Box::new(state::read::<T>(from)?))
     }
 }
 
@@ -84,7 +139,7 @@ impl<'a> InMemory<'a> {
     }
 
     /// Call this on a state that this binary has both written to the medium and read from it.
-    pub(crate) fn exempt_own_alarms(self, medium: &mut dyn Medium) -> io::Result<()> {
+    fn exempt_own_alarms(self, medium: &mut dyn Medium) -> io::Result<()> {
         let mut tally = Tally::default();
         io::copy(&mut medium.content()?, &mut tally)?;
         let fields = self.lost_fields((&|| medium.content(), tally), false, &[]);

@@ -8,11 +8,10 @@ mod draw;
 mod schema;
 
 use std::cell::RefCell;
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 
 use quickcheck::{Arbitrary, Gen, TestResult};
-use raft_replica::{At, Replica, StateMachine, Storage};
-use serde::{Deserialize, Deserializer, Serialize};
+use raft_replica::Replica;
 
 use changes::{Change, Expected};
 use schema::{SCHEMA, Type, Value};
@@ -64,7 +63,7 @@ thread_local! {
 fn is_judged_correctly(case: Case) -> TestResult {
     SCHEMA.set(case.old.clone());
     let (old, mut image) = (Replica::open(case.value.clone()).unwrap(), Vec::new());
-    // A state with a cache cannot be stored in the tree form, which must read back completely.
+    // A cache with a namesake may not be stored, and a new one in the tree form is not recognized.
     if old.backup(None).unwrap()(&mut image).is_err()
         || image.windows(5).any(|it| it == b"\x81\xa3Map") && case.new.clone().contains_cache()
     {
@@ -90,55 +89,22 @@ fn is_judged_correctly(case: Case) -> TestResult {
     TestResult::passed()
 }
 
-/// Returns whether the check alone would have refused the image. `fresh` is the state at a start.
-fn accepts_own_images<S: Storage>(state: S, fresh: impl Fn() -> S) -> bool {
-    let replica = Replica::open(state).unwrap();
-    let [mut snapshot, mut of_replay, mut bare] = [(); 3].map(|()| Vec::new());
-    if replica.backup(None).unwrap()(&mut snapshot).is_err() {
-        return false;
+fn stores_and_accepts_its_own_image(case: Case) {
+    SCHEMA.set(case.old.clone());
+    let mut image = Vec::new();
+    let own = Replica::open(case.value.clone()).unwrap();
+    if let Err(error) = own.image().unwrap()(&mut image) {
+        return assert!(case.old.clone().has_ambiguous_cache(&case.value), "{error}");
     }
-    Replica::<S>::checked(replica.image().unwrap())(&mut of_replay).unwrap();
-    replica.image().unwrap()(&mut bare).unwrap();
-    let [snapshot, of_replay, bare] = [snapshot, of_replay, bare].map(|image| {
-        let mut same = Replica::open(fresh()).unwrap();
-        same.restore(&*image).unwrap();
-        same.lost_fields(&|| Ok(Box::new(&*image)), &[])
-    });
-    assert_eq!([snapshot, of_replay], [[""; 0]; 2]);
-    !bare.is_empty()
+    let mut same = Replica::open(case.old.default_value()).unwrap();
+    same.restore(&*image).unwrap();
+    assert_eq!(same.lost_fields(&|| Ok(Box::new(&*image)), &[]), [""; 0]);
 }
 
 #[test]
 #[ignore = "slow: .ci/run runs it"]
 fn no_type_refuses_its_own_image_in_ci() {
-    let accepts = |case: Case| {
-        SCHEMA.set(case.old.clone());
-        accepts_own_images(case.value, || case.old.default_value());
-    };
-    testkit::seeded::check(8_000, 100, accepts as fn(Case));
-}
-
-#[test]
-fn a_type_that_drops_values_when_it_is_read_accepts_its_own_image() {
-    #[derive(Clone, Default, Serialize, Deserialize)]
-    struct Tags {
-        #[serde(deserialize_with = "without_duplicates")]
-        names: Vec<String>,
-    }
-
-    fn without_duplicates<'a, D: Deserializer<'a>>(from: D) -> Result<Vec<String>, D::Error> {
-        BTreeSet::deserialize(from).map(Vec::from_iter)
-    }
-
-    impl StateMachine for Tags {
-        type Command = ();
-        type Answer = ();
-
-        fn apply(&mut self, (): (), _: &At) {}
-    }
-
-    let names = ["red", "red", "blue"].map(String::from).into();
-    assert!(accepts_own_images(Tags { names }, Tags::default));
+    testkit::seeded::check(8_000, 100, stores_and_accepts_its_own_image as fn(Case));
 }
 
 #[test]
