@@ -1,6 +1,7 @@
-//! A release that would lose data does not run, and an edited `apply` does not rewrite the past after an orderly stop.
+//! A release that would lose data does not run, and an edited `apply` does not rewrite the past.
 
 use std::cell::Cell;
+use std::time::Duration;
 
 use raft_core::NodeId;
 use raft_driver_sim::cluster::{Cluster, Crash, Moment, Setup};
@@ -25,6 +26,8 @@ enum Release {
     Original,
     RenamedField,
     EditedApply,
+    /// It reads only the first letter back.
+    LossyReader,
 }
 
 thread_local! {
@@ -43,6 +46,9 @@ struct Text {
 fn unless_renamed<'a, D: Deserializer<'a>>(from: D) -> Result<String, D::Error> {
     match RELEASE.get() {
         Release::RenamedField => IgnoredAny::deserialize(from).map(|_| String::new()),
+        Release::LossyReader => {
+            String::deserialize(from).map(|text| text.chars().take(1).collect())
+        }
         _ => String::deserialize(from),
     }
 }
@@ -65,7 +71,7 @@ impl StateMachine for Text {
 
     fn apply(&mut self, (length, _): Self::Command, _: &At) {
         match RELEASE.get() {
-            Release::Original => self.old += &"a".repeat(length),
+            Release::Original | Release::LossyReader => self.old += &"a".repeat(length),
             Release::RenamedField => self.new += &"a".repeat(length),
             Release::EditedApply => self.old += &"b".repeat(length),
         }
@@ -110,6 +116,23 @@ impl Site {
 
     fn has_last_state(&self, node: NodeId) -> bool {
         self.0.disk(node).open(LAST_STATE).is_ok()
+    }
+
+    fn last_state(&self, node: NodeId) -> Option<Vec<u8>> {
+        let file = self.0.disk(node).open(LAST_STATE).ok()?;
+        let mut bytes = vec![0; file.length().unwrap() as usize];
+        file.read_at(0, &mut bytes).unwrap();
+        Some(bytes)
+    }
+
+    /// Kills a member, and starts it with this release. Its own commands would also run by the new
+    /// rules on the others, so only its replay does.
+    fn replay_with(&mut self, node: NodeId, release: Release) {
+        self.0.crash(node, Crash::PowerCut);
+        RELEASE.set(release);
+        self.0.start(node);
+        self.text(node);
+        RELEASE.set(Release::Original);
     }
 
     fn append(&mut self, length: usize, padding: usize) -> bool {
@@ -229,9 +252,7 @@ fn the_last_state_of_another_member_is_ignored() {
     let mut site = Site::new(1);
     site.0.crash(C, Crash::Kill);
     site.stop(B);
-    let file = site.0.disk(B).open(LAST_STATE).unwrap();
-    let mut bytes = vec![0; file.length().unwrap() as usize];
-    file.read_at(0, &mut bytes).unwrap();
+    let bytes = site.last_state(B).unwrap();
     let copy = site.0.disk(C).create(LAST_STATE).unwrap();
     copy.write_at(0, &bytes).unwrap();
     RELEASE.set(Release::EditedApply);
@@ -268,4 +289,103 @@ fn the_last_state_makes_way_for_a_snapshot() {
         assert!(!site.has_last_state(C));
         assert_eq!(site.0.disk(C).files("snapshots/").len(), 1, "{free}");
     }
+}
+
+#[test]
+fn a_pause_protects_the_commands_of_members_that_are_killed() {
+    for changes_leader in [false, true] {
+        let mut site = Site::new(2);
+        if changes_leader {
+            site.0.crash(A, Crash::Kill);
+            site.0.start(A);
+            lead(&mut site.0, B);
+        }
+        site.0.run_for(Duration::from_secs(9)).unwrap();
+        for node in VOTERS {
+            site.replay_with(node, Release::EditedApply);
+            assert_eq!(site.text(node), "aa");
+        }
+        site.0.crash(C, Crash::Kill);
+        RELEASE.set(Release::RenamedField);
+        site.0.expect_error(C, REFUSAL);
+        site.0.start(C);
+        assert!(site.0.error(C).unwrap().contains(REFUSAL));
+    }
+}
+
+#[test]
+fn a_rollout_under_writes_replays_the_same_commands_on_all_members_and_can_be_undone() {
+    let mut site = Site::new(1);
+    let mut files = vec![None];
+    // Each of these takes a little more than half a second.
+    for _ in 0..280 {
+        assert!(site.append(1, 0));
+        files.push(site.last_state(C));
+    }
+    files.dedup();
+    assert_eq!(files.len(), 3, "the state is stored once a minute");
+    for node in VOTERS {
+        site.replay_with(node, Release::EditedApply);
+    }
+    let texts = VOTERS.map(|node| site.text(node));
+    let kept = texts[0].trim_end_matches('b');
+    assert!(
+        (220..281).contains(&kept.len()) && !kept.contains('b'),
+        "{kept}"
+    );
+    assert!(texts.iter().all(|text| *text == texts[0]), "{texts:?}");
+
+    site.0.run_for(Duration::from_secs(10)).unwrap();
+    for node in VOTERS {
+        site.0.crash(node, Crash::Kill);
+        site.0.disk(node).remove(LAST_STATE).unwrap();
+        site.0.start(node);
+        assert_eq!(site.text(node), "a".repeat(281));
+    }
+}
+
+#[test]
+fn an_idle_cluster_stores_its_state_once() {
+    let mut site = Site::new(1);
+    site.0.run_for(Duration::from_secs(10)).unwrap();
+    let stored = site.last_state(C);
+    assert!(stored.is_some());
+    lead(&mut site.0, B);
+    site.0.run_for(Duration::from_secs(130)).unwrap();
+    assert_eq!(site.last_state(C), stored);
+}
+
+#[test]
+fn a_crash_during_a_write_leaves_the_previous_last_state_or_the_new_one() {
+    for step in 0..6 {
+        let mut site = Site::new(1);
+        site.0.run_for(Duration::from_secs(10)).unwrap();
+        assert!(site.append(1, 0));
+        let moment = Moment::InJob(Lane::Image, step);
+        site.0.crash_at(C, moment, Crash::TornPowerCut);
+        site.0.run_for(Duration::from_secs(6)).unwrap();
+        site.replay_with(C, Release::EditedApply);
+        let text = site.text(C);
+        assert!(text == "aa" || text == "ab", "{text} at {step}");
+    }
+}
+
+#[test]
+fn a_field_that_reads_back_changed_keeps_the_log_until_it_is_declared() {
+    let mut site = Site::new(1);
+    site.ship(Release::LossyReader);
+    let stored = site.last_state(C);
+    assert!(site.append(1, 0));
+    site.0.run_for(Duration::from_secs(10)).unwrap();
+    site.compact(&VOTERS);
+    lead(&mut site.0, B);
+    site.ship(Release::LossyReader);
+    assert_eq!(VOTERS.map(|node| site.text(node)), ["aa"; 3]);
+    assert_eq!(site.last_state(C), stored);
+    assert_eq!(site.0.disk(C).files("snapshots/"), []);
+
+    site.0.settings_mut(C).dropped = vec!["old".to_owned()];
+    site.ship(Release::LossyReader);
+    site.compact(&[C]);
+    assert_eq!(site.0.disk(C).files("snapshots/").len(), 1);
 }

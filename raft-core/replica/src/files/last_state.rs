@@ -1,16 +1,21 @@
-//! The file `last-state`, with an image of the state at the latest orderly stop. Its progress names the disk id.
+//! The file `last-state`, with a recent image of a small state. Its progress names the disk id.
 //!
-//! The snapshots and the log do not depend on it, so without it a start replays the log. It is therefore not synced, which would delay the
-//! stop, and a file with a wrong checksum is ignored. An outdated one is still true of its entry.
+//! The snapshots and the log do not depend on it, so without it a start replays the log. A file with
+//! a wrong checksum is therefore ignored. An outdated one is still true of its entry.
 
 use std::io::{self, ErrorKind};
 
-use super::dir::{Dir, read_part};
+use super::dir::{Dir, File, read_part};
 use super::error::StoreError;
 use crate::image::check_image;
 
 pub(crate) const NAME: &str = "last-state";
-const TEMPORARY: &str = "last-state.tmp";
+/// A stop does not wait for the write of a running member, so each has its own temporary file.
+const TEMPORARY_AT_STOP: &str = "last-state.tmp";
+const TEMPORARY_WHILE_RUNNING: &str = "last-state.new";
+
+/// The longest plain form of a state that is stored. A larger one would delay a stop noticeably.
+pub(crate) const MAX_STATE: u64 = 4 << 20;
 /// The progress and the tree form make an image longer than the plain form of its state.
 const MAX_LENGTH: u64 = 64 << 20;
 
@@ -22,19 +27,54 @@ pub(crate) fn read(dir: &dyn Dir) -> Result<Option<Vec<u8>>, StoreError> {
     }
 }
 
-/// Keeps the previous file unless `floor` bytes stay free.
-pub(crate) fn write(dir: &dyn Dir, image: &[u8], floor: u64) -> io::Result<()> {
+/// Does not sync the file, which would delay the stop.
+pub(crate) fn write_at_stop(dir: &dyn Dir, image: &[u8], floor: u64) -> io::Result<()> {
+    replace(dir, TEMPORARY_AT_STOP, image, floor, &|_| Ok(()))
+}
+
+/// Syncs the file, so that a power cut leaves either this state or the previous one. It gives up once
+/// the member `has_stopped`, because the stop stores a later state.
+pub(crate) fn write_while_running(
+    dir: &dyn Dir,
+    image: &[u8],
+    floor: u64,
+    has_stopped: &dyn Fn() -> bool,
+) -> io::Result<()> {
+    let finish = |file: &dyn File| {
+        file.sync()?;
+        if has_stopped() {
+            return Err(ErrorKind::Interrupted.into());
+        }
+        Ok(())
+    };
+    replace(dir, TEMPORARY_WHILE_RUNNING, image, floor, &finish)
+}
+
+/// Keeps the previous file unless `floor` bytes stay free, and `finish` succeeds.
+fn replace(
+    dir: &dyn Dir,
+    temporary: &str,
+    image: &[u8],
+    floor: u64,
+    finish: &dyn Fn(&dyn File) -> io::Result<()>,
+) -> io::Result<()> {
     let length = image.len() as u64;
     if length > MAX_LENGTH || dir.free()? < floor + length {
         return Err(ErrorKind::StorageFull.into());
     }
-    let written = dir.create(TEMPORARY)?.write_at(0, image);
-    (written.and_then(|()| dir.rename(TEMPORARY, NAME)))
-        .inspect_err(|_| drop(dir.remove(TEMPORARY)))
+    let write = || {
+        let file = dir.create(temporary)?;
+        file.write_at(0, image)?;
+        finish(&*file)?;
+        drop(file);
+        dir.rename(temporary, NAME)
+    };
+    write().inspect_err(|_| drop(dir.remove(temporary)))
 }
 
 /// Frees the space of the file, if there is one.
 pub(crate) fn remove(dir: &dyn Dir) {
-    let _ = dir.remove(NAME);
-    let _ = dir.remove(TEMPORARY);
+    for name in [NAME, TEMPORARY_AT_STOP, TEMPORARY_WHILE_RUNNING] {
+        let _ = dir.remove(name);
+    }
 }

@@ -13,7 +13,7 @@
 //! | `log/` | the segments of the [log](crate::log) |
 //! | `log-end` | how long the log is at least, and how far it is committed |
 //! | `snapshots/` | a file for each snapshot |
-//! | `last-state` | an image of the state at the latest orderly stop |
+//! | `last-state` | a recent image of a small state |
 //! | `reserve/` | files that only occupy space, and are deleted when a write fails |
 //! | `aside/` | files that were damaged or replaced. A member deletes its own cluster's if it needs the space |
 //!

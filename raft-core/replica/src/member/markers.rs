@@ -30,6 +30,7 @@ markers! {
     CorruptSnapshotReplaced,
     CorruptEntriesReplaced,
     CompactedOnDemand,
+    LastStateStored,
     ShrunkStateKeepsEntries,
     EntriesKeptForFollower,
     LongAttemptDiscounted,

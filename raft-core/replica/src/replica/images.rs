@@ -57,13 +57,13 @@ impl<S: Storage> Replica<S> {
     }
 
     /// A [snapshot](Self::snapshot) that names its disk, unless the plain form of the state is longer than `limit`.
-    pub(crate) fn small_image(&self, limit: u64) -> io::Result<Vec<u8>> {
+    pub(crate) fn small_image(&self, limit: u64) -> io::Result<StoreImage> {
         self.check()?;
         let state = self.state.in_memory().ok_or(io::ErrorKind::Unsupported)?;
         self.call(Method::Image, |_| state.check_length(limit))?;
-        let (mut progress, mut image) = (self.progress.clone(), Vec::new());
+        let mut progress = self.progress.clone();
         progress.disk = self.disk();
-        self.snapshot_with(&progress)?(&mut image).map(|()| image)
+        self.snapshot_with(&progress)
     }
 
     /// The last entry of a [small image](Self::small_image), and its disk.

@@ -9,6 +9,7 @@ use tracing::warn;
 
 use super::log_files::UnopenedLog;
 use super::machine::StopSignal;
+use crate::StoreImage;
 use crate::activity::text_of;
 use crate::files::quota::QuotaDir;
 use crate::files::segments::{SegmentFiles, explain};
@@ -17,6 +18,7 @@ use crate::files::{Dir, File, StateFile, StoreError, aside, differences, is_full
 use crate::log::DiskLog;
 use crate::medium;
 use crate::member::error::Failure;
+use crate::member::jobs::loss::encode_last_state;
 use crate::member::jobs::{
     ComparisonResult, Done, Finished, ImageTask, Job, Lane, LogResult, LogTask, ReadResult,
     Received, Removal, Renew, Task, TransferTask,
@@ -306,6 +308,9 @@ impl Disk {
                 }
                 return finished(written);
             }
+            ImageTask::StoreLastState { image, floor } => {
+                return Finished::LastStateWritten(self.store_last_state(image, floor));
+            }
             // After an error, the files stay until the next snapshot.
             ImageTask::Prune {
                 newest,
@@ -329,6 +334,13 @@ impl Disk {
             ImageTask::Close(files) => drop(files),
         }
         Finished::Nothing
+    }
+
+    fn store_last_state(&self, image: StoreImage, floor: u64) -> Option<u64> {
+        let image = encode_last_state(image)?;
+        let has_stopped = || self.stop_signal.is_raised();
+        last_state::write_while_running(&*self.snapshots.0, &image, floor, &has_stopped).ok()?;
+        Some(image.len() as u64)
     }
 
     /// Call this when a snapshot has replaced that file, or needs its space. After a stop, the file may be the newer of the two.

@@ -62,6 +62,7 @@ impl LogContents {
             applied: Applied {
                 through: LogIndex(0),
                 database_free: None,
+                unmarked: None,
                 ..self.applied.clone()
             },
             ..*self

@@ -12,7 +12,7 @@ use crate::member::admin::Token;
 use crate::member::context::Context;
 use crate::member::context::stepper::Stepper;
 use crate::member::error::Failure;
-use crate::member::jobs::{Finished, ReadResult};
+use crate::member::jobs::{Applied, Finished, ReadResult};
 use crate::member::leadership::LeadershipState;
 use crate::member::markers::Marker;
 use crate::member::plausibility::accepts_term;
@@ -20,6 +20,7 @@ use crate::member::replication::recent::Chunk;
 use crate::member::replication::send_queues;
 use crate::member::snapshot::{NewSnapshot, missing};
 use crate::member::space::Space;
+use crate::member::space::policy::Level;
 use crate::member::state_writer::StateWriter;
 use crate::member::turn::transfers;
 use crate::member::wire::frames::Contents;
@@ -236,15 +237,15 @@ impl Components {
                     }
                 }
             }
-            Finished::Applied(applied) => {
-                if applied.database_free == Some(0) {
-                    cx.mark(Marker::DatabaseOutOfSpace);
+            Finished::Applied(applied) => self.entries_applied(cx, applied),
+            Finished::Marked(applied, image) => {
+                self.entries_applied(cx, applied);
+                // The file must not take the space that the next snapshot needs.
+                if self.space.level() == Level::Normal {
+                    self.last_state.captured(cx, image);
                 }
-                self.snapshots.compaction.set_state_size(applied.size);
-                self.comparisons.clone_time.entries_applied(cx.now);
-                self.applier.finished(applied);
-                self.requests.clock.time(cx, &self.applier);
             }
+            Finished::LastStateWritten(bytes) => self.last_state.written(cx, bytes),
             Finished::Comparison(result) => self.comparisons.job_finished(cx, result),
             finished => {
                 let (log, links) = (&mut self.log, &mut self.links);
@@ -256,6 +257,16 @@ impl Components {
             }
         }
         Ok(())
+    }
+
+    fn entries_applied(&mut self, cx: &Context, applied: Applied) {
+        if applied.database_free == Some(0) {
+            cx.mark(Marker::DatabaseOutOfSpace);
+        }
+        self.snapshots.compaction.set_state_size(applied.size);
+        self.comparisons.clone_time.entries_applied(cx.now);
+        self.applier.finished(applied);
+        self.requests.clock.time(cx, &self.applier);
     }
 
     fn report_snapshot(&mut self, cx: &mut Stepper, new: NewSnapshot) {

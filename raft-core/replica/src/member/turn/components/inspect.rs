@@ -130,6 +130,7 @@ impl Components {
         if is_polled {
             self.batching.check(self.served_at)?;
             self.alarm.check(cx)?;
+            self.last_state.check(cx)?;
         }
         if is_disk_served {
             self.space.announcements.check(cx)?;
