@@ -17,10 +17,8 @@ use crate::start::start_with;
 /// `state` is used only when the cluster is bootstrapped. After a restart, the node continues from its stored state, and a node that joins
 /// receives the cluster's state.
 ///
-/// All initial members must pass equal states. Otherwise no cluster starts with [`Start::Auto`](crate::Start::Auto), and
-/// [`diagnosis`](crate::Handle::diagnosis) names the node that differs. A manual bootstrap does not wait for all nodes, so there the first
-/// state in the log wins. A member whose state differs then stops with [`FoundersDiffer`](raft_replica::ApplyError::FoundersDiffer), which
-/// [`join`](crate::Handle::join) returns.
+/// All initial members must be up for the first start, and must pass equal states. Otherwise no cluster starts, and
+/// [`diagnosis`](crate::Handle::diagnosis) names the node that is missing or differs.
 ///
 /// A `fork` copies none of the member's threads, so a program that daemonizes must do that before this call. Otherwise every call times
 /// out, and `join` never returns. [`is_ready`](crate::Status::is_ready) is false once the status has not been updated for two seconds plus
@@ -45,8 +43,7 @@ where
 /// cluster time and the state machine version continue from the backup, and terms [start above the old
 /// ones](raft_replica::term_after_loss). Log indexes start over, so a fencing token must compare the term first.
 ///
-/// The first initial member recorded in the log determines the state. A member with a different backup, or with none, stops, and
-/// [`join`](crate::Handle::join) returns the reason.
+/// No cluster starts while an initial member has a different backup, or none, and [`diagnosis`](crate::Handle::diagnosis) names it.
 ///
 /// # Errors
 ///

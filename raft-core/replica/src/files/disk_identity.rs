@@ -2,10 +2,12 @@
 //!
 //! These types are stored and sent in postcard, so the order of fields and variants is fixed.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use raft_core::{LogPosition, Membership, NodeId};
 use serde::{Deserialize, Serialize};
+
+use crate::collect::map_of;
 
 /// How many cluster ids from before recoveries a member remembers.
 const MAX_FORMER_IDS: usize = 16;
@@ -47,6 +49,16 @@ pub(crate) struct BootstrapRecord(pub(crate) BTreeMap<NodeId, DiskRank>);
 impl BootstrapRecord {
     pub(crate) fn disk(&self, id: NodeId) -> Option<DiskId> {
         self.0.get(&id).map(|rank| rank.disk)
+    }
+
+    pub(crate) fn ids(&self) -> BTreeSet<NodeId> {
+        self.0.keys().copied().collect()
+    }
+
+    /// The record with exactly these node ids. Each keeps the rank that it has here.
+    pub(crate) fn of_ids(&self, ids: impl IntoIterator<Item = NodeId>) -> BootstrapRecord {
+        let ranked = |id| (id, self.0.get(&id).copied().unwrap_or_default());
+        BootstrapRecord(map_of(ids.into_iter().map(ranked)))
     }
 
     /// Whether `other` names no different disk for any node id of this record.

@@ -2,14 +2,19 @@
 //!
 //! The first state in the log wins, so two nodes that were started empty could otherwise outvote the one that was given the data.
 
+use std::collections::BTreeSet;
+
 use raft_core::NodeId;
 
 use crate::member::context::Context;
-use crate::member::wire::handshake::configured_ids;
 use crate::request::InitialState;
 
-/// The listed node whose initial state differs from that of most others, and one of those. A node of 0.1.8 announces no state.
-pub(super) fn find_difference(cx: &Context, own: InitialState) -> Option<(NodeId, NodeId)> {
+/// The listed node whose initial state differs from that of most others, and one of those.
+pub(super) fn find_difference(
+    cx: &Context,
+    listed: &BTreeSet<NodeId>,
+    own: InitialState,
+) -> Option<(NodeId, NodeId)> {
     let announced = |id| match id == cx.id {
         true => Some((id, own)),
         false => Some((
@@ -23,8 +28,7 @@ pub(super) fn find_difference(cx: &Context, own: InitialState) -> Option<(NodeId
                 .initial_state?,
         )),
     };
-    let listed = configured_ids(&cx.settings)?.into_iter();
-    let states: Vec<_> = listed.filter_map(announced).collect();
+    let states: Vec<_> = listed.iter().copied().filter_map(announced).collect();
     let others = |state: InitialState| states.iter().filter(move |(_, it)| it.differs_from(state));
     let (odd, state) = states.iter().max_by_key(|(_, it)| others(*it).count())?;
     Some((*odd, others(*state).next()?.0))

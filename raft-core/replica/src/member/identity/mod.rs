@@ -19,7 +19,7 @@
 //! replaced disk, or is addressed to another incarnation.
 //!
 //! A disk is *admitted* once the bootstrap record or a committed incarnation names it. Until then, its member takes no part in Raft, and
-//! only sends handshakes. If all configured nodes are empty, they bootstrap. Otherwise its handshakes ask to rejoin.
+//! only sends handshakes. If all configured nodes are empty, they bootstrap. Otherwise, with `Start::Auto`, its handshakes ask to rejoin.
 //!
 //! The [leader](super::membership::healer) then removes the node id from the membership, commits its next incarnation, adds it as a
 //! learner, and promotes it when it has caught up. To Raft this is an ordinary removal followed by an ordinary addition, so it needs a
@@ -76,6 +76,7 @@ mod transitions;
 mod trust;
 mod waiting;
 
+use std::collections::BTreeSet;
 use std::path::PathBuf;
 use std::time::Duration;
 
@@ -89,7 +90,7 @@ use super::markers::Marker;
 use super::random::Random;
 use super::settings::Start;
 use super::state_writer::StateWriter;
-use super::wire::handshake::{DivergenceStatus, configured_ids};
+use super::wire::handshake::{DivergenceStatus, listed_ids};
 use crate::files::StoreError;
 use crate::files::disk_identity::{DiskIdentity, DiskStatus};
 use crate::files::disk_record::{DiskRecord, TermStart};
@@ -185,6 +186,14 @@ fn local_node<'a>(cx: &Context, disk_identity: &'a DiskIdentity) -> LocalNode<'a
     }
 }
 
+/// The nodes with which an empty member bootstraps. A restart continues with those of its first start.
+fn initial_ids(cx: &Context, own: &DiskIdentity) -> BTreeSet<NodeId> {
+    match cx.settings.start {
+        Start::Auto | Start::Found => listed_ids(&cx.settings),
+        Start::Join | Start::Restart | Start::ReplaceVoters => own.bootstrap.ids(),
+    }
+}
+
 impl Admission {
     pub(crate) fn new(
         cx: &mut Context,
@@ -259,7 +268,8 @@ impl Admission {
     }
 
     fn initial_difference(&self, cx: &Context) -> Option<(NodeId, NodeId)> {
-        initial_states::find_difference(cx, self.initial_state)
+        let listed = initial_ids(cx, &self.disk_identity);
+        initial_states::find_difference(cx, &listed, self.initial_state)
     }
 
     /// Whether this node was started to join, and does not know yet that its cluster may overwrite its state.
@@ -397,11 +407,14 @@ impl Admission {
     fn check_local_state(&mut self, cx: &Context, book: &AddressBook) -> Option<Decision> {
         let local = local_node(cx, &self.disk_identity);
         if self.disk_identity.status == DiskStatus::Empty {
+            let configured = initial_ids(cx, &self.disk_identity);
             // A read replica is not on its own list. It waits until a cluster admits it.
-            let configured = configured_ids(&cx.settings).filter(|ids| ids.contains(&cx.id))?;
+            if !configured.contains(&cx.id) {
+                return None;
+            }
             let decision = local.bootstrap(&configured, &cx.handshakes);
             let is_agreed = matches!(decision, Some(Decision::CreateLog(_)));
-            let waits = self.survivors.hold_back(cx, is_agreed)
+            let waits = self.survivors.hold_back(cx, &configured, is_agreed)
                 || is_agreed && self.initial_difference(cx).is_some();
             return decision.filter(|_| !waits);
         }

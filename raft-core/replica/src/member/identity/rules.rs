@@ -4,7 +4,6 @@ use std::collections::BTreeSet;
 
 use raft_core::{LogPosition, Membership, NodeId};
 
-use crate::collect::map_of;
 use crate::files::ADDED_AGAIN;
 use crate::files::disk_identity::{BootstrapRecord, DiskId, DiskIdentity, DiskStatus};
 use crate::member::wire::handshake::{Handshake, Handshakes};
@@ -163,8 +162,7 @@ impl LocalNode<'_> {
         handshakes: &Handshakes,
     ) -> Option<Decision> {
         let own = self.disk_identity;
-        let known = |id: &NodeId| (*id, own.bootstrap.0.get(id).copied().unwrap_or_default());
-        let mut bootstrap = BootstrapRecord(map_of(configured.iter().map(known)));
+        let mut bootstrap = own.bootstrap.of_ids(configured.iter().copied());
         let highest = *bootstrap
             .0
             .entry(self.id)
@@ -210,9 +208,7 @@ impl LocalNode<'_> {
 
     /// A member that has bootstrapped but has no entries loses nothing by becoming a new disk.
     fn may_start_over(&self) -> bool {
-        self.heals
-            && self.log == LocalLog::InitialMembers
-            && self.disk_identity.cluster_id.is_some()
+        self.log == LocalLog::InitialMembers && self.disk_identity.cluster_id.is_some()
     }
 
     fn outranked_in(&self, theirs: &BootstrapRecord) -> Option<Decision> {
@@ -283,7 +279,8 @@ impl LocalNode<'_> {
         }
     }
 
-    /// The rules for a member that was started with `Start::Join` or `Start::Found`, or was upgraded from 0.1.0. Such members remember the
+    /// The rules for a member that was started with `Start::Join`, or has the files of a cluster that has committed no cluster id: one
+    /// without a log, one of 0.1.0, or one that `Start::Found` has made up to 0.2.0. Such members remember the
     /// first disk that they see for each node id, and merge these provisional records until the leader commits one.
     fn without_cluster_id(&self, from: NodeId, handshake: &Handshake) -> Option<Decision> {
         let (own, theirs) = (self.disk_identity, &handshake.disk_identity);

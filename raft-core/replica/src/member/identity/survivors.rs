@@ -6,6 +6,7 @@
 //!
 //! A survivor that is down or cut off all the time keeps its files, but does not prevent the bootstrap.
 
+use std::collections::BTreeSet;
 use std::time::Duration;
 
 use raft_core::{LogIndex, NodeId};
@@ -13,7 +14,7 @@ use raft_core::{LogIndex, NodeId};
 use crate::files::disk_identity::DiskStatus;
 use crate::member::context::Context;
 use crate::member::times;
-use crate::member::wire::handshake::{Handshake, configured_ids};
+use crate::member::wire::handshake::Handshake;
 
 #[derive(Default)]
 pub(super) struct Survivors {
@@ -44,18 +45,22 @@ impl Survivors {
     }
 
     /// A survivor, and the node that has heard it. The other listed nodes wait too, because they would be a majority without that one.
-    pub(super) fn find(&self, cx: &Context) -> Option<(NodeId, NodeId)> {
+    pub(super) fn find(&self, cx: &Context, listed: &BTreeSet<NodeId>) -> Option<(NodeId, NodeId)> {
         let reported = |id| Some((cx.handshakes.get(&id)?.0.process.as_ref()?.survivor?, id));
-        let mut listed = configured_ids(&cx.settings)?.into_iter();
         let current = cx.handshakes.iter().find(|(_, (it, _))| has_data(it));
         let own = self
             .heard
             .map(|heard| (current.map_or(heard, |(id, _)| *id), cx.id));
-        own.or_else(|| listed.find_map(reported))
+        own.or_else(|| listed.iter().copied().find_map(reported))
     }
 
     /// Whether a bootstrap that `is_agreed` must still wait. If the settings suggest further nodes, it first listens for them.
-    pub(super) fn hold_back(&mut self, cx: &Context, is_agreed: bool) -> bool {
+    pub(super) fn hold_back(
+        &mut self,
+        cx: &Context,
+        listed: &BTreeSet<NodeId>,
+        is_agreed: bool,
+    ) -> bool {
         self.agreed = is_agreed.then(|| self.agreed.unwrap_or(cx.now));
         let mut replicas = cx.settings.learners.iter();
         let listens =
@@ -63,6 +68,6 @@ impl Survivors {
         let is_early =
             |since| listens && cx.since(since) < times::LISTEN_TIMEOUTS * cx.election_timeout();
         self.agreed
-            .is_some_and(|since| is_early(since) || self.find(cx).is_some())
+            .is_some_and(|since| is_early(since) || self.find(cx, listed).is_some())
     }
 }

@@ -96,6 +96,7 @@ impl Admission {
         cx.mark(Marker::BootstrapOutranked);
         let mut empty = DiskIdentity::new(DiskStatus::Empty, self.random.next());
         empty.rank.attempt = attempt.saturating_add(1);
+        empty.bootstrap = empty.bootstrap.of_ids(self.disk_identity.bootstrap.ids());
         self.save(cx, state_writer, empty);
         NewCore(None)
     }

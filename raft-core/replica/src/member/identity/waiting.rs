@@ -1,5 +1,6 @@
 //! Explains to the operator why a member does not vote yet, and warns of unsafe setups.
 
+use std::collections::BTreeSet;
 use std::fmt;
 use std::time::Duration;
 
@@ -9,12 +10,13 @@ use tracing::{info, warn};
 use super::overwrite::StateOrigin;
 use super::rules::may_belong_to;
 use super::survivors::Survivors;
-use super::{initial_states, outdated, successors};
+use super::{initial_ids, initial_states, outdated, successors};
 use crate::files::disk_identity::{DiskIdentity, DiskStatus};
 use crate::member::address_book::AddressBook;
 use crate::member::context::Context;
 use crate::member::membership::scaling;
 use crate::member::node_map::NodeMap;
+use crate::member::settings::Start;
 use crate::member::times;
 use crate::member::wire::handshake::{
     Handshake, JoinRejected, Scaling, configured_ids, is_majority,
@@ -42,6 +44,8 @@ pub(super) enum Reason {
     CannotJoin(JoinRejected),
     NotAMember(NodeId),
     ReplicaNotAdded(NodeId),
+    /// This node does not heal, and that one has a leader.
+    ClusterExists(NodeId),
     NoClusterId,
     NoLeader,
     /// The same, for a member whose state machine is a database.
@@ -79,6 +83,9 @@ impl fmt::Display for Reason {
             Reason::NotAMember(id) => write!(f, "the cluster has no member {id}: add it with Handle::add_voter"),
             Reason::ReplicaNotAdded(id) => write!(f, "no leader has admitted read replica {id}: add it with Handle::add_read_replica, \
                  or start a majority of the voters"),
+            Reason::ClusterExists(id) => write!(f, "this node has no data and was started to bootstrap a cluster, but that of node \
+                 {id} is already running: to rejoin under the same id, start this node with Start::Auto. Otherwise start it with \
+                 Start::Join and a new id, and use Handle::replace_member"),
             Reason::NoClusterId => f.write_str(
                 "self-healing begins when all members have run: start them, or remove those that are \
                  gone (see LogStatus::members)",
@@ -98,7 +105,7 @@ impl fmt::Display for Reason {
                  or, only if you do not need that data, stop or empty the nodes with data and then restart all nodes"),
             Reason::OtherPeerList(id) => write!(f, "node {id} lists other members: give all initial members the same list"),
             Reason::SilentPeer(id) => write!(f, "node {id} has not responded, and a new cluster needs all listed nodes: \
-                 start it with Start::Auto. If it is running, it may have another address for this node: correct that in its \
+                 start it with Start::Auto or Start::Found. If it is running, it may have another address for this node: correct that in its \
                  configuration, and reload it"),
             Reason::OtherInitialState(id, other) => write!(f, "the initial state of node {id} differs from that of node {other}, so no \
                  cluster starts: stop the nodes that have the wrong state, and start them with new data directories and a copy of the \
@@ -140,7 +147,10 @@ pub(super) fn reason(
         return is_catching_up(cx, own, book).then(|| rejection.unwrap_or(Reason::CatchingUp));
     }
     let is_replica = cx.settings.learners.contains(&cx.id);
-    if find(&|it| it.leader.is_some()).is_some() {
+    if let Some(id) = find(&|it| it.leader.is_some()) {
+        if cx.settings.start != Start::Auto {
+            return Some(Reason::ClusterExists(id));
+        }
         if rejection.is_some() {
             return rejection;
         }
@@ -165,8 +175,9 @@ pub(super) fn reason(
     if is_replica {
         return Some(Reason::ReplicaNotAdded(cx.id));
     }
+    let listed = initial_ids(cx, own);
     if let Some((id, witness)) = survivors
-        .find(cx)
+        .find(cx, &listed)
         .filter(|_| own.status == DiskStatus::Empty)
     {
         return Some(Reason::Survivor(id, witness));
@@ -176,26 +187,28 @@ pub(super) fn reason(
     {
         return Some(no_leader(cx));
     }
-    bootstrap_reason(cx, initial_state)
+    Some(bootstrap_reason(cx, &listed, initial_state))
 }
 
-/// Why an empty node among empty ones has not bootstrapped.
-fn bootstrap_reason(cx: &Context, initial_state: InitialState) -> Option<Reason> {
-    // A node that is not listed, such as a read replica, has no say in the bootstrap.
-    let configured = configured_ids(&cx.settings)?;
-    let peers = || configured.iter().copied().filter(|id| *id != cx.id);
+/// Why an empty node among empty ones has not bootstrapped. A node that is not listed, such as a read
+/// replica, has no say in that.
+fn bootstrap_reason(cx: &Context, listed: &BTreeSet<NodeId>, state: InitialState) -> Reason {
+    let peers = || listed.iter().copied().filter(|id| *id != cx.id);
     let recent = |id| cx.peer(id).recent_handshake();
-    let lists_others = |it: &Handshake| it.configured_ids.as_ref() != Some(&configured);
+    let lists_others = |handshake: &Handshake| match &handshake.configured_ids {
+        Some(theirs) => theirs != listed,
+        None => handshake.disk_identity.bootstrap.ids() != *listed,
+    };
     if let Some(id) = peers().find(|id| recent(*id).is_some_and(lists_others)) {
-        return Some(Reason::OtherPeerList(id));
+        return Reason::OtherPeerList(id);
     }
     if let Some(id) = peers().find(|id| recent(*id).is_none()) {
-        return Some(Reason::SilentPeer(id));
+        return Reason::SilentPeer(id);
     }
-    Some(match initial_states::find_difference(cx, initial_state) {
+    match initial_states::find_difference(cx, listed, state) {
         Some((id, other)) => Reason::OtherInitialState(id, other),
         None => Reason::Bootstrapping,
-    })
+    }
 }
 
 /// Why this node keeps away from the cluster of a peer.

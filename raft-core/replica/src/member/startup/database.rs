@@ -39,7 +39,8 @@ pub(super) fn read<S: Storage>(
     backup: Option<(&mut dyn Read, Duration)>,
 ) -> Result<Option<Snapshot>, OpenError> {
     let is_unused = machine.replica.position().index == LogIndex(0);
-    if files.mode.may_bootstrap() || is_unused && files.creates_first_log() && !record.awaits_state
+    if files.mode == StartMode::Empty
+        || is_unused && files.creates_first_log() && !record.awaits_state
     {
         return bootstrap(machine, files.mode, record, backup).map(|()| None);
     }
@@ -101,8 +102,6 @@ fn bootstrap<S: Storage>(
     replica.set_disk(Some(if is_undecided { NO_DISK } else { record.disk.0 }));
     let initialized = match backup {
         Some((backup, unix)) => replica.found_from(backup, unix),
-        // This fails, and names the remedy.
-        None if replica.has_begun() => replica.found(),
         None if is_undecided => replica.prepare_bootstrap(),
         None => replica
             .prepare_bootstrap()

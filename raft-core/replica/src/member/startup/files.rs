@@ -130,7 +130,6 @@ impl Opening {
             )
         };
         let (entries, log) = match mode {
-            StartMode::Bootstrap => new(Some(voters(settings)?)),
             StartMode::Join => new(None),
             StartMode::Empty | StartMode::Lost => (Outline::new(None), None),
             StartMode::Restart => {
@@ -240,7 +239,7 @@ impl Opening {
     pub fn accept(mut self) -> Result<Disk, OpenError> {
         // After a crash, the same start must work again: a first start needs its state before its log, and a migration needs the
         // old state until there is a log.
-        let is_first = self.mode.may_bootstrap() || self.mode == StartMode::Join;
+        let is_first = matches!(self.mode, StartMode::Empty | StartMode::Join);
         if !self.keeps_last_state {
             last_state::remove(&*self.dir);
         }
@@ -296,7 +295,7 @@ impl Opening {
         else {
             return Ok(());
         };
-        if !self.mode.may_bootstrap() {
+        if self.mode != StartMode::Empty {
             // An older release has run without the file.
             let remedy = "pass the same state at the next start";
             warn!(event = "founding_state_not_stored", node = self.settings.config.id().0, %error, remedy);

@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use raft_core::{HardState, LogIndex, Membership, Term};
 
+use super::files::voters;
 use crate::files::disk_identity::{DiskIdentity, DiskStatus};
 use crate::files::segments::{self, SegmentFiles};
 use crate::files::{Dir, Identity, StateFile, StoreError, aside, log_end, own, snapshots};
@@ -14,19 +15,12 @@ use crate::member::settings::{Settings, Start};
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum StartMode {
-    Bootstrap,
     Join,
     /// The directory is empty, and the handshakes of the peers decide whether the member bootstraps or joins.
     Empty,
     Restart,
     /// The files stay untouched until a cluster has admitted the member as a new disk.
     Lost,
-}
-
-impl StartMode {
-    pub(crate) fn may_bootstrap(self) -> bool {
-        matches!(self, StartMode::Bootstrap | StartMode::Empty)
-    }
 }
 
 /// The identity for the state file. It has no voters, because the log names the members.
@@ -54,60 +48,66 @@ pub(crate) fn read_state_file(
         .map_err(&unreadable)?
         .is_empty();
     let stored = StateFile::with_any_voters(Arc::clone(dir), identity(settings)?);
-    let first = if settings.start == Start::Found {
-        StartMode::Bootstrap
-    } else {
-        StartMode::Join
-    };
+    let is_used = || aside::was_used(&**dir).map_err(&unreadable);
+    let new = || identity(settings).map(|identity| StateFile::new(Arc::clone(dir), identity));
     let (mut state, mode) = match (stored, settings.start) {
         (Err(StoreError::Absent(_)), Start::Found | Start::Join) if has_log => {
             return Err(StoreError::Exists(folder).into());
         }
-        (Err(StoreError::Absent(_)), Start::Found | Start::Join) => {
-            (StateFile::new(Arc::clone(dir), identity(settings)?), first)
+        (Err(StoreError::Absent(_)), Start::Found) if is_used()? => {
+            return Err(StoreError::Exists(root.clone()).into());
         }
-        (Err(StoreError::Absent(_)), Start::Auto)
-            if !aside::was_used(&**dir).map_err(&unreadable)? =>
-        {
-            (
-                StateFile::new(Arc::clone(dir), identity(settings)?),
-                StartMode::Empty,
-            )
+        (Err(StoreError::Absent(_)), Start::Join) => (new()?, StartMode::Join),
+        (Err(StoreError::Absent(_)), Start::Found | Start::Auto) if !is_used()? => {
+            (new()?, StartMode::Empty)
         }
         (Err(error), _) => return Err(error.into()),
         // A first start may have been interrupted before there was a log.
-        (Ok(state), Start::Found | Start::Join) if !has_log && has_never_run(&state) => {
-            (state, first)
-        }
-        (Ok(state), Start::Found) => return Err(StoreError::Exists(state.path()).into()),
+        (Ok(state), Start::Join) if !has_log && has_never_run(&state) => (state, StartMode::Join),
         // A node that has run without a log is an initial member of the log, and cannot join.
         (Ok(state), Start::Join) if state.voters.as_deref() != Some(&[]) => {
             return Err(StoreError::Exists(state.path()).into());
         }
-        (Ok(state), start) => match state
-            .disk_identity()
-            .filter(|it| it.status == DiskStatus::Empty)
-        {
-            Some(_) if may_have_committed(&**dir) => return Err(outdated(&state).into()),
-            // An empty disk has a log only if it was outranked after a bootstrap. That log has no entries.
-            Some(blank) if start == Start::Auto && (!has_log || blank.rank.attempt > 0) => {
-                (state, StartMode::Empty)
+        (Ok(state), start) if let Some(empty) = empty_disk(&state).cloned() => {
+            if may_have_committed(&**dir) {
+                return Err(outdated(&state).into());
             }
-            Some(_) => return Err(StoreError::NoLog(folder).into()),
-            None => (state, StartMode::Restart),
-        },
+            let knows_initial_members = match start {
+                Start::Auto | Start::Found => true,
+                Start::Restart | Start::ReplaceVoters => !empty.bootstrap.0.is_empty(),
+                Start::Join => false,
+            };
+            // An empty disk has a log only if it was outranked after a bootstrap. That log has no entries.
+            if !knows_initial_members || has_log && empty.rank.attempt == 0 {
+                return Err(StoreError::NoLog(folder).into());
+            }
+            (state, StartMode::Empty)
+        }
+        (Ok(state), Start::Found) if !has_log && has_never_run(&state) => (state, StartMode::Empty),
+        (Ok(state), Start::Found) => return Err(StoreError::Exists(state.path()).into()),
+        (Ok(state), _) => (state, StartMode::Restart),
     };
-    if state.disk_identity().is_none() || mode == first {
-        state.set_disk_identity(DiskIdentity::new(
-            if mode == StartMode::Empty {
-                DiskStatus::Empty
-            } else {
-                DiskStatus::Admitted
-            },
-            random,
-        ));
+    if mode == StartMode::Empty {
+        let mut empty = match empty_disk(&state) {
+            Some(empty) => empty.clone(),
+            None => DiskIdentity::new(DiskStatus::Empty, random),
+        };
+        // A later start may list other peers, or none, and must not bootstrap with those.
+        if settings.start == Start::Found {
+            empty.bootstrap = empty.bootstrap.of_ids(voters(settings)?.iter());
+        }
+        if state.disk_identity() != Some(&empty) {
+            state.set_disk_identity(empty);
+        }
+    } else if mode == StartMode::Join || state.disk_identity().is_none() {
+        state.set_disk_identity(DiskIdentity::new(DiskStatus::Admitted, random));
     }
     Ok((state, mode))
+}
+
+fn empty_disk(state: &StateFile) -> Option<&DiskIdentity> {
+    let disk = state.disk_identity();
+    disk.filter(|disk| disk.status == DiskStatus::Empty)
 }
 
 /// The error for a state file that the other files have outgrown. It may lack a vote, so the node must not use it.

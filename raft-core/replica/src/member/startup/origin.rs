@@ -45,7 +45,6 @@ impl SavedState {
         let (origin, id) = (self.origin, files.settings.config.id());
         let identity = files.state.disk_identity();
         let is_allowed = match files.mode {
-            StartMode::Bootstrap => return Ok(origin.after_bootstrap()),
             StartMode::Empty => true,
             StartMode::Lost => {
                 // The file `disk` ties the state to this directory, even if the other files are damaged.

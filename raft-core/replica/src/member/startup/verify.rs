@@ -152,7 +152,7 @@ pub(super) fn settings_of(dir: &Arc<dyn Dir>) -> Result<Settings, OpenError> {
     // The oldest state files name no voters. Those would come from the command line.
     settings.alone = true;
     let state = StateFile::with_any_voters(Arc::clone(dir), identity(&settings)?)?;
-    // Only such a start creates a state file before it knows whether to bootstrap.
+    // Only this start accepts every directory that does not know yet whether to bootstrap.
     if state.disk_identity().map(|it| it.status) == Some(DiskStatus::Empty) {
         settings.start = Start::Auto;
     }
