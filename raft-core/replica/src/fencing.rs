@@ -1,4 +1,4 @@
-//! Chooses the term after disaster recovery. Terms serve as fencing tokens, so they must keep increasing even if the cluster is lost.
+//! Chooses the term of a new or a recovered cluster. Terms serve as fencing tokens, so they must keep increasing even if the cluster is lost.
 
 use std::time::Duration;
 

@@ -5,11 +5,13 @@
 
 use std::collections::{BTreeMap, VecDeque};
 use std::path::Path;
-use std::time::Duration;
+use std::time::{Duration, UNIX_EPOCH};
 
 use raft_core::{Config, NodeId, Options};
 use raft_files::StateDir;
-use raft_replica::member::{Channel, Inline, Input, LinkEvent, LinkOrder, Output, Settings, Start};
+use raft_replica::member::{
+    Admin, Channel, Inline, Input, LinkEvent, LinkOrder, Output, Settings, Start, Token,
+};
 use raft_replica::{At, StateMachine};
 
 type Result<T = ()> = std::result::Result<T, Box<dyn std::error::Error>>;
@@ -46,7 +48,14 @@ fn open(folder: &Path, id: NodeId, now: Duration) -> Result<Inline<Sum>> {
     settings.peers = IDS.map(|id| (id, id.to_string())).into();
     let dir = StateDir::create(&folder.join(id.to_string()))?;
     let rng = Box::new(rand_core::UnwrapErr(getrandom::SysRng));
-    Ok(Inline::open(settings, dir, Sum::default(), rng, now)?)
+    let mut member = Inline::open(settings, dir, Sum::default(), rng, now)?;
+    // A new cluster derives its first term from the time of day.
+    let unix = UNIX_EPOCH.elapsed()?;
+    member.handle(Input::Admin(
+        Token(0),
+        Admin::SetWallClock { unix, at: now },
+    ));
+    Ok(member)
 }
 
 /// Executes the member's outputs, and returns how long it may sleep. Call it after each input.

@@ -21,6 +21,7 @@ use super::exits::Exit;
 use super::failure::{Failure, Promise};
 use super::host::{LANES, LaneItem};
 use super::hosts::{Hosts, Process};
+use super::setup::EPOCH;
 use super::setup::Setup;
 use crate::time::Time;
 use crate::world::Observer;
@@ -163,6 +164,11 @@ impl<'a, S: Storage> Cluster<'a, S> {
             Some(Ok(mut member)) => {
                 self.disks[node.0 as usize] = Some(LANES.map(|lane| member.split_off(lane)));
                 self.hosts.started(node, member.member());
+                if self.setup.has_wall_clock {
+                    let unix = EPOCH + self.now().since(Time::default());
+                    let reading = Admin::SetWallClock { unix, at: now };
+                    member.handle(Input::Admin(Token::default(), reading));
+                }
                 let replica = member.machine().replica();
                 if replica.has_begun() {
                     self.hosts

@@ -12,6 +12,9 @@ use super::transport::address;
 use crate::settings::Conditions;
 use crate::timeline::{Header, header_of};
 
+/// The time since 1970 at which a run begins.
+pub(super) const EPOCH: Duration = Duration::from_secs(1_700_000_000);
+
 /// The machines and the network of a [`Cluster`](super::Cluster). Ids begin at 0.
 #[derive(Clone, Debug)]
 #[non_exhaustive]
@@ -46,6 +49,8 @@ pub struct Setup {
     pub wire: bool,
     /// The duration of a job. Default: 0.1 to 2 ms.
     pub jobs: RangeInclusive<Duration>,
+    /// Whether members are told the time of day, so that a new cluster raises its first term.
+    pub(crate) has_wall_clock: bool,
     /// Whether clients time out, so that most of their commands yield to newer ones.
     pub(crate) has_timeouts: bool,
     /// Whether each process gets [other settings](super::rollout).
@@ -106,6 +111,7 @@ impl Default for Setup {
             #[cfg(feature = "wire")]
             wire: false,
             jobs: Duration::from_micros(100)..=Duration::from_millis(2),
+            has_wall_clock: false,
             has_timeouts: false,
             has_unequal_settings: false,
             has_two_binaries: false,

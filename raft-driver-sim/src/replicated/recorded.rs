@@ -77,6 +77,7 @@ impl<S: Storage> StateMachine for Recorded<'_, S> {
     type Answer = S::Answer;
 
     const VERSION: u32 = S::VERSION;
+    const MIN_VERSION: u32 = S::MIN_VERSION;
 
     fn apply(&mut self, command: S::Command, at: &At) -> S::Answer {
         self.record(&command, at);

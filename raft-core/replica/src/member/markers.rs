@@ -85,6 +85,7 @@ markers! {
     JoinRefused,
     // Bootstrap and healing.
     BootstrapOutranked,
+    FirstTermRaised,
     DiskGivenUp,
     PreviousDiskRemoved,
     PreviousDiskRemovedAgain,

@@ -6,7 +6,8 @@
 mod transport;
 
 use std::collections::BTreeMap;
-use std::{env, io, thread, time::Duration};
+use std::time::{Duration, UNIX_EPOCH};
+use std::{env, io, thread};
 
 use raft_core::{Config, NodeId, Options};
 use raft_replica::member::{MemberChange::*, *};
@@ -56,6 +57,10 @@ async fn main() -> Result {
     let rng = Box::new(rand_core::UnwrapErr(getrandom::SysRng));
     let began = boot_time::Instant::now();
     let mut member = Inline::open(settings, dir, Visits::default(), rng, began.elapsed())?;
+    // A new cluster derives its first term from the time of day.
+    let unix = UNIX_EPOCH.elapsed()?;
+    let at = began.elapsed();
+    member.handle(Input::Admin(Token(0), Admin::SetWallClock { unix, at }));
     let (typed, mut lines) = mpsc::channel(1);
     thread::spawn(move || io::stdin().lines().try_for_each(|l| typed.blocking_send(l)));
     eprintln!("listening on {}: press Enter for the commands", address(id));

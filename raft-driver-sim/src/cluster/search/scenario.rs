@@ -44,6 +44,7 @@ impl Scenario {
             founders: self.nodes.0,
             spares: self.nodes.1,
             heals: true,
+            has_wall_clock: true,
             ..Setup::default()
         };
         let scales = self.steps.iter().any(|it| matches!(it, ScaleUp(_)));

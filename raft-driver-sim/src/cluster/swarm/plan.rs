@@ -343,6 +343,7 @@ impl Plan {
             bandwidth: self.bandwidth(),
             window: limits.packet * self.window_in_packets as usize,
             jobs: job / 20..=job,
+            has_wall_clock: true,
             has_unequal_settings: self.unequal_settings,
             has_names: self.has_names,
             has_key: self.has_key,

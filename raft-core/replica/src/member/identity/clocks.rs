@@ -14,8 +14,6 @@ use crate::member::times;
 
 #[derive(Default)]
 pub(crate) struct Clocks {
-    /// The driver's latest reading of the wall clock, and the monotonic time of that reading.
-    reading: Option<(Duration, Duration)>,
     /// The peers whose clocks differ.
     skewed: NodeMap<Skew>,
 }
@@ -27,17 +25,6 @@ enum Skew {
 }
 
 impl Clocks {
-    pub(crate) fn set(&mut self, unix: Duration, at: Duration) {
-        self.reading = Some((unix, at));
-    }
-
-    /// The time since the Unix epoch, in milliseconds. `None` if the driver does not supply it.
-    pub(crate) fn unix_millis(&self, now: Duration) -> Option<u64> {
-        let (unix, at) = self.reading?;
-        let unix = unix.saturating_add(now.saturating_sub(at));
-        unix.as_millis().try_into().ok()
-    }
-
     pub(crate) fn reported(&self) -> Vec<u64> {
         let reported = self.skewed.iter().filter(|(_, it)| **it == Skew::Reported);
         reported.map(|(id, _)| id.0).collect()
@@ -45,7 +32,7 @@ impl Clocks {
 
     /// Compares the time in a handshake that has just arrived with this member's.
     pub(super) fn compare(&mut self, cx: &Context, from: NodeId, theirs: Option<u64>) {
-        let (Some(own), Some(theirs)) = (self.unix_millis(cx.now), theirs) else {
+        let (Some(own), Some(theirs)) = (cx.wall_clock.millis(cx.now), theirs) else {
             return;
         };
         let (node, peer, timeout) = (cx.id.0, from.0, cx.election_timeout());

@@ -3,6 +3,7 @@
 //! Each process announces in the log which version it supports and allows. The invariant is that no entry raises the version above the
 //! latest earlier announcement of any [holder](AddressBook::version_holders). Replicas cannot enforce that, because earlier releases would
 //! apply the same entry differently. So the leader raises the version only when it has applied every announcement in its log.
+//! The exception is [`MIN_VERSION`](crate::StateMachine::MIN_VERSION), which needs no announcement.
 
 use raft_core::{LogIndex, NodeId};
 use tracing::warn;
@@ -22,6 +23,13 @@ pub(crate) struct Activation {
 
 fn announced_by(versions: &Versions, id: NodeId) -> u32 {
     versions.announced.get(&id).copied().unwrap_or(1)
+}
+
+/// The version of an entry that activates none that was announced.
+pub(super) fn current(cx: &Context, applier: &Applier) -> u32 {
+    let versions = &applier.applied().versions;
+    let limit = cx.settings.max_version.unwrap_or(u32::MAX);
+    versions.active.max(versions.minimum.min(limit))
 }
 
 impl Activation {

@@ -42,6 +42,7 @@ use raft_core::trace::What;
 use raft_core::{Event, HardState, Leadership};
 use rand_core::Rng;
 
+use super::admin::Admin;
 use super::context::Context;
 use super::context::stepper::{Core, Stepper};
 use super::error::{Failure, OpenError};
@@ -217,6 +218,10 @@ impl Member {
 
     /// Queues an input. It takes effect in the following calls of [`next`](Member::next).
     pub fn handle(&mut self, input: Input) {
+        // Timers precede the inbox, and the first election needs the time of day.
+        if let Input::Admin(_, Admin::SetWallClock { unix, at }) = input {
+            return self.cx.set_wall_clock(unix, at);
+        }
         if !self.has_stopped && !self.inbox.push(input, self.cx.settings.limits.backlog) {
             self.cx.count_drop("busy");
         }

@@ -1,7 +1,7 @@
 //! Delivers each input to the component that owns it. This is the only place that routes packets.
 
 use bytes::Bytes;
-use raft_core::{Action, Event, Message, NodeId, Report, Term};
+use raft_core::{Action, Event, Message, NodeId, Report, Term, Timer};
 use tracing::info;
 
 use super::components::Components;
@@ -20,6 +20,7 @@ use crate::member::identity::Route;
 use crate::member::io::{Checked, Input, News, Notice};
 use crate::member::jobs::{Done, Finished};
 use crate::member::leadership::LeadershipState;
+use crate::member::leadership::first_term;
 use crate::member::leadership::quorum_rtt::probe_new_voters;
 use crate::member::leadership::slow::Fitness;
 use crate::member::leadership::succession::Reason;
@@ -190,6 +191,13 @@ impl Member {
             cx.step(Event::RaiseTerm { at_least });
             return;
         }
+        if let Some(at_least) = first_term::before_message(cx, from, &message) {
+            cx.mark(Marker::FirstTermRaised);
+            cx.step(Event::RaiseTerm { at_least });
+            // The others have just shown that they would vote, so the next pre-vote need not wait.
+            let now = cx.now;
+            return cx.core().deadlines_mut().reschedule(Timer::Election, now);
+        }
         let is_drop = |action: &Action| matches!(action, Action::Report(Report::Dropped { .. }));
         let is_dropped = cx
             .step(Event::Receive { from, message })
@@ -284,11 +292,7 @@ impl Member {
                 self.announce_peers();
             }
             Admin::SetLastLog(position) => _ = cx.step(Event::LogTailMoved(position)),
-            Admin::SetWallClock { unix, at } => {
-                if let Some(log) = &mut self.log {
-                    log.admission.clocks.set(unix, at);
-                }
-            }
+            Admin::SetWallClock { unix, at } => cx.set_wall_clock(unix, at),
             Admin::ShutDown(work) => {
                 let book = self.log.as_ref().map(|log| &log.components.book);
                 let to = book.and_then(|it| scaling::successor(cx, it));

@@ -6,6 +6,7 @@ use super::drain::Drain;
 use super::{Member, Phase, WithLog, transfers};
 use crate::member::io::Notice;
 use crate::member::leadership::candidacy::{keep_from_standing_in, wait_for_database};
+use crate::member::leadership::first_term;
 use crate::member::leadership::slow::Fitness;
 
 impl Member {
@@ -57,11 +58,18 @@ impl Member {
         }
     }
 
-    /// Moves to the term that a restored backup requires. This precedes all timers, so that no leader is elected in a term whose
+    /// Moves to the term that a new cluster or a restored backup requires. This precedes all timers, so that no leader is elected in a term whose
     /// fencing tokens were already used.
     pub(super) fn raise_term(&mut self) -> bool {
         let log = self.log.as_ref();
-        log.is_some_and(|log| log.components.raise_term(&mut self.cx))
+        if log.is_some_and(|log| log.components.raise_term(&mut self.cx)) {
+            return true;
+        }
+        let Some(at_least) = first_term::without_pre_vote(&self.cx) else {
+            return false;
+        };
+        self.cx.step(Event::RaiseTerm { at_least });
+        true
     }
 
     /// Pauses the core while the database is missing or being imported, the state differs or is damaged, or the directory is a copy

@@ -60,7 +60,8 @@ impl ProgramGate {
     /// [exited](Self::exited).
     ///
     /// A leader that `cannot_commit` never completes a read, but its program may not need the store. It may start if the term shows that
-    /// there was no restore, which raises the term before it writes a key.
+    /// there was no restore, which raises the term before it writes a key. A bootstrap raises it too, so only a cluster of 0.2.0
+    /// or an earlier release can show that.
     pub fn start(&mut self, term: Term, cannot_commit: bool) -> bool {
         let is_known = self.current_in == Some(term) || cannot_commit && term.0 < LEAP;
         self.runs = is_known && !self.is_closed();

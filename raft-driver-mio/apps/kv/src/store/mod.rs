@@ -77,6 +77,9 @@ impl StateMachine for Store {
 
     const VERSION: u32 = 2;
 
+    /// Version 1 issues tokens that ignore the term, and so repeat those of a lost cluster.
+    const MIN_VERSION: u32 = 2;
+
     fn apply(&mut self, command: Command, at: &At) -> Vec<Reply> {
         let (index, is_version_1) = (at.index.0, at.version < 2);
         self.time = micros(at.time);

@@ -1,6 +1,6 @@
 //! Fencing tokens, which must keep increasing even after a disaster recovery or a restore from backup has lost log entries.
 //!
-//! A token is the index of an entry plus an offset. A recovery or restore raises the term to the Unix time in milliseconds, and the offset
+//! A token is the index of an entry plus an offset. A bootstrap, a recovery or a restore raises the term to the Unix time in milliseconds, and the offset
 //! then raises the tokens to the Unix time in microseconds. An election takes longer than a millisecond and an entry longer than a
 //! microsecond, so the lost cluster cannot have reached either number.
 

@@ -144,6 +144,7 @@ impl<'a> Run<'a> {
         let mut setup = Setup {
             founders: dice.pick(&[1, 3, 3, 3, 5]),
             spares: 0,
+            has_wall_clock: true,
             network: Conditions::delay(delay / 10..=delay),
             ..Setup::default()
         };
