@@ -4,7 +4,8 @@
 //! correct copy was the one that differs. So a member of the *minority* leaves the leadership to the other voters. So does one whose
 //! database is damaged, because no node could heal from it at all.
 //!
-//! For the same reasons such a member refuses its own clients, as long as they have another voter to go to.
+//! A member of the minority also refuses its own clients, even if nobody else can serve them. A damaged one does so only while they have
+//! another voter to go to, because its repair needs a command.
 //!
 //! This member knows the results of the comparisons that it has seen. In addition, each peer states its own divergence status in its handshakes,
 //! because only the peer knows whose snapshot it has received.
@@ -53,16 +54,19 @@ impl Divergence {
         self.is_outvoted(cx, id) || cx.peer(id).is_damaged() && cx.voters().any(is_intact)
     }
 
-    /// Whether this member leaves its clients to a voter with a better state.
     pub(crate) fn refuses_clients(&self, cx: &Context) -> bool {
-        let is_wrong = |it: Peer<'_>| it.is_damaged() || self.is_outvoted(cx, it.id);
+        let is_minority = |id| self.of(cx, id) == DivergenceStatus::Minority;
+        if is_minority(cx.id) {
+            return true;
+        }
+        let is_wrong = |voter: Peer<'_>| voter.is_damaged() || is_minority(voter.id);
         // Without a leader nobody serves, and a command that was accepted then would get its result from this state later.
         let can_serve = |it: Peer<'_>| match cx.known_leader() {
             Some(leader) if leader == cx.id => it.can_serve(),
             Some(leader) => leader == it.id || it.recent_handshake().is_some() && !it.is_stopping(),
             None => true,
         };
-        is_wrong(cx.peer(cx.id))
+        cx.peer(cx.id).is_damaged()
             && (cx.voters()).any(|it| !is_wrong(it) && !it.is_excluded() && can_serve(it))
     }
 
