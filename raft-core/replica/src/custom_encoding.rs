@@ -21,6 +21,7 @@ pub struct Images<S> {
     /// Captures the state, like [`Storage::image`](crate::Storage::image).
     pub take: fn(&S) -> WriteImage,
     /// Captures the part of the state that all members have in common, and later returns its [fingerprint](Hashing::fingerprint).
+    /// Comparisons use it, and so does the bootstrap.
     pub pin: fn(&S, Hashing) -> Fingerprinter,
     /// Reads an image. It may consume input beyond the end of the state.
     pub read: fn(&mut dyn Read) -> io::Result<S>,
