@@ -19,8 +19,8 @@ use crate::member::wire::packet::Packet;
 
 const OUTDATED: &str = "outdated_peer";
 
-pub(super) const REMEDY: &str = "it runs a release before 0.1.6, or its handshakes do not arrive. Upgrade such a cluster to 0.1.8 \
-    first, or stop all its nodes and start this release on all of them";
+pub(super) const REMEDY: &str = "it runs a release before 0.1.6, or its handshakes do not arrive. Stop all nodes of such a cluster, \
+    and start this release on all of them";
 
 #[derive(Default)]
 pub(super) struct OutdatedPeers(NodeMap<Suspect>);

@@ -51,7 +51,7 @@ fn a_member_among_outdated_peers_follows_none_and_names_the_upgrade_step() {
         assert_eq!(hosts.member(3).view().leader, None);
         assert_eq!(hosts.log(3).last, LogIndex(0));
         let reason = waits_for(&hosts, 3);
-        assert!(reason.contains("to 0.1.8 first"), "{reason}");
+        assert!(reason.contains("Stop all nodes"), "{reason}");
 
         hosts.outdated_for = None;
         hosts.pass(10 * T);
