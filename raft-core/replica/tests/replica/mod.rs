@@ -1,6 +1,7 @@
 //! Exactly-once commands, images, panics and version upgrades, tested on replicas and sessions without a cluster.
 
 mod caller;
+mod custom_images;
 mod evolution;
 mod forms;
 mod generated;

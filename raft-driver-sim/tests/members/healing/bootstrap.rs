@@ -58,8 +58,8 @@ fn separately_bootstrapped_clusters_never_mix() {
     hosts.crash(C, Crash::Kill);
     hosts.crash(B, Crash::Kill);
     pass(&mut hosts, 1);
-    wipe(&mut hosts, B, Start::Found);
-    wipe(&mut hosts, C, Start::Found);
+    wipe_to_provisional(&mut hosts, B);
+    wipe_to_provisional(&mut hosts, C);
     (0..5).for_each(|_| _ = write(&mut hosts, B));
     for start in [Start::Restart, Start::Auto] {
         restart(&mut hosts, A, start);
@@ -70,10 +70,10 @@ fn separately_bootstrapped_clusters_never_mix() {
     }
 }
 
-/// `--init` on a wiped majority is outside the guarantees, so no search does this. The two clusters must still stay apart.
+/// New directories without a log on a wiped majority are outside the guarantees, so no search does this. The two clusters must still stay apart.
 #[test]
 fn members_without_a_cluster_id_ignore_each_other_if_they_know_different_disks() {
-    let mut hosts = started(3, Start::Found);
+    let mut hosts = provisional(3);
     for promise in [Promise::OneLeader, Promise::EqualStates] {
         hosts.waive(promise);
     }
@@ -81,7 +81,7 @@ fn members_without_a_cluster_id_ignore_each_other_if_they_know_different_disks()
     for (node, other) in [(B, A), (A, B)] {
         hosts.crash(other, Crash::Kill);
         hosts.expect_error(C, "it is empty");
-        wipe(&mut hosts, C, Start::Found);
+        wipe_to_provisional(&mut hosts, C);
         hosts.start(node);
         assert_eq!(write(&mut hosts, node), 1);
         hosts.crash(C, Crash::Kill);
@@ -96,7 +96,7 @@ fn members_without_a_cluster_id_ignore_each_other_if_they_know_different_disks()
 fn a_wiped_and_a_lagging_voter_erase_nothing() {
     // While an initial member has never run, there is no cluster id, and only the provisional bootstrap record protects.
     for has_id in [true, false] {
-        let mut hosts = started(5, Start::Found);
+        let mut hosts = provisional(5);
         if !has_id {
             hosts.crash(E, Crash::Kill);
         }
@@ -111,7 +111,7 @@ fn a_wiped_and_a_lagging_voter_erase_nothing() {
         pass(&mut hosts, 1);
         hosts.start(B);
         hosts.expect_error(C, "it is empty");
-        wipe(&mut hosts, C, Start::Found);
+        wipe_to_provisional(&mut hosts, C);
         stops(&mut hosts, C, "it is empty");
         [A, D].into_iter().for_each(|node| hosts.start(node));
         assert_eq!(write(&mut hosts, B), 3);
@@ -140,11 +140,72 @@ fn only_auto_heals_and_only_init_cannot_be_repeated() {
 
 #[test]
 fn a_late_initial_member_enters_with_its_own_disk() {
-    let mut hosts = started(3, Start::Found);
+    let mut hosts = provisional(3);
     hosts.wipe(C);
     let_a_lead(&mut hosts);
     pass(&mut hosts, 15);
-    restart(&mut hosts, C, Start::Found);
+    wipe_to_provisional(&mut hosts, C);
     until(&mut hosts, 4, |it| member(it, C).identity().is_some());
     assert_eq!(write(&mut hosts, C), 2);
+}
+
+#[test]
+fn a_wiped_majority_with_init_waits_for_the_node_that_has_the_data() {
+    let mut hosts = bootstrapped(3, Start::Found);
+    hosts.crash(A, Crash::Kill);
+    wipe(&mut hosts, B, Start::Found);
+    wipe(&mut hosts, C, Start::Found);
+    pass(&mut hosts, 20);
+    assert!(waits_for(&hosts, B).contains("node 0 has not responded"));
+    hosts.start(A);
+    pass(&mut hosts, 20);
+    assert!(waits_for(&hosts, B).contains("node 0 has data"));
+    assert_eq!(hosts.leaders().len(), 1);
+}
+
+#[test]
+fn init_does_not_heal_under_any_leader() {
+    let mut hosts = bootstrapped(3, Start::Found);
+    wipe(&mut hosts, C, Start::Found);
+    for start in [Start::Found, Start::Restart] {
+        restart(&mut hosts, C, start);
+        restart(&mut hosts, A, Start::Restart);
+        pass(&mut hosts, 30);
+        assert!(waits_for(&hosts, C).contains("is already running"));
+        assert_eq!(votes(&hosts, B, C), Some(true));
+        assert_eq!(member(&hosts, C).identity(), None);
+    }
+    restart(&mut hosts, C, Start::Auto);
+    until(&mut hosts, 25, |hosts| is_ready(hosts, C));
+    assert_eq!(write(&mut hosts, C), 2);
+}
+
+#[test]
+fn a_restart_at_any_moment_continues_the_bootstrap_of_init() {
+    for turns in (0..90).step_by(3) {
+        let mut hosts = started(3, Start::Found);
+        let end = hosts.now() + T;
+        (0..turns).for_each(|_| _ = hosts.step(end).unwrap());
+        for node in [A, B, C] {
+            restart(&mut hosts, node, Start::Restart);
+        }
+        assert_eq!(write(&mut hosts, C), 1);
+    }
+}
+
+#[test]
+fn a_restart_bootstraps_only_with_the_nodes_of_its_init() {
+    let mut hosts = started(3, Start::Found);
+    hosts.crash(C, Crash::Kill);
+    for node in [A, B] {
+        hosts.settings_mut(node).peers.remove(&C);
+        restart(&mut hosts, node, Start::Restart);
+    }
+    pass(&mut hosts, 10);
+    assert!(waits_for(&hosts, A).contains("node 2 has not responded"));
+    restart(&mut hosts, A, Start::Found);
+    pass(&mut hosts, 4);
+    assert!(waits_for(&hosts, A).contains("node 1 lists other members"));
+    restart(&mut hosts, B, Start::Found);
+    assert_eq!(write(&mut hosts, B), 1);
 }

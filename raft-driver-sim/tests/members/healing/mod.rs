@@ -23,7 +23,7 @@ use raft_driver_sim::cluster::{
 };
 use raft_driver_sim::{Random, Stream};
 use raft_replica::files::Dir;
-use raft_replica::member::{Admin, Lane, Member, MemberChange, Start, recover};
+use raft_replica::member::{Admin, Lane, Member, MemberChange, Start, open_without_log, recover};
 
 const T: Duration = Duration::from_millis(500);
 const A: NodeId = NodeId(0);
@@ -121,6 +121,28 @@ fn wipe(hosts: &mut Hosts, node: NodeId, start: Start) -> SimDir {
     let former = hosts.wipe(node);
     restart(hosts, node, start);
     former
+}
+
+/// Gives a node the new directory of a member without a log. Its first start with a log admits it
+/// at once, without a cluster id, as `Start::Found` did up to 0.2.0.
+fn wipe_to_provisional(hosts: &mut Hosts, node: NodeId) {
+    hosts.wipe(node);
+    let mut settings = hosts.settings_mut(node).clone();
+    settings.start = Start::Found;
+    let dir = Arc::new(hosts.disk(node).clone());
+    let random = Box::new(Random::new(1, Stream::Network));
+    let (_, files) = open_without_log(settings, dir, random).unwrap();
+    files.accept().unwrap();
+    restart(hosts, node, Start::Restart);
+}
+
+/// Initial members without a cluster id, which have not exchanged a packet yet.
+fn provisional(voters: usize) -> Hosts {
+    let mut hosts = started(voters, Start::Found);
+    for node in &[A, B, C, D, E][..voters] {
+        wipe_to_provisional(&mut hosts, *node);
+    }
+    hosts
 }
 
 #[track_caller]

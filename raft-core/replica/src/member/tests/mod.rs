@@ -7,6 +7,7 @@ mod clocks;
 mod comparisons;
 mod corruption;
 mod deletions;
+mod first_term;
 mod foreign_files;
 mod health;
 mod links;
