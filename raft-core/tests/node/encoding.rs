@@ -1,4 +1,4 @@
-//! Version 1 of the encoding. `records.hex` and `packets.hex` are frozen: every later release must read them.
+//! Version 1 of the encoding. The `.hex` files are frozen: every later release must read them.
 
 use std::collections::BTreeMap;
 
@@ -64,6 +64,25 @@ fn the_frozen_records_restore_their_state_and_members() {
     cluster.poll(1);
     assert_eq!(cluster.host(1).state, "one\ntwo\n");
     cluster.run_until(|it| it.hosts[&1].state == "one\ntwo\nthree\n");
+}
+
+/// `0.2.0.hex` has a paragraph with the records of each of four nodes. Node 1 has compacted its
+/// log, and node 4 has joined by a snapshot. Node 2 was cut off as the leader, with an entry that
+/// the others have replaced.
+#[test]
+fn a_cluster_continues_from_the_records_of_0_2_0() {
+    let mut cluster = Cluster::empty(Limits::default());
+    for (id, paragraph) in (1..).zip(include_str!("0.2.0.hex").split("\n\n")) {
+        let frozen = unhex(paragraph);
+        let records = Vec::from_iter(frozen.iter().map(|bytes| Record::decode(bytes).unwrap()));
+        assert_eq!(Vec::from_iter(records.iter().map(Record::encode)), frozen);
+        cluster.start(id, records);
+    }
+    assert_eq!(cluster.hosts.len(), 4);
+    cluster.elect(4);
+    cluster.write(4, "six");
+    let expected = "one\ntwo\nthree\nfour\nfive\nsix\n";
+    cluster.run_until(|cluster| cluster.hosts.values().all(|host| host.state == expected));
 }
 
 #[test]

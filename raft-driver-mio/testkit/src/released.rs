@@ -19,9 +19,15 @@ pub const V0_1_5: Release = Release("0.1.5");
 pub const V0_1_6: Release = Release("0.1.6");
 pub const V0_1_7: Release = Release("0.1.7");
 pub const V0_1_8: Release = Release("0.1.8");
-pub const ALL: [Release; 9] = [
-    V0_1_0, V0_1_1, V0_1_2, V0_1_3, V0_1_4, V0_1_5, V0_1_6, V0_1_7, V0_1_8,
+pub const V0_2_0: Release = Release("0.2.0");
+pub const ALL: [Release; 10] = [
+    V0_1_0, V0_1_1, V0_1_2, V0_1_3, V0_1_4, V0_1_5, V0_1_6, V0_1_7, V0_1_8, V0_2_0,
 ];
+
+/// This release and all later ones.
+pub fn since(first: Release) -> impl Iterator<Item = Release> {
+    ALL.into_iter().skip_while(move |release| *release != first)
+}
 
 impl Release {
     /// Never regenerate an archive: a test that fails on it has found an incompatibility.

@@ -6,6 +6,9 @@
 //!   snapshot, and added order 6. A corrected release then added order 7.
 //! - `given-up` had three orders in a snapshot. The faulty release added order 4, and kept the files before its own snapshot. When the disk
 //!   filled up, it logged `kept_data_given_up`, and left only the file `reason` and two empty folders. It then added order 5.
+//!
+//! The sample `last-state` is of 0.2.0. It has two orders in a snapshot, two more in its log, and
+//! all four in that file. Its `apply` wrote `note ` before each command, which today's does not.
 
 use std::collections::BTreeMap;
 use std::fs;
@@ -17,8 +20,8 @@ use raft_driver_mio::{
 };
 use tempfile::TempDir;
 
-use super::V0_1_7;
 use super::shop::Shop;
+use super::{V0_1_7, V0_2_0};
 use crate::common::{directory, files};
 
 fn unpack(sample: &str) -> (TempDir, PathBuf) {
@@ -29,7 +32,7 @@ fn unpack(sample: &str) -> (TempDir, PathBuf) {
     (root, dir)
 }
 
-fn settings(dir: &Path, start: Start) -> Settings {
+pub(super) fn settings(dir: &Path, start: Start) -> Settings {
     let socket = UdpSocket::bind("127.0.0.1:0").expect("the loopback");
     let mut settings = Settings::new("shop", NodeId(1), socket, dir);
     (settings.alone, settings.max_log) = (true, 64 << 10);
@@ -75,6 +78,23 @@ fn a_summary_in_last_state_is_ignored() {
     let (_root, dir) = unpack("intact");
     let node = restart(&dir, Shop::default());
     assert_continues(&node, 4, 0);
+    stop(node);
+}
+
+#[test]
+fn a_start_continues_from_the_last_state_instead_of_replaying_the_log() {
+    let root = directory();
+    let [whole, replayed] = ["whole", "replayed"].map(|name| root.path().join(name));
+    V0_2_0.unpack("library/last-state", &whole);
+    let node = restart(&whole, Shop::default());
+    assert_continues(&node, 4, 0);
+    stop(node);
+
+    V0_2_0.unpack("library/last-state", &replayed);
+    fs::remove_file(replayed.join("last-state")).expect("a file");
+    let node = restart(&replayed, Shop::default());
+    let notes = node.read(|shop| shop.notes.clone()).expect("a read");
+    assert_eq!(notes, ["note 1", "note 2", "3", "4"]);
     stop(node);
 }
 

@@ -16,7 +16,7 @@ use raft_driver_mio::raft_replica::member::{
 };
 use raft_files::StateDir;
 
-use super::V0_1_8;
+use super::V0_2_0;
 use super::database::{copy_of, database};
 
 const NOW: Duration = Duration::from_millis(10);
@@ -124,11 +124,11 @@ fn a_follower_exchanges_the_packets_of_the_previous_release() {
         )
     };
     let (mut outputs, mut ticket, mut read) = (Outputs::default(), None, None);
-    for line in V0_1_8.text("packets.txt").lines() {
+    for line in V0_2_0.text("packets.txt").lines() {
         run(&mut member, &mut outputs);
         match line {
             "propose" => {
-                let command = ("wire".to_owned(), b"sent by 0.1.8".to_vec());
+                let command = ("wire".to_owned(), b"sent by 0.2.0".to_vec());
                 ticket = member.propose(&command, NOW).ok();
             }
             "read" => read = Some(member.begin_read(NOW)),
@@ -154,7 +154,7 @@ fn a_follower_exchanges_the_packets_of_the_previous_release() {
     let state = member.read(read.expect("a read")).expect("a read index");
     assert_eq!(
         state.expect("a state").rows.values["wire"],
-        b"sent by 0.1.8"
+        b"sent by 0.2.0"
     );
     member.handle(promote());
     run(&mut member, &mut outputs);

@@ -7,7 +7,9 @@ use std::path::Path;
 
 use raft_driver_mio::raft_core::{NodeId, Term};
 
-use super::{ALL, Release, V0_1_0, V0_1_2, V0_1_3, V0_1_4, V0_1_5, V0_1_6, V0_1_7, V0_1_8};
+use super::{
+    ALL, Release, V0_1_0, V0_1_2, V0_1_3, V0_1_4, V0_1_5, V0_1_6, V0_1_7, V0_1_8, V0_2_0, since,
+};
 use crate::common::hosts::{Hosts, Node, leader, raft, said};
 use crate::common::{PATIENCE, directory, wait_until};
 
@@ -132,7 +134,7 @@ fn opens_whole(release: Release, name: &str, ever: u64, voters: &[u64]) {
 
 #[test]
 fn a_log_opens_whole() {
-    opens_whole(V0_1_8, "log", 1, &[1]);
+    opens_whole(V0_2_0, "log", 1, &[1]);
 }
 
 #[test]
@@ -145,7 +147,7 @@ fn the_logs_of_all_releases_open_whole_in_ci() {
 
 #[test]
 fn a_snapshot_and_the_log_after_it_open_whole() {
-    opens_whole(V0_1_8, "snapshot", 2, &[1]);
+    opens_whole(V0_2_0, "snapshot", 2, &[1]);
 }
 
 #[test]
@@ -168,7 +170,7 @@ fn a_cluster_with_changed_members_opens_whole_in_ci() {
 /// Member 2 was wiped and has rejoined, so it is in its second incarnation.
 #[test]
 fn a_cluster_with_a_healed_member_opens_whole() {
-    opens_whole(V0_1_8, "healed", 3, &[1, 2, 3]);
+    opens_whole(V0_2_0, "healed", 3, &[1, 2, 3]);
 }
 
 #[test]
@@ -203,7 +205,7 @@ fn stored_directories_and_backups_pass_verification() {
             "{text}"
         );
     };
-    for release in [V0_1_2, V0_1_3, V0_1_4, V0_1_5, V0_1_6, V0_1_7, V0_1_8] {
+    for release in since(V0_1_2) {
         for name in ["log/1", "snapshot/1", "members/4", "healed/2", "marks/5"] {
             let hosts = Hosts::new(1);
             release.unpack(name, &hosts.state_dir(1));
@@ -219,7 +221,7 @@ fn stored_directories_and_backups_pass_verification() {
 /// Member 3 ran on after the copy was taken. There is no leader, so the counters in the files `disk` are the only evidence.
 #[test]
 fn an_old_copy_is_recognized_by_the_stored_counters() {
-    for release in [V0_1_2, V0_1_3, V0_1_4, V0_1_5, V0_1_6, V0_1_7, V0_1_8] {
+    for release in since(V0_1_2) {
         let hosts = Hosts::new(5);
         release.unpack("marks/1", &hosts.state_dir(1));
         release.unpack("marks/old-copy-of-3", &hosts.state_dir(3));
@@ -242,6 +244,7 @@ fn a_stored_difference_is_reported() {
         (V0_1_6, 3),
         (V0_1_7, 3),
         (V0_1_8, 3),
+        (V0_2_0, 3),
     ] {
         let hosts = Hosts::new(3);
         release.unpack(&format!("differences/{id}"), &hosts.state_dir(id));
@@ -269,7 +272,7 @@ fn verify_and_recover_say_that_a_state_differs() {
 
 #[test]
 fn the_marks_of_a_rehearsal_and_of_a_pause_are_read() {
-    for release in [V0_1_5, V0_1_6, V0_1_7, V0_1_8] {
+    for release in since(V0_1_5) {
         let hosts = Hosts::new(1);
         release.unpack("paused-rehearsal/1", &hosts.state_dir(1));
         let node = start(&hosts, 1);
@@ -282,7 +285,7 @@ fn the_marks_of_a_rehearsal_and_of_a_pause_are_read() {
 
 #[test]
 fn the_mark_of_an_interrupted_restore_is_read() {
-    for release in [V0_1_6, V0_1_7, V0_1_8] {
+    for release in since(V0_1_6) {
         let hosts = Hosts::new(1);
         release.unpack("interrupted-restore/1", &hosts.state_dir(1));
         let node = start(&hosts, 1);

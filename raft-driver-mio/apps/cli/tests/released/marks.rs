@@ -3,7 +3,7 @@
 //! A release that lost these marks would make the read replica a voter, or keep the extra node for ever.
 
 use super::directories::assert_whole;
-use super::{Release, V0_1_2, V0_1_3, V0_1_4, V0_1_5, V0_1_6, V0_1_7, V0_1_8};
+use super::{Release, V0_1_2, V0_1_3, since};
 use crate::common::hosts::{Hosts, Node, leader};
 use crate::common::wait_until;
 
@@ -63,9 +63,7 @@ fn marks_are_read_from_a_snapshot() {
 #[test]
 #[ignore = "slow: .ci/run runs it"]
 fn a_cluster_with_a_read_replica_and_an_extra_node_opens_whole_in_ci() {
-    [V0_1_2, V0_1_3, V0_1_4, V0_1_5, V0_1_6, V0_1_7, V0_1_8]
-        .into_iter()
-        .for_each(opens_whole);
+    since(V0_1_2).for_each(opens_whole);
 }
 
 fn opens_whole(release: Release) {
