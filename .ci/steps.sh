@@ -6,6 +6,8 @@ if ! command -v cargo >/dev/null 2>&1; then
 fi
 export CARGO_TARGET_DIR="${CARGO_TARGET_DIR:-$PWD/target}"
 export PATH="$CARGO_TARGET_DIR/tools/deny/bin:$CARGO_TARGET_DIR/tools/bin:$PATH"
+# A node that is given no key creates one in this folder, instead of in the user's home.
+export XDG_STATE_HOME="$CARGO_TARGET_DIR/state"
 # Nothing is rebuilt here, so incremental compilation would only cost time. With few codegen units, simulated tests run faster.
 export CARGO_INCREMENTAL=0 CARGO_PROFILE_DEV_CODEGEN_UNITS=2
 

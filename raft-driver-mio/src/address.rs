@@ -66,7 +66,7 @@ pub(crate) fn check_peer(
     }
 }
 
-/// Checks the address of a member for a node without a key. Even if that node listens on loopback, a TCP proxy can connect it to the
+/// Checks the address of a member for a node that was given no key. Even if that node listens on loopback, a TCP proxy can connect it to the
 /// network. A host name may resolve to any address later, so only `localhost` and its subdomains count as loopback (RFC 6761).
 pub(crate) fn check_loopback(address: &PeerAddress) -> Result<(), SettingsError> {
     let is_loopback = match address {

@@ -1,5 +1,6 @@
 //! Explains why a node's calls fail. Their errors are small `Copy` values, which cannot carry what the node knows.
 
+use raft_net::Drops;
 use raft_replica::Refusal;
 use raft_replica::member::Cause;
 
@@ -18,16 +19,31 @@ impl Handle {
     /// | the cluster cannot commit | the [`Cause`], and its remedy | `cannot_commit` |
     /// | the [latest status](Handle::latest) has another problem | its [conditions](Status::conditions) | |
     ///
+    /// If a node that uses [its user's key](crate::Keyring#the-users-key) is not ready, and has
+    /// dropped datagrams with another key, the text also names its key file.
+    ///
     /// This never blocks. The text is for people, and may change in any release.
     #[must_use]
     pub fn diagnosis(&self) -> String {
         // A status that says "stopped" is published after the failure, so read it first.
         let status = self.latest();
-        match self.failure() {
-            Some(error) => format!("this node has stopped: {error}"),
-            None => explain(&status, self.shared().slow_call()),
+        if let Some(error) = self.failure() {
+            return format!("this node has stopped: {error}");
+        }
+        let text = explain(&status, self.shared().slow_call());
+        match self.shared().key_remedy() {
+            Some(remedy) if may_have_wrong_key(&status) => {
+                format!("{text}. A sender has another key or none: {remedy}")
+            }
+            _ => text,
         }
     }
+}
+
+/// The counters never fall, so they explain nothing once the node works.
+fn may_have_wrong_key(status: &Status) -> bool {
+    let mut reasons = status.dropped.keys();
+    !status.stopped && !status.is_ready() && reasons.any(|reason| Drops::is_about_key(reason))
 }
 
 /// Names the first problem, because it may cause the later ones.

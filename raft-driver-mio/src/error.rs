@@ -37,7 +37,8 @@ macro_rules! debug_as_display {
 
 debug_as_display!(StartError, SettingsError, NodeError, Stopped, ReplaceError);
 
-/// Why a node failed to start. Nothing was changed on disk, except that a first start may have created the state.
+/// Why a node failed to start. Nothing was changed on disk, except that a first start may have created the state,
+/// or [the user's key](crate::Keyring#the-users-key).
 ///
 /// A retry can help if the port or the data directory is still in use, or if the system is short of a resource. Otherwise correct what the
 /// message names.

@@ -7,6 +7,7 @@ use std::path::{Path, PathBuf};
 
 use raft_net::KEY_LEN;
 use raft_replica::files::file_system_remedy;
+use tempfile::NamedTempFile;
 use zeroize::Zeroizing;
 
 use crate::system;
@@ -31,6 +32,14 @@ const MAX_FILE_LEN: u64 = 16 * 1024;
 /// # raft key file: ID:KEY, one per line. The first key encrypts; all keys decrypt.
 /// 1:5f0c…
 /// ```
+///
+/// # The user's key
+///
+/// A node without [`keys`](crate::Settings::keys) that is not
+/// [`insecure`](crate::Settings::insecure) uses the key file `~/.raft-key`, and creates it if there
+/// is none. If `XDG_STATE_HOME` is set, the file is `raft-key` in that folder instead. So the nodes
+/// of one user on one host find each other, and no other user can join them. All members must then
+/// be on loopback.
 ///
 /// # Rotating keys
 ///
@@ -127,10 +136,18 @@ impl Keyring {
     ///
     /// [`KeyError`] if `path` cannot be written, or already exists. An existing file is not modified.
     pub fn write_new_with_id(path: &Path, id: u8) -> Result<(), KeyError> {
-        let head = format!(
-            "# raft key file: ID:KEY, one per line. The first key encrypts; all keys decrypt.\n{id}:"
-        );
-        Keyring::write_secret(path, &head)
+        Keyring::write_secret(path, &head(id))
+    }
+
+    /// Creates a key file atomically. If another process creates it first, that file stays.
+    pub(crate) fn write_unless_present(path: &Path) -> io::Result<()> {
+        let mut draft = NamedTempFile::new_in(directory_of(path))?;
+        write_random(draft.as_file_mut(), &head(1))?;
+        raft_files::Owner::of(path).give(draft.path());
+        match draft.persist_noclobber(path) {
+            Err(failed) if failed.error.kind() != io::ErrorKind::AlreadyExists => Err(failed.error),
+            _ => raft_files::sync_folder(directory_of(path)),
+        }
     }
 
     /// Creates a private file with a random password for an application's clients, in the same way as a key file.
@@ -158,13 +175,11 @@ impl Keyring {
             };
             KeyError::new(path, problem)
         };
-        let mut key = Zeroizing::new([0; KEY_LEN]);
-        getrandom::fill(&mut *key).map_err(|error| failed(error.into()))?;
         let owner = raft_files::Owner::of(path);
         let mut file = system::create_key_file(path).map_err(failed)?;
         owner.give(path);
-        write_key(&mut file, head, &key)
-            .and_then(|()| sync_directory_of(path))
+        write_random(&mut file, head)
+            .and_then(|()| raft_files::sync_folder(directory_of(path)))
             .map_err(|source| {
                 // A partial file would make the next attempt fail.
                 let _ = std::fs::remove_file(path);
@@ -180,12 +195,21 @@ impl fmt::Debug for Keyring {
     }
 }
 
-fn write_key(file: &mut File, head: &str, key: &[u8; KEY_LEN]) -> io::Result<()> {
+/// The text of a key file before the digits of its only key.
+fn head(id: u8) -> String {
+    format!(
+        "# raft key file: ID:KEY, one per line. The first key encrypts; all keys decrypt.\n{id}:"
+    )
+}
+
+fn write_random(file: &mut File, head: &str) -> io::Result<()> {
     const DIGITS: &[u8; 16] = b"0123456789abcdef";
+    let mut key = Zeroizing::new([0; KEY_LEN]);
+    getrandom::fill(&mut *key)?;
     // Allocate up front, because a reallocation would leave parts of the key in freed memory.
     let mut text = Zeroizing::new(Vec::with_capacity(head.len() + 2 * KEY_LEN + 1));
     text.extend_from_slice(head.as_bytes());
-    for byte in key {
+    for byte in key.iter() {
         text.extend([byte >> 4, byte & 15].map(|digit| DIGITS[usize::from(digit)]));
     }
     text.push(b'\n');
@@ -193,12 +217,11 @@ fn write_key(file: &mut File, head: &str, key: &[u8; KEY_LEN]) -> io::Result<()>
     file.sync_all()
 }
 
-fn sync_directory_of(path: &Path) -> io::Result<()> {
-    let directory = match path.parent() {
+fn directory_of(path: &Path) -> &Path {
+    match path.parent() {
         Some(parent) if !parent.as_os_str().is_empty() => parent,
         _ => Path::new("."),
-    };
-    raft_files::sync_folder(directory)
+    }
 }
 
 /// Why a key file cannot be used. The message gives the file, the line and the remedy. It never contains a key.

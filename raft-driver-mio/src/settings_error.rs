@@ -25,6 +25,9 @@ pub enum SettingsError {
     NoKey(SocketAddr),
     /// A member has this address, which is not loopback, and the node has no key.
     PeerWithoutKey(String),
+    /// The node was given no key, and cannot use [that of its user](crate::Keyring#the-users-key),
+    /// for this reason.
+    UserKey(String),
     /// The node has no peers, but is not [alone](crate::Settings::alone).
     NoPeers,
     /// The node has peers, but is [alone](crate::Settings::alone).
@@ -83,6 +86,7 @@ impl SettingsError {
             Self::Core(ConfigError::ElectionTimeout { .. }) => Setting::ElectionTimeout,
             Self::ClusterName(_) => Setting::Cluster,
             Self::NoKey(_) | Self::NoListenAddress(_) => Setting::Listen,
+            Self::UserKey(_) => Setting::KeyFile,
             Self::AloneWithPeers => Setting::Alone,
             Self::NoPeers
             | Self::ListedTwice(_)
@@ -155,6 +159,11 @@ impl SettingsError {
             Self::PeerWithoutKey(address) => format!(
                 "the member at {address} is not on loopback, and {}",
                 no_key("start")
+            ),
+            Self::UserKey(cause) => format!(
+                "this node was given no key, and cannot use that of its user: {cause}. Set \
+                 XDG_STATE_HOME to a folder that only this user can write, or create a key with \
+                 Keyring::write_new and give it to every node with {keys}"
             ),
             Self::NoPeers => format!(
                 "no peers are configured: list the other voters with {peers}, or use {alone} for a single-node cluster, in which the \

@@ -39,6 +39,8 @@ struct Watched {
     idle: bool,
     /// The call in which the state machine has been busy for seconds, as a sentence.
     slow_call: Option<String>,
+    /// What to do about a peer with another key, if this node uses the key of its user.
+    key_remedy: Option<String>,
     /// The latest log position that the node has not seen yet.
     log_tail: Option<LogPosition>,
     /// The error that stops the node. It is set before any waiter is released, and so before `status.stopped`.
@@ -104,6 +106,7 @@ impl Shared {
                 conditions: BTreeSet::new(),
                 idle: false,
                 slow_call: None,
+                key_remedy: None,
                 log_tail: None,
                 failure: None,
                 tasks: BTreeMap::new(),
@@ -203,6 +206,14 @@ impl Shared {
 
     pub(crate) fn slow_call(&self) -> Option<String> {
         lock(&self.watched).slow_call.clone()
+    }
+
+    pub(crate) fn set_key_remedy(&self, remedy: Option<String>) {
+        lock(&self.watched).key_remedy = remedy;
+    }
+
+    pub(crate) fn key_remedy(&self) -> Option<String> {
+        lock(&self.watched).key_remedy.clone()
     }
 
     pub(crate) fn set_program(&self, program: ProgramStatus) {

@@ -16,6 +16,7 @@ const WARNING_INTERVAL: Duration = Duration::from_secs(1);
 pub struct Drops {
     node: NodeId,
     by_reason: BTreeMap<&'static str, Dropped>,
+    key_remedy: Option<String>,
 }
 
 #[derive(Clone, Copy, Debug, Default)]
@@ -32,7 +33,22 @@ impl Drops {
         Drops {
             node,
             by_reason: BTreeMap::new(),
+            key_remedy: None,
         }
+    }
+
+    /// Replaces the remedy in the warnings about senders with another key, for a driver that has
+    /// chosen the key itself. Not a stable interface.
+    #[doc(hidden)]
+    pub fn set_key_remedy(&mut self, remedy: Option<String>) {
+        self.key_remedy = remedy;
+    }
+
+    /// Whether the sender of a datagram that was dropped for this reason lacks this node's key.
+    /// Not a stable interface.
+    #[doc(hidden)]
+    pub fn is_about_key(reason: &str) -> bool {
+        matches!(reason, "unsealed" | "unknown_key" | "unauthentic")
     }
 
     /// Counts a drop without a warning. Use this for drops that also happen in healthy networks.
@@ -55,6 +71,10 @@ impl Drops {
         drops.unreported += 1;
         let is_due = |warned| now.saturating_sub(warned) >= WARNING_INTERVAL;
         if drops.warned.is_none_or(is_due) {
+            let remedy = match &self.key_remedy {
+                Some(key_remedy) if Drops::is_about_key(reason) => key_remedy,
+                _ => remedy(reason),
+            };
             warn!(
                 event = "dropped",
                 node = self.node.0,
@@ -63,7 +83,7 @@ impl Drops {
                 peer = peer.map(|peer| peer.0),
                 address = address.map(display),
                 error = error.map(display),
-                remedy = remedy(reason)
+                remedy
             );
             drops.unreported = 0;
             drops.warned = Some(now);

@@ -31,7 +31,7 @@ const DATAGRAM_COST: usize = 1 << 10;
 pub(crate) type Sockets = (std::net::UdpSocket, Option<TcpListener>);
 
 pub(crate) struct Network {
-    /// Whether all peers must be on loopback, because there is no key.
+    /// Whether all peers must be on loopback, because the node uses the key of its user.
     pub(super) needs_loopback: bool,
     pub(crate) listen: SocketAddr,
     pub(super) socket: Socket,

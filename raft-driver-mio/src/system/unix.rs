@@ -2,10 +2,10 @@
 
 pub(crate) mod place;
 
-use std::fs::{File, Metadata};
+use std::fs::{self, DirBuilder, File, Metadata};
 use std::io;
 use std::net::{SocketAddr, UdpSocket};
-use std::os::unix::fs::{MetadataExt, OpenOptionsExt, PermissionsExt};
+use std::os::unix::fs::{DirBuilderExt, MetadataExt, OpenOptionsExt, PermissionsExt};
 use std::path::Path;
 use std::time::Duration;
 
@@ -90,6 +90,22 @@ pub(crate) fn open_key_file(path: &Path) -> io::Result<File> {
     // Opening a named pipe would wait for a writer.
     let flags = rustix::fs::OFlags::NONBLOCK.bits().cast_signed();
     File::options().read(true).custom_flags(flags).open(path)
+}
+
+pub(crate) fn create_private_folder(path: &Path) -> io::Result<()> {
+    DirBuilder::new().recursive(true).mode(0o700).create(path)
+}
+
+/// Whether a file belongs neither to this user, nor to root, nor to the owner of its folder. Anyone
+/// can leave one in a home such as `/tmp`, and root can read it whatever its mode.
+pub(crate) fn is_planted(path: &Path) -> bool {
+    let folder = path.parent().and_then(|folder| folder.metadata().ok());
+    let trusted = [
+        Some(rustix::process::geteuid().as_raw()),
+        Some(0),
+        folder.map(|folder| folder.uid()),
+    ];
+    fs::symlink_metadata(path).is_ok_and(|file| !trusted.contains(&Some(file.uid())))
 }
 
 /// Refuses a key file whose mode has one of the `forbidden` bits.

@@ -105,6 +105,14 @@ pub(crate) fn open_key_file(path: &Path) -> io::Result<File> {
     File::open(path)
 }
 
+pub(crate) fn create_private_folder(path: &Path) -> io::Result<()> {
+    std::fs::create_dir_all(path)
+}
+
+pub(crate) fn is_planted(_: &Path) -> bool {
+    false
+}
+
 pub(crate) fn check_private(path: &Path, _: &Metadata, _: u32) -> Result<(), String> {
     warn_unprotected(path);
     Ok(())

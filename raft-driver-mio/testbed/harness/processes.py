@@ -49,6 +49,8 @@ class Processes:
     def __init__(self) -> None:
         self.cleanup = ExitStack()
         self.directory = Path(self.cleanup.enter_context(TemporaryDirectory(dir=self.scratch, ignore_cleanup_errors=True)))
+        # A node that is given no key creates one in this folder, instead of in the user's home.
+        self.environment = self.environment | {"XDG_STATE_HOME": str(self.directory)}
         self.processes: dict[int, subprocess.Popen[bytes]] = {}
 
     def host(self, node: int) -> str:

@@ -18,3 +18,5 @@ mod replays;
 pub(crate) mod replicated;
 mod status;
 mod trace;
+#[cfg(feature = "replication")]
+mod user_key;

@@ -125,8 +125,10 @@ fn describe(settings: &Settings, config: &Config, encrypted: bool) -> String {
     let wait = takeover_wait(config, settings.kill_delay);
     let encryption = if encrypted {
         "encrypted"
-    } else {
+    } else if settings.insecure {
         "not encrypted: there is no key"
+    } else {
+        "encrypted with the key of the user who starts the node"
     };
     let kill_delay = match (settings.kill_delay, wait) {
         (Duration::ZERO, _) => "0 ms: the kill budget is enough".to_owned(),

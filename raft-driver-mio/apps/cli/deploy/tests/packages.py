@@ -60,6 +60,7 @@ def binary(directory: Path, cleanup: ExitStack) -> None:
             f"RAFT_KV={at[n]}",
             f"RAFT_KV_PASSWORD_FILE={directory}/password",
             f"RAFT_STATE_DIR={directory}/{n}",
+            f"XDG_STATE_HOME={directory}",
             program,
         ]
         for n in MEMBERS

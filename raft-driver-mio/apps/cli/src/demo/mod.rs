@@ -118,6 +118,8 @@ impl Demo {
             .arg(self.state_dir(index))
             .arg((index + 1).to_string())
             .args(&self.ports);
+        // The members create their key there, so the demo needs no home and leaves nothing in it.
+        command.env("XDG_STATE_HOME", self.dir.path());
         // A separate process group keeps Ctrl-C from reaching the members.
         command
             .process_group(0)

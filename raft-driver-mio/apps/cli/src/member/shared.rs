@@ -52,7 +52,8 @@ const OPTIONS: [(Setting, Form, &str); 20] = [
         "With --auto, let new nodes join as voters by themselves, and remove them again when they have been silent for this long, such \
          as 30s. The bootstrap nodes in --peer are never removed, and must stay a majority. Must be the same on all nodes"),
     (Setting::KeyFile, Form::One("FILE"),
-        "File with the keys that all nodes share (see raft keygen). For a systemd credential, use $CREDENTIALS_DIRECTORY/NAME"),
+        "File with the keys that all nodes share (see raft keygen). For a systemd credential, use $CREDENTIALS_DIRECTORY/NAME \
+         [default on loopback: ~/.raft-key, or $XDG_STATE_HOME/raft-key, which the node creates]"),
     (Setting::Heartbeat, Form::OneOr("DURATION", "50ms"),
         "Interval between the leader's heartbeats. Must be the same on all nodes"),
     (Setting::ElectionTimeout, Form::OneOr("DURATION", "500ms"),
@@ -71,7 +72,7 @@ const OPTIONS: [(Setting, Form, &str); 20] = [
     (Setting::Witness, Form::Switch,
         "Vote, but do not campaign for leadership"),
     (Setting::Insecure, Form::Switch,
-        "Allow non-loopback addresses without --key-file, so that anyone who can reach them can act as a member. Also allow a store on \
+        "Without --key-file, use no key and allow any address, so that anyone who can reach the node can act as a member. Also allow a store on \
          loopback without --kv-password-file, or with secrets that all users can read, so that every local user can read and change it"),
     (Setting::Trace, Form::One("FILE"),
         "Record every event of this node in FILE, for raft-sim view. At 256 MiB the file is renamed to FILE.1"),

@@ -9,7 +9,6 @@ use crate::common::hosts::said;
 
 const CONFIG: &str = "etc/raft/cluster.toml";
 const DROP_IN: &str = "etc/systemd/system/raft.service.d/own.conf";
-const KEY: (&str, &str) = ("etc/raft/key", "");
 
 /// The error of the package's `preinst` on a host with these files, or `None` if it accepts the upgrade.
 fn refusal(from: &str, files: &[(&str, &str)]) -> Option<String> {
@@ -30,60 +29,36 @@ fn refusal(from: &str, files: &[(&str, &str)]) -> Option<String> {
 }
 
 #[test]
-fn a_store_without_a_password_is_not_upgraded() {
+fn a_node_without_a_key_is_not_upgraded() {
     let current = include_str!("../../deploy/cluster.toml");
-    let open = &*current.replace("\nkv-password-file", "\n# kv-password-file");
-    let no_store = &*open.replace("\nkv =", "\n# kv =");
+    let open = &*current.replace("\nkey-file", "\n# key-file");
     let with = |line: &str| format!("{line}\n{open}");
     for (config, drop_in, is_refused) in [
         (open, "", true),
         (&with("insecure = false"), "", true),
-        (no_store, "Environment=RAFT_KV=127.0.0.1:6379", true),
-        (no_store, "ExecStart=raft node --kv 127.0.0.1:6379", true),
-        (
-            no_store,
-            "ExecStart=raft node --config=/etc/open.toml",
-            true,
-        ),
+        (&with("kv-tls-key-file = \"/etc/tls.key\""), "", true),
+        (current, "ExecStart=raft node --config=/etc/open.toml", true),
         (open, "ExecStart=raft exec -- job --insecure", true),
+        (open, "ExecStart=raft exec -- job --key-file /etc/key", true),
         (current, "", false),
-        (no_store, "", false),
-        (
-            no_store,
-            "ExecStart=raft exec -- job --kv 127.0.0.1:6379",
-            false,
-        ),
         (&with("insecure = true"), "", false),
-        (&with("kv_password_file='/etc/secret'"), "", false),
+        (&with("key_file='/etc/key'"), "", false),
         (open, "Environment=\"RAFT_INSECURE=1\"", false),
+        (open, "Environment=XDG_STATE_HOME=/var/lib/raft/keys", false),
         (open, "ExecStart=raft node --insecure", false),
+        (open, "ExecStart=raft node --key-file /etc/key", false),
         (open, "EnvironmentFile=-/etc/variables", false),
     ] {
-        let variables = ("etc/variables", "RAFT_KV_PASSWORD_FILE=/etc/secret");
-        let others = [KEY, variables, ("etc/open.toml", open)];
-        let files = [&others[..], &[(CONFIG, config), (DROP_IN, drop_in)]].concat();
-        let error = refusal("0.1.8-1", &files);
+        let files = [
+            ("etc/variables", "RAFT_KEY_FILE=/etc/key"),
+            ("etc/open.toml", open),
+            (CONFIG, config),
+            (DROP_IN, drop_in),
+        ];
+        let error = refusal("0.2.0-1", &files);
         assert_eq!(error.is_some(), is_refused, "{drop_in}\n{config}");
-        assert!(error.is_none_or(|it| it.contains("AUTH default PASSWORD")));
+        assert!(error.is_none_or(|error| error.contains("raft keygen")));
     }
-    assert_eq!(refusal("0.2.0-1", &[KEY, (CONFIG, open)]), None);
-    assert_eq!(refusal("0.1.8-1", &[(CONFIG, open)]), None, "it never ran");
-}
-
-#[test]
-fn a_node_behind_a_proxy_without_a_key_is_not_upgraded() {
-    for (lines, is_refused) in [
-        ("[[node]]\naddress = \"proxy.example:7402\"", true),
-        ("peer = \"2=127.0.0.1:7402,3=10.0.0.3:7400\"", true),
-        ("peer = [\"2=localhost:7402\", \"3=10.0.0.3:7400\"]", true),
-        (
-            "[[node]]\naddress = \"[::1]:7402\"\nkv-address = \"host:1\"",
-            false,
-        ),
-        ("key-file = \"/etc/key\"\npeer = \"3=10.0.0.3:7400\"", false),
-    ] {
-        let error = refusal("0.1.8-1", &[KEY, (CONFIG, lines)]);
-        assert_eq!(error.is_some(), is_refused, "{lines}");
-        assert!(error.is_none_or(|it| it.contains("raft keygen")));
-    }
+    assert_eq!(refusal("0.3.0-1", &[(CONFIG, open)]), None);
+    assert_eq!(refusal("0.2.0-1", &[]), None, "it has no configuration");
 }

@@ -28,6 +28,7 @@ mod systemd;
 mod tcp;
 mod tls;
 mod tokens;
+mod user_key;
 mod verify;
 
 /// For tests that do not mind another election.
