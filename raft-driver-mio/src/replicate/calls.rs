@@ -15,8 +15,14 @@ use raft_replica::member::{Input, News};
 
 pub(super) type CommandResult<S> = Result<<S as StateMachine>::Answer, CommandError>;
 
-/// [`Caller::give_up`] or [`Caller::abandon`].
-pub(super) type Conclude<S> = fn(&mut Caller<S>, Ticket) -> CommandResult<S>;
+/// What becomes of a command that was sent, once nobody waits for its result.
+#[derive(Clone, Copy)]
+pub(super) enum Ending {
+    /// It is still retried, and its ticket can be resumed.
+    GiveUp,
+    /// It is not sent again.
+    Abandon,
+}
 
 pub(crate) struct Calls<S: StateMachine> {
     state: Mutex<State<S>>,
@@ -144,17 +150,29 @@ impl<S: StateMachine> Calls<S> {
     }
 
     /// Stops waiting for a result.
-    pub(super) fn end(&self, call: &mut Call<S>, conclude: Conclude<S>) -> CommandResult<S> {
+    pub(super) fn end(&self, call: &mut Call<S>, ending: Ending) -> CommandResult<S> {
         // Dropping the supplier calls a waker, which must not run under the lock.
         let mut sender = None;
         self.change(|state, _| {
+            // Another call has resumed the same ticket, and the command is now its own.
+            if call.result.is_closed_and_empty() {
+                return Err(CommandError::Unknown(None));
+            }
             sender = self.stop_waiting(state, call);
             // Results are delivered under the lock, so a result is always either in the channel or still in the caller.
             let arrived = call.result.take();
             // After a removal, the channel has this error while the caller still holds the command.
             let arrived = arrived.filter(|it| !matches!(it, Err(CommandError::Unknown(Some(_)))));
-            arrived.unwrap_or_else(|| conclude(&mut state.caller, call.ticket))
+            arrived.unwrap_or_else(|| match ending {
+                Ending::GiveUp => state.caller.give_up(call.ticket),
+                Ending::Abandon => state.abandon(call.ticket),
+            })
         })
+    }
+
+    /// Abandons a command to which [`stop`](Calls::stop) has given no result.
+    pub(super) fn abandon_after_stop(&self, call: &Call<S>) -> CommandResult<S> {
+        self.change(|state, _| state.abandon(call.ticket))
     }
 
     /// Withdraws a command if it has not been sent yet, and returns whether it did.
@@ -201,6 +219,14 @@ impl<S: StateMachine> Calls<S> {
 }
 
 impl<S: StateMachine> State<S> {
+    /// The error has no ticket, because an abandoned command cannot be resumed.
+    fn abandon(&mut self, ticket: Ticket) -> CommandResult<S> {
+        match self.caller.abandon(ticket) {
+            Err(CommandError::Unknown(_)) => Err(CommandError::Unknown(None)),
+            result => result,
+        }
+    }
+
     fn call(&mut self, ticket: Ticket, had_capacity: bool) -> Call<S> {
         let (sender, result) = oneshot();
         match self.caller.answer(ticket) {

@@ -74,6 +74,11 @@ impl<T> Drop for OneshotSender<T> {
 }
 
 impl<T> OneshotReceiver<T> {
+    /// Whether no value is there, and none will arrive.
+    pub(super) fn is_closed_and_empty(&self) -> bool {
+        matches!(*lock(&self.0), Slot::Closed(None))
+    }
+
     /// The value, if it has arrived.
     pub(crate) fn take(&mut self) -> Option<T> {
         match &mut *lock(&self.0) {

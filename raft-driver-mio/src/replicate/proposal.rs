@@ -3,24 +3,29 @@
 use std::fmt;
 use std::pin::Pin;
 use std::sync::Arc;
-use std::task::{Context, Poll};
+use std::task::{Context, Poll, ready};
 use std::time::Duration;
 
-use raft_replica::{Caller, CommandError, Prepared, Refusal, StateMachine};
+use raft_replica::{CommandError, Prepared, Refusal, StateMachine};
 
-use super::calls::{Call, Calls, CommandResult, Conclude};
+use super::calls::{Call, Calls, CommandResult, Ending};
 use super::oneshot::wait;
 use super::timeouts::Timeouts;
 use crate::command::Turn;
 
 /// The pending result of a command. Await it on any runtime, or block on it with [`wait`](Proposal::wait).
 ///
-/// **The future has no timeout:** without a majority, it waits until the member stops. To bound it, pass `&mut proposal` to your runtime's
-/// timeout, and then call [`give_up`](Proposal::give_up) to learn whether the command may have been applied.
+/// **The future has no timeout:** without a majority, it waits until the member stops. To bound it,
+/// wrap it in your runtime's timeout.
 ///
-/// **Dropping the future does not cancel a command** that was already proposed, unless it is still waiting for space in the queue. A member
-/// that is cut off sends the command when it returns, up to an hour later, and so can overwrite newer values. To prevent that, call
-/// [`abandon`](Proposal::abandon), or use [`propose_async`](crate::Replicated::propose_async).
+/// **If you stop waiting, the command is [abandoned](Proposal::abandon).** That happens when `wait`
+/// times out, and when you drop a future that you have polled. To let the member keep retrying the
+/// command instead, pass `&mut proposal` to the timeout, and then call
+/// [`give_up`](Proposal::give_up).
+///
+/// Dropping a future that was never polled changes nothing. The command of
+/// [`proposal`](crate::Replicated::proposal) is then never proposed, and that of
+/// [`try_propose`](crate::Replicated::try_propose) goes on.
 #[must_use = "only the result shows whether the command was applied"]
 pub struct Proposal<S: StateMachine> {
     calls: Arc<Calls<S>>,
@@ -29,10 +34,15 @@ pub struct Proposal<S: StateMachine> {
 }
 
 enum Stage<S: StateMachine> {
-    /// Not polled yet.
+    /// Neither proposed nor polled.
     New(Prepared<S>),
+    /// Proposed, but never polled. A caller that pipelines commands may keep only its last future.
     Proposed(Call<S>),
+    /// Proposed and polled, so its caller takes a missing result for a failure.
+    Awaited(Call<S>),
     Refused(Refusal),
+    /// The result was returned, and the command may have run.
+    Finished,
 }
 
 /// No field is pinned.
@@ -73,36 +83,21 @@ impl<S: StateMachine> Proposal<S> {
     }
 
     fn take_stage(&mut self) -> Stage<S> {
-        std::mem::replace(&mut self.stage, Stage::Refused(Refusal::Busy))
+        std::mem::replace(&mut self.stage, Stage::Finished)
     }
 
-    /// Blocks the calling thread until the result arrives, for at most `timeout`.
+    /// Blocks the calling thread until the result arrives, for at most `timeout`. After that, the
+    /// command is [abandoned](Proposal::abandon).
     ///
     /// # Errors
     ///
-    /// [`CommandError::Refused`] if the command was not applied and never will be. Otherwise [`CommandError::Unknown`]. After a timeout it
-    /// has a ticket: **the member keeps retrying the command**, and [`resume`](crate::Replicated::resume) returns its result.
+    /// [`CommandError::Refused`] if the command was not applied and never will be. Otherwise
+    /// [`CommandError::Unknown`] without a ticket.
     ///
     /// # Panics
     ///
     /// Panics if it would block [inside the state machine](crate::Replicated#nested-calls) for a command that was already proposed.
     pub fn wait(self, timeout: Duration) -> Result<S::Answer, CommandError> {
-        self.block(timeout, |proposal, result| {
-            result.unwrap_or_else(|| proposal.end(Caller::give_up))
-        })
-    }
-
-    /// Blocks until the result arrives. However that ends, the member no longer retries the command.
-    pub(super) fn wait_or_abandon(self, timeout: Duration) -> CommandResult<S> {
-        self.block(timeout, Proposal::result_or_abandon)
-    }
-
-    /// `conclude` gets `None` after a timeout.
-    fn block(
-        self,
-        timeout: Duration,
-        conclude: fn(&mut Self, Option<CommandResult<S>>) -> CommandResult<S>,
-    ) -> CommandResult<S> {
         // This thread cannot propose anything while it blocks, and there is no ordering between threads.
         let mut proposal = self.in_any_order();
         let scope = proposal.calls.scope();
@@ -116,81 +111,80 @@ impl<S: StateMachine> Proposal<S> {
             return wait(&mut proposal, Duration::ZERO)
                 .unwrap_or_else(|| panic!("`wait`: {refusal}"));
         }
-        let result = wait(&mut proposal, timeout);
-        conclude(&mut proposal, result)
+        wait(&mut proposal, timeout).unwrap_or_else(|| proposal.abandon())
     }
 
-    /// Stops waiting, and returns the result if it has already arrived.
+    /// Stops waiting for now, and returns the result if it has already arrived.
+    ///
+    /// **The member keeps retrying a command that it has sent.** If it is cut off, it sends the
+    /// command when it returns, up to an hour later, and so can overwrite newer values.
     ///
     /// # Errors
     ///
-    /// Without a result, the error says whether the command may have been applied.
+    /// [`CommandError::Refused`] if the command was not applied and never will be. Otherwise
+    /// [`CommandError::Unknown`], with the ticket for [`resume`](crate::Replicated::resume).
     pub fn give_up(mut self) -> Result<S::Answer, CommandError> {
-        self.end(Caller::give_up)
+        self.end(Ending::GiveUp)
     }
 
-    /// Like [`give_up`](Proposal::give_up), for a command that you will never [resume](crate::Replicated::resume).
-    ///
-    /// An abandoned command is applied either soon or never. In contrast, a command that was only given up may be applied up to an hour
-    /// later, and overwrite newer values.
+    /// Stops waiting for good, and returns the result if it has already arrived. The member does
+    /// not send the command again, so it is applied either soon or never.
     ///
     /// # Errors
     ///
-    /// Without a result, the error says whether the command may have been applied.
+    /// [`CommandError::Refused`] if the command was not applied and never will be. Otherwise
+    /// [`CommandError::Unknown`] without a ticket.
     pub fn abandon(mut self) -> Result<S::Answer, CommandError> {
-        self.end(Caller::abandon)
+        self.end(Ending::Abandon)
     }
 
-    /// Waits for the result. However that ends, the member no longer retries the command.
-    pub(super) async fn finish_or_abandon(self, timeouts: Arc<Timeouts>) -> CommandResult<S> {
-        let mut guard = AbandonOnDrop(self.map_new(Prepared::yielding));
-        let result = timeouts.limit(&mut guard.0).await;
-        guard.0.result_or_abandon(result)
+    /// Waits for the result until the timeout, and lets later commands overtake this one in an
+    /// overload.
+    pub(super) async fn finish_within(self, timeouts: Arc<Timeouts>) -> CommandResult<S> {
+        let mut proposal = self.map_new(Prepared::yielding);
+        let result = timeouts.limit(&mut proposal).await;
+        result.unwrap_or_else(|| proposal.abandon())
     }
 
-    fn result_or_abandon(&mut self, result: Option<CommandResult<S>>) -> CommandResult<S> {
-        match result {
-            None | Some(Err(CommandError::Unknown(Some(_)))) => match self.end(Caller::abandon) {
-                // An abandoned command cannot be resumed.
-                Err(CommandError::Unknown(_)) => Err(CommandError::Unknown(None)),
-                result => result,
-            },
-            Some(result) => {
-                // Nothing is left to abandon, so dropping this need not take the caller's lock.
-                self.take_stage();
-                result
+    fn end(&mut self, ending: Ending) -> CommandResult<S> {
+        match self.take_stage() {
+            Stage::New(_) => Err(CommandError::Refused(Refusal::Busy)),
+            Stage::Proposed(mut call) | Stage::Awaited(mut call) => {
+                // A command that exceeds the queue limit may use memory only while it is awaited.
+                if !call.had_capacity && self.calls.withdraw(&call) {
+                    return Err(CommandError::Refused(Refusal::Busy));
+                }
+                self.calls.end(&mut call, ending)
             }
+            Stage::Refused(refusal) => Err(CommandError::Refused(refusal)),
+            Stage::Finished => Err(CommandError::Unknown(None)),
         }
     }
 
-    fn end(&mut self, conclude: Conclude<S>) -> CommandResult<S> {
-        let refusal = match self.take_stage() {
-            Stage::New(_) => Refusal::Busy,
-            Stage::Proposed(call) if !call.had_capacity && self.calls.withdraw(&call) => {
-                Refusal::Busy
-            }
-            Stage::Proposed(mut call) => return self.calls.end(&mut call, conclude),
-            Stage::Refused(refusal) => refusal,
+    fn poll_call(
+        &mut self,
+        mut call: Call<S>,
+        context: &mut Context<'_>,
+    ) -> Poll<CommandResult<S>> {
+        let Poll::Ready(result) = Pin::new(&mut call.result).poll(context) else {
+            self.stage = Stage::Awaited(call);
+            return Poll::Pending;
         };
-        Err(CommandError::Refused(refusal))
-    }
-}
-
-struct AbandonOnDrop<S: StateMachine>(Proposal<S>);
-
-impl<S: StateMachine> Drop for AbandonOnDrop<S> {
-    fn drop(&mut self) {
-        let _ = self.0.end(Caller::abandon);
+        Poll::Ready(match result {
+            // The member has stopped or was removed. It still holds the command, and would send it
+            // after rejoining.
+            Some(Err(CommandError::Unknown(Some(_)))) => self.calls.abandon_after_stop(&call),
+            Some(result) => result,
+            // Another proposal has resumed the same ticket, and the command is now its own.
+            None => Err(CommandError::Unknown(None)),
+        })
     }
 }
 
 impl<S: StateMachine> Drop for Proposal<S> {
     fn drop(&mut self) {
-        // A command that exceeds the queue limit may use memory only while its owner is waiting for it.
-        if let Stage::Proposed(call) = &self.stage
-            && !call.had_capacity
-        {
-            self.calls.withdraw(call);
+        if matches!(self.stage, Stage::Awaited(_)) {
+            let _ = self.end(Ending::Abandon);
         }
     }
 }
@@ -199,20 +193,20 @@ impl<S: StateMachine> Future for Proposal<S> {
     type Output = Result<S::Answer, CommandError>;
 
     fn poll(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Self::Output> {
-        let mut call = match self.take_stage() {
+        let call = match self.take_stage() {
             Stage::New(command) => self.calls.submit(command, true, self.turn),
-            Stage::Proposed(call) => Ok(call),
+            Stage::Proposed(call) | Stage::Awaited(call) => Ok(call),
             Stage::Refused(refusal) => Err(refusal),
+            Stage::Finished => return Poll::Ready(Err(CommandError::Unknown(None))),
         };
-        let result = match &mut call {
-            Ok(call) => Pin::new(&mut call.result).poll(context).map(|result| {
-                // The channel is empty if another proposal has resumed the same ticket.
-                result.unwrap_or_else(|| self.calls.end(call, Caller::give_up))
-            }),
-            Err(refusal) => Poll::Ready(Err(CommandError::Refused(*refusal))),
+        let result = match call {
+            Ok(call) => ready!(self.poll_call(call, context)),
+            Err(refusal) => Err(CommandError::Refused(refusal)),
         };
-        self.stage = call.map_or_else(Stage::Refused, Stage::Proposed);
-        result
+        if let Err(CommandError::Refused(refusal)) = result {
+            self.stage = Stage::Refused(refusal);
+        }
+        Poll::Ready(result)
     }
 }
 
@@ -221,7 +215,9 @@ impl<S: StateMachine> fmt::Debug for Proposal<S> {
         let stage = match &self.stage {
             Stage::New(..) => "New",
             Stage::Proposed(..) => "Proposed",
+            Stage::Awaited(..) => "Awaited",
             Stage::Refused(_) => "Refused",
+            Stage::Finished => "Finished",
         };
         f.debug_tuple("Proposal").field(&stage).finish()
     }

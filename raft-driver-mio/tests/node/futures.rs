@@ -9,7 +9,7 @@ use std::task::{Context, Wake, Waker};
 use std::thread;
 use std::time::Duration;
 
-use raft_driver_mio::raft_replica::{At, CommandError, Refusal, StateMachine};
+use raft_driver_mio::raft_replica::{At, CommandError, Refusal, StateMachine, Ticket};
 use raft_driver_mio::status::Subscription;
 use raft_driver_mio::{Handle, Proposal, Replicated, replicate};
 
@@ -36,11 +36,11 @@ fn results_and_reads_can_be_awaited() {
 }
 
 #[test]
-fn a_command_runs_though_its_future_is_dropped_half_way() {
+fn a_proposed_command_runs_though_its_future_is_never_polled() {
     let (_cluster, members) = three();
     for member in &members {
         drop(member.proposal("never proposed".to_owned()));
-        begin(member.proposal("home".to_owned()));
+        drop(member.try_propose("home".to_owned()));
         begin(member.catch_up());
     }
     wait_until("all have run", || {
@@ -76,6 +76,79 @@ fn a_dropped_async_command_does_not_run_when_its_member_returns() {
             drop(tasks);
         });
     }
+}
+
+#[test]
+fn a_proposal_that_is_no_longer_awaited_does_not_run_when_its_member_returns() {
+    for was_leader in [false, true] {
+        assert_is_abandoned(was_leader, |cut| {
+            let proposed = || cut.try_propose("old".to_owned()).expect("free space");
+            let assert_no_ticket = |result: Result<u64, CommandError>| {
+                let has_ticket = matches!(result, Err(CommandError::Unknown(Some(_))));
+                assert!(result.is_err() && !has_ticket, "{result:?}");
+            };
+            begin(cut.proposal("old".to_owned()));
+            begin(proposed());
+            assert_no_ticket(cut.proposal("old".to_owned()).wait(Duration::ZERO));
+            assert_no_ticket(proposed().wait(Duration::ZERO));
+            assert_no_ticket(proposed().abandon());
+        });
+    }
+}
+
+/// Cuts a member off, and gives up a command that it has sent.
+fn give_up_on(member: &Replicated<Visits>) -> Ticket {
+    assert_eq!(member.propose("home".to_owned()), Ok(1));
+    member.isolate(true).expect("a running node");
+    let mut proposal = member.proposal("home".to_owned());
+    begin(&mut proposal);
+    match proposal.give_up() {
+        Err(CommandError::Unknown(Some(ticket))) => ticket,
+        result => panic!("{result:?}"),
+    }
+}
+
+#[test]
+fn a_command_that_was_given_up_belongs_to_its_latest_resumption() {
+    let (_cluster, members) = three();
+    let member = &members[0];
+    let ticket = give_up_on(member);
+    drop(member.resume(ticket));
+    let mut earlier = member.resume(ticket);
+    begin(&mut earlier);
+    let latest = member.resume(ticket);
+    drop(earlier);
+    member.isolate(false).expect("a running node");
+    assert_eq!(latest.wait(PATIENCE), Ok(2));
+}
+
+#[test]
+fn a_proposal_has_no_ticket_after_a_stop_and_is_never_refused_after_its_result() {
+    let (_cluster, members) = three();
+    let member = &members[0];
+    let mut finished = member.proposal("other".to_owned());
+    assert_eq!(block_on(&mut finished), Ok(1));
+    assert_eq!(finished.give_up(), Err(CommandError::Unknown(None)));
+
+    let resumed = Task::pending(member.resume(give_up_on(member)));
+    member.abort();
+    assert_eq!(resumed.result(), Err(CommandError::Unknown(None)));
+}
+
+#[test]
+fn a_pipeline_that_awaits_only_its_last_command_survives_a_leader_crash() {
+    let (_cluster, members) = three();
+    assert_eq!(members[0].propose("home".to_owned()), Ok(1));
+    let leader = wait_for("a leader", || {
+        members.iter().position(|member| member.lease().is_some())
+    });
+    members[leader].abort();
+    let alive = &members[(leader + 1) % 3];
+    let propose = || alive.try_propose("home".to_owned()).expect("free space");
+    for _ in 0..8 {
+        drop(propose());
+    }
+    assert_eq!(block_on(propose()), Ok(10));
 }
 
 #[test]

@@ -86,7 +86,9 @@ fn maintain(store: &Replicated<Store>, capacity: Option<u64>) {
 /// Watches the memory of this process until the node stops.
 fn report_shortages(store: &Replicated<Store>, total: u64) {
     let (mut guard, started) = (MemoryGuard::new(store.id()), Instant::now());
-    let mut pending = None;
+    // Dropping a report would abandon it. Behind a long queue, each renewal would then withdraw the
+    // previous one, and none would be sent.
+    let mut pending = Vec::new();
     while let status = store.latest()
         && !status.stopped
     {
@@ -100,11 +102,11 @@ fn report_shortages(store: &Replicated<Store>, total: u64) {
         let pause = guard.check(resident, total.min(reachable), retains_old_values);
         store.set_condition(Condition::MemoryShort, guard.is_short());
         if let Some(report) = status.leader.and_then(|_| guard.report(started.elapsed())) {
-            pending = Some(store.proposal(report).in_any_order());
+            pending.push(store.proposal(report).in_any_order());
         }
         // Even if this member is slow to apply a report, it must go on measuring, and renew the report on time.
         let context = &mut Context::from_waker(Waker::noop());
-        pending.take_if(|it| Pin::new(it).poll(context).is_ready());
+        pending.retain_mut(|report| Pin::new(report).poll(context).is_pending());
         thread::sleep(pause);
     }
 }
