@@ -6,6 +6,7 @@ use std::io::{self, BufReader, ErrorKind, Seek};
 use std::path::{Path, PathBuf};
 
 use raft_files::backups::{Backup, Kept, follow_links, keep_if_needed};
+use raft_replica::member::ReplayWarning;
 use raft_replica::{Medium, Refusal, Replica, Storage, StoreImage, WriteContent, check_image};
 use tempfile::NamedTempFile;
 
@@ -22,6 +23,10 @@ pub enum BackupError {
     /// This file cannot be written, or fails verification.
     #[error("{0}: the backup cannot be written: {1}")]
     Write(PathBuf, io::Error),
+    /// A backup from a [replay](crate::recovery::Replay) may lack acknowledged commands, or their
+    /// effects, for this reason.
+    #[error("no backup was made: {0}. To accept that loss, call Replay::force_backup")]
+    MayLoseData(ReplayWarning),
 }
 
 // `main` prints a returned error with `Debug`, so forward to `Display`.

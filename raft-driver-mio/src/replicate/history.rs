@@ -6,7 +6,7 @@ use std::path::Path;
 use raft_core::{LogIndex, LogPosition};
 use raft_files::ReadOnlyDir;
 use raft_replica::member::{self, HistoryEntry, ReplayError, ReplayWarning};
-use raft_replica::{Replica, StateMachine, Storage};
+use raft_replica::{Replica, StateMachine, Storage, WriteImage};
 use tracing::warn;
 
 use super::backup::{self, BackupError};
@@ -27,7 +27,7 @@ use super::backup::{self, BackupError};
 /// 2. Stop all members, and whatever sends the command.
 /// 3. Copy the directory of a member that has logged the failure, or else the one with the highest [`last`](History::last) entry. Replay it
 ///    from the start, and print [`next_index`](Replay::next_index) before each [`step`](Replay::step). If no step fails, do not restore.
-/// 4. Write a [`backup`](Replay::backup) from before the entry that fails, read its warnings, and [`restore`](crate::restore) it.
+/// 4. Write a [`backup`](Replay::backup) from before the entry that fails, and [`restore`](crate::restore) it.
 ///
 /// This crate's `docs/reference/replay.md` has the code for these steps. A migration that fails needs other steps, which are there
 /// too, because it would run again after the restore.
@@ -103,20 +103,47 @@ impl<S: Storage> Replay<S> {
         self.0.step()
     }
 
-    /// Writes the present state to a new file, for [`restore`](crate::restore). Returns what speaks against restoring it, which is also
-    /// logged.
+    /// Writes the present state to a new file, for [`restore`](crate::restore). Returns
+    /// [`ReplayWarning::Unconfirmed`] if that applies, and also logs it.
+    ///
+    /// # Errors
+    ///
+    /// [`BackupError::MayLoseData`] for any other [`ReplayWarning`]. [`BackupError::Write`] if a
+    /// step has failed, or if the file exists or cannot be written.
+    pub fn backup(&self, path: impl AsRef<Path>) -> Result<Vec<ReplayWarning>, BackupError> {
+        let path = path.as_ref();
+        let (image, warnings) = self.prepare_backup(path)?;
+        if let Some(loss) = warnings.iter().find(|warning| warning.may_lose_data()) {
+            return Err(BackupError::MayLoseData(loss.clone()));
+        }
+        Self::write_backup(path, image, warnings)
+    }
+
+    /// Like [`backup`](Replay::backup), but also if the backup may lack acknowledged commands.
+    /// Returns everything that speaks against restoring it, which is also logged.
     ///
     /// # Errors
     ///
     /// A step has failed, or the file exists or cannot be written.
-    pub fn backup(&self, path: impl AsRef<Path>) -> Result<Vec<ReplayWarning>, BackupError> {
+    pub fn force_backup(&self, path: impl AsRef<Path>) -> Result<Vec<ReplayWarning>, BackupError> {
         let path = path.as_ref();
-        let write = || {
-            backup::require_new(path)?;
-            let (image, warnings) = self.0.backup()?;
-            backup::write::<S>(path, Replica::<S>::checked(image), None).map(|_| warnings)
-        };
-        let warnings = write().map_err(|error| BackupError::Write(path.to_owned(), error))?;
+        let (image, warnings) = self.prepare_backup(path)?;
+        Self::write_backup(path, image, warnings)
+    }
+
+    fn prepare_backup(&self, path: &Path) -> Result<(WriteImage, Vec<ReplayWarning>), BackupError> {
+        backup::require_new(path)
+            .and_then(|()| self.0.backup())
+            .map_err(|error| BackupError::Write(path.to_owned(), error))
+    }
+
+    fn write_backup(
+        path: &Path,
+        image: WriteImage,
+        warnings: Vec<ReplayWarning>,
+    ) -> Result<Vec<ReplayWarning>, BackupError> {
+        backup::write::<S>(path, Replica::<S>::checked(image), None)
+            .map_err(|error| BackupError::Write(path.to_owned(), error))?;
         for reason in &warnings {
             warn!(event = "replay_backup_in_doubt", path = %path.display(), %reason);
         }

@@ -20,12 +20,13 @@ const LIBRARIES: [&str; 6] = [
 ];
 
 /// Names in messages that are meant for the author of a program, and that the binary leaves alone.
-const LIBRARY_ONLY: [&str; 13] = [
+const LIBRARY_ONLY: [&str; 14] = [
     "Handle::diagnosis",
     "Limits::largest_packet",
     "Node::snapshot",
     "Record::bootstrap",
     "Record::joining",
+    "Replay::force_backup",
     "Settings::dropped",
     "Settings::max_version",
     "Start::ReplaceVoters",

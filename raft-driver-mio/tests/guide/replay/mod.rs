@@ -175,13 +175,15 @@ fn two_versions_side_by_side_differ_at_a_rare_branch_and_at_a_new_limit() {
 }
 
 #[test]
-fn a_backup_warns_if_another_binary_has_applied_the_entry() {
+fn a_backup_must_be_forced_if_another_binary_has_applied_the_entry() {
     let (dir, backups) = (directory(), directory());
     let [_, bad, _] = finish(&start(dir.path()), dir.path(), ["a", "", "c"]);
     let history = History::open(dir.path()).unwrap();
     let mut replay = history.replay(Notes::<FRAGILE>::default(), bad).unwrap();
     assert_eq!(replay.state().0, ["a"]);
-    let warnings = replay.backup(backups.path().join("before")).unwrap();
+    let path = backups.path().join("before");
+    replay.backup(&path).unwrap_err();
+    let warnings = replay.force_backup(&path).unwrap();
     assert!(
         warnings.contains(&ReplayWarning::LaterCommandFinished(bad)),
         "{warnings:?}"
@@ -193,7 +195,8 @@ fn a_backup_warns_if_another_binary_has_applied_the_entry() {
         "{error}"
     );
     assert!(matches!(replay.step(), Err(ReplayError::Stopped(at)) if at == bad));
-    assert!(replay.backup(backups.path().join("half-changed")).is_err());
+    let half_changed = backups.path().join("half-changed");
+    replay.force_backup(half_changed).unwrap_err();
 }
 
 #[test]

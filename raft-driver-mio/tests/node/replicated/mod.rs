@@ -6,6 +6,7 @@ mod failures;
 mod initial_state;
 mod kinds;
 mod nested;
+mod replay_backup;
 mod slow;
 
 use std::io::{self, Read};

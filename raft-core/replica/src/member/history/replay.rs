@@ -12,8 +12,8 @@ use super::warnings::{ReplayWarning, warnings};
 use super::{History, Log, following};
 use crate::activity::text_of;
 use crate::files::disk_record::DiskRecord;
-use crate::files::founding;
 use crate::files::snapshots::{Kind, Snapshots};
+use crate::files::{founding, last_state};
 use crate::{Outcome, Replica, StateMachine, Storage, WriteImage};
 
 /// The disk id that a replay stores in a state machine on disk. If the user has passed the member's own files instead of a copy, the member
@@ -262,6 +262,13 @@ impl<S: Storage> Replay<S> {
         committed.map_err(ReplayError::State)
     }
 
+    /// The last entry of the state in the file `last-state`, if that state belongs to this log.
+    fn last_state_index(&self) -> Option<LogIndex> {
+        let image = last_state::read(&*self.history.dir).ok()??;
+        let (position, _) = Replica::<S>::origin_of(&*image).ok()?;
+        self.history.contains(position).then_some(position.index)
+    }
+
     /// An image of the state, from which a new cluster can bootstrap, and what speaks against doing that.
     pub fn backup(&self) -> io::Result<(WriteImage, Vec<ReplayWarning>)> {
         self.check_intact().map_err(io::Error::other)?;
@@ -275,7 +282,8 @@ impl<S: Storage> Replay<S> {
                     || it.has_lost_result(number)
             })
         };
-        let warnings = warnings(&self.history, self.position.index, &has_run);
+        let applied = self.last_state_index().unwrap_or_default();
+        let warnings = warnings(&self.history, self.position.index, applied, &has_run);
         let warnings = warnings.map_err(io::Error::other)?;
         Ok((self.replica.image_without_sessions()?, warnings))
     }

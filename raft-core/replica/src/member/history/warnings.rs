@@ -15,7 +15,7 @@ use crate::files::snapshots::Snapshots;
 use crate::request::{Request, Sender};
 use crate::stamp::Stamp;
 
-/// What to consider before you restore a backup from a replay.
+/// What speaks against restoring a backup from a replay.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum ReplayWarning {
@@ -30,6 +30,15 @@ pub enum ReplayWarning {
     Damaged(LogIndex),
     /// A comparison has found that this member's state differs from that of others.
     StateDiffers,
+}
+
+impl ReplayWarning {
+    /// Whether the backup may lack acknowledged commands, or their effects. Only a forced backup
+    /// is then written.
+    pub fn may_lose_data(&self) -> bool {
+        // A member records its commit index late, so every log that a failure has ended has this.
+        !matches!(self, Self::Unconfirmed(_))
+    }
 }
 
 impl fmt::Display for ReplayWarning {
@@ -59,9 +68,11 @@ impl fmt::Display for ReplayWarning {
 }
 
 /// The backup includes the entries up to `through`. `has_run` says whether it includes the command with this number in its session.
+/// The member itself has applied at least the entries up to `applied`.
 pub(super) fn warnings(
     history: &History,
     through: LogIndex,
+    applied: LogIndex,
     has_run: &dyn Fn(SessionId, u64) -> bool,
 ) -> Result<Vec<ReplayWarning>, ReplayError> {
     let (files, mut later) = (Snapshots(history.dir.clone()), history.snapshots()?);
@@ -71,24 +82,27 @@ pub(super) fn warnings(
         .map(|it| ReplayWarning::LaterEntryApplied(it.index));
     let unconfirmed = ReplayWarning::Unconfirmed(following(history.commit));
     let all = [
-        snapshot.or_else(|| sign_in_later_requests(history, through, has_run)),
+        snapshot.or_else(|| sign_in_later_requests(history, through, applied, has_run)),
         (through > history.commit).then_some(unconfirmed),
         differences::includes(&*history.dir, history.id).then_some(ReplayWarning::StateDiffers),
     ];
     Ok(all.into_iter().flatten().collect())
 }
 
-/// A member stores no applied index, but its requests reveal one. It learns the id of its session by applying the entry that has opened
-/// it, and each request says for which commands it no longer waits.
+/// The requests of a member reveal how far it has applied the log. It learns the id of its session
+/// by applying the entry that has opened it, and each request says for which commands it no longer
+/// waits. No request follows the last commands before a stop, so only `applied` reveals those.
 fn sign_in_later_requests(
     history: &History,
     through: LogIndex,
+    applied: LogIndex,
     has_run: &dyn Fn(SessionId, u64) -> bool,
 ) -> Option<ReplayWarning> {
     let mut reader = Reader::after(history, through);
     // The lowest number of an omitted command in each session, with its entry.
     let mut omitted: BTreeMap<SessionId, (u64, LogIndex)> = BTreeMap::new();
     let mut finished = None;
+    let mut first_omitted = None;
     for index in (following(through).0..).map(LogIndex) {
         let request = match reader.next() {
             Ok(Some((_, request))) => request.and_then(|it| read_untyped(&it)),
@@ -115,9 +129,13 @@ fn sign_in_later_requests(
         if let Some(number) = numbers.filter(|it| !has_run(session, *it)).min() {
             let lowest = omitted.entry(session).or_insert((number, index));
             *lowest = (number, index).min(*lowest);
+            first_omitted.get_or_insert(index);
         }
     }
-    finished.map(ReplayWarning::LaterCommandFinished)
+    let first_applied = first_omitted.filter(|index| *index <= applied);
+    finished
+        .map(ReplayWarning::LaterCommandFinished)
+        .or(first_applied.map(ReplayWarning::LaterEntryApplied))
 }
 
 /// This runs no code of the application, whose decoder may be what has failed.
