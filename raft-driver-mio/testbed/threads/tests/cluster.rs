@@ -62,6 +62,8 @@ impl Cluster {
             let peers = all().map(|(id, it)| (id, it.local_addr().expect("an address").into()));
             settings.peers = peers.collect();
             settings.alone = self.sockets.len() == 1;
+            // Creating the user's key would draw from the seed, and only in the first run.
+            settings.insecure = true;
             if is_first {
                 settings = settings.with_start(Start::Found);
             }
