@@ -43,7 +43,8 @@ pub fn recover(
 /// As [`recover`], for a copy of a member's data directory, with which you rehearse a recovery or make a test cluster.
 ///
 /// The new cluster stops no member of the original one, even if one of its directories ends up on that cluster's host, and its status
-/// says that it is a rehearsal. Releases before 0.1.5 ignore that mark, so also start it with [another key](crate::Settings::keys).
+/// says that it is a rehearsal. Also start it with [another key](crate::Settings::keys), so that the two
+/// clusters cannot hear each other.
 ///
 /// # Errors
 ///

@@ -2,7 +2,7 @@
 """Upgrades three nodes on a slow link, one at a time, while clients write to all of them.
 
 Each restarted node has a backlog to catch up on, and each version sends one to the other. After every step, all nodes must have all
-acknowledged writes. RAFT_OLD and RAFT_NEW name the binaries. Otherwise the latest release and this tree are built.
+acknowledged writes. RAFT_OLD and RAFT_NEW name the binaries. Otherwise the previous release and this tree are built.
 Exit status: 1 on a failure, 77 if a tool or a privilege is missing.
 """
 

@@ -68,7 +68,7 @@ pub(crate) struct Args {
     /// Recover a copy, to rehearse a recovery or to make a test cluster
     ///
     /// The new cluster stops no member of the original one, even if one of its volumes is later attached to a host of that cluster, and its
-    /// status says that it is a rehearsal. Start it with another key all the same, because some older releases ignore this mark. A later
+    /// status says that it is a rehearsal. Start it with another key all the same, so that the two clusters cannot hear each other. A later
     /// recovery without this option removes the mark.
     #[arg(long, conflicts_with = "term_only")]
     rehearsal: bool,
@@ -181,7 +181,7 @@ fn describe(survivor: &Survivor, is_rehearsal: bool) -> String {
             "\
 This directory becomes the only member of a rehearsal, and cannot return to
 {cluster}, so it must be a copy. The real members keep running: {others}
-Start it with another key, because releases before 0.1.5 ignore this mark.
+Start it with another key, so that the two clusters cannot hear each other.
 "
         ),
         false => format!(

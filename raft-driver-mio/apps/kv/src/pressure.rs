@@ -33,8 +33,7 @@ const REPORT_LIFETIME: Duration = Duration::from_secs(4);
 const MAX_BYTES_PER_MILLISECOND: u64 = 1 << 20;
 const MIN_CHECK_INTERVAL: Duration = Duration::from_millis(10);
 
-/// The bit of a report's `value` that stands for [`Severity::Retaining`]. Release 0.1.8 takes it as a part of the node's id, which only
-/// appears in an error message.
+/// The bit of a report's `value` that stands for [`Severity::Retaining`].
 const RETAINING_BIT: u64 = 1 << 63;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
