@@ -2,8 +2,8 @@
 """Usage: freeze.py ARCHIVE
 
 Lets the latest release of raft-rusqlite write a cluster and a backup, and stores them in a new archive like that of .ci/freeze.
-All members have applied an ANALYZE, so their databases have revision 2 of the rules. Member 3 has the entries of REQUESTS in its log, but
-has not applied them. The crate's tests/released.rs opens the archive.
+All members have applied a list with changes(), so their databases have revision 3 of the rules. Member 3 has the entries of REQUESTS in
+its log, but has not applied them. The crate's tests/released.rs opens the archive.
 """
 
 import runpy
@@ -22,10 +22,16 @@ from harness.members import require, wait_until
 from harness.processes import ROOT, released
 
 FREEZE = runpy.run_path(str(ROOT / ".ci/freeze"))
+# The cluster starts from a file, because no write can leave a row without its parent.
+FILE = """CREATE TABLE users(id INTEGER PRIMARY KEY); CREATE TABLE logins(user REFERENCES users); INSERT INTO logins VALUES(7)"""
 SCHEMA = """CREATE TABLE notes(name TEXT UNIQUE, value); CREATE VIRTUAL TABLE search USING fts5(body);
 CREATE TABLE tags(name TEXT UNIQUE); INSERT INTO tags VALUES('red'), ('green');
 INSERT INTO notes VALUES('plan b', 'first in the table'), ('plan a', 'first in the index')"""
 MIGRATION = "ALTER TABLE notes ADD COLUMN added DEFAULT 7; INSERT INTO notes VALUES('migration', random(), datetime()); ANALYZE"
+TEMP = "CREATE TEMP TABLE kept AS SELECT name FROM tags; INSERT INTO notes(name) SELECT 'tag ' || name FROM kept; DROP TABLE kept"
+REBUILD = "CREATE TABLE rebuilt(id INTEGER PRIMARY KEY, name); DROP TABLE users; ALTER TABLE rebuilt RENAME TO users"
+COUNT = "INSERT INTO notes(value) SELECT changes() WHERE json('1')"
+INDEXED = "INSERT INTO search VALUES('black tea'), ('white tea')"
 # The query planner stability guarantee keeps a write from using the index.
 PLANNED = "SELECT 'chosen', value FROM notes WHERE name GLOB ? LIMIT 1"
 
@@ -53,12 +59,23 @@ REQUESTS: list[dict[str, object]] = [
     # The first leaves other statistics than the migration. Those of the second are rolled back.
     write("ANALYZE notes"),
     write("INSERT INTO tags VALUES('undone')", "ANALYZE tags", "INSERT INTO tags VALUES('red')"),
+    # These have revision 3.
+    {"migrate": [SCHEMA, MIGRATION, TEMP]},
+    write("INSERT INTO tags VALUES('blue'), ('grey')", COUNT),
+    write(INDEXED, COUNT),
+    # Beside a search index, procedures and migrations have revision 0.
+    {"call": {"Script": f"INSERT INTO tags VALUES('pink'); {COUNT}"}},
+    {"call": {"Script": f"{INDEXED}; {COUNT}"}},
+    {"migrate": [SCHEMA, MIGRATION, TEMP, REBUILD]},
+    write("INSERT INTO search VALUES('listed tea') RETURNING rowid"),
+    {"call": {"Script": "INSERT INTO search VALUES('called tea') RETURNING rowid"}},
 ]
 QUERIES = [
     "SELECT rowid, * FROM notes",
     "SELECT rowid, * FROM search('tea OR coffee')",
     "SELECT * FROM sqlite_stat1 ORDER BY tbl, idx",
     "SELECT revision FROM raft_versions",
+    "SELECT number FROM raft_migrations",
 ]
 
 
@@ -78,6 +95,7 @@ def record(cluster: Service, directory: Path) -> None:
     cluster.ask(1, migrate=[SCHEMA])
     wait_until("all engines are announced", lambda: len(cluster.query(3, "SELECT * FROM raft_engines")) == len(NODES))
     cluster.ask(1, **write("ANALYZE tags"))
+    cluster.ask(1, **write("UPDATE tags SET name = name", "SELECT changes()"))
     cluster.wait_until_equal()
     cluster.lead(1)
     by_index = cluster.query(3, PLANNED, "plan*")
@@ -99,7 +117,11 @@ def record(cluster: Service, directory: Path) -> None:
 
 def main(archive: Path) -> None:
     require(not archive.exists(), f"{archive} exists: name a new archive")
-    with TemporaryDirectory() as directory, Service(build(released()), NODES).running() as cluster:
+    cluster = Service(build(released()), NODES)
+    cluster.backup = cluster.directory / "app.db"
+    with closing(sqlite3.connect(cluster.backup)) as file:
+        file.executescript(FILE)
+    with TemporaryDirectory() as directory, cluster.running():
         record(cluster, Path(directory))
         FREEZE["pack"](Path(directory), archive)
 

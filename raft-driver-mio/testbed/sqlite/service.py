@@ -3,6 +3,7 @@
 
 import json
 import os
+import secrets
 import shutil
 import signal
 import socket
@@ -37,8 +38,6 @@ tracing-subscriber = {{ version = "0.3", default-features = false, features = ["
 def generate(source: Path, name: str) -> Path:
     """Generates a package with the lock file of that source, so that a release runs with its own dependencies."""
     package, library = TARGET / name, source / "raft-driver-mio/apps/rusqlite"
-    if not library.is_dir():
-        library = source / "raft-driver-mio/rusqlite"  # up to 0.1.8
     shutil.rmtree(package, ignore_errors=True)
     package.mkdir(parents=True)
     (package / "Cargo.toml").write_text(MANIFEST.format(name=name, program=HERE / "service.rs", library=library))
@@ -73,10 +72,17 @@ class Service(Cluster):
     def socket(self, node: int) -> Path:
         return self.directory / f"{node}.socket"
 
+    def key_file(self, node: int) -> Path:
+        key = self.directory / "key"
+        if not key.exists():
+            key.touch(0o600)
+            key.write_text(f"1:{secrets.token_hex(32)}\n")
+        return key
+
     def arguments(self, node: int) -> list[str]:
         nodes = {it: f"{self.host(it)}:7400" for it in self.initial_nodes}
         config = {"id": node, "nodes": nodes, "state_dir": self.state(node), "socket": self.socket(node), "backup": self.backup}
-        return [json.dumps(config, default=str)]
+        return [json.dumps(config | {"key_file": self.key_file(node)}, default=str)]
 
     def start(self, node: int, program: str) -> None:
         self.socket(node).unlink(missing_ok=True)

@@ -8,7 +8,7 @@ use std::sync::mpsc::{self, RecvTimeoutError};
 use std::task::{Context, Poll, Waker};
 use std::{collections::BTreeMap, env, net::SocketAddr, path::PathBuf, thread, time::Duration};
 
-use raft_rusqlite::raft_driver_mio::Refusal;
+use raft_rusqlite::raft_driver_mio::{Keyring, Refusal};
 use raft_rusqlite::rusqlite::{self, types::ValueRef};
 use raft_rusqlite::{
     At, Connection, Db, Error, NodeId, Procedure, Row, Settings, Start, Statement, Work,
@@ -27,6 +27,7 @@ struct Config {
     nodes: BTreeMap<u64, SocketAddr>,
     state_dir: PathBuf,
     socket: PathBuf,
+    key_file: PathBuf,
     backup: Option<PathBuf>,
 }
 
@@ -158,6 +159,7 @@ fn main() -> Result<(), Box<dyn std::error::Error>> {
     let config: Config = serde_json::from_str(&env::args().nth(1).ok_or("usage: service JSON")?)?;
     let (id, nodes) = (config.id, config.nodes);
     let mut settings = Settings::new("test", NodeId(id), nodes[&id], config.state_dir);
+    settings.keys = Some(Keyring::read(&config.key_file)?);
     // A light load must also compact the log often.
     settings.max_log = 1 << 20;
     settings.alone = nodes.len() == 1;

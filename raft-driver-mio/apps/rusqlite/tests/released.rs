@@ -2,6 +2,7 @@
 //! of those entries had another result now, an upgrade would make the members differ.
 //!
 //! 0.1.6 has refused each write with `ANALYZE`. In later releases, all members have applied one, and member 3 has more of them in its log.
+//! From 0.2.0 on, that log also has entries of the revisions 0 and 3.
 
 use testkit::archive;
 
@@ -20,7 +21,8 @@ use crate::member::rows;
 const V0_1_6: &[u8] = include_bytes!("released/0.1.6.tar");
 const V0_1_7: &[u8] = include_bytes!("released/0.1.7.tar");
 const V0_1_8: &[u8] = include_bytes!("released/0.1.8.tar");
-const ALL: [&[u8]; 3] = [V0_1_6, V0_1_7, V0_1_8];
+const V0_2_0: &[u8] = include_bytes!("released/0.2.0.tar");
+const ALL: [&[u8]; 4] = [V0_1_6, V0_1_7, V0_1_8, V0_2_0];
 /// The database and the WAL of a killed node of the SQLite example, which 0.1.8 has last contained. All rows are in the WAL.
 const EXAMPLE: &[u8] = include_bytes!("released/example.tar");
 
@@ -89,6 +91,7 @@ fn each_entry_keeps_its_result() {
     assert_same_results(V0_1_6, 1);
     assert_same_results(V0_1_7, 2);
     assert_same_results(V0_1_8, 2);
+    assert_same_results(V0_2_0, 3);
 }
 
 /// Replays the log of member 3 on its database, which has this revision of the rules.
