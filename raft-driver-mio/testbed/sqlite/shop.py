@@ -62,8 +62,9 @@ Client = tuple[Callable[[int], None], float]
 
 
 class Shop:
-    def __init__(self, cluster: Service) -> None:
-        self.cluster, self.scripts = cluster, [SCHEMA]
+    def __init__(self, cluster: Service, more_schema: str = "") -> None:
+        self.cluster = cluster
+        self.scripts = [SCHEMA + more_schema]
         self.numbers = itertools.count(1)
         self.acknowledged: set[int] = set()
         self.completed: Counter[tuple[int, int]] = Counter()

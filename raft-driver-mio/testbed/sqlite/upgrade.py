@@ -2,7 +2,7 @@
 """Usage: [SERVICE_OLD=PROGRAM] [SERVICE=PROGRAM] upgrade.py
 
 Upgrades three members of raft-rusqlite from the latest release to this tree, and takes them back, one at a time under writes. After each
-step they must be equal, and have every acknowledged row. A second cluster has an R-tree, and follows the changelog's steps.
+step they must be equal, and have every acknowledged row. The database has a search index and an R-tree.
 The variables name builds of service.rs.
 """
 
@@ -14,7 +14,7 @@ from contextlib import contextmanager
 sys.dont_write_bytecode = True
 
 from service import NODES, Service, build
-from shop import SERIES, Shop, check_rows
+from shop import SERIES, Shop
 
 # isort: split
 from harness.checks import require, wait_until
@@ -22,7 +22,7 @@ from harness.processes import released
 
 DIFFER = "sqlite_engines_differ"
 PLACES = "CREATE VIRTUAL TABLE places USING rtree(id, south, north)"
-# The two engines round most of these differently.
+# Versions of SQLite have rounded most of these differently.
 ADD_PLACES: list[tuple[str, list[str]]] = [(f"{SERIES} INSERT INTO places SELECT NULL, n / 7.0, n / 7.0 FROM series LIMIT 500", [])]
 
 
@@ -30,20 +30,21 @@ ADD_PLACES: list[tuple[str, list[str]]] = [(f"{SERIES} INSERT INTO places SELECT
 def step(shop: Shop, title: str) -> Iterator[None]:
     shop.upload_and_delete(1)
     yield
+    shop.cluster.ask(2, write=ADD_PLACES)
     shop.migrate(NODES[len(shop.scripts) // 3 % 3])
     shop.verify()
     print(f"{title}: all members are equal and have all {len(shop.acknowledged)} orders", flush=True)
 
 
 def await_engines(cluster: Service) -> None:
-    """Every member knows each release's engine, has the condition only while there are two, and is ready either way."""
-    count = len(set(cluster.programs.values()))
+    """The releases have the same engine, so no member may report a difference."""
 
-    def agrees(node: int) -> bool:
-        engines, status = set(cluster.ask(node, engines=None)), cluster.ask(node, status=None)
-        return len(engines) == count and (DIFFER in status["conditions"]) == (count > 1) and bool(status["ready"])
+    def agrees(member: int) -> bool:
+        engines, status = cluster.ask(member, engines=None), cluster.ask(member, status=None)
+        require(len(set(engines)) <= 1 and DIFFER not in status["conditions"], f"member {member} knows the engines {engines}")
+        return len(engines) == len(NODES) and bool(status["ready"])
 
-    wait_until(f"all members report {count} engines", lambda: all(map(agrees, NODES)))
+    wait_until("all members are ready", lambda: all(map(agrees, NODES)))
 
 
 def install(cluster: Service, node: int, program: str, after_crash: bool = False) -> None:
@@ -74,7 +75,7 @@ def roll_out(shop: Shop, program: str) -> None:
         install(cluster, 2, program, after_crash=True)
     with step(shop, "the third is wiped, and heals"):
         cluster.wipe(3)
-    with step(shop, "both releases run ANALYZE, which needs revision 2 of the rules"):
+    with step(shop, "both releases run ANALYZE"):
         for node in NODES:
             cluster.ask(node, write=[("ANALYZE", [])])
     with step(shop, "both survive a procedure that returns an I/O error"):
@@ -88,39 +89,12 @@ def roll_out(shop: Shop, program: str) -> None:
     shop.check_backup(2, program)
 
 
-def roll_out_with_rtree(shop: Shop, program: str, new: str) -> None:
-    cluster = shop.cluster
-    cluster.ask(1, write=ADD_PLACES)
-    shop.order(2)
-    for node in NODES:
-        cluster.query(node, "SELECT 1")
-        cluster.ask(node, compact=None)
-    for node in NODES:
-        install(cluster, node, program)
-        check_rows(cluster, node, shop.acknowledged)
-        older = [it for it in NODES if cluster.programs[it] != new]
-        # Members of 0.1.8 do not know the rule.
-        for member in set(NODES).difference(older) if older else []:
-            shop.expect_error(member, f"upgrade or remove node {older[0]}", write=ADD_PLACES)
-    for node in NODES:
-        cluster.ask(node, write=ADD_PLACES)
-        _, report = cluster.ask(node, read=["SELECT count(*) FROM search('tea')", "PRAGMA integrity_check"])
-        require(report == ["ok"], f"member {node}: {report}")
-    cluster.wait_until_equal()
-    print(f"with an R-tree, all members are equal on {program}", flush=True)
-
-
 def main() -> None:
     old, new = os.environ.get("SERVICE_OLD") or build(released()), os.environ.get("SERVICE") or build()
-    with Service(old, NODES).running() as cluster:
-        shop = Shop(cluster)
-        cluster.ask(1, migrate=[*shop.scripts, PLACES])
-        for program in (new, old):
-            roll_out_with_rtree(shop, program, new)
     # A file that this tree has created may differ from one that it has only opened.
     for first, *later in ([old, new, old], [new, old]):
         with Service(first, NODES).running() as cluster:
-            shop = Shop(cluster)
+            shop = Shop(cluster, PLACES)
             with shop.serving((shop.report, 0.5)):
                 for program in later:
                     roll_out(shop, program)

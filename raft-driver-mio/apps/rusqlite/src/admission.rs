@@ -2,15 +2,14 @@
 //!
 //! Once a command is in the log, every member runs it with whatever release and engine it has. So a write that they would run differently
 //! has to be refused before that. Each member announces what it has through the log.
-//!
-//! A member cannot see in advance whether a procedure or a trigger reads a counter. So a wrong value is refused there once all members have
-//! announced revision 3, but those calls leave the way back open. The log shows them with revision 0, which 0.1.8 runs as revision 1.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex};
 use std::{cell::LazyCell, thread, time::Duration};
 
-use crate::command::{CHANGES_REVISION, FIRST_REVISION, HIDDEN_CHANGES_REVISION, Work};
+use crate::command::{
+    CHANGES_REVISION, COMMON_REVISION, FIRST_REVISION, HIDDEN_CHANGES_REVISION, Work,
+};
 use crate::engine::{self, Announcement, Engine};
 use crate::session::{counters::Counters, text};
 use crate::{Command, Db, Error, NodeId, Procedure, Statement, error::refuse};
@@ -130,7 +129,7 @@ impl<F: FnOnce() -> Membership> Proposer<'_, F> {
     fn is_ordinary<P>(&self, command: &Command<P>) -> bool {
         let own = self.facts.engines.get(&self.id);
         own.is_some_and(|it| it.engine == self.engine.description)
-            && command.revision <= FIRST_REVISION
+            && command.revision <= COMMON_REVISION
             && self.engine.extensions_in(command).next().is_none()
     }
 
@@ -147,12 +146,8 @@ impl<F: FnOnce() -> Membership> Proposer<'_, F> {
             Work::Call(_) | Work::Migrate(..) => true,
             _ => self.facts.calls_changes,
         };
-        let is_older = |it: &Announcement| it.revision < CHANGES_REVISION;
-        if command.revision <= FIRST_REVISION {
-            command.revision = match may_be_hidden && self.peers(is_older).next().is_none() {
-                true => HIDDEN_CHANGES_REVISION,
-                false => FIRST_REVISION,
-            };
+        if may_be_hidden && command.revision == FIRST_REVISION {
+            command.revision = HIDDEN_CHANGES_REVISION;
         }
     }
 
@@ -164,7 +159,7 @@ impl<F: FnOnce() -> Membership> Proposer<'_, F> {
         if let Work::Sql(all) = &command.work {
             self.check_counters(all).map_err(Objection::Final)?;
         }
-        if command.revision <= FIRST_REVISION {
+        if command.revision <= COMMON_REVISION {
             return Ok(());
         }
         let Membership { members, missing } = &*self.membership;

@@ -12,6 +12,8 @@ use crate::{Error, Params, session::text};
 /// The revision of this crate's rules: what it refuses, and how it computes dates and random numbers. Each command names the revision by
 /// which it runs, and each member announces the highest that it knows. So a later release can add one without the application's `VERSION`.
 pub(crate) const REVISION: u32 = 3;
+/// The previous release knows this revision, so every member does. Only a later one has to wait for their announcements.
+pub(crate) const COMMON_REVISION: u32 = 3;
 /// A command names the lowest revision that can run it, so that a program which needs no other can go back to an earlier release.
 pub(crate) const FIRST_REVISION: u32 = 1;
 /// From this revision on, a list of statements can contain `ANALYZE`.
@@ -20,8 +22,7 @@ pub(crate) const ANALYZE_REVISION: u32 = 2;
 pub(crate) const TEMP_REVISION: u32 = 3;
 /// From this revision on, a counter is refused where a virtual table's own statements [have set it](crate::session::counters).
 pub(crate) const CHANGES_REVISION: u32 = 3;
-/// The first revision with only that rule added, for a command whose SQL is hidden in a procedure or a trigger. Few of those call
-/// `changes()`, so they must not all end the way back. Releases that do not know this number run it as the first revision.
+/// The first revision with only that rule added, for a command whose SQL is hidden in a procedure or a trigger.
 pub(crate) const HIDDEN_CHANGES_REVISION: u32 = 0;
 
 /// A statement with its parameters, for [`Db::transaction`](crate::Db::transaction).
@@ -81,7 +82,7 @@ impl<P> Command<P> {
         Command::new(Work::Migrate(number, script.into())).with_all_rules()
     }
 
-    /// A member knows its schema and its peers, and so it [chooses](crate::admission) fewer.
+    /// A member knows its schema, and so it [chooses](crate::admission) fewer.
     fn with_all_rules(mut self) -> Self {
         if self.calls_changes() {
             self.revision = CHANGES_REVISION;

@@ -4,8 +4,8 @@ use raft_driver_mio::Database;
 use raft_rusqlite::{Command, Db, Statement};
 use serde_json::json;
 
-use crate::cluster::{Cluster, NODES, stop, until};
-use crate::member::{App, Member, assert_refused, at, owned, rows, series, show, statements};
+use crate::cluster::{Cluster, NODES};
+use crate::member::{App, Member, assert_refused, at, owned, series, show, statements};
 
 const PLAN: &str = "EXPLAIN QUERY PLAN SELECT note FROM parts WHERE kind = 1 AND serial = 7";
 const REVISION: &str = "SELECT revision FROM raft_versions";
@@ -105,33 +105,14 @@ fn only_analyze_carries_revision_2_and_stored_refusals_keep_their_words() {
 }
 
 #[test]
-fn analyze_waits_until_every_member_knows_it() {
+fn analyze_reaches_every_member() {
     let cluster = Cluster::new();
-    let open = |id| Db::open(cluster.settings(id)).unwrap();
-    let mut all = NODES.map(open);
-    all[0].migrate(&[&schema()]).unwrap();
-    until(|| all[0].engines().unwrap().len() == 3);
-    all.sort_by_key(|it| it.member().active().is_some());
-    let [db, _other, leader] = all;
-    let id = leader.member().id().0;
-    // What release 0.1.6 proposes at its start.
-    let old = json!({"revision": 1, "inputs": null, "work": {"Announce": {"node": id, "engine": "", "revision": 1}}});
-    leader
-        .member()
-        .propose(serde_json::from_value(old).unwrap())
-        .unwrap()
-        .unwrap();
-    stop(leader);
-    assert_refused(
-        db.execute("ANALYZE", ()),
-        &format!("node {id} has not announced"),
-    );
-    assert_eq!(db.read(|it| rows(it, REVISION)).unwrap(), "1");
+    let all = NODES.map(|id| Db::open(cluster.settings(id)).unwrap());
     let plan = |db: &Db| db.query(PLAN, (), show).unwrap().concat();
-    assert!(plan(&db).contains("useless"));
-    let upgraded = open(id);
-    until(|| db.execute("ANALYZE", ()).is_ok());
-    assert!(plan(&db).contains("selective") && plan(&upgraded).contains("selective"));
+    all[0].migrate(&[&schema()]).unwrap();
+    assert!(all.iter().all(|db| plan(db).contains("useless")));
+    all[1].execute("ANALYZE", ()).unwrap();
+    assert!(all.iter().all(|db| plan(db).contains("selective")));
 }
 
 /// The table "Indexes in a write" of the reference. A hundred scans exceed the limit on steps.

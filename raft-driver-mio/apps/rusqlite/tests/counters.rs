@@ -1,9 +1,7 @@
 //! `last_insert_rowid()` and `changes()` are right or refused.
 
 use raft_rusqlite::{Command, Db, Statement};
-use serde_json::json;
 
-use crate::cluster::{Cluster, NODES, until};
 use crate::member::{App, Member, assert_refused, owned, rows, statements, with_revision};
 
 const PLAIN: &str = "CREATE TABLE t(v); CREATE TABLE changes(n, after DEFAULT (last_insert_rowid())); CREATE VIEW latest AS SELECT last_insert_rowid()";
@@ -116,32 +114,17 @@ fn changes_works_wherever_it_is_right() {
 }
 
 #[test]
-fn only_a_list_that_can_meet_the_wrong_count_ends_the_way_back() {
-    let cluster = Cluster::new();
-    let [db, _second, third] =
-        NODES.map(|id| Db::<App>::with_procedures(cluster.settings(id), None).unwrap());
+fn only_a_list_that_can_meet_the_wrong_count_has_revision_3() {
+    let db = Db::<App>::temporary_with_procedures().unwrap();
     let revision = || db.read(|it| rows(it, REVISION)).unwrap();
     db.migrate(&[PLAIN]).unwrap();
     db.transaction(list(&[INDEXED, COUNT])).unwrap();
     db.migrate(&[PLAIN, SEARCH]).unwrap();
-    until(|| db.engines().unwrap().len() == 3);
-    let wrong = || db.call(App::Run(owned(&[INDEXED, COUNT])));
-    assert_refused(wrong(), "RETURNING");
+    assert_refused(db.call(App::Run(owned(&[INDEXED, COUNT]))), "RETURNING");
     db.call(App::Run(owned(&[INDEXED]))).unwrap();
     db.migrate(&[PLAIN, SEARCH, LOGS]).unwrap();
     assert_refused(db.transaction(list(&[INDEXED, LOGGED])), "RETURNING");
     assert_eq!(revision(), "1");
-
-    // A member of 0.1.8 would not refuse the procedure, so the others must not either.
-    let announce = |revision: u32| {
-        let engine = &db.engines().unwrap()[&third.member().id()];
-        let work = json!({"Announce": {"node": 3, "engine": engine, "revision": revision}});
-        let command = serde_json::from_value(json!({"revision": 1, "inputs": null, "work": work}));
-        db.member().propose(command.unwrap()).unwrap().unwrap();
-    };
-    announce(2);
-    wrong().unwrap();
-    announce(3);
     db.transaction(list(&["DELETE FROM changes", COUNT]))
         .unwrap();
     assert_eq!(revision(), "3");

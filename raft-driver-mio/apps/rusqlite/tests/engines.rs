@@ -1,5 +1,4 @@
 //! Upgrades to another engine. Only one SQLite can be linked, so the new one is the same with two functions replaced.
-//! `testbed/sqlite/upgrade.py` uses two real versions.
 
 use std::{cell::Cell, collections::BTreeSet};
 

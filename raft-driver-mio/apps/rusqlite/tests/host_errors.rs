@@ -17,7 +17,7 @@ const SCHEMA: &str =
 fn only_an_io_error_with_a_code_is_a_failure_of_the_host() {
     let mut member = Member::new(SCHEMA);
     let result = member.db.apply(Command::call(App::Fail(None)), &at(2));
-    // Release 0.1.6 reads this form.
+    // The progress stores this form.
     assert_eq!(
         serde_json::to_string(&result.unwrap()).unwrap(),
         r#"{"Err":{"Rejected":"unexpected end of file"}}"#
