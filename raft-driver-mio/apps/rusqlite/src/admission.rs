@@ -91,7 +91,9 @@ impl<P: Procedure> Db<P> {
                 membership: LazyCell::new(membership),
             };
             proposer.choose_rules(&mut command);
-            let verdict = proposer.check(&command, creates_rtree);
+            let verdict = (self.0.culprits.check(&command.work))
+                .map_err(Objection::Final)
+                .and_then(|()| proposer.check(&command, creates_rtree));
             // The facts can be stale, so only an ordinary write goes ahead without a read, and none is refused without one.
             match (verdict, reads) {
                 (Ok(()), 0) if !proposer.is_ordinary(&command) => {}

@@ -8,6 +8,7 @@ use raft_driver_mio::{CompareSchedule, OnDisk, Refusal, Replicated, replicate};
 
 use crate::admission::Published;
 use crate::command::Work;
+use crate::culprits::Culprits;
 use crate::engine::{self, Engine};
 use crate::outcome::Output;
 use crate::session::query::CancelOnDrop;
@@ -48,6 +49,7 @@ pub(crate) struct Shared<P: Procedure> {
     permits: Arc<Semaphore>,
     pub(crate) engine: Engine,
     pub(crate) facts: Published,
+    pub(crate) culprits: Culprits,
 }
 
 impl Db {
@@ -98,6 +100,7 @@ impl<P: Procedure> Db<P> {
             permits: Arc::new(Semaphore::new(MAX_IDLE_READERS)),
             readers: database.readers(),
             facts: database.facts(),
+            culprits: database.culprits(),
             member: replicate(settings, OnDisk::new(database))
                 .map_err(|it| Error::Start(it.into()))?,
         };

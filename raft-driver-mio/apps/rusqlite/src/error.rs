@@ -18,7 +18,7 @@ pub enum Error {
     #[error(transparent)]
     Sql(#[from] rusqlite::Error),
     /// The SQL or the file could stop the members or make them differ, or it exceeds a limit. The text says what to do instead.
-    /// The panic of a procedure arrives as this too.
+    /// The panic of a procedure arrives as this too, and so does a false report of corruption.
     #[error("{0}")]
     Refused(String),
     /// For your own use: a [`Procedure`](crate::Procedure) has declined. An `io::Error` without an OS code that it returns

@@ -30,6 +30,7 @@ mod admission;
 mod adoption;
 mod backup;
 mod command;
+mod culprits;
 mod db;
 mod engine;
 mod error;

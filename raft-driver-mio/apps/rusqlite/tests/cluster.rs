@@ -2,7 +2,7 @@
 
 use std::path::PathBuf;
 
-use raft_driver_mio::status::Condition;
+use raft_driver_mio::status::{Compared, Condition};
 use raft_rusqlite::{Db, NodeId, Procedure, Settings, Start};
 use test_nodes::cluster as nodes;
 pub(crate) use testkit::PATIENCE;
@@ -43,6 +43,25 @@ impl Cluster {
 
 pub(crate) fn has<P: Procedure>(db: &Db<P>, condition: Condition) -> bool {
     db.member().latest().conditions.contains(&condition)
+}
+
+/// Transfers leadership to one of the members.
+pub(crate) fn lead<P: Procedure>(all: &[&Db<P>], leader: &Db<P>) {
+    until(|| {
+        for db in all {
+            let _ = db.member().transfer(Some(leader.member().id()));
+        }
+        leader.member().active().is_some()
+    });
+}
+
+pub(crate) fn assert_equal<P: Procedure>(db: &Db<P>) {
+    until(|| {
+        db.member().compare().is_ok_and(|comparison| {
+            assert_eq!(comparison.differing(), []);
+            (comparison.members.iter()).all(|member| member.result == Compared::Equal)
+        })
+    });
 }
 
 pub(crate) fn stop<P: Procedure>(db: Db<P>) {

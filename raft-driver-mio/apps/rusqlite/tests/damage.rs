@@ -35,7 +35,7 @@ fn leaf(file: &Path, name: &str) -> usize {
     rows(&db, &sql).unwrap().parse().unwrap()
 }
 
-fn zero(file: &Path, name: &str) {
+pub(crate) fn zero(file: &Path, name: &str) {
     zero_at(file, leaf(file, name));
 }
 

@@ -10,6 +10,7 @@ mod dates;
 mod django;
 mod durability;
 mod engines;
+mod false_reports;
 mod files;
 mod foreign_keys;
 mod host_errors;

@@ -9,13 +9,13 @@ use testkit::archive;
 use std::fs;
 use std::io::Read;
 
-use raft_driver_mio::status::Compared;
 use raft_driver_mio::{History, OnDisk};
 use raft_rusqlite::{At, Connection, Db, Error, Procedure, Sqlite, internal::Output};
 use serde::{Deserialize, Serialize};
 
-use crate::cluster::{Cluster, NODES, stop, until};
-use crate::member::rows;
+use crate::cluster::{Cluster, NODES, assert_equal, stop};
+use crate::false_reports::{REMEDY, SCHEMA, UPSERT};
+use crate::member::{assert_refused, rows};
 
 /// Never regenerate an archive: a test that fails on it has found an incompatibility.
 const V0_1_6: &[u8] = include_bytes!("released/0.1.6.tar");
@@ -23,6 +23,8 @@ const V0_1_7: &[u8] = include_bytes!("released/0.1.7.tar");
 const V0_1_8: &[u8] = include_bytes!("released/0.1.8.tar");
 const V0_2_0: &[u8] = include_bytes!("released/0.2.0.tar");
 const ALL: [&[u8]; 4] = [V0_1_6, V0_1_7, V0_1_8, V0_2_0];
+/// Three members of 0.2.0, which have all stopped at the entry with [`UPSERT`].
+const STUCK: &[u8] = include_bytes!("released/0.2.0-stuck.tar");
 /// The database and the WAL of a killed node of the SQLite example, which 0.1.8 has last contained. All rows are in the WAL.
 const EXAMPLE: &[u8] = include_bytes!("released/example.tar");
 
@@ -74,15 +76,7 @@ fn assert_complete(release: &[u8], members: [Db<App>; 3]) {
     third
         .execute("DELETE FROM search WHERE body = 'coffee'", ())
         .unwrap();
-    until(|| {
-        third.member().compare().is_ok_and(|comparison| {
-            assert_eq!(comparison.differing(), []);
-            comparison
-                .members
-                .iter()
-                .all(|it| it.result == Compared::Equal)
-        })
-    });
+    assert_equal(third);
     members.into_iter().for_each(stop);
 }
 
@@ -153,6 +147,22 @@ fn the_backup_starts_a_cluster() {
             NODES.map(|id| Db::with_procedures(cluster.settings(id), Some(&backup)).unwrap()),
         );
     }
+}
+
+#[test]
+fn a_cluster_that_a_false_report_of_corruption_has_stopped_starts_again() {
+    let cluster = unpack(STUCK);
+    let members = NODES.map(|id| Db::<App>::with_procedures(cluster.settings(id), None).unwrap());
+    for db in &members {
+        let found = db.read(|db| rows(db, "SELECT email FROM staff")).unwrap();
+        assert_eq!(found, "Ann Bob Cy");
+        // So this member has run the old entry.
+        assert_refused(db.execute(UPSERT, ()), "until the next migration");
+    }
+    members[0].migrate(&[SCHEMA, REMEDY]).unwrap();
+    assert_eq!(members[1].execute(UPSERT, ()).unwrap().changes(), 1);
+    assert_equal(&members[2]);
+    members.into_iter().for_each(stop);
 }
 
 /// Follows the changelog's steps.

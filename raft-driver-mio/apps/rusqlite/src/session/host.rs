@@ -11,9 +11,9 @@ use std::{cell::Cell, path::Path};
 
 use rusqlite::{Connection, ffi};
 
-use super::{Guarded, RESET_COUNTERS, TEMP_TABLES};
+use super::{Guarded, RESET_COUNTERS, TEMP_TABLES, corruption::Report};
 use crate::store::errors::{classify, failure, has_no_cause, host_cause, reset_cause};
-use crate::store::{Pass, Written, damage};
+use crate::store::{Written, damage};
 use crate::{Error, Procedure, command::Work, error::refuse};
 
 /// A disk that takes this many bytes has not just failed a write of SQLite for lack of space.
@@ -22,6 +22,8 @@ const PROBE_SIZE: usize = 256 << 10;
 const MEMORY: u8 = 2;
 /// `EDOM` and `ERANGE`, which mathematical functions leave.
 const OUT_OF_RANGE: [i32; 2] = [33, 34];
+/// `EIO` and `ENXIO`. On Unix, SQLite reports corruption if a read fails with one of these.
+const UNREADABLE: [i32; 2] = [5, 6];
 
 thread_local! {
     // What the statements of the current command have met.
@@ -39,6 +41,7 @@ struct Seen {
     /// One that a read could give, at the moment when SQLite rolled the transaction back.
     at_rollback: Option<i32>,
     lacks_memory: bool,
+    may_be_unreadable: bool,
     /// A bit for each value that the application may have left.
     discarded: u128,
 }
@@ -48,8 +51,8 @@ pub(super) enum Ending<T> {
     Shared(Result<T, Error>),
     /// SQLite may have met a failure of this host.
     Doubtful,
-    /// The file is damaged, or an index has an entry for a row that does not exist.
-    Corrupt(rusqlite::Error),
+    /// SQLite has reported corruption.
+    Corrupt(Report),
 }
 
 pub(super) fn begin() {
@@ -74,8 +77,10 @@ fn lacks_memory() -> bool {
 pub(super) fn note() {
     if !has_no_cause() {
         let (seen, call) = (SEEN.get(), failed_call());
+        let is_unreadable = cfg!(unix) && call.is_some_and(|code| UNREADABLE.contains(&code));
         SEEN.set(Seen {
             any: true,
+            may_be_unreadable: seen.may_be_unreadable || is_unreadable,
             failure: call.or(seen.failure),
             usual: host_cause().and(call).or(seen.usual),
             lacks_memory: seen.lacks_memory || lacks_memory(),
@@ -164,7 +169,10 @@ impl<P: Procedure> Guarded<P> {
             }
             Err(Error::Sql(error)) if !is_shared(&error, &seen, is_migration) => {
                 return match seen.usual {
-                    _ if damage::is_corruption(&error) => Ok(Ending::Corrupt(error)),
+                    _ if damage::is_corruption(&error) => Ok(Ending::Corrupt(Report {
+                        error,
+                        may_be_unreadable: seen.may_be_unreadable,
+                    })),
                     Some(code) => Err(os_error(code)),
                     None => Err(failure(error)),
                 };
@@ -235,23 +243,7 @@ impl<P: Procedure> Guarded<P> {
         self.reload()
     }
 
-    /// Some expressions leave an entry without its row in the index of every member. Only damaged pages may stop this one.
-    pub(super) fn reindex_unless_damaged(
-        &self,
-        error: rusqlite::Error,
-        pass: Pass,
-    ) -> io::Result<Written<P>> {
-        if matches!(pass, Pass::Reindex | Pass::Replay) {
-            return Err(failure(error));
-        }
-        self.abandon_batch().map_err(failure)?;
-        match damage::find(&self.db).map_err(failure)? {
-            Some(finding) => Err(damage::error(&finding)),
-            None => Ok(Written::Undecided(Pass::Reindex)),
-        }
-    }
-
-    fn abandon_batch(&self) -> rusqlite::Result<()> {
+    pub(super) fn abandon_batch(&self) -> rusqlite::Result<()> {
         self.state().has_changed_caches = true;
         match self.db.is_autocommit() {
             true => Ok(()),

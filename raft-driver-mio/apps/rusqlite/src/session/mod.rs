@@ -3,6 +3,7 @@
 //! Members end their batches, roll back, restart and import at different points. The invariant is that a command's result depends only on
 //! the stored data and on the command, and never on what earlier commands have left on the connection.
 
+mod corruption;
 pub(crate) mod counters;
 pub(crate) mod foreign_keys;
 mod functions;
@@ -338,7 +339,7 @@ impl<P: Procedure> Guarded<P> {
         let result = match self.separate(result, &command.work)? {
             Ending::Shared(result) => result,
             Ending::Doubtful => return self.restart_in_memory(),
-            Ending::Corrupt(error) => return self.reindex_unless_damaged(error, pass),
+            Ending::Corrupt(report) => return self.examine(report, pass, &command.work, &run),
         };
         let error = match (result, refusal) {
             (Ok(output), None) => return Ok(Written::Done(output)),

@@ -60,6 +60,8 @@ pub(super) struct Run {
     /// It fails the command even if a procedure ignores the error.
     pub(super) refusal: Option<String>,
     pub(super) has_ended_transaction: bool,
+    /// Its position in the list.
+    pub(super) failed_statement: Option<usize>,
     /// Whether it changes the schema, or the options of a virtual table.
     pub(super) changes_caches: bool,
     pub(super) keys_are_off: bool,

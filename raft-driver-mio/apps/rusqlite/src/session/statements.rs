@@ -29,11 +29,15 @@ impl<P: Procedure> Guarded<P> {
                 ),
             }
         };
-        let run = |it: &Statement| match revision >= ANALYZE_REVISION && text::analyzes(&it.0) {
-            true => self.analyze(it),
-            false => run_one(&self.db, it, &mut count),
+        let run = |(index, statement): (usize, &Statement)| {
+            let result = if revision >= ANALYZE_REVISION && text::analyzes(&statement.0) {
+                self.analyze(statement)
+            } else {
+                run_one(&self.db, statement, &mut count)
+            };
+            result.inspect_err(|_| self.state().run.failed_statement = Some(index))
         };
-        statements.iter().map(run).collect()
+        statements.iter().enumerate().map(run).collect()
     }
 
     /// This bypasses the cache of statements, in which a procedure could find it already authorized.

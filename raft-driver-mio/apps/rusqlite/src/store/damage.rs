@@ -1,7 +1,7 @@
 //! Finds structural damage: pages or records that SQLite cannot read.
 //!
 //! Only a host or a bug of SQLite can cause that. But SQLite also reports corruption for an index that does not match its table, which SQL
-//! can cause on all members alike. So an error is only a suspicion until a check has confirmed it.
+//! can cause on all members alike, and for some valid writes. So an error is only a suspicion until a check has confirmed it.
 
 use std::sync::Mutex;
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};

@@ -19,6 +19,7 @@ use std::{collections::BTreeMap, fs, fs::File, mem, path::Path, path::PathBuf};
 use raft_driver_mio::{At, Database, Fingerprinter, WriteImage};
 use rusqlite::{Connection, Row};
 
+use crate::culprits::{Culprit, Culprits};
 use crate::session::{Guarded, schema, text};
 use crate::{
     Command, Procedure, admission::Published, command::Work, error::Failure, outcome::Output,
@@ -52,7 +53,7 @@ pub(crate) enum Pass {
     First,
     /// It has come close to the step limit.
     Recount,
-    /// It has found an index that does not match its table.
+    /// SQLite has reported corruption, which may be an index that does not match its table.
     Reindex,
     /// It has succeeded in its first pass, but was rolled back together with a later command.
     Replay,
@@ -64,6 +65,8 @@ pub(crate) enum Written<P: Procedure> {
     Done(Output<P::Output>),
     /// It fails on every member, and must be undone.
     Failed(Failure),
+    /// The same, because SQLite reports corruption although the database is intact.
+    FalseReport(Failure, Option<Culprit>),
     /// It must be undone, and run again in a later pass.
     Undecided(Pass),
     /// The session has rolled the whole batch back, which must run again as before. It does that at most once for each batch.
@@ -119,6 +122,7 @@ impl<P: Procedure> Store<P> {
         files::sync_dir(&file.path.with_file_name(""))?;
         let (used, upkeep) = (count_pages(writer.db())?.used, Upkeep::start(&file)?);
         file.owner.facts.set(writer.facts().map_err(failure)?);
+        file.owner.culprits.forget();
         Ok(Store {
             used: used * file.page_size,
             _upkeep: upkeep,
@@ -143,6 +147,10 @@ impl<P: Procedure> Store<P> {
 
     pub(crate) fn facts(&self) -> Published {
         self.file.owner.facts.clone()
+    }
+
+    pub(crate) fn culprits(&self) -> Culprits {
+        self.file.owner.culprits.clone()
     }
 
     fn begin(&mut self) -> io::Result<&mut Guarded<P>> {
@@ -175,7 +183,7 @@ impl<P: Procedure> Store<P> {
             match writer.write(command, at, pass)? {
                 Written::Done(_) => {}
                 Written::Restarted => return self.undo(),
-                Written::Failed(_) | Written::Undecided(_) => {
+                Written::Failed(_) | Written::FalseReport(..) | Written::Undecided(_) => {
                     let entry = at.index.0;
                     return Err(io::Error::other(format!(
                         "a command of entry {entry} has failed when it was repeated: make its procedure and functions deterministic"
@@ -199,10 +207,19 @@ impl<P: Procedure> Store<P> {
         loop {
             match self.begin()?.write(&command, at, pass)? {
                 Written::Done(output) => {
+                    if let Work::Migrate(..) = command.work {
+                        self.file.owner.culprits.forget();
+                    }
                     self.batch.push((command, *at, pass));
                     return Ok(Ok(output));
                 }
                 Written::Failed(error) => return self.undo().map(|()| Err(error)),
+                Written::FalseReport(error, culprit) => {
+                    if let Some(culprit) = culprit {
+                        self.file.owner.culprits.add(culprit);
+                    }
+                    return self.undo().map(|()| Err(error));
+                }
                 Written::Undecided(next) => pass = next,
                 Written::Restarted => {}
             }

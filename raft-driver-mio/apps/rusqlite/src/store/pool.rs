@@ -10,7 +10,7 @@ use rusqlite::Connection;
 use super::damage::{self, Damage};
 use super::{errors::failure, files, health::SetCondition, number, script, turns::Turns};
 use super::{schedule, schedule::LongRead, schedule::Sizes, upkeep};
-use crate::{Procedure, admission::Published, session::Guarded};
+use crate::{Procedure, admission::Published, culprits::Culprits, session::Guarded};
 
 /// Each connection has two file descriptors and up to 2 MB of cache.
 pub(crate) const MAX_IDLE_READERS: usize = 16;
@@ -27,6 +27,7 @@ pub(super) struct Owner {
     pub(super) _lock: Option<File>,
     pub(super) set_condition: OnceLock<SetCondition>,
     pub(super) facts: Published,
+    pub(super) culprits: Culprits,
 }
 
 /// Closing any descriptor of a file releases the POSIX locks of the whole process, including those of SQLite. So every connection is
