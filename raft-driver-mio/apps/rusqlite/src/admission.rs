@@ -7,11 +7,10 @@ use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex};
 use std::{cell::LazyCell, thread, time::Duration};
 
-use crate::command::{
-    CHANGES_REVISION, COMMON_REVISION, FIRST_REVISION, HIDDEN_CHANGES_REVISION, Work,
-};
+use crate::command::{CHANGES_REVISION, COMMON_REVISION, FIRST_REVISION, HIDDEN_CHANGES_REVISION};
+use crate::command::{HIDDEN_RETURNING_REVISION, RETURNING_REVISION, Work};
 use crate::engine::{self, Announcement, Engine};
-use crate::session::{counters::Counters, text};
+use crate::session::{counters::Counters, returning, rules, text};
 use crate::{Command, Db, Error, NodeId, Procedure, Statement, error::refuse};
 
 /// A member announces its revision a moment after its start, so a write that needs it waits this many times before it is refused. It
@@ -135,22 +134,24 @@ impl<F: FnOnce() -> Membership> Proposer<'_, F> {
             && self.engine.extensions_in(command).next().is_none()
     }
 
-    /// Only a virtual table can falsify `changes()`. The revision of a migration comes from its rehearsal.
+    /// Only a virtual table can falsify `changes()` or `RETURNING`. The revision of a migration comes from its rehearsal.
     fn choose_rules<P>(&self, command: &mut Command<P>) {
-        let may_be_hidden = match command.work {
-            // The script may create both the virtual table and a trigger.
-            Work::Migrate(..) if command.calls_changes() => true,
-            _ if self.facts.virtual_tables.is_empty() => false,
-            Work::Sql(_) if command.calls_changes() => {
-                command.revision = CHANGES_REVISION;
-                false
+        let has_virtual_tables = !self.facts.virtual_tables.is_empty();
+        command.revision = match command.work {
+            Work::Call(_) if !has_virtual_tables => FIRST_REVISION,
+            Work::Call(_) if self.unannounced(RETURNING_REVISION).is_some() => {
+                HIDDEN_CHANGES_REVISION
             }
-            Work::Call(_) | Work::Migrate(..) => true,
-            _ => self.facts.calls_changes,
+            Work::Call(_) => HIDDEN_RETURNING_REVISION,
+            Work::Sql(_) if has_virtual_tables && command.calls_changes() => CHANGES_REVISION,
+            _ if command.revision > FIRST_REVISION => command.revision,
+            // The script may create both the virtual table and a trigger.
+            Work::Migrate(..) if has_virtual_tables || command.calls_changes() => {
+                HIDDEN_CHANGES_REVISION
+            }
+            _ if has_virtual_tables && self.facts.calls_changes => HIDDEN_CHANGES_REVISION,
+            _ => FIRST_REVISION,
         };
-        if may_be_hidden && command.revision == FIRST_REVISION {
-            command.revision = HIDDEN_CHANGES_REVISION;
-        }
     }
 
     fn check<P>(&self, command: &Command<P>, creates_rtree: bool) -> Result<(), Objection> {
@@ -159,36 +160,49 @@ impl<F: FnOnce() -> Membership> Proposer<'_, F> {
         }
         self.check_extensions(command).map_err(Objection::Final)?;
         if let Work::Sql(all) = &command.work {
-            self.check_counters(all).map_err(Objection::Final)?;
+            self.check_text(all).map_err(Objection::Final)?;
         }
         if command.revision <= COMMON_REVISION {
             return Ok(());
         }
-        let Membership { members, missing } = &*self.membership;
-        let knows = |id: &&NodeId| {
-            (self.facts.engines.get(id)).is_some_and(|it| it.revision >= command.revision)
-        };
-        match members.iter().chain(missing).find(|id| !knows(id)) {
-            Some(id) => Err(Objection::Unannounced(*id)),
-            None if members.is_empty() => Err(Objection::Unannounced(self.id)),
+        match self.unannounced(command.revision) {
+            Some(id) => Err(Objection::Unannounced(id)),
             None => Ok(()),
         }
     }
 
+    /// A member that may not know this revision.
+    fn unannounced(&self, revision: u32) -> Option<NodeId> {
+        let Membership { members, missing } = &*self.membership;
+        if members.is_empty() {
+            return Some(self.id);
+        }
+        let knows = |id: &NodeId| {
+            let announced = self.facts.engines.get(id);
+            *id == self.id || announced.is_some_and(|peer| peer.revision >= revision)
+        };
+        members.iter().chain(missing).copied().find(|id| !knows(id))
+    }
+
     /// The text of a list shows these mistakes, so they need no revision.
-    fn check_counters(&self, all: &[Statement]) -> Result<(), Error> {
+    fn check_text(&self, all: &[Statement]) -> Result<(), Error> {
         if let Some(name) = all.first().and_then(|it| text::unset_counter(&it.0)) {
             return refuse(format!(
                 "{name}() is always 0 at the start of a call: use RETURNING in the earlier write, or put both into one `transaction`"
             ));
         }
-        let (mut counters, tables) = (Counters::default(), &self.facts.virtual_tables);
-        match tables.is_empty() {
-            true => Ok(()),
-            false => all
-                .iter()
-                .try_for_each(|it| counters.check_rowid(&it.0, tables)),
+        let tables = &self.facts.virtual_tables;
+        if tables.is_empty() {
+            return Ok(());
         }
+        let mut counters = Counters::default();
+        for Statement(sql, _) in all {
+            returning::check(sql, tables)?;
+            counters
+                .check_rowid(sql, tables)
+                .map_err(rules::reword_error)?;
+        }
+        Ok(())
     }
 
     /// Versions of SQLite round the coordinates of an R-tree differently, so even ordinary writes would make the members differ.

@@ -11,7 +11,7 @@ use crate::{Error, Params, session::text};
 
 /// The revision of this crate's rules: what it refuses, and how it computes dates and random numbers. Each command names the revision by
 /// which it runs, and each member announces the highest that it knows. So a later release can add one without the application's `VERSION`.
-pub(crate) const REVISION: u32 = 3;
+pub(crate) const REVISION: u32 = 4;
 /// The previous release knows this revision, so every member does. Only a later one has to wait for their announcements.
 pub(crate) const COMMON_REVISION: u32 = 3;
 /// A command names the lowest revision that can run it, so that a program which needs no other can go back to an earlier release.
@@ -24,6 +24,11 @@ pub(crate) const TEMP_REVISION: u32 = 3;
 pub(crate) const CHANGES_REVISION: u32 = 3;
 /// The first revision with only that rule added, for a command whose SQL is hidden in a procedure or a trigger.
 pub(crate) const HIDDEN_CHANGES_REVISION: u32 = 0;
+/// Members that have announced this revision refuse [`RETURNING` on a virtual table](crate::session::returning) in a procedure.
+pub(crate) const RETURNING_REVISION: u32 = 4;
+/// What a procedure names to get that rule. Its SQL is hidden, and few procedures break the rule, so
+/// they must not all end the way back. Release 0.2.0 accepts this number, but gives it to no procedure.
+pub(crate) const HIDDEN_RETURNING_REVISION: u32 = 3;
 
 /// A statement with its parameters, for [`Db::transaction`](crate::Db::transaction).
 #[derive(Clone, Debug, Serialize, Deserialize)]
@@ -82,7 +87,7 @@ impl<P> Command<P> {
         Command::new(Work::Migrate(number, script.into())).with_all_rules()
     }
 
-    /// A member knows its schema, and so it [chooses](crate::admission) fewer.
+    /// A member knows its schema and its peers, and so it [chooses](crate::admission) fewer.
     fn with_all_rules(mut self) -> Self {
         if self.calls_changes() {
             self.revision = CHANGES_REVISION;
@@ -92,7 +97,7 @@ impl<P> Command<P> {
             self.revision = TEMP_REVISION;
         }
         if let Work::Call(_) = self.work {
-            self.revision = HIDDEN_CHANGES_REVISION;
+            self.revision = HIDDEN_RETURNING_REVISION;
         }
         self
     }
@@ -103,6 +108,10 @@ impl<P> Command<P> {
 
     pub(crate) fn checks_changes(&self) -> bool {
         self.revision >= CHANGES_REVISION || self.revision == HIDDEN_CHANGES_REVISION
+    }
+
+    pub(crate) fn checks_returning(&self) -> bool {
+        matches!(self.work, Work::Call(_)) && self.revision >= HIDDEN_RETURNING_REVISION
     }
 
     pub(crate) fn new(work: Work<P>) -> Self {

@@ -110,7 +110,8 @@ impl<P: Procedure> Db<P> {
         Ok(db)
     }
 
-    /// Runs one statement. To get the id of a new row, use `RETURNING` and [`Outcome::row`].
+    /// Runs one statement. To get the id of a new row, use `RETURNING` and [`Outcome::row`]. For an FTS5 or R-tree table, put
+    /// `SELECT last_insert_rowid()` after the insert in a [`transaction`](Db::transaction) instead.
     ///
     /// `ANALYZE` refreshes the statistics of all members.
     pub fn execute(&self, sql: &str, params: impl Params) -> Result<Outcome, Error> {

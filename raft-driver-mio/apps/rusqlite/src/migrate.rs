@@ -51,10 +51,7 @@ impl<P: Procedure> Db<P> {
         let copy = scripts.clone();
         let rehearsed =
             blocking::unblock(move || rehearsal::rehearse::<P>(&definitions, &copy)).await;
-        let rehearsed = rehearsed.map_err(|error| match error {
-            Error::Refused(reason) => Error::Refused(rules::reword(reason)),
-            error => error,
-        })?;
+        let rehearsed = rehearsed.map_err(rules::reword_error)?;
         for ((number, script), needs) in scripts.into_iter().zip(rehearsed) {
             let mut command = Command::new(Work::Migrate(number, script));
             command.revision = needs.revision;

@@ -4,6 +4,7 @@ use std::path::PathBuf;
 
 use raft_driver_mio::status::{Compared, Condition};
 use raft_rusqlite::{Db, NodeId, Procedure, Settings, Start};
+use serde_json::json;
 use test_nodes::cluster as nodes;
 pub(crate) use testkit::PATIENCE;
 
@@ -53,6 +54,14 @@ pub(crate) fn lead<P: Procedure>(all: &[&Db<P>], leader: &Db<P>) {
         }
         leader.member().active().is_some()
     });
+}
+
+/// Proposes what a member of an earlier release does at its start.
+pub(crate) fn announce<P: Procedure>(db: &Db<P>, node: u64, revision: u32) {
+    let engine = &db.engines().unwrap()[&NodeId(node)];
+    let work = json!({"Announce": {"node": node, "engine": engine, "revision": revision}});
+    let command = serde_json::from_value(json!({"revision": 1, "inputs": null, "work": work}));
+    db.member().propose(command.unwrap()).unwrap().unwrap();
 }
 
 pub(crate) fn assert_equal<P: Procedure>(db: &Db<P>) {

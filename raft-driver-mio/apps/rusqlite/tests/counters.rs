@@ -120,8 +120,8 @@ fn only_a_list_that_can_meet_the_wrong_count_has_revision_3() {
     db.migrate(&[PLAIN]).unwrap();
     db.transaction(list(&[INDEXED, COUNT])).unwrap();
     db.migrate(&[PLAIN, SEARCH]).unwrap();
-    assert_refused(db.call(App::Run(owned(&[INDEXED, COUNT]))), "RETURNING");
-    db.call(App::Run(owned(&[INDEXED]))).unwrap();
+    let procedure = App::Run(owned(&[INDEXED, COUNT]));
+    assert_refused(db.call(procedure), "RETURNING on an ordinary table");
     db.migrate(&[PLAIN, SEARCH, LOGS]).unwrap();
     assert_refused(db.transaction(list(&[INDEXED, LOGGED])), "RETURNING");
     assert_eq!(revision(), "1");

@@ -23,6 +23,7 @@ mod queries;
 mod random_sql;
 mod released;
 mod replay;
+mod returning;
 mod rows;
 mod rules;
 mod schedule;

@@ -446,14 +446,14 @@ fn revision_1_keeps_its_commands_its_results_and_its_hash() {
     );
 
     let newer =
-        serde_json::from_str(&COMMAND.replace(r#""revision": 1"#, r#""revision": 4"#)).unwrap();
+        serde_json::from_str(&COMMAND.replace(r#""revision": 1"#, r#""revision": 5"#)).unwrap();
     assert!(
         member
             .db
             .apply(newer, &at(3))
             .unwrap_err()
             .to_string()
-            .contains("revision 4")
+            .contains("revision 5")
     );
 }
 

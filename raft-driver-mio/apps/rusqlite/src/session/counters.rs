@@ -5,9 +5,9 @@
 use super::text;
 use crate::{Error, error::refuse};
 
-const WRONG_COUNT: &str = "changes() would count the internal rows of an FTS5 or R-tree table that this call has written: \
+pub(super) const WRONG_COUNT: &str = "changes() would count the internal rows of an FTS5 or R-tree table that this call has written: \
     use RETURNING, or the count that the statement itself returns";
-const WRONG_ROWID: &str = "last_insert_rowid() would return an internal rowid after an UPDATE or a DELETE of an FTS5 or R-tree table: \
+pub(super) const WRONG_ROWID: &str = "last_insert_rowid() would return an internal rowid after an UPDATE or a DELETE of an FTS5 or R-tree table: \
     use RETURNING, or change the order of the statements";
 /// How FTS5 and R-tree name their tables in their own statements.
 const INTERNAL: &str = "'main'.'";

@@ -12,6 +12,7 @@ pub(crate) mod migration;
 mod panics;
 pub(crate) mod query;
 pub(crate) mod rehearsal;
+pub(crate) mod returning;
 pub(crate) mod rules;
 pub(crate) mod schema;
 mod state;
@@ -167,6 +168,7 @@ impl<P: Procedure> Guarded<P> {
         host::begin();
         Ok(trace::Checks {
             text: matches!(command.work, Work::Call(_)),
+            returning: command.checks_returning(),
             counters: reads_counters && may_write_internally && command.checks_changes(),
         })
     }

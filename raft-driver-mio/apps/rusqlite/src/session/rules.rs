@@ -8,6 +8,7 @@ use rusqlite::hooks::{
     AuthAction::*, AuthContext, Authorization, Authorization::*, TransactionOperation,
 };
 
+use super::counters::{WRONG_COUNT, WRONG_ROWID};
 use super::state::{Mode, State};
 use super::{text::RESERVED, trace::ROLLED_BACK};
 use crate::{Error, command::TEMP_REVISION};
@@ -86,8 +87,17 @@ pub(crate) fn reword(reason: String) -> String {
         format!("{place}{TEMP_OR_SCRIPT}")
     } else if reason == ROLLED_BACK {
         format!("{reason}, and pass the error on if a string or a blob is too big")
+    } else if reason.ends_with(WRONG_COUNT) || reason.ends_with(WRONG_ROWID) {
+        reason.replace("use RETURNING", "use RETURNING on an ordinary table")
     } else {
         reason
+    }
+}
+
+pub(crate) fn reword_error(error: Error) -> Error {
+    match error {
+        Error::Refused(reason) => Error::Refused(reword(reason)),
+        error => error,
     }
 }
 

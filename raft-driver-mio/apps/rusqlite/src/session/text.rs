@@ -1,6 +1,8 @@
 //! Searches the text of SQL. It cannot name a table or a function without spelling it out, so no parser is needed. Unless a search
 //! says otherwise, it also finds a word in a string or a comment.
 
+use std::iter::Peekable;
+
 use crate::{Error, error::refuse};
 
 /// Our own tables, and those that describe the file. The authorizer cannot guard them, because it misses a table that only a
@@ -78,6 +80,50 @@ pub(super) fn changed_table(sql: &str) -> Option<&str> {
     ];
     let is_name = |token: &&str| !BEFORE_NAME.iter().any(|it| it.eq_ignore_ascii_case(token));
     begins_with(sql, &["update", "delete"]).then(|| tokens(sql).map(unquote).find(is_name))?
+}
+
+/// The tokens after the first occurrence of a keyword that SQLite allows as no name, except for
+/// that of a parameter.
+pub(super) fn after_keyword<'a>(
+    sql: &'a str,
+    keyword: &str,
+) -> Option<impl Iterator<Item = &'a str>> {
+    let mut rest = tokens(sql);
+    while let Some(token) = rest.next() {
+        if matches!(token, ":" | "@" | "#") {
+            rest.next();
+        } else if token.eq_ignore_ascii_case(keyword) {
+            return Some(rest);
+        }
+    }
+    None
+}
+
+/// The table of an `INSERT` or a `REPLACE`, without its quotes.
+pub(super) fn inserted_table(sql: &str) -> Option<String> {
+    let mut rest = after_keyword(sql, "into")?.peekable();
+    let name = read_name(&mut rest)?;
+    if rest.next() == Some(".") {
+        return read_name(&mut rest);
+    }
+    Some(name)
+}
+
+fn read_name<'a>(tokens: &mut Peekable<impl Iterator<Item = &'a str>>) -> Option<String> {
+    let first = tokens.next()?;
+    let Some(quote) = first
+        .chars()
+        .next()
+        .filter(|first| "\"'`[".contains(*first))
+    else {
+        return Some(first.into());
+    };
+    let mut name = String::from(first.get(1..first.len() - 1)?);
+    // Each further piece begins with the second half of a doubled quote.
+    while let Some(piece) = tokens.next_if(|token| token.starts_with(quote)) {
+        name.push_str(piece.get(..piece.len() - 1)?);
+    }
+    Some(name)
 }
 
 /// Whether the SQL may have a conflict clause or a `RAISE` that ends the transaction.

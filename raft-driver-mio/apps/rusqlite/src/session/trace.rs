@@ -7,7 +7,7 @@ use rusqlite::trace::{TraceEvent, TraceEventCodes};
 use rusqlite::{Result, ffi};
 
 use super::state::{Run, State};
-use super::{Guarded, counters::Counters, host, text};
+use super::{Guarded, counters::Counters, host, returning, text};
 use crate::{Error, Procedure};
 
 /// Members store these words, so they must not change.
@@ -20,6 +20,7 @@ const TOO_BIG: &str = "a string or a blob that is too big, or an exhausted AUTOI
 pub(super) struct Checks {
     /// Whether the statements come from a procedure, so that their text has not been checked yet.
     pub(super) text: bool,
+    pub(super) returning: bool,
     pub(super) counters: bool,
 }
 
@@ -51,6 +52,9 @@ fn observe(state: &mut State, event: TraceEvent, checks: Checks) -> Result<(), E
             }
             if checks.text {
                 text::check(&sql, usize::MAX)?;
+            }
+            if checks.returning {
+                returning::check(&sql, &schema.virtual_tables)?;
             }
             if checks.counters {
                 traced.counters.check_count(&sql, &schema.changes_readers)?;
