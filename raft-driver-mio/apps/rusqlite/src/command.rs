@@ -29,6 +29,8 @@ pub(crate) const RETURNING_REVISION: u32 = 4;
 /// What a procedure names to get that rule. Its SQL is hidden, and few procedures break the rule, so
 /// they must not all end the way back. Release 0.2.0 accepts this number, but gives it to no procedure.
 pub(crate) const HIDDEN_RETURNING_REVISION: u32 = 3;
+/// From this revision on, a migration may keep [the rows that already lack their parent](crate::session::orphans).
+pub(crate) const ORPHANS_REVISION: u32 = 4;
 
 /// A statement with its parameters, for [`Db::transaction`](crate::Db::transaction).
 #[derive(Clone, Debug, Serialize, Deserialize)]

@@ -4,9 +4,12 @@ use std::collections::BTreeMap;
 
 use futures_lite::future::block_on;
 use raft_driver_mio::Refusal;
+use rusqlite::ffi;
 
-use crate::session::{migration, rehearsal, rules};
-use crate::{Command, Db, Error, Procedure, command::Work, engine::RETRY_DELAY, error::refuse};
+use crate::command::{ORPHANS_REVISION, Work};
+use crate::session::rehearsal::{self, Rehearsed};
+use crate::session::{migration, orphans::Orphans, rules};
+use crate::{Command, Db, Error, Procedure, engine::RETRY_DELAY, error::refuse};
 
 impl<P: Procedure> Db<P> {
     /// Runs each script once in the life of the cluster, in order, and each as one transaction. Only a migration can change the schema.
@@ -53,12 +56,44 @@ impl<P: Procedure> Db<P> {
             blocking::unblock(move || rehearsal::rehearse::<P>(&definitions, &copy)).await;
         let rehearsed = rehearsed.map_err(rules::reword_error)?;
         for ((number, script), needs) in scripts.into_iter().zip(rehearsed) {
-            let mut command = Command::new(Work::Migrate(number, script));
-            command.revision = needs.revision;
-            let command = self.admit(command, needs.creates_rtree).await?;
-            self.member().proposal(command).in_any_order().await??;
+            let result = self.propose_script(number, &script, needs).await;
+            // Only the real run shows whether a script needs the revision that ends the way back.
+            match result {
+                Err(error) if self.may_be_due_to_orphans(number, &error).await? => {
+                    let needs = Rehearsed {
+                        revision: ORPHANS_REVISION,
+                        ..needs
+                    };
+                    self.propose_script(number, &script, needs).await?;
+                }
+                result => result?,
+            }
         }
         Ok(())
+    }
+
+    async fn propose_script(
+        &self,
+        number: u32,
+        script: &str,
+        needs: Rehearsed,
+    ) -> Result<(), Error> {
+        let mut command = Command::new(Work::Migrate(number, script.into()));
+        command.revision = needs.revision;
+        let command = self.admit(command, needs.creates_rtree).await?;
+        self.member().proposal(command).in_any_order().await??;
+        Ok(())
+    }
+
+    async fn may_be_due_to_orphans(&self, number: u32, error: &Error) -> Result<bool, Error> {
+        if error.code() != Some(ffi::SQLITE_CONSTRAINT_FOREIGNKEY) {
+            return Ok(false);
+        }
+        self.read_async(move |db| {
+            // Another member's second attempt may have succeeded meanwhile, and removed them.
+            Ok(migration::applied(db)?.contains_key(&number) || !Orphans::find(db)?.is_empty())
+        })
+        .await
     }
 }
 

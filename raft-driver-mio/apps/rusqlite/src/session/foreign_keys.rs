@@ -38,11 +38,15 @@ pub(crate) fn check_all(db: &Connection) -> Result<()> {
         .optional()?
     {
         Some(reason) => violation(&reason),
-        // This resets the counter of violations, which has missed that statement.
-        None => db.execute_batch("PRAGMA defer_foreign_keys = OFF"),
+        None => forget_violations(db),
     }
 }
 
-fn violation(reason: &str) -> Result<()> {
+/// Resets SQLite's counter of violations, after a check of all rows has made it obsolete.
+pub(super) fn forget_violations(db: &Connection) -> Result<()> {
+    db.execute_batch("PRAGMA defer_foreign_keys = OFF")
+}
+
+pub(super) fn violation(reason: &str) -> Result<()> {
     Err(sql_error(ffi::SQLITE_CONSTRAINT_FOREIGNKEY, reason))
 }

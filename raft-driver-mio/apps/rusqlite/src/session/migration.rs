@@ -6,8 +6,10 @@ use rusqlite::config::DbConfig::SQLITE_DBCONFIG_ENABLE_FKEY as FOREIGN_KEYS;
 use rusqlite::fallible_iterator::FallibleIterator;
 use rusqlite::{Batch, Connection, OptionalExtension, Statement};
 
+use super::orphans::Orphans;
 use super::state::{Compiled, Mode, Run};
 use super::{Guarded, counters, foreign_keys, rules, statements::SAME_NAME, text};
+use crate::command::ORPHANS_REVISION;
 use crate::{
     Error, Procedure, error::refuse, error::sql_error, store::PROGRESS_TABLE, store::select,
 };
@@ -134,13 +136,25 @@ impl<P: Procedure> Guarded<P> {
         match applied.optional()? {
             Some(applied) if is_same(&applied, script) => return Ok(()),
             Some(_) => return refuse(EDITED),
-            None => self.run_script(script)?,
-        }
-        if self.state().run.has_skipped_keys {
-            foreign_keys::check_all(db)?;
+            None => self.run_and_check_keys(script)?,
         }
         db.execute("INSERT INTO raft_migrations VALUES(?, ?)", (number, script))?;
         Ok(db.execute_batch(TOUCH_SCHEMA)?)
+    }
+
+    fn run_and_check_keys(&self, script: &str) -> Result<(), Error> {
+        if self.state().run.revision < ORPHANS_REVISION {
+            self.run_script(script)?;
+            if self.state().run.has_skipped_keys {
+                foreign_keys::check_all(&self.db)?;
+            }
+            return Ok(());
+        }
+        let old = Orphans::find(&self.db)?;
+        // SQLite would fail a statement that copies or updates an old orphan. Cascades still run.
+        self.db.execute_batch("PRAGMA defer_foreign_keys = ON")?;
+        self.run_script(script)?;
+        Ok(old.check_none_added(&self.db)?)
     }
 
     /// Runs a script by the rules for migrations, in the open transaction of a database that is not replicated.

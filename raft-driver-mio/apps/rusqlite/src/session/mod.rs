@@ -9,6 +9,7 @@ pub(crate) mod foreign_keys;
 mod functions;
 mod host;
 pub(crate) mod migration;
+pub(crate) mod orphans;
 mod panics;
 pub(crate) mod query;
 pub(crate) mod rehearsal;

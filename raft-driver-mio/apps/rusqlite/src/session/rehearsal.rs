@@ -31,6 +31,7 @@ pub(super) struct Findings {
 }
 
 /// What the proposal of a script depends on.
+#[derive(Clone, Copy)]
 pub(crate) struct Rehearsed {
     pub(crate) revision: u32,
     pub(crate) creates_rtree: bool,
