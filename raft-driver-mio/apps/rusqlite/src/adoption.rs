@@ -79,6 +79,7 @@ fn prepare<P: Procedure>(file: &Path, copy: &Path, checked: &Path) -> Result<(),
         db.execute_batch(sql)?;
     }
     session::check_versions::<P>(&db)?;
+    files::create(checked)?;
     // This turns `auto_vacuum` on. Without `INTO`, it would renumber the rowids of some tables.
     db.execute("VACUUM INTO ?", [files::as_text(checked)?])?;
     Ok(())
@@ -110,7 +111,7 @@ fn copy_unchanged(file: &Path, copy: &Path) -> Result<(), Error> {
     for (part, suffix) in parts.iter().zip(SUFFIXES).filter(|it| it.0.exists()) {
         io::copy(
             &mut File::open(part)?,
-            &mut File::create(files::with_suffix(copy, suffix))?,
+            &mut files::create(&files::with_suffix(copy, suffix))?,
         )?;
     }
     match before == parts.each_ref().map(stamp) {
@@ -133,7 +134,7 @@ fn unpack_member_backup(file: &Path, copy: &Path) -> Result<bool, Error> {
             "this is a backup of another state machine than SQLite: restore it with the program that wrote it",
         );
     }
-    io::copy(&mut SQLITE_MAGIC.chain(state), &mut File::create(copy)?)?;
+    io::copy(&mut SQLITE_MAGIC.chain(state), &mut files::create(copy)?)?;
     Ok(true)
 }
 

@@ -17,6 +17,7 @@ mod host_errors;
 mod manual;
 mod member;
 mod migrations;
+mod modes;
 mod orphans;
 mod panics;
 mod processes;

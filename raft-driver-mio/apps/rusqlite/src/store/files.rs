@@ -33,7 +33,7 @@ pub(crate) fn lock(dir: &Path) -> io::Result<File> {
     for parent in absolute(dir)?.ancestors().skip(1).take(2) {
         let _ = sync_dir(parent);
     }
-    let file = File::create(dir.join("lock"))?;
+    let file = create(&dir.join("lock"))?;
     for _ in 0..LOCK_ATTEMPTS {
         match file.try_lock() {
             Err(TryLockError::WouldBlock) => thread::sleep(LOCK_DELAY),
@@ -123,6 +123,15 @@ pub(crate) fn with_suffix(file: &Path, suffix: &str) -> PathBuf {
     let mut name = file.as_os_str().to_owned();
     name.push(suffix);
     name.into()
+}
+
+/// Creates or empties a file. Only its owner can read a new one, because the directory may have
+/// existed with any mode. SQLite gives the files beside a database the mode of that database.
+pub(crate) fn create(file: &Path) -> io::Result<File> {
+    let mut options = File::options();
+    #[cfg(unix)]
+    std::os::unix::fs::OpenOptionsExt::mode(&mut options, 0o600);
+    options.write(true).create(true).truncate(true).open(file)
 }
 
 /// Windows syncs only a file that is open for writing.

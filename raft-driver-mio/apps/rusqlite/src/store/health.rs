@@ -5,7 +5,7 @@
 use std::sync::{Arc, OnceLock, atomic::Ordering::Relaxed};
 use std::thread::{self, JoinHandle};
 use std::time::{Duration, Instant};
-use std::{fs, path::PathBuf};
+use std::{fs, io::Write, path::PathBuf};
 
 use raft_driver_mio::status::Condition;
 use rusqlite::InterruptHandle;
@@ -78,7 +78,8 @@ impl<P: Procedure> Monitor<P> {
         let (finding, path) = (self.file.damage.finding(), self.file.path.display());
         match (self.is_damaged, &finding) {
             (false, Some(reason)) => {
-                let _ = fs::write(self.mark(), reason);
+                let _ = files::create(&self.mark())
+                    .and_then(|mut mark| mark.write_all(reason.as_bytes()));
                 tracing::error!(event = "sqlite_damaged", %path, reason, remedy = damage::REMEDY);
             }
             (true, None) => {

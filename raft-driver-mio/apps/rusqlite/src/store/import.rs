@@ -2,7 +2,7 @@
 //! sender has checked it.
 
 use std::io::{self, BufReader, ErrorKind::InvalidData, Read};
-use std::{fs::File, path::Path};
+use std::path::Path;
 
 use raft_driver_mio::DamagedExport;
 use rusqlite::Connection;
@@ -17,7 +17,7 @@ pub(super) fn write<P: Procedure>(
 ) -> io::Result<()> {
     let path = database.with_extension("import");
     let mut export = BufReader::with_capacity(1 << 16, export);
-    let mut file = File::create(&path)?;
+    let mut file = files::create(&path)?;
     while io::copy(&mut export.by_ref().take(files::SYNC_STEP), &mut file)? > 0 {
         file.sync_data()?;
     }

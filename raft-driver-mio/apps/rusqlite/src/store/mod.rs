@@ -96,8 +96,10 @@ impl<P: Procedure> Store<P> {
 
     pub(crate) fn open_locked(dir: &Path, lock: Option<File>) -> io::Result<Self> {
         let path = files::current(dir)?;
-        if path.exists() {
+        if path.try_exists()? {
             Guarded::<P>::admit(&path)?;
+        } else {
+            files::create(&path)?;
         }
         let owner = Owner {
             _lock: lock,
