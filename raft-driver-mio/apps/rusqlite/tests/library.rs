@@ -14,6 +14,7 @@ mod false_reports;
 mod files;
 mod foreign_keys;
 mod host_errors;
+mod known_faults;
 mod manual;
 mod member;
 mod migrations;
