@@ -3,6 +3,7 @@
 use std::{net::SocketAddr, sync::Arc, time::Duration};
 
 use raft_driver_mio::Handle;
+use raft_driver_mio::Keyring;
 use tempfile::TempDir;
 
 use crate::{Db, Error, NodeId, Procedure, Settings, Start, db::TemporaryFiles};
@@ -50,6 +51,10 @@ impl<P: Procedure> Db<P> {
         let address = SocketAddr::from(([127, 0, 0, 1], 0));
         let mut settings = Settings::new("temporary", NodeId(1), address, dir.path());
         settings.alone = true;
+        // A test must not need a home for the key of its user.
+        let key = dir.path().join("key");
+        let keys = Keyring::write_new(&key).and_then(|()| Keyring::read(&key));
+        settings.keys = Some(keys.map_err(std::io::Error::other)?);
         settings.max_log = MAX_LOG;
         settings.options.election_timeout = ELECTION_TIMEOUT;
         settings.options.heartbeat_interval = HEARTBEAT_INTERVAL;
