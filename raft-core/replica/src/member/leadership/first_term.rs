@@ -11,19 +11,20 @@
 
 use raft_core::config::Protocol;
 use raft_core::state::Role;
-use raft_core::{Message, NodeId, Term};
+use raft_core::{Message, NodeId, Term, Timer};
 
 use crate::files::MAX_TERM;
 use crate::invariants::{Violation, ensure};
 use crate::member::context::Context;
 use crate::term_after_loss;
 
-/// The term for a voter that needs no pre-vote of another node.
-pub(crate) fn without_pre_vote(cx: &Context) -> Option<Term> {
+/// The term, if the election timer is about to fire, and this voter needs no pre-vote of another.
+pub(crate) fn before_timeout(cx: &Context) -> Option<Term> {
     let term = first_term(cx)?;
     let is_alone = cx.state().membership().majority() == 1;
     let needs_none = is_alone || cx.settings.config.protocol() == Protocol::Plain;
-    (needs_none && cx.votes(cx.id) == Some(true)).then_some(term)
+    let is_due = cx.node.deadlines().get(Timer::Election)? <= cx.now;
+    (is_due && needs_none && cx.votes(cx.id) == Some(true)).then_some(term)
 }
 
 /// The term, if this message would win the pre-vote.

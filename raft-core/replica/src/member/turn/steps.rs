@@ -58,18 +58,11 @@ impl Member {
         }
     }
 
-    /// Moves to the term that a new cluster or a restored backup requires. This precedes all timers, so that no leader is elected in a term whose
+    /// Moves to the term that a restored backup requires. This precedes all timers, so that no leader is elected in a term whose
     /// fencing tokens were already used.
     pub(super) fn raise_term(&mut self) -> bool {
         let log = self.log.as_ref();
-        if log.is_some_and(|log| log.components.raise_term(&mut self.cx)) {
-            return true;
-        }
-        let Some(at_least) = first_term::without_pre_vote(&self.cx) else {
-            return false;
-        };
-        self.cx.step(Event::RaiseTerm { at_least });
-        true
+        log.is_some_and(|log| log.components.raise_term(&mut self.cx))
     }
 
     /// Pauses the core while the database is missing or being imported, the state differs or is damaged, or the directory is a copy
@@ -99,6 +92,10 @@ impl Member {
         let (now, deadlines) = (self.cx.now, self.cx.core().deadlines_mut());
         if deadlines.get(Timer::Election).is_some_and(|due| due < now) {
             deadlines.reschedule(Timer::Heartbeat, now);
+        }
+        if let Some(at_least) = first_term::before_timeout(&self.cx) {
+            self.cx.step(Event::RaiseTerm { at_least });
+            return true;
         }
         if let Some(event) = self.cx.core().expire(now) {
             self.cx.step(event);
