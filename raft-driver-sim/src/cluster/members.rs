@@ -10,7 +10,7 @@ use raft_core::NodeId;
 use raft_core::config::ConfigError;
 use raft_replica::member::{
     Admin, Condition, Disk, DriverHealth, Inline, Input, Job, Lane, Member, MemberChange, Output,
-    Reply, Step, Token, open_with_backup,
+    Reply, Start, Step, Token, open_with_backup, open_without_log,
 };
 use raft_replica::{CommandError, Outcome, Refusal, Replica, Storage, Ticket};
 
@@ -21,8 +21,7 @@ use super::exits::Exit;
 use super::failure::{Failure, Promise};
 use super::host::{LANES, LaneItem};
 use super::hosts::{Hosts, Process};
-use super::setup::EPOCH;
-use super::setup::Setup;
+use super::setup::{EPOCH, Setup};
 use crate::time::Time;
 use crate::world::Observer;
 
@@ -148,6 +147,12 @@ impl<'a, S: Storage> Cluster<'a, S> {
             Arc::new(self.disk(node).clone()),
         );
         self.hosts.load_binary(node, &mut settings);
+        if self.setup.is_provisional && settings.start == Start::Found {
+            // This fails if an interrupted start has already created the file.
+            let files = open_without_log(settings.clone(), dir.clone(), Box::new(random.clone()));
+            let _ = files.and_then(|(_, files)| files.accept());
+            settings.start = Start::Restart;
+        }
         let (backup, mut opened) = (self.host_mut(node).backup.take(), None);
         let replay = self.check_replay.map(|check| (check, dir.copy()));
         let survives = self.hosts.survives(node, None, &mut || {

@@ -49,6 +49,10 @@ pub struct Setup {
     pub wire: bool,
     /// The duration of a job. Default: 0.1 to 2 ms.
     pub jobs: RangeInclusive<Duration>,
+    /// Whether initial members that do not heal begin with the files of members without a log. They
+    /// then have no cluster id, and do not wait for each other. Not a stable interface.
+    #[doc(hidden)]
+    pub is_provisional: bool,
     /// Whether members are told the time of day, so that a new cluster raises its first term.
     pub(crate) has_wall_clock: bool,
     /// Whether clients time out, so that most of their commands yield to newer ones.
@@ -111,6 +115,7 @@ impl Default for Setup {
             #[cfg(feature = "wire")]
             wire: false,
             jobs: Duration::from_micros(100)..=Duration::from_millis(2),
+            is_provisional: false,
             has_wall_clock: false,
             has_timeouts: false,
             has_unequal_settings: false,

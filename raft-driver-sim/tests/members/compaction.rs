@@ -33,7 +33,7 @@ fn the_files_are_deleted_before_the_reply_and_nothing_is_lost() {
         let result = cluster.call(VOTERS[0], &Write::pad(100_000), TIMEOUT);
         result.unwrap().unwrap();
     }
-    cluster.run_for(10 * T).unwrap();
+    cluster.run_for(14 * T).unwrap();
     for node in VOTERS {
         let (applied, before) = (
             log_status(&cluster, node).applied,

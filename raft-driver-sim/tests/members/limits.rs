@@ -277,6 +277,8 @@ fn no_failed_call_leaves_a_snapshot_that_fills_the_disk() -> Result {
     let node = NodeId(0);
     for calls in 0..5 {
         let mut cluster = Ledger::cluster(&setup, 0)?;
+        // The bootstrap waits for all lanes.
+        cluster.elect(WITHIN)?;
         cluster.set_stalled(node, Lane::Image, true);
         cluster.call(node, &Write::put(0, VALUE), WITHIN)??;
         cluster.stall_disk(node);

@@ -185,6 +185,7 @@ impl Swarm {
         plan.unequal_settings = Dice::new(seed ^ 1 << 57, choices).one_in(3);
         plan.upgrades = Dice::new(seed ^ 1 << 56, choices).one_in(3);
         plan.draw_release(&mut Dice::new(seed ^ 1 << 55, choices));
+        plan.is_new = Dice::new(seed ^ 1 << 50, choices).below(4) > 0;
         plan.hides_size = Dice::new(seed ^ 1 << 58, choices).one_in(3);
         Swarm {
             script: Script { seed, plan, steps },

@@ -47,6 +47,9 @@ pub(super) struct Plan {
     /// Whether spare machines join and leave by themselves. The operator then adds no voters.
     pub(super) scales: bool,
     pub(super) healing: Healing,
+    /// Whether the cluster begins as a new one does: at a term from the clock, and without healing
+    /// also by `Start::Found`. Otherwise it has the low terms of a cluster of an earlier release.
+    pub(super) is_new: bool,
     /// Half of the runs have a simulated `Database`, on all members or on some.
     pub(super) state: State,
     /// Whether the databases do not tell their size.
@@ -106,7 +109,7 @@ pub(super) enum Healing {
     Off,
     /// The nodes begin with empty disks and bootstrap by themselves.
     FromBootstrap,
-    /// The nodes begin without a cluster id, as with `--init`, and get self-healing at a later restart.
+    /// The nodes begin without a cluster id, as after running without a log, and get self-healing at a later restart.
     AfterInit,
 }
 
@@ -141,6 +144,7 @@ impl Default for Plan {
             has_learners: false,
             scales: false,
             healing: Healing::Off,
+            is_new: false,
             state: State::InMemory,
             hides_size: false,
             disks: Disks::Ample,
@@ -193,6 +197,7 @@ impl Plan {
             has_learners,
             scales: false,
             healing: dice.pick(&[healing, Healing::Off, Healing::Off]),
+            is_new: false,
             state: dice.pick(&[InMemory, InMemory, InMemory, Database, Database, Mixed]),
             hides_size: false,
             disks,
@@ -343,7 +348,8 @@ impl Plan {
             bandwidth: self.bandwidth(),
             window: limits.packet * self.window_in_packets as usize,
             jobs: job / 20..=job,
-            has_wall_clock: true,
+            is_provisional: !self.is_new || self.healing == Healing::AfterInit,
+            has_wall_clock: self.is_new,
             has_unequal_settings: self.unequal_settings,
             has_names: self.has_names,
             has_key: self.has_key,

@@ -165,7 +165,7 @@ fn a_member_without_entries_exits_beside_a_directory_of_another_cluster_and_star
     pass(&mut hosts, 12);
     hosts.wipe(B);
     hosts.expect_error(A, "the cluster knows another disk");
-    wipe(&mut hosts, A, Start::Found);
+    wipe_to_provisional(&mut hosts, A);
     stops(&mut hosts, A, "the cluster knows another disk");
     [A, B, C].into_iter().for_each(|node| _ = hosts.wipe(node));
     for node in [A, B, C] {

@@ -180,12 +180,13 @@ fn no_cluster_starts_until_all_nodes_have_the_database_of_one() {
     }
 }
 
-/// Only `C` has the database, and the others win a manual bootstrap. `C` learns that from their first request, or from an export.
+/// Only `C` has the database, and the others win a bootstrap of members that had no log. `C` learns that from their first request, or from an export.
 fn bootstrap_with_one_precious_database(misses_first_request: bool) -> Test {
     let places = initial_places();
     places[2].replace(precious());
     let mut manual = setup();
     manual.heals = false;
+    manual.is_provisional = true;
     let mut test = Test::with_setup(&manual, places, 1);
     test.hosts.admin(C, Admin::SetPaused(true));
     test.hosts.expect_error(C, "initial state of this member");
