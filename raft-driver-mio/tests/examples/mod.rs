@@ -182,6 +182,7 @@ fn a_member_keeps_no_copy_of_its_database() {
         .expect("a disk");
     initial.commit(&BTreeMap::new()).expect("a disk");
     let visits = replicate(settings, OnDisk::new(initial)).expect("a member");
+    visits.read(|_| ()).expect("a leader");
     let sizes = |folder| {
         let files = dir.join(folder).read_dir().expect("a folder").flatten();
         files

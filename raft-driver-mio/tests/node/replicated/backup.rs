@@ -47,12 +47,17 @@ fn a_backup_under_load_bootstraps_a_cluster_that_restarts_without_it() {
         restore(new.members[index].settings(false), Visits::default(), path).expect("a member")
     };
     let initial_members = [0, 1].map(|index| bootstrap(index, &path));
+    let other = bootstrap(2, &later);
+    crate::common::wait_until("the other backup is named", || {
+        other.diagnosis().contains("node 3 differs")
+    });
+    other.abort();
+    other.join().expect("an orderly end");
+    let _third = bootstrap(2, &path);
     assert_eq!(initial_members[0].propose("home".to_owned()), Ok(2));
     let state = initial_members[1].read(Visits::clone).expect("a leader");
     let [a, b] = ["a", "b"].map(|page| state.0.get(page).copied().unwrap_or(0));
     assert!(a == b || a == b + 1, "no prefix of the commands: {state:?}");
-    let error = bootstrap(2, &later).join().expect_err("another backup");
-    assert!(error.to_string().contains("differs"), "{error}");
 
     initial_members[0].abort();
     initial_members[0].join().expect("an orderly end");

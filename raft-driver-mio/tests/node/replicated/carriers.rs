@@ -20,7 +20,8 @@ fn replicate_large_commands(first_host: &str) {
         };
         let key = dir.path().join("key");
         raft_driver_mio::Keyring::write_new(&key).expect("a key");
-        let members = [(first_host, 1), ("127.0.0.1", 2)].map(|(host, id): (_, u16)| {
+        let hosts = [(first_host, 1), ("127.0.0.1", 2), ("127.0.0.1", 3)];
+        let [members @ .., third] = hosts.map(|(host, id): (_, u16)| {
             let dir = dir.path().join(id.to_string());
             let mut settings = Settings::new("test", NodeId(id.into()), address(host, id), dir);
             let peer = |id: u16| (NodeId(id.into()), address("127.0.0.1", id).into());
@@ -30,6 +31,10 @@ fn replicate_large_commands(first_host: &str) {
             settings.keys = raft_driver_mio::Keyring::read(&key).ok();
             replicate(settings.with_start(Start::Found), Visits::default()).expect("a member")
         });
+        members[0].read(|_| ()).expect("a leader");
+        members[1].read(|_| ()).expect("a leader");
+        third.abort();
+        third.join().expect("an orderly end");
         wait_until("both use the carrier", || {
             members.iter().all(|member| {
                 let peers = member.latest().peers;

@@ -90,15 +90,18 @@ fn a_missing_initial_state_is_stored_and_a_corrupt_one_is_rejected() {
 }
 
 #[test]
-fn an_initial_member_with_another_state_stops_before_it_serves_a_read() {
+fn two_empty_initial_members_do_not_outvote_the_one_with_the_data() {
     let cluster = Cluster::bind(3, "127.0.0.1").expect("the loopback");
-    let equal = [0, 1].map(|index| start::<1>(&cluster.members[index], true, &[1, 2]));
-    assert_eq!(equal[0].propose(3), Ok(1));
-    let other = start::<1>(&cluster.members[2], true, &[]);
-    assert_eq!(other.read(|_| ()), Err(Refusal::Stopped));
-    let error = other.join().expect_err("it differs").to_string();
-    assert!(error.contains("differs from that of member"), "{error}");
-    assert_eq!(jobs(&equal[1]), [1, 2, 3]);
+    let empty = [0, 1].map(|index| start::<1>(&cluster.members[index], true, &[]));
+    let other = start::<1>(&cluster.members[2], true, &[1, 2]);
+    for member in empty.iter().chain([&other]) {
+        wait_until("it names the node that differs", || {
+            member
+                .diagnosis()
+                .contains("the initial state of node 3 differs")
+        });
+        assert_eq!(member.latest().leader, None);
+    }
 }
 
 #[test]

@@ -57,6 +57,17 @@ fn open_in(memory: &Memory, settings: Settings, now: Duration) -> Result<Inline<
     Inline::open(settings, memory.dir(), Text::default(), Box::new(rng), now)
 }
 
+/// The new directory of a member without a log. Its first start with a log admits it at once, without
+/// a cluster id, as 0.1.0 did.
+fn provisional(id: u64, voters: &[u64]) -> Memory {
+    let memory = Memory::default();
+    let rng = Box::new(split_mix::SplitMix64(id));
+    let (_, files) =
+        open_without_log(settings(id, voters, Start::Found), memory.dir(), rng).unwrap();
+    files.accept().unwrap();
+    memory
+}
+
 struct Host {
     member: Inline<Text>,
     memory: Memory,

@@ -39,7 +39,10 @@ fn a_member_among_outdated_peers_follows_none_and_names_the_upgrade_step() {
             ..Hosts::default()
         };
         for id in 1..=3 {
-            hosts.start(Memory::default(), settings(id, &[1, 2, 3], Start::Found));
+            hosts.start(
+                provisional(id, &[1, 2, 3]),
+                settings(id, &[1, 2, 3], Start::Restart),
+            );
         }
         hosts.pass(20 * T);
         hosts.write(1, "text");

@@ -166,7 +166,10 @@ fn a_log_that_ends_too_early_is_refused() {
 #[test]
 fn the_state_file_is_written_before_the_log_gets_an_earlier_end() {
     let mut hosts = Hosts::default();
-    hosts.start(Memory::default(), settings(1, &[1, 2, 3], Start::Found));
+    hosts.start(
+        provisional(1, &[1, 2, 3]),
+        settings(1, &[1, 2, 3], Start::Restart),
+    );
     let append = |hosts: &mut Hosts, leader, term, entry_term, count| {
         // This handshake names no disk of the cluster, so the frame needs no header.
         let handshake = Handshake::without_process(DiskIdentity::new(DiskStatus::Empty, leader));

@@ -44,10 +44,10 @@ fn a_member_does_not_start_without_an_executable_program() {
 
 #[test]
 fn with_once_a_member_exits_if_its_executable_was_removed() {
-    let hosts = Hosts::new(3);
+    let hosts = Hosts::new(2);
     let program = hosts.path("program");
     fs::copy("/bin/true", &program).expect("a copy");
-    // One member out of three cannot be elected, so the child does not start yet.
+    // One member out of two cannot be elected, so the child does not start yet.
     let mut first = hosts.start_program(1, &["--once"], &[&program]);
     first.wait_for_log("event=ready");
     fs::remove_file(&program).expect("a file");
@@ -86,7 +86,8 @@ fn a_child_that_exits_is_restarted_preferably_on_another_host() {
     let ledger = || hosts.written();
     wait_until("it starts again", || ledger().lines().count() >= 2);
     // No other member could take over, so the term is the same.
-    assert!(ledger().starts_with("1\n1\n"), "{}", ledger());
+    let terms = ledger();
+    assert_eq!(terms.lines().next(), terms.lines().nth(1));
     drop(member);
 
     let hosts = Hosts::new(3);
@@ -210,7 +211,6 @@ fn the_child_gets_the_leadership_in_its_environment() {
     let environment = fs::read_to_string(hosts.path("ledger")).expect("the environment");
     let state_dir = hosts.path("1");
     let expected = [
-        ("RAFT_TERM", "1"),
         ("RAFT_NODE_ID", "1"),
         ("RAFT_LEADER_ID", "1"),
         ("RAFT_CLUSTER", "raft"),
@@ -225,7 +225,7 @@ fn the_child_gets_the_leadership_in_its_environment() {
             "{line}: {environment}"
         );
     }
-    for name in ["RAFT_SEQ=", "RAFT_LEADER_ADDR=127.", "PATH="] {
+    for name in ["RAFT_TERM=", "RAFT_SEQ=", "RAFT_LEADER_ADDR=127.", "PATH="] {
         assert!(environment.contains(name), "{name}: {environment}");
     }
 }

@@ -31,8 +31,19 @@ pub(super) fn hook(hosts: &Hosts, id: u64, name: &str, then: &str) -> String {
     path
 }
 
+/// The first term comes from the clock, so these lines count the terms from 1 instead.
 fn lines(hosts: &Hosts) -> Vec<String> {
-    hosts.written().lines().map(str::to_owned).collect()
+    let mut before_first = None;
+    let renumber = |line: &str| {
+        let (start, term) = line.rsplit_once(' ').unwrap_or_default();
+        match term.parse::<u64>() {
+            Ok(term @ 1_000_000..) => {
+                format!("{start} {}", term - *before_first.get_or_insert(term - 1))
+            }
+            _ => line.to_owned(),
+        }
+    };
+    hosts.written().lines().map(renumber).collect()
 }
 
 fn wait_for_lines(hosts: &Hosts, expected: &[&str]) {
@@ -74,7 +85,7 @@ fn hooks_run_in_order_and_on_follower_runs_first() {
     let address = notification["leader_address"].as_str().expect("an address");
     assert!(address.starts_with("127."), "{notification}");
     let expected = serde_json::json!({
-        "schema": 1, "hook": "on-leader", "event": "leader", "seq": notification["seq"], "cluster": "raft", "node_id": 1, "term": 1,
+        "schema": 1, "hook": "on-leader", "event": "leader", "seq": notification["seq"], "cluster": "raft", "node_id": 1, "term": notification["term"],
         "leader_id": 1, "leader_address": address, "lease_seconds": LEASE_SECONDS,
         "state_dir": hosts.path("1"), "kv": null,
     });
@@ -283,10 +294,8 @@ fn a_node_whose_on_follower_fails_does_not_campaign_and_exits_with_an_error() {
     let mut node = node(&hosts, 1, "", &format!("test -e {gate}"), &[]);
     node.wait_for_log("event=hook_failed");
     let status = node.ask(&Request::Status);
-    assert_eq!(
-        (&status["fit"], &status["term"]),
-        (&false.into(), &0.into())
-    );
+    assert_eq!(status["fit"], false);
+    assert_eq!(status["role"], "follower");
     fs::write(&gate, "").expect("a file");
     wait_until("it leads", || {
         lines(&hosts).iter().any(|line| line == "leader 1 leader 1")

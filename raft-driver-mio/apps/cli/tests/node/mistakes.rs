@@ -116,7 +116,7 @@ fn deliver_to_both(at: &UdpSocket, addresses: [&str; 2], done: &AtomicBool) {
 
 #[test]
 fn two_nodes_with_one_id_and_address_are_reported() {
-    let hosts = Hosts::new(3);
+    let hosts = Hosts::new(2);
     let address = hosts.address(2);
     let at = crate::common::bind_udp(&address);
     let [meant, clone] = [1, 2].map(|n| hosts.nth_address(2, n));
@@ -221,11 +221,10 @@ fn a_forgotten_peer_is_named_with_its_remedy() {
             "--init".to_owned(),
         ],
     );
-    let line = node.line(&["event=dropped", "reason=other_voters", "peer=2"]);
-    assert!(line.contains("remedy=\"name the same voters"), "{line}");
-    assert!(line.contains("start it with --init again"), "{line}");
-    // In term 0, the node can still be bootstrapped again with the right list.
+    node.line(&["event=waiting", "node 2 lists other members"]);
+    // The node has not bootstrapped, so its list can still be corrected.
     node.kill();
-    let node = start(&hosts, 1, 1, &[format!("--peer=2={}", hosts.address(2))]);
-    node.line(&["event=other_members", "start with --init again"]);
+    let peer = format!("--peer=2={}", hosts.address(2));
+    let node = start(&hosts, 1, 1, &[peer, "--init".to_owned()]);
+    node.line(&["event=admitted"]);
 }

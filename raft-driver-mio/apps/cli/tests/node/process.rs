@@ -80,7 +80,7 @@ fn a_second_signal_ends_a_node_that_waits_for_a_successor() {
 
 #[test]
 fn only_an_explicit_first_start_makes_state() {
-    let hosts = Hosts::new(3);
+    let hosts = Hosts::new(1);
     let (code, words) = hosts.refusal(1, &[]);
     assert_eq!(code, Some(78), "{words}");
     assert!(
@@ -93,7 +93,7 @@ fn only_an_explicit_first_start_makes_state() {
     );
 
     let mut node = hosts.start(1, &["--init"]);
-    node.line(&["event=ready"]);
+    node.line(&["event=admitted"]);
     let (code, words) = hosts.refusal(1, &[]);
     assert_eq!(code, Some(1), "{words}");
     assert!(words.contains("another process"), "{words}");
@@ -474,7 +474,11 @@ fn help_and_version_are_there() {
 fn a_node_without_a_majority_logs_it_once() {
     let hosts = Hosts::new(3);
     let options = ["--init", "--election-timeout=150ms"];
-    let mut node = hosts.start(1, &options);
+    let [mut node, second, third] = [1, 2, 3].map(|id| hosts.start(id, &options));
+    node.line(&["event=admitted"]);
+    drop((second, third));
+    node.kill();
+    let mut node = hosts.start(1, &options[1..]);
     let campaigns = || node.status().map_or(0, |status| status.elections.timeout);
     wait_until("it campaigns in vain", || campaigns() >= 4);
     node.signal(Signal::TERM);

@@ -52,7 +52,10 @@ fn exit_statuses_report_the_leader() {
     assert_eq!(words, "raft leader: no leader is known\n");
     let (code, _, words) = hosts.ask(1, &["remove", "2", "--timeout=10ms"]);
     assert_eq!(code, Some(124));
-    assert!(words.contains("timeout: no leader is known"), "{words}");
+    assert!(
+        words.contains("timeout: this node has not joined"),
+        "{words}"
+    );
     assert!(words.contains("raft status"), "{words}");
     let (code, out, _) = hosts.ask(1, &["is-leader"]);
     assert_eq!((code, out.as_str()), (Some(2), "no: no leader known\n"));

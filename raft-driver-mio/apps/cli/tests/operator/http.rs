@@ -78,7 +78,7 @@ fn a_node_is_ready_when_it_has_joined() {
 }
 
 #[test]
-fn a_node_that_lost_its_disk_and_bootstraps_again_stops() {
+fn a_node_that_lost_its_disk_and_bootstraps_again_waits() {
     let hosts = Hosts::new(3);
     let mut nodes = hosts.start_all();
     let first = leader(&nodes);
@@ -88,9 +88,8 @@ fn a_node_that_lost_its_disk_and_bootstraps_again_stops() {
     }
     nodes[lost as usize - 1].kill();
     std::fs::remove_dir_all(hosts.state_dir(lost)).expect("a directory");
-    let mut lost = start(&hosts, lost);
-    lost.line(&["it is empty", "--auto"]);
-    assert_eq!(lost.wait(), Some(78));
+    let lost = start(&hosts, lost);
+    lost.line(&["event=waiting", "is already running", "--auto"]);
 }
 
 #[test]

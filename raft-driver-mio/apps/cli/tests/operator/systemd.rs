@@ -63,7 +63,7 @@ fn the_service_manager_gets_ready_status_and_stopping() {
     let mut node = manager.start(None);
     assert_eq!(manager.notification(), "READY=1\n", "before anything else");
     assert!(node.status().is_some(), "ready and not there");
-    manager.wait_for("STATUS=leader term 1\n");
+    manager.wait_for("STATUS=leader term ");
     node.signal(Signal::HUP);
     let reloading = manager.wait_for("RELOADING=1\n").pop().expect("a notice");
     let (_, at) = reloading.split_once("MONOTONIC_USEC=").expect("a time");

@@ -70,6 +70,16 @@ fn a_released_backup_is_restored_twice_and_a_survivor_is_recovered() {
 }
 
 #[test]
+fn they_rise_after_the_loss_of_all_volumes_without_a_restore() {
+    let mut last = (0, 0);
+    for size in [1, 3, 1] {
+        let hosts = Hosts::new(size);
+        let nodes = Vec::from_iter((1..=size).map(|id| start(&hosts, id)));
+        rise(&hosts, &nodes[0], &mut last);
+    }
+}
+
+#[test]
 fn a_backup_from_ahead_of_the_clock_raises_them_too() {
     // Each of these nodes waits for two elections, and has no peer that could cause another.
     let alone = || {
@@ -82,7 +92,7 @@ fn a_backup_from_ahead_of_the_clock_raises_them_too() {
     wait_for_version_2(&old);
     rise(&old, &lost, &mut last);
     crate::common::wait_until("the term has risen", || {
-        ask(&old, "RAFT RAISE 8000000000000") > 1_000_000
+        ask(&old, "RAFT RAISE 8000000000000") >= 8_000_000_000_000
     });
     run(&old, "backup", &file);
     rise(&old, &lost, &mut last);
