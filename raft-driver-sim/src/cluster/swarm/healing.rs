@@ -46,7 +46,11 @@ impl Run<'_> {
     }
 
     pub(super) fn may_be_bootstrapping(&self) -> bool {
-        self.plan.healing == Healing::FromBootstrap && self.disks.is_empty()
+        match self.plan.healing {
+            Healing::FromBootstrap => self.disks.is_empty(),
+            Healing::AfterInit => false,
+            Healing::Off => self.plan.is_new && self.cluster.leaders().is_empty(),
+        }
     }
 
     pub(super) fn lose_disk(&mut self, node: NodeId, loss: Loss) {

@@ -45,6 +45,10 @@ impl Run<'_> {
         }
         self.expect_databases()?;
         self.repair_all();
+        if self.may_be_bootstrapping() {
+            // A bootstrap needs all nodes, so no lasting fault may begin before it has ended.
+            self.elect()?;
+        }
         self.phase = Phase::Recovering;
         Ok(())
     }

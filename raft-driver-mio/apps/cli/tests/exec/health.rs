@@ -69,7 +69,7 @@ fn an_unhealthy_child_is_stopped_in_order_and_moves() {
 #[ignore = "slow: .ci/run runs it"]
 fn only_the_checks_of_the_latest_run_decide_whether_its_start_has_failed_in_ci() {
     let hosts = Hosts::new(5);
-    let _voters = [2, 3].map(|id| {
+    let [_second, _third, absent @ ..] = [2, 3, 4, 5].map(|id| {
         let voter = hosts.start_program(id, &[], &SLEEP);
         voter.wait_for_log("event=ready");
         assert_eq!(hosts.ask(id, &["pause"]).0, Some(0));
@@ -85,6 +85,9 @@ fn only_the_checks_of_the_latest_run_decide_whether_its_start_has_failed_in_ci()
         "--health-retries=1",
     ];
     let member = hosts.start_program(1, &options, &SLEEP);
+    // Only the bootstrap needs them.
+    member.wait_for_log("event=admitted");
+    drop(absent);
     let delays = [(); 3].map(|()| {
         let line = member.line(&["event=program_waits"]);
         let seconds = line.split(' ').find_map(|it| it.strip_prefix("seconds="));
