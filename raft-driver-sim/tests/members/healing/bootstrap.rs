@@ -202,7 +202,7 @@ fn a_restart_bootstraps_only_with_the_nodes_of_its_init() {
         restart(&mut hosts, node, Start::Restart);
     }
     pass(&mut hosts, 10);
-    assert!(waits_for(&hosts, A).contains("node 2 has not responded"));
+    assert!(waits_for(&hosts, A).contains("node 2, and still uses the list of its first start"));
     restart(&mut hosts, A, Start::Found);
     pass(&mut hosts, 4);
     assert!(waits_for(&hosts, A).contains("node 1 lists other members"));

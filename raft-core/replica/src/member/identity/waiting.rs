@@ -19,7 +19,7 @@ use crate::member::node_map::NodeMap;
 use crate::member::settings::Start;
 use crate::member::times;
 use crate::member::wire::handshake::{
-    Handshake, JoinRejected, Scaling, configured_ids, is_majority,
+    Handshake, JoinRejected, Scaling, configured_ids, is_majority, listed_ids,
 };
 use crate::member::wire::incarnations::{Leaving, Origin};
 use crate::request::InitialState;
@@ -54,6 +54,8 @@ pub(super) enum Reason {
     Survivor(NodeId, NodeId),
     OtherPeerList(NodeId),
     SilentPeer(NodeId),
+    /// One of the two above, while the settings list other nodes than those of the first start.
+    EarlierPeerList(NodeId),
     /// The node that differs from most others, and one of those.
     OtherInitialState(NodeId, NodeId),
     Bootstrapping,
@@ -107,6 +109,8 @@ impl fmt::Display for Reason {
             Reason::SilentPeer(id) => write!(f, "node {id} has not responded, and a new cluster needs all listed nodes: \
                  start it with Start::Auto or Start::Found. If it is running, it may have another address for this node: correct that in its \
                  configuration, and reload it"),
+            Reason::EarlierPeerList(id) => write!(f, "this node waits for node {id}, and still uses the list of its first start instead \
+                 of Settings::peers: start all nodes of that list, or start this node with Start::Found again to replace it"),
             Reason::OtherInitialState(id, other) => write!(f, "the initial state of node {id} differs from that of node {other}, so no \
                  cluster starts: stop the nodes that have the wrong state, and start them with new data directories and a copy of the \
                  right state or backup"),
@@ -199,10 +203,16 @@ fn bootstrap_reason(cx: &Context, listed: &BTreeSet<NodeId>, state: InitialState
         Some(theirs) => theirs != listed,
         None => handshake.disk_identity.bootstrap.ids() != *listed,
     };
-    if let Some(id) = peers().find(|id| recent(*id).is_some_and(lists_others)) {
+    let disagreeing = peers().find(|id| recent(*id).is_some_and(lists_others));
+    let silent = peers().find(|id| recent(*id).is_none());
+    let is_edited = !cx.settings.peers.is_empty() && listed_ids(&cx.settings) != *listed;
+    if is_edited && let Some(id) = disagreeing.or(silent) {
+        return Reason::EarlierPeerList(id);
+    }
+    if let Some(id) = disagreeing {
         return Reason::OtherPeerList(id);
     }
-    if let Some(id) = peers().find(|id| recent(*id).is_none()) {
+    if let Some(id) = silent {
         return Reason::SilentPeer(id);
     }
     match initial_states::find_difference(cx, listed, state) {

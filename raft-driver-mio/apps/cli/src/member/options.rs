@@ -24,7 +24,7 @@ pub(crate) struct Options {
     #[command(flatten)]
     pub(crate) shared: Shared,
     /// Bootstrap the cluster with the nodes in --peer, as an alternative to --auto. It waits until all of them are up and empty. Use it
-    /// only for this node's very first start: a node that has lost its data must rejoin with --auto, or with --join and a new --id
+    /// only until the cluster has started: a node that has lost its data must rejoin with --auto, or with --join and a new --id
     #[arg(long)]
     init: bool,
     /// Join a running cluster instead of bootstrapping one. List its members with --peer, and run raft add on one of them. The option is
