@@ -11,7 +11,8 @@ const MAX_DURATION: Duration = Duration::from_secs(1_000_000_000);
 /// The text is not a valid duration.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error(
-    "`{0}` is not a valid duration: use a number and a unit (us, ms, s, m, h, d), such as 50ms, 1.5s or 1m30s"
+    "`{0}` is not a valid duration: use a number and a unit (us, ms, s, m, h, d), such as 50ms, 1.5s or 1m30s, with the largest \
+     unit first, and a fraction only in the last"
 )]
 pub struct DurationError(String);
 
