@@ -74,12 +74,12 @@ pub(crate) fn write<T: Serialize + DeserializeOwned>(
     to: &mut dyn Write,
     value: &T,
 ) -> io::Result<()> {
-    let (fingerprint, is_in_doubt) = inspect(value)?;
+    let (digest, is_in_doubt) = inspect(value)?;
     if !is_in_doubt {
         return Form::Plain.write(to, value);
     }
     let mut bytes = Vec::new();
-    if let Some(read) = store_in_best_form(&mut bytes, value, fingerprint)? {
+    if let Some(read) = store_in_best_form(&mut bytes, value, digest)? {
         let changed = blame::explain(value, io::Result::Ok(read));
         return Err(not_read_back(invalid(changed)));
     }
@@ -93,16 +93,16 @@ pub(crate) fn store<T: Serialize + DeserializeOwned + 'static>(
     state: T,
     dropped: &[&str],
 ) -> io::Result<()> {
-    let (fingerprint, is_in_doubt) = inspect(&state)?;
+    let (digest, is_in_doubt) = inspect(&state)?;
     let (changed, form) = if is_in_doubt {
-        let changed = store_in_best_form(medium, &state, fingerprint)?;
+        let changed = store_in_best_form(medium, &state, digest)?;
         drop(state);
         (changed, Form::Tree)
     } else {
         // This frees the state before its copy is decoded.
         medium.replace(Box::new(move |to| Form::Plain.write(to, &state)))?;
         let read: T = read(&mut medium.content()?).map_err(not_read_back)?;
-        let changed = Some(read).filter(|read| !has_fingerprint(read, fingerprint));
+        let changed = Some(read).filter(|read| !has_digest(read, digest));
         (changed, Form::Plain)
     };
     match changed {
@@ -111,31 +111,43 @@ pub(crate) fn store<T: Serialize + DeserializeOwned + 'static>(
     }
 }
 
-fn has_fingerprint(value: &impl Serialize, fingerprint: Fingerprint) -> bool {
-    Walk::new(MAX_STATE_DEPTH).fold(value).ok() == Some(fingerprint)
+/// Unlike a [`Fingerprint`] alone, this tells `left: 0` from no such field, and 0 from `false`.
+#[derive(Clone, Copy, PartialEq)]
+struct Digest {
+    fingerprint: Fingerprint,
+    outline: u64,
 }
 
-/// The value's fingerprint, and whether the plain form might lose a part of it.
-fn inspect(value: &impl Serialize) -> io::Result<(Fingerprint, bool)> {
+fn has_digest(value: &impl Serialize, digest: Digest) -> bool {
+    let mut walk = Walk::new(MAX_STATE_DEPTH);
+    walk.fold(value).ok() == Some(digest.fingerprint) && walk.outline == digest.outline
+}
+
+/// The value's digest, and whether the plain form might lose a part of it.
+fn inspect(value: &impl Serialize) -> io::Result<(Digest, bool)> {
     let mut walk = Walk::new(MAX_STATE_DEPTH);
     let fingerprint = walk
         .fold(value)
         .map_err(|error| invalid(blame::explain_unwritable(value, &error)))?;
-    Ok((fingerprint, walk.needs_round_trip()))
+    let digest = Digest {
+        fingerprint,
+        outline: walk.outline,
+    };
+    Ok((digest, walk.needs_round_trip()))
 }
 
-/// Leaves the first form that decodes to the value's fingerprint in the medium. If neither does, it
+/// Leaves the first form that decodes to the value's digest in the medium. If neither does, it
 /// leaves the tree form, and returns what that decodes to.
 fn store_in_best_form<T: Serialize + DeserializeOwned>(
     medium: &mut dyn Medium,
     value: &T,
-    fingerprint: Fingerprint,
+    digest: Digest,
 ) -> io::Result<Option<T>> {
     let mut round_trip = |form: Form| {
         medium.replace(Box::new(|to| form.write(to, value)))?;
         io::Result::Ok(read::<T>(&mut medium.content()?))
     };
-    let is_equal = |read: &T| has_fingerprint(read, fingerprint);
+    let is_equal = |read: &T| has_digest(read, digest);
     if round_trip(Form::Plain)?.is_ok_and(|read| is_equal(&read)) {
         return Ok(None);
     }

@@ -89,6 +89,18 @@ fn cached() -> Cached {
     }
 }
 
+/// Each decoding gives this cache another value.
+#[derive(Clone, Serialize, Deserialize)]
+struct Loaded {
+    #[serde(skip_deserializing, default = "next_number")]
+    at: u64,
+}
+
+fn next_number() -> u64 {
+    static NEXT: AtomicU64 = AtomicU64::new(1);
+    NEXT.fetch_add(1, Ordering::Relaxed)
+}
+
 #[test]
 fn a_variant_that_an_earlier_one_catches_is_refused() {
     assert_outcome(vec![Price::Euros { cents: 1 }], None);
@@ -97,6 +109,59 @@ fn a_variant_that_an_earlier_one_catches_is_refused() {
         Some("value.currency"),
     );
     assert_outcome((cached(), yen()), Some("value.currency"));
+}
+
+#[test]
+fn a_value_that_is_empty_counts_too() {
+    #[derive(Clone, Serialize, Deserialize)]
+    #[serde(untagged)]
+    enum Quota {
+        Unlimited { user: String },
+        Limited { user: String, left: u64 },
+    }
+
+    #[derive(Clone, Serialize, Deserialize)]
+    #[serde(untagged)]
+    enum Number {
+        Float(f64),
+        Integer(u64),
+    }
+
+    let user = "ada".to_owned();
+    assert_outcome(Quota::Unlimited { user: user.clone() }, None);
+    assert_outcome(Quota::Limited { user, left: 0 }, Some("value.left"));
+    assert_outcome(Number::Float(0.0), None);
+    assert_outcome(Number::Integer(0), Some("value"));
+}
+
+#[test]
+fn a_field_that_falls_back_to_its_default_is_no_cache() {
+    #[derive(Clone, Serialize, Deserialize)]
+    struct Size {
+        #[serde(deserialize_with = "small_or_zero")]
+        bytes: u64,
+    }
+
+    #[derive(Deserialize)]
+    #[serde(untagged)]
+    enum Small {
+        Number(u32),
+        Other(serde::de::IgnoredAny),
+    }
+
+    fn small_or_zero<'a, D: Deserializer<'a>>(from: D) -> Result<u64, D::Error> {
+        Ok(match Small::deserialize(from)? {
+            Small::Number(number) => number.into(),
+            Small::Other(_) => 0,
+        })
+    }
+
+    let small = Size { bytes: 7 };
+    let large = Size { bytes: 5 << 32 };
+    assert_outcome(small.clone(), None);
+    assert_outcome(large.clone(), Some("value.bytes"));
+    let beside_a_cache = (small, large, Loaded { at: 0 });
+    assert_outcome(beside_a_cache, Some("value.bytes"));
 }
 
 #[test]
@@ -144,17 +209,6 @@ fn caches_may_change() {
     #[serde(tag = "kind")]
     enum Tagged {
         Page(Cached),
-    }
-
-    #[derive(Clone, Serialize, Deserialize)]
-    struct Loaded {
-        #[serde(skip_deserializing, default = "next_number")]
-        at: u64,
-    }
-
-    fn next_number() -> u64 {
-        static NEXT: AtomicU64 = AtomicU64::new(1);
-        NEXT.fetch_add(1, Ordering::Relaxed)
     }
 
     assert_outcome(cached(), None);

@@ -73,6 +73,14 @@ pub(super) struct Counts {
     pub(super) sample: Option<Range<u64>>,
     /// Where the first value begins.
     pub(super) start: Option<u64>,
+    /// The map that has the first key of this field.
+    pub(super) first_map: Option<MapHeader>,
+}
+
+#[derive(Clone)]
+pub(super) struct MapHeader {
+    pub(super) place: Range<u64>,
+    pub(super) length: u64,
 }
 
 /// How often each byte other than zero occurs in values. Neither a wider number nor `serde_bytes` changes that.
@@ -203,6 +211,7 @@ struct Open {
     left: u64,
     /// In a map: the field of the latest key.
     entry: Option<usize>,
+    header: Option<MapHeader>,
 }
 
 struct Counter<'a> {
@@ -225,6 +234,7 @@ impl<'a> Counter<'a> {
             field: ROOT,
             left: 1,
             entry: Some(ROOT),
+            header: None,
         };
         Counter {
             census,
@@ -278,7 +288,12 @@ impl<'a> Counter<'a> {
             } else {
                 None
             };
-            around.entry = Some(self.count_key(around.field, text));
+            let entry = self.count_key(around.field, text);
+            let first_map = &mut self.census.0[entry].counts.first_map;
+            if first_map.is_none() {
+                first_map.clone_from(&around.header);
+            }
+            around.entry = Some(entry);
         }
         let (mut field, is_item) = (around.entry.unwrap_or(around.field), around.entry.is_none());
         let sample = &mut self.census.0[if is_key { around.field } else { field }]
@@ -322,6 +337,7 @@ impl<'a> Counter<'a> {
                     field,
                     left,
                     entry: None,
+                    header: None,
                 });
             }
             Token::Map(length) => {
@@ -330,6 +346,10 @@ impl<'a> Counter<'a> {
                     field,
                     left: 2 * length,
                     entry: Some(field),
+                    header: Some(MapHeader {
+                        place: start..end,
+                        length,
+                    }),
                 });
             }
             _ => {}

@@ -11,10 +11,14 @@
 
 use std::collections::BTreeMap;
 use std::io;
+use std::ops::Range;
+
+use rmp::encode::{write_array_len, write_map_len, write_nil, write_str};
 
 use super::census::{Census, Grain};
 use super::load::{WRAPPER, read_with};
 use super::{Decoder, InMemory, Reopen, State, Tally, is_declared};
+use crate::value::invalid;
 use crate::value::names::{Hashes, Names, OUTERMOST, place};
 use crate::value::state::Form;
 
@@ -119,28 +123,59 @@ impl<'a> Comparison<'a> {
         loaded.is_some_and(|field| field.counts.occurrences >= stored)
     }
 
-    /// Whether the image decodes to the same state with a wrong value in this field. Decoding alone
-    /// proves nothing, because a type may replace what it cannot read by a default.
+    /// Whether the image decodes to the same state with a wrong value in this field, and with the
+    /// field twice. Each trial alone proves too little: a type may replace what it cannot read by a
+    /// default, and only a derived `Deserialize` refuses a repeated field.
     fn is_unread(&self, index: usize) -> io::Result<bool> {
-        let Some(start) = self.stored.0[index].counts.start else {
+        let field = &self.stored.0[index];
+        let (Some(start), Some(map), Some(name)) =
+            (field.counts.start, &field.counts.first_map, &field.name)
+        else {
             return Ok(false);
         };
         let wrapper = match self.form {
             Form::Plain => WRAPPER,
             Form::Tree => TREE_WRAPPER,
         };
-        Ok(match self.tally_with(start, wrapper)? {
+        let repetition = header_and_entry(self.form, map.length + 1, name)?;
+        Ok(self.has_no_effect(&(start..start), wrapper)?
+            && self.has_no_effect(&map.place, &repetition)?)
+    }
+
+    fn has_no_effect(&self, place: &Range<u64>, bytes: &[u8]) -> io::Result<bool> {
+        Ok(match self.tally_with(place, bytes)? {
             None => false,
             Some(tally) if tally == self.tally => true,
             // The default of a cache may differ each time, as the current time does.
-            Some(_) => self.tally_with(start, &[])? != Some(self.tally),
+            Some(_) => self.tally_with(&(0..0), &[])? != Some(self.tally),
         })
     }
 
-    /// The state that the image decodes to with these bytes inserted, if it decodes.
-    fn tally_with(&self, offset: u64, bytes: &[u8]) -> io::Result<Option<Tally>> {
-        let state = read_with(self.decoder, self.image, &(offset..offset), bytes)?;
+    /// The state that the image decodes to with these bytes in this place, if it decodes.
+    fn tally_with(&self, place: &Range<u64>, bytes: &[u8]) -> io::Result<Option<Tally>> {
+        let state = read_with(self.decoder, self.image, place, bytes)?;
         let tally = state.map(|state| InMemory(&*state).tally(self.form));
         tally.transpose()
     }
+}
+
+/// The header of a map of this length, and a first entry with this name and no value.
+fn header_and_entry(form: Form, length: u64, name: &str) -> io::Result<Vec<u8>> {
+    let length = u32::try_from(length).map_err(invalid)?;
+    let mut bytes = Vec::new();
+    match form {
+        Form::Plain => {
+            write_map_len(&mut bytes, length)?;
+            write_str(&mut bytes, name)?;
+            write_nil(&mut bytes)?;
+        }
+        Form::Tree => {
+            bytes.extend(b"\x81\xa3Map");
+            write_array_len(&mut bytes, length)?;
+            bytes.extend(b"\x92\x81\xa4Text");
+            write_str(&mut bytes, name)?;
+            write_str(&mut bytes, "Unit")?;
+        }
+    }
+    Ok(bytes)
 }
