@@ -214,6 +214,14 @@ struct Open {
     header: Option<MapHeader>,
 }
 
+/// What a token is to the list or map around it.
+#[derive(Clone, Copy, PartialEq)]
+enum Role {
+    Key,
+    Value,
+    Item,
+}
+
 struct Counter<'a> {
     census: Census,
     names: &'a Names,
@@ -283,10 +291,9 @@ impl<'a> Counter<'a> {
         around.left -= 1;
         let is_key = around.entry.is_some() && around.left % 2 == 1;
         if is_key {
-            let text = if let Token::Text(text, _) = token {
-                Some(text)
-            } else {
-                None
+            let text = match token {
+                Token::Text(text, _) => Some(text),
+                _ => None,
             };
             let entry = self.count_key(around.field, text);
             let first_map = &mut self.census.0[entry].counts.first_map;
@@ -319,17 +326,27 @@ impl<'a> Counter<'a> {
             counts.start.get_or_insert(start);
         }
         add(&mut counts.content, content);
+        let role = match (is_key, is_item) {
+            (true, _) => Role::Key,
+            (_, true) => Role::Item,
+            _ => Role::Value,
+        };
+        self.count_value(field, token, role, start..end);
+    }
+
+    fn count_value(&mut self, field: usize, token: Token<'_>, role: Role, place: Range<u64>) {
+        let counts = &mut self.census.0[field].counts;
         match token {
             Token::Integer(number) => counts.add_number(&number.to_le_bytes()),
             Token::Bytes(bytes) => counts.add_number(bytes),
             // Processors produce different NaNs.
             Token::Float(number) if !number.is_nan() => counts.add_float(number),
             // A key may be a name that an alias replaces, so it is no value.
-            Token::Text(text @ [_, ..], length) if !is_key => {
-                counts.add_text(text, end - length as u64..end, self.names)
+            Token::Text(text @ [_, ..], length) if role != Role::Key => {
+                counts.add_text(text, place.end - length as u64..place.end, self.names)
             }
             Token::List(left @ 1..) => {
-                if !is_item {
+                if role != Role::Item {
                     counts.lists += 1;
                     counts.items += left;
                 }
@@ -346,10 +363,7 @@ impl<'a> Counter<'a> {
                     field,
                     left: 2 * length,
                     entry: Some(field),
-                    header: Some(MapHeader {
-                        place: start..end,
-                        length,
-                    }),
+                    header: Some(MapHeader { place, length }),
                 });
             }
             _ => {}
