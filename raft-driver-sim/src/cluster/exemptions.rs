@@ -100,8 +100,8 @@ exemptions! {
     PreferredLeader,
     /// `KeepsLeader`: the states differ, so a comparison may end the leadership at any time.
     DifferingLeader,
-    /// `ReportsDivergence`, `ChangesMembers`: all healthy voters are reported, and a faulty one or the leader may have the only correct
-    /// state. The operator repairs the voters if the leader needs a successor.
+    /// `Answers`, `ReportsDivergence`, `ChangesMembers`: all healthy voters are reported, and a faulty one or the leader may have the only
+    /// correct state. The operator repairs the voters if nobody serves, or if the leader needs a successor.
     NoTrustedVoter,
     /// `KeepsLease`: a large write overflows a short queue, as any loss-based sender must, and two lost heartbeats end the lease.
     ShortQueue,

@@ -99,6 +99,29 @@ impl Run<'_> {
         self.expect_reports(&|reported| healthy.iter().all(|id| !reported.contains(id)))
     }
 
+    /// An outvoted state can spread to all healthy members, which then serve nobody. The operator does
+    /// what their status says: it brings the other voters back, and if that is not enough, it compares.
+    pub(super) fn restore_service(&mut self) -> Result<(), Failure> {
+        let is_down = self.do_all_refuse_clients();
+        if !self.cluster.exempts(Exemption::NoTrustedVoter, is_down) {
+            return Ok(());
+        }
+        self.repair_all();
+        self.elect()?;
+        self.catch_up(Load::Light(4))?;
+        if self.do_all_refuse_clients() {
+            self.compare_healthy(self.healthy()[0])?;
+        }
+        Ok(())
+    }
+
+    fn do_all_refuse_clients(&self) -> bool {
+        self.healthy().into_iter().all(|id| {
+            let view = self.cluster.view(id);
+            view.is_some_and(|view| view.has_wrong_state)
+        })
+    }
+
     /// Makes the states of the healthy members equal, and lets a comparison find that.
     pub(super) fn repair_differences(&mut self, node: NodeId) -> Result<(), Failure> {
         self.apply_everywhere(node, &Write::converge(), false)?;

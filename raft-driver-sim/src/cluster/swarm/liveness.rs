@@ -67,6 +67,7 @@ impl Run<'_> {
             })?;
             self.phase = Phase::Recovered;
         }
+        self.restore_service()?;
         match check {
             Check::CatchUp(_) => Ok(()),
             Check::Responses => self.expect_responses(),
