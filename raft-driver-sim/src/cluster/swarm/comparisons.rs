@@ -101,18 +101,30 @@ impl Run<'_> {
 
     /// An outvoted state can spread to all healthy members, which then serve nobody. The operator does
     /// what their status says: it brings the other voters back, and if that is not enough, it compares.
-    pub(super) fn restore_service(&mut self) -> Result<(), Failure> {
+    /// Returns whether it had to.
+    pub(super) fn restore_service(&mut self) -> Result<bool, Failure> {
         let is_down = self.do_all_refuse_clients();
         if !self.cluster.exempts(Exemption::NoTrustedVoter, is_down) {
-            return Ok(());
+            return Ok(false);
         }
+        let load = self.load;
         self.repair_all();
         self.elect()?;
         self.catch_up(Load::Light(4))?;
         if self.do_all_refuse_clients() {
             self.compare_healthy(self.healthy()[0])?;
         }
-        Ok(())
+        self.set_load(load);
+        Ok(true)
+    }
+
+    /// The operator accepts the state of an outvoted member from which it has recovered the cluster.
+    pub(super) fn accept_state(&mut self, survivor: NodeId) {
+        let view = self.cluster.view(survivor);
+        let refuses = view.is_some_and(|view| view.has_wrong_state);
+        if self.cluster.exempts(Exemption::NoTrustedVoter, refuses) {
+            self.cluster.admin(survivor, Admin::Compare);
+        }
     }
 
     fn do_all_refuse_clients(&self) -> bool {

@@ -145,6 +145,7 @@ impl Run<'_> {
             if self.has_responded(node, &write) {
                 return Ok(());
             }
+            self.accept_state(node);
             self.pass(self.plan.timeout() / 2)?;
         }
         let text = format!("node {node} completes no command after its recovery");

@@ -193,6 +193,8 @@ impl Run<'_> {
         let commit = self.cluster.agreement.commit();
         // Without load, whatever is transferred is needed for the awaited command.
         let backlog = (self.load != Load::None).then_some(commit);
+        // An outvoted state may spread during this wait, and leave nobody who answers.
+        let mut may_restore = invariant == Promise::Answers;
         while let Some(text) = missing(self) {
             let (step_began, waited) = (self.cluster.now(), self.cluster.now().since(began));
             if idle > limit
@@ -200,7 +202,11 @@ impl Run<'_> {
                 || waited > timeout * MAX_WAIT_TIMEOUTS
             {
                 let text = format!("{text} after {waited:?}, with T = {timeout:?}");
-                self.enlarge_disks_or_fail(self.cluster.broken(invariant, text))?;
+                if may_restore && self.restore_service()? {
+                    may_restore = false;
+                } else {
+                    self.enlarge_disks_or_fail(self.cluster.broken(invariant, text))?;
+                }
                 (began, idle, leaderless) = (step_began, Duration::ZERO, Duration::ZERO);
             }
             self.pause_writes_if_advised();
