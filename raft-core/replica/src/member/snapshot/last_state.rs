@@ -127,28 +127,28 @@ impl LastState {
     }
 
     /// The state machine has passed a mark. There is no image if the state is too large.
-    pub(crate) fn captured(&mut self, cx: &mut Context, image: Option<StoreImage>) {
+    /// `floor` bytes must stay free.
+    pub(crate) fn captured(&mut self, cx: &mut Context, image: Option<StoreImage>, floor: u64) {
         match (image, &self.writer) {
             (None, _) => self.account.charge(cx.now, MAX_STATE),
-            (Some(image), Writer::Idle) => self.write(cx, image),
+            (Some(image), Writer::Idle) => self.write(cx, image, floor),
             (Some(image), Writer::Busy | Writer::Behind(_)) => self.writer = Writer::Behind(image),
         }
     }
 
     /// A write of this many bytes has ended. A failed one costs as much as the largest state.
-    pub(crate) fn written(&mut self, cx: &mut Context, bytes: Option<u64>) {
+    pub(crate) fn written(&mut self, cx: &mut Context, bytes: Option<u64>, floor: u64) {
         if bytes.is_some() {
             cx.mark(Marker::LastStateStored);
         }
         self.account.charge(cx.now, bytes.unwrap_or(MAX_STATE));
         if let Writer::Behind(image) = std::mem::take(&mut self.writer) {
-            self.write(cx, image);
+            self.write(cx, image, floor);
         }
     }
 
-    fn write(&mut self, cx: &mut Context, image: StoreImage) {
+    fn write(&mut self, cx: &mut Context, image: StoreImage, floor: u64) {
         self.writer = Writer::Busy;
-        let floor = cx.settings.limits.reserve().whole();
         cx.run(Task::Image(ImageTask::StoreLastState { image, floor }));
     }
 }

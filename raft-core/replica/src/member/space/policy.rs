@@ -132,6 +132,12 @@ impl Usage {
         self.capacity = self.capacity.min(free.saturating_add(self.files()));
     }
 
+    /// What must stay free after a file that the member can do without, so that the next snapshot and
+    /// the reserve still fit.
+    pub(crate) fn floor_for_optional_file(&self) -> u64 {
+        self.free - self.headroom(0) + self.reserve.whole()
+    }
+
     /// The size of the log and the newest snapshot.
     pub(crate) fn files(&self) -> u64 {
         self.log + self.snapshot

@@ -240,12 +240,15 @@ impl Components {
             Finished::Applied(applied) => self.entries_applied(cx, applied),
             Finished::Marked(applied, image) => {
                 self.entries_applied(cx, applied);
-                // The file must not take the space that the next snapshot needs.
                 if self.space.level() == Level::Normal {
-                    self.last_state.captured(cx, image);
+                    let floor = self.space.usage().floor_for_optional_file();
+                    self.last_state.captured(cx, image, floor);
                 }
             }
-            Finished::LastStateWritten(bytes) => self.last_state.written(cx, bytes),
+            Finished::LastStateWritten(bytes) => {
+                let floor = self.space.usage().floor_for_optional_file();
+                self.last_state.written(cx, bytes, floor);
+            }
             Finished::Comparison(result) => self.comparisons.job_finished(cx, result),
             finished => {
                 let (log, links) = (&mut self.log, &mut self.links);
