@@ -203,6 +203,7 @@ scripts! {
     the_last_equal_voter_is_removed_only_after_a_repair: "removal-of-the-last-equal-voter" reaches NoTrustedVoter,
     an_outvoted_state_that_has_spread_serves_nobody_until_the_operator_acts: "outvoted-state-spreads" reaches NoTrustedVoter,
     a_cluster_that_is_recovered_from_an_outvoted_member_serves_after_a_comparison: "recovery-from-outvoted" reaches NoTrustedVoter,
+    last_state_leaves_space_for_the_next_snapshot: "last-state-on-small-disks" reaches LastStateStored,
     a_packet_limit_that_only_a_new_leader_reaches_is_a_late_fault: "verdict-beside-a-packet-limit" reaches LateFault,
     no_member_is_healthy_beside_failing_snapshots_or_short_memory: "verdict-beside-conditions" reaches SnapshotWriteFailed,
 }
