@@ -82,8 +82,6 @@ class Server:
     incidental: str = "^$"
     stop_signal: signal.Signals = signal.SIGTERM
     setup: str = "true"
-    # The options that the manual names for this server, besides the signal.
-    options: str = ""
 
 
 TABLES = "create table logged (n int); create unlogged table unlogged (n int)"
@@ -102,7 +100,6 @@ SERVERS = {
         "gunicorn --workers=4 --bind=127.0.0.1:8080 app:app",
         "until [ $(grep -c Booting $LOG) = 4 ]; do sleep 0.1; done; "
         "for _ in 1 2 3 4 5 6; do curl -sN --fail-early 'http://127.0.0.1:8080/[1-9999]' & done | sed -un '0~10p'",
-        options="--stop-signal-to=main",
     ),
     "dumb-init": Server(
         "dumb-init /usr/bin/python3 worker.py", "/usr/bin/python3 -m http.server -b 127.0.0.1 8080 2>&1", setup="touch jobs"
@@ -149,7 +146,7 @@ class Trial(Unprivileged):
 
     def start(self, host: int) -> None:
         peers = ",".join(f"{it}=127.0.0.1:{7400 + it}" for it in HOSTS)
-        options = f"--auto --id={host} --peer={peers} --state-dir={host} --election-timeout=2s --stop-timeout=1m {self.server.options}"
+        options = f"--auto --id={host} --peer={peers} --state-dir={host} --election-timeout=2s --stop-timeout=1m"
         command = [*NOBODY, "raft", "exec", *shlex.split(options), f"--stop-signal={self.server.stop_signal.name}", "--", *self.command]
         self.launch(host, command)
 

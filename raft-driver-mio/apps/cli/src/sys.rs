@@ -1,6 +1,6 @@
 //! The system calls that rustix does not wrap. This is the only unsafe code of the binary.
 //!
-//! Each of them tells the kernel to send a signal later. None installs a handler, and the kernel keeps no pointer that it would follow.
+//! None installs a signal handler, and the kernel keeps no pointer that it would follow.
 #![expect(unsafe_code, reason = "no safe wrapper has these calls")]
 
 use std::ffi::c_int;
@@ -18,6 +18,14 @@ fn check(result: c_int) -> io::Result<()> {
         -1 => Err(io::Error::last_os_error()),
         _ => Ok(()),
     }
+}
+
+/// `None` if the process is gone, or its group has no id here, as that of a kernel thread. The
+/// wrapper of rustix is unsound for such a group.
+pub(crate) fn process_group(process: Pid) -> Option<Pid> {
+    // SAFETY: The call takes an integer, and accesses no memory.
+    let group = unsafe { libc::getpgid(process.as_raw_nonzero().get()) };
+    Pid::from_raw(group.max(0))
 }
 
 /// Chooses the process group that `O_ASYNC` on this file notifies, and the signal that replaces SIGIO.

@@ -81,7 +81,7 @@ struct ChildProcess {
     _tripwire: Tripwire,
     /// The standard input of the shim, while that waits to execute the command.
     shim: Option<ChildStdin>,
-    recipients: Recipients,
+    recipients: Option<Recipients>,
     stopping: Option<Stopping>,
     lease_end: Instant,
     /// The latest time to which the lease can be extended.
@@ -331,7 +331,8 @@ impl ChildProcess {
     fn reaped(&mut self, process: Pid, status: WaitStatus) {
         if process == self.pid {
             self.status.get_or_insert(status);
-        } else if let Some(stopping) = &mut self.stopping {
+        }
+        if let Some(stopping) = &mut self.stopping {
             stopping.reaped(process);
         }
     }

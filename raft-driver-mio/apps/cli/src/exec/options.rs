@@ -15,15 +15,15 @@ pub(crate) struct ChildOptions {
     /// Signal that asks CMD to exit. One of TERM, INT, HUP, QUIT, USR1, USR2 and WINCH
     #[arg(long, value_name = "SIGNAL", value_parser = signals::parse, env = "RAFT_STOP_SIGNAL", default_value = "TERM")]
     pub(crate) stop_signal: i32,
-    /// Which processes get --stop-signal, and the SIGTERM of --grace
+    /// Which processes get --stop-signal, and the SIGTERM of --grace. The default is main for TERM,
+    /// and group for other signals
     #[arg(
         long,
         value_name = "PROCESSES",
         ignore_case = true,
-        env = "RAFT_STOP_SIGNAL_TO",
-        default_value = "group"
+        env = "RAFT_STOP_SIGNAL_TO"
     )]
-    pub(crate) stop_signal_to: Recipients,
+    pub(crate) stop_signal_to: Option<Recipients>,
     /// Signals to forward to CMD, separated by commas: HUP, QUIT, USR1, USR2, or `none`
     #[arg(long, value_name = "SIGNALS", value_parser = signals::parse_list, env = "RAFT_FORWARD", default_value = "QUIT,USR1,USR2")]
     pub(crate) forward: List,
@@ -46,7 +46,7 @@ pub(crate) struct ChildOptions {
     Clone, Copy, Debug, PartialEq, Eq, clap::ValueEnum, serde::Serialize, serde::Deserialize,
 )]
 pub(crate) enum Recipients {
-    /// Only CMD. A start script must use `exec`, or forward the signal
+    /// CMD, and each descendant once its parent has exited
     Main,
     /// CMD's process group, and each other descendant once its parent has exited
     Group,

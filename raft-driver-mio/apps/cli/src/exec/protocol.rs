@@ -41,8 +41,8 @@ pub(crate) struct Start {
     /// No extension of the lease counts beyond this time.
     pub(crate) limit: u64,
     pub(crate) environment: Vec<(String, String)>,
-    /// The processes that get the signal when the child is asked to exit.
-    pub(crate) recipients: Recipients,
+    /// The processes that get the signal when the child is asked to exit, if they were chosen.
+    pub(crate) recipients: Option<Recipients>,
     pub(crate) no_new_privs: bool,
 }
 

@@ -134,9 +134,9 @@ fn a_stop_signals_the_orphans_of_a_script_and_waits_for_them() {
 
 #[test]
 fn the_stop_signal_reaches_every_place_in_the_process_tree() {
-    ["--stop-signal-to=group", "--stop-signal-to=all"]
-        .into_iter()
-        .for_each(reaches_every_place);
+    for recipients in ["main", "group", "all"] {
+        reaches_every_place(&format!("--stop-signal-to={recipients}"));
+    }
 }
 
 fn reaches_every_place(option: &str) {
@@ -199,8 +199,8 @@ const FAMILY: &str = r#"
 #[test]
 fn each_choice_of_recipients_signals_its_processes_once_in_every_run() {
     for (option, expected) in [
-        (None, "grouped main orphan"),
-        (Some("--stop-signal-to=main"), "main"),
+        (None, "main orphan"),
+        (Some("--stop-signal-to=group"), "grouped main orphan"),
         (Some("--stop-signal-to=all"), "grouped main orphan worker"),
     ] {
         let hosts = Hosts::new(2);
@@ -250,4 +250,54 @@ fn the_end_of_the_lease_does_not_repeat_the_stop_signal() {
     member.signal(Signal::STOP);
     wait_until("the lease ends", || !runs(program));
     assert_eq!(hosts.written(), "only\n");
+}
+
+/// After SIGTERM, it logs a line, lets its worker finish the job, and logs another.
+const SERVER: &str = r#"
+    trap 'echo asked' TERM
+    sh -c 'echo $$ > $TEST_LEDGER.worker
+           until [ -e $TEST_LEDGER.go ]; do sleep 0.01; done
+           echo saved' &
+    until wait; do :; done
+    echo stopped"#;
+
+/// Stops a start script that has the server in `$0`, and returns what the server has logged.
+fn log_of_a_stop(start_script: &str) -> String {
+    let hosts = Hosts::new(1);
+    let program = ["bash", "-c", start_script, SERVER];
+    let mut member = hosts.start_program(1, &["--stop-timeout=1h"], &program);
+    hosts.pids("ledger.worker", 1);
+    member.signal(Signal::TERM);
+    wait_until("the server is asked", || hosts.written() == "asked\n");
+    std::fs::write(hosts.path("ledger.go"), "").expect("a file");
+    assert_eq!(member.wait(), Some(0));
+    hosts.written()
+}
+
+#[test]
+fn by_default_a_worker_finishes_its_job_and_a_logger_gets_every_line() {
+    for start_script in [
+        r#"exec sh -c "$0" > $TEST_LEDGER"#,
+        r#"sh -c "$0" > $TEST_LEDGER; true"#,
+        r#"sh -c "$0" | cat | tee $TEST_LEDGER"#,
+        r#"exec > >(tee $TEST_LEDGER); sh -c "$0"; true"#,
+        r#"exec > >(tee $TEST_LEDGER); exec sh -c "$0""#,
+    ] {
+        let log = log_of_a_stop(start_script);
+        assert_eq!(log, "asked\nsaved\nstopped\n", "{start_script}");
+    }
+}
+
+#[test]
+fn by_default_another_signal_reaches_the_program_behind_a_script() {
+    let hosts = Hosts::new(1);
+    let server = "trap 'echo asked >> $TEST_LEDGER; exit' WINCH; echo $$ > $TEST_LEDGER.pid; \
+                  while :; do sleep 0.01; done";
+    let options = ["--stop-signal=WINCH", "--stop-timeout=1h"];
+    let program = ["sh", "-c", "sh -c \"$0\"; true", server];
+    let mut member = hosts.start_program(1, &options, &program);
+    hosts.pids("ledger.pid", 1);
+    member.signal(Signal::TERM);
+    assert_eq!(member.wait(), Some(0));
+    assert_eq!(hosts.written(), "asked\n");
 }
