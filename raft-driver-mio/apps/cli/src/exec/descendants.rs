@@ -150,14 +150,43 @@ pub(super) struct Process {
     pub(super) is_zombie: bool,
 }
 
+/// The processes that /proc lists.
+pub(super) fn all_pids() -> io::Result<Vec<Pid>> {
+    let mut pids = Vec::new();
+    for entry in fs::read_dir("/proc")? {
+        pids.extend(entry?.file_name().to_str().and_then(parse));
+    }
+    Ok(pids)
+}
+
 fn all_processes() -> io::Result<Vec<Process>> {
     let mut all = Vec::new();
-    for entry in fs::read_dir("/proc")? {
-        if let Some(pid) = entry?.file_name().to_str().and_then(parse) {
-            all.extend(process(pid)?);
-        }
+    for pid in all_pids()? {
+        all.extend(process(pid)?);
     }
     Ok(all)
+}
+
+/// False also if the process has exited. The ancestor must adopt orphans.
+pub(super) fn descends_from(pid: Pid, ancestor: Pid) -> io::Result<bool> {
+    // If a parent exits while its line is followed, the line ends there. The next attempt then finds
+    // a shorter one, so a line is complete once two attempts agree.
+    let mut previous = Vec::new();
+    loop {
+        let mut line = vec![pid];
+        let mut current = pid;
+        while let Some(Process { parent, .. }) = process(current)? {
+            if parent == ancestor {
+                return Ok(true);
+            }
+            line.push(parent);
+            current = parent;
+        }
+        if line == previous {
+            return Ok(false);
+        }
+        previous = line;
+    }
 }
 
 /// Finds the children by scanning all of /proc.

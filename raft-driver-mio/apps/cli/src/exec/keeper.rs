@@ -2,7 +2,7 @@
 //!
 //! The supervisor sends it the lease's expiry as a reading of CLOCK_BOOTTIME, which includes time spent suspended, and the keeper sets a
 //! timer. It uses neither disk nor network, so the child is killed on time even if the supervisor hangs. The kernel covers the keeper's own
-//! failures: the [`Alarm`] resumes it if it is suspended, and the [`Tripwire`] kills the child's process group if it dies.
+//! failures: the [`Alarm`] resumes it if it is suspended, and the [`Tripwire`] kills the child's process [`groups`] if it dies.
 
 use std::ffi::OsString;
 use std::io::{self, ErrorKind, Read, Write};
@@ -25,6 +25,7 @@ use signal_hook::consts::{SIGCHLD, SIGHUP, SIGINT, SIGQUIT, SIGTERM, SIGUSR1, SI
 use super::alarm::{Alarm, ENFORCE};
 use super::descendants::Descendants;
 use super::exit::FAILED;
+use super::groups;
 use super::link::{CURRENT_EXE, SPAWN};
 use super::options::Recipients;
 use super::protocol::{End, KILL_TIME, Notice, Order, Start, line, next_line};
@@ -114,6 +115,7 @@ impl Keeper {
         supervisor
             .set_nonblocking(true)
             .map_err(failed("ioctl(FIONBIO)", RECEIVE))?;
+        groups::watch()?;
         Ok(Keeper {
             command: args.command,
             grace: Duration::from_nanos(args.grace),

@@ -1,10 +1,11 @@
 //! The kernel ends the child, its workers and its health checks when none of our processes can.
 
 use std::fs;
+use std::os::unix::process::{CommandExt, ExitStatusExt};
 use std::process::{Command, Stdio};
 
 use raft_driver_mio::status::ProgramEnd;
-use rustix::process::{Pid, Signal, kill_process};
+use rustix::process::{Pid, Resource, Rlimit, Signal, kill_process, kill_process_group, prlimit};
 
 use super::members::runs;
 use crate::common::hosts::{Hosts, Node, finish, ready};
@@ -76,6 +77,96 @@ fn a_suspended_keeper_kills_the_processes_that_have_left_the_group() {
     let worker = hosts.pids("ledger", 1)[0];
     strike(&member, Signal::STOP, Signal::STOP);
     wait_until("it is dead", || !runs(worker));
+}
+
+/// How many tripwires the keeper has. The child's group has two, once a search has found it.
+fn tripwires(keeper: Pid) -> usize {
+    let is_armed = |file: &fs::DirEntry| {
+        let details = fs::read_to_string(file.path()).unwrap_or_default();
+        let flags = details.lines().find_map(|line| line.strip_prefix("flags:"));
+        let flags = flags.and_then(|flags| i32::from_str_radix(flags.trim(), 8).ok());
+        flags.is_some_and(|flags| flags & nix::libc::O_ASYNC != 0)
+    };
+    let files = fs::read_dir(format!("/proc/{keeper}/fdinfo")).expect("a keeper");
+    files.flatten().filter(is_armed).count() / 2
+}
+
+fn wait_for_further_groups(keeper: Pid, count: usize) {
+    wait_until(&format!("{count} further groups"), || {
+        tripwires(keeper) == 2 + count
+    });
+}
+
+#[test]
+fn workers_in_further_groups_die_when_all_our_processes_are_killed() {
+    let hosts = Hosts::new(3);
+    let script = r#"
+        worker='echo $$ >> $TEST_LEDGER.$RAFT_TERM; exec sleep 10000'
+        echo $RAFT_NODE_ID $RAFT_TERM > $TEST_LEDGER.new; mv $TEST_LEDGER.new $TEST_LEDGER
+        (setsid sh -c "$worker" &)
+        timeout 10000 sh -c "$worker" &
+        wait"#;
+    let start = |id| hosts.start_program(id, &[], &["sh", "-c", script]);
+    let members = ready((1..=3).map(start));
+    let mut previous = String::new();
+    // The second instance runs under the next leader.
+    for _ in 0..2 {
+        previous = wait_for("a new instance", || {
+            Some(hosts.written()).filter(|written| *written != previous)
+        });
+        let (node, term) = previous.trim().split_once(' ').expect("two words");
+        let member = &members[node.parse::<usize>().expect("an id") - 1];
+        let workers = hosts.pids(&format!("ledger.{term}"), 2);
+        wait_for_further_groups(member.keeper(), 2);
+        strike(member, Signal::KILL, Signal::KILL);
+        wait_until("they are dead", || !workers.iter().copied().any(runs));
+    }
+}
+
+#[test]
+fn groups_are_released_when_they_are_empty_and_never_use_up_the_files() {
+    let hosts = Hosts::new(1);
+    let script = "echo $$ > $TEST_LEDGER.main; until [ -e $TEST_LEDGER.go ]; do sleep 0.01; done; \
+                  for _ in $(seq 9); do setsid sleep 10000 & echo $! >> $TEST_LEDGER; done; \
+                  wait; sleep 10000";
+    let member = hosts.start_program(1, &[], &["sh", "-c", script]);
+    let program = hosts.pids("ledger.main", 1)[0];
+    let keeper = member.keeper();
+    wait_for_further_groups(keeper, 0);
+    // That is enough for five groups.
+    let few_files = Rlimit {
+        current: Some(74),
+        maximum: Some(74),
+    };
+    prlimit(Some(keeper), Resource::Nofile, few_files).expect("our descendant");
+    fs::write(hosts.path("ledger.go"), "").expect("a file");
+    let workers = hosts.pids("ledger", 9);
+    wait_for_further_groups(keeper, 4);
+    for worker in workers {
+        assert!(tripwires(keeper) <= 6);
+        kill_process(worker, Signal::KILL).expect("it runs");
+    }
+    wait_for_further_groups(keeper, 0);
+    assert!(runs(program));
+}
+
+#[test]
+fn a_group_with_a_stranger_is_never_armed() {
+    let hosts = Hosts::new(1);
+    let mut stranger = Command::new("sleep");
+    let mut stranger = stranger.arg("600").process_group(0).spawn().expect("sleep");
+    // The search that arms the new group has also seen the worker that joined the stranger's.
+    let script = "setpgrp(0, $ARGV[0]) or die; fork or exec 'setsid', 'sleep', 600; sleep 600";
+    let group = stranger.id().to_string();
+    let program = ["sh", "-c", "perl -e \"$0\" $1; true", script, &group];
+    let member = hosts.start_program(1, &[], &program);
+    member.wait_for_log("event=program_started");
+    wait_for_further_groups(member.keeper(), 1);
+    strike(&member, Signal::KILL, Signal::KILL);
+    wait_until("the supervisor is dead", || !runs(member.pid()));
+    kill_process_group(Pid::from_child(&stranger), Signal::TERM).expect("it exists");
+    let signal = stranger.wait().expect("a child").signal();
+    assert_eq!(signal, Some(Signal::TERM.as_raw()));
 }
 
 /// The letter of its state: `T` while it is suspended, and `S` while it waits.

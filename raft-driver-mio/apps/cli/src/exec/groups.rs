@@ -1,0 +1,105 @@
+//! Arms a [`Tripwire`] for each process group among the keeper's descendants.
+//!
+//! The keeper arms the child's own group before the child starts. But `timeout`, `setsid` and many
+//! servers put their workers into further groups, which would outlive a keeper that is killed
+//! together with its supervisor. The kernel does not announce a new group, so a thread looks for
+//! them. It shares nothing with the thread that enforces the lease, and so cannot delay that.
+
+use std::collections::{HashMap, HashSet};
+use std::io;
+use std::thread;
+use std::time::Duration;
+
+use rustix::io::Errno;
+use rustix::process::{Pid, Resource, getpid, getrlimit, test_kill_process_group};
+
+use super::descendants;
+use crate::sys::process_group;
+use crate::system_call::failed;
+use crate::tripwire::Tripwire;
+
+/// A group is armed within a second, even if one search misses it.
+const SEARCH_INTERVAL: Duration = Duration::from_millis(400);
+
+const MAX_GROUPS: u64 = 1_024;
+const FILES_PER_GROUP: u64 = 2;
+/// How much of the limit on open files is left for the keeper's own work.
+const RESERVED_FILES: u64 = 64;
+
+/// Starts the thread, which lasts as long as this process.
+pub(super) fn watch() -> io::Result<()> {
+    let search = || {
+        let mut groups = Groups::default();
+        loop {
+            thread::sleep(SEARCH_INTERVAL);
+            // After an error, such as a lack of file descriptors, the next search tries again.
+            let _ = groups.search();
+        }
+    };
+    let thread = thread::Builder::new().name("raft-groups".to_owned());
+    thread
+        .spawn(search)
+        .map(drop)
+        .map_err(failed("clone", "start a thread"))
+}
+
+#[derive(Default)]
+struct Groups {
+    armed: HashMap<Pid, Tripwire>,
+    /// The groups with a process that is not a descendant. They are not examined again, so a search
+    /// of an unchanged host reads no file.
+    foreign: HashSet<Pid>,
+}
+
+impl Groups {
+    fn search(&mut self) -> io::Result<()> {
+        let is_empty = |group: &Pid, _: &mut _| test_kill_process_group(*group) == Err(Errno::SRCH);
+        for (_, tripwire) in self.armed.extract_if(is_empty) {
+            tripwire.disarm();
+        }
+        let present = members_by_group()?;
+        self.foreign.retain(|group| present.contains_key(group));
+        let limit = max_groups();
+        for (group, members) in present {
+            let is_known = self.armed.contains_key(&group) || self.foreign.contains(&group);
+            if is_known || self.armed.len() as u64 >= limit {
+                continue;
+            }
+            match are_all_descendants(&members)? {
+                Some(true) => _ = self.armed.insert(group, Tripwire::arm(group)?),
+                Some(false) => _ = self.foreign.insert(group),
+                None => {}
+            }
+        }
+        Ok(())
+    }
+}
+
+fn members_by_group() -> io::Result<HashMap<Pid, Vec<Pid>>> {
+    let mut groups = HashMap::<Pid, Vec<Pid>>::new();
+    for pid in descendants::all_pids()? {
+        if let Some(group) = process_group(pid) {
+            groups.entry(group).or_default().push(pid);
+        }
+    }
+    Ok(groups)
+}
+
+fn max_groups() -> u64 {
+    let files = getrlimit(Resource::Nofile).current.unwrap_or(u64::MAX);
+    MAX_GROUPS.min(files.saturating_sub(RESERVED_FILES) / FILES_PER_GROUP)
+}
+
+/// A descendant can join any group of its session, such as that of the shell that has started the
+/// node, and killing that one would kill strangers. `None` if all members have exited.
+fn are_all_descendants(members: &[Pid]) -> io::Result<Option<bool>> {
+    let mut verdict = None;
+    for &member in members {
+        if descendants::descends_from(member, getpid())? {
+            verdict = Some(true);
+        } else if process_group(member).is_some() {
+            return Ok(Some(false));
+        }
+    }
+    Ok(verdict)
+}
