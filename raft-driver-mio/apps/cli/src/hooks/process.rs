@@ -5,7 +5,7 @@ use std::os::unix::process::CommandExt;
 use std::path::Path;
 use std::process::{Child, Command, ExitStatus, Stdio};
 use std::thread;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use rustix::process::{Pid, Signal, kill_process_group};
 
@@ -30,6 +30,10 @@ const INHERITED: [&str; 10] = [
 /// on the process. Starting a script takes about as long.
 const POLL_INTERVAL: Duration = Duration::from_millis(5);
 
+/// How long to wait for a killed hook. SIGKILL cannot end a process that is blocked on a device, and
+/// does not reach one of another user.
+const KILL_TIME: Duration = Duration::from_secs(1);
+
 pub(super) struct Process {
     child: Child,
     input: String,
@@ -43,8 +47,7 @@ impl Process {
         environment: Vec<(String, String)>,
         input: String,
     ) -> Result<Process, String> {
-        // A shim could report this only as an exit status.
-        crate::executable::find(&[program.into()]).map_err(|error| error.to_string())?;
+        // Only the shim touches the hook's file, which may be on a share that hangs.
         let inherited = INHERITED
             .iter()
             .filter_map(|name| Some((*name, std::env::var_os(name)?)));
@@ -61,6 +64,15 @@ impl Process {
             #[cfg(target_os = "linux")]
             tripwire: None,
         })
+    }
+
+    pub(super) fn pid(&self) -> u32 {
+        self.child.id()
+    }
+
+    /// Reaps the hook if it has exited.
+    pub(super) fn is_alive(&mut self) -> bool {
+        matches!(self.child.try_wait(), Ok(None))
     }
 }
 
@@ -105,6 +117,9 @@ impl Group for Process {
     fn kill(&mut self) {
         // The id cannot be reused while the group has a process, and the hook was reaped at most a moment ago.
         let _ = kill_process_group(Pid::from_child(&self.child), Signal::KILL);
-        let _ = self.child.wait();
+        let deadline = Instant::now() + KILL_TIME;
+        while self.is_alive() && Instant::now() < deadline {
+            thread::sleep(POLL_INTERVAL);
+        }
     }
 }

@@ -6,6 +6,10 @@
 use std::io;
 use std::process::ExitStatus;
 
+/// The exit statuses of the shim, and of a shell.
+const NOT_EXECUTABLE: i32 = 126;
+const NOT_FOUND: i32 = 127;
+
 #[derive(Debug)]
 pub(crate) enum Outcome {
     Succeeded,
@@ -23,7 +27,7 @@ pub(super) trait Group {
     /// Waits for a moment, and returns the hook's status if it has exited.
     fn poll(&mut self) -> io::Result<Option<ExitStatus>>;
     fn disarm(&mut self);
-    /// Kills the group, and waits for the hook.
+    /// Kills the group, and waits for the hook for a limited time.
     fn kill(&mut self);
 }
 
@@ -42,6 +46,12 @@ pub(super) fn run(
             group.disarm();
             match code {
                 0 => Outcome::Succeeded,
+                NOT_EXECUTABLE => Outcome::Failed(format!(
+                    "it exited with status {code}: it, or a command in it, cannot be executed"
+                )),
+                NOT_FOUND => Outcome::Failed(format!(
+                    "it exited with status {code}: it, or a command in it, was not found"
+                )),
                 _ => Outcome::Failed(format!("it exited with status {code}")),
             }
         }

@@ -1,8 +1,9 @@
 //! Runs the hooks one at a time, based on the node's latest state.
 //!
 //! Every run of `--on-leader`, even a failed one, is followed by a successful `--on-follower` before the node campaigns again or reports
-//! its work as stopped.
+//! its work as stopped. While a killed hook is still alive, no other one runs, and the node does not campaign.
 
+use std::ops::ControlFlow;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::mpsc::{Receiver, Sender, channel};
 use std::thread::{self, JoinHandle};
@@ -26,6 +27,9 @@ pub(crate) static FAILURES: AtomicU64 = AtomicU64::new(0);
 
 /// Timeout when nothing is due.
 const IDLE_TIMEOUT: Duration = Duration::from_hours(1);
+
+/// How often the node looks whether a hook that has outlived its kill is gone.
+const SURVIVOR_INTERVAL: Duration = Duration::from_millis(200);
 
 enum Wake {
     /// The state of the node changed.
@@ -71,6 +75,8 @@ struct Worker {
     wake: Receiver<Wake>,
     state: State,
     hold: Option<Hold>,
+    /// A hook that has outlived its kill.
+    survivor: Option<Process>,
     /// Whether this process has started `--on-leader` since the last successful `--on-follower`. That work is stopped even during a hold.
     has_started_work: bool,
     /// Whether the node may campaign.
@@ -108,6 +114,7 @@ pub(crate) fn start(handle: &Handle, notifier: Notifier, programs: HookOptions) 
             State::Clean
         },
         hold: None,
+        survivor: None,
         has_started_work: false,
         fit: !unclean,
         stopping: false,
@@ -127,6 +134,12 @@ impl Worker {
         loop {
             self.take_wakes(Duration::ZERO);
             let status = self.handle.latest();
+            if self.survivor.is_some() {
+                match self.beside_survivor(&status) {
+                    ControlFlow::Break(has_work_ended) => return has_work_ended,
+                    ControlFlow::Continue(()) => continue,
+                }
+            }
             hold::update(&mut self.hold, Hold::of_hooks(&status), status.node_id);
             if self.hold.is_some() && !self.has_started_work {
                 if status.stopped {
@@ -135,12 +148,7 @@ impl Worker {
                 self.while_held(&status);
                 continue;
             }
-            let active_term = self.active_term(&status);
-            if let State::Leading(term) = self.state
-                && active_term != Some(term)
-            {
-                self.state = State::Unclean;
-            }
+            let active_term = self.follow_leadership(&status);
             let ending = status.stopped || self.stopping;
             let may_clean =
                 !self.follower_backoff.waiting() || self.follower_backoff.finish(Instant::now());
@@ -157,7 +165,8 @@ impl Worker {
                 State::Clean => self.when_clean(&status, active_term),
                 State::Unclean | State::Leading(_) => {}
             }
-            if self.state == State::Unclean && !self.follower_backoff.waiting() {
+            let must_clean = self.state == State::Unclean && !self.follower_backoff.waiting();
+            if must_clean || self.survivor.is_some() {
                 continue;
             }
             if status.stopped {
@@ -171,6 +180,60 @@ impl Worker {
                 self.take_wakes(timeout);
             }
         }
+    }
+
+    /// Notes the end of the leadership for which `--on-leader` has run. Returns the active term.
+    fn follow_leadership(&mut self, status: &Status) -> Option<Term> {
+        let active_term = self.active_term(status);
+        if let State::Leading(term) = self.state
+            && active_term != Some(term)
+        {
+            self.state = State::Unclean;
+        }
+        active_term
+    }
+
+    /// Lets the node give up its leadership and stop without any hook, and waits for a moment. It
+    /// breaks with the result of [`Hooks::join`].
+    ///
+    /// A leader whose `--on-leader` has succeeded stays, if `--on-change` is what hangs. Its work is
+    /// running and cannot be stopped now, so a successor would only add a second instance.
+    fn beside_survivor(&mut self, status: &Status) -> ControlFlow<bool> {
+        self.follow_leadership(status);
+        let is_leading = matches!(self.state, State::Leading(_));
+        if self.survivor.take_if(|hook| !hook.is_alive()).is_some() {
+            // In the other states, the next hook decides that.
+            self.set_fit(is_leading);
+            return ControlFlow::Continue(());
+        }
+        self.set_fit(false);
+        self.handle.set_condition(Condition::ProgramDown, true);
+        let has_work_to_stop = self.state != State::Clean && self.programs.on_follower.is_some();
+        if has_work_to_stop && (status.stopped || self.stopping) {
+            self.handle.abort();
+            return ControlFlow::Break(false);
+        }
+        if status.stopped {
+            return ControlFlow::Break(true);
+        }
+        let work = if has_work_to_stop {
+            Work::MayRun
+        } else {
+            self.work()
+        };
+        if self.stopping {
+            if !std::mem::replace(&mut self.shutting_down, true) {
+                self.handle.shutdown(work);
+            }
+        } else if !is_leading {
+            self.handle.set_idle(true);
+            if status.leadership.is_some() {
+                // This fails if no other node can take over.
+                let _ = self.handle.hand_over(None, work);
+            }
+        }
+        self.take_wakes(SURVIVOR_INTERVAL);
+        ControlFlow::Continue(())
     }
 
     /// The term for which this node should be doing a leader's work, if any.
@@ -324,6 +387,7 @@ impl Worker {
         let Some(program) = self.programs.get(hook).cloned() else {
             return Outcome::Succeeded;
         };
+        debug_assert!(self.survivor.is_none(), "two hooks never run at once");
         let notification = self.notifier.notification(&self.handle, event, status);
         let notification = notification.for_hook(hook.name());
         let (node, path) = (self.handle.id().0, program.display().to_string());
@@ -345,8 +409,11 @@ impl Worker {
             let is_late = deadline.is_some_and(|at| at <= std::time::Instant::now());
             is_late.then(|| Outcome::Failed(format!("it took longer than {timeout:?}")))
         };
-        let outcome = Process::spawn(&program, notification.variables(), notification.line())
-            .map_or_else(Outcome::Failed, |mut it| run(&mut it, reason_to_kill));
+        let mut process = Process::spawn(&program, notification.variables(), notification.line());
+        let outcome = match &mut process {
+            Ok(process) => run(process, reason_to_kill),
+            Err(error) => Outcome::Failed(error.clone()),
+        };
         match &outcome {
             Outcome::Succeeded => {}
             Outcome::Outdated => warn!(event = "hook_interrupted", node, hook = path),
@@ -355,6 +422,15 @@ impl Worker {
                 let remedy = "fix the hook, or increase --hook-timeout";
                 error!(event = "hook_failed", node, hook = path, error, remedy);
             }
+        }
+        if let Ok(mut process) = process
+            && process.is_alive()
+        {
+            let pid = process.pid();
+            let remedy = "this node runs no hook and does not campaign until that process is gone: \
+                          repair the device or share on which it is blocked, or kill it as root";
+            error!(event = "hook_survived", node, hook = path, pid, remedy);
+            self.survivor = Some(process);
         }
         if changes > 1 {
             // The next hook sees only the latest state.

@@ -65,7 +65,7 @@ impl Stopped {
         let stop = || {
             ptrace::interrupt(task).expect("it runs");
             stopped.wait().expect("it stops");
-            // A keeper has one thread, and so no locks. Waiting for a busy one could starve it until its supervisor kills it.
+            // A keeper's threads share no lock. Waiting for a busy one could starve it until its supervisor kills it.
             thread == KEEPER || waited(process, task)
         };
         while !stop() {
@@ -111,6 +111,29 @@ impl Drop for Stopped {
     fn drop(&mut self) {
         // This fails if the thread has exited.
         let _ = ptrace::detach(self.0, None);
+    }
+}
+
+/// Keeps a process in existence after SIGKILL, until this is dropped on the same thread. Its parent
+/// sees the same as if it were blocked on a dead share, because only the tracer can reap it.
+pub(super) struct Unkillable(Pid);
+
+impl Unkillable {
+    pub(super) fn new(process: Pid) -> Unkillable {
+        let tracee = NixPid::from_raw(process.as_raw_nonzero().get());
+        ptrace::seize(tracee, ptrace::Options::empty()).expect("a descendant can be traced");
+        Unkillable(process)
+    }
+}
+
+impl Drop for Unkillable {
+    fn drop(&mut self) {
+        let _ = kill_process(self.0, Signal::KILL);
+        let tracee = NixPid::from_raw(self.0.as_raw_nonzero().get());
+        while matches!(
+            waitpid(tracee, Some(WaitPidFlag::__WALL)),
+            Ok(WaitStatus::Stopped(..) | WaitStatus::PtraceEvent(..))
+        ) {}
     }
 }
 

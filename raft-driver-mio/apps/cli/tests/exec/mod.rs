@@ -15,6 +15,7 @@ mod privileges;
 mod rehearsal;
 mod restore;
 mod sandbox;
+mod stuck_hooks;
 
 /// The entry point of the child processes that other tests start. Run as an ordinary test, it does nothing.
 #[test]
