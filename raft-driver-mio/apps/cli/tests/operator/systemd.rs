@@ -157,6 +157,29 @@ fn lines_for_the_journal_have_a_priority_and_no_time() {
     assert!(node.line(&["event=ready"]).starts_with("ts=2"));
 }
 
+/// The number of seconds that follows these words in turn.
+fn seconds_after(text: &str, words: &[&str]) -> u64 {
+    let mut rest = text;
+    for word in words {
+        rest = rest.split_once(word).expect(word).1;
+    }
+    let (number, _) = rest.split_once('s').expect("a unit");
+    number.parse().expect("a number")
+}
+
+#[test]
+fn the_unit_waits_for_the_slowest_stop_with_default_timeouts() {
+    /// The time for kills, and for the node's own stop.
+    const MARGIN: u64 = 15;
+    let unit = include_str!("../../deploy/raft.service");
+    let options = include_str!("../../../../docs/reference/options.md");
+    let limit = seconds_after(unit, &["\nTimeoutStopSec="]);
+    let hook = seconds_after(options, &["RAFT_HOOK_TIMEOUT]", "[default: "]);
+    let program = seconds_after(options, &["RAFT_STOP_TIMEOUT]", "[default: "]);
+    // One hook is running, and `--on-follower` and `--on-change` follow.
+    assert!(limit >= program.max(3 * hook) + MARGIN);
+}
+
 /// By default, systemd gives up after five starts within ten seconds.
 #[test]
 fn the_unit_restarts_without_a_limit() {
