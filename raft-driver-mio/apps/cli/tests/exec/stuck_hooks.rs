@@ -77,9 +77,9 @@ fn a_node_takes_no_leadership_back_until_its_hook_is_gone() {
     let begun = runs(&hosts, "", first.id);
     wait_until("the other serves", || runs(&hosts, "leader", second.id) > 0);
     wait_until("it knows of the problem", || {
-        let peers = second.status().into_iter().flat_map(|status| status.peers);
-        let mut reports = peers.filter_map(|peer| peer.reported);
-        reports.any(|report| !report.fit)
+        let log = second.status().and_then(|status| status.log);
+        let mut members = log.into_iter().flat_map(|log| log.members);
+        members.any(|member| member.conditions.contains(&Condition::Unfit))
     });
     assert!(!transfer(&second, &first));
     assert_eq!(runs(&hosts, "", first.id), begun);
