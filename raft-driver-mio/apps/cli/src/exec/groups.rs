@@ -7,6 +7,7 @@
 
 use std::collections::{HashMap, HashSet};
 use std::io;
+use std::sync::mpsc::{Receiver, RecvTimeoutError, Sender, channel};
 use std::thread;
 use std::time::Duration;
 
@@ -18,29 +19,48 @@ use crate::sys::process_group;
 use crate::system_call::failed;
 use crate::tripwire::Tripwire;
 
+/// Most groups begin with the child, so the time between two searches grows from this after a start.
+const MIN_INTERVAL: Duration = Duration::from_millis(5);
 /// A group is armed within a second, even if one search misses it.
-const SEARCH_INTERVAL: Duration = Duration::from_millis(400);
+const MAX_INTERVAL: Duration = Duration::from_millis(400);
 
 const MAX_GROUPS: u64 = 1_024;
 const FILES_PER_GROUP: u64 = 2;
 /// How much of the limit on open files is left for the keeper's own work.
 const RESERVED_FILES: u64 = 64;
 
-/// Starts the thread, which lasts as long as this process.
-pub(super) fn watch() -> io::Result<()> {
-    let search = || {
-        let mut groups = Groups::default();
-        loop {
-            thread::sleep(SEARCH_INTERVAL);
-            // After an error, such as a lack of file descriptors, the next search tries again.
-            let _ = groups.search();
+/// The thread that searches. Dropping this ends it, and kills the groups.
+pub(super) struct Watch(Sender<()>);
+
+impl Watch {
+    pub(super) fn start() -> io::Result<Watch> {
+        let (sender, starts) = channel();
+        let thread = thread::Builder::new().name("raft-groups".to_owned());
+        thread
+            .spawn(move || search_repeatedly(&starts))
+            .map_err(failed("clone", "start a thread"))?;
+        Ok(Watch(sender))
+    }
+
+    pub(super) fn child_has_started(&self) {
+        let _ = self.0.send(());
+    }
+}
+
+fn search_repeatedly(starts: &Receiver<()>) {
+    let mut groups = Groups::default();
+    let mut interval = MAX_INTERVAL;
+    loop {
+        match starts.recv_timeout(interval) {
+            Ok(()) => interval = MIN_INTERVAL,
+            Err(RecvTimeoutError::Timeout) => {
+                // After an error, such as a lack of file descriptors, the next search tries again.
+                let _ = groups.search();
+                interval = MAX_INTERVAL.min(interval + interval / 2);
+            }
+            Err(RecvTimeoutError::Disconnected) => return,
         }
-    };
-    let thread = thread::Builder::new().name("raft-groups".to_owned());
-    thread
-        .spawn(search)
-        .map(drop)
-        .map_err(failed("clone", "start a thread"))
+    }
 }
 
 #[derive(Default)]

@@ -70,6 +70,7 @@ struct Keeper {
     child_ended: UnixStream,
     alarm: Alarm,
     descendants: Descendants,
+    groups: groups::Watch,
     program: Option<ChildProcess>,
 }
 
@@ -115,7 +116,6 @@ impl Keeper {
         supervisor
             .set_nonblocking(true)
             .map_err(failed("ioctl(FIONBIO)", RECEIVE))?;
-        groups::watch()?;
         Ok(Keeper {
             command: args.command,
             grace: Duration::from_nanos(args.grace),
@@ -124,6 +124,7 @@ impl Keeper {
             child_ended,
             alarm: Alarm::new()?,
             descendants,
+            groups: groups::Watch::start()?,
             program: None,
         })
     }
@@ -136,6 +137,7 @@ impl Keeper {
             // Only now is the child killed on time, whatever happens to this process.
             if let Some(mut shim) = self.program.as_mut().and_then(|it| it.shim.take()) {
                 tripwire::release(&mut shim);
+                self.groups.child_has_started();
             }
             self.wait()?;
             // Read orders first, because a lease extension may have arrived just in time.

@@ -79,7 +79,7 @@ fn a_node_takes_no_leadership_back_until_its_hook_is_gone() {
     wait_until("it knows of the problem", || {
         let log = second.status().and_then(|status| status.log);
         let mut members = log.into_iter().flat_map(|log| log.members);
-        members.any(|member| member.conditions.contains(&Condition::Unfit))
+        members.any(|member| member.conditions.contains(&Condition::ProgramDown))
     });
     assert!(!transfer(&second, &first));
     assert_eq!(runs(&hosts, "", first.id), begun);
