@@ -108,6 +108,25 @@ impl Bytes {
         };
     }
 
+    /// Whether `more` bytes fit into the allocation, and `clone` is a prefix in the same one.
+    pub(crate) fn can_grow_beside(&self, clone: &Bytes, more: usize) -> bool {
+        let (Repr::Shared(unused, own), Repr::Shared(_, other)) = (&self.0, &clone.0) else {
+            return false;
+        };
+        Arc::ptr_eq(own, other) && clone.len() <= self.len() && more <= *unused as usize
+    }
+
+    /// The first `length` bytes, in the same allocation.
+    pub(crate) fn prefix(&self, length: usize) -> Bytes {
+        match &self.0 {
+            Repr::Inline(..) => self[..length].into(),
+            Repr::Shared(_, bytes) => {
+                let unused = (bytes.len() - length) as u32;
+                Bytes(Repr::Shared(unused, Arc::clone(bytes)))
+            }
+        }
+    }
+
     /// Whether a clone refers to the same allocation.
     pub(crate) fn is_shared(&self) -> bool {
         matches!(&self.0, Repr::Shared(_, bytes) if Arc::strong_count(bytes) > 1)

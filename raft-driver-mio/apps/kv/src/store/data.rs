@@ -47,10 +47,13 @@ pub(super) struct Data {
     written: usize,
     /// The old values that the current entry could not overwrite, for example because the savepoint of a transaction shared them.
     displaced: Vec<(Key, Bytes)>,
+    /// One for each open transaction. A script in a transaction is a nested one.
+    savepoints: Vec<Savepoint>,
 }
 
 /// The state before a transaction, for rolling it back.
-pub(super) struct Savepoint {
+#[derive(Clone, Debug)]
+struct Savepoint {
     keys: Keys,
     last: ChangeId,
     flushed: usize,
@@ -64,6 +67,7 @@ impl Data {
             flushed: Vec::new(),
             written: 0,
             displaced: Vec::new(),
+            savepoints: Vec::new(),
         }
     }
 
@@ -114,18 +118,24 @@ impl Data {
         !self.flushed.is_empty()
     }
 
-    pub(super) fn savepoint(&self) -> Savepoint {
-        Savepoint {
+    pub(super) fn begin_transaction(&mut self) {
+        self.savepoints.push(Savepoint {
             keys: self.keys.clone(),
             last: self.changes.last(),
             flushed: self.flushed.len(),
-        }
+        });
     }
 
-    pub(super) fn undo(&mut self, before: Savepoint) {
-        self.keys = before.keys;
-        self.changes.undo_after(before.last);
-        self.flushed.truncate(before.flushed);
+    pub(super) fn commit(&mut self) {
+        self.savepoints.pop();
+    }
+
+    pub(super) fn roll_back(&mut self) {
+        if let Some(before) = self.savepoints.pop() {
+            self.keys = before.keys;
+            self.changes.undo_after(before.last);
+            self.flushed.truncate(before.flushed);
+        }
     }
 
     fn expire(&mut self, key: &Key, index: u64) {
@@ -265,7 +275,21 @@ impl Data {
         budget.work((length / BYTES_PER_STEP) as u64)?;
         self.check_memory([(&key, length)], context, budget)?;
         let mut value = self.keys.take_value(&key).unwrap_or_default();
+        // A savepoint that shares the value would force a copy in each transaction. Appending
+        // leaves the old bytes as they are, so the savepoint can let go of them meanwhile.
+        let mut released = Vec::new();
+        for savepoint in &mut self.savepoints {
+            if let Some((_, saved)) = savepoint.keys.entries.get_mut(&key)
+                && value.can_grow_beside(&saved.value, more.len())
+            {
+                let saved_length = std::mem::take(&mut saved.value).len();
+                released.push((saved, saved_length));
+            }
+        }
         value.append(more, context.reuse);
+        for (saved, saved_length) in released {
+            saved.value = value.prefix(saved_length);
+        }
         self.replace(key, value, Expiry::Keep, Event::Appended, context);
         Ok(Reply::count(length))
     }

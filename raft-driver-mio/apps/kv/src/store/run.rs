@@ -126,16 +126,22 @@ impl Store {
             };
             return Reply::Array(steps.into_iter().map(run).collect());
         }
-        let savepoint = self.data.savepoint();
+        self.data.begin_transaction();
         let replies = self.replies.clone();
         let tokens = self.tokens;
         let reply = budget.all(steps, |step, budget| self.write(step, context, budget));
-        reply.unwrap_or_else(|refusal| {
-            self.data.undo(savepoint);
-            self.replies = replies;
-            self.tokens = tokens;
-            refusal
-        })
+        match reply {
+            Ok(reply) => {
+                self.data.commit();
+                reply
+            }
+            Err(refusal) => {
+                self.data.roll_back();
+                self.replies = replies;
+                self.tokens = tokens;
+                refusal
+            }
+        }
     }
 
     /// Runs `RAFT ONCE`. An error reply is not stored: the command had no effect, so a retry may run it.

@@ -1,5 +1,6 @@
 //! A transaction runs completely or not at all, and no command runs without the one that should guard it.
 
+use allocation_counter::measure;
 use raft_kv::Next;
 use raft_replica::{CommandError, Refusal};
 
@@ -95,5 +96,55 @@ fn a_connection_touches_no_key_after_a_refused_select() {
             member.run(&mut client, remedy);
             assert_eq!(member.run(&mut client, "EXISTS a"), ":1\r\n");
         }
+    }
+}
+
+#[test]
+fn appending_in_a_transaction_does_not_copy_the_value() {
+    const VALUE_BYTES: usize = 500_000;
+    for steps in [
+        "APPEND a x",
+        "APPEND a x\nAPPEND b y\nAPPEND a z",
+        "SET a new NX\nAPPEND a x\nEXPIRE a 90\nSTRLEN a",
+        "RAFT ONCE id APPEND a x",
+    ] {
+        let mut member = Member::new();
+        let mut client = member.connect();
+        for key in ["a", "b"] {
+            member.ask(&mut client, &["SET", key, &"v".repeat(VALUE_BYTES)]);
+            member.ask(&mut client, &["APPEND", key, "makes space"]);
+        }
+        let used = measure(|| {
+            let reply = member.run(&mut client, &format!("MULTI\n{steps}\nEXEC"));
+            assert!(reply.contains(":500012"), "{reply}");
+        });
+        assert!(used.bytes_total < VALUE_BYTES as u64, "{steps}: {used:?}");
+    }
+}
+
+#[test]
+fn a_rollback_undoes_appends_in_place() {
+    let start = "v".repeat(5_000);
+    let too_long = "x".repeat(10_000);
+    let beyond_spare = "x".repeat(3_000);
+    for steps in [
+        "APPEND a 1\nAPPEND a 2".to_owned(),
+        "APPEND a 1\nDEL a\nAPPEND a 2".to_owned(),
+        "APPEND a 1\nFLUSHALL".to_owned(),
+        format!("APPEND a 1\nAPPEND a {beyond_spare}\nAPPEND a 2"),
+        format!("APPEND a 1\nSET a {}", "w".repeat(5_000)),
+        // This value stays in the old allocation, whose end the savepoint still needs.
+        format!("SET a {start}\nAPPEND a 1"),
+    ] {
+        let mut member = Member::new();
+        let mut client = member.connect_limited(|limits| limits.value = too_long.len());
+        member.run(&mut client, &format!("SET a {start}\nAPPEND a end"));
+        let before = rmp_serde::to_vec(member.replica.state()).unwrap();
+        let transaction = format!("MULTI\n{steps}\nAPPEND a 3\nAPPEND a {too_long}\nEXEC");
+        assert!(member.run(&mut client, &transaction).contains("EXECABORT"));
+        let after = rmp_serde::to_vec(member.replica.state()).unwrap();
+        assert!(after == before, "{steps:.40}");
+        let reply = member.run(&mut client, "APPEND a !\nGET a");
+        assert!(reply.ends_with("vend!\r\n"), "{steps:.40}");
     }
 }
