@@ -2,6 +2,7 @@
 
 use std::fmt;
 use std::sync::Arc;
+use std::time::Duration;
 
 use crate::budget::Budget;
 use crate::bytes::Bytes;
@@ -46,6 +47,8 @@ impl fmt::Debug for Settings {
 pub(super) struct Client {
     id: u64,
     settings: Arc<Settings>,
+    /// The Unix time at which it was first served.
+    pub(super) connected_at: Option<Duration>,
     /// The connection closes after the pending replies have been sent.
     pub(super) is_closing: bool,
     pub(super) is_authenticated: bool,
@@ -68,6 +71,7 @@ impl Client {
     pub(super) fn new(id: u64, settings: Arc<Settings>) -> Self {
         Client {
             id,
+            connected_at: None,
             is_closing: false,
             is_authenticated: settings.password.is_none(),
             version: 2,
@@ -181,7 +185,9 @@ impl Client {
             }
             Own::Reset => {
                 let new = Client::new(self.id, Arc::clone(&self.settings));
-                self.port = std::mem::replace(self, new).port;
+                let old = std::mem::replace(self, new);
+                self.port = old.port;
+                self.connected_at = old.connected_at;
                 Reply::Status("RESET".into())
             }
             Own::Role => sentinel::role(call, self.port),
@@ -324,15 +330,24 @@ impl Client {
             (b"setname", 3) => self.set_name(arguments.at(2)).unwrap_or_else(|error| error),
             // Clients report the name and version of their library.
             (b"setinfo", 4) => Reply::OK,
-            (b"info", 2) | (b"list", _) => {
-                let (id, version) = (self.id, self.version);
-                let name = String::from_utf8_lossy(&self.name);
-                Reply::Text(format!(
-                    "id={id} name={name} db=0 resp={version} user=default\n"
-                ))
-            }
+            (b"info", 2) | (b"list", _) => Reply::Text(self.info(call.unix)),
             _ => call.unknown_subcommand(),
         }
+    }
+
+    /// Some libraries fail if one of these numbers is missing, even those of Redis's own buffers.
+    fn info(&self, unix: Duration) -> String {
+        let (id, version) = (self.id, self.version);
+        let name = String::from_utf8_lossy(&self.name);
+        let age = unix.saturating_sub(self.connected_at.unwrap_or(unix));
+        let (channels, patterns) = self.subscriptions.counts();
+        format!(
+            "id={id} name={name} age={} idle=0 db=0 sub={channels} psub={patterns} multi=-1 \
+             qbuf=0 qbuf-free=0 argv-mem=0 obl=0 oll=0 omem=0 tot-mem={} resp={version} \
+             user=default\n",
+            age.as_secs(),
+            self.memory()
+        )
     }
 }
 

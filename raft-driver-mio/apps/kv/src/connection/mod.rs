@@ -175,6 +175,7 @@ impl Connection {
         if self.task != Task::Nothing {
             return Next::Wait;
         }
+        self.client.connected_at.get_or_insert(now.unix);
         self.requests
             .take(&mut self.client, &mut self.steps, &self.shared, now);
         self.count(Counted {

@@ -39,6 +39,11 @@ impl Subscriptions {
         self.channels.len() + self.patterns.len()
     }
 
+    /// The number of channels, and that of patterns.
+    pub(super) fn counts(&self) -> (usize, usize) {
+        (self.channels.len(), self.patterns.len())
+    }
+
     fn names(&mut self, are_patterns: bool) -> &mut BTreeSet<Bytes> {
         match are_patterns {
             true => &mut self.patterns,

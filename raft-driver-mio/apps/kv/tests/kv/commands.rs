@@ -255,3 +255,26 @@ fn searches_and_streams_check_their_options() {
         ("XREAD NOW STREAMS changes: 0", "-ERR syntax error"),
     ]);
 }
+
+/// valkey-py converts each of these fields to a number.
+#[test]
+fn client_info_has_the_numbers_that_libraries_read() {
+    let mut member = Member::new();
+    let mut client = member.connect();
+    member.run(&mut client, "PING");
+    member.pass(std::time::Duration::from_secs(5));
+    member.run(&mut client, "RESET\nHELLO 3\nSUBSCRIBE a b\nPSUBSCRIBE c*");
+    let reply = member.run(&mut client, "CLIENT INFO");
+    let number = |name: &str| -> i64 {
+        let mut fields = reply.split([' ', ':']);
+        let value = fields.find_map(|field| field.strip_prefix(name)?.strip_prefix('='));
+        value.expect(name).parse().expect(name)
+    };
+    assert_eq!(
+        ["id", "age", "sub", "psub", "multi"].map(number),
+        [7, 5, 2, 1, -1]
+    );
+    for name in "idle db qbuf qbuf-free argv-mem obl oll omem tot-mem".split(' ') {
+        assert!(number(name) >= 0);
+    }
+}
