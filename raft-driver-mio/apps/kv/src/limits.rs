@@ -23,8 +23,9 @@ pub struct Limits {
     /// The memory for all keys and values, in bytes. The stored replies of `RAFT ONCE` may use a quarter of this in addition. The default
     /// is 1 GiB.
     pub memory: u64,
-    /// The memory for the commands and replies of all clients of a member, in bytes. When it is exceeded, the client that uses the most is
-    /// disconnected. The default is 256 MiB.
+    /// The memory for the commands and replies of all clients of a member, in bytes. When it is
+    /// exceeded, the client that uses the most gets an error and is disconnected. The default is
+    /// 256 MiB.
     pub clients: usize,
 }
 

@@ -155,6 +155,9 @@ fn the_client_that_takes_too_much_memory_is_disconnected() {
     greedy.send("*2\r\n$4\r\nECHO\r\n$1000000\r\n");
     // The server may disconnect before everything is sent.
     let _ = greedy.0.get_mut().write_all(&[b'v'; 900_000]);
+    let mut error = String::new();
+    greedy.0.read_line(&mut error).expect("an error");
+    assert!(error.contains("above the limit `clients`"), "{error}");
     assert_eq!(greedy.0.read_line(&mut String::new()).unwrap_or(0), 0);
     assert_eq!(other.ask("INCR visits"), ":2");
 }

@@ -26,6 +26,7 @@ use tracing::warn;
 
 use super::budget::STEPS_PER_SLICE;
 use super::command::{Command, Read, Write};
+use super::limits::limit_exceeded;
 use super::now::Now;
 use super::reply::Reply;
 use super::shared::Shared;
@@ -99,8 +100,8 @@ impl Connection {
         shared.counters.connected.add(1);
         Connection {
             requests: Requests::default(),
+            steps: Steps::new(Arc::clone(&shared), &settings.limits),
             client: Client::new(id, settings),
-            steps: Steps::new(Arc::clone(&shared)),
             task: Task::Nothing,
             shared,
             counted: Counted::default(),
@@ -391,6 +392,27 @@ impl Connection {
         }
         self.task = Task::Nothing;
         self.close();
+    }
+
+    /// Frees the memory of the requests, fails them, and closes the connection once the errors are
+    /// sent. A library would otherwise resend them forever. `is_proposed` says whether the command
+    /// of a [`Next::Propose`] has been passed on.
+    pub(crate) fn evict(&mut self, is_proposed: bool) {
+        let what = if is_proposed && matches!(self.task, Task::Propose(_)) {
+            "the command may have run or not, because the memory of all clients"
+        } else {
+            "the command has not run, because the memory of all clients"
+        };
+        let error = limit_exceeded("clients", self.client.limits().clients, what);
+        let has_more = self.requests.input.len > 0 || self.is_within_request();
+        self.requests = Requests::default();
+        self.client.queue = None;
+        self.client.watched.clear();
+        self.task = Task::Nothing;
+        self.end(error.clone());
+        if has_more {
+            self.steps.write(&error);
+        }
     }
 
     /// Whether anything that has been received still needs a reply.

@@ -88,16 +88,19 @@ pub(super) struct Steps {
     pub(super) output: Output,
     /// The RESP version in which replies are written.
     pub(super) version: u8,
+    /// The limit `clients`. A larger reply would get the client evicted before it has read it.
+    max_reply_size: usize,
     shared: Arc<Shared>,
 }
 
 impl Steps {
-    pub(super) fn new(shared: Arc<Shared>) -> Steps {
+    pub(super) fn new(shared: Arc<Shared>, limits: &Limits) -> Steps {
         Steps {
             waiting: VecDeque::new(),
             size: 0,
             output: Output::default(),
             version: 2,
+            max_reply_size: limits.clients,
             shared,
         }
     }
@@ -303,7 +306,12 @@ impl Steps {
             }
         }
         self.size -= step.size;
-        self.write(&step.complete(reply));
+        let mut reply = step.complete(reply);
+        if reply.size() > self.max_reply_size {
+            let what = "the command has run, but its reply";
+            reply = limit_exceeded("clients", self.max_reply_size, what);
+        }
+        self.write(&reply);
     }
 
     pub(super) fn write(&mut self, reply: &Reply) {

@@ -194,6 +194,12 @@ impl<H: Host> Writes<H> {
         }
     }
 
+    /// Whether a command of this client is still waiting to be proposed.
+    pub(super) fn is_unproposed(&self, client: usize) -> bool {
+        let mut commands = self.queued.iter().chain(&self.withheld);
+        commands.any(|(owner, _)| *owner == client)
+    }
+
     /// Removes a disconnected client. Its command is not retried, unless it shares a batch with other clients.
     pub(super) fn forget(&mut self, host: &mut H, client: usize) {
         self.queued.retain(|(it, _)| *it != client);

@@ -375,6 +375,21 @@ impl<S: Read + Write> Client<S> {
         self.dismissal.get_or_insert_default();
     }
 
+    /// See [`Connection::evict`]. Returns false if the client must be dropped instead, because it
+    /// is not reading its replies, or expects none.
+    pub(super) fn evict(&mut self, is_proposed: bool) -> bool {
+        if !self.send().unwrap_or(false) || !self.connection.has_requests() {
+            return false;
+        }
+        self.connection.evict(is_proposed);
+        self.dismissal.get_or_insert_default();
+        self.caught_up = None;
+        self.registered = None;
+        let is_open = self.send().is_ok();
+        self.measure();
+        is_open
+    }
+
     /// Dismisses the client if it waits for changes, which this member no longer receives. Returns whether it did.
     pub(super) fn cut_off(&mut self, reason: Refusal) -> bool {
         let is_affected = match reason {

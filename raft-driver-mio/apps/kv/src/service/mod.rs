@@ -326,10 +326,22 @@ impl<H: Host, S: Read + Write> Service<H, S> {
     }
 
     fn evict(&mut self, host: &mut H, id: usize, reason: &str) {
-        let bytes = self.clients.get(&id).map(|client| client.memory);
-        warn!(target: TARGET, event = "kv_disconnected", reason, bytes);
+        let Some(client) = self.clients.get_mut(&id) else {
+            return;
+        };
+        warn!(target: TARGET, event = "kv_disconnected", reason, bytes = client.memory);
         self.load.evicted += 1;
-        self.close(host, id);
+        let is_proposed = !self.writes.is_unproposed(id) && !self.held.contains_key(&id);
+        self.load.memory -= client.memory;
+        let has_replied = client.evict(is_proposed);
+        self.load.memory += client.memory;
+        if has_replied {
+            self.end_wait(host, id);
+            self.watchers.forget(id);
+            self.enqueue(id);
+        } else {
+            self.close(host, id);
+        }
     }
 
     fn close(&mut self, host: &mut H, id: usize) {

@@ -76,7 +76,7 @@ fn one_large_command_ends_no_watch_or_subscription() {
 #[test]
 fn xread_returns_all_changes_up_to_the_reply_limit() {
     let mut member = Member::new();
-    let mut client = member.connect_limited(|limits| limits.clients = 400_000);
+    let mut client = member.connect_limited(|limits| limits.clients = 2_000_000);
     member.set_many(9_000);
     let mut count = |options| {
         member
@@ -88,7 +88,7 @@ fn xread_returns_all_changes_up_to_the_reply_limit() {
         ["", "COUNT 0", "COUNT 2"].map(&mut count),
         [9_000, 9_000, 2]
     );
-    assert!((500..2_000).contains(&count("BLOCK 0")));
+    assert!((2_500..9_000).contains(&count("BLOCK 0")));
     let many = format!(
         "XREAD STREAMS {}{}",
         "changes: ".repeat(200),

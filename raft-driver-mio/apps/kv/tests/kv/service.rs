@@ -467,4 +467,49 @@ fn a_client_gets_its_own_reply_after_an_earlier_one_in_its_batch_was_evicted() {
     server.host.has_leader = true;
     server.pass(Duration::ZERO);
     assert_eq!(server.output(1), ":222\r\n");
+    assert!(
+        server
+            .output(0)
+            .starts_with("-ERR the command may have run")
+    );
+}
+
+fn with_client_memory(bytes: usize) -> Server {
+    let mut settings = Settings::default();
+    settings.limits.clients = bytes;
+    Server::starting(settings, true).caught_up()
+}
+
+#[test]
+fn a_request_that_exceeds_the_memory_of_the_clients_gets_an_error_and_does_not_run() {
+    let keys = "a ".repeat(4_000);
+    let unfinished = format!("*2\r\n$4\r\nECHO\r\n$900000\r\n{}", "v".repeat(300_000));
+    for request in [
+        format!("MSET {keys}"),
+        format!("MGET {keys}"),
+        format!("MULTI\nMSET {keys}\nEXEC"),
+        unfinished,
+    ] {
+        let mut server = with_client_memory(200_000);
+        server.send(&["PING", &request]);
+        server.pass(3 * SECOND);
+        let error = "-ERR the command has not run, because the memory of all clients is above the \
+                     limit `clients`, 200000 bytes\r\n";
+        assert!(server.output(1).ends_with(error), "{request:.20}");
+        assert!(!server.is_open(1) && !server.has_unread(1));
+        server.send_as(0, "DBSIZE");
+        assert_eq!(server.output(0), "+PONG\r\n:0\r\n");
+    }
+}
+
+#[test]
+fn a_reply_that_exceeds_the_memory_of_the_clients_becomes_an_error() {
+    let mut server = with_client_memory(200_000);
+    server.send(&[&format!("SET a {}", "v".repeat(60_000))]);
+    server.output(0);
+    server.send_as(0, "MGET a a a a");
+    let reply = server.output(0);
+    assert!(reply.contains("above the limit `clients`"), "{reply:.80}");
+    server.send_as(0, "MGET a a a");
+    assert!(server.output(0).len() > 180_000);
 }
