@@ -5,6 +5,9 @@
 //! [refuses](super::screen) the writes that need new memory, instead of proposing them. The outcome of an entry never depends on a report,
 //! so the replicas stay equal, also with a release that applies a report as an empty batch.
 //!
+//! A backup or a scan makes even the remaining writes take memory, because each copies a part of
+//! the keys. So closer to the limit, the member ends its own scans. That needs no report.
+//!
 //! A report expires unless it is renewed, so a member that has died or restarted blocks nothing.
 
 use std::time::Duration;
@@ -24,6 +27,9 @@ const RECOVERED_PERCENT: u64 = 85;
 /// During a shortage, retained values may take this share of the memory that was left. The rest is for the writes that are in flight when
 /// they are reported.
 const RETAINED_PERCENT: u64 = 25;
+/// Scans end at this share of the limit. It is fixed, because an ended scan leaves its pages
+/// resident, so a limit on growth would let each further one get closer to the kernel's.
+const NO_SCANS_PERCENT: u64 = 95;
 
 const RENEWAL_INTERVAL: Duration = Duration::from_secs(1);
 /// For how much cluster time a report counts. It allows for renewals that are delayed under load.
@@ -49,6 +55,7 @@ pub(crate) enum Severity {
 pub struct MemoryGuard {
     node: NodeId,
     severity: Option<Severity>,
+    allows_scans: bool,
     /// The resident memory at the beginning of the shortage, or when the store last retained no old values.
     baseline: u64,
     /// The latest report, and its time.
@@ -61,6 +68,7 @@ impl MemoryGuard {
         MemoryGuard {
             node,
             severity: None,
+            allows_scans: true,
             baseline: 0,
             reported: None,
         }
@@ -71,6 +79,11 @@ impl MemoryGuard {
         self.severity.is_some()
     }
 
+    /// Whether the latest measurement leaves memory for [scans](super::Shared::allow_scans).
+    pub fn allows_scans(&self) -> bool {
+        self.allows_scans
+    }
+
     /// Takes a measurement in bytes, and returns the time until the next one. `retains_old_values` asks
     /// [the store](super::Store::retains_old_values).
     pub fn check(
@@ -79,6 +92,7 @@ impl MemoryGuard {
         limit: u64,
         retains_old_values: impl FnOnce() -> bool,
     ) -> Duration {
+        self.allows_scans = resident < limit / 100 * NO_SCANS_PERCENT;
         let percent = match self.severity {
             Some(_) => RECOVERED_PERCENT,
             None => SHORT_PERCENT,

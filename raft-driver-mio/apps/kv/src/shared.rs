@@ -6,7 +6,7 @@
 
 use std::sync::atomic::AtomicU64;
 use std::sync::atomic::Ordering::Relaxed;
-use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
 use std::time::Duration;
 
 use raft_core::NodeId;
@@ -16,7 +16,7 @@ use super::command::Write;
 use super::limits::{Limits, once_memory};
 use super::now::{Leader, Now};
 use super::scripts::{RefusedScript, Scripts};
-use super::store::{Garbage, Store, micros};
+use super::store::{Garbage, Keys, Store, micros};
 
 /// How many keys one call of [`Shared::tidy`] frees.
 const KEYS_FREED_PER_CALL: usize = 5_000;
@@ -35,7 +35,15 @@ pub struct Shared {
     member_ids: Mutex<Option<Vec<NodeId>>>,
     leader: Mutex<Leader>,
     scripts: Mutex<Scripts>,
+    views: Mutex<Views>,
     garbage: Mutex<Vec<Garbage>>,
+}
+
+/// The keys that the running scans read.
+#[derive(Debug, Default)]
+struct Views {
+    open: Vec<Arc<Keys>>,
+    are_refused: bool,
 }
 
 /// The statistics for `INFO` that the service maintains.
@@ -142,7 +150,44 @@ impl Shared {
         !lock(&self.garbage).is_empty()
     }
 
-    pub(crate) fn discard(&self, keys: Garbage) {
+    /// With `false`, ends all backups and scans, frees the old values that they retain, and refuses
+    /// new ones. Pass it [the guard's decision](crate::MemoryGuard::allows_scans) after each
+    /// measurement. It takes effect even while another thread applies a large entry.
+    pub fn allow_scans(&self, are_allowed: bool) {
+        let mut views = lock(&self.views);
+        views.are_refused = !are_allowed;
+        if !are_allowed {
+            let ended = std::mem::take(&mut views.open);
+            // Freeing takes long, so it must not keep the clients waiting for a lock.
+            drop(views);
+            let garbage = std::mem::take(&mut *lock(&self.garbage));
+            drop((ended, garbage));
+        }
+    }
+
+    /// Whether a backup or a scan retains old values. This never waits for the state machine.
+    pub fn has_scans(&self) -> bool {
+        !lock(&self.views).open.is_empty()
+    }
+
+    /// Retains the current keys for a scan, unless scans are refused.
+    pub(crate) fn open_view(&self, keys: &Keys) -> Option<Weak<Keys>> {
+        let mut views = lock(&self.views);
+        if views.are_refused {
+            return None;
+        }
+        Some(Arc::downgrade(views.open.push_mut(Arc::new(keys.clone()))))
+    }
+
+    pub(crate) fn close_view(&self, view: &Weak<Keys>) {
+        let is_same = |keys: &mut Arc<Keys>| Arc::as_ptr(keys) == view.as_ptr();
+        let closed = lock(&self.views).open.extract_if(.., is_same).next();
+        if let Some(keys) = closed {
+            self.discard(Arc::unwrap_or_clone(keys).clear());
+        }
+    }
+
+    fn discard(&self, keys: Garbage) {
         let mut garbage = lock(&self.garbage);
         garbage.push(keys);
         Garbage::free(&mut garbage, KEYS_FREED_PER_CALL);

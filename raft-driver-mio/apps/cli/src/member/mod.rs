@@ -133,17 +133,18 @@ pub(crate) fn start(
         crate::allocator::keep_freed_memory().map_err(thread)?;
     }
     let handle = store.node().clone();
-    capacity::announce(store.clone(), &sizes).map_err(thread)?;
     let restores =
         Restores::start(store.clone(), state_dir, kill_delay, election_timeout).map_err(thread)?;
     let (limits, most) = (sizes.store, sizes.connections);
     let serve = |listener| {
-        let server = kv::serve_with(listener, store, limits, most, access.clone())?;
+        let server = kv::serve_with(listener, store.clone(), limits, most, access.clone())?;
         let served = sentinel.map_or(Ok(()), |it| server.serve_sentinel(it));
         served.map(|()| Arc::new(server))
     };
     let kv = kv.map(serve).transpose();
     let kv = kv.map_err(store_failed)?;
+    let clients = kv.as_ref().map(|server| Arc::clone(server.shared()));
+    capacity::announce(store, clients, &sizes).map_err(thread)?;
     members::warn_if_members_differ(&handle, &peers);
     let server = kv.as_ref().map(Arc::downgrade).unwrap_or_default();
     if let Some(http) = http {

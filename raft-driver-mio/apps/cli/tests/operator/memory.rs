@@ -203,3 +203,51 @@ fn a_store_that_refuses_small_writes_is_not_healthy() {
         assert_eq!(client.ask("FLUSHALL"), "+OK");
     }
 }
+
+#[test]
+fn the_log_names_the_limit_of_the_store_and_not_what_the_machine_could_hold() {
+    let hosts = Hosts::new(1);
+    let node = hosts.start(1, &["--kv-max-memory=2000000"]);
+    let line = node.line(&["event=memory_limit"]);
+    assert!(line.ends_with("capacity=2000000"), "{line}");
+}
+
+#[test]
+#[ignore = "slow: .ci/run runs it"]
+fn a_backup_fails_only_on_the_member_that_is_out_of_memory_and_keeps_its_file_in_ci() {
+    let hosts = Hosts::new(2);
+    let script = small_machine(&hosts);
+    if !limited(&script)
+        .arg("true")
+        .output()
+        .is_ok_and(|probe| probe.status.success())
+    {
+        return skip("namespaces");
+    }
+    let kv = |id| format!("--kv={}", hosts.address(id));
+    let member = hosts.member("node", 2, &[&kv(2), "--insecure"]);
+    let mut command = limited(&script);
+    command.arg(member.get_program()).args(member.get_args());
+    let nodes = [
+        hosts.start(1, &[&kv(1)]),
+        Node::spawn(command, 2, hosts.state_dir(2)),
+    ];
+    leader(&nodes);
+    fill(&hosts, 200);
+    let file = hosts.path("backup");
+    let back_up = |id| hosts.ask(id, &["backup", &file]);
+    assert_eq!(back_up(2).1, "200 keys\n");
+    let previous = std::fs::read(&file).expect("a backup");
+
+    std::fs::write(hosts.path("meminfo"), "MemAvailable: 0 kB\n").expect("a file");
+    nodes[1].wait_for_condition(Condition::MemoryShort, true);
+    let (status, _, error) = back_up(2);
+    assert_eq!(status, Some(3), "{error}");
+    assert!(error.contains("too little memory left"), "{error}");
+    assert!(std::fs::read(&file).expect("a backup") == previous);
+    assert_eq!(back_up(1).1, "200 keys\n");
+
+    std::fs::write(hosts.path("meminfo"), "MemAvailable: 99999 kB\n").expect("a file");
+    nodes[1].wait_for_condition(Condition::MemoryShort, false);
+    assert_eq!(back_up(2).1, "200 keys\n");
+}

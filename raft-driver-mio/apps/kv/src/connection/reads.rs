@@ -30,7 +30,7 @@ pub(super) fn read(
         Work::Done(reply) => std::mem::replace(reply, Reply::Nil),
         Work::Read(Read::Info(sections)) => store.info(sections, &shared.info(store, &limits, now)),
         Work::Read(Read::Keys(pattern)) => {
-            *work = Work::Search(Box::new(Search::new(pattern.clone(), store, shared)));
+            *work = Work::Search(Box::new(Search::new(pattern.clone())));
             return read(work, client, store, shared, now, steps);
         }
         Work::Read(read) => {
@@ -48,8 +48,10 @@ pub(super) fn read(
         } => client
             .subscriptions
             .add(std::mem::take(names), *are_patterns, store),
-        Work::Scan(scan) => scan.read(&mut client.copy, store, shared, now),
-        Work::Search(search) => return search.resume(),
+        Work::Scan(scan) => scan
+            .read(&mut client.copy, store, shared, now)
+            .unwrap_or_else(|error| error),
+        Work::Search(search) => return search.resume(store, shared),
         Work::Follow(follow) => {
             // One change may wake every client, and all their replies must fit into memory together.
             let share = limits.clients / 4 / shared.counters.connected.get().max(1) as usize;

@@ -1,6 +1,6 @@
 //! `RAFT SCAN` and `KEYS`. Both read the keys in parts, from a copy-on-write view of the state at a single log entry.
 
-use std::sync::Arc;
+use std::sync::{Arc, Weak};
 use std::task::Poll;
 use std::time::Duration;
 
@@ -18,22 +18,33 @@ use crate::table::Spec;
 /// A view that is unused for this long is dropped, because it keeps old values in memory.
 const SCAN_IDLE_TIMEOUT: Duration = Duration::from_secs(60);
 
-/// The point-in-time view of the keys that a scan iterates over.
+const OUT_OF_MEMORY: Reply = Reply::error(
+    "OOM this node has too little memory left for a backup or a scan: use another node, restart \
+     this one to compact its memory, or give it more",
+);
+
+/// The point-in-time view of the keys that a scan iterates over. Only a scan that needs more than
+/// one part has one.
 #[derive(Debug)]
 pub(super) struct KeysView {
-    keys: Keys,
+    /// `shared` owns the keys, so that it can [end](Shared::allow_scans) the scan at any time.
+    keys: Weak<Keys>,
     shared: Arc<Shared>,
     /// When the last part was read.
     used: Duration,
 }
 
 impl KeysView {
-    fn new(store: &Store, shared: &Arc<Shared>) -> Self {
-        KeysView {
-            keys: store.keys().clone(),
+    fn new(store: &Store, shared: &Arc<Shared>) -> Result<Self, Reply> {
+        Ok(KeysView {
+            keys: shared.open_view(store.keys()).ok_or(OUT_OF_MEMORY)?,
             shared: Arc::clone(shared),
             used: Duration::ZERO,
-        }
+        })
+    }
+
+    fn keys(&self) -> Result<Arc<Keys>, Reply> {
+        self.keys.upgrade().ok_or(OUT_OF_MEMORY)
     }
 
     pub(super) fn is_needed(&self, now: Duration) -> bool {
@@ -43,14 +54,14 @@ impl KeysView {
 
 impl Drop for KeysView {
     fn drop(&mut self) {
-        self.shared.discard(self.keys.clear());
+        self.shared.close_view(&self.keys);
     }
 }
 
 /// A `KEYS` command in progress.
 #[derive(Debug)]
 pub(super) struct Search {
-    copy: KeysView,
+    view: Option<KeysView>,
     pattern: Bytes,
     cursor: u64,
     found: Vec<Reply>,
@@ -58,9 +69,9 @@ pub(super) struct Search {
 }
 
 impl Search {
-    pub(super) fn new(pattern: Bytes, store: &Store, shared: &Arc<Shared>) -> Self {
+    pub(super) fn new(pattern: Bytes) -> Self {
         Search {
-            copy: KeysView::new(store, shared),
+            view: None,
             pattern,
             cursor: 0,
             found: Vec::new(),
@@ -73,25 +84,31 @@ impl Search {
         MAX_REPLY_BYTES - self.budget.reply_space + self.found.len() * size_of::<Reply>()
     }
 
-    pub(super) fn resume(&mut self) -> Poll<Reply> {
-        let Search {
-            copy,
-            pattern,
-            cursor,
-            found,
-            budget,
-        } = self;
-        match copy
-            .keys
-            .search(*cursor, (u64::MAX, STEPS_PER_SLICE), pattern, found, budget)
-        {
-            Err(error) => Poll::Ready(error),
-            Ok(0) => Poll::Ready(Reply::Array(std::mem::take(found))),
-            Ok(next) => {
-                *cursor = next;
-                Poll::Pending
-            }
+    pub(super) fn resume(&mut self, store: &Store, shared: &Arc<Shared>) -> Poll<Reply> {
+        let found = self.search_part(store, shared);
+        found.map(|found| found.map_or_else(|error| error, Reply::Array))
+    }
+
+    fn search_part(
+        &mut self,
+        store: &Store,
+        shared: &Arc<Shared>,
+    ) -> Poll<Result<Vec<Reply>, Reply>> {
+        let retained = self.view.as_ref().map(KeysView::keys).transpose()?;
+        self.cursor = retained.as_deref().unwrap_or(store.keys()).search(
+            self.cursor,
+            (u64::MAX, STEPS_PER_SLICE),
+            &self.pattern,
+            &mut self.found,
+            &mut self.budget,
+        )?;
+        if self.cursor == 0 {
+            return Poll::Ready(Ok(std::mem::take(&mut self.found)));
         }
+        if self.view.is_none() {
+            self.view = Some(KeysView::new(store, shared)?);
+        }
+        Poll::Pending
     }
 }
 
@@ -128,20 +145,24 @@ impl Scan {
         store: &Store,
         shared: &Arc<Shared>,
         now: &Now,
-    ) -> Reply {
-        if self.cursor == 0 {
-            *copy = Some(KeysView::new(store, shared));
-        }
-        let Some(KeysView { keys, used, .. }) = copy else {
-            return Reply::error(
+    ) -> Result<Reply, Reply> {
+        let view = copy.take().filter(|_| self.cursor != 0);
+        if view.is_none() && self.cursor != 0 {
+            return Err(Reply::error(
                 "ERR this connection has no scan in progress, or it was idle for a minute: begin with cursor 0",
-            );
-        };
-        *used = shared.time(now);
-        let (next, entries) = keys.part(self.cursor, &self.prefix, (now.cluster, now.unix));
-        if next == 0 {
-            *copy = None;
+            ));
         }
-        Reply::Array(vec![Reply::text(&next.to_string()), Reply::Array(entries)])
+        let retained = view.as_ref().map(KeysView::keys).transpose()?;
+        let keys = retained.as_deref().unwrap_or(store.keys());
+        let (next, entries) = keys.part(self.cursor, &self.prefix, (now.cluster, now.unix));
+        // Otherwise the view could not hand its keys over to be freed incrementally.
+        drop(retained);
+        if next != 0 {
+            let mut view = view.map_or_else(|| KeysView::new(store, shared), Ok)?;
+            view.used = shared.time(now);
+            *copy = Some(view);
+        }
+        let cursor = Reply::text(&next.to_string());
+        Ok(Reply::Array(vec![cursor, Reply::Array(entries)]))
     }
 }

@@ -18,7 +18,7 @@ use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 
 pub use access::Access;
 
-use crate::{Limits, Settings, Store};
+use crate::{Limits, Settings, Shared, Store};
 use sockets::{Signal, Sockets};
 
 /// The connection limit of [`serve`]. Each idle connection uses a file descriptor and about a kilobyte.
@@ -35,6 +35,7 @@ pub struct Server {
     address: SocketAddr,
     is_insecure: bool,
     signal: Arc<Signal>,
+    shared: Arc<Shared>,
     /// An empty text with the labels of every metric.
     metrics: MetricsWriter,
     /// Disconnects when all sockets are closed.
@@ -45,6 +46,11 @@ impl Server {
     /// The address on which it listens.
     pub fn address(&self) -> SocketAddr {
         self.address
+    }
+
+    /// The state that its connections share.
+    pub fn shared(&self) -> &Arc<Shared> {
+        &self.shared
     }
 
     /// Also serves clients on a port that identifies itself as a Redis sentinel, for libraries that check this. It has the store's password
@@ -138,6 +144,7 @@ pub fn serve_with(
     )?;
     *sockets.signal.access() = access;
     let signal = Arc::clone(&sockets.signal);
+    let shared = Arc::clone(sockets.service.shared());
     let (runs, running) = channel();
     store.run_event_loop("raft-kv", Arc::clone(&signal).into(), move |apply| {
         sockets.run(apply);
@@ -147,6 +154,7 @@ pub fn serve_with(
         address,
         is_insecure,
         signal,
+        shared,
         metrics: MetricsWriter::new(&store),
         running: running.into(),
     })

@@ -58,7 +58,7 @@ pub(super) struct Sockets {
     leader: Option<NodeId>,
     last_token: Token,
     member: Member,
-    service: Service<Member, Stream>,
+    pub(super) service: Service<Member, Stream>,
     /// Whether any client has used TLS. The handshake advances during reads, so a writable socket must then trigger a read too.
     has_tls: bool,
     tls: Arc<tls::Shared>,

@@ -112,6 +112,11 @@ impl<H: Host, S: Read + Write> Service<H, S> {
         }
     }
 
+    /// The state that its connections share.
+    pub fn shared(&self) -> &Arc<Shared> {
+        &self.shared
+    }
+
     /// Sets the password for the clients that are accepted from now on.
     pub fn set_password(&mut self, password: Option<&str>) {
         if self.settings.password.as_deref() != password {

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use allocation_counter::measure;
 use raft_core::NodeId;
-use raft_kv::{Command, MemoryGuard};
+use raft_kv::{Command, MemoryGuard, Next};
 
 use super::capacity::{accepts, announce, connected, run};
 use super::member::Member;
@@ -274,4 +274,61 @@ fn a_value_keeps_its_memory_if_it_shrinks_by_up_to_a_quarter_or_during_a_shortag
             assert_eq!(freed < 10_000, is_kept, "{template}, {length}: {freed}");
         }
     }
+}
+
+const NO_SCANS: &str = "-OOM this node has too little memory left for a backup or a scan";
+
+fn measure_resident(member: &Member, mebibytes: u64) {
+    let mut guard = MemoryGuard::new(NodeId(1));
+    guard.check(mebibytes * MIB, 1_000 * MIB, || true);
+    member.shared.allow_scans(guard.allows_scans());
+}
+
+#[test]
+fn scans_end_near_the_limit_and_free_their_memory_without_another_request() {
+    let mut member = Member::new();
+    member.set_many(20_000);
+    let [mut backup, mut search] = [(); 2].map(|()| member.connect());
+    let first_part = member.run(&mut backup, "RAFT SCAN 0");
+    let next_part = format!("RAFT SCAN {}", first_part.lines().nth(2).unwrap());
+    search.receive(b"KEYS x*\n");
+    assert_eq!(search.next(&member.now), Next::Read);
+    search.read(member.replica.state(), &member.now);
+    member.set_many(20_000);
+
+    measure_resident(&member, 949);
+    assert!(member.shared.has_scans());
+    assert!(member.run(&mut backup, &next_part).starts_with("*2"));
+
+    let freed = -measure(|| measure_resident(&member, 950)).bytes_current;
+    assert!(freed > 1_000_000, "{freed}");
+    assert!(!member.shared.has_scans() && !member.replica.state().retains_old_values());
+    assert!(member.run(&mut backup, &next_part).starts_with(NO_SCANS));
+    assert!(member.run(&mut search, "").starts_with(NO_SCANS));
+}
+
+#[test]
+fn near_the_limit_only_scans_that_would_retain_values_are_refused() {
+    let mut member = Member::new();
+    let mut client = member.connect();
+    for (keys, resident, is_refused) in
+        [(10, 990, false), (20_000, 990, true), (20_000, 940, false)]
+    {
+        member.set_many(keys);
+        measure_resident(&member, resident);
+        for command in ["RAFT SCAN 0", "KEYS x*"] {
+            let reply = member.run(&mut client, command);
+            assert_eq!(reply.starts_with(NO_SCANS), is_refused, "{reply:.80}");
+        }
+        assert!(member.run(&mut client, "SCAN 0").starts_with("*2"));
+    }
+}
+
+#[test]
+fn the_shortage_of_another_member_ends_no_scan() {
+    let server = &mut connected();
+    server.host.member.set_many(20_000);
+    server.host.member.propose(report(7, &[900, 990]));
+    assert!(run(server, "RAFT SCAN 0").starts_with("*2"));
+    assert!(server.service.shared().has_scans());
 }
