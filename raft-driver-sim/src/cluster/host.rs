@@ -121,6 +121,8 @@ pub(super) struct Host {
     pub(super) announced: Option<Counter>,
     pub(super) placement: Placement,
     pub(super) drops_handshakes: bool,
+    /// When one of its processes was last told to stop in order.
+    pub(super) told_to_stop: Option<Time>,
     /// Whether the member has stopped, and is only waiting for its jobs to finish.
     pub(super) is_stopping: bool,
     pub(super) wake: Time,
@@ -167,6 +169,7 @@ impl Host {
             announced: None,
             placement: Placement::Configured,
             drops_handshakes: false,
+            told_to_stop: None,
             is_stopping: false,
             wake: NEVER,
             stalled: [false; LANES.len()],

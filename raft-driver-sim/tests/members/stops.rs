@@ -1,5 +1,6 @@
 //! An orderly stop finishes the commands that the member has accepted, and no stop waits for a backlog.
 
+use std::assert_matches;
 use std::time::Duration;
 
 use raft_core::NodeId;
@@ -85,6 +86,46 @@ fn without_a_majority_the_wait_ends_after_ten_election_timeouts() {
     assert!((10 * T..11 * T).contains(&time), "{time:?}");
     let in_doubt = |it: &Result<_, _>| matches!(it, Err(CommandError::Unknown(_)));
     assert!(results.len() == 5 && results.iter().all(in_doubt));
+}
+
+/// Returns a cluster whose leader has exited without a successor, and its followers. The first
+/// `waiting` of them have sent it a command too late, and are stopping.
+fn stopping_after_the_leader(waiting: usize) -> (Nodes, [NodeId; 2]) {
+    let mut cluster = bootstrap(&Setup::default());
+    let (leader, _) = leader(&mut cluster);
+    let followers = [others(leader)[0], others(leader)[1]];
+    for node in followers {
+        write(&mut cluster, node);
+        cluster.admin(node, Admin::SetPaused(true));
+    }
+    cluster.run_for(T).unwrap();
+    for node in &followers[..waiting] {
+        cluster.propose(*node, &Write::pad(10)).unwrap();
+    }
+    shut_down(&mut cluster, leader);
+    for node in &followers[..waiting] {
+        shut_down(&mut cluster, *node);
+    }
+    (cluster, followers)
+}
+
+#[test]
+fn the_wait_ends_soon_if_the_other_voters_have_stopped() {
+    let (mut cluster, [node, other]) = stopping_after_the_leader(1);
+    shut_down(&mut cluster, other);
+    let (results, time) = await_exit(&mut cluster, node);
+    assert_matches!(results[..], [Err(CommandError::Unknown(_))]);
+    assert!(time < 3 * T, "{time:?}");
+}
+
+#[test]
+fn the_wait_continues_while_a_majority_runs_even_if_all_of_it_is_stopping() {
+    for waiting in 1..=2 {
+        let (mut cluster, [node, _]) = stopping_after_the_leader(waiting);
+        let (results, time) = await_exit(&mut cluster, node);
+        assert_matches!(results[..], [Ok(_)]);
+        assert!(time < 5 * T, "{time:?}");
+    }
 }
 
 #[test]

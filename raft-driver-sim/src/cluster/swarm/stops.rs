@@ -45,10 +45,11 @@ impl Stop {
 
     fn record<S: Storage>(
         latest: &mut Option<Stop>,
-        cluster: &Cluster<'_, S>,
+        cluster: &mut Cluster<'_, S>,
         node: NodeId,
         work: Option<Work>,
     ) {
+        cluster.host_mut(node).told_to_stop = Some(cluster.now());
         let is_first = !latest.is_some_and(|it| it.is_under_way(cluster, node));
         if cluster.host(node).runs() && (is_first || work.is_none()) {
             let limit = cluster.host(node).settings.config.election_timeout() * DRAIN_TIMEOUTS;
@@ -68,7 +69,16 @@ impl Stop {
         cluster.counts(node).starts == self.starts
             && cluster.error(node).is_none()
             && cluster.local_time(node) < self.waits_until
+            && !may_stop_with_cluster(cluster, node)
     }
+}
+
+/// A member without a leader gives up sooner if its peers' handshakes say that they have exited.
+fn may_stop_with_cluster<S: Storage>(cluster: &Cluster<'_, S>, node: NodeId) -> bool {
+    let timeout = cluster.host(node).settings.config.election_timeout();
+    let is_recent = |at| cluster.now().since(at) < timeout * (EXIT_TIMEOUTS + ANNOUNCE_TIMEOUTS);
+    let stops = |peer| peer != node && cluster.host(peer).told_to_stop.is_some_and(is_recent);
+    cluster.view(node).is_none_or(|view| view.leader.is_none()) && cluster.node_ids().any(stops)
 }
 
 impl Run<'_> {
@@ -88,7 +98,7 @@ impl Run<'_> {
             self.cluster.terminate(node);
             Stop::record(
                 self.clients.stop(&self.cluster, node),
-                &self.cluster,
+                &mut self.cluster,
                 node,
                 Some(Work::Ended),
             );

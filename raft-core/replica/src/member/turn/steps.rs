@@ -34,7 +34,9 @@ impl Member {
         for (token, reply) in self.leadership.take_replies() {
             self.cx.notify(Notice::Reply(token, reply));
         }
-        self.drain.expire(&self.cx);
+        let applied = self.components().map(|components| components.applied());
+        let has_backlog = applied.is_some_and(|index| index < self.cx.state().commit());
+        self.drain.expire(&self.cx, has_backlog);
         if matches!(self.drain, Drain::Finished | Drain::Aborted)
             && self.leadership.has_ended(&self.cx)
             && self.leadership.departures.stays_until(&self.cx).is_none()
