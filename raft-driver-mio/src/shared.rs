@@ -33,6 +33,7 @@ struct Watched {
     /// The application's child process, and when it was reported.
     program: Option<(StdInstant, ProgramStatus)>,
     program_health: Option<ProgramHealth>,
+    description: serde_json::Value,
     /// The conditions that the member cannot know.
     conditions: BTreeSet<Condition>,
     /// Whether the application has stopped its work, or is stopping it.
@@ -103,6 +104,7 @@ impl Shared {
                 written: StdInstant::now(),
                 program: None,
                 program_health: None,
+                description: serde_json::Value::Null,
                 conditions: BTreeSet::new(),
                 idle: false,
                 slow_call: None,
@@ -223,6 +225,14 @@ impl Shared {
 
     pub(crate) fn set_program_health(&self, health: ProgramHealth) {
         lock(&self.watched).program_health = Some(health);
+    }
+
+    pub(crate) fn description(&self) -> serde_json::Value {
+        lock(&self.watched).description.clone()
+    }
+
+    pub(crate) fn set_description(&self, description: serde_json::Value) {
+        lock(&self.watched).description = description;
     }
 
     pub(crate) fn set_restoring(&self, restoring: bool) {

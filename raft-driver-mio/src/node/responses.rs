@@ -21,6 +21,10 @@ impl Driver {
             Ok(Request::Status) => return Response::Line(self.status().to_line()),
             Ok(Request::Watch) => return Response::Watch,
             Ok(Request::Reload) => return request_reload(self.turn.reloader.as_ref()),
+            Ok(Request::Describe) => {
+                let response = json!({ "ok": true, "description": self.shared.description() });
+                return Response::Line(response.to_string());
+            }
             Ok(Request::Compare) => return self.respond_with_reply(Admin::Compare),
             Ok(Request::Transfer { to }) => return self.respond_with_reply(Admin::Transfer(to)),
             #[cfg(feature = "replication")]

@@ -96,7 +96,7 @@ fn start_and_wait() -> Result<(), Refusal> {
     let programs = args.hooks.check()?;
     let mut settings = args.options.settings()?;
     settings.stop_timeout = programs.as_ref().map(hooks::HookOptions::stop_timeout);
-    let notifier = Notifier::new(&settings, args.options.kv.clone(), &raw_options);
+    let notifier = Notifier::new(&settings);
     let if_missing = match args.exit {
         true => IfMissing::Fail,
         false => IfMissing::Wait(&mut signals),

@@ -1,11 +1,12 @@
 //! Describes leadership events to child processes and hooks, as environment variables and, for hooks, as a line of JSON.
 
-use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 use std::path::{Path, absolute};
 
 use raft_core::Term;
 use raft_driver_mio::{Handle, Settings, Status};
 use serde_json::{Map, Value, json};
+
+use crate::member::description::Description;
 
 /// The schema version of the JSON object. It increases when a field is removed or changes its meaning, but not when one is added.
 const SCHEMA: u32 = 1;
@@ -21,9 +22,6 @@ pub(crate) const VARIABLES: [&str; 8] = [
     "RAFT_LEADER_ADDR",
     "RAFT_LEASE_SECONDS",
 ];
-
-use crate::input::{address::Listen, path};
-use crate::member::config::RawOptions;
 
 /// The reason for a notification.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -62,33 +60,17 @@ impl Event {
 pub(crate) struct Notifier {
     cluster: String,
     state_dir: String,
-    /// The key/value store on this host.
-    kv: Option<Listen>,
-    password_file: Option<String>,
 }
 
 impl Notifier {
-    pub(crate) fn new(settings: &Settings, kv: Option<Listen>, options: &RawOptions) -> Notifier {
+    pub(crate) fn new(settings: &Settings) -> Notifier {
         // The child may run in another working directory.
         let state_dir: &Path = &settings.state_dir;
         let state_dir = absolute(state_dir).unwrap_or_else(|_| state_dir.to_owned());
         Notifier {
             cluster: settings.cluster.clone(),
             state_dir: state_dir.display().to_string(),
-            password_file: kv.as_ref().and_then(|_| password_file(options)),
-            kv,
         }
-    }
-
-    /// Where a client on this host reaches the store.
-    fn store(&self) -> Option<SocketAddr> {
-        let mut kv = self.kv.as_ref()?.socket_address();
-        match kv.ip() {
-            IpAddr::V4(ip) if ip.is_unspecified() => kv.set_ip(Ipv4Addr::LOCALHOST.into()),
-            IpAddr::V6(ip) if ip.is_unspecified() => kv.set_ip(Ipv6Addr::LOCALHOST.into()),
-            _ => {}
-        }
-        Some(kv)
     }
 
     /// A notification about `event`, which follows from `status`.
@@ -107,6 +89,9 @@ impl Notifier {
         let address = members
             .filter(|member| Some(member.id) == leader)
             .find_map(|member| member.address.as_ref());
+        let Description {
+            kv, password_file, ..
+        } = Description::of(node);
         let fields = json!({
             "schema": SCHEMA,
             "event": event.name(),
@@ -118,24 +103,16 @@ impl Notifier {
             "leader_address": address,
             "lease_seconds": node.config().lease().unwrap_or_default().as_secs_f64(),
             "state_dir": self.state_dir,
-            "kv": self.store(),
+            "kv": kv,
         });
         Notification {
             fields: match fields {
                 Value::Object(fields) => fields,
                 _ => Map::new(),
             },
-            password_file: self.password_file.clone(),
+            password_file,
         }
     }
-}
-
-/// The file with the store's password, as the child's `raft kv` must name it. That may run in another directory, and expands variables again.
-fn password_file(options: &RawOptions) -> Option<String> {
-    let name = "kv-password-file";
-    // Starting the member reports any error.
-    let file = path::expand(name, options.get(name)?.as_ref()?.as_ref()).ok()?;
-    Some(absolute(file).ok()?.to_str()?.replace('$', "$$"))
 }
 
 pub(crate) struct Notification {
@@ -183,11 +160,7 @@ mod tests {
     #[test]
     fn the_state_directory_can_be_found_from_any_directory() {
         let listen = std::net::SocketAddr::from(([127, 0, 0, 1], 0));
-        let notifier = Notifier::new(
-            &Settings::new("c", NodeId(1), listen, "state"),
-            None,
-            &RawOptions::default(),
-        );
+        let notifier = Notifier::new(&Settings::new("c", NodeId(1), listen, "state"));
         let here = std::env::current_dir().expect("a directory");
         assert_eq!(Path::new(&notifier.state_dir), here.join("state"));
     }

@@ -166,7 +166,7 @@ fn supervise() -> Result<u8, Refusal> {
     let mut settings = args.options.settings()?;
     // The supervisor enforces its own timeout for stopping the child.
     settings.stop_timeout = Some(Duration::MAX);
-    let notifier = Notifier::new(&settings, args.options.kv.clone(), &raw_options);
+    let notifier = Notifier::new(&settings);
     let time_to_kill = match settings.validate() {
         Ok(config) => member::time_to_kill(&config, settings.kill_delay, args.program.grace)?,
         // Starting the member reports this error.

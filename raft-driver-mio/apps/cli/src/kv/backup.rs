@@ -13,10 +13,11 @@ use raft_kv::restore::MARK;
 use raft_replica::files::file_system_remedy;
 use tempfile::{NamedTempFile, TempPath};
 
-use super::client::{Client, Target};
+use super::client::Client;
 use super::fencing;
 use super::restoring::{Expiring, Restoring};
 use super::stopping::Mark;
+use super::target::Target;
 use crate::ask::{self, Failure, NO};
 use crate::fence::is_at;
 use crate::input::path;
@@ -43,11 +44,11 @@ Exit status:
   0   success
   1   the file or standard output cannot be written, or a restore is unfinished
   3   the store did not respond, or returned an error
-  78  --kv is missing, or the configuration file is invalid
+  78  no store is named, or the configuration file is invalid
 
 Examples:
-  raft backup /var/backups/billing-$(date +%F-%H%M).jsonl --kv 127.0.0.1:6379
-  raft backup - --kv 127.0.0.1:6379 | gzip > billing-$(date +%F-%H%M).jsonl.gz")]
+  raft backup /var/backups/billing-$(date +%F).jsonl --state-dir /var/lib/raft
+  (umask 077; raft backup - --state-dir /var/lib/raft | gzip > billing.jsonl.gz)")]
 pub(crate) struct BackupArgs {
     #[command(flatten)]
     target: Target,
@@ -82,10 +83,10 @@ Exit status:
   0   success
   1   the file is unreadable or corrupt; nothing has changed
   3   the store did not respond, or returned an error; run the command again
-  78  --kv is missing, or the configuration file is invalid
+  78  no store is named, or the configuration file is invalid
 
 Example:
-  raft restore /var/backups/billing.jsonl --kv 127.0.0.1:6379")]
+  raft restore /var/backups/billing.jsonl --state-dir /var/lib/raft")]
 pub(crate) struct RestoreArgs {
     #[command(flatten)]
     target: Target,

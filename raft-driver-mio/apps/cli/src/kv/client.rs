@@ -1,73 +1,11 @@
 //! A connection to the store.
 
 use std::io::{self, BufRead, BufReader, ErrorKind, Write};
-use std::path::PathBuf;
 
 use raft_kv::Reply;
 
 use super::socket::Socket;
 use crate::ask::{Failure, UNREACHABLE};
-use crate::input::{address, path};
-use crate::member::{EX_CONFIG, config, options, store};
-
-/// The store that a command uses.
-#[derive(Clone, Debug, clap::Args)]
-pub(crate) struct Target {
-    /// Address or URL of any member's store: HOST:PORT, redis://HOST:PORT or rediss://HOST:PORT
-    #[arg(long, value_name = "HOST:PORT", env = "RAFT_KV", global = true)]
-    kv: Option<String>,
-    /// File that contains the store's password
-    #[arg(
-        long,
-        value_name = "FILE",
-        env = "RAFT_KV_PASSWORD_FILE",
-        global = true
-    )]
-    kv_password_file: Option<PathBuf>,
-    /// Use TLS, and trust the certificates in this PEM file
-    #[arg(long, value_name = "FILE", env = "RAFT_KV_TLS_CA_FILE", global = true)]
-    kv_tls_ca_file: Option<PathBuf>,
-    /// A member's configuration file, from which to read these options
-    #[arg(long, value_name = "FILE", value_parser = path::parser(), env = "RAFT_CONFIG", global = true)]
-    config: Option<PathBuf>,
-}
-
-impl Target {
-    pub(super) fn connect(&self) -> Result<Client, Failure> {
-        let wrong = |error| Failure::new(error, EX_CONFIG);
-        let target = match &self.config {
-            Some(_) => config::read::<Target>(None).map_err(wrong)?.0,
-            None => self.clone(),
-        };
-        let address = options::required(target.kv, "kv").map_err(wrong)?;
-        let address::Store {
-            address,
-            password: in_url,
-            needs_tls,
-        } = address::Store::parse(&address).map_err(|error| wrong(format!("kv: {error}")))?;
-        let password = target.kv_password_file.as_deref();
-        let read = |file| store::read_password(&path::expand(store::PASSWORD_FILE, file)?);
-        let password = password.map(read).transpose();
-        if needs_tls && target.kv_tls_ca_file.is_none() {
-            let text = "kv-tls-ca-file: missing: specify the trusted certificates, such as /etc/ssl/certs/ca-certificates.crt";
-            return Err(wrong(text.to_owned()));
-        }
-        let tls = target.kv_tls_ca_file.as_deref().map(crate::tls::client);
-        let socket = Socket::connect(&address, tls.transpose().map_err(wrong)?);
-        let socket =
-            socket.map_err(|error| Failure::new(format!("{address}: {error}"), UNREACHABLE))?;
-        let mut client = Client {
-            socket: BufReader::new(socket),
-            address,
-            unsent: Vec::new(),
-        };
-        if let Some(password) = in_url.or(password.map_err(wrong)?) {
-            // With the user's name, a member without a password accepts this too, so that one can be introduced without an outage.
-            client.ask(&["AUTH", "default", &password])?;
-        }
-        Ok(client)
-    }
-}
 
 /// A connection to the store of one member.
 pub(super) struct Client {
@@ -80,6 +18,14 @@ pub(super) struct Client {
 pub(super) type Values = Vec<Vec<u8>>;
 
 impl Client {
+    pub(super) fn new(socket: Socket, address: String) -> Client {
+        Client {
+            socket: BufReader::new(socket),
+            address,
+            unsent: Vec::new(),
+        }
+    }
+
     /// Buffers a command. [`response`](Client::response) sends it.
     pub(super) fn send(&mut self, words: &[impl AsRef<[u8]>]) {
         let words = words.iter().map(|word| Reply::Bytes(word.as_ref().into()));

@@ -8,6 +8,7 @@ mod fencing;
 mod restoring;
 mod socket;
 mod stopping;
+mod target;
 mod watch;
 
 use std::process::ExitCode;
@@ -16,14 +17,14 @@ use std::time::Duration;
 use raft_driver_mio::duration;
 
 use crate::ask::{self, Failure, NO};
-use client::Target;
+use target::Target;
 
 const STATUSES: &str = "\
 Exit status:
   0   success
   1   the key does not exist (get), or already exists (set --if-absent)
   3   the store did not respond, or returned an error
-  78  --kv is missing, or the configuration file is invalid";
+  78  no store is named, or the configuration file is invalid";
 
 /// Read, write and watch the key/value store
 ///
@@ -34,6 +35,7 @@ Exit status:
 
 Examples:
   raft kv set cursor 17 --kv 127.0.0.1:6379 --kv-password-file password
+  raft kv get cursor --state-dir /var/lib/raft
   raft kv get cursor --config /etc/raft/cluster.toml"))]
 pub(crate) struct Args {
     #[command(flatten)]

@@ -7,7 +7,8 @@ use raft_driver_mio::raft_replica::Refusal;
 use raft_kv::backup::Text;
 use serde_json::json;
 
-use super::client::{Client, Target};
+use super::client::Client;
+use super::target::Target;
 use crate::ask::{Failure, UNREACHABLE};
 
 /// The interval between attempts to reconnect. Nothing announces that a node is back, and all watchers of a lost node retry together.

@@ -43,6 +43,13 @@ pub(crate) fn read<A: FromArgMatches>(node: Option<u64>) -> Result<(A, RawOption
     Ok((args, raw_options(&command, &given)))
 }
 
+/// Whether the command line sets the option with this id, and not just a variable or the file.
+pub(crate) fn is_flag(id: &str) -> bool {
+    let arguments: Vec<OsString> = std::env::args_os().collect();
+    let source = parse(&arguments).map(|(_, given)| given.value_source(id));
+    source == Ok(Some(ValueSource::CommandLine))
+}
+
 /// The subcommand, and its arguments.
 fn parse(arguments: &[OsString]) -> Result<(Command, ArgMatches), String> {
     let mut cli = crate::definition::parser();

@@ -4,6 +4,7 @@ pub(crate) mod background;
 mod capacity;
 pub(crate) mod cgroup;
 pub(crate) mod config;
+pub(crate) mod description;
 mod http;
 mod late_address;
 mod limits;

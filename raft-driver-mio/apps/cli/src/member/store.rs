@@ -15,6 +15,9 @@ pub(crate) const PASSWORD_FILE: &str = "kv-password-file";
 pub(super) const CHAIN_FILE: &str = "kv-tls-cert-file";
 pub(super) const PRIVATE_KEY_FILE: &str = "kv-tls-key-file";
 
+pub(crate) const EMPTY_PASSWORD: &str =
+    "kv-password-file: the file is empty: write a password into it";
+
 const OTHERS_MAY_READ_OR_WRITE: u32 = 0o006;
 const OTHERS_MAY_ENTER: u32 = 0o001;
 
@@ -203,7 +206,7 @@ pub(crate) fn read_password(path: &Path) -> Result<String, String> {
     };
     let password = password.map_err(error)?.trim_end().to_owned();
     if password.is_empty() {
-        return Err("kv-password-file: the file is empty: write a password into it".to_owned());
+        return Err(EMPTY_PASSWORD.to_owned());
     }
     Ok(password)
 }

@@ -448,3 +448,48 @@ fn a_store_that_keeps_refusing_connections_has_a_condition_and_stays_ready_in_ci
     drop(leaked);
     node.wait_for_condition(refused, false);
 }
+
+#[test]
+fn the_data_directory_leads_to_the_store_and_its_password() {
+    let hosts = Hosts::new(1);
+    hosts.write_secret("pass$word", "secret\n");
+    let options = [&*at(&hosts, 1), "--kv-password-file=pass$$word", QUICK];
+    let mut command = hosts.member("node", 1, &options);
+    command.current_dir(&hosts.dir);
+    let node = Node::spawn(command, 1, hosts.state_dir(1));
+    node.wait_for_log("event=ready");
+    let backup = hosts.path("backup");
+    for (arguments, output) in [
+        (&["kv", "set", "a", "1"][..], ""),
+        (&["backup", &backup], "1 keys\n"),
+        (&["restore", "--same-cluster", &backup], "1 keys\n"),
+    ] {
+        let (status, text, error) = hosts.ask(1, arguments);
+        assert_eq!((status, &*text), (Some(0), output), "{error}");
+    }
+
+    let get = |flags: &[&str], variable: &str, value: &str| {
+        said(raft(["kv", "get", "a"]).args(flags).env(variable, value))
+    };
+    let (state_dir, nowhere) = (hosts.path(1), hosts.address(2));
+    let flag = format!("--state-dir={state_dir}");
+    assert_eq!(get(&[], "RAFT_STATE_DIR", &state_dir).1, "1\n");
+    assert_eq!(get(&[&flag], "RAFT_KV", &nowhere).1, "1\n");
+    assert_eq!(get(&[&flag], "RAFT_KV_PASSWORD_FILE", "missing").1, "1\n");
+    // The password of this node must not go to an address that the user has chosen.
+    for flags in [&[&*at(&hosts, 1)][..], &[&at(&hosts, 1), &flag]] {
+        let (_, _, error) = get(flags, "RAFT_STATE_DIR", &state_dir);
+        assert!(error.contains("NOAUTH"), "{error}");
+    }
+}
+
+#[test]
+fn the_data_directory_of_a_node_without_a_store_is_an_error() {
+    let hosts = Hosts::new(1);
+    let (status, _, error) = hosts.ask(1, &["kv", "get", "a"]);
+    assert_eq!(status, Some(3), "{error}");
+    let _nodes = hosts.start_all();
+    let (status, _, error) = hosts.ask(1, &["kv", "get", "a"]);
+    assert_eq!(status, Some(78), "{error}");
+    assert!(error.contains("serves no store"), "{error}");
+}

@@ -25,6 +25,7 @@ use tracing::{error, info};
 
 use super::background::Task;
 use super::config::{self, RawOptions};
+use super::description::Description;
 use super::members::warn_if_members_differ;
 use super::options::Options;
 use super::peers::Peer;
@@ -77,6 +78,7 @@ impl Reloader {
 
     /// Watches the files and serves `raft reload` until the node stops. Returns the task for SIGHUP.
     pub(super) fn start(self) -> io::Result<Task> {
+        self.describe();
         crate::input::file::refuse_new_pipes();
         let (node, started) = (self.node.clone(), Instant::now());
         let requests = node.reload_requests();
@@ -180,8 +182,19 @@ impl Reloader {
         let mut changed = self.apply(values)?;
         let peers = other_nodes(&settings.peers, settings.id);
         changed.extend((peers != self.peers).then_some("peer-addresses"));
-        (self.peers, self.secrets) = (peers, secrets);
+        self.peers = peers;
+        self.secrets = secrets;
+        self.describe();
         Ok(changed)
+    }
+
+    /// Clients must read the file that this node follows. That is not systemd's copy of a
+    /// credential, which keeps the old password, and a reload may replace it by another one.
+    fn describe(&self) {
+        let address = self.server.upgrade().map(|server| server.address());
+        let needs_tls = !self.values.access.chain().is_empty();
+        let password = self.secrets.iter().find_map(Secret::password_file);
+        Description::new(address, needs_tls, password).publish(&self.node);
     }
 
     /// Returns the names of the values that have changed.

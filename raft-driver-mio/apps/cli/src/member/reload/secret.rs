@@ -172,6 +172,13 @@ impl Secret {
         }
     }
 
+    pub(super) fn password_file(&self) -> Option<&Path> {
+        match &self.files {
+            Files::Password([path]) => Some(path),
+            Files::Keys(_) | Files::Certificate(_) => None,
+        }
+    }
+
     /// Why a reload cannot see what the operator has changed.
     pub(super) fn stale(&self) -> Option<String> {
         self.files

@@ -278,6 +278,60 @@ fn a_credential_follows_its_original_or_fails_the_reload() {
 }
 
 #[test]
+fn commands_wait_until_the_node_uses_a_new_password() {
+    let (hosts, _node) = start_node(&[1]);
+    let (file, backup) = (hosts.path("password"), hosts.path("backup"));
+    let store = ["--kv", &hosts.address(1), "--kv-password-file", &file];
+    for (password, command) in [
+        ("second", &["kv", "del", "a"][..]),
+        ("third", &["backup", &backup]),
+    ] {
+        hosts.write_secret("new", password);
+        fs::rename(hosts.path("new"), &file).expect("a file");
+        let (status, _, error) = said(raft(command).args(store));
+        assert_eq!(status, Some(0), "{error}");
+    }
+    assert!(accepts(&hosts, "third") && !accepts(&hosts, "second"));
+}
+
+#[test]
+fn a_hook_gets_the_password_file_that_the_node_follows() {
+    let hosts = Hosts::new(1);
+    for directory in ["etc", "credentials"] {
+        fs::create_dir(hosts.path(directory)).expect("a directory");
+        hosts.write_secret(&format!("{directory}/password"), "first\n");
+    }
+    let (hook, seen) = (hosts.path("hook"), hosts.path("seen"));
+    let script = format!("#!/bin/sh\necho \"$RAFT_KV_PASSWORD_FILE\" >> {seen}\n");
+    fs::write(&hook, script).expect("a file");
+    fs::set_permissions(&hook, Permissions::from_mode(0o700)).expect("a mode");
+    let config = hosts.path("config");
+    let configure = |file: &str| {
+        fs::write(&config, format!("kv-password-file = '{file}'")).expect("a file");
+    };
+    let wait_for_hook = |file: &str| {
+        crate::common::wait_until(file, || {
+            fs::read_to_string(&seen).is_ok_and(|text| text.contains(&hosts.path(file)))
+        });
+    };
+    configure("$CREDENTIALS_DIRECTORY/password");
+    let address = hosts.address(1);
+    let options = ["--kv", &address, "--config", &config, "--on-change", &hook];
+    let mut command = hosts.member("node", 1, &options);
+    command.env("CREDENTIALS_DIRECTORY", hosts.path("credentials"));
+    command.env("CONFIGURATION_DIRECTORY", hosts.path("etc"));
+    let node = Node::spawn(command, 1, hosts.state_dir(1));
+    wait_for_hook("etc/password");
+
+    hosts.write_secret("other", "second\n");
+    configure(&hosts.path("other"));
+    assert_eq!(reload(&hosts).0, Some(0));
+    assert_eq!(hosts.ask(1, &["kv", "del", "a"]).0, Some(0));
+    node.signal(rustix::process::Signal::TERM);
+    wait_for_hook("other");
+}
+
+#[test]
 fn pending_reloads_are_limited_and_block_no_other_request() {
     let cluster = Cluster::bind(2, "127.0.0.1").expect("the loopback");
     let mut settings = cluster.members[0].settings(true);
