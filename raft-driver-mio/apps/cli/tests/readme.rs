@@ -2,6 +2,7 @@
 #![cfg(target_os = "linux")]
 
 use crate::common::hosts::{Hosts, Node, leader, raft, said};
+use crate::common::wait_until;
 
 const README: &str = include_str!("../../../../README.md");
 
@@ -49,6 +50,7 @@ fn the_exec_command_is_valid_and_runs() {
                     .join(","),
                 "--state-dir" => hosts.path(id),
                 "--kv" => hosts.address(id),
+                "--http" => hosts.nth_address(id, 1),
                 _ if word.contains([':', '/']) => panic!("{word} may lead out of this test"),
                 _ => word.clone(),
             });
@@ -60,9 +62,12 @@ fn the_exec_command_is_valid_and_runs() {
         Node::spawn(command, id, hosts.state_dir(id))
     });
     nodes[leader(&nodes) as usize - 1].line(&["event=program_started"]);
-    let password = format!("--kv-password-file={}", hosts.path("kv.password"));
-    let kv =
-        |id, words: &[&str]| said(raft(["kv", "--kv", &hosts.address(id), &password]).args(words));
+    assert_eq!(arguments("raft members")[0], "--state-dir");
+    wait_until("the cluster is healthy", || {
+        let (_, members, _) = hosts.ask(1, &["members"]);
+        members.contains("healthy, tolerates 1 failure")
+    });
+    let kv = |id, words: &[&str]| hosts.ask(id, &[&["kv"], words].concat());
     let (code, _, error) = kv(1, &["set", "cursor", "17"]);
     assert_eq!(code, Some(0), "{error}");
     assert_eq!(kv(2, &["get", "cursor"]).1.trim(), "17");
