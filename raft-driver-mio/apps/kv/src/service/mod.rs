@@ -112,6 +112,11 @@ impl<H: Host, S: Read + Write> Service<H, S> {
         }
     }
 
+    /// The state that its connections share.
+    pub fn shared(&self) -> &Arc<Shared> {
+        &self.shared
+    }
+
     /// Sets the password for the clients that are accepted from now on.
     pub fn set_password(&mut self, password: Option<&str>) {
         if self.settings.password.as_deref() != password {
@@ -326,10 +331,22 @@ impl<H: Host, S: Read + Write> Service<H, S> {
     }
 
     fn evict(&mut self, host: &mut H, id: usize, reason: &str) {
-        let bytes = self.clients.get(&id).map(|client| client.memory);
-        warn!(target: TARGET, event = "kv_disconnected", reason, bytes);
+        let Some(client) = self.clients.get_mut(&id) else {
+            return;
+        };
+        warn!(target: TARGET, event = "kv_disconnected", reason, bytes = client.memory);
         self.load.evicted += 1;
-        self.close(host, id);
+        let is_proposed = !self.writes.is_unproposed(id) && !self.held.contains_key(&id);
+        self.load.memory -= client.memory;
+        let has_replied = client.evict(is_proposed);
+        self.load.memory += client.memory;
+        if has_replied {
+            self.end_wait(host, id);
+            self.watchers.forget(id);
+            self.enqueue(id);
+        } else {
+            self.close(host, id);
+        }
     }
 
     fn close(&mut self, host: &mut H, id: usize) {
