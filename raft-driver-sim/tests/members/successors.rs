@@ -63,6 +63,70 @@ fn a_transfer_or_a_stop_passes_over_voters_that_are_down_or_paused_in_ci() {
     }
 }
 
+/// `FIRST` leads five voters that prefer each other in this order.
+fn with_preference(order: [NodeId; 5]) -> Nodes {
+    let mut setup = Setup::default();
+    setup.founders = order.len();
+    setup.spares = 0;
+    let mut cluster = bootstrap(&setup);
+    for node in order {
+        cluster.crash(node, Crash::Kill);
+        cluster.settings_mut(node).prefer = order.to_vec();
+        cluster.start(node);
+    }
+    lead(&mut cluster, FIRST);
+    cluster
+}
+
+/// After a wrong choice, the expected voter might still win, but only after an election timeout.
+#[track_caller]
+fn expect_successor(cluster: &mut Nodes, from: NodeId, request: &Admin, expected: NodeId) {
+    cluster.admin(from, request.clone());
+    let has_taken_over = cluster.run_until(T, |cluster| cluster.leader() == Some(expected));
+    assert!(
+        has_taken_over.unwrap(),
+        "{request:?}: {:?}",
+        cluster.leader()
+    );
+}
+
+#[test]
+fn each_leader_that_stops_or_steps_down_chooses_the_most_preferred_voter() {
+    let order = [0, 2, 1, 4, 3].map(NodeId);
+    let mut cluster = with_preference(order);
+    // The others acknowledge each write sooner.
+    cluster.set_link_delay(order[1], 10 * MILLISECOND);
+    for (from, request, to) in [
+        (0, Admin::Transfer(None), 1),
+        (1, Admin::Transfer(None), 0),
+        (0, Admin::ShutDown(Work::Ended), 1),
+        (1, Admin::ShutDown(Work::Ended), 2),
+    ] {
+        cluster.run_for(4 * T).unwrap();
+        write(&mut cluster, order[from]);
+        expect_successor(&mut cluster, order[from], &request, order[to]);
+    }
+}
+
+/// None of these faults has lasted long enough for the leader to report it.
+#[test]
+fn a_preferred_voter_that_has_just_failed_or_fallen_behind_is_passed_over() {
+    let order = [0, 2, 1, 4, 3].map(NodeId);
+    let faults: [fn(&mut Nodes, NodeId); 2] = [
+        |cluster, node| cluster.crash(node, Crash::Kill),
+        |cluster, node| {
+            cluster.set_stalled(node, Lane::Log, true);
+            write(cluster, FIRST);
+        },
+    ];
+    for fault in faults {
+        let mut cluster = with_preference(order);
+        fault(&mut cluster, order[1]);
+        cluster.run_for(T / 2).unwrap();
+        expect_successor(&mut cluster, FIRST, &Admin::ShutDown(Work::Ended), order[2]);
+    }
+}
+
 #[test]
 fn a_transfer_goes_to_the_longest_log() {
     expect_the_best(|cluster, _, rest| {

@@ -108,6 +108,9 @@ pub(crate) const MAX_VOTE_TIMEOUTS: u32 = 8;
 /// In this time a transfer has succeeded or failed. A leader that cannot do its work then tries again, and a follower with little space
 /// offers to take over.
 pub(crate) const TAKEOVER_TIMEOUTS: u32 = 3;
+/// A preferred successor must have responded within this many heartbeat intervals. That allows for
+/// two lost messages.
+pub(crate) const PROMPT_HEARTBEATS: u32 = 3;
 /// For how long the leader's disk or state machine must be slow. Anything less is a hiccup.
 pub(crate) const MIN_SLOW_TIME: Duration = Duration::from_secs(3);
 /// A member that shows no slowness for this long is not slow. It is also the first pause between two transfers that are only meant to

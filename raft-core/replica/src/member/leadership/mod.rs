@@ -290,9 +290,12 @@ impl LeadershipState {
 
     /// The successor for a transfer that names none. This leader has to go, so it takes the best voter that it has, however bad.
     pub(crate) fn successor(&self, cx: &Context) -> Option<NodeId> {
-        // Work that has failed here may fail on other hosts too, and two of them must not take turns beside a healthy one.
-        let turn = |id| (!self.is_fit).then(|| succession::turn_of(cx, id));
-        succession::choose(cx, |it| Some(turn(it.id)))
+        if self.is_fit {
+            return succession::choose(cx, |peer| Some(succession::preference(cx, peer)));
+        }
+        // Work that has failed here may fail on other hosts too, and two of them must not take
+        // turns beside a healthy one.
+        succession::choose(cx, |peer| Some(succession::turn_of(cx, peer.id)))
     }
 
     /// Ends the wait for the driver's work. Returns the successor that the request has named.

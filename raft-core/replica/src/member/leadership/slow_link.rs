@@ -39,14 +39,6 @@ pub(super) fn catch_up_time(cx: &Context, quorum_rtts: &QuorumRtts) -> Duration 
     own.map(|it| it.quorum_rtt).max(latest).unwrap_or_default()
 }
 
-/// Orders successors by the operator's preference, so that `--take-back` does not cause a second transfer.
-pub(super) fn rank(cx: &Context, id: NodeId) -> u64 {
-    let mut preferred = cx.settings.prefer.iter().chain(&cx.settings.take_back);
-    preferred
-        .position(|it| *it == id)
-        .map_or(u64::MAX, |it| it as u64)
-}
-
 /// Whether the operator prefers this leader to that voter.
 fn is_preferred_to(cx: &Context, id: NodeId) -> bool {
     [&cx.settings.prefer, &cx.settings.take_back]

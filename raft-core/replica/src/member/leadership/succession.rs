@@ -224,6 +224,39 @@ pub(crate) fn choose<R: Ord>(cx: &Context, rank: impl Fn(Peer<'_>) -> Option<R>)
     Some(chosen)
 }
 
+/// The rank of a voter that the operator does not prefer.
+const UNLISTED: u64 = u64::MAX;
+
+/// Orders the voters as the operator prefers them, so that `--take-back` causes no second transfer.
+fn listed_place(cx: &Context, id: NodeId) -> u64 {
+    let mut preferred = cx.settings.prefer.iter().chain(&cx.settings.take_back);
+    preferred
+        .position(|listed| *listed == id)
+        .map_or(UNLISTED, |place| place as u64)
+}
+
+/// Orders the successors of a leader that has to go. A voter that has just failed still counts as
+/// healthy, and a transfer to it would end in an election timeout. So the preference holds only
+/// for a voter that could take over at once, and whose disk would let it stay.
+pub(crate) fn preference(cx: &Context, peer: Peer<'_>) -> u64 {
+    let limit = times::PROMPT_HEARTBEATS * cx.settings.config.heartbeat_interval();
+    let acknowledged = peer
+        .record()
+        .contact
+        .and_then(|contact| contact.acknowledged);
+    let responds = acknowledged.is_some_and(|at| cx.since(at) <= limit);
+    // Under load, the latest commits are often still on their way to a healthy voter.
+    let is_caught_up = peer.progress().is_none_or(|progress| {
+        progress.matched >= cx.state().commit()
+            || cx.unacknowledged_for(peer.id) <= limit + peer.heartbeat_round_trip()
+    });
+    if responds && is_caught_up && !slow::has_slower_disk(cx, peer.id) {
+        listed_place(cx, peer.id)
+    } else {
+        UNLISTED
+    }
+}
+
 /// Orders the voters in a ring that begins at this leader. If each leader takes the next one, all get a turn before any gets a second.
 pub(super) fn turn_of(cx: &Context, id: NodeId) -> u64 {
     id.0.wrapping_sub(cx.id.0)
@@ -304,7 +337,7 @@ impl LeadershipState {
             .then_some((0, latency)),
             Reason::SlowLink => {
                 let quorum_rtt = self.slow.lasting_advantage(cx, &self.quorum_rtts, id)?;
-                Some((slow_link::rank(cx, id), quorum_rtt))
+                Some((listed_place(cx, id), quorum_rtt))
             }
             // It would soon give the leadership away again if its disk or its link is slow. It may also have left because it cannot
             // export, and its return would then end the transfer to another member each time.

@@ -174,6 +174,13 @@ impl Context {
         Some(latest.max(follower.wait()))
     }
 
+    /// For how long the entries that are being measured have been on their way to a follower.
+    pub(crate) fn unacknowledged_for(&self, id: NodeId) -> Duration {
+        let follower = self.latencies.followers.get(&id);
+        let awaited = follower.and_then(|follower| follower.awaited);
+        awaited.map_or(Duration::ZERO, |(_, sent)| self.since(sent))
+    }
+
     /// Like [`latency_of`](Self::latency_of), but a single slow acknowledgement does not count.
     pub(crate) fn usual_latency_of(&self, id: NodeId) -> Duration {
         let Some(follower) = self.latencies.followers.get(&id) else {
