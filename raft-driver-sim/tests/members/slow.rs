@@ -417,6 +417,49 @@ fn a_preferred_voter_gets_the_leadership_back_only_when_it_is_fast_again_in_ci()
     assert_eq!(cluster.leader(), Some(preferred));
 }
 
+/// A cluster in which `preferred` leads, and would take the leadership back.
+fn with_take_back(preferred: NodeId) -> Nodes {
+    let mut cluster = bootstrap_with(|settings| settings.take_back = vec![preferred]);
+    run_until(&mut cluster, |cluster| cluster.leader() == Some(preferred));
+    cluster.run_for(SECOND).unwrap();
+    cluster
+}
+
+#[test]
+fn no_leader_returns_the_leadership_to_a_disk_that_stutters() {
+    let (preferred, stall) = (VOTERS[0], SECOND * 8 / 10);
+    let mut cluster = with_take_back(preferred);
+    let before = elections(&cluster);
+    stutter(&mut cluster, &[preferred], stall, SECOND, 22);
+    assert_eq!(elections(&cluster), before + 1);
+
+    // The successor must find out for itself, and a step-down passes over that disk too.
+    let (second, _) = leader(&mut cluster);
+    cluster.admin(second, Admin::Transfer(None));
+    stutter(&mut cluster, &[preferred], stall, SECOND, 10);
+    assert_eq!(elections(&cluster), before + 2);
+    assert_ne!(cluster.leader(), Some(preferred));
+
+    write_for(&mut cluster, second, 4 * SECOND);
+    assert_eq!(cluster.leader(), Some(preferred));
+}
+
+#[test]
+fn a_hiccup_or_shared_stalls_do_not_delay_the_return_to_a_preferred_voter() {
+    let preferred = VOTERS[0];
+    for (nodes, periods) in [(&[preferred][..], 1), (&VOTERS, 3)] {
+        let mut cluster = with_take_back(preferred);
+        cluster.admin(preferred, Admin::Transfer(None));
+        // After its brief leadership, it has to wait for ten seconds in any case.
+        let due = cluster.now() + 10 * SECOND + 2 * T;
+        write_for(&mut cluster, preferred, (10 - periods) * SECOND);
+        stutter(&mut cluster, nodes, SECOND * 8 / 10, SECOND, periods);
+        let left = due.since(cluster.now());
+        write_for(&mut cluster, preferred, left);
+        assert_eq!(cluster.leader(), Some(preferred), "{nodes:?}");
+    }
+}
+
 /// For example, the child process of `raft exec` saturates the disk of whichever node leads.
 #[test]
 #[ignore = "slow: .ci/run runs it"]

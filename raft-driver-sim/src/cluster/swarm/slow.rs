@@ -30,6 +30,9 @@ const HEALTHY_TENURE: Duration = Duration::from_secs(12);
 const STABLE_TIMEOUTS: u32 = 30;
 /// Longer than a member may lag before it counts as not caught up.
 const LAG_TIME: Duration = Duration::from_secs(4);
+/// How often in an election timeout a client looks for the result of its command.
+const COARSE_POLLS: u32 = 16;
+const FINE_POLLS: u32 = 128;
 /// The number of commands whose median is the latency.
 const LATENCY_SAMPLES: usize = 5;
 
@@ -225,48 +228,71 @@ impl Run<'_> {
         self.expect_fast_commands(client)?;
         self.was_checked(Promise::Latency, began);
 
-        let leaderships = |it: &Self| {
-            it.cluster
-                .leaders()
-                .values()
-                .filter(|id| **id == leader)
-                .count()
-        };
-        let before = leaderships(self);
-        self.set_load(Load::Light(1));
-        self.pass(timeout * STABLE_TIMEOUTS)?;
-        if leaderships(self) > before {
-            let text = format!("the leadership has returned to the slow node {leader}");
-            return Err(self.cluster.broken(Promise::KeepsLeader, text));
-        }
+        self.expect_no_return(leader, |run| {
+            run.set_load(Load::Light(1));
+            run.pass(timeout * STABLE_TIMEOUTS)
+        })?;
         self.end_slowness(&[leader]);
         Ok(())
     }
 
-    /// Writes without a pause, so that the leader completes several fast syncs for each one that stalls.
+    /// A former leader that is still slow does not lead again during `wait`.
+    fn expect_no_return(
+        &mut self,
+        slow: NodeId,
+        wait: impl FnOnce(&mut Self) -> Result<(), Failure>,
+    ) -> Result<(), Failure> {
+        let leaderships = |run: &Self| {
+            let leaders = run.cluster.leaders().values();
+            leaders.filter(|id| **id == slow).count()
+        };
+        let before = leaderships(self);
+        wait(self)?;
+        if leaderships(self) > before {
+            let text = format!("the leadership has returned to the slow node {slow}");
+            return Err(self.cluster.broken(Promise::KeepsLeader, text));
+        }
+        Ok(())
+    }
+
     fn expect_stutterer_to_give_way(
         &mut self,
         leader: NodeId,
         client: NodeId,
     ) -> Result<(), Failure> {
         let (began, timeout) = (self.cluster.now(), self.plan.timeout());
-        let period = timeout * STUTTER_PERIOD_TIMEOUTS;
         while self.leader() == Some(leader) {
-            let start = self.cluster.now();
-            if start.since(began) > timeout * SLOW_LEADER_TIMEOUTS {
+            if self.cluster.now().since(began) > timeout * SLOW_LEADER_TIMEOUTS {
                 let text = format!("node {leader} still leads, although its disk stutters");
                 return Err(self.cluster.broken(Promise::Latency, text));
             }
-            self.cluster.set_stalled(leader, Lane::Log, true);
-            self.clients.write(&mut self.cluster, client, Write::pad(0));
-            self.pass(period * STUTTER_PERCENT / 100)?;
-            self.cluster.set_stalled(leader, Lane::Log, false);
-            while self.cluster.now() < start + period {
-                self.time_command(client, Write::pad(0))?;
-            }
+            self.stutter(leader, client, timeout / COARSE_POLLS)?;
         }
         self.was_checked(Promise::Latency, began);
+        let has_successor = self.leader().is_some();
+        if self.plan.prefers_node_0 && leader == NodeId(0) && has_successor {
+            self.expect_no_return(leader, |run| {
+                // The fast acknowledgements must outnumber the samples that a leader keeps.
+                let periods = STABLE_TIMEOUTS / STUTTER_PERIOD_TIMEOUTS;
+                (0..periods).try_for_each(|_| run.stutter(leader, client, timeout / FINE_POLLS))
+            })?;
+        }
         self.end_slowness(&[leader]);
+        Ok(())
+    }
+
+    /// One period of a stuttering disk. The client writes without a pause, so that the disk
+    /// completes several fast syncs for each one that stalls.
+    fn stutter(&mut self, node: NodeId, client: NodeId, poll: Duration) -> Result<(), Failure> {
+        let period = self.plan.timeout() * STUTTER_PERIOD_TIMEOUTS;
+        let end = self.cluster.now() + period;
+        self.cluster.set_stalled(node, Lane::Log, true);
+        self.clients.write(&mut self.cluster, client, Write::pad(0));
+        self.pass(period * STUTTER_PERCENT / 100)?;
+        self.cluster.set_stalled(node, Lane::Log, false);
+        while self.cluster.now() < end {
+            self.time_command_by(client, Write::pad(0), poll)?;
+        }
         Ok(())
     }
 
@@ -292,10 +318,20 @@ impl Run<'_> {
 
     /// Runs one command, and returns how long it took.
     fn time_command(&mut self, node: NodeId, write: Write) -> Result<Duration, Failure> {
+        self.time_command_by(node, write, self.plan.timeout() / COARSE_POLLS)
+    }
+
+    /// The same, looking for the result at this interval.
+    fn time_command_by(
+        &mut self,
+        node: NodeId,
+        write: Write,
+        poll: Duration,
+    ) -> Result<Duration, Failure> {
         let (began, timeout) = (self.cluster.now(), self.plan.timeout());
         self.clients.write(&mut self.cluster, node, write);
         loop {
-            self.pass(timeout / 16)?;
+            self.pass(poll)?;
             let took = self.cluster.now().since(began);
             if self.clients.is_idle(&self.cluster, node) {
                 return Ok(took);

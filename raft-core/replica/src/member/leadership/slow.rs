@@ -12,9 +12,10 @@ use std::time::Duration;
 use raft_core::NodeId;
 
 use super::quorum_rtt::QuorumRtts;
-use super::slow_link::{self, SLOW_FACTOR};
+use super::slow_link;
 use super::succession::Reason;
 use crate::member::context::Context;
+use crate::member::context::latency::is_slower;
 use crate::member::node_map::NodeMap;
 use crate::member::peers::Peer;
 use crate::member::times;
@@ -109,10 +110,6 @@ impl Streak {
     }
 }
 
-fn is_slower(time: Duration, other: Duration) -> bool {
-    time > SLOW_FACTOR * other + times::SLOW_SYNC_MARGIN
-}
-
 /// Whether the followers' disks are much faster than this sync of the leader, and it also outlasts the network's share of a commit.
 fn is_slow_sync(cx: &Context, took: Duration) -> bool {
     let commit = cx.latency_without_leader(|id| cx.latency_of(id));
@@ -127,12 +124,12 @@ fn is_slow_sync(cx: &Context, took: Duration) -> bool {
         .is_some_and(|(commit, sync)| took > 2 * commit && is_slower(took, sync))
 }
 
-/// Whether a follower's disk is much slower than the leader's.
+/// Whether a follower's disk is much slower than the leader's, either steadily or in stalls.
 pub(super) fn has_slower_disk(cx: &Context, id: NodeId) -> bool {
     let sync = cx
         .usual_latency_of(id)
         .saturating_sub(cx.peer(id).heartbeat_round_trip());
-    is_slower(sync, cx.usual_sync())
+    is_slower(sync, cx.usual_sync()) || cx.stutters(id)
 }
 
 /// Whether a follower's state machine has not been behind lately.

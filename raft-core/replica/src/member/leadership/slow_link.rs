@@ -13,10 +13,9 @@ use raft_core::NodeId;
 use super::quorum_rtt::QuorumRtts;
 use super::quorum_rtt::lease::{Headroom, headroom};
 use crate::member::context::Context;
+use crate::member::context::latency::SLOW_FACTOR;
 use crate::member::times;
 
-/// One member is far slower than another if its disk or its link takes this many times as long, plus a margin.
-pub(super) const SLOW_FACTOR: u32 = 4;
 /// Distances that differ by at most this fraction count as equal.
 const TOLERANCE_DIVISOR: u32 = 8;
 

@@ -80,6 +80,8 @@ pub(crate) struct Attempt {
     outcome: Outcome,
     /// Whether the program was down when the transfer began.
     interrupts_retry: bool,
+    /// Whether the successor's disk stuttered at that time.
+    successor_stutters: bool,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -175,6 +177,12 @@ impl Attempts {
         ensure(
             !self.0.iter().any(interrupts),
             "a preferred voter interrupts no other host's attempt to start the program",
+        )?;
+        let would_return =
+            |attempt: &Attempt| attempt.reason == Reason::Preferred && attempt.successor_stutters;
+        ensure(
+            !self.0.iter().any(would_return),
+            "a preferred voter whose disk stutters does not get the leadership back",
         )?;
         let is_allowed = |it: &Attempt| !(it.reason.is_slowness() && cx.settings.keep_slow_leader);
         ensure(
@@ -296,6 +304,7 @@ impl LeadershipState {
             backoff,
             outcome,
             interrupts_retry: is_retrying(cx),
+            successor_stutters: cx.stutters(to),
         })
     }
 

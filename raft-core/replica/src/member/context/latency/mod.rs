@@ -13,6 +13,7 @@
 //! [`slow`](crate::member::leadership::slow) uses the same measurements to replace a leader that is slow but not hung.
 
 mod samples;
+mod stalls;
 
 use std::time::Duration;
 
@@ -25,6 +26,7 @@ use crate::member::markers::Marker;
 use crate::member::node_map::NodeMap;
 use crate::member::times;
 use samples::Samples;
+use stalls::Stalls;
 
 /// A leader may take this many times as long as its followers, because one job may make several syncs.
 const FOLLOWER_FACTOR: u32 = 5;
@@ -34,6 +36,14 @@ const SYNCS_PER_JOB: u32 = 8;
 const SYNCS_PER_REBUILD: u32 = 64;
 /// A follower takes up to this many syncs to acknowledge entries, except on rare occasions.
 const SYNCS_PER_ACKNOWLEDGEMENT: u32 = 4;
+/// One member is far slower than another if its disk or its link takes this many times as long,
+/// plus a margin.
+pub(crate) const SLOW_FACTOR: u32 = 4;
+
+/// Whether a sync has taken far longer than another one.
+pub(crate) fn is_slower(time: Duration, other: Duration) -> bool {
+    time > SLOW_FACTOR * other + times::SLOW_SYNC_MARGIN
+}
 
 #[derive(Debug, Default)]
 pub(crate) struct Latencies {
@@ -56,6 +66,7 @@ pub(crate) struct Latencies {
 #[derive(Clone, Copy, Debug, Default)]
 struct Follower {
     samples: Samples,
+    stalls: Stalls,
     /// The last entry of that message, and when it was sent.
     awaited: Option<(LogIndex, Duration)>,
     /// When it last sent a keepalive, as it does in each round while its sync is slow. Entries that were lost cause none.
@@ -76,21 +87,6 @@ impl Latencies {
     pub(crate) fn entries_sent(&mut self, to: NodeId, last: LogIndex, now: Duration) {
         let follower = self.followers.get_or_default(to);
         follower.awaited.get_or_insert((last, now));
-    }
-
-    pub(crate) fn follower_responded(&mut self, from: NodeId, result: AppendResult, now: Duration) {
-        let Some(follower) = self.followers.get_mut(&from) else {
-            return;
-        };
-        let AppendResult::Matched { through } = result else {
-            return follower.awaited = None;
-        };
-        if through == LogIndex(0) {
-            follower.busy_at = now;
-        }
-        if let Some((_, sent)) = follower.awaited.take_if(|(last, _)| *last <= through) {
-            follower.samples.add(now, now.saturating_sub(sent));
-        }
     }
 
     pub(crate) fn set_progress(&mut self, at: Duration) {
@@ -164,6 +160,39 @@ impl Context {
             * self
                 .steady_sync()
                 .min(times::MAX_OWN_SYNC_TIMEOUTS * timeout)
+    }
+
+    pub(crate) fn follower_responded(&mut self, from: NodeId, result: AppendResult) {
+        let now = self.now;
+        let timeout = self.election_timeout();
+        let round_trip = self.peer(from).heartbeat_round_trip();
+        let own_sync = self.usual_sync().max(self.sync_wait());
+        let Some(follower) = self.latencies.followers.get_mut(&from) else {
+            return;
+        };
+        let AppendResult::Matched { through } = result else {
+            return follower.awaited = None;
+        };
+        if through == LogIndex(0) {
+            follower.busy_at = now;
+        }
+        let Some((_, sent)) = follower.awaited.take_if(|(last, _)| *last <= through) else {
+            return;
+        };
+        let took = now.saturating_sub(sent);
+        follower.samples.add(now, took);
+        // A stall that this leader's disk has shared is no reason to keep the leadership here.
+        let own_sync = own_sync.max(self.latencies.own.longest(sent));
+        let sync = took.saturating_sub(round_trip);
+        if is_slower(sync, own_sync) {
+            follower.stalls.add(now, sync, timeout);
+        }
+    }
+
+    /// Whether a follower's disk keeps stalling, however fast it is in between.
+    pub(crate) fn stutters(&self, id: NodeId) -> bool {
+        let follower = self.latencies.followers.get(&id);
+        follower.is_some_and(|follower| follower.stalls.are_recurring(self.now))
     }
 
     /// How long a follower has taken to acknowledge its latest entries, or how long it is taking now if that is longer. `None` if it

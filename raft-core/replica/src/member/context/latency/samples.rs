@@ -27,6 +27,10 @@ impl Samples {
         self.since(start).next()
     }
 
+    pub(super) fn longest(&self, start: Duration) -> Duration {
+        self.since(start).max().unwrap_or_default()
+    }
+
     /// The part of the latest wait that lies after `start`.
     pub(super) fn latest_part_after(&self, start: Duration) -> Duration {
         self.0[0].map_or(Duration::ZERO, |(at, took)| {

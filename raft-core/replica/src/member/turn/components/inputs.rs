@@ -172,7 +172,7 @@ impl Components {
             }
             _ => return,
         };
-        cx.latencies.follower_responded(from, result, cx.now);
+        cx.follower_responded(from, result);
         self.snapshots.sender.follower_responded(cx, from, result);
         self.batching.follower_responded(cx, from);
         self.send_queues.follower_responded(cx, from);
