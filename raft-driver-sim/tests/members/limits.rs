@@ -428,6 +428,31 @@ fn a_follower_deletes_its_outdated_state_only_for_a_snapshot_that_it_can_keep() 
     a_deletion_frees_all_disks(&mut cluster, small)
 }
 
+/// Its files are the only copy besides the new leader's, and its disk would stay full without them.
+#[test]
+fn a_full_follower_that_the_majority_needs_keeps_its_files_and_the_verdict_names_it() -> Result {
+    let (mut cluster, leader, small) = with_outdated_follower()?;
+    let next = NodeId((leader.0 + 2) % 3);
+    let outdated = cluster.disk(small).files("snapshots/").remove(0);
+    cluster.call(leader, &Write::put(0, LEFT), WITHIN)??;
+    cluster.run_for(5 * SECOND)?;
+    cluster.crash(leader, Crash::Kill);
+    cluster.run_for(15 * SECOND)?;
+    assert!(cluster.disk(small).files("snapshots/").contains(&outdated));
+    for node in [next, small] {
+        let verdict = cluster.verdict(node).ok_or("no verdict")?.text;
+        let remedy = format!("free disk space on node {small}:");
+        assert!(verdict.contains(&remedy), "{verdict}");
+    }
+
+    // The reference asks for the size of the data, and the share of the reserve for deletions.
+    let disk = cluster.disk(small);
+    disk.set_capacity(disk.used() + 2 * LEFT as u64 + SEGMENT / 16);
+    assert_eq!(cluster.read(next, WITHIN)?.bytes(), 2 * LEFT);
+    cluster.call(next, &Write::clear(), WITHIN)??;
+    Ok(())
+}
+
 #[test]
 fn a_follower_that_has_deleted_its_state_restarts_votes_and_gets_one_from_the_next_leader() -> Result
 {

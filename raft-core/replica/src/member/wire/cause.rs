@@ -55,7 +55,8 @@ impl Cause {
             }
             Cause::SmallMtu => "raise the MTU between the members to at least 1280",
             Cause::DiskFull => {
-                "free disk space or inodes, raise the quota, or delete data in small parts"
+                "free disk space or inodes, or raise the quota; deleting data in small parts also \
+                 helps, unless the majority needs a full node that has fallen behind"
             }
             Cause::EntriesLost => "start the voters that are down, and replace that member",
             Cause::StreamBreaks => {

@@ -107,6 +107,23 @@ impl Voters<'_> {
         Some(format!("node {} {condition}", copy.id))
     }
 
+    /// The end of a verdict that lacks a majority because of full disks. It does not advise
+    /// deletes, because they need the same majority.
+    fn space_remedy(&self) -> String {
+        let full = Some(HealthProblem::Trouble(Some(Cause::DiskFull)));
+        let voters = self.voters.iter();
+        let full_voters = voters.filter(|id| self.survey.problem(**id) == full);
+        let nodes = Vec::from_iter(full_voters.map(|id| format!("node {id}")));
+        if nodes.is_empty() {
+            return String::new();
+        }
+        format!(
+            "; free disk space on {}: even reads and deletes wait while the majority needs a full \
+             node that has fallen behind",
+            nodes.join(" and ")
+        )
+    }
+
     /// A sentence for each member with a problem, including those that do not vote, and for what the list of members does not show.
     fn problems(&self) -> Vec<String> {
         let describe = |id| Some(format!("node {id} {}", self.survey.problem(id)?));
@@ -234,12 +251,13 @@ impl Voters<'_> {
         // The fault may be between this node and the silent ones.
         let may_commit =
             leader != node && report.voters_reachable >= majority && storing + silent >= majority;
+        let remedy = self.space_remedy();
         Verdict::without_tolerance(match self.obstacle(leader) {
             _ if storing < majority && may_commit => {
-                format!("unknown: the leader reaches a majority, but {problems}")
+                format!("unknown: the leader reaches a majority, but {problems}{remedy}")
             }
             _ if responding < majority => no_majority,
-            _ if storing < majority => format!("unavailable for writes: {problems}"),
+            _ if storing < majority => format!("unavailable for writes: {problems}{remedy}"),
             Some(cause) if leader == node => format!("unavailable for writes: {cause}"),
             Some(cause) => format!("unavailable for writes through this node: {cause}"),
             None => return self.tolerance(leader),
