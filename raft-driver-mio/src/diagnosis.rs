@@ -67,7 +67,10 @@ fn explain(status: &Status, slow_call: Option<String>) -> String {
     } else if let Some(reason) = log.and_then(|log| log.waits_for.as_ref()) {
         format!("this node is not ready: {reason}")
     } else if let Some(cause) = log.and_then(|log| log.cannot_commit).or(no_leader) {
-        format!("{cause}: {}", cause.remedy_for(status.tcp))
+        match log {
+            Some(log) => format!("{cause}: {}", log.remedy(cause, status.tcp)),
+            None => format!("{cause}: {}", cause.remedy_for(status.tcp)),
+        }
     } else if status.conditions.contains(&Condition::WrongState) {
         format!("this node {}", Condition::WrongState)
     } else if !status.is_ready() {

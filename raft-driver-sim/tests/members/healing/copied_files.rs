@@ -1,7 +1,7 @@
 //! A data directory whose birth times show that it was copied. The simulator checks that it stays out of elections while it must.
 
 use raft_core::config::Protocol;
-use raft_replica::member::Condition;
+use raft_replica::member::{Cause, Condition};
 
 use super::*;
 
@@ -66,6 +66,59 @@ fn the_copy_and_its_peer_name_the_remedy() {
         verdict.contains("node 2 runs on a copy") && verdict.contains("Handle::confirm_copy"),
         "{verdict}"
     );
+}
+
+/// The advice in a node's status and in its verdict.
+fn advice(hosts: &Hosts, node: NodeId) -> String {
+    let log = member(hosts, node).stats().log.unwrap();
+    let remedy = log.cannot_commit.map(|cause| log.remedy(cause, false));
+    let verdict = hosts.verdict(node).map(|verdict| verdict.text);
+    let parts = [log.waits_for, remedy, verdict];
+    Vec::from_iter(parts.into_iter().flatten()).join("\n")
+}
+
+#[test]
+fn beside_an_empty_disk_all_nodes_advise_the_confirmation_and_no_recovery() {
+    for copies in [&[A][..], &[A, B]] {
+        let mut hosts = bootstrapped(3, Start::Auto);
+        hosts.crash(C, Crash::PowerCut);
+        for &node in copies {
+            move_files(&mut hosts, node);
+        }
+        wipe(&mut hosts, C, Start::Auto);
+        pass(&mut hosts, 20);
+        for node in [A, B, C] {
+            let advice = advice(&hosts, node);
+            assert!(advice.contains("Handle::confirm_copy"), "{advice}");
+            assert!(
+                !advice.contains("recover") && !advice.contains("start"),
+                "{advice}"
+            );
+        }
+        assert!(waits_for(&hosts, A).contains("node 2 cannot rule that out"));
+        for &node in copies {
+            hosts.admin(node, Admin::ConfirmCopy);
+        }
+        until(&mut hosts, 60, |hosts| is_ready(hosts, C));
+        assert_eq!(write(&mut hosts, C), 2);
+    }
+}
+
+#[test]
+fn a_copy_that_is_the_only_survivor_still_gets_the_advice_to_recover() {
+    let mut hosts = bootstrapped(3, Start::Auto);
+    hosts.copy_files(A);
+    for node in [B, C] {
+        wipe(&mut hosts, node, Start::Auto);
+    }
+    hosts.start(A);
+    pass(&mut hosts, 20);
+    let log = member(&hosts, A).stats().log.unwrap();
+    assert_eq!(log.cannot_commit, Some(Cause::MajorityLost));
+    for node in [A, B, C] {
+        let advice = advice(&hosts, node);
+        assert!(advice.contains("raft_driver_mio::recover"), "{advice}");
+    }
 }
 
 #[test]

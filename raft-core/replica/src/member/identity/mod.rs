@@ -444,7 +444,7 @@ impl Admission {
             .or_else(|| {
                 let is_kept_out = self.is_waiting_copy() && cx.votes(cx.id) == Some(true);
                 let awaited = self.awaited_voter(cx).filter(|_| is_kept_out);
-                awaited.map(waiting::Reason::Copied)
+                awaited.map(|id| waiting::reason_of_copy(cx, id))
             })
     }
 }

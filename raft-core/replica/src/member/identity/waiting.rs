@@ -18,6 +18,7 @@ use crate::member::membership::scaling;
 use crate::member::node_map::NodeMap;
 use crate::member::settings::Start;
 use crate::member::times;
+use crate::member::wire::condition::describe_waiting_copy;
 use crate::member::wire::handshake::{
     Handshake, JoinRejected, Scaling, configured_ids, is_majority, listed_ids,
 };
@@ -38,6 +39,10 @@ pub(super) enum Reason {
     ProtectsState(NodeId, StateOrigin),
     /// The directory is a [copy](super::copies), and this voter has not been heard.
     Copied(NodeId),
+    /// The same, but that voter runs on a disk that shows nothing about the copy.
+    CopiedBesideLostDisk(NodeId),
+    /// This node has no data, and that one waits because its directory is a copy.
+    PeerIsCopy(NodeId),
     CatchingUp,
     Rejoining,
     Joining,
@@ -76,6 +81,13 @@ impl fmt::Display for Reason {
             Reason::Copied(id) => write!(f, "the data directory of this node is a copy, which may lack acknowledged writes, so the node \
                  stays out of elections until it has heard from every voter or has caught up with a leader: start node {id}. If the \
                  original directory has not been used since it was copied, use Handle::confirm_copy instead"),
+            Reason::CopiedBesideLostDisk(id) => write!(f, "the data directory of this node is a \
+                 copy, which may lack acknowledged writes, and node {id} cannot rule that out, \
+                 because it runs without its data: if the original directory has not been used \
+                 since it was copied, use Handle::confirm_copy. Otherwise bring back the data \
+                 directory of node {id}"),
+            Reason::PeerIsCopy(id) => write!(f, "this node has no usable data, and there is no \
+                 leader to admit it: {}", describe_waiting_copy(*id)),
             Reason::CatchingUp => f.write_str("this node is receiving the log, and will vote when it has caught up unless it is a read replica"),
             Reason::Rejoining => f.write_str("this node has asked to rejoin, and will be admitted when its previous disk has been silent \
                  for long enough, if this disk has space for the state"),
@@ -176,10 +188,13 @@ pub(super) fn reason(
             },
         );
     }
+    let listed = initial_ids(cx, own);
+    if let Some(id) = waiting_copy(cx, &listed) {
+        return Some(Reason::PeerIsCopy(id));
+    }
     if is_replica {
         return Some(Reason::ReplicaNotAdded(cx.id));
     }
-    let listed = initial_ids(cx, own);
     if let Some((id, witness)) = survivors
         .find(cx, &listed)
         .filter(|_| own.status == DiskStatus::Empty)
@@ -192,6 +207,30 @@ pub(super) fn reason(
         return Some(no_leader(cx));
     }
     Some(bootstrap_reason(cx, &listed, initial_state))
+}
+
+/// A peer whose wait keeps the cluster from electing a leader that would admit this node. If too
+/// many of the listed nodes have lost their disks, ending that wait would not help.
+fn waiting_copy(cx: &Context, listed: &BTreeSet<NodeId>) -> Option<NodeId> {
+    let may_have_data = |id: &NodeId| {
+        let handshake = cx.peer(*id).recent_handshake();
+        *id != cx.id && handshake.is_none_or(|handshake| handshake.disk_identity.is_admitted())
+    };
+    let remaining = listed.iter().copied().filter(may_have_data).collect();
+    if !listed.is_empty() && !is_majority(&remaining, listed) {
+        return None;
+    }
+    let mut peers = cx.handshakes.keys().copied();
+    peers.find(|id| cx.peer(*id).is_waiting_copy())
+}
+
+/// Why a copy waits for this voter.
+pub(super) fn reason_of_copy(cx: &Context, awaited: NodeId) -> Reason {
+    if cx.peer(awaited).recent_handshake().is_some() {
+        Reason::CopiedBesideLostDisk(awaited)
+    } else {
+        Reason::Copied(awaited)
+    }
 }
 
 /// Why an empty node among empty ones has not bootstrapped. A node that is not listed, such as a read

@@ -47,6 +47,11 @@ impl Peer<'_> {
         self.conditions().contains(&Condition::Stopping)
     }
 
+    /// Whether it stays out of elections because its data directory is a copy.
+    pub(crate) fn is_waiting_copy(self) -> bool {
+        self.conditions().contains(&Condition::DirectoryCopied)
+    }
+
     /// Whether it waits only for the leader's release before it exits, or has exited in order.
     pub(crate) fn is_leaving(self) -> bool {
         self.recent_handshake().is_some_and(|it| it.is_leaving())

@@ -35,6 +35,8 @@ pub(crate) struct Health {
     stalled: Duration,
     leaderless: Duration,
     logged: Option<Cause>,
+    /// The waiting copy that the latest warning has named.
+    logged_copy: Option<NodeId>,
 }
 
 fn peer_cannot_export(cx: &Context, id: NodeId) -> bool {
@@ -121,10 +123,17 @@ impl Health {
     }
 
     fn log(&mut self, cx: &Context, diagnosis: Option<Cause>) {
+        let is_obstacle =
+            |voter: &Peer<'_>| diagnosis == Some(Cause::NoLeader) && voter.is_waiting_copy();
+        let copy = cx.voters().find(is_obstacle).map(|voter| voter.id);
+        // A copy may start after the warning, and changes the remedy.
+        let has_new_remedy = copy.is_some() && copy != self.logged_copy;
         match diagnosis {
-            _ if diagnosis == self.logged => {}
+            _ if diagnosis == self.logged && !has_new_remedy => {}
             Some(cause) => {
-                warn!(event = "cannot_commit", node = cx.id.0, %cause, remedy = cause.remedy())
+                let remedy = cause.remedy_beside(copy, false);
+                warn!(event = "cannot_commit", node = cx.id.0, %cause, remedy);
+                self.logged_copy = copy;
             }
             // An election alone does not show that commits work again.
             None if cx.known_leader().is_none() || !cx.is_term_committed() => return,

@@ -2,7 +2,10 @@
 
 use std::fmt;
 
+use raft_core::NodeId;
 use serde::{Deserialize, Serialize};
+
+use super::condition::describe_waiting_copy;
 
 /// The likely reason why a cluster commits nothing, or why a member accepts no entries.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -39,6 +42,15 @@ impl Cause {
                  election timeout if the round trip exceeds it"
             }
             _ => self.remedy(),
+        }
+    }
+
+    /// The same in a cluster that may have a waiting copy. Its data is intact, so the usual advice
+    /// for a cluster without a leader, a recovery, would risk writes for nothing.
+    pub(crate) fn remedy_beside(self, waiting_copy: Option<NodeId>, has_tcp: bool) -> String {
+        match (self, waiting_copy) {
+            (Cause::NoLeader, Some(id)) => describe_waiting_copy(id),
+            _ => self.remedy_for(has_tcp).to_owned(),
         }
     }
 

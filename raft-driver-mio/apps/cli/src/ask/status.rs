@@ -184,7 +184,7 @@ fn describe(status: &Status) -> String {
         if let Some(cause) = log.cannot_commit {
             text += &format!(
                 "  cannot commit: {cause}: {}\n",
-                cause.remedy_for(status.tcp)
+                log.remedy(cause, status.tcp)
             );
         }
         if !log.differing.is_empty() {

@@ -177,7 +177,7 @@ fn obstacle(status: &Status, args: &WaitArgs) -> Option<String> {
     let log = status.log.as_ref()?;
     let cause = log
         .cannot_commit
-        .map(|it| format!("{it}: {}", it.remedy_for(status.tcp)));
+        .map(|cause| format!("{cause}: {}", log.remedy(cause, status.tcp)));
     let removed = log
         .removed
         .then(|| "it was removed from the cluster".to_owned());

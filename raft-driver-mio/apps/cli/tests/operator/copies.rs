@@ -61,6 +61,19 @@ fn a_copy_waits_across_restarts_until_it_is_confirmed_but_a_renamed_directory_do
     }
     let mut copied = start(2);
     copied.line(&["event=waiting", "start node 3", "raft confirm-copy"]);
+    for node in [&mut copied, &mut renamed] {
+        node.line(&[
+            "event=cannot_commit",
+            "node 2 runs on a copy",
+            "raft confirm-copy",
+        ]);
+    }
+    for id in [1, 2] {
+        wait_until("the status advises no recovery", || {
+            let (_, status, _) = hosts.ask(id, &["status"]);
+            status.contains("cannot commit") && !status.contains("raft recover")
+        });
+    }
     copied.kill();
     let mut copied = start(2);
     assert!(waits(&copied));

@@ -136,6 +136,19 @@ pub enum RehearsalHold {
 }
 
 impl LogStatus {
+    /// The operator's next step for a cause. Unlike [`Cause::remedy_for`], it considers what this
+    /// node knows about the members.
+    pub fn remedy(&self, cause: Cause, has_tcp: bool) -> String {
+        cause.remedy_beside(self.waiting_copy(), has_tcp)
+    }
+
+    /// A voter that stays out of elections because its data directory is a copy.
+    pub(crate) fn waiting_copy(&self) -> Option<NodeId> {
+        let mut voters = self.members.iter().filter(|member| member.votes);
+        let copy = voters.find(|voter| voter.conditions.contains(&Condition::DirectoryCopied))?;
+        Some(copy.id)
+    }
+
     /// Whether the node with this id is a voter or a read replica, can commit, and has [caught up](MemberStatus::caught_up). If that is
     /// unknown, it must lag by at most 100 entries. An [overloaded leader](LogStatus::overloaded_leader) need not have caught up. A
     /// member with a [wrong state](Condition::WrongState) is not ready.

@@ -21,7 +21,7 @@ use raft_core::NodeId;
 
 use crate::member::wire::assessment::Impairment;
 use crate::member::wire::cause::Cause;
-use crate::member::wire::condition::{Condition, Scope};
+use crate::member::wire::condition::{Condition, Scope, describe_waiting_copy};
 pub use problem::HealthProblem;
 pub use survey::{Report, Survey};
 
@@ -101,10 +101,7 @@ impl Voters<'_> {
 
     /// A voter that responds, but does not help to elect a leader.
     fn waiting_copy(&self) -> Option<String> {
-        let condition = Condition::DirectoryCopied;
-        let mut members = self.voters.iter().filter_map(|id| self.survey.member(*id));
-        let copy = members.find(|it| it.conditions.contains(&condition))?;
-        Some(format!("node {} {condition}", copy.id))
+        self.survey.log?.waiting_copy().map(describe_waiting_copy)
     }
 
     /// The end of a verdict that lacks a majority because of full disks. It does not advise
