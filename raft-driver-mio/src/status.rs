@@ -45,6 +45,10 @@ pub struct Status {
     pub pid: u32,
     /// The version of this crate.
     pub version: String,
+    /// Whether the node is [part of a program](crate::Settings::embedded) other than the `raft`
+    /// binary. A node of release 0.2.0 does not report this.
+    #[serde(default)]
+    pub embedded: bool,
     /// The address on which the node listens.
     pub listen: SocketAddr,
     /// Whether it also listens for [TCP](crate::Settings::tcp).
@@ -160,6 +164,7 @@ impl Default for Status {
             node_id: NodeId(0),
             pid: 0,
             version: String::new(),
+            embedded: false,
             listen: SocketAddr::from(([0, 0, 0, 0], 0)),
             tcp: false,
             role: RoleKind::Follower,

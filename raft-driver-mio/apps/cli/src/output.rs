@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use rustix::event::{PollFd, PollFlags, Timespec, poll};
 
-use crate::wording::for_operator;
+use crate::wording::{Runner, for_node};
 
 /// How long an exit waits for standard error.
 pub(crate) const FLUSH_TIMEOUT: Duration = Duration::from_secs(1);
@@ -21,22 +21,27 @@ pub(crate) fn print(text: impl AsRef<[u8]>) -> bool {
 }
 
 /// Like [`print()`], for text from a node, whose remedies may use the library's names.
-pub(crate) fn print_remedies(text: String) -> bool {
-    print(for_operator(text))
+pub(crate) fn print_remedies(text: String, runner: Runner) -> bool {
+    print(for_node(text, runner))
 }
 
 /// Prints an error to standard error, unless that is closed.
 pub(crate) fn print_error(subcommand: &str, error: impl Display) {
-    let _ = std::io::stderr().write_all(error_line(subcommand, error).as_bytes());
+    print_error_of(Runner::Binary, subcommand, error);
+}
+
+/// Like [`print_error`], for an error from a node that may be embedded.
+pub(crate) fn print_error_of(runner: Runner, subcommand: &str, error: impl Display) {
+    let _ = std::io::stderr().write_all(error_line(runner, subcommand, error).as_bytes());
 }
 
 /// Like [`print_error`], for a process that must exit even if nobody reads its standard error, so that its service manager restarts it.
 pub(crate) fn print_last_error(subcommand: &str, error: impl Display) {
-    print_or_give_up(&error_line(subcommand, error));
+    print_or_give_up(&error_line(Runner::Binary, subcommand, error));
 }
 
-fn error_line(subcommand: &str, error: impl Display) -> String {
-    for_operator(format!("raft {subcommand}: {error}\n"))
+fn error_line(runner: Runner, subcommand: &str, error: impl Display) -> String {
+    for_node(format!("raft {subcommand}: {error}\n"), runner)
 }
 
 /// Writes to standard error, and waits for at most [`FLUSH_TIMEOUT`]. A thread does the write, because making the descriptor non-blocking

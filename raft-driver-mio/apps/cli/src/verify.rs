@@ -64,7 +64,7 @@ pub(crate) fn run(args: Args) -> ExitCode {
         None => args.target.state_dir().and_then(|path| directory(&path)),
     };
     let print = |report: String| {
-        crate::output::print_remedies(report + "\n");
+        crate::output::print_remedies(report + "\n", crate::wording::Runner::Binary);
         0
     };
     ask::exit("verify", report.map(print))

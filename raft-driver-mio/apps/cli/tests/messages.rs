@@ -135,6 +135,24 @@ fn the_binary_rewords_every_name_that_an_operator_can_see() {
 }
 
 #[test]
+fn an_embedded_node_keeps_its_settings_but_gets_the_commands() {
+    let text = "set Settings::tcp, use Start::Found, or use Handle::confirm_copy";
+    let reword = |embedded| {
+        let mut status = raft_driver_mio::Status::default();
+        status.embedded = embedded;
+        wording::for_node(text.to_owned(), wording::Runner::of(&status))
+    };
+    assert_eq!(
+        reword(false),
+        "set --tcp, use --init, or use raft confirm-copy"
+    );
+    assert_eq!(
+        reword(true),
+        "set Settings::tcp, use Start::Found, or use raft confirm-copy"
+    );
+}
+
+#[test]
 fn each_name_becomes_an_option_or_a_command_that_exists() {
     for (name, replacement) in wording::names() {
         assert_eq!(wording::for_operator(name), replacement);

@@ -12,6 +12,7 @@ use raft_driver_mio::status::{Compared, Comparison};
 use serde::Deserialize;
 
 use super::{Failure, NO, TIMED_OUT, Target};
+use crate::wording::Runner;
 
 /// Exit status: no difference was found, but not all members were compared.
 const INCOMPLETE: u8 = 2;
@@ -45,23 +46,24 @@ pub(crate) struct Args {
 }
 
 pub(crate) fn run(args: Args) -> ExitCode {
-    super::exit("compare", compare(&args))
+    args.target.exit("compare", compare(&args))
 }
 
 fn compare(args: &Args) -> Result<u8, Failure> {
     let dir = args.target.state_dir()?;
     // This tells a node that hangs from a comparison that takes long.
-    client::status(&dir)?;
+    let runner = Runner::of(&client::status(&dir)?);
     let response = client::ask_within(&dir, &Request::Compare, args.timeout).map_err(explain)?;
     let comparison =
         Comparison::deserialize(&response["comparison"]).map_err(|_| AskError::Incomprehensible)?;
-    crate::output::print_remedies(match args.json {
+    let text = match args.json {
         true => format!("{}\n", response["comparison"]),
         false => {
             let reported = client::status(&dir)?.log.unwrap_or_default().differing;
             describe(&comparison) + &doubts(&comparison, &reported)
         }
-    });
+    };
+    crate::output::print_remedies(text, runner);
     Ok(match comparison.differing()[..] {
         [_, ..] => NO,
         [] if comparison.is_equal() => 0,

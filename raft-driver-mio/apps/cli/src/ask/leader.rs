@@ -84,7 +84,7 @@ fn show(args: &LeaderArgs) -> Result<u8, Failure> {
         Some(address) => format!("{leader} {address}"),
         None => leader.to_string(),
     };
-    crate::output::print_remedies(text + "\n");
+    crate::output::print(text + "\n");
     Ok(0)
 }
 
@@ -100,6 +100,7 @@ fn test(args: &IsLeaderArgs) -> Result<u8, Failure> {
         let why = match &status.program {
             _ if status.lease_remaining_seconds == 0.0 => "it does not hold the lease",
             Some(_) => "its child process is being stopped, or is not running (see raft status)",
+            None if status.embedded => "earlier work may still be running (Settings::kill_delay)",
             None => "earlier work may still be running (--kill-delay, --on-follower)",
         };
         (format!("no: this node is the leader, but {why}"), NO)
@@ -113,7 +114,7 @@ fn test(args: &IsLeaderArgs) -> Result<u8, Failure> {
         (format!("no: {leader}"), code)
     };
     if !args.quiet {
-        crate::output::print_remedies(text + "\n");
+        crate::output::print(text + "\n");
     }
     Ok(code)
 }

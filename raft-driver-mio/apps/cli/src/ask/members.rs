@@ -19,6 +19,7 @@ use raft_driver_mio::raft_replica::member::MemberChange;
 use super::survey::Survey;
 use super::{Failure, NO, TIMED_OUT, Target, overview};
 use crate::polling::Polling;
+use crate::wording::Runner;
 
 /// How long a step must be stuck before its reason is printed. Most steps are faster.
 const REPORT_DELAY: Duration = Duration::from_secs(1);
@@ -168,10 +169,11 @@ fn show(args: &MembersArgs) -> Result<u8, Failure> {
         let error = "this node has not joined its cluster yet: raft status says what it waits for";
         return Err(Failure::new(error.to_owned(), NO));
     }
-    crate::output::print_remedies(match args.json {
+    let text = match args.json {
         true => serde_json::to_string(&members).map_err(|_| AskError::Incomprehensible)? + "\n",
         false => overview::of(&survey),
-    });
+    };
+    crate::output::print_remedies(text, Runner::of(&survey.status));
     Ok(0)
 }
 
@@ -259,7 +261,7 @@ impl Change {
             crate::output::print(result);
             0
         });
-        super::exit(command, printed)
+        self.target.exit(command, printed)
     }
 
     /// Takes steps until the plan is done. Each reason for waiting is printed once.
@@ -276,7 +278,8 @@ impl Change {
             if plan.waits_for() != latest {
                 (latest, since) = (plan.waits_for().to_owned(), Instant::now());
             } else if since.elapsed() >= REPORT_DELAY && reported.insert(latest.clone()) {
-                crate::output::print_error(command, format_args!("waiting: {latest}"));
+                self.target
+                    .print_error(command, format!("waiting: {latest}"));
             }
             // The deadline is checked after the pause, so that a command that was suspended in it takes no late step.
             polling.sleep();

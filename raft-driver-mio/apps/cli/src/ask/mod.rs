@@ -15,13 +15,15 @@ pub(crate) mod watch;
 use std::net::SocketAddr;
 use std::path::PathBuf;
 use std::process::ExitCode;
+use std::time::Duration;
 
 use raft_core::NodeId;
 use raft_driver_mio::Status;
-use raft_driver_mio::control::client::AskError;
+use raft_driver_mio::control::client::{self, AskError};
 
 use crate::input::path;
 use crate::member::{EX_CONFIG, config, options};
+use crate::wording::{self, Runner};
 
 /// Exit status: the condition is false, or the node rejected the request.
 pub(crate) const NO: u8 = 1;
@@ -31,6 +33,8 @@ const NO_LEADER: u8 = 2;
 pub(crate) const UNREACHABLE: u8 = 3;
 /// Exit status after a timeout, as in timeout(1).
 const TIMED_OUT: u8 = 124;
+/// How long an error waits for the status that decides its wording.
+const WORDING_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// The node that a subcommand talks to.
 #[derive(Clone, Debug, clap::Args)]
@@ -57,6 +61,22 @@ impl Target {
         options::required(dir, "state-dir")
             .and_then(|dir| path::state_dir(&dir))
             .map_err(wrong)
+    }
+
+    /// Prints an error that may quote the node's remedies. Only its status tells how to word them.
+    fn print_error(&self, command: &str, error: String) {
+        let ask = || client::status_within(&self.state_dir().ok()?, WORDING_TIMEOUT).ok();
+        let status = wording::has_names(&error).then(ask).flatten();
+        let runner = status.as_ref().map_or(Runner::Binary, Runner::of);
+        crate::output::print_error_of(runner, command, error);
+    }
+
+    /// Like [`exit`], for such an error.
+    fn exit(&self, command: &str, result: Result<u8, Failure>) -> ExitCode {
+        ExitCode::from(result.unwrap_or_else(|Failure { error, status }| {
+            self.print_error(command, error);
+            status
+        }))
     }
 }
 

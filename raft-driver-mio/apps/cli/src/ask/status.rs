@@ -16,6 +16,7 @@ use raft_driver_mio::status::{
 use super::survey::Survey;
 use super::{Failure, NO, NO_LEADER, Target, overview};
 use crate::hold::Hold;
+use crate::wording::Runner;
 
 /// The reasons for which healthy clusters drop datagrams too, for example during a restart or a membership change. Only JSON shows them.
 const NORMAL_DROPS: [&str; 17] = [
@@ -118,7 +119,7 @@ fn show(args: &Args) -> Result<u8, Failure> {
     } else {
         describe(&status) + &others
     };
-    crate::output::print_remedies(text);
+    crate::output::print_remedies(text, Runner::of(&status));
     Ok(exit_status(&status, args.all))
 }
 
@@ -194,7 +195,7 @@ fn describe(status: &Status) -> String {
         for id in &log.unreachable {
             let remedy = match status.tcp {
                 true => CHECK_TCP,
-                false => "allow UDP between all voters, or use --tcp",
+                false => "allow UDP between all voters, or use Settings::tcp",
             };
             text += &format!("  this node does not hear node {id}: {remedy}\n");
         }
@@ -238,7 +239,7 @@ fn describe_peers(status: &Status) -> String {
     let hint = (!status.peers.is_empty() && status.peers.iter().all(is_unheard)).then(|| {
         let remedy = match status.tcp {
             true => CHECK_TCP,
-            false => "allow UDP between the nodes or use --tcp on all",
+            false => "allow UDP between the nodes or use Settings::tcp on all",
         };
         format!("  no peer is heard: start them, and {remedy}\n")
     });

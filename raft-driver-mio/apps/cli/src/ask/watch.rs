@@ -11,6 +11,7 @@ use super::changes::Changes;
 use super::{Failure, TIMED_OUT, Target, UNREACHABLE, describe};
 use crate::hold::Hold;
 use crate::polling::Polling;
+use crate::wording::Runner;
 
 const NO_RESPONSE: &str = "the node has not responded";
 
@@ -84,7 +85,7 @@ fn follow(args: &WatchArgs) -> Result<u8, Failure> {
         } else {
             describe(&change)
         };
-        if !crate::output::print_remedies(line + "\n") {
+        if !crate::output::print_remedies(line + "\n", Runner::of(&change)) {
             break;
         }
         let stopped = |_| Failure::new("the node has stopped".to_owned(), UNREACHABLE);
@@ -94,7 +95,7 @@ fn follow(args: &WatchArgs) -> Result<u8, Failure> {
 }
 
 pub(crate) fn wait(args: WaitArgs) -> ExitCode {
-    super::exit("wait", wait_for(&args))
+    args.target.exit("wait", wait_for(&args))
 }
 
 fn wait_for(args: &WaitArgs) -> Result<u8, Failure> {
@@ -152,10 +153,8 @@ fn wait_for(args: &WaitArgs) -> Result<u8, Failure> {
             next_report = Instant::now() + REPORT_INTERVAL;
             let state = latest.as_deref().unwrap_or(NO_RESPONSE);
             if reported.replace(state.to_owned()).as_deref() != Some(state) {
-                crate::output::print_error(
-                    "wait",
-                    format_args!("waiting for {}: {state}", args.goal()),
-                );
+                let report = format!("waiting for {}: {state}", args.goal());
+                args.target.print_error("wait", report);
             }
         }
         std::thread::sleep(left().min(polling.pause()));

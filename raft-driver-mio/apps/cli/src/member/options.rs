@@ -86,6 +86,7 @@ impl Options {
             settings.max_log = MAX_LOG;
         }
         settings.control_socket = true;
+        settings.embedded = false;
         self.check_http()?;
         self.check_ports(&self.listen(settings.id, &settings.peers)?)?;
         if let Some(kv) = &self.kv {

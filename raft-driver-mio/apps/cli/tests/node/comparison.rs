@@ -76,3 +76,29 @@ fn a_member_that_differs_is_named_and_refuses_its_clients() {
     members[2].force_backup(&file).expect("a backup");
     assert!(file.exists());
 }
+
+#[test]
+fn only_the_remedies_of_the_binary_name_its_options() {
+    for (is_embedded, expected, other) in [
+        (true, "Start::Auto", "--auto"),
+        (false, "--auto", "Start::Auto"),
+    ] {
+        // The other initial members never start.
+        let cluster = Cluster::bind(3, "127.0.0.1").expect("the loopback");
+        let member = &cluster.members[0];
+        let _node = when_free(|| {
+            let mut settings = member.settings(true);
+            settings.control_socket = true;
+            settings.embedded &= is_embedded;
+            replicate(settings, Sum { value: 0, bonus: 0 })
+        });
+        for command in [&["status"][..], &["wait", "--ready", "--timeout=1s"]] {
+            wait_until("the remedy is named", || {
+                let mut command = raft(command.iter().copied());
+                let (_, output, error) = said(command.arg("--state-dir").arg(&member.state_dir));
+                let text = output + &error;
+                text.contains(expected) && !text.contains(other)
+            });
+        }
+    }
+}

@@ -115,7 +115,7 @@ fn the_fields_of_the_status_are_documented() {
         &[
             (
                 "bool",
-                "ok active paused fit handing_over witness isolated tcp restoring",
+                "ok active paused fit handing_over witness isolated tcp restoring embedded",
             ),
             ("string", "cluster version listen role leader_address"),
             (
