@@ -13,10 +13,9 @@ use raft_core::NodeId;
 use super::quorum_rtt::QuorumRtts;
 use super::quorum_rtt::lease::{Headroom, headroom};
 use crate::member::context::Context;
+use crate::member::context::latency::SLOW_FACTOR;
 use crate::member::times;
 
-/// One member is far slower than another if its disk or its link takes this many times as long, plus a margin.
-pub(super) const SLOW_FACTOR: u32 = 4;
 /// Distances that differ by at most this fraction count as equal.
 const TOLERANCE_DIVISOR: u32 = 8;
 
@@ -37,14 +36,6 @@ pub(super) fn catch_up_time(cx: &Context, quorum_rtts: &QuorumRtts) -> Duration 
     let is_slow = |it: &Duration| headroom(&cx.settings.config, *it) == Headroom::None;
     let latest = quorum_rtts.latest(cx).filter(is_slow);
     own.map(|it| it.quorum_rtt).max(latest).unwrap_or_default()
-}
-
-/// Orders successors by the operator's preference, so that `--take-back` does not cause a second transfer.
-pub(super) fn rank(cx: &Context, id: NodeId) -> u64 {
-    let mut preferred = cx.settings.prefer.iter().chain(&cx.settings.take_back);
-    preferred
-        .position(|it| *it == id)
-        .map_or(u64::MAX, |it| it as u64)
 }
 
 /// Whether the operator prefers this leader to that voter.

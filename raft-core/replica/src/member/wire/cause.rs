@@ -2,7 +2,10 @@
 
 use std::fmt;
 
+use raft_core::NodeId;
 use serde::{Deserialize, Serialize};
+
+use super::condition::describe_waiting_copy;
 
 /// The likely reason why a cluster commits nothing, or why a member accepts no entries.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -42,6 +45,15 @@ impl Cause {
         }
     }
 
+    /// The same in a cluster that may have a waiting copy. Its data is intact, so the usual advice
+    /// for a cluster without a leader, a recovery, would risk writes for nothing.
+    pub(crate) fn remedy_beside(self, waiting_copy: Option<NodeId>, has_tcp: bool) -> String {
+        match (self, waiting_copy) {
+            (Cause::NoLeader, Some(id)) => describe_waiting_copy(id),
+            _ => self.remedy_for(has_tcp).to_owned(),
+        }
+    }
+
     /// The operator's next step.
     pub fn remedy(self) -> &'static str {
         match self {
@@ -55,7 +67,8 @@ impl Cause {
             }
             Cause::SmallMtu => "raise the MTU between the members to at least 1280",
             Cause::DiskFull => {
-                "free disk space or inodes, raise the quota, or delete data in small parts"
+                "free disk space or inodes, or raise the quota; deleting data in small parts also \
+                 helps, unless the majority needs a full node that has fallen behind"
             }
             Cause::EntriesLost => "start the voters that are down, and replace that member",
             Cause::StreamBreaks => {
