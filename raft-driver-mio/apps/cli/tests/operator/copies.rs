@@ -20,11 +20,8 @@ fn copy(directory: &Path) -> bool {
     let original = directory.with_extension("original");
     fs::rename(directory, &original).expect("a directory");
     let birth = |folder: &Path| {
-        folder
-            .join("disk")
-            .metadata()
-            .and_then(|it| it.created())
-            .ok()
+        let file = folder.join("disk").metadata();
+        file.expect("a node that has run").created().ok()
     };
     // The clock of a file system advances in steps of milliseconds.
     wait_until("the copy is newer", || {
@@ -91,6 +88,10 @@ fn a_copy_waits_across_restarts_until_it_is_confirmed_but_a_renamed_directory_do
 #[test]
 fn an_application_confirms_a_copy_through_its_handle() {
     let (hosts, nodes) = test_nodes::visits::three();
+    // A directory has its file `disk` only after the bootstrap.
+    for node in &nodes {
+        node.read(|_| ()).expect("a leader");
+    }
     nodes.iter().for_each(|it| it.shutdown(Work::Ended));
     nodes
         .iter()
