@@ -445,6 +445,22 @@ fn no_leader_returns_the_leadership_to_a_disk_that_stutters() {
 }
 
 #[test]
+fn a_slow_leader_transfers_to_the_next_preferred_voter_at_once() {
+    let [first, second, third] = VOTERS;
+    for list in [[first, second, third], [first, third, second]] {
+        let mut cluster = bootstrap_with(|settings| settings.take_back = list.to_vec());
+        run_until(&mut cluster, |cluster| cluster.leader() == Some(first));
+        // The disk of the preferred successor is healthy, but not the fastest.
+        slow_down(&mut cluster, &[list[1]], 5);
+        cluster.run_for(SECOND).unwrap();
+        let before = elections(&cluster);
+        stutter(&mut cluster, &[first], SECOND * 8 / 10, SECOND, 22);
+        assert_eq!(cluster.leader(), Some(list[1]));
+        assert_eq!(elections(&cluster), before + 1);
+    }
+}
+
+#[test]
 fn a_hiccup_or_shared_stalls_do_not_delay_the_return_to_a_preferred_voter() {
     let preferred = VOTERS[0];
     for (nodes, periods) in [(&[preferred][..], 1), (&VOTERS, 3)] {

@@ -339,8 +339,10 @@ impl LeadershipState {
             // The exports of the others may be no better, so the leadership moves through all voters in turn.
             Reason::BlockedExport => Some((turn_of(cx, id), Duration::ZERO)),
             Reason::SlowDisk => (latency <= cx.latency_without_leader(|id| cx.latency_of(id))?)
-                .then_some((0, latency)),
-            Reason::StuckStateMachine => slow::has_kept_up(cx, id).then_some((0, latency)),
+                .then(|| (preference(cx, peer), latency)),
+            Reason::StuckStateMachine => {
+                slow::has_kept_up(cx, id).then(|| (preference(cx, peer), latency))
+            }
             Reason::CutOff => (slow::has_kept_up(cx, id)
                 && slow::reaches_majority(cx, fitness?, peer))
             .then_some((0, latency)),
