@@ -60,9 +60,10 @@ Guarantee:
   CMD on the old leader is dead before CMD starts on a new one, even if clocks
   drift by 1 %. This holds if any or all processes of raft are killed or
   stopped, and if the disk, network or host fails. If the keeper is killed
-  while the supervisor is dead or stopped, these processes can survive: those
-  in a process group that is less than a second old, the first process of a
-  PID namespace, and, unless raft runs as root, those of another user.
+  while the supervisor is dead or stopped, some processes can survive: mainly
+  those in a process group that is less than a second old, the first process of
+  a PID namespace, and, unless raft runs as root, those of another user. The
+  reference of raft exec lists all of them.
 
   The lease lasts for 0.8 times --election-timeout from when the leader sent the
   last heartbeat that a majority acknowledged. CMD is dead within a kill window
