@@ -11,7 +11,7 @@ use crate::facts;
 use crate::log::Log;
 use crate::log_error::LogError;
 use crate::membership::{Change, ChangeRefusal, Membership};
-use crate::message::{AppendEntries, Heartbeat, Message, MessageKind};
+use crate::message::{AppendEntries, Heartbeat, Message, MessageKind, TimeoutNow};
 use crate::raft::Raft;
 use crate::report::{
     DropReason, LostReason, ProposalRefusal, Report, TransferRefusal, TransitionReason,
@@ -172,6 +172,27 @@ impl<R: Rng> Raft<R> {
     /// The reason why the event would be refused.
     pub fn transfer_target(&self, to: Option<NodeId>) -> Result<NodeId, TransferRefusal> {
         transfer::transfer_target(self, to)
+    }
+
+    /// Prepares a leadership transfer for the case that this leader's process dies. Returns the
+    /// successor and the message for it, which another process sends in this node's name. `to` and
+    /// `stopped` are those of [`Event::TransferLeadership`]. It changes nothing.
+    ///
+    /// The message lets the successor override the lease, so **send it only after this process has
+    /// exited**. Unless `stopped` is true, wait for T - L after that. It may then arrive late, twice,
+    /// or after this node has restarted.
+    ///
+    /// # Errors
+    ///
+    /// The reason why that event would be refused.
+    pub fn prepare_transfer(
+        &self,
+        to: Option<NodeId>,
+        stopped: bool,
+    ) -> Result<(NodeId, Message), TransferRefusal> {
+        let successor = transfer::transfer_target(self, to)?;
+        let term = self.state.hard.current_term;
+        Ok((successor, Message::TimeoutNow(TimeoutNow { term, stopped })))
     }
 
     /// Handles a message, and appends the resulting actions to the list.

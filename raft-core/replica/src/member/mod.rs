@@ -74,6 +74,7 @@ pub use io::{Checked, Input, News, Notice, Output};
 pub use jobs::disk::Disk;
 pub use jobs::machine::{Machine, Outcomes};
 pub use jobs::{Done, Job, Lane};
+pub use leadership::prepared::PreparedTransfer;
 pub use leadership::takeover::{kill_budget, takeover_wait};
 pub use peers::rtt::Contact;
 pub use replication::pending_reads::PendingReads;

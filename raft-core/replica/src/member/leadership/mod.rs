@@ -11,11 +11,13 @@
 //! [`succession`] decides when leadership moves without an operator. [`preferred`] and [`slow`] report reasons for that, and [`quorum_rtt`]
 //! and [`slow_link`] tell whether a link is the cause. [`candidacy`] gives slow voters time to respond. [`departure`] lets a program
 //! stop before its leader loses the majority. [`first_term`] keeps fencing tokens rising across the loss of a whole cluster.
+//! [`prepared`] provides for the death of the leader's process.
 
 pub(super) mod candidacy;
 pub(super) mod departure;
 pub(super) mod first_term;
 mod preferred;
+pub(super) mod prepared;
 pub(super) mod quorum_rtt;
 pub(super) mod slow;
 mod slow_link;
