@@ -5,4 +5,6 @@
 pub use raft_replica::member::{Permit, Supervision, kill_budget, takeover_wait};
 
 pub use crate::clock::Instant;
+#[cfg(target_os = "linux")]
+pub use crate::failover::{TransferSender, prepare_transfers};
 pub use crate::metrics::MetricsWriter;

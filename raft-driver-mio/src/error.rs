@@ -18,6 +18,7 @@ pub use raft_replica::member::{ChangeError, CompactError, CompareError};
 pub use raft_replica::member::{Conflict, DataLoss, TransferError};
 
 pub use crate::address::PeerAddressError;
+pub use crate::failover::FailoverError;
 pub use crate::keys::KeyError;
 #[cfg(feature = "replication")]
 pub use crate::replicate::BackupError;
@@ -35,7 +36,14 @@ macro_rules! debug_as_display {
     )*};
 }
 
-debug_as_display!(StartError, SettingsError, NodeError, Stopped, ReplaceError);
+debug_as_display!(
+    StartError,
+    SettingsError,
+    NodeError,
+    Stopped,
+    ReplaceError,
+    FailoverError
+);
 
 /// Why a node failed to start. Nothing was changed on disk, except that a first start may have created the state,
 /// or [the user's key](crate::Keyring#the-users-key).

@@ -9,6 +9,8 @@ mod demo;
 #[cfg(target_os = "linux")]
 mod exec;
 mod executable;
+#[cfg(target_os = "linux")]
+mod failover;
 mod fence;
 mod help;
 mod hold;
@@ -64,6 +66,9 @@ enum Command {
     #[cfg(target_os = "linux")]
     #[command(hide = true)]
     ExecProgram(exec::ProgramArgs),
+    #[cfg(target_os = "linux")]
+    #[command(hide = true)]
+    SendTransfer(failover::unit::Args),
     Keygen(keygen::Args),
     CheckConfig(Box<check_config::Args>),
     Status(status::Args),
@@ -96,6 +101,8 @@ enum Command {
 
 fn main() -> ExitCode {
     allocator::configure();
+    #[cfg(target_os = "linux")]
+    raft_driver_mio::driver::TransferSender::run_if_spawned();
     definition::set(Cli::command);
     let parsed = parser().try_get_matches();
     let subcommand = match parsed.and_then(|matches| Cli::from_arg_matches(&matches)) {
@@ -135,6 +142,8 @@ fn run(subcommand: Command) -> ExitCode {
         Command::ExecKeeper(args) => exec::keep(args),
         #[cfg(target_os = "linux")]
         Command::ExecProgram(args) => exec::become_program(args),
+        #[cfg(target_os = "linux")]
+        Command::SendTransfer(_) => failover::unit::run(),
         Command::Keygen(args) => keygen::run(args),
         Command::CheckConfig(args) => check_config::run(*args),
         Command::Status(args) => status::run(args),

@@ -101,6 +101,9 @@ fn start_and_wait() -> Result<(), Refusal> {
         true => IfMissing::Fail,
         false => IfMissing::Wait(&mut signals),
     };
+    // What a hook has set up, such as a virtual address, outlives this process.
+    #[cfg(target_os = "linux")]
+    let failover = (programs.is_none() && !args.exit).then(|| crate::failover::for_node(&settings));
     let Member {
         handle,
         reload,
@@ -108,6 +111,10 @@ fn start_and_wait() -> Result<(), Refusal> {
         restores: _restores,
         log,
     } = member::start(&args.options, settings, raw_options, if_missing)?;
+    #[cfg(target_os = "linux")]
+    if let Some(Err(error)) = failover {
+        crate::failover::warn_of(handle.id(), &error);
+    }
     let hooks = programs.map(|programs| hooks::start(&handle, notifier, programs));
     let stop: Box<dyn Fn() + Send> = match &hooks {
         Some(hooks) => Box::new(hooks.stopper()),

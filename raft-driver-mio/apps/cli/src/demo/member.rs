@@ -5,7 +5,7 @@ use std::net::SocketAddr;
 use std::path::Path;
 
 use raft_core::NodeId;
-use raft_driver_mio::{At, Settings, Start, StateMachine, replicate};
+use raft_driver_mio::{At, Settings, Start, StateMachine, enable_fast_failover, replicate};
 use serde::{Deserialize, Serialize};
 
 pub(super) type Result<T> = std::result::Result<T, Box<dyn std::error::Error>>;
@@ -26,6 +26,9 @@ impl StateMachine for Count {
 
 /// Increments the counter once per line on standard input, and prints the count. When the demo exits, the pipe closes and this process exits too.
 pub(super) fn run(dir: &Path, numbers: &[String]) -> Result<()> {
+    if let Err(error) = enable_fast_failover() {
+        crate::output::print_error("demo", error);
+    }
     let numbers: Vec<u16> = numbers
         .iter()
         .map(|it| it.parse())

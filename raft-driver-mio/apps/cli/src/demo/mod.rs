@@ -138,6 +138,11 @@ impl Demo {
     fn kill_leaders(mut self, kills: u16) -> Result<()> {
         self.increment_on(0)?;
         print_line("started a counter on three members, each a process on this machine")?;
+        if cfg!(target_os = "linux") {
+            print_line(
+                "they call enable_fast_failover(), so a killed leader is replaced without a timeout",
+            )?;
+        }
         let gaps = (0..kills)
             .map(|_| self.kill_leader())
             .collect::<Result<Vec<_>>>()?;

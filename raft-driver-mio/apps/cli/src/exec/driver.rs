@@ -1,6 +1,7 @@
 //! Connects the [`Supervisor`] to the clock, the node, the keeper and the signals. It decides nothing about the child.
 
 use std::ffi::OsString;
+use std::fs::File;
 use std::ops::ControlFlow::{self, Break, Continue};
 use std::sync::Arc;
 use std::sync::mpsc::{Receiver, RecvTimeoutError, Sender, channel};
@@ -42,6 +43,8 @@ pub(crate) struct Plan {
     pub(crate) descendants: Descendants,
     pub(crate) notifier: Notifier,
     pub(crate) privileges: Privileges,
+    /// The file with the node's prepared transfer, if the keeper is to send that.
+    pub(crate) transfer_file: Option<File>,
 }
 
 struct Driver {
@@ -93,7 +96,13 @@ pub(crate) fn run(member: Member, signals: Signals, plan: Plan) -> Result<u8, Re
     report_changes(&handle, &restores, &sender);
     report_signals(signals, &sender);
     let health = Health::new(&plan.options.health, &handle, &sender);
-    let keepers = Keepers::new(plan.command, plan.options.grace, plan.descendants, sender);
+    let keepers = Keepers::new(
+        plan.command,
+        plan.options.grace,
+        plan.descendants,
+        plan.transfer_file,
+        sender,
+    );
     extend_lease(&handle, keepers.link());
     handle.set_program(ProgramStatus::default());
     let stop_time = settings.stop_time();
@@ -264,9 +273,12 @@ impl Driver {
         self.keepers.kill_orphans(group, patience)
     }
 
-    fn finish(&self, status: Option<u8>) -> Result<u8, Refusal> {
-        let stopped = self.handle.join();
-        stopped.map_err(|error| Refusal::stopped(&error, FAILED))?;
+    fn finish(&mut self, status: Option<u8>) -> Result<u8, Refusal> {
+        if let Err(error) = self.handle.join() {
+            // A node that has failed could not transfer its leadership itself.
+            self.keepers.leave_running();
+            return Err(Refusal::stopped(&error, FAILED));
+        }
         status.ok_or_else(|| Refusal {
             error: "the node was stopped".to_owned(),
             status: FAILED,

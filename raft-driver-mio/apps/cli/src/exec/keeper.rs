@@ -3,6 +3,8 @@
 //! The supervisor sends it the lease's expiry as a reading of CLOCK_BOOTTIME, which includes time spent suspended, and the keeper sets a
 //! timer. It uses neither disk nor network, so the child is killed on time even if the supervisor hangs. The kernel covers the keeper's own
 //! failures: the [`Alarm`] resumes it if it is suspended, and the [`Tripwire`] kills the child's process [`groups`] if it dies.
+//!
+//! After the supervisor's exit and the child's death, it sends the [prepared transfer](transfer).
 
 use std::ffi::OsString;
 use std::io::{self, ErrorKind, Read, Write};
@@ -14,7 +16,7 @@ use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
 use std::time::Duration;
 
-use raft_driver_mio::driver::Instant;
+use raft_driver_mio::driver::{Instant, TransferSender};
 use rustix::event::{PollFd, PollFlags, poll};
 use rustix::io::Errno;
 use rustix::process::{
@@ -30,6 +32,7 @@ use super::link::{CURRENT_EXE, SPAWN};
 use super::options::Recipients;
 use super::protocol::{End, KILL_TIME, Notice, Order, Start, line, next_line};
 use super::stop::{self, Stopping};
+use super::transfer;
 use crate::system_call::failed;
 use crate::tripwire::{self, Tripwire};
 
@@ -45,6 +48,9 @@ const IDLE_INTERVAL: Duration = Duration::from_secs(1);
 pub(crate) struct Args {
     /// Time between SIGTERM at the end of the lease and SIGKILL, in nanoseconds
     grace: u64,
+    /// Send the prepared transfer of the supervisor, which has this process id, after its exit
+    #[arg(long)]
+    transfer_of: Option<u32>,
     /// The command and its arguments
     #[arg(last = true, required = true)]
     command: Vec<OsString>,
@@ -72,6 +78,7 @@ struct Keeper {
     descendants: Descendants,
     groups: groups::Watch,
     program: Option<ChildProcess>,
+    sender: Option<TransferSender>,
 }
 
 /// The running child process.
@@ -116,6 +123,8 @@ impl Keeper {
         supervisor
             .set_nonblocking(true)
             .map_err(failed("ioctl(FIONBIO)", RECEIVE))?;
+        let receive = |pid| transfer::receive(&supervisor, pid);
+        let sender = args.transfer_of.and_then(receive);
         Ok(Keeper {
             command: args.command,
             grace: Duration::from_nanos(args.grace),
@@ -126,6 +135,7 @@ impl Keeper {
             descendants,
             groups: groups::Watch::start()?,
             program: None,
+            sender,
         })
     }
 
@@ -145,7 +155,12 @@ impl Keeper {
             let has_descendants = self.reap();
             self.enforce(has_descendants);
             if !connected {
+                // This returns only when no descendant is left, however long that takes.
                 self.kill();
+                // The supervisor may be alive, because it closes a connection that is full.
+                if let Some(sender) = self.sender.take() {
+                    let _ = sender.send_after_exit(Duration::MAX);
+                }
                 return Ok(());
             }
         }
@@ -189,6 +204,7 @@ impl Keeper {
     fn execute(&mut self, order: Order) {
         let now = Instant::now();
         match (order, &mut self.program) {
+            (Order::Dismiss, _) => self.sender = None,
             (Order::Start(start), None) => self.start(start),
             (Order::Extend { term, until }, Some(program)) if term == program.term => {
                 program.lease_end = program.lease_end.max(at(until)).min(program.limit);

@@ -1,6 +1,7 @@
 //! Starts and kills the supervisor's keeper processes, of which there is one at a time.
 
 use std::ffi::OsString;
+use std::fs::File;
 use std::io;
 use std::process::Stdio;
 use std::sync::mpsc::Sender;
@@ -17,6 +18,8 @@ pub(super) struct Keepers {
     command: Vec<OsString>,
     grace: Duration,
     descendants: Descendants,
+    /// The file with the node's prepared transfer, which each keeper receives.
+    transfer_file: Option<File>,
     events: Sender<Input>,
     link: SharedLink,
     current: Option<Keeper>,
@@ -29,12 +32,14 @@ impl Keepers {
         command: Vec<OsString>,
         grace: Duration,
         descendants: Descendants,
+        transfer_file: Option<File>,
         events: Sender<Input>,
     ) -> Keepers {
         Keepers {
             command,
             grace,
             descendants,
+            transfer_file,
             events,
             link: SharedLink::default(),
             current: None,
@@ -49,9 +54,9 @@ impl Keepers {
     pub(super) fn start(&mut self) -> io::Result<()> {
         self.number += 1;
         let (number, events) = (self.number, self.events.clone());
-        let keeper = Keeper::start(&self.command, self.grace, Stdio::inherit(), move |notice| {
-            let _ = events.send(Input::Keeper(number, notice));
-        })?;
+        let report = move |notice| drop(events.send(Input::Keeper(number, notice)));
+        let file = self.transfer_file.as_ref();
+        let keeper = Keeper::start(&self.command, self.grace, Stdio::inherit(), file, report)?;
         *lock(&self.link) = Some(keeper.link());
         self.current = Some(keeper);
         Ok(())
@@ -69,6 +74,13 @@ impl Keepers {
     /// Sends an order to the keeper, if there is one.
     pub(super) fn send(&self, order: &Order) {
         lock(&self.link).iter().for_each(|link| link.send(order));
+    }
+
+    /// Lets the keeper outlive this process, so that it can send the prepared transfer.
+    pub(super) fn leave_running(&mut self) {
+        if self.transfer_file.is_some() {
+            std::mem::forget(self.current.take());
+        }
     }
 
     /// Kills the keeper, and with it the child.

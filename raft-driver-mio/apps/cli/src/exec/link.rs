@@ -1,6 +1,7 @@
 //! The supervisor's connection to its keeper.
 
 use std::ffi::OsString;
+use std::fs::File;
 use std::io::{self, Read};
 use std::net::Shutdown;
 use std::os::fd::OwnedFd;
@@ -15,6 +16,7 @@ use rustix::net::{SendFlags, send};
 use rustix::process::Pid;
 
 use super::protocol::{Notice, Order, line, next_line};
+use super::transfer;
 use crate::system_call::failed;
 
 /// The running binary, even if its file has been replaced or removed.
@@ -46,15 +48,19 @@ impl Keeper {
         command: &[OsString],
         grace: Duration,
         stdout: Stdio,
+        transfer_file: Option<&File>,
         mut on_notice: impl FnMut(Option<Notice>) + Send + 'static,
     ) -> io::Result<Keeper> {
         let (ours, theirs) =
             UnixStream::pair().map_err(failed("socketpair", "talk to the keeper"))?;
+        let transfer_option = transfer_file.and_then(|file| transfer::pass(file, &ours));
         let grace = u64::try_from(grace.as_nanos()).unwrap_or(u64::MAX);
         let mut keeper = Command::new(CURRENT_EXE);
         keeper
             .arg0("raft")
-            .args(["exec-keeper", &grace.to_string(), "--"])
+            .args(["exec-keeper", &grace.to_string()])
+            .args(transfer_option)
+            .arg("--")
             .args(command)
             .stdin(Stdio::from(OwnedFd::from(theirs)))
             .stdout(stdout)
@@ -100,6 +106,7 @@ impl Keeper {
 
 impl Drop for Keeper {
     fn drop(&mut self) {
+        self.link.send(&Order::Dismiss);
         self.link.close();
         let deadline = Instant::now() + EXIT_TIMEOUT;
         while matches!(self.process.try_wait(), Ok(None)) && Instant::now() < deadline {

@@ -3,7 +3,7 @@
 //!
 //! - The *supervisor* (this process) is a member of the cluster. Its decisions are in [`supervisor`], and its I/O in [`driver`].
 //! - The *keeper* is the child's parent. It knows when the lease expires, and kills the child and all its descendants then, or when the
-//!   supervisor exits.
+//!   supervisor exits. In the latter case, it then sends the supervisor's [prepared transfer](transfer).
 //! - The *shim* waits until the kernel would kill it with the keeper, and then executes the command, becoming the child.
 
 mod alarm;
@@ -26,6 +26,7 @@ mod signals;
 mod stop;
 mod supervisor;
 mod throttling;
+mod transfer;
 
 use std::ffi::OsString;
 use std::io;
@@ -34,11 +35,11 @@ use std::time::Duration;
 
 use signal_hook::iterator::Signals;
 
-use crate::executable;
 use crate::member::config;
 use crate::member::options::Options;
 use crate::member::{self, EX_CONFIG, Refusal};
 use crate::notification::Notifier;
+use crate::{executable, failover};
 
 use descendants::Descendants;
 use exit::FAILED;
@@ -174,6 +175,7 @@ fn supervise() -> Result<u8, Refusal> {
         // Starting the member reports this error.
         Err(_) => Duration::ZERO,
     };
+    let transfer_file = failover::for_keeper(&settings);
     let if_missing = member::IfMissing::Wait(&mut signals);
     let started = member::start(&args.options, settings, raw_options, if_missing);
     let member = started.map_err(|Refusal { error, status }| Refusal {
@@ -185,6 +187,10 @@ fn supervise() -> Result<u8, Refusal> {
         },
     })?;
     member.restores.gate().allow_for(args.program.stop_timeout);
+    let transfer_file = transfer_file.unwrap_or_else(|error| {
+        failover::warn_of(member.handle.id(), &error);
+        None
+    });
     let plan = driver::Plan {
         command: args.command,
         options: args.program,
@@ -192,6 +198,7 @@ fn supervise() -> Result<u8, Refusal> {
         descendants,
         notifier,
         privileges,
+        transfer_file,
     };
     driver::run(member, signals, plan)
 }

@@ -30,6 +30,9 @@ pub(crate) enum Order {
         signal: i32,
         timeout: u64,
     },
+    /// The supervisor is about to close the connection and wait for the keeper's exit. So the
+    /// keeper must not wait for the supervisor's, to send its prepared transfer.
+    Dismiss,
 }
 
 /// The order to start the child.

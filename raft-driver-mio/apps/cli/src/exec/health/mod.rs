@@ -150,7 +150,8 @@ impl Health {
         let command = ["/bin/sh", "-c", &self.command].map(Into::into);
         let keeper = match self.keeper.take() {
             Some(keeper) => keeper,
-            None => Keeper::start(&command, Duration::ZERO, Stdio::null(), report)?,
+            // It gets no prepared transfer, because it cannot know when the child is dead.
+            None => Keeper::start(&command, Duration::ZERO, Stdio::null(), None, report)?,
         };
         Ok(self.keeper.insert(keeper))
     }
