@@ -59,9 +59,14 @@ impl Restores {
         let mut changes = store.subscribe();
         let (mut read, mut current_in): (Option<(Term, Read)>, _) = (None, None);
         while !store.latest().stopped {
-            let (term, applied) = (store.leadership().map(|it| it.term), store.applied());
+            let leadership = store.leadership();
+            let term = leadership.map(|leadership| leadership.term);
+            let applied = store.applied();
             read.take_if(|(begun, _)| Some(*begun) != term);
-            if let Some(term) = term.filter(|it| current_in != Some(*it)) {
+            // A read that began before the first lease would wait for the next heartbeat, and the
+            // program with it.
+            let has_lease = leadership.is_some_and(|leadership| leadership.confirmed);
+            if let Some(term) = term.filter(|term| has_lease && current_in != Some(*term)) {
                 let (_, pending) = read.get_or_insert_with(|| (term, Box::pin(store.catch_up())));
                 if let Poll::Ready(result) = pending
                     .as_mut()

@@ -126,7 +126,8 @@ impl Supervisor {
             Life::Idle => {
                 let keeper = (!self.has_keeper).then_some(self.next_keeper);
                 match earliest([seen.may_start, keeper, self.backoff.until()])? {
-                    // The lease is not there yet. It arrives with a status change, or after the next heartbeat.
+                    // The first lease of a term is an event, so no start after an election waits for
+                    // this. But the return of a lapsed lease is none, nor is a successor's return.
                     at if at <= seen.now => Some(seen.now + self.settings.heartbeat_interval),
                     at => Some(at),
                 }
