@@ -44,7 +44,7 @@ fn waited(process: Pid, thread: NixPid) -> bool {
     number.is_some_and(|number| WAITS.contains(&number)) && call.split(' ').nth(2) != Some("0x81")
 }
 
-fn find_thread(process: Pid, name: &str) -> Option<fs::DirEntry> {
+pub(super) fn find_thread(process: Pid, name: &str) -> Option<fs::DirEntry> {
     let tasks = fs::read_dir(format!("/proc/{process}/task")).expect("/proc");
     tasks.flatten().find(|task| {
         fs::read_to_string(task.path().join("comm")).is_ok_and(|comm| comm.trim() == name)

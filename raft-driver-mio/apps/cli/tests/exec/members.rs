@@ -85,16 +85,21 @@ impl Node {
     }
 
     pub(crate) fn keepers(&self) -> Vec<Pid> {
+        self.children("exec-keeper")
+    }
+
+    /// The child processes whose command line contains this word.
+    pub(crate) fn children(&self, word: &str) -> Vec<Pid> {
         let tasks = fs::read_dir(format!("/proc/{}/task", self.pid())).expect("/proc");
         let children = tasks.flatten().filter_map(|task| {
             let list = fs::read_to_string(task.path().join("children")).ok()?;
             Some(list.split_whitespace().filter_map(pid).collect::<Vec<_>>())
         });
-        let is_keeper = |child: &Pid| {
+        let has_word = |child: &Pid| {
             let command = fs::read_to_string(format!("/proc/{child}/cmdline"));
-            command.is_ok_and(|command| command.contains("exec-keeper"))
+            command.is_ok_and(|command| command.contains(word))
         };
-        children.flatten().filter(is_keeper).collect()
+        children.flatten().filter(has_word).collect()
     }
 }
 

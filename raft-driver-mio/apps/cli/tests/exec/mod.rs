@@ -2,6 +2,7 @@
 #![cfg(target_os = "linux")]
 
 mod exits;
+mod failover;
 mod faults;
 mod health;
 mod hooks;
@@ -16,6 +17,7 @@ mod rehearsal;
 mod restore;
 mod sandbox;
 mod stuck_hooks;
+mod unit;
 
 /// The entry point of the child processes that other tests start. Run as an ordinary test, it does nothing.
 #[test]
