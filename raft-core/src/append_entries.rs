@@ -49,7 +49,7 @@ pub(crate) fn on_append_entries(
     }
     // The leader counts this response towards its majority, as it does a heartbeat response. So a node that cannot honour the leader's
     // lease must not respond.
-    if !raft.config.honours(request.lease) {
+    if !raft.promise(request.lease) {
         actions.report(Report::LeaseTooLong { leader: from });
         return Ok(());
     }

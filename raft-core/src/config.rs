@@ -32,6 +32,9 @@ pub struct Options {
     /// The lease length, called L in this documentation. Once a majority acknowledges a round of heartbeats, no other leader can be elected
     /// until L after the start of that round. At most 99/101 of T, which allows each clock to drift by 1 % in either direction. Rounded
     /// down to whole microseconds. Default (`None`): 0.8 T.
+    ///
+    /// With zero, the node takes no lease as a leader, and as a follower it acts on
+    /// [hints](crate::Event::Suspect) that its leader has failed.
     pub lease: Option<Duration>,
     /// The election rules. Default: [`Protocol::Standard`].
     pub protocol: Protocol,
@@ -80,7 +83,8 @@ pub struct Turn {
 }
 
 impl Turn {
-    /// The whole interval [0, T), which gives no voter priority.
+    /// The whole interval [0, T), which gives no voter priority. After the loss of a known leader,
+    /// such voters campaign in the order of their ids instead, T/5 apart.
     pub const ANY: Turn = Turn { index: 0, of: 1 };
 }
 
@@ -157,11 +161,10 @@ impl Config {
             (Protocol::Plain, None) => Duration::ZERO,
             (Protocol::Standard, lease) => lease.unwrap_or(election_timeout * 4 / 5),
         };
+        let is_waived = lease.is_zero();
         // Heartbeats carry it as microseconds.
         let lease = Duration::from_micros(u64::try_from(lease.as_micros()).unwrap_or(u64::MAX));
-        if protocol == Protocol::Standard
-            && (lease.is_zero() || !lease_fits(lease, election_timeout))
-        {
+        if !is_waived && (lease.is_zero() || !lease_fits(lease, election_timeout)) {
             return Err(ConfigError::Lease {
                 value: lease,
                 election_timeout,
@@ -202,9 +205,10 @@ impl Config {
         self.election_timeout * 2 + self.heartbeat_interval / 2
     }
 
-    /// The lease length L, measured from the start of a confirmed round. `None` in plain Raft.
+    /// The lease length L, measured from the start of a confirmed round. `None` in plain Raft, and
+    /// if [`Options::lease`] is zero.
     pub fn lease(&self) -> Option<Duration> {
-        (self.protocol == Protocol::Standard).then_some(self.lease)
+        (!self.lease.is_zero()).then_some(self.lease)
     }
 
     /// The election rules.
@@ -222,12 +226,15 @@ impl Config {
         self.turn
     }
 
-    /// Whether this node may acknowledge a leader whose leases have this length. An acknowledgement is a promise not to vote for T, and
-    /// that promise must outlast the lease.
+    /// Whether the node runs the standard protocol with a lease of zero.
+    pub(crate) fn waives_lease(&self) -> bool {
+        self.protocol == Protocol::Standard && self.lease.is_zero()
+    }
+
+    /// Whether this node refuses votes for longer than a lease of this length lasts.
     #[inline]
-    pub(crate) fn honours(&self, lease: Duration) -> bool {
-        lease == self.lease
-            || (self.protocol == Protocol::Standard && lease_fits(lease, self.election_timeout))
+    pub(crate) fn outlasts(&self, lease: Duration) -> bool {
+        self.protocol == Protocol::Standard && lease_fits(lease, self.election_timeout)
     }
 }
 
@@ -270,7 +277,8 @@ pub enum ConfigError {
         /// The election timeout.
         election_timeout: Duration,
     },
-    /// The lease is zero or longer than 99/101 of the election timeout.
+    /// The lease is shorter than a microsecond, or longer than 99/101 of the election timeout. The core
+    /// accepts exactly zero, but a member of `raft-replica` does not.
     Lease {
         /// The lease.
         value: Duration,

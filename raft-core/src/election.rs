@@ -228,11 +228,7 @@ pub(crate) fn on_request_pre_vote_response(
         raft.learn_term(response.term, actions);
         return Ok(());
     }
-    let nonce = raft.state.pre_vote_nonce;
-    let Role::PreCandidate(pre_candidate) = &mut raft.state.role else {
-        return Err(DropReason::Stale);
-    };
-    if response.nonce != nonce {
+    if response.nonce != raft.state.pre_vote_nonce {
         return Err(DropReason::Stale);
     }
     // Some heartbeats were lost, but the leader is alive and its messages arrive.
@@ -240,10 +236,18 @@ pub(crate) fn on_request_pre_vote_response(
         && response.term == raft.state.hard.current_term
         && raft.state.leader == Some(from)
     {
+        // A duplicate of this response must not postpone the election again.
+        raft.state.pre_vote_nonce = raft.state.pre_vote_nonce.wrapping_add(1);
+        let follows_already = raft.state.in_part_one();
         raft.become_follower(Part::LeaderAlive, actions);
-        raft.transition(TransitionReason::LeaderAnswered, actions);
+        if !follows_already {
+            raft.transition(TransitionReason::LeaderAnswered, actions);
+        }
         return Ok(());
     }
+    let Role::PreCandidate(pre_candidate) = &mut raft.state.role else {
+        return Err(DropReason::Stale);
+    };
     if response.vote_granted {
         pre_candidate.granted = pre_candidate.granted.with(voter);
         let granted: MemberSet = pre_candidate.granted;

@@ -98,6 +98,17 @@ pub enum Event {
         /// commits the entry, and only if it is from an earlier term than its own.
         term: Option<Term>,
     },
+    /// There is a hint that a peer has failed, such as a closed connection. If that peer is the
+    /// leader, this follower stops waiting for it, and an election begins once a majority has.
+    ///
+    /// The hint may be false, so it must not shorten a lease. It is ignored unless
+    /// [`Options::lease`](crate::Options::lease) is zero, and also if the node may have acknowledged
+    /// a lease in this term, even before a restart. A false hint costs at most an election.
+    /// [`Node::suspect`](crate::Node::suspect) also limits how often that happens.
+    Suspect {
+        /// The peer.
+        peer: NodeId,
+    },
 }
 
 impl Event {
@@ -120,7 +131,8 @@ pub enum Timer {
     Election,
     /// The leader's next round of heartbeats.
     Heartbeat,
-    /// The next retry of `RequestVote`, `RequestPreVote` or `TimeoutNow`.
+    /// The next retry of `RequestVote`, `RequestPreVote` or `TimeoutNow`. For a follower, the next
+    /// probe of a leader that has been silent for T/2.
     Repeat,
 }
 

@@ -36,6 +36,8 @@ pub enum Violation {
     Replication,
     /// A witness or a paused node campaigns.
     CampaignsPaused,
+    /// A node that takes leases would act on a hint.
+    UnleasedWithLease,
 }
 
 impl fmt::Display for Violation {
@@ -64,6 +66,10 @@ impl State {
             Violation::RoundWithoutLeader,
         )?;
         self.check_promise(config)?;
+        ensure(
+            !self.is_unleased || config.waives_lease(),
+            Violation::UnleasedWithLease,
+        )?;
         if let Some(log) = &self.log {
             let in_term = log.last().term <= self.hard.current_term;
             ensure(in_term && log.is_sound(&self.membership), Violation::Log)?;

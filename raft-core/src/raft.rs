@@ -13,6 +13,7 @@ use crate::message::{AppendEntries, Heartbeat};
 use crate::report::{LostReason, Report, TransitionReason};
 use crate::role::{Follower, Part, Role};
 use crate::state::State;
+use crate::succession;
 use crate::timers::Timers;
 use crate::types::{LogPosition, NodeId, Round, Term};
 
@@ -28,6 +29,9 @@ pub struct Raft<R> {
     pub(crate) timers: Timers,
     /// The random part of the follower's election timeout, once it has been drawn for the current term.
     pub(crate) random_part: Option<Duration>,
+    /// Whether the election timer runs until this follower's turn to campaign. Like `random_part`,
+    /// this affects only when timers fire.
+    pub(crate) awaits_turn: bool,
     /// How many rounds the driver currently expects a sync to take. Waits that include a sync are extended by this.
     pub(crate) sync_rounds: u32,
     pub(crate) rng: R,
@@ -59,7 +63,8 @@ impl<R: Rng> Raft<R> {
     pub(crate) fn learn_term(&mut self, term: Term, actions: &mut Actions) {
         self.enter_term(term, None, actions);
         match self.state.role {
-            Role::Follower(_) => {}
+            // It no longer knows a leader that it could probe.
+            Role::Follower(_) => self.timers.cancel(Timer::Repeat, actions),
             Role::PreCandidate(_) | Role::Candidate(_) => {
                 self.become_follower(Part::LeaderLost, actions);
             }
@@ -83,6 +88,7 @@ impl<R: Rng> Raft<R> {
         self.state.hard.voted_for = voted_for;
         self.state.leader = None;
         self.state.round = Round(0);
+        self.state.is_unleased = self.config.waives_lease();
         self.random_part = None;
         if let Some(log) = &mut self.state.log {
             log.enter_term();
@@ -116,14 +122,37 @@ impl<R: Rng> Raft<R> {
                 (Part::LeaderLost, timeout)
             }
         };
+        self.follow_for(part, after, actions);
+    }
+
+    /// Becomes or stays a follower, in a part of its timeout that ends `after` this time.
+    pub(crate) fn follow_for(&mut self, part: Part, after: Duration, actions: &mut Actions) {
         if let Role::Follower(follower) = &mut self.state.role {
             follower.part = part;
         } else {
             self.state.role = Role::Follower(Follower { part });
             self.timers.cancel(Timer::Heartbeat, actions);
+        }
+        self.awaits_turn = false;
+        let knows_leader = self.state.leader.is_some_and(|id| id != self.config.id);
+        if part == Part::LeaderAlive && knows_leader {
+            succession::expect_heartbeat(self, actions);
+        } else {
             self.timers.cancel(Timer::Repeat, actions);
         }
         self.timers.set(Timer::Election, after, actions);
+    }
+
+    /// Called before this node acknowledges a leader whose leases have this length. Returns whether
+    /// it may: the acknowledgement is a promise not to vote for T, which must outlast the lease.
+    #[inline(always)]
+    pub(crate) fn promise(&mut self, lease: Duration) -> bool {
+        // A node whose own lease is not zero is never unleased.
+        if lease == self.config.lease {
+            return true;
+        }
+        self.state.is_unleased = false;
+        self.config.outlasts(lease)
     }
 
     pub(crate) fn transition(&self, reason: TransitionReason, actions: &mut Actions) {

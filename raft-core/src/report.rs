@@ -123,6 +123,7 @@ in_words! {
         LogStalled => "no majority acknowledged its new entries",
         SnapshotReceived => "it received a snapshot",
         Paused => "it was paused",
+        LeaderSuspected => "there is a hint that the leader has failed",
     }
     /// Why a leadership ended.
     #[non_exhaustive]

@@ -54,7 +54,7 @@ in_words! {
     }
 }
 
-/// The two consecutive parts of a follower's election timeout. Together they last for a uniformly random time in [T, 2T), where T is
+/// The two consecutive parts of a follower's election timeout. Together they last for between T and 2T, where T is
 /// [`Options::election_timeout`](crate::Options::election_timeout).
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
@@ -63,8 +63,9 @@ pub enum Part {
     /// Part one, which lasts T. The leader may be alive, so the node refuses votes and pre-votes (leader stickiness). By acknowledging a
     /// heartbeat, a follower promises to do so, and the leader's lease depends on that promise.
     LeaderAlive,
-    /// Part two, which lasts for a random time in [0, T). The leader is presumed lost, so the node grants votes, and it campaigns when this
-    /// part expires. Plain Raft has only this part, with a random length in [T, 2T).
+    /// Part two. The leader is presumed lost, so the node grants votes, and it campaigns when this
+    /// part expires. It lasts until the node's turn if it knew the leader, and otherwise for a random
+    /// time in [0, T). Plain Raft has only this part, with a random length in [T, 2T).
     LeaderLost,
 }
 

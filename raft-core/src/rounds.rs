@@ -14,7 +14,7 @@ use crate::raft::Raft;
 use crate::report::{DropReason, Report, TransitionReason};
 use crate::role::{Part, Role, RoleKind, SendMode};
 use crate::types::{NodeId, Round, Term};
-use crate::{commit, replication, transfer};
+use crate::{commit, replication, succession, transfer};
 
 /// Figure 2, leaders: "send initial empty AppendEntries RPCs (heartbeat) to each server; repeat during
 /// idle periods to prevent election timeouts (section 5.2)."
@@ -64,6 +64,7 @@ pub(crate) fn on_heartbeat(
     }
     raft.state.round = request.round;
     let after = raft.state.hard.election_timeout;
+    succession::expect_heartbeat(raft, actions);
     raft.timers.set(Timer::Election, after, actions);
     follow(raft, from, request, actions);
 }
@@ -144,8 +145,8 @@ pub(crate) fn accept_leader(
 
 /// Acknowledges a heartbeat. This is a promise not to vote for T, so the node stays silent if the leader's lease would outlast that.
 #[inline(always)]
-fn follow(raft: &Raft<impl Rng>, leader: NodeId, request: &Heartbeat, actions: &mut Actions) {
-    if raft.config.honours(request.lease) {
+fn follow(raft: &mut Raft<impl Rng>, leader: NodeId, request: &Heartbeat, actions: &mut Actions) {
+    if raft.promise(request.lease) {
         respond_to_heartbeat(raft, leader, request.round, true, actions);
     } else {
         actions.report(Report::LeaseTooLong { leader });

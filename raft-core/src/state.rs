@@ -33,6 +33,9 @@ pub struct State {
     pub(crate) pre_vote_nonce: u64,
     pub(crate) role: Role,
     pub(crate) paused: bool,
+    /// Whether this node takes no lease, and is certain that it has acknowledged none in the current
+    /// term. It cannot know that for the term in which it was restored.
+    pub(crate) is_unleased: bool,
 }
 
 impl State {
@@ -114,6 +117,17 @@ impl State {
     /// caught up.
     pub fn stands_in(&self) -> bool {
         self.log.as_ref().is_some_and(|log| log.stands_in)
+    }
+
+    /// Whether this node would now act on [`Event::Suspect`](crate::Event::Suspect) for this peer.
+    pub(crate) fn heeds_hint(&self, peer: NodeId) -> bool {
+        self.is_unleased && self.leader == Some(peer) && self.in_part_one()
+    }
+
+    /// Whether this node takes no lease, and has acknowledged none in the current term, not even
+    /// before a restart. Only then does it act on [`Event::Suspect`](crate::Event::Suspect).
+    pub fn is_unleased(&self) -> bool {
+        self.is_unleased
     }
 
     /// Whether this node is in the first [`Part`] of its election timeout, in which it refuses votes because the leader may be alive.

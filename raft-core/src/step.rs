@@ -20,9 +20,10 @@ use crate::role::{Follower, Part, Role};
 use crate::state::State;
 use crate::stored_log::{RestoreError, StoredLog, check_hard_state};
 use crate::timers::Timers;
-use crate::types::{HardState, LogIndex, LogPosition, NodeId, Round};
+use crate::types::{HardState, LogIndex, LogPosition, NodeId, Round, Term};
 use crate::{
-    append_entries, changes, election, removed, replication, rounds, snapshots, transfer, votes,
+    append_entries, changes, election, removed, replication, rounds, snapshots, succession,
+    transfer, votes,
 };
 
 impl<R: Rng> Raft<R> {
@@ -37,7 +38,7 @@ impl<R: Rng> Raft<R> {
     /// - `rng` needs a fresh seed for every node and every restart. Use fixed seeds only in simulations.
     ///
     /// The node starts as a follower and refuses votes for one election timeout, because a leader's lease may depend on a heartbeat that it
-    /// acknowledged before the restart.
+    /// acknowledged before the restart. In term 0 it has acknowledged none, and does not wait.
     ///
     /// # Errors
     ///
@@ -111,12 +112,14 @@ impl<R: Rng> Raft<R> {
                 part: Part::LeaderLost,
             }),
             paused: false,
+            is_unleased: false,
         };
         let mut raft = Raft {
             config,
             state,
             timers: Timers::default(),
             random_part: None,
+            awaits_turn: false,
             sync_rounds: 0,
             rng,
         };
@@ -127,7 +130,12 @@ impl<R: Rng> Raft<R> {
             raft.state.hard.election_timeout = raft.config.election_timeout;
             actions.persist(raft.state.hard);
         }
-        raft.become_follower(Part::LeaderAlive, &mut actions);
+        // Term 0 has no leader, so a node in that term has promised nothing.
+        let part = match hard_state.current_term {
+            Term(0) => Part::LeaderLost,
+            _ => Part::LeaderAlive,
+        };
+        raft.become_follower(part, &mut actions);
         Ok((raft, actions))
     }
 
@@ -261,6 +269,7 @@ impl<R: Rng> Raft<R> {
             Event::LearnCommit { position, term } => {
                 facts::learn_commit(self, position, term, actions)
             }
+            Event::Suspect { peer } => succession::suspect(self, peer, actions),
         }
     }
 
@@ -332,12 +341,13 @@ impl<R: Rng> Raft<R> {
         }
     }
 
-    /// Retries vote requests, or the `TimeoutNow` of a leadership transfer. Runs every half heartbeat interval.
+    /// Retries vote requests, the `TimeoutNow` of a leadership transfer, or the probe of a silent
+    /// leader. Runs every half heartbeat interval.
     pub(crate) fn repeat(&mut self, actions: &mut Actions) {
         match &self.state.role {
             Role::PreCandidate(_) | Role::Candidate(_) => election::request_votes(self, actions),
             Role::Leader(_) => transfer::ask_successor(self, actions),
-            Role::Follower(_) => {}
+            Role::Follower(_) => succession::probe_leader(self, actions),
         }
     }
 
@@ -375,7 +385,7 @@ impl<R: Rng> Raft<R> {
             self.state.hard.election_timeout = election_timeout;
             actions.persist(self.state.hard);
         }
-        self.become_follower(Part::LeaderLost, actions);
+        succession::await_turn(self, self.state.leader, None, actions);
         self.transition(TransitionReason::LeaderSilent, actions);
     }
 }

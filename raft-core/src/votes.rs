@@ -10,7 +10,8 @@ use crate::message::{
 };
 use crate::raft::Raft;
 use crate::report::{DropReason, RefusalReason, Report, TransitionReason};
-use crate::role::{Part, Role};
+use crate::role::{Part, Role, RoleKind};
+use crate::succession;
 use crate::types::{LogPosition, NodeId, Term};
 
 /// Figure 2, RequestVote, receiver: "1. Reply false if term < currentTerm. 2. If votedFor is null or
@@ -32,7 +33,7 @@ pub(crate) fn on_request_vote(
             if request.term > raft.state.hard.current_term {
                 match refusal {
                     None => vote_for(raft, from, request.term, actions),
-                    Some(_) => raft.learn_term(request.term, actions),
+                    Some(_) => learn_term_of_refused(raft, from, &request, actions),
                 }
             } else if refusal.is_none() && raft.state.hard.voted_for.is_none() {
                 vote_for(raft, from, request.term, actions);
@@ -49,6 +50,25 @@ pub(crate) fn on_request_vote(
     };
     actions.send(from, Message::RequestVoteResponse(response));
     Ok(())
+}
+
+/// Enters the higher term of a candidate that gets no vote.
+///
+/// The flag of a transfer proves that the leader of the previous term has given up its lease. Its
+/// successor lacks entries and may lose, so a voter must not keep waiting for that leader. A request
+/// of the current term proves nothing: it may be a duplicate that arrives after the election.
+fn learn_term_of_refused(
+    raft: &mut Raft<impl Rng>,
+    candidate: NodeId,
+    request: &RequestVote,
+    actions: &mut Actions,
+) {
+    let is_released = request.leadership_transfer && raft.state.in_part_one();
+    let lost = raft.state.leader;
+    raft.learn_term(request.term, actions);
+    if is_released {
+        succession::await_turn(raft, lost, Some(candidate), actions);
+    }
 }
 
 /// The reason to refuse without learning the term: there may be a leader.
@@ -122,8 +142,8 @@ fn vote_for(raft: &mut Raft<impl Rng>, candidate: NodeId, term: Term, actions: &
     raft.transition(TransitionReason::VoteGranted, actions);
 }
 
-/// Thesis section 9.6. A pre-vote is not binding and changes nothing, not even the term. The only exception is that a pre-candidate that
-/// grants one backs off in favour of its rival.
+/// Thesis section 9.6. A pre-vote is not binding and changes nothing, not even the term. The only exception is that a node that
+/// grants one may postpone its own campaign in favour of that rival.
 pub(crate) fn on_request_pre_vote(
     raft: &mut Raft<impl Rng>,
     from: NodeId,
@@ -145,6 +165,9 @@ pub(crate) fn on_request_pre_vote(
     };
     match refusal {
         Some(reason) => refuse(raft, from, request.prospective_term, true, reason, actions),
+        None if raft.state.role.kind() == RoleKind::Follower => {
+            succession::yield_turn(raft, actions)
+        }
         None => stand_back(raft, from, actions),
     }
     // The current term, so that a node with an old term catches up instead of asking forever.

@@ -17,6 +17,7 @@
 mod data;
 #[cfg(feature = "wire")]
 mod encoding;
+mod hints;
 mod log;
 mod network;
 mod next;
@@ -57,6 +58,7 @@ pub use snapshots::SnapshotPoint;
 pub use upgrade::{OldLog, OldStorage};
 
 use data::Batch;
+use hints::Hints;
 use log::{ClusterId, Log, Run, distance};
 use random::SplitMix64;
 use reads::Reads;
@@ -128,6 +130,7 @@ pub struct Node<T, I = Duration> {
     heard: BTreeMap<NodeId, Data>,
     requests: Requests<T, I>,
     reads: Reads<T, I>,
+    hints: Hints<I>,
     snapshots: Snapshots,
     transfers: Transfers<I>,
 }
@@ -178,6 +181,7 @@ impl<T, I: Time> Node<T, I> {
             heard: BTreeMap::new(),
             requests: Requests::new(),
             reads: Reads::new(),
+            hints: Hints::new(),
             snapshots: Snapshots::default(),
             transfers: Transfers::new(),
         };
@@ -312,6 +316,9 @@ impl<T, I: Time> Node<T, I> {
         self.capture_if_due();
         let mut longest = self.config().election_timeout();
         if self.requests.is_waiting() && self.advance_requests(now()) {
+            return None;
+        }
+        if !self.hints.is_idle() && self.advance_hints(now()) {
             return None;
         }
         if self.transfers.has_offer() {

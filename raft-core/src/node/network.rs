@@ -34,6 +34,7 @@ impl<T, I: Time> Node<T, I> {
         if self.is_stalled {
             return Err(PacketRefusal::Busy);
         }
+        self.hints.packet_received(from);
         match body {
             Body::Raft(message, batch) => self.on_message(from, message, batch),
             Body::Introduced(message, address) => {

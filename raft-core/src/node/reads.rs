@@ -42,6 +42,8 @@ pub(super) struct Reads<T, I> {
     /// The count of the latest request, and when to repeat it.
     count: u64,
     repeat: Option<I>,
+    /// The leader at that time. Its successor gets the request at once.
+    asked: Option<NodeId>,
     /// The latest request that each voter has answered with a term no higher than this node's. That stays true as the term grows.
     answered: BTreeMap<NodeId, u64>,
 }
@@ -53,6 +55,7 @@ impl<T, I> Reads<T, I> {
             confirmed: VecDeque::new(),
             count: 0,
             repeat: None,
+            asked: None,
             answered: BTreeMap::new(),
         }
     }
@@ -236,11 +239,15 @@ impl<T, I: Time> Node<T, I> {
         let Some(newest) = self.reads.unconfirmed.back() else {
             return;
         };
-        let is_due = newest.count > self.reads.count || self.reads.repeat <= Some(now);
+        let leader = self.state().leader();
+        let is_due = newest.count > self.reads.count
+            || self.reads.repeat <= Some(now)
+            || self.reads.asked != leader;
         if !is_due || !self.syncs.is_start_durable() {
             return;
         }
         self.reads.count = newest.count;
+        self.reads.asked = leader;
         self.reads.repeat = Some(now + self.config().heartbeat_interval());
         let nonce = self.syncs.nonce(self.reads.count);
         let (id, state) = (self.config().id(), self.engine.raft().state());
@@ -259,7 +266,7 @@ impl<T, I: Time> Node<T, I> {
                     .filter(|it| *it != id)
                     .map(request),
             );
-        } else if let Some(leader) = state.leader().filter(|it| *it != id) {
+        } else if let Some(leader) = leader.filter(|leader| *leader != id) {
             self.send(leader, Body::RequestReadIndex(nonce));
         }
     }

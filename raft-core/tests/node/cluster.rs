@@ -35,6 +35,7 @@ pub(super) struct Sent {
 pub(super) struct Cluster {
     pub(super) hosts: BTreeMap<u64, Host>,
     pub(super) limits: Limits,
+    pub(super) options: Options,
     pub(super) now: Duration,
     pub(super) in_flight: Vec<Sent>,
     /// Every packet so far, including the lost ones.
@@ -63,6 +64,7 @@ impl Cluster {
         Cluster {
             hosts: BTreeMap::new(),
             limits,
+            options: Options::default(),
             now: Duration::ZERO,
             in_flight: Vec::new(),
             sent: Vec::new(),
@@ -81,8 +83,9 @@ impl Cluster {
     }
 
     pub(super) fn start(&mut self, id: u64, records: Vec<Record>) {
+        let config = Config::new(NodeId(id), self.options).unwrap();
         let host = Host {
-            node: Node::restore(config(id), self.limits, 0, records.clone()).unwrap(),
+            node: Node::restore(config, self.limits, 0, records.clone()).unwrap(),
             state: String::new(),
             durable: records.len(),
             records,

@@ -2,6 +2,7 @@
 
 mod cluster;
 mod encoding;
+mod hints;
 mod packets;
 mod reads;
 mod records;

@@ -13,6 +13,7 @@ mod plain;
 mod pre_votes;
 mod promises;
 mod quorum;
+mod succession;
 mod terms;
 mod timeouts;
 mod transfer;

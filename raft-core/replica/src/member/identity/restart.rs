@@ -28,7 +28,8 @@ impl RestartWait {
         }
     }
 
-    /// Whether a message is dropped because of the wait. A leadership transfer passes: its candidate has the leader's whole log.
+    /// Whether a message is dropped because of the wait. A leadership transfer passes once the
+    /// leader's handshake has arrived, because the leader knows what this voter has acknowledged.
     pub(super) fn holds_back(&mut self, cx: &Context, message: &Message) -> bool {
         let RestartWait::Waiting { until } = *self else {
             return false;
@@ -38,9 +39,13 @@ impl RestartWait {
             *self = RestartWait::Over;
             return false;
         }
+        // The successor of a dead leader may lack the very entries that this disk has lost.
+        let leader = cx.state().leader();
+        let has_met_leader = leader.is_some_and(|id| cx.handshakes.contains_key(&id));
         match message {
             Message::RequestPreVote(_) | Message::RequestPreVoteResponse(_) => true,
-            Message::RequestVote(request) => !request.leadership_transfer,
+            Message::RequestVote(request) => !(request.leadership_transfer && has_met_leader),
+            Message::TimeoutNow(_) => !has_met_leader,
             // Without pre-votes, this member's own campaign has no earlier step.
             Message::RequestVoteResponse(_) => cx.settings.config.protocol() == Protocol::Plain,
             _ => false,

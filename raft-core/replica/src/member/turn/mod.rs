@@ -158,6 +158,7 @@ impl Member {
         contents: DiskContents,
         mut rng: Box<dyn Rng + Send>,
     ) -> Result<Member, OpenError> {
+        settings.check_lease()?;
         let (id, state) = (settings.config.id(), contents.state);
         let replication_seed = rng.next_u64() ^ contents.salt;
         let admission_seed = rng.next_u64() ^ contents.salt;

@@ -59,6 +59,7 @@ log_names! {
         LogStalled => "log_stalled",
         SnapshotReceived => "snapshot_received",
         Paused => "paused",
+        LeaderSuspected => "leader_suspected",
     }
     LostReason {
         HigherTerm => "higher_term",
