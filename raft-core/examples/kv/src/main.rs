@@ -17,7 +17,7 @@ mod files;
 mod transport;
 
 use std::process::ExitCode;
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 use kv_example::Result;
 use kv_example::service::{Input, Output, Service};
@@ -50,7 +50,12 @@ async fn run() -> Result<std::convert::Infallible> {
     let arguments = Arguments::parse(std::env::args().skip(1))?;
     let _lock = files::lock(&arguments.directory)?;
     let (storage, records) = Storage::open(Files(arguments.directory), arguments.first)?;
-    let config = Config::new(arguments.id, Options::default())?;
+    // Without a lease, the followers need not wait for a leader whose connection has ended.
+    let options = Options {
+        lease: Some(Duration::ZERO),
+        ..Options::default()
+    };
+    let config = Config::new(arguments.id, options)?;
     let node = Node::restore(config, arguments.limits, getrandom::u64()?, records)?;
     let mut service = Service::<Client, _>::new(node, storage);
 

@@ -13,6 +13,8 @@ use crate::store::{Reply, Request, Store, encode};
 pub enum Input<C> {
     /// A packet from another node.
     Packet(NodeId, Packet),
+    /// The connection from another node has ended, so its process has probably died.
+    Closed(NodeId),
     /// A request of a client.
     Request(C, Request),
     /// The result of a sync job.
@@ -59,6 +61,7 @@ impl<C, D: Directory> Service<C, D> {
         let node = &mut self.node;
         match input {
             Input::Packet(from, packet) => node.receive(from, packet),
+            Input::Closed(peer) => node.suspect(peer),
             Input::Request(client, request) => match request {
                 Request::Write(command) => node.propose(&encode(&command)?, (client, None)),
                 Request::Get(key) => node.read((client, Some(key))),

@@ -52,12 +52,17 @@ async fn connect(id: NodeId, address: String, mut packets: mpsc::Receiver<Packet
     let mut stream = TcpStream::connect(loopback(&address)?).await?;
     stream.set_nodelay(true)?;
     stream.write_all(format!("peer {id}\n").as_bytes()).await?;
-    while let Some(packet) = packets.recv().await {
+    loop {
+        // The peer never writes, so a read ends only with the connection. Without this check, the
+        // first packets to a restarted peer would be lost.
+        let packet = tokio::select! {
+            _ = stream.read_u8() => return Ok(()),
+            packet = packets.recv() => packet.ok_or("the node has stopped")?,
+        };
         let body = packet.encode();
         let length = u32::try_from(body.len())?.to_be_bytes();
         stream.write_all(&[&length[..], &body].concat()).await?;
     }
-    Ok(())
 }
 
 pub(crate) async fn listen(listener: TcpListener, inbox: Inbox) {
@@ -76,6 +81,12 @@ async fn serve(mut stream: BufReader<TcpStream>, inbox: Inbox) -> Result<()> {
         return clients::serve(stream, line, inbox).await;
     };
     let from = node_id(from)?;
+    let result = receive(from, stream, &inbox).await;
+    inbox.send(Ok(Input::Closed(from))).await?;
+    result
+}
+
+async fn receive(from: NodeId, mut stream: BufReader<TcpStream>, inbox: &Inbox) -> Result<()> {
     loop {
         let length = stream.read_u32().await?;
         if length > MAX_PACKET_BYTES {
