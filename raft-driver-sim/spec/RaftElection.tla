@@ -45,12 +45,14 @@ Resting == [part |-> 0, granted |-> {}, stoodBack |-> FALSE, handedOver |-> FALS
 
 Follower(n, part) ==  \* Becomes, or goes on as, a follower whose timeout begins with `part`.
     [Resting EXCEPT !.part = IF Standard THEN part ELSE 2] @@
-        [n EXCEPT !.role = "follower", !.timers = {"election"}]
+        [n EXCEPT !.role = "follower",
+                  !.timers = IF Standard /\ part = 1 /\ n.leader # None THEN {"election", "repeat"} ELSE {"election"}]
 
 \* Part one comes first after a crash, so that a restarted voter cannot break a promise that it forgot.
+\* In term 0 it has made none.
 Restored(hard, questions) ==
     Follower([term |-> hard.term, vote |-> hard.vote, leader |-> None, round |-> 0, role |-> "", timers |-> {},
-              paused |-> FALSE, questions |-> questions] @@ Resting, 1)
+              paused |-> FALSE, questions |-> questions] @@ Resting, IF hard.term = 0 THEN 2 ELSE 1)
 
 Hard(n) == [term |-> n.term, vote |-> n.vote]
 InPartOne(n) == n.role = "follower" /\ n.part = 1
@@ -64,7 +66,7 @@ Learn(n, term) ==
     LET m == Enter(n, term, None) IN
     CASE Leads(n) -> Follower(m, 1)
       [] Campaigns(n) -> Follower(m, 2)
-      [] OTHER -> m
+      [] OTHER -> [m EXCEPT !.timers = @ \ {"repeat"}]
 
 -----------------------------------------------------------------------------
 (* The result of a step: the node, and the effects to be carried out in order. *)
@@ -127,9 +129,15 @@ ElectionTimeout(i, n) ==
 HeartbeatTimeout(i, n) ==
     LET m == BeginRound(i, n) IN Result(m, Send(Heartbeats(i, m)))
 
+\* A follower asks a silent leader whether it still leads.
+Probe(i, n) ==
+    {[type |-> "RequestPreVote", from |-> i, to |-> n.leader, term |-> n.term + 1,
+      question |-> IF Questions = 0 THEN n.term + 1 ELSE n.questions]}
+
 RepeatTimeout(i, n) ==
-    Result(n, Send(IF Leads(n) THEN {[type |-> "TimeoutNow", from |-> i, to |-> n.transfer, term |-> n.term]}
-                               ELSE VoteRequests(i, n)))
+    CASE Leads(n) -> Result(n, Send({[type |-> "TimeoutNow", from |-> i, to |-> n.transfer, term |-> n.term]}))
+      [] Campaigns(n) -> Result(n, Send(VoteRequests(i, n)))
+      [] OTHER -> IF n.term < MaxTerm THEN Result(n, Send(Probe(i, n))) ELSE Nothing
 
 -----------------------------------------------------------------------------
 (* Messages. *)
@@ -161,7 +169,7 @@ OnRequestVote(n, m) ==
 \* It promises nothing. But a pre-candidate that grants a rival asks anew, once, so that the two do not split the vote.
 OnRequestPreVote(i, n, m) ==
     LET granted == ~Leads(n) /\ ~InPartOne(n) /\ m.term > n.term
-        \* This matters to a pre-candidate of the leader's term only.
+        \* This matters to a node of the leader's term only.
         leading == Leads(n) /\ n.transfer = None /\ m.term = n.term + 1
         standsBack == granted /\ n.role = "pre-candidate" /\ ~n.stoodBack
         later == [n EXCEPT !.granted = {i}, !.stoodBack = TRUE, !.questions = IF Questions = 0 THEN 0 ELSE @ + 1] IN
@@ -183,10 +191,11 @@ OnRequestPreVoteResponse(i, n, m) ==
     LET c == [n EXCEPT !.granted = @ \union {m.from}]
         present == m.question = IF Questions = 0 THEN n.term + 1 ELSE n.questions
     IN CASE m.term > n.term -> OnHigherTerm(n, m)
-         [] n.role # "pre-candidate" \/ ~present -> Nothing
+         [] ~present -> Nothing
          \* The leader is alive and reaches this node.
-         [] m.leading /\ m.term = n.term /\ n.leader = m.from -> Result(Follower(n, 1), <<>>)
-         [] ~m.granted -> Nothing
+         [] m.leading /\ m.term = n.term /\ n.leader = m.from ->
+                Result(Follower([n EXCEPT !.questions = IF Questions = 0 THEN 0 ELSE @ + 1], 1), <<>>)
+         [] n.role # "pre-candidate" \/ ~m.granted -> Nothing
          [] IsMajority(c.granted) -> StartCandidacy(i, n, FALSE)
          [] OTHER -> Result(c, <<>>)
 
@@ -272,7 +281,7 @@ Dead(m, nodes) ==
          [] m.type = "TimeoutNow" -> past \/ (m.term >= MaxTerm /\ (reached \/ ~Pauses))
          [] m.type = "RequestVoteResponse" ->
                 reached /\ (m.granted => (past \/ to.role # "candidate") /\ from.term > m.term)
-         \* A leader's answer still matters to a pre-candidate of its term.
+         \* A leader's answer still matters to a node of its term.
          [] m.type = "RequestPreVoteResponse" ->
                 reached /\ (m.granted => to.term >= m.question) /\ (m.leading => past)
          [] m.type = "HeartbeatResponse" -> reached /\ (m.success => past \/ ~counts)
@@ -316,6 +325,15 @@ Crash(i) ==
     /\ sent' = Living(sent, node')
     /\ UNCHANGED <<disk, promises>>
 
+\* A leader dies, which voids its lease, and another process sends the transfer that it has prepared.
+CrashWithTransfer(i) ==
+    /\ Crashes /\ Transfers /\ Standard /\ Leads(node[i]) /\ node[i].transfer = None
+    /\ node' = [node EXCEPT ![i] = Restored(disk[i], node[i].questions)]
+    /\ lease' = [lease EXCEPT ![i] = {}]
+    /\ \E to \in Node \ {i} :
+        sent' = Living(sent \union {[type |-> "TimeoutNow", from |-> i, to |-> to, term |-> node[i].term]}, node')
+    /\ UNCHANGED <<disk, promises>>
+
 Election(i) == "election" \in node[i].timers /\ Take(i, ElectionTimeout(i, node[i]))
 Heartbeat(i) == "heartbeat" \in node[i].timers /\ Take(i, HeartbeatTimeout(i, node[i]))
 Repeat(i) == "repeat" \in node[i].timers /\ Take(i, RepeatTimeout(i, node[i]))
@@ -334,7 +352,7 @@ Init ==
     /\ lease = [i \in Node |-> {}]
 
 Next == \E i \in Node :
-    \/ Crash(i) \/ Election(i) \/ Heartbeat(i) \/ Repeat(i)
+    \/ Crash(i) \/ CrashWithTransfer(i) \/ Election(i) \/ Heartbeat(i) \/ Repeat(i)
     \/ Transfer(i) \/ Pause(i) \/ Resume(i) \/ Receive(i)
 
 Spec == Init /\ [][Next]_vars

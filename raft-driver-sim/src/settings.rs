@@ -98,11 +98,11 @@ impl Settings {
     }
 }
 
-/// The duration of leases with these options, in whole microseconds: the configured one, or 0.8 T. Plain Raft has none.
+/// The duration of leases with these options, in whole microseconds: the configured one, or 0.8 T. Plain Raft has none, and zero means none.
 pub(crate) fn lease(options: &Options) -> Option<Duration> {
     let lease = options.lease.unwrap_or(options.election_timeout * 4 / 5);
     let lease = Duration::from_micros(lease.as_micros() as u64);
-    (options.protocol == Protocol::Standard).then_some(lease)
+    (options.protocol == Protocol::Standard && !lease.is_zero()).then_some(lease)
 }
 
 /// The delays and faults of a network. Each message has its own delay, so messages can be reordered.

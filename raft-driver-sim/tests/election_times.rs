@@ -46,7 +46,7 @@ fn settings(nodes: usize, protocol: Protocol, delay: Duration) -> Settings {
     .with_conditions(Conditions::delay(delay..=delay))
 }
 
-/// The first timeouts of isolated nodes less T, as shares of T, ascending.
+/// The first timeouts of isolated nodes less their minimum, as shares of T, ascending.
 fn timeouts(nodes: usize, protocol: Protocol, seed: u64) -> Vec<f64> {
     let settings = settings(nodes, protocol, Duration::ZERO);
     let mut world = World::observed(&settings, seed, Timeouts::default()).expect("valid settings");
@@ -54,10 +54,15 @@ fn timeouts(nodes: usize, protocol: Protocol, seed: u64) -> Vec<f64> {
     world.run_for(2 * T).expect("no bug");
     let ended = world.into_observer().0;
     assert_eq!(ended.len(), nodes, "all timeouts end before 2T");
+    // With the default protocol, a node in term 0 skips the first T.
+    let least = match protocol {
+        Protocol::Standard => Duration::ZERO,
+        Protocol::Plain => T,
+    };
     let beyond = |(_, time): &(NodeId, Time)| {
         let waited = time.since(Time::default());
-        assert!(waited >= T, "{waited:?}");
-        (waited - T).as_secs_f64() / T.as_secs_f64()
+        assert!(waited >= least, "{waited:?}");
+        (waited - least).as_secs_f64() / T.as_secs_f64()
     };
     ended.iter().map(beyond).collect()
 }

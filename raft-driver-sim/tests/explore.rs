@@ -10,7 +10,7 @@ use std::sync::Mutex;
 use raft_core::state::RoleKind;
 use raft_core::{Event, LogIndex, NodeId};
 use raft_driver_sim::explore::{
-    Bounds, Network, Options, Report, Transition, explore, explore_with,
+    self, Bounds, Network, Options, Report, Transition, Walk, explore, explore_with,
 };
 
 const COUNTS: &str = include_str!("../explore-counts.txt");
@@ -98,6 +98,29 @@ fn the_defaults_have_no_violation() {
     compare(paused(Bounds::standard(2, 2)));
     compare(Bounds::standard(3, 1));
     compare(two_rounds(Bounds::standard(3, 1)));
+}
+
+#[test]
+fn hints_break_no_lease() {
+    let hints = |bounds| Bounds {
+        hints: true,
+        ..bounds
+    };
+    compare(hints(Bounds::standard(2, 1)));
+    let walk = Walk {
+        steps: 100_000,
+        seed: 1,
+        threads: 1,
+        dead_ends: true,
+    };
+    let bounds = Bounds {
+        rounds: 4,
+        ..hints(Bounds::standard(3, 8))
+    };
+    assert_eq!(
+        explore::walk(bounds, walk, &|_| {}).unwrap().violation,
+        None
+    );
 }
 
 fn log(bounds: Bounds, entries: u64) -> Bounds {

@@ -38,8 +38,11 @@ pub(crate) fn confirmed(
         .iter()
         .rev()
         .find(|(begun, _)| *begun == round);
-    let exclusive_until = begun.map(|(_, at)| *at + exclusive_period);
     let length = lease(&checker.options[index]).unwrap_or_default();
+    // The followers of a leader without a lease may act on hints.
+    let exclusive_until = begun
+        .filter(|_| !length.is_zero())
+        .map(|(_, at)| *at + exclusive_period);
     let latest_end = begun.map(|(_, at)| *at + length);
     if let Some(until) = exclusive_until {
         seen.exclusive_until = Some((term, until));

@@ -14,7 +14,7 @@ mod step_tests;
 #[cfg(test)]
 mod tests;
 mod timers;
-mod transfer;
+pub(crate) mod transfer;
 #[cfg(test)]
 mod transfer_tests;
 pub(crate) mod transitions;
@@ -55,7 +55,7 @@ pub enum Invariant {
     VoteImmutable,
     /// The log of a candidate is at least as up-to-date as the logs of its voters (section 5.4.1).
     UpToDateGrant,
-    /// Handling a pre-vote request does not change the receiver's term, vote, role or election timer.
+    /// Handling a pre-vote request does not change the receiver's term, vote or role. It postpones a campaign at most once.
     PreVotePure,
     /// Roles and terms change only in the ways that the Raft paper and thesis allow.
     Transitions,
@@ -132,6 +132,10 @@ struct NodeRecord {
     contact: Option<LocalTime>,
     /// The newest round that this node has received in its current term.
     heard: Round,
+    /// The latest term in which it has received a round with a lease. This survives a crash.
+    leased_in: Term,
+    /// Whether its election timer has not been set since part one ended.
+    may_yield: bool,
     /// The newest round of this leader when its check-quorum timer was last set.
     armed_at: Round,
     /// When the check-quorum timer of this leader was last set.
@@ -160,6 +164,8 @@ impl Default for NodeRecord {
             paused: false,
             contact: None,
             heard: Round(0),
+            leased_in: Term(0),
+            may_yield: false,
             armed_at: Round(0),
             quorum_since: LocalTime::default(),
             leading: None,
@@ -267,7 +273,9 @@ impl Checker {
             term: state.current_term(),
             voted_for: state.voted_for(),
             in_part_one: state.in_part_one(),
-            contact: Some(local),
+            // No leader can depend on a node in term 0.
+            contact: (durable.current_term > Term(0)).then_some(local),
+            leased_in: seen.leased_in,
             exclusive_until: seen.exclusive_until,
             acknowledged: seen.acknowledged,
             ..NodeRecord::default()

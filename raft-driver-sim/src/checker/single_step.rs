@@ -22,6 +22,7 @@ pub(crate) fn check_alone(
         in_part_one: before.in_part_one(),
         paused: before.paused(),
         heard: before.round(),
+        may_yield: !before.in_part_one(),
         ..NodeRecord::default()
     };
     if let Role::Leader(leader) = before.role() {

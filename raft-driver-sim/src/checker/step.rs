@@ -57,6 +57,11 @@ impl Step<'_> {
         leader.transfer.filter(|_| self.actions.iter().any(begins))
     }
 
+    pub(super) fn drops_message(&self) -> bool {
+        let drops = |action: &Action| matches!(action, Action::Report(Report::Dropped { .. }));
+        self.actions.iter().any(drops)
+    }
+
     pub(super) fn grants_a_vote(&self) -> bool {
         self.actions.iter().any(|action| {
             matches!(

@@ -1,14 +1,14 @@
 //! Checks that timers have the right durations, and that only the permitted events reset the election timer.
 //!
 //! A follower's election timeout has two parts. During part one, which lasts T, it assumes that its leader is alive and refuses votes. Part
-//! two is random, and ends with a campaign. Leases are safe only if part one is never cut short.
+//! two ends with a campaign. Leases are safe only if part one is never cut short while one depends on it.
 
 use core::time::Duration;
 
 use raft_core::config::Protocol;
 use raft_core::message::Round;
 use raft_core::state::{Part, Role, RoleKind};
-use raft_core::{Action, Event, Message, Options, Report, Timer, TimerAction};
+use raft_core::{Action, Event, Message, Options, Report, Term, Timer, TimerAction};
 
 use super::step::{Broken, Step, ensure};
 use super::{Invariant, NodeRecord};
@@ -38,15 +38,58 @@ pub(super) fn heard(before: &NodeRecord, step: &Step<'_>) -> Round {
     }
 }
 
-/// Whether a pre-candidate receives a pre-vote response in which the leader of its term says that it is still leading.
+/// Whether the node accepts a pre-vote response in which the leader of its term says that it is still leading.
 pub(super) fn leader_responds(before: &NodeRecord, step: &Step<'_>) -> bool {
     let Some((from, Message::RequestPreVoteResponse(response))) = step.message() else {
         return false;
     };
-    before.kind == RoleKind::PreCandidate
-        && response.leading
+    response.leading
         && response.term == before.term
         && step.state.leader() == Some(from)
+        && !step.drops_message()
+}
+
+/// Whether the step may end part one before its time, because no lease can depend on it any longer.
+fn may_be_released(before: &NodeRecord, step: &Step<'_>) -> bool {
+    match (step.event, step.message()) {
+        // The leader of the previous term has given up its lease.
+        (_, Some((_, Message::RequestVote(request)))) => {
+            request.leadership_transfer && request.term > before.term
+        }
+        (Event::Suspect { peer }, _) => {
+            step.config.lease().is_none()
+                && step.state.leader() == Some(*peer)
+                && before.leased_in < before.term
+        }
+        _ => false,
+    }
+}
+
+/// The latest term in which the node has received a round with a lease.
+pub(super) fn leased_in(before: &NodeRecord, step: &Step<'_>) -> Term {
+    let (term, lease) = match step.message() {
+        Some((_, Message::Heartbeat(request))) => (request.term, request.lease),
+        Some((_, Message::AppendEntries(request))) => (request.term, request.lease),
+        _ => return before.leased_in,
+    };
+    if lease.is_zero() || step.drops_message() {
+        return before.leased_in;
+    }
+    before.leased_in.max(term)
+}
+
+/// Whether a follower is in a part two that it may still give up for a rival.
+pub(super) fn may_yield(before: &NodeRecord, step: &Step<'_>) -> bool {
+    if step.sets_election_timer() {
+        before.in_part_one && !step.state.in_part_one()
+    } else {
+        before.may_yield
+    }
+}
+
+/// Whether a follower may postpone its campaign, because it grants a rival's pre-vote.
+pub(super) fn yields(before: &NodeRecord, step: &Step<'_>) -> bool {
+    before.kind == RoleKind::Follower && before.may_yield && step.grants_a_pre_vote()
 }
 
 fn grants_first_vote(before: &NodeRecord, step: &Step<'_>) -> bool {
@@ -58,7 +101,7 @@ fn grants_first_vote(before: &NodeRecord, step: &Step<'_>) -> bool {
     }
 }
 
-/// Whether the step starts part one of the election timeout. That happens on a heartbeat, on the leader's response to a pre-candidate, on
+/// Whether the step starts part one of the election timeout. That happens on a heartbeat, on the leader's response to a pre-vote, on
 /// the first vote granted in a term, and when a leader steps down because of a higher term or a stalled log.
 fn starts_part_one(before: &NodeRecord, step: &Step<'_>) -> bool {
     let was_leader = before.kind == RoleKind::Leader && step.state.current_term() > before.term;
@@ -73,13 +116,15 @@ fn starts_part_one(before: &NodeRecord, step: &Step<'_>) -> bool {
 pub(super) fn contact(before: &NodeRecord, step: &Step<'_>) -> Option<LocalTime> {
     match step.state.role() {
         Role::Follower(_) if starts_part_one(before, step) => Some(step.local),
+        Role::Follower(_) if may_be_released(before, step) && !step.state.in_part_one() => None,
         Role::Follower(_) => before.contact,
         Role::PreCandidate(_) | Role::Candidate(_) | Role::Leader(_) => None,
     }
 }
 
 /// Checks the rule for followers in Figure 2: only a heartbeat from the current leader or granting a vote postpones an election. Apart from
-/// that, a node that keeps its role sets its election timer only after the timer has fired.
+/// that, a node that keeps its role sets its election timer only after the timer has fired, when it is released from part one, and once for
+/// a rival.
 pub(super) fn check_postponing(
     before: &NodeRecord,
     after: &NodeRecord,
@@ -94,9 +139,9 @@ pub(super) fn check_postponing(
             (Follower, Follower) => {
                 let resumes = step.handles(&Event::Resume) && before.paused;
                 if before.in_part_one {
-                    timed_out
+                    timed_out || may_be_released(before, step)
                 } else {
-                    resumes || (timed_out && may_campaign_later(step))
+                    resumes || yields(before, step) || (timed_out && may_campaign_later(step))
                 }
             }
             (PreCandidate, PreCandidate) => timed_out,
@@ -181,6 +226,8 @@ pub(super) fn check_timers(options: &Options, step: &Step<'_>) -> Result<(), Bro
             (Timer::Repeat, Role::PreCandidate(_)) if step.grants_a_pre_vote() => {
                 random_part(Duration::ZERO)
             }
+            // A follower probes a leader that has been silent for T/2.
+            (Timer::Repeat, Role::Follower(_)) if !step.fired(Timer::Repeat) => runs == t / 2,
             (Timer::Repeat, _) => runs == heartbeat / 2,
             (Timer::Election, Role::Leader(leader)) => {
                 renews_quorum(step)

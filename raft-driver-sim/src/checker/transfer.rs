@@ -6,7 +6,8 @@ use raft_core::message::TimeoutNow;
 use raft_core::{NodeId, Term};
 
 use super::{Checker, Invariant, Step};
-use crate::time::Time;
+use crate::settings::lease;
+use crate::time::{LocalTime, Time};
 
 /// A leadership transfer. Each term has at most one.
 #[derive(Clone, Copy, Debug)]
@@ -47,6 +48,31 @@ pub(super) fn transfer_begun(checker: &mut Checker, time: Time, index: usize, st
     }
 }
 
+/// Registers the transfer that a leader has prepared, at the moment when its process dies.
+pub(crate) fn leader_died(
+    checker: &mut Checker,
+    index: usize,
+    to: NodeId,
+    request: TimeoutNow,
+    local: LocalTime,
+) {
+    let options = &checker.options[index];
+    let time_to_stop = match lease(options) {
+        Some(lease) if !request.stopped => options.election_timeout - lease,
+        Some(_) | None => Duration::ZERO,
+    };
+    let transfer = Transfer {
+        to,
+        stopped: request.stopped,
+        time_to_stop,
+        asked: false,
+    };
+    checker.transfers.insert(request.term, transfer);
+    if let Some((_, ends)) = &mut checker.seen[index].exclusive_until {
+        *ends = (local + time_to_stop).min(*ends);
+    }
+}
+
 /// Registers a transfer that was already in progress when the checker was created.
 pub(super) fn transfer_in_progress(checker: &mut Checker, term: Term, to: NodeId, stopped: bool) {
     let transfer = Transfer {
@@ -70,7 +96,7 @@ pub(super) fn transfer_to(checker: &Checker, index: usize, term: Term) -> Option
     (transfer.asked && transfer.to == NodeId(index as u64)).then_some(transfer)
 }
 
-pub(super) fn timeout_now_sent(
+pub(crate) fn timeout_now_sent(
     checker: &mut Checker,
     time: Time,
     index: usize,

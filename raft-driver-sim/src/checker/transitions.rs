@@ -6,7 +6,8 @@ use raft_core::{Action, Event, Leadership, Message, Options, Term, Timer};
 
 use super::step::{Broken, Step, ensure};
 use super::timers::{
-    check_postponing, check_timers, contact, heard, leader_responds, receives_new_round,
+    check_postponing, check_timers, contact, heard, leader_responds, leased_in, may_yield,
+    receives_new_round, yields,
 };
 use super::{Checker, Invariant, NodeRecord, logs, rounds, transfer};
 use crate::time::{LocalTime, Time};
@@ -23,6 +24,8 @@ pub(crate) fn stepped(checker: &mut Checker, time: Time, index: usize, step: &St
         paused: state.paused(),
         contact: contact(&before, step),
         heard: heard(&before, step),
+        leased_in: leased_in(&before, step),
+        may_yield: may_yield(&before, step),
         owes_response: before.owes_response || responds_to_heartbeat(step),
         ..before
     };
@@ -199,7 +202,7 @@ fn check_message(
     match message {
         Message::RequestPreVote(request) => {
             ensure(
-                unmoved && !step.sets_election_timer(),
+                unmoved && (!step.sets_election_timer() || yields(before, step)),
                 Invariant::PreVotePure,
                 "a pre-vote has an effect",
             )?;

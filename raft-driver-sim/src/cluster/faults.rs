@@ -18,6 +18,9 @@ impl Hosts<'_> {
     /// Crashes the process of a node immediately. A power cut also affects a machine whose process is not running.
     pub fn crash(&mut self, node: NodeId, crash: Crash) {
         if self.view(node).is_some() {
+            if crash == Crash::Kill {
+                self.send_transfer(node);
+            }
             self.transport.stop(&mut self.wires, node.0 as usize);
             let fault = if crash == Crash::Kill {
                 ObservedFault::Kill

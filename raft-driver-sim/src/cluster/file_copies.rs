@@ -33,9 +33,11 @@ impl Wait {
     }
 }
 
-fn is_part_of_election(message: Message) -> bool {
+fn is_part_of_election(message: Message, member: &Member) -> bool {
     match message {
-        Message::RequestPreVote(_) | Message::RequestVote(_) => true,
+        // A follower only probes its leader with it.
+        Message::RequestPreVote(_) => !member.state().in_part_one(),
+        Message::RequestVote(_) => true,
         Message::RequestPreVoteResponse(it) => it.vote_granted,
         Message::RequestVoteResponse(it) => it.vote_granted,
         _ => false,
@@ -93,7 +95,9 @@ impl Hosts<'_> {
         if wait.may_end(member) {
             self.file_copies.remove(&node);
         } else if let Output::Send { packet, .. } = output
-            && packet.message().is_some_and(is_part_of_election)
+            && packet
+                .message()
+                .is_some_and(|message| is_part_of_election(message, member))
         {
             let text = format!(
                 "node {node} takes part in an election on copied files, although it has not caught up, and has heard only {:?}",

@@ -11,6 +11,7 @@ use super::claims::Counter;
 use super::dir::SimDir;
 use super::placement::Placement;
 use super::programs::Supervisor;
+use super::senders::Sender;
 use crate::random::{Random, Stream};
 use crate::time::{LocalTime, Time, nanos};
 use crate::world::Clock;
@@ -141,6 +142,7 @@ pub(super) struct Host {
     pub(super) knows_damage: bool,
     /// `None` unless the current process acts as the `raft` binary.
     pub(super) supervisor: Option<Supervisor>,
+    pub(super) sender: Sender,
     jobs: [VecDeque<LaneItem>; LANES.len()],
     /// When the first job of each lane ends.
     ends: [Time; LANES.len()],
@@ -181,6 +183,7 @@ impl Host {
             oversized_packet_at: None,
             knows_damage: false,
             supervisor: None,
+            sender: Sender::default(),
             jobs: Default::default(),
             ends: [NEVER; LANES.len()],
             random,
@@ -192,6 +195,10 @@ impl Host {
             self.random.below(u64::MAX),
             Stream::Disk { index: 0 },
         ))
+    }
+
+    pub(super) fn draw_duration(&mut self, longest: Duration) -> Duration {
+        Duration::from_nanos(self.random.below(nanos(longest)))
     }
 
     pub(super) fn runs(&self) -> bool {
@@ -313,6 +320,7 @@ impl Host {
     pub(super) fn end_process(&mut self) {
         self.view = None;
         self.supervisor = None;
+        self.sender = Sender::default();
         self.scheduled_crash = None;
         self.is_paused = false;
         self.is_stopping = false;

@@ -370,6 +370,7 @@ impl<'a> Hosts<'a> {
                         self.fail(Promise::StaysOut, text);
                     }
                     self.check_health(node, process.member());
+                    self.refresh_transfer(node, process.member());
                     let host = &mut self.hosts[index];
                     let wait = (host.supervisor.as_ref()).map_or(wait, |it| it.wait(now).min(wait));
                     host.wake = host

@@ -60,6 +60,7 @@ mod replays;
 mod rollout;
 mod safety;
 pub mod search;
+mod senders;
 mod setup;
 mod shelf;
 #[cfg(feature = "campaign")]

@@ -4,7 +4,9 @@ use core::time::Duration;
 use std::collections::VecDeque;
 
 use raft_core::NodeId;
-use raft_replica::member::{Channel, Input, LinkEvent, LinkOrder, Member, Packet};
+use raft_replica::member::{
+    Channel, Input, LinkEvent, LinkOrder, Member, Packet, PreparedTransfer,
+};
 
 use super::setup::Setup;
 use super::transport::{Agenda, Transport, Wires, address};
@@ -37,6 +39,8 @@ struct End {
     inputs: VecDeque<Input>,
     /// The packets of each channel, with their senders.
     unread: [VecDeque<(usize, Packet)>; 2],
+    /// The prepared transfer, with the machine of its receiver.
+    transfer: Option<(usize, Packet)>,
 }
 
 /// One direction of a connection.
@@ -235,6 +239,28 @@ impl Packets {
         }
     }
 
+    fn send_datagram(
+        &mut self,
+        wires: &mut Wires,
+        from: usize,
+        to: usize,
+        packet: &Packet,
+        wait: Duration,
+    ) {
+        if !self.may_call(from, to) {
+            return;
+        }
+        let is_request = packet
+            .message()
+            .is_none_or(|message| message.kind().is_request());
+        let copies = wires.network.copies_of(from, to, is_request);
+        for delay in copies.into_iter().flatten() {
+            let event = Event::Datagram(Some(packet.clone()));
+            self.agenda
+                .push(wires.now + wait + delay, (from, to, event));
+        }
+    }
+
     fn datagram_arrives(
         &mut self,
         wires: &mut Wires,
@@ -279,19 +305,17 @@ impl Transport for Packets {
             stream.unsent.push_back(packet);
             return self.flow(wires, from, to);
         }
-        let is_request = packet.message().is_none_or(|it| it.kind().is_request());
-        if self.may_call(from, to) {
-            for delay in wires
-                .network
-                .copies_of(from, to, is_request)
-                .into_iter()
-                .flatten()
-            {
-                self.agenda.push(
-                    wires.now + delay,
-                    (from, to, Event::Datagram(Some(packet.clone()))),
-                );
-            }
+        self.send_datagram(wires, from, to, &packet, Duration::ZERO);
+    }
+
+    fn hold_transfer(&mut self, wires: &Wires, node: usize, transfer: PreparedTransfer) {
+        let to = wires.names.machine(NodeId(node as u64), transfer.to).0 as usize;
+        self.ends[node].transfer = (to < self.ends.len()).then_some((to, transfer.packet));
+    }
+
+    fn send_transfer(&mut self, wires: &mut Wires, node: usize, delay: Duration) {
+        if let Some((to, packet)) = self.ends[node].transfer.clone() {
+            self.send_datagram(wires, node, to, &packet, delay);
         }
     }
 

@@ -55,6 +55,8 @@ pub struct Setup {
     pub is_provisional: bool,
     /// Whether members are told the time of day, so that a new cluster raises its first term.
     pub(crate) has_wall_clock: bool,
+    /// Whether a killed leader leaves a [prepared transfer](super::senders).
+    pub(crate) prepares_transfers: bool,
     /// Whether clients time out, so that most of their commands yield to newer ones.
     pub(crate) has_timeouts: bool,
     /// Whether each process gets [other settings](super::rollout).
@@ -117,6 +119,7 @@ impl Default for Setup {
             jobs: Duration::from_micros(100)..=Duration::from_millis(2),
             is_provisional: false,
             has_wall_clock: false,
+            prepares_transfers: false,
             has_timeouts: false,
             has_unequal_settings: false,
             has_two_binaries: false,

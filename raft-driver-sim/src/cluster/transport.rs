@@ -5,7 +5,7 @@ use core::time::Duration;
 use std::collections::BinaryHeap;
 
 use raft_core::NodeId;
-use raft_replica::member::{Input, LinkOrder, Member, Packet};
+use raft_replica::member::{Input, LinkOrder, Member, Packet, PreparedTransfer};
 
 use super::addresses::Addresses;
 use super::names::Names;
@@ -38,6 +38,10 @@ pub(super) trait Transport {
     /// A process has exited without closing its connections.
     fn stop(&mut self, wires: &mut Wires, node: usize);
     fn send(&mut self, wires: &mut Wires, from: usize, to: usize, packet: Packet);
+    /// Replaces the transfer that the sender on a machine has.
+    fn hold_transfer(&mut self, wires: &Wires, node: usize, transfer: PreparedTransfer);
+    /// Sends a copy of that transfer after this delay.
+    fn send_transfer(&mut self, wires: &mut Wires, node: usize, delay: Duration);
     fn order(&mut self, wires: &mut Wires, node: usize, order: LinkOrder);
     /// The next input that the member can accept. Each turn of a member ends with a call that returns `None`.
     fn receive(&mut self, wires: &mut Wires, node: usize, member: &Member) -> Option<Input>;

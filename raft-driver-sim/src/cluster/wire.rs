@@ -17,7 +17,7 @@ use std::time::Instant;
 
 use raft_core::NodeId;
 use raft_net::{Endpoint, Event, Keyring, Settings};
-use raft_replica::member::{Channel, Input, LinkOrder, Member, Packet};
+use raft_replica::member::{Channel, Input, LinkOrder, Member, Packet, PreparedTransfer};
 
 use super::setup::{Carriers, Setup};
 use super::traffic::{Flow, PacketFault};
@@ -32,6 +32,8 @@ use tcp::{Connections, News, Side};
 const SOCKET_BUFFER_DATAGRAMS: usize = 512;
 /// The resolution of a process's timers.
 const TIMER_RESOLUTION: Duration = Duration::from_micros(100);
+/// The ephemeral port from which a prepared transfer is sent.
+const SENDER_PORT: u16 = 49_152;
 
 pub(super) struct Endpoints {
     ends: Vec<Option<End>>,
@@ -56,6 +58,8 @@ struct End {
     news: Option<VecDeque<(Side, News)>>,
     /// When the endpoint's timer fires. `None` means that it must be flushed in the next turn.
     timer: Option<Time>,
+    /// The sealed datagram of the prepared transfer, with its destination.
+    transfer: Option<(SocketAddr, Vec<u8>)>,
 }
 
 /// What a flush sends.
@@ -251,6 +255,7 @@ impl Transport for Endpoints {
             send_buffer: self.send_buffer.map(SendBuffer::new),
             news: settings.tcp.then(VecDeque::new),
             timer: None,
+            transfer: None,
         });
     }
 
@@ -271,6 +276,34 @@ impl Transport for Endpoints {
         let to = wires.names.node_id(NodeId(to as u64));
         end.endpoint.send(clock(wires), to, packet);
         self.flush(wires, from, Flush::Datagrams);
+    }
+
+    fn hold_transfer(&mut self, _: &Wires, node: usize, transfer: PreparedTransfer) {
+        if let Some(end) = &mut self.ends[node] {
+            let sealed = end.endpoint.seal_transfer(transfer);
+            end.transfer = sealed.map(|(address, bytes)| (address, bytes.to_vec()));
+        }
+    }
+
+    fn send_transfer(&mut self, wires: &mut Wires, node: usize, delay: Duration) {
+        let end = self.ends[node]
+            .as_ref()
+            .filter(|_| self.carriers != Carriers::Tcp);
+        let Some((address, bytes)) = end.and_then(|end| end.transfer.as_ref()) else {
+            return;
+        };
+        let Some(to) = receiver_at(wires, node, *address) else {
+            return;
+        };
+        let mut source = wires
+            .addresses
+            .source_of(wires.names.node_id(NodeId(node as u64)));
+        source.set_port(SENDER_PORT);
+        let arrivals = self.links.arrivals(wires, node, to, bytes.len());
+        for arrives in arrivals.into_iter().flatten() {
+            self.agenda
+                .push(arrives + delay, (source, to, bytes.clone()));
+        }
     }
 
     fn order(&mut self, wires: &mut Wires, node: usize, order: LinkOrder) {

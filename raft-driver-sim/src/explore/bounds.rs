@@ -1,6 +1,7 @@
 //! The bounds that keep the state space finite. A set of bounds is also called a box.
 
 use core::fmt;
+use core::time::Duration;
 
 use raft_core::config::{ConfigError, Protocol};
 use raft_core::{Config, Membership, NodeId, Options};
@@ -22,7 +23,8 @@ pub struct Bounds {
     pub protocol: Protocol,
     /// Whether a node may crash after any action and restart. Default: yes.
     pub crashes: bool,
-    /// Whether leaders are asked to transfer leadership. Plain Raft has no transfers. Default: yes.
+    /// Whether leaders are asked to transfer leadership. With `crashes`, they also die and leave a
+    /// prepared transfer. Plain Raft has no transfers. Default: yes.
     pub transfers: bool,
     /// Whether nodes are paused and resumed. Default: no.
     pub pauses: bool,
@@ -43,6 +45,10 @@ pub struct Bounds {
     /// Default: no.
     #[serde(default)]
     pub facts: bool,
+    /// Whether nodes get hints, true or false, that their leader has failed. They begin without
+    /// leases, and may turn leases on or off at any restart. Default: no.
+    #[serde(default)]
+    pub hints: bool,
 }
 
 impl Default for Bounds {
@@ -60,6 +66,7 @@ impl Default for Bounds {
             changes: 0,
             slow_log: false,
             facts: false,
+            hints: false,
         }
     }
 }
@@ -105,6 +112,10 @@ impl Bounds {
             let message = "snapshots: cannot be combined with membership changes or a slow log: explore them separately";
             return Err(ExploreError::Bounds(message.to_owned()));
         }
+        if self.hints && self.protocol == Protocol::Plain {
+            let message = "hints: plain Raft ignores them: use the default protocol";
+            return Err(ExploreError::Bounds(message.to_owned()));
+        }
         let invalid = |error: ConfigError| ExploreError::Bounds(error.to_string());
         let voters: Vec<NodeId> = (0..self.nodes as u64).map(NodeId).collect();
         let configs = voters.iter().map(|id| Config::new(*id, self.options()));
@@ -126,6 +137,7 @@ impl Bounds {
     pub(super) fn options(&self) -> Options {
         Options {
             protocol: self.protocol,
+            lease: self.hints.then_some(Duration::ZERO),
             ..Options::default()
         }
     }
@@ -154,6 +166,7 @@ impl fmt::Display for Bounds {
             (self.changes == 2, " two changes"),
             (self.slow_log, " slow log"),
             (self.facts, " facts"),
+            (self.hints, " hints"),
         ] {
             f.write_str(if shown { word } else { "" })?;
         }

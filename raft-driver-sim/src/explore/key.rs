@@ -51,6 +51,11 @@ pub(super) struct Key {
     pub(super) round: u64,
     pub(super) role: KeyRole,
     pub(super) paused: bool,
+    /// Whether the node has turned its leases off, and whether it would act on a hint.
+    #[serde(skip_serializing_if = "core::ops::Not::not")]
+    waives_lease: bool,
+    #[serde(skip_serializing_if = "core::ops::Not::not")]
+    is_unleased: bool,
     /// A bit mask of the armed timers, by `Timer::index`.
     pub(super) armed: u8,
     /// Sorted, so that equal sets compare equal.
@@ -178,6 +183,9 @@ impl Key {
             round: state.round().0,
             role,
             paused: state.paused(),
+            waives_lease: raft.config().protocol() == Protocol::Standard
+                && raft.config().lease().is_none(),
+            is_unleased: state.is_unleased(),
             armed: timers.fold(0, |mask, timer| mask | 1 << timer.index()),
             promises: promises.to_vec(),
             lease,
@@ -248,7 +256,7 @@ impl Key {
                 answered,
                 confirmed: round @ 1..,
                 transfer: None,
-            } => Some(Lease {
+            } if !self.waives_lease => Some(Lease {
                 term: self.term,
                 round: *round,
                 voters: mask(|voter| answered.get(voter).is_some_and(|latest| latest >= round)),

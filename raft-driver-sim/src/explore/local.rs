@@ -1,10 +1,13 @@
 //! One node of the explored cluster: a real Raft core, plus the bookkeeping that the checks need. Its state is called a local state.
 
 use core::convert::Infallible;
+use core::time::Duration;
 
 use raft_core::message::{RequestPreVoteResponse, Round};
 use raft_core::state::Role;
-use raft_core::{Config, Event, HardState, LogPosition, Membership, Message, NodeId, Raft};
+use raft_core::{
+    Config, Event, HardState, LogPosition, Membership, Message, NodeId, Options, Raft, Timer,
+};
 
 use super::ExploreError;
 use super::bounds::Bounds;
@@ -83,7 +86,18 @@ impl Local {
             Input::Crash => bounds.crashes,
             Input::Pause => bounds.pauses && !state.paused(),
             Input::Resume => bounds.pauses && state.paused(),
-            Input::TimerFired { timer } => self.raft.armed(timer).is_some(),
+            Input::CrashWithTransfer { to } => {
+                let prepared = self.raft.transfer_target(Some(NodeId(to.into())));
+                bounds.crashes && bounds.transfers_leadership() && prepared.is_ok()
+            }
+            Input::ToggleLease => bounds.crashes && bounds.hints,
+            Input::Suspect => bounds.hints && state.leader().is_some(),
+            Input::TimerFired { timer } => {
+                // A follower probes its leader with a pre-vote request for the next term.
+                let probes = timer == Timer::Repeat && state.in_part_one();
+                let is_in_bounds = !probes || state.current_term().0 < bounds.terms;
+                is_in_bounds && self.raft.armed(timer).is_some()
+            }
             Input::Transfer { to } => {
                 let leads =
                     matches!(state.role(), Role::Leader(leader) if leader.transfer.is_none());
@@ -118,7 +132,12 @@ impl Local {
     /// hold in those runs too, and the number of restarts needs no bound.
     pub(super) fn event(&self, input: &Input) -> Option<Event> {
         Some(match *input {
-            Input::Crash | Input::Write => return None,
+            Input::Crash | Input::CrashWithTransfer { .. } | Input::ToggleLease | Input::Write => {
+                return None;
+            }
+            Input::Suspect => Event::Suspect {
+                peer: self.raft.state().leader()?,
+            },
             Input::RaiseTerm(at_least) => Event::RaiseTerm { at_least },
             Input::LearnCommit(position, term) => Event::LearnCommit { position, term },
             Input::Pause => Event::Pause,
@@ -157,7 +176,26 @@ impl Local {
     /// The node after a restart. It still refuses votes, because part one of its election timeout starts again. Its lease is kept too,
     /// because the application may keep running under it.
     pub(super) fn restarted(&self, disk: &Disk, lease: Option<Lease>) -> Result<Restored, String> {
-        let (local, journal) = restore(self.raft.config(), self.raft.state().membership(), disk)?;
+        self.restarted_with(self.raft.config(), disk, lease)
+    }
+
+    /// The configuration of this node, with leases turned on if they were off, and the reverse.
+    pub(super) fn toggled_config(&self) -> Result<Config, String> {
+        let config = self.raft.config();
+        let options = Options {
+            lease: config.lease().map(|_| Duration::ZERO),
+            ..Options::default()
+        };
+        Config::new(config.id(), options).map_err(|error| error.to_string())
+    }
+
+    pub(super) fn restarted_with(
+        &self,
+        config: &Config,
+        disk: &Disk,
+        lease: Option<Lease>,
+    ) -> Result<Restored, String> {
+        let (local, journal) = restore(config, self.raft.state().membership(), disk)?;
         let local = Local {
             promises: self.promises.clone(),
             commits: self.commits.clone(),

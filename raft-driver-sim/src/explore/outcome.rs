@@ -11,6 +11,7 @@ use raft_core::{Action, Leadership, LogIndex, LogPosition, Message, NodeId, Term
 
 use super::bounds::Bounds;
 use super::check::{Disk, check_step};
+use super::ensure::ensure;
 use super::facts;
 use super::journal::Record;
 use super::key::{Lease, number};
@@ -54,6 +55,8 @@ pub(super) struct Written {
 /// A step whose actions are being executed.
 struct Execution<'a> {
     bounds: &'a Bounds,
+    /// False if the step receives the heartbeat of a leader that has turned its leases off.
+    is_leased: bool,
     after: Local,
     disk: Disk,
     sent: Vec<(u8, Message)>,
@@ -84,6 +87,7 @@ impl Local {
         };
         let mut execution = Execution {
             bounds,
+            is_leased: !matches!(input, Input::Receive { message: Message::Heartbeat(request), .. } if request.lease.is_zero() && bounds.hints),
             after: Local {
                 lease,
                 ..self.clone()
@@ -97,16 +101,8 @@ impl Local {
         let event = self.event(input);
         let (event, actions) = match (&event, *input) {
             (Some(event), _) => (event, execution.after.raft.step(event.clone())),
-            (None, Input::Crash) => {
-                let (local, journal) = self.restarted(&execution.disk, lease)?;
-                return Ok(vec![Outcome {
-                    local,
-                    journal,
-                    sent: Vec::new(),
-                    crash: None,
-                    quorum_events: QuorumEvents::default(),
-                    written: Written::default(),
-                }]);
+            (None, input) if input.restarts() => {
+                return Ok(vec![self.restart(input, &execution.disk, lease)?]);
             }
             (None, _) => {
                 let log = execution.disk.log.as_mut();
@@ -120,6 +116,9 @@ impl Local {
             return Ok(Vec::new());
         }
         check_step(bounds, self.raft.config(), before, event, &actions, after)?;
+        if *input == Input::Suspect {
+            self.check_hint(after)?;
+        }
         if bounds.facts {
             facts::check(input, before, &actions, after)?;
         }
@@ -134,6 +133,45 @@ impl Local {
         execution.quorum_events.pre_vote_won =
             pre_vote_won(before, input, execution.after.raft.state());
         Ok(execution.finish())
+    }
+
+    /// The outcome of an input that [restarts](Input::restarts) the node.
+    fn restart(&self, input: Input, disk: &Disk, lease: Option<Lease>) -> Result<Outcome, String> {
+        let mut sent = Vec::new();
+        let (local, journal) = match input {
+            Input::ToggleLease => self.restarted_with(&self.toggled_config()?, disk, lease)?,
+            // The transfer is sent only when nothing depends on the lease any longer.
+            Input::CrashWithTransfer { to } => {
+                let prepared = self.raft.prepare_transfer(Some(NodeId(to.into())), false);
+                sent.extend(prepared.map(|(to, message)| (number(to), message)));
+                self.restarted(disk, None)?
+            }
+            _ => self.restarted(disk, lease)?,
+        };
+        Ok(Outcome {
+            local,
+            journal,
+            sent,
+            crash: None,
+            quorum_events: QuorumEvents::default(),
+            written: Written::default(),
+        })
+    }
+
+    /// Checks that a hint ends no sticky period on which a lease of this term depends.
+    fn check_hint(&self, after: &State) -> Result<(), String> {
+        let before = self.raft.state();
+        let term = before.current_term().0;
+        let has_promised = self.promises.iter().any(|promise| promise.term == term);
+        ensure(
+            !has_promised || before.in_part_one() == after.in_part_one(),
+            || {
+                format!(
+                    "OneLease: a hint ends a sticky period despite {:?}",
+                    self.promises
+                )
+            },
+        )
     }
 
     /// Whether the step begins a campaign while a commit that this node has counted waits for a slow log. A driver executes nothing
@@ -311,7 +349,8 @@ impl Execution<'_> {
                 self.sent.push((number(to), by_term(message)));
                 // With a log, a node acknowledges the latest heartbeat again even after part one of its timeout has ended. That does not
                 // oblige it to refuse votes, because the lease of that round has expired by then.
-                if self.disk.log.is_none() || self.after.raft.state().in_part_one() {
+                let is_binding = self.disk.log.is_none() || self.after.raft.state().in_part_one();
+                if self.is_leased && is_binding {
                     self.after.promise(to, &message);
                 }
             }

@@ -46,7 +46,7 @@ impl Trace {
                 return Err(ExploreError::Impossible { step: index + 1 });
             };
             stepped(t, &before, step, &mut records);
-            if step.input == Input::Crash || step.crash.is_some() {
+            if step.input.restarts() || step.crash.is_some() {
                 let node = before.raft.config().id();
                 records.push(record(
                     t + STEP_NANOS / 4,

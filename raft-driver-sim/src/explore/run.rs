@@ -63,7 +63,7 @@ impl Run {
         if !self.is_possible(step) {
             return Ok(Effect::Impossible);
         }
-        let crashes = step.input == Input::Crash || step.crash.is_some();
+        let crashes = step.input.restarts() || step.crash.is_some();
         let bounds = Bounds {
             crashes: self.bounds.crashes && crashes,
             ..self.bounds

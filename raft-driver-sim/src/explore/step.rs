@@ -13,6 +13,14 @@ use super::bounds::Bounds;
 pub(super) enum Input {
     /// The node crashes between two steps and restarts from its disk.
     Crash,
+    /// The same for a leader, whose prepared transfer is then sent.
+    CrashWithTransfer {
+        to: u8,
+    },
+    /// The same, and the node turns its leases on or off.
+    ToggleLease,
+    /// The node gets a hint that the leader it knows has failed.
+    Suspect,
     Pause,
     Resume,
     /// A client proposes an entry.
@@ -45,10 +53,26 @@ impl Input {
     /// All inputs but messages.
     pub(super) fn without_messages(bounds: &Bounds) -> Vec<Input> {
         let timers = Timer::ALL.map(|timer| Input::TimerFired { timer });
-        let transfers = (0..bounds.nodes as u8).map(|to| Input::Transfer { to });
-        let others = [Input::Crash, Input::Pause, Input::Resume].into_iter();
+        let transfers = (0..bounds.nodes as u8)
+            .flat_map(|to| [Input::Transfer { to }, Input::CrashWithTransfer { to }]);
+        let others = [
+            Input::Crash,
+            Input::ToggleLease,
+            Input::Suspect,
+            Input::Pause,
+            Input::Resume,
+        ]
+        .into_iter();
         let others = others.chain(Input::about_log(bounds));
         others.chain(timers).chain(transfers).collect()
+    }
+
+    /// Whether the input itself restarts the node.
+    pub(super) fn restarts(self) -> bool {
+        matches!(
+            self,
+            Input::Crash | Input::CrashWithTransfer { .. } | Input::ToggleLease
+        )
     }
 
     /// The inputs that concern only a log.
@@ -78,12 +102,15 @@ impl Input {
         let name = |node: u8| image[usize::from(node)];
         match self {
             Input::Transfer { to } => Input::Transfer { to: name(to) },
+            Input::CrashWithTransfer { to } => Input::CrashWithTransfer { to: name(to) },
             Input::Receive { from, message } => Input::Receive {
                 from: name(from),
                 message: message_renamed(message, image),
             },
             Input::Change(change) => Input::Change(change_renamed(change, image)),
             Input::Crash
+            | Input::ToggleLease
+            | Input::Suspect
             | Input::Pause
             | Input::Resume
             | Input::Propose
@@ -150,6 +177,11 @@ impl fmt::Display for Step {
         write!(f, "node {} ", self.node)?;
         match self.input {
             Input::Crash => f.write_str("crashes and restarts")?,
+            Input::CrashWithTransfer { to } => {
+                write!(f, "dies, leaves a transfer to {to}, and restarts")?
+            }
+            Input::ToggleLease => f.write_str("turns its leases on or off, and restarts")?,
+            Input::Suspect => f.write_str("gets a hint that its leader has failed")?,
             Input::Pause => f.write_str("is paused")?,
             Input::Resume => f.write_str("is resumed")?,
             Input::Propose => f.write_str("gets a command")?,

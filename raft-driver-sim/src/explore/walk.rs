@@ -34,6 +34,8 @@ const MAX_IDLE_DRAWS: usize = 200;
 const CHANGES_PER_LIVENESS_CHECK: u64 = 128;
 /// If the nodes learn facts, one in this many steps is one, on average.
 const STEPS_PER_FACT: u64 = 16;
+/// The same for a hint.
+const STEPS_PER_HINT: u64 = 16;
 /// The number of a node's latest messages that count as recent.
 const RECENT_MESSAGES: u64 = 8;
 
@@ -326,7 +328,7 @@ impl Weights {
                 _ => *message = any_piece(random, *message),
             }
         }
-        let crashes = input != Input::Crash && random.below(256) < self.crash;
+        let crashes = !input.restarts() && random.below(256) < self.crash;
         let writes = crashes && run.bounds.entries.is_some() && random.below(2) == 0;
         Some(Step {
             node: node as u8,
@@ -356,6 +358,9 @@ impl Weights {
         if run.bounds.facts && random.below(STEPS_PER_FACT) == 0 {
             return facts::draw(random, &run.keys);
         }
+        if run.bounds.hints && random.below(STEPS_PER_HINT) == 0 {
+            return Some(Input::Suspect);
+        }
         if !self.log_inputs.is_empty() && random.below(256) < self.log {
             let weights: Vec<u64> = self.log_inputs.iter().map(|(_, weight)| *weight).collect();
             return Some(self.log_inputs[draw(random, &weights)].0);
@@ -378,10 +383,13 @@ impl Weights {
                 };
                 Some(Input::TimerFired { timer })
             }
+            5 if run.bounds.hints && random.below(2) == 0 => Some(Input::ToggleLease),
             5 => Some(Input::Crash),
-            6 => Some(Input::Transfer {
-                to: random.below(run.keys.len() as u64) as u8,
-            }),
+            6 => {
+                let to = random.below(run.keys.len() as u64) as u8;
+                let transfers = [Input::Transfer { to }, Input::CrashWithTransfer { to }];
+                Some(transfers[random.below(2) as usize])
+            }
             _ if run.keys[node].paused => Some(Input::Resume),
             _ => Some(Input::Pause),
         }

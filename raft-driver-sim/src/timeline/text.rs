@@ -226,6 +226,7 @@ pub(super) fn event(event: &Event) -> String {
             format!("has loaded a snapshot up to entry {}", log(*position))
         }
         Event::LogTailMoved(last) => format!("its last log entry is {}", log(*last)),
+        Event::Suspect { peer } => format!("gets a hint that node {peer} has failed"),
         Event::Pause => "is asked not to campaign".to_owned(),
         Event::Resume => "may campaign again".to_owned(),
         Event::RaiseTerm { at_least } => format!("is asked to raise its term to {at_least}"),

@@ -3,12 +3,13 @@
 use raft_core::engine::Next;
 use raft_core::{Action, Event, Leadership, Message, NodeId, Timer, TimerAction};
 
+use super::log::Batch;
 use super::observer::{Observation, Observer};
 use super::queue::Due;
 use super::{World, replicate, step};
 use crate::checker::{history, leases, rounds};
 use crate::conformance::Conformance;
-use crate::time::LocalTime;
+use crate::time::{LocalTime, Time};
 
 /// Runs a node until it has nothing more to do at the current time. Pending actions are executed before new events are handled, and due
 /// timers before messages.
@@ -201,13 +202,26 @@ fn send(world: &mut World<impl Observer>, index: usize, to: NodeId, message: Mes
     if world.settings.meter {
         world.stats.request_bytes += replicate::bytes_of(world, entries.as_ref());
     }
+    transmit(world, index, to_index, message, entries, world.now);
+}
+
+/// Hands a message to the network, which it enters at the time `leaves`.
+pub(super) fn transmit(
+    world: &mut World<impl Observer>,
+    index: usize,
+    to_index: usize,
+    message: Message,
+    entries: Option<Batch>,
+    leaves: Time,
+) {
+    let to = NodeId(to_index as u64);
     let [first, second] = world.network.copies(index, to_index, &message);
     if first.is_none() {
         lose(world, index, to_index, &message);
     }
     world.stats.duplicated += u64::from(second.is_some());
     for delay in [first, second].into_iter().flatten() {
-        let arrives = world.now + delay;
+        let arrives = leaves + delay;
         let due = Due::Delivery {
             from: index,
             to: to_index,

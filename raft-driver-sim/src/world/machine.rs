@@ -12,6 +12,7 @@ use raft_core::{
 use super::clock::Clock;
 use super::disk::Disk;
 use super::log::{Batch, LogDisk};
+use super::prepared::Prepared;
 use crate::random::{Random, Stream};
 use crate::settings::{Settings, Syncing};
 use crate::time::{LocalTime, Time};
@@ -34,6 +35,7 @@ pub(crate) struct Machine {
     pub(crate) starts: u32,
     pub(crate) paused: bool,
     pub(crate) interrupt: Option<Interrupt>,
+    pub(crate) prepared: Option<Prepared>,
     /// The earliest wake-up in the queue.
     pub(crate) wake: Option<Time>,
 }
@@ -188,6 +190,7 @@ impl Machine {
             starts: 0,
             paused: false,
             interrupt: None,
+            prepared: None,
             wake: None,
         })
     }

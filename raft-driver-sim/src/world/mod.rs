@@ -11,6 +11,7 @@ mod log;
 mod machine;
 mod network;
 mod observer;
+mod prepared;
 mod queue;
 mod replicate;
 mod stats;

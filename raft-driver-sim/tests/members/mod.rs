@@ -17,6 +17,7 @@ mod outages;
 mod overload;
 mod packets;
 mod pipelining;
+mod prepared;
 mod programs;
 mod quotas;
 mod readiness;

@@ -91,6 +91,17 @@ pub enum NodeFault {
         /// Whether the leader's application has already stopped its work.
         stopped: bool,
     },
+    /// The process is killed, and the transfer that it has prepared is sent.
+    KillWithTransfer {
+        /// The successor, or `None` to let the core choose.
+        to: Option<NodeId>,
+        /// Whether the leader's work ends with its process.
+        stopped: bool,
+    },
+    /// The transfer that the node's last killed leader has prepared is sent again.
+    ResendTransfer,
+    /// The node gets a hint that its leader has failed.
+    Suspect,
     /// The node's clock jumps forward until its election timer expires, so that it campaigns.
     Campaign,
     /// The node votes, but does not campaign.
@@ -140,6 +151,7 @@ impl Fault {
                 let mut fault = fault.clone();
                 match &mut fault {
                     NodeFault::Transfer { to: Some(id), .. }
+                    | NodeFault::KillWithTransfer { to: Some(id), .. }
                     | NodeFault::Change(
                         Change::AddLearner(id) | Change::Promote(id) | Change::Remove(id),
                     ) => *id = rename(*id)?,

@@ -87,6 +87,11 @@ impl<O: Observer> World<O> {
             NodeFault::Resume => self.resume(node),
             NodeFault::Isolate => self.isolate(node),
             NodeFault::Transfer { to, stopped } => self.transfer_leadership(node, *to, *stopped),
+            NodeFault::KillWithTransfer { to, stopped } => {
+                self.kill_with_transfer(node, *to, *stopped)
+            }
+            NodeFault::ResendTransfer => self.resend_transfer(node),
+            NodeFault::Suspect => self.suspect_leader(node),
             NodeFault::Campaign => self.campaign(node),
             NodeFault::ForbidCampaigns => self.forbid_campaigns(node),
             NodeFault::AllowCampaigns => self.allow_campaigns(node),

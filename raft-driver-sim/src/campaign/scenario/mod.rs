@@ -50,6 +50,9 @@
 //! | `partition 0 1 \| 2 3` | nodes reach only their own group |
 //! | `links 0-1 1-2` | only these pairs are connected |
 //! | `transfer WHO`, `transfer WHO to 2` | the node transfers leadership; append `stopped` to skip the wait for its work to stop |
+//! | `kill WHO transfer`, `kill WHO transfer to 2` | the process is killed, and its prepared transfer is sent; `stopped` skips the wait |
+//! | `resend-transfer WHO` | that transfer is sent again |
+//! | `suspect WHO` | the node gets a hint that its leader has failed |
 //! | `campaign WHO` | the node's clock jumps ahead until it campaigns |
 //! | `forbid-campaigns WHO`, `allow-campaigns WHO` | the node stops or resumes campaigning; it still votes |
 //! | `clock WHO 101%` | the clock runs at this rate; `0%` stops it |
@@ -337,6 +340,10 @@ mod tests {
             "pause 0,2",
             "transfer 1 to 2 stopped",
             "transfer leader",
+            "kill leader transfer",
+            "kill 1 transfer to 2 stopped",
+            "resend-transfer all",
+            "suspect followers",
             "clock 1 99.5%",
             "log all 7",
             "propose all 3",

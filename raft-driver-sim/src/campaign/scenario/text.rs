@@ -14,7 +14,8 @@ use crate::world::ClockRate;
 const MAX_TIME_WORDS: usize = 8;
 
 const FAULT_SYNTAX: &str = "crash WHO [after N], kill WHO, restart WHO, pause WHO [after N], resume WHO, isolate WHO, \
-     transfer WHO [to B] [stopped], campaign WHO, forbid-campaigns WHO, allow-campaigns WHO, clock WHO 101%, log WHO INDEX, \
+     transfer WHO [to B] [stopped], kill WHO transfer [to B] [stopped], resend-transfer WHO, suspect WHO, \
+     campaign WHO, forbid-campaigns WHO, allow-campaigns WHO, clock WHO 101%, log WHO INDEX, \
      propose WHO N, compact WHO KEEP, members WHO add|promote|remove B, disk WHO 1ms..5ms, log-disk WHO 1ms..5ms, cut A -> B, cut A - B, heal A -> B, heal A - B, heal, partition 0 1 | 2, links 0-1 1-2, \
      delay 1ms..5ms, loss 10%, duplication 5%; WHO is leader, followers, all, or nodes such as 0 or 0,2";
 
@@ -123,14 +124,16 @@ fn parse_node_fault(verb: &str, rest: &[&str]) -> Option<NodeFault> {
         ("pause", ["after", actions]) => NodeFault::PauseAfter(actions.parse().ok()?),
         ("resume", []) => NodeFault::Resume,
         ("isolate", []) => NodeFault::Isolate,
-        ("transfer", [rest @ .., "stopped"]) => NodeFault::Transfer {
-            to: parse_successor(rest)?,
-            stopped: true,
-        },
-        ("transfer", rest) => NodeFault::Transfer {
-            to: parse_successor(rest)?,
-            stopped: false,
-        },
+        ("transfer", rest) => {
+            let (to, stopped) = parse_transfer(rest)?;
+            NodeFault::Transfer { to, stopped }
+        }
+        ("kill", ["transfer", rest @ ..]) => {
+            let (to, stopped) = parse_transfer(rest)?;
+            NodeFault::KillWithTransfer { to, stopped }
+        }
+        ("resend-transfer", []) => NodeFault::ResendTransfer,
+        ("suspect", []) => NodeFault::Suspect,
         ("campaign", []) => NodeFault::Campaign,
         ("forbid-campaigns", []) => NodeFault::ForbidCampaigns,
         ("allow-campaigns", []) => NodeFault::AllowCampaigns,
@@ -149,6 +152,19 @@ fn parse_node_fault(verb: &str, rest: &[&str]) -> Option<NodeFault> {
         ("members", ["remove", node]) => NodeFault::Change(Change::Remove(parse_node(node)?)),
         _ => return None,
     })
+}
+
+/// The successor, and whether the leader's work has stopped.
+fn parse_transfer(words: &[&str]) -> Option<(Option<NodeId>, bool)> {
+    let rest = words.strip_suffix(&["stopped"]);
+    Some((parse_successor(rest.unwrap_or(words))?, rest.is_some()))
+}
+
+fn write_transfer(f: &mut fmt::Formatter<'_>, to: Option<NodeId>, stopped: bool) -> fmt::Result {
+    if let Some(to) = to {
+        write!(f, " to {to}")?;
+    }
+    f.write_str(if stopped { " stopped" } else { "" })
 }
 
 fn parse_successor(words: &[&str]) -> Option<Option<NodeId>> {
@@ -242,11 +258,14 @@ fn write_node_fault(f: &mut fmt::Formatter<'_>, who: &Nodes, fault: &NodeFault) 
         NodeFault::Isolate => write!(f, "isolate {who}"),
         NodeFault::Transfer { to, stopped } => {
             write!(f, "transfer {who}")?;
-            if let Some(to) = to {
-                write!(f, " to {to}")?;
-            }
-            f.write_str(if *stopped { " stopped" } else { "" })
+            write_transfer(f, *to, *stopped)
         }
+        NodeFault::KillWithTransfer { to, stopped } => {
+            write!(f, "kill {who} transfer")?;
+            write_transfer(f, *to, *stopped)
+        }
+        NodeFault::ResendTransfer => write!(f, "resend-transfer {who}"),
+        NodeFault::Suspect => write!(f, "suspect {who}"),
         NodeFault::Campaign => write!(f, "campaign {who}"),
         NodeFault::ForbidCampaigns => write!(f, "forbid-campaigns {who}"),
         NodeFault::AllowCampaigns => write!(f, "allow-campaigns {who}"),

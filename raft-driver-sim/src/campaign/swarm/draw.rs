@@ -28,7 +28,7 @@ const REPAIRS: [Draw; 5] = [restart, heal, restart, heal, |random, settings, _| 
 }];
 
 /// Kinds of faults, of which each seed enables about half.
-const FAULTS: [Draw; 13] = [
+const FAULTS: [Draw; 16] = [
     |_, _, node| NodeFault::Crash.of(node),
     |_, _, node| NodeFault::Kill.of(node),
     |random, _, node| NodeFault::CrashAfter(random.below(12) as u32).of(node),
@@ -51,6 +51,13 @@ const FAULTS: [Draw; 13] = [
         let stopped = random.chance(HALF);
         Fault::Node(Nodes::Leader, NodeFault::Transfer { to, stopped })
     },
+    |random, settings, _| {
+        let to = random.chance(HALF).then(|| some_node(random, settings));
+        let stopped = random.chance(HALF);
+        Fault::Node(asked(random), NodeFault::KillWithTransfer { to, stopped })
+    },
+    |_, _, _| Fault::Node(Nodes::All, NodeFault::ResendTransfer),
+    |random, settings, _| Fault::Node(some_nodes(random, settings), NodeFault::Suspect),
     |random, _, node| match random.chance(HALF) {
         true => NodeFault::ForbidCampaigns.of(node),
         false => Fault::Node(Nodes::All, NodeFault::AllowCampaigns),
@@ -216,6 +223,13 @@ fn draw_node_options(
             let is_longest = random.chance(Chance::percent(30));
             let lease = between(random, t / 2, longest);
             options.lease = Some(if is_longest { longest } else { lease });
+        }
+    }
+    // Some or all nodes take no lease, and so act on hints.
+    if usual.protocol == Protocol::Standard && random.chance(Chance::percent(30)) {
+        let share = Chance::percent([60, 100][random.below(2) as usize]);
+        for options in all.iter_mut().filter(|_| random.chance(share)) {
+            options.lease = Some(Duration::ZERO);
         }
     }
     let differing = all.into_iter().enumerate();

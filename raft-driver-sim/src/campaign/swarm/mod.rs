@@ -9,7 +9,7 @@
 //!
 //! A cluster has up to 64 nodes, sometimes with a different election timeout on each. Most clusters replicate a log, with reads, snapshots
 //! and membership changes. The faults include crashes between any two actions, lost unsynced writes, pauses, clock drift, slow disks,
-//! partitions, and lost or late messages. Invariants are checked after every step.
+//! partitions, lost or late messages, prepared transfers and false hints. Invariants are checked after every step.
 
 mod bound;
 mod draw;
@@ -24,7 +24,6 @@ pub use shrink::Shrunk;
 use core::fmt;
 use core::time::Duration;
 
-use raft_core::config::Protocol;
 use raft_core::state::{Role, State};
 use raft_core::{Membership, NodeId, Options};
 use serde::{Deserialize, Serialize};
@@ -32,7 +31,7 @@ use serde::{Deserialize, Serialize};
 use crate::campaign::scenario::{self, Fault, NodeFault, ScenarioError};
 use crate::checker::Violation;
 use crate::random::Chance;
-use crate::settings::{Conditions, Settings};
+use crate::settings::{Conditions, Settings, lease};
 use crate::time::Time;
 use crate::timeline::Recording;
 use crate::world::{Observer, Stats, World};
@@ -229,7 +228,7 @@ impl Swarm {
         })
     }
 
-    /// The leader that all members follow, provided that it holds a lease (except in plain Raft, which has no leases). A witness leads only
+    /// The leader that all members follow, provided that it holds a lease if it takes one. A witness leads only
     /// until a regular voter has caught up, so it is accepted only if all regular voters have been removed.
     fn settled_leader<O: Observer>(&self, world: &World<O>) -> Option<NodeId> {
         let leader = world.agreed_leader()?;
@@ -238,8 +237,8 @@ impl Swarm {
             let mut voters = state.membership().voters();
             voters.all(|voter| self.settings.options_of(voter).witness)
         } else {
-            let plain = self.settings.options.protocol == Protocol::Plain;
-            plain || world.lease(leader) == world.leading(leader)
+            lease(&self.settings.options_of(leader)).is_none()
+                || world.lease(leader) == world.leading(leader)
         };
         is_settled.then_some(leader)
     }
@@ -293,7 +292,9 @@ impl Swarm {
             Some(_) => quiet.longest_timeout() + round,
             None => Duration::ZERO,
         };
-        self.longest_delay().max(sync) + round + quiet.disk.sync_max + transfer
+        // The sender of a prepared transfer waits for less than T.
+        let delay = quiet.longest_timeout() + self.longest_delay();
+        delay.max(sync) + round + quiet.disk.sync_max + transfer
     }
 
     /// The longest delay of a message during the faults.

@@ -12,10 +12,10 @@ use super::outages::Outage::{
 use super::scenario::Scenario;
 use super::step::Step::{
     self, Add, AddLearner, AttachRehearsal, AwaitExits, Begin, Burst, CloneHost, Compact,
-    CompactNow, CopyDirectory, CopyFiles, DeleteDatabase, End, Install, Lead, Promote, Recover,
-    RecoverBesideSite, Rehearse, Remove, RestoreCopy, ReturnDirectory, RunPrograms, Rush,
-    ScaleDown, ScaleUp, Settle, Shrink, SiteReturns, Stop, Submit, Terminate, TimeOut, Wait, Wipe,
-    WipeDirectory, Write,
+    CompactNow, CopyDirectory, CopyFiles, DeleteDatabase, End, Install, Lead, PrepareTransfers,
+    Promote, Recover, RecoverBesideSite, Rehearse, Remove, RestoreCopy, ReturnDirectory,
+    RunPrograms, Rush, ScaleDown, ScaleUp, Settle, Shrink, SiteReturns, Stop, Submit, Terminate,
+    TimeOut, Wait, Wipe, WipeDirectory, Write,
 };
 use crate::cluster::database::ExportError::{Damage, UnnoticedDamage};
 use crate::cluster::database::Origin;
@@ -106,6 +106,18 @@ pub(super) const SCENARIOS: &[Scenario] = &[
         steps: &[
             Submit(B, SMALL),
             Write(A, SMALL),
+            Begin(Down(A)),
+            Write(B, SMALL),
+            End(Down(A)),
+            Settle,
+        ],
+        ..RUNNING
+    },
+    Scenario {
+        name: "prepared-transfer",
+        before: &[Lead(A), Write(A, SMALL), PrepareTransfers, Wait(1)],
+        steps: &[
+            Submit(A, SMALL),
             Begin(Down(A)),
             Write(B, SMALL),
             End(Down(A)),

@@ -114,6 +114,7 @@ impl<S: Storage> Run<'_, S> {
             Step::ScaleDown(node) => return Ok(self.scale_down(node)),
             Step::Settle => return Ok(self.unsettled()),
             Step::Stop(node) => return Ok(self.stop(node, is_first_attempt)),
+            Step::PrepareTransfers => self.cluster.prepare_transfers(),
             Step::RunPrograms => self.run_programs(),
             Step::Terminate(node) => self.cluster.terminate(node),
             Step::AwaitExits => return Ok(self.await_exits()),

@@ -39,6 +39,8 @@ pub(super) enum Step {
     ScaleDown(NodeId),
     /// Shuts a node down gracefully. It stays [`Down`](Outage::Down).
     Stop(NodeId),
+    /// From now on, a killed leader leaves a prepared transfer.
+    PrepareTransfers,
     /// Makes the running processes act as `raft exec`.
     RunPrograms,
     /// Sends SIGTERM to such a process, without waiting for its exit.

@@ -186,6 +186,7 @@ impl Swarm {
         plan.upgrades = Dice::new(seed ^ 1 << 56, choices).one_in(3);
         plan.draw_release(&mut Dice::new(seed ^ 1 << 55, choices));
         plan.is_new = Dice::new(seed ^ 1 << 50, choices).below(4) > 0;
+        plan.prepares_transfers = Dice::new(seed ^ 1 << 43, choices).one_in(2);
         plan.hides_size = Dice::new(seed ^ 1 << 58, choices).one_in(3);
         Swarm {
             script: Script { seed, plan, steps },

@@ -62,6 +62,8 @@ pub(super) struct Plan {
     pub(super) has_quota: bool,
     /// Whether leaders transfer leadership to node 0.
     pub(super) prefers_node_0: bool,
+    /// Whether a killed leader leaves a prepared transfer. Half of the runs have this.
+    pub(super) prepares_transfers: bool,
     /// Whether each process gets other values for the settings that may differ.
     /// A third of the runs have this, as during a rollout.
     pub(super) unequal_settings: bool,
@@ -151,6 +153,7 @@ impl Default for Plan {
             small_disk_on: None,
             has_quota: false,
             prefers_node_0: false,
+            prepares_transfers: false,
             unequal_settings: false,
             upgrades: false,
             release: Release::Unchecked,
@@ -204,6 +207,7 @@ impl Plan {
             small_disk_on: None,
             has_quota: false,
             prefers_node_0: dice.one_in(10),
+            prepares_transfers: false,
             unequal_settings: false,
             upgrades: false,
             release: Release::Unchecked,
@@ -350,6 +354,7 @@ impl Plan {
             jobs: job / 20..=job,
             is_provisional: !self.is_new || self.healing == Healing::AfterInit,
             has_wall_clock: self.is_new,
+            prepares_transfers: self.prepares_transfers,
             has_unequal_settings: self.unequal_settings,
             has_names: self.has_names,
             has_key: self.has_key,

@@ -64,6 +64,27 @@ fn a_restarted_voter_waits_for_the_handshakes_but_not_for_ever() {
     hosts.elect(2 * T).unwrap();
 }
 
+/// The successor may lack a write that only the dead leader and the voter's lost disk have had.
+#[test]
+fn a_restarted_voter_waits_for_a_dead_leader_despite_its_prepared_transfer() {
+    let mut hosts = bootstrapped(3, Start::Auto);
+    hosts.prepare_transfers();
+    pass(&mut hosts, 4);
+    let dead = hosts.leader().unwrap();
+    let transfer = member(&hosts, dead).prepare_transfer(raft_replica::member::Work::Ended);
+    let successor = transfer.unwrap().to;
+    let mut voters = [A, B, C].into_iter();
+    let third = voters.find(|id| ![dead, successor].contains(id)).unwrap();
+    let term = hosts.view(dead).unwrap().term;
+    hosts.crash(dead, Crash::Kill);
+    restart(&mut hosts, third, Start::Auto);
+    hosts.run_for(T / 2).unwrap();
+    assert!(hosts.view(successor).unwrap().term > term);
+    hosts.run_for(T).unwrap();
+    assert_eq!(hosts.leader(), None);
+    hosts.elect(4 * T).unwrap();
+}
+
 #[test]
 fn an_old_copy_is_noticed_after_it_has_counted_past_the_value_that_a_peer_remembers() {
     let mut hosts = bootstrapped(5, Start::Auto);
