@@ -61,8 +61,8 @@ def boot(member: int, network: str, directory: Path, cleanup: ExitStack) -> list
     return host
 
 
-def boot_hosts(directory: Path, cleanup: ExitStack) -> list[list[str]]:
-    """Each host has the package in /mnt/raft.deb, and the same secrets in /mnt/key and /mnt/password."""
+def build_image(directory: Path) -> None:
+    """Does nothing if an earlier run has left the image."""
     need("debootstrap")
     if attempt("docker", "image", "inspect", DEBIAN).returncode != 0:
         run(
@@ -74,6 +74,11 @@ def boot_hosts(directory: Path, cleanup: ExitStack) -> list[list[str]]:
         )
         run("tar", "-cf", directory / "root.tar", "-C", directory / "root", ".")
         run("docker", "import", directory / "root.tar", DEBIAN)
+
+
+def boot_hosts(directory: Path, cleanup: ExitStack) -> list[list[str]]:
+    """Each host has the package in /mnt/raft.deb, and the same secrets in /mnt/key and /mnt/password."""
+    build_image(directory)
     [package] = PACKAGES.glob("raft_*.deb")
     shutil.copy(package, directory / "raft.deb")
     run(PACKAGES / "raft", "keygen", directory / "key")
