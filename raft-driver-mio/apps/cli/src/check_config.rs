@@ -160,6 +160,7 @@ fn describe(settings: &Settings, config: &Config, encrypted: bool) -> String {
         ),
         ("kill delay", kill_delay),
         ("failover", failover(settings, config, wait)),
+        ("dead process", after_exit(settings, config)),
         (
             "transfer",
             "immediate, once the old leader's work has stopped".to_owned(),
@@ -181,7 +182,19 @@ fn voters(settings: &Settings) -> u32 {
     (voters.count() as u32).max(1)
 }
 
-/// Describes how long there is no active leader after a crash. A new leader becomes active after `wait`.
+/// Describes how soon a leader is replaced if only its process has died.
+fn after_exit(settings: &Settings, config: &Config) -> String {
+    if !cfg!(target_os = "linux") || !settings.kill_delay.is_zero() || voters(settings) < 3 {
+        return "like a crash of its host".to_owned();
+    }
+    let wait = config.election_timeout() - config.lease().unwrap_or_default();
+    format!(
+        "replaced at once with raft exec, or after {} with raft node or systemd; with hooks or in a container, like a crash of its host",
+        ms(wait)
+    )
+}
+
+/// Describes how long there is no active leader after a host's crash. A new leader becomes active after `wait`.
 fn failover(settings: &Settings, config: &Config, wait: Duration) -> String {
     let voters = voters(settings);
     let (heartbeat, t) = (config.heartbeat_interval(), config.election_timeout());
@@ -189,9 +202,9 @@ fn failover(settings: &Settings, config: &Config, wait: Duration) -> String {
         return "impossible: without the crashed node there is no majority".to_owned();
     }
     let usual = if settings.prefer.is_empty() {
-        // On average, the last heartbeat is half an interval old. Each survivor waits for T plus a random fraction of T, and the smallest
-        // of those fractions averages T / n.
-        format!("{} on average", ms(t + t / voters - heartbeat / 2 + wait))
+        // On average, the last heartbeat is half an interval old. The first survivor's turn begins a
+        // tenth of an interval after T.
+        format!("{} on average", ms(t - heartbeat * 2 / 5 + wait))
     } else {
         // Which node campaigns first depends on which ones are running.
         format!("at least {}", ms(t - heartbeat + wait))
@@ -240,7 +253,7 @@ mod tests {
             "billing, 3 voters, 1 may fail".to_owned(),
             "lease             400 ms".to_owned(),
             "kill budget       90.1 ms".to_owned(),
-            "failover          642 ms on average after a crash, 1000 ms at most".to_owned(),
+            "failover          480 ms on average after a crash, 1000 ms at most".to_owned(),
         ] {
             assert!(text.contains(&part), "{text} does not contain {part}");
         }
@@ -251,14 +264,15 @@ mod tests {
         let (mut settings, config) = settings(50);
         settings.kill_delay = Duration::from_millis(90);
         let text = describe(&settings, &config, true);
-        for part in ["90.0 ms: fits", "642 ms on average after a crash, 1000 ms"] {
+        for part in ["90.0 ms: fits", "480 ms on average after a crash, 1000 ms"] {
             assert!(text.contains(part), "{text} does not contain {part}");
         }
         settings.kill_delay = Duration::from_secs(5);
         // 5.4 s * 101 / 99 - 500 ms.
         for part in [
             "5000 ms: delays each new leader by 5009 ms",
-            "5651 ms on average after a crash, 6009 ms at most",
+            "dead process      like a crash of its host",
+            "5489 ms on average after a crash, 6009 ms at most",
         ] {
             let text = describe(&settings, &config, true);
             assert!(text.contains(part), "{text} does not contain {part}");

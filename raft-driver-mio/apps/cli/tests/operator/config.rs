@@ -198,7 +198,7 @@ fn check_config_checks_all_nodes_and_starts_nothing() {
         "election timeout  1000 ms",
         "lease             800 ms",
         "kill budget       180 ms",
-        "1313 ms on average after a crash, 2000 ms at most",
+        "984 ms on average after a crash, 2000 ms at most",
     ] {
         assert!(text.contains(part), "{text} does not contain {part}");
     }
