@@ -35,6 +35,8 @@ CLIENT_PAUSE = 0.002
 CLIENT_TIMEOUT = 2
 # A leader has heard from all followers after this time.
 SETTLE_TIME = 0.15
+# The share of the kills after which the node restarts at once.
+QUICK_RESTARTS = 0.25
 REJECT = """
 table ip fault {{
     chain input {{
@@ -115,7 +117,7 @@ def kill(system: Node, clients: Clients) -> None:
     time.sleep(random.uniform(0, SETTLE_TIME))
     system.fail(leader, [system.pid(leader)], signal.SIGKILL)
     # A restart at once meets the transfer of the node's earlier process.
-    if random.getrandbits(1):
+    if random.random() >= QUICK_RESTARTS:
         clients.wait_for_write()
     system.restart(leader)
     clients.wait_for_write()

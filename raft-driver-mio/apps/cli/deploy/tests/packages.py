@@ -95,6 +95,18 @@ def image(directory: Path, cleanup: ExitStack) -> None:
     cluster.wait_for_health("unhealthy", (1,))
 
 
+def kill_leader(hosts: list[list[str]]) -> None:
+    """Kills the main process of the leader's unit, whose last step must send the prepared transfer."""
+
+    def transfers() -> int:
+        return sum(run(*host, "journalctl", "-u", "raft").count("reason=timeout_now") for host in hosts)
+
+    [leader] = wait_until("a leader", lambda: [host for host in hosts if attempt(*raft_on(host), "is-leader").returncode == 0])
+    before = transfers()
+    run(*leader, "systemctl", "kill", "--kill-whom=main", "--signal=KILL", "raft")
+    wait_until("the successor has acted on a transfer", lambda: transfers() > before)
+
+
 def deb(directory: Path, cleanup: ExitStack) -> None:
     hosts = boot_hosts(directory, cleanup)
     install = """
@@ -108,6 +120,8 @@ def deb(directory: Path, cleanup: ExitStack) -> None:
         run(*host, "sh", "-ec", install)
     rafts = [raft_on(host) for host in hosts]
     check_cluster(rafts)
+    kill_leader(hosts)
+    wait_until("all nodes are back", lambda: all(attempt(*raft, "status").returncode == 0 for raft in rafts))
     process = partial(run, *hosts[1], "systemctl", "show", "--property=MainPID", "raft")
     before = process()
     run(*hosts[1], "dpkg", "-i", "/mnt/raft.deb")
@@ -164,6 +178,11 @@ def nginx(directory: Path, cleanup: ExitStack) -> None:
     for host in hosts:
         log = run(*host, "journalctl", "-u", "raft")
         require(not re.search(r"program_(unkillable|survived)|\[(emerg|alert)\]|Failed with", log), log)
+    run(*second, "systemctl", "start", "raft")
+    check_cluster([raft_on(host) for host in hosts], writes=False)
+    third = wait_for_server(None)
+    kill_leader(hosts)
+    wait_for_server(third)
 
 
 def documents(directory: Path, _cleanup: ExitStack) -> None:

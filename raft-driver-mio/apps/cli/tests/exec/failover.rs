@@ -4,17 +4,13 @@
 //! waits for the ordinary election, which takes seconds longer than a sender would.
 
 use std::fs;
-use std::net::Shutdown;
-use std::os::unix::net::UnixStream;
 use std::process::{Command, Stdio};
 
 use nix::sys::ptrace;
 use nix::sys::wait::{WaitPidFlag, waitpid};
 use nix::unistd::Pid as NixPid;
 use raft_driver_mio::Term;
-use rustix::process::{
-    Pid, PidfdFlags, PidfdGetfdFlags, Signal, kill_process, pidfd_getfd, pidfd_open,
-};
+use rustix::process::{Pid, Signal, kill_process};
 
 use super::hung::find_thread;
 use super::members::runs;
@@ -50,7 +46,7 @@ impl Cluster {
         Cluster::start(|hosts, id| hosts.start(id, options))
     }
 
-    fn of_instances(options: &[&str]) -> Cluster {
+    pub(super) fn of_instances(options: &[&str]) -> Cluster {
         Cluster::start(|hosts, id| hosts.start_instance(id, options))
     }
 
@@ -65,7 +61,7 @@ impl Cluster {
         });
     }
 
-    fn program(&self) -> Pid {
+    pub(super) fn program(&self) -> Pid {
         let pid = wait_for("a program", || self.leader.status()?.program?.pid);
         Pid::from_raw(pid.cast_signed()).expect("a pid")
     }
@@ -164,22 +160,6 @@ fn the_keeper_of_a_killed_supervisor_sends_the_transfer_even_if_it_is_a_replacem
     cluster.leader.kill();
     cluster.assert_transfer(true);
     cluster.hosts.active_after(cluster.term.0);
-}
-
-#[test]
-fn a_keeper_whose_socket_is_closed_sends_nothing_while_its_supervisor_lives() {
-    let cluster = Cluster::of_instances(&[]);
-    let program = cluster.program();
-    let keeper = pidfd_open(cluster.leader.keeper(), PidfdFlags::empty()).expect("a keeper");
-    let Ok(socket) = pidfd_getfd(keeper, 0, PidfdGetfdFlags::empty()) else {
-        return skip("pidfd_getfd");
-    };
-    // Otherwise the supervisor would kill the keeper, perhaps before that could send anything.
-    cluster.leader.signal(Signal::STOP);
-    let socket = UnixStream::from(socket);
-    socket.shutdown(Shutdown::Both).expect("a socket");
-    wait_until("the program is killed", || !runs(program));
-    cluster.assert_election();
 }
 
 #[test]

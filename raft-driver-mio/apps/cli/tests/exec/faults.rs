@@ -1,12 +1,20 @@
 //! The child is dead before another one starts, whatever happens to the supervisor, the keeper and the network.
 
-use raft_driver_mio::control::{Request, client};
-use rustix::process::{Pid, Resource, Rlimit, Signal, kill_process, prlimit};
+use std::net::Shutdown;
+use std::os::unix::net::UnixStream;
 
+use raft_driver_mio::control::{Request, client};
+use rustix::process::{
+    Pid, PidfdFlags, PidfdGetfdFlags, Resource, Rlimit, Signal, kill_process, pidfd_getfd,
+    pidfd_open, prlimit,
+};
+
+use super::failover::Cluster;
 use super::hung::hang_keeper;
 use super::ledger::Active;
 use super::members::runs;
 use crate::common::hosts::{Hosts, Node, leader, ready};
+use crate::common::skip::skip;
 use crate::common::{wait_for, wait_until};
 
 fn three(hosts: &Hosts) -> Vec<Node> {
@@ -66,6 +74,22 @@ fn a_hung_keeper_does_not_keep_the_instance_alive() {
         leader.ask(&Request::Isolate { on: true });
     });
     of(&mut members, &first).wait_for_log("event=keeper_overdue");
+}
+
+#[test]
+fn a_keeper_whose_socket_is_closed_sends_no_transfer_while_its_supervisor_lives() {
+    let cluster = Cluster::of_instances(&[]);
+    let program = cluster.program();
+    let keeper = pidfd_open(cluster.leader.keeper(), PidfdFlags::empty()).expect("a keeper");
+    let Ok(socket) = pidfd_getfd(keeper, 0, PidfdGetfdFlags::empty()) else {
+        return skip("pidfd_getfd");
+    };
+    // Otherwise the supervisor would kill the keeper, perhaps before that could send anything.
+    cluster.leader.signal(Signal::STOP);
+    let socket = UnixStream::from(socket);
+    socket.shutdown(Shutdown::Both).expect("a socket");
+    wait_until("the program is killed", || !runs(program));
+    cluster.assert_election();
 }
 
 /// Injects a fault at a leader whose child has been asked to stop, ignores that, and has an hour of stop timeout left. The ledger shows
