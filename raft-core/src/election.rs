@@ -23,6 +23,7 @@ use crate::{replication, rounds};
 ///
 /// After a failed election the node returns to pre-vote, so that its term does not keep growing while it is partitioned.
 pub(crate) fn campaign(raft: &mut Raft<impl Rng>, reason: TransitionReason, actions: &mut Actions) {
+    raft.awaits_turn = false;
     if let Some(reason) = no_campaign(raft, raft.state.hard.current_term) {
         actions.report(Report::NoCampaign { reason });
         if let Some(log) = &mut raft.state.log {
@@ -115,6 +116,7 @@ fn begin_candidacy(raft: &mut Raft<impl Rng>, actions: &mut Actions) {
 /// Sends the request to all voters that have not granted it yet, and schedules a retry. Without retries, one lost datagram, or a voter
 /// whose timeout expires a few milliseconds later, could make the election fail.
 pub(crate) fn request_votes(raft: &mut Raft<impl Rng>, actions: &mut Actions) {
+    raft.awaits_turn = false;
     let (term, last_log) = (raft.state.hard.current_term, raft.state.last_log());
     let (granted, message) = match &raft.state.role {
         Role::PreCandidate(pre_candidate) => {

@@ -29,8 +29,8 @@ pub struct Raft<R> {
     pub(crate) timers: Timers,
     /// The random part of the follower's election timeout, once it has been drawn for the current term.
     pub(crate) random_part: Option<Duration>,
-    /// Whether the election timer runs until this follower's turn to campaign. Like `random_part`,
-    /// this affects only when timers fire.
+    /// Whether this node waits for its turn to ask for pre-votes, and may still give it up for a
+    /// rival. Like `random_part`, this affects only when timers fire.
     pub(crate) awaits_turn: bool,
     /// How many rounds the driver currently expects a sync to take. Waits that include a sync are extended by this.
     pub(crate) sync_rounds: u32,

@@ -18,7 +18,7 @@ use crate::event::Timer;
 use crate::message::{Message, RequestPreVote};
 use crate::raft::Raft;
 use crate::report::TransitionReason;
-use crate::role::Part;
+use crate::role::{Part, RoleKind};
 use crate::types::NodeId;
 
 /// The number of turns in T. A turn must outlast the delivery of a pre-vote request.
@@ -61,14 +61,18 @@ fn wait_for_turn(raft: &mut Raft<impl Rng>, lost: NodeId, failed: Option<NodeId>
     }
 }
 
-/// Called when a follower grants a pre-vote. On a slow or lossy network, that rival needs more than
-/// one turn, and a second campaign would split the vote. So the follower gives up its turn for a
-/// random time in [T/2, T). It does that only once, because the rival may be unable to win.
+/// Called when a node that waits for its turn grants a pre-vote. On a slow or lossy network, that
+/// rival needs more than one turn, and a second campaign would split the vote. So the node gives up
+/// its turn for a random time in [T/2, T). It does that only once, because the rival may be unable
+/// to win.
 pub(crate) fn yield_turn(raft: &mut Raft<impl Rng>, actions: &mut Actions) {
-    if raft.awaits_turn {
-        let wait = (raft.config.election_timeout + raft.draw()) / 2;
-        raft.follow_for(Part::LeaderLost, wait, actions);
-    }
+    raft.awaits_turn = false;
+    let timer = match raft.state.role.kind() {
+        RoleKind::PreCandidate => Timer::Repeat,
+        _ => Timer::Election,
+    };
+    let wait = (raft.config.election_timeout + raft.draw()) / 2;
+    raft.timers.set(timer, wait, actions);
 }
 
 /// Schedules a probe of the leader, for the case that no further heartbeat arrives.

@@ -10,7 +10,7 @@ use crate::message::{
 };
 use crate::raft::Raft;
 use crate::report::{DropReason, RefusalReason, Report, TransitionReason};
-use crate::role::{Part, Role, RoleKind};
+use crate::role::{Part, Role};
 use crate::succession;
 use crate::types::{LogPosition, NodeId, Term};
 
@@ -165,9 +165,7 @@ pub(crate) fn on_request_pre_vote(
     };
     match refusal {
         Some(reason) => refuse(raft, from, request.prospective_term, true, reason, actions),
-        None if raft.state.role.kind() == RoleKind::Follower => {
-            succession::yield_turn(raft, actions)
-        }
+        None if raft.awaits_turn => succession::yield_turn(raft, actions),
         None => stand_back(raft, from, actions),
     }
     // The current term, so that a node with an old term catches up instead of asking forever.
@@ -200,6 +198,7 @@ fn stand_back(raft: &mut Raft<impl Rng>, rival: NodeId, actions: &mut Actions) {
     raft.state.pre_vote_nonce = raft.state.pre_vote_nonce.wrapping_add(1);
     let after = raft.draw();
     raft.timers.set(Timer::Repeat, after, actions);
+    raft.awaits_turn = true;
     actions.report(Report::StoodBack { rival });
 }
 

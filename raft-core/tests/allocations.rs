@@ -78,9 +78,12 @@ fn fire(pair: &mut Pair, place: usize, timer: Timer) {
 }
 
 fn elect(pair: &mut Pair, place: usize) {
-    for place in [1 - place, place, place] {
+    // A new node has no first part to wait for.
+    if pair[place].state().current_term() > Term(0) {
+        fire(pair, 1 - place, Election);
         fire(pair, place, Election);
     }
+    fire(pair, place, Election);
 }
 
 /// The leader starts ten rounds, and commits thirty entries.
@@ -141,9 +144,7 @@ fn replication_by_a_driver_takes_no_allocation_once_its_queues_have_grown() {
         let _ = drivers[place].step(Event::TimerFired { timer, number });
         carry_out(drivers, place);
     };
-    for place in [1, 0, 0] {
-        fire(&mut drivers, place, Election);
-    }
+    fire(&mut drivers, 0, Election);
     let mut replicate = || {
         for _ in 0..10 {
             fire(&mut drivers, 0, Heartbeat);

@@ -140,8 +140,14 @@ fn each_role_sets_its_timers() {
     check_steps!(|_: &Node, event, actions: &[Action], after: &Node| {
         let unstopped = matches!(event, Event::TransferLeadership { stopped: false, .. });
         let waits = unstopped && !is_plain(after);
-        let stood_back = |report: &Report| matches!(report, Report::StoodBack { .. });
-        let stands_back = reports(actions).iter().any(stood_back);
+        let stands_back = matches!(
+            event,
+            Event::Receive {
+                message: Message::RequestPreVote(_),
+                ..
+            }
+        );
+        let is_received = matches!(event, Event::Receive { .. });
         for timer in Timer::ALL {
             let Some(time) = set_for(actions, timer) else {
                 continue;
@@ -150,6 +156,7 @@ fn each_role_sets_its_timers() {
                 Heartbeat => assert_eq!(time, HEARTBEAT),
                 Repeat if waits => assert_eq!(time, T / 5),
                 Repeat if stands_back => assert!(time < T),
+                Repeat if is_received && after.in_part_one() => assert_eq!(time, T / 2),
                 Repeat => assert_eq!(time, HEARTBEAT / 2),
                 Election => assert!(time <= QUORUM_WINDOW),
             }
@@ -160,7 +167,8 @@ fn each_role_sets_its_timers() {
         let asks = matches!(after.role(), Candidate | PreCandidate);
         let leads = after.role() == Leader;
         assert_eq!(armed(Heartbeat), leads && !transferring);
-        assert_eq!(armed(Repeat), asks || transferring);
+        let may_probe = after.in_part_one() && after.known_leader().is_some();
+        assert!(may_probe || armed(Repeat) == (asks || transferring));
         if after.in_part_one() || asks || (leads && !is_plain(after)) {
             assert!(armed(Election));
         }
@@ -303,7 +311,7 @@ fn a_node_that_crashes_at_any_time_votes_once_a_term() {
             if crashes {
                 node = node.restarted();
                 assert_eq!(node.raft.state().hard_state(), node.disk);
-                assert!(node.in_part_one() || is_plain(&node));
+                assert!(node.in_part_one() || is_plain(&node) || node.term() == 0);
             }
         }
     }

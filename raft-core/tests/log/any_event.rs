@@ -86,10 +86,9 @@ fn a_membership_change_after_the_last_index_is_refused() {
         HardState::first_boot(),
     );
     let (mut leader, _) = Raft::restore_with_log(config, state, log, SplitMix64(1)).unwrap();
-    for _ in 0..2 {
-        let (timer, number) = (Timer::Election, leader.armed(Timer::Election).unwrap());
-        let _ = leader.step(Event::TimerFired { timer, number });
-    }
+    let timer = Timer::Election;
+    let number = leader.armed(timer).unwrap();
+    let _ = leader.step(Event::TimerFired { timer, number });
     let mut add = |id| {
         let change = Change::AddLearner(NodeId(id));
         let event = Event::ChangeMembers {

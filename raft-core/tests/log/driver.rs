@@ -385,7 +385,11 @@ fn a_follower_that_raises_its_term_keeps_its_promise_and_terms_for_elections() {
         raft.step(Event::RaiseTerm {
             at_least: Term::MAX
         })[..],
-        [Action::Persist(_), Action::Report(_)]
+        [
+            Action::Persist(_),
+            Action::Timer(raft_core::TimerAction::Cancel(raft_core::Timer::Repeat)),
+            Action::Report(_)
+        ]
     ));
     assert!(raft.state().in_part_one());
     assert_eq!(raft.state().current_term(), Term(u64::MAX / 4));

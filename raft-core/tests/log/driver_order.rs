@@ -315,9 +315,7 @@ fn a_slow_disk_delays_only_what_must_wait() {
 /// A leader of three that has committed its first entry. Its followers have received everything.
 fn leader() -> Tracked {
     let mut nodes: Vec<Tracked> = (1..=3).map(|id| Tracked::new(id, 3)).collect();
-    for place in [0, 1, 2, 0] {
-        nodes[place].fire(Timer::Election);
-    }
+    nodes[0].fire(Timer::Election);
     let mut quiet = false;
     while !quiet {
         quiet = true;

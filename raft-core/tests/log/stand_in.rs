@@ -54,10 +54,8 @@ fn paused_nodes_elect_one_of_them_after_a_while_which_takes_no_lease() {
     let mut cluster = Replicas::new(3, Options::default());
     paused(&mut cluster, &[2, 3]);
     cluster.cut = vec![1];
-    for _ in 0..2 {
-        for id in [2, 3] {
-            cluster.fire(id, Timer::Election);
-        }
+    for id in [2, 3] {
+        cluster.fire(id, Timer::Election);
     }
     assert!(cluster.leaders().is_empty(), "the others come first");
     let set = cluster.fire(2, Timer::Election);

@@ -84,11 +84,14 @@ fn a_false_hint_of_one_follower_costs_no_election() {
 fn hints_that_keep_being_false_stop_deposing_leaders_until_they_have_ceased() {
     let mut cluster = without_leases();
     let before = term(&cluster);
+    // A heartbeat before the first turn would end the suspicion.
+    cluster.run(TICK);
     for _ in 0..50 {
         suspect_leader(&mut cluster);
         cluster.run(20 * T);
     }
-    assert!((1..=3).contains(&(term(&cluster) - before)));
+    let elections = term(&cluster) - before;
+    assert!((1..=3).contains(&elections), "{elections}");
     for _ in 0..6 {
         cluster.run(101 * T);
     }

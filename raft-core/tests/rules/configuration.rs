@@ -112,7 +112,7 @@ fn durations_have_bounds_and_the_errors_name_them() {
         (of(ms(50), ms(303), Some(ms(298))), "lease", "at most 297ms"),
         (of(ms(50), ms(505), Some(us(495_001))), "lease", ""),
         (of(ms(50), ms(505), Some(Duration::MAX)), "lease", ""),
-        (of(ms(50), ms(505), Some(ms(0))), "lease", ""),
+        (of(ms(50), ms(505), Some(us(1) / 2)), "lease", ""),
     ] {
         let error = config(refused).unwrap_err().to_string();
         assert!(error.starts_with(field) && error.contains(bound), "{error}");

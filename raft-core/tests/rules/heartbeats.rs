@@ -33,19 +33,17 @@ fn a_heartbeat_makes_any_node_a_follower_in_part_one() {
                 continue;
             }
             let mut node = node.clone();
-            let were_set = [Heartbeat, Repeat].map(|timer| node.raft.armed(timer).is_some());
+            let was_leading = node.raft.armed(Heartbeat).is_some();
             let actions = node.receive(2, heartbeat(term, 3));
             assert_eq!(heartbeat_response(&actions), (term, true));
             assert_eq!(node.role_and_term(), (Follower, term));
             assert_eq!(node.known_leader(), Some(2));
             assert!(node.in_part_one());
             assert_eq!(set_for(&actions, Election), Some(T));
-            let cancel = |timer| actions.contains(&Action::Timer(TimerAction::Cancel(timer)));
-            assert_eq!([Heartbeat, Repeat].map(cancel), were_set);
-            assert_eq!(
-                [Heartbeat, Repeat].map(|timer| node.raft.armed(timer)),
-                [None; 2]
-            );
+            let cancel = Action::Timer(TimerAction::Cancel(Heartbeat));
+            assert_eq!(actions.contains(&cancel), was_leading);
+            assert_eq!(node.raft.armed(Heartbeat), None);
+            assert_eq!(set_for(&actions, Repeat), Some(T / 2));
         }
     }
 }

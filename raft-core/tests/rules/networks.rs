@@ -121,7 +121,7 @@ fn an_election_survives_lost_datagrams() {
 
 #[test]
 fn a_voter_whose_part_one_ends_a_little_later_is_asked_again() {
-    let mut cluster = Cluster::new(3);
+    let mut cluster = Cluster::of((1..=3).map(|id| Node::at_term(id, 3, 1)).collect());
     cluster.isolate(3);
     let _ = cluster.fire(1, Election);
     let _ = cluster.fire(1, Election);

@@ -216,7 +216,7 @@ fn a_pre_candidate_follows_its_leader_again_when_the_leader_responds() {
     let actions = node.receive(2, response);
     assert!(node.in_part_one());
     assert_eq!(set_for(&actions, Election), Some(T));
-    assert_eq!(node.raft.armed(Repeat), None);
+    assert_eq!(set_for(&actions, Repeat), Some(T / 2));
 
     // The response of another node, or to an earlier request, proves nothing about the leader.
     let mut node = asking;

@@ -52,6 +52,16 @@ fn a_follower_gives_up_its_turn_for_a_rival_but_only_once() {
     assert_eq!(set_for(&second, Election), None);
 }
 
+/// Without it, two pre-candidates that have backed off for each other often resume together.
+#[test]
+fn a_pre_candidate_that_has_backed_off_gives_up_its_turn_once_too() {
+    let mut node = Node::new(3, 5).pre_candidate();
+    let waits = [(); 3].map(|()| set_for(&node.receive(2, request_pre_vote(1)), Repeat));
+    assert!(waits[0].is_some());
+    assert!((T / 2..T).contains(&waits[1].unwrap()));
+    assert_eq!(waits[2], None);
+}
+
 #[test]
 fn a_follower_keeps_its_turn_if_it_refuses_the_rival() {
     let node = Node::new(3, 3).with_log(log(1, 1));

@@ -114,9 +114,9 @@ fn a_follower_draws_the_random_part_once_a_term() {
 
 type Draw = fn(&mut Node) -> Duration;
 
-/// Both parts of a follower's timeout in the next term.
+/// Both parts of the timeout of a follower that has voted in the next term, and knows no leader.
 fn follower_timeout(node: &mut Node) -> Duration {
-    let next = heartbeat(node.term() + 1, 1);
+    let next = request_vote_of_target(node.term() + 1);
     let first = set_for(&node.receive(2, next), Election).unwrap();
     if node.in_part_one() {
         first + set_for(&node.fire(Election), Election).unwrap()

@@ -208,7 +208,7 @@ fn a_late_vote_request_of_the_leader_is_granted_and_keeps_its_rounds() {
 #[test]
 fn the_report_of_a_refused_vote_or_pre_vote_names_candidate_and_term() {
     for (message, pre_vote) in [(request_vote(7), false), (request_pre_vote(7), true)] {
-        let actions = Node::new(1, 3).receive(2, message);
+        let actions = Node::at_term(1, 3, 1).receive(2, message);
         let report = Report::VoteRefused {
             candidate: NodeId(2),
             term: Term(7),
