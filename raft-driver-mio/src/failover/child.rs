@@ -6,15 +6,15 @@
 //! error that it is ready. So a program that does something else with that argument gets an error.
 
 use std::fs::File;
-use std::io::{self, BufRead, BufReader, Read, Write};
-use std::os::fd::{AsFd, OwnedFd};
-use std::os::unix::net::UnixStream;
+use std::io::{self, PipeReader, Read, Write};
+use std::os::fd::AsFd;
 use std::os::unix::process::CommandExt;
 use std::process::{self, Command, Stdio};
 use std::time::Duration;
 
 use rustix::process::{PidfdFlags, getpid, pidfd_open};
 
+use super::sender::is_readable_within;
 use super::{FailoverError, TransferSender, failed};
 
 /// The only argument of the sender. The pid of its parent follows.
@@ -24,7 +24,7 @@ const READY: &str = "ready";
 /// How long the child may take to reach `main`, even on a busy host.
 const START_TIMEOUT: Duration = Duration::from_secs(10);
 /// How many bytes of the child's report are read.
-const MAX_REPORT: u64 = 512;
+const MAX_REPORT: usize = 512;
 
 impl TransferSender {
     /// Starts the current binary as the sender for this process, which writes to `file`. Its `main`
@@ -36,9 +36,7 @@ impl TransferSender {
     pub fn spawn(file: &File) -> Result<(), FailoverError> {
         // The child would fail in the same way, but could report that only as text.
         pidfd_open(getpid(), PidfdFlags::empty()).map_err(failed("pidfd_open"))?;
-        let (ours, theirs) = UnixStream::pair().map_err(failed("socketpair"))?;
-        ours.set_read_timeout(Some(START_TIMEOUT))
-            .map_err(failed("setsockopt"))?;
+        let (reader, writer) = io::pipe().map_err(failed("pipe2"))?;
         // This path works even if the binary has been replaced or removed.
         let mut child = Command::new("/proc/self/exe")
             .arg0(std::env::args_os().next().unwrap_or_default())
@@ -46,13 +44,12 @@ impl TransferSender {
             .stdin(file.try_clone().map_err(failed("fcntl(F_DUPFD)"))?)
             // Whoever reads the output of this process must not have to wait for the sender.
             .stdout(Stdio::null())
-            .stderr(OwnedFd::from(theirs))
+            .stderr(writer)
             // A signal to the group of this process, such as Ctrl-C, must not reach the sender.
             .process_group(0)
             .spawn()
             .map_err(failed("clone or execve(/proc/self/exe)"))?;
-        let mut lines = BufReader::new(ours.take(MAX_REPORT)).lines();
-        let report = lines.next().and_then(Result::ok);
+        let report = read_report(reader);
         if report.as_deref() == Some(READY) {
             return Ok(());
         }
@@ -75,11 +72,22 @@ impl TransferSender {
             Ok(_) => READY.to_owned(),
             Err(error) => error.to_string(),
         };
-        // One write, because the parent closes the socket when it has the line.
+        // One write, because the parent reads only once.
         let _ = io::stderr().write_all(format!("{report}\n").as_bytes());
         let sent = sender.and_then(|sender| sender.send_after_exit(Duration::MAX));
         process::exit(sent.is_err().into());
     }
+}
+
+/// The first line of the child's first write.
+fn read_report(mut reader: PipeReader) -> Option<String> {
+    if is_readable_within(&reader, START_TIMEOUT) != Ok(true) {
+        return None;
+    }
+    let mut report = [0; MAX_REPORT];
+    let length = reader.read(&mut report).ok()?;
+    let text = String::from_utf8_lossy(&report[..length]);
+    text.lines().next().map(str::to_owned)
 }
 
 fn marked_parent() -> Option<u32> {

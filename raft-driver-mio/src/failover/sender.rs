@@ -6,7 +6,7 @@
 
 use std::fs::File;
 use std::net::UdpSocket;
-use std::os::fd::OwnedFd;
+use std::os::fd::{AsFd, OwnedFd};
 use std::thread::sleep;
 use std::time::Duration;
 
@@ -79,7 +79,7 @@ impl TransferSender {
     /// Waiting has failed. Nothing was sent.
     pub fn send_after_exit(self, timeout: Duration) -> Result<bool, FailoverError> {
         if let Some(process) = &self.process
-            && !wait_for_exit(process, timeout).map_err(failed("ppoll"))?
+            && !is_readable_within(process, timeout).map_err(failed("ppoll"))?
         {
             return Ok(false);
         }
@@ -98,9 +98,10 @@ impl TransferSender {
     }
 }
 
-fn wait_for_exit(process: &OwnedFd, timeout: Duration) -> Result<bool, Errno> {
+/// Sleeps until the descriptor is readable. A hang-up or an error of it does not count.
+pub(super) fn is_readable_within(source: &impl AsFd, timeout: Duration) -> Result<bool, Errno> {
     let timeout = Timespec::try_from(timeout).ok();
-    let mut sources = [PollFd::new(process, PollFlags::IN)];
+    let mut sources = [PollFd::new(source, PollFlags::IN)];
     retry_on_intr(|| poll(&mut sources, timeout.as_ref()))?;
     Ok(sources[0].revents().contains(PollFlags::IN))
 }

@@ -31,7 +31,17 @@ sys.path.append(str(Path(__file__).resolve().parents[1]))
 from harness.checks import attempt, wait_until
 from harness.processes import ROOT, TARGET, released
 from packaged import Packaged
-from systems import NODES, RETRY_PAUSE, Etcd, Example, Exec, Library, Node, System, family
+from systems import (
+    NODES,
+    RETRY_PAUSE,
+    Etcd,
+    Example,
+    Exec,
+    Library,
+    Node,
+    System,
+    family,
+)
 
 FAULTS = {"process killed": signal.SIGKILL, "host vanishes": signal.SIGSTOP}
 # In seconds. A node that has restarted grants no vote for an election timeout.

@@ -37,7 +37,7 @@ const LIBRARY_ONLY: [&str; 14] = [
     "serde_json::value::Value",
 ];
 
-/// The string literals of a source file, except those of attributes and log targets, which are no messages, and those of its tests.
+/// The string literals of a source file, except those of attributes, log targets and markers, which are no messages, and those of its tests.
 fn literals(source: &str) -> Vec<String> {
     let mut rest = source
         .split("#[cfg(test)]\nmod tests {")
@@ -63,8 +63,9 @@ fn literals(source: &str) -> Vec<String> {
         let (literal, after) = rest.split_at(end.expect("a closing quote"));
         rest = &after[1..];
         let attributes = ["from = ", "into = ", "with = ", "_if = ", "default = "];
-        let is_target = before.ends_with("const TARGET: &str = ");
-        if !is_target && !attributes.iter().any(|it| before.ends_with(it)) {
+        let names = ["const TARGET: &str = ", "const MARKER: &str = "];
+        let is_name = names.iter().any(|name| before.ends_with(name));
+        if !is_name && !attributes.iter().any(|it| before.ends_with(it)) {
             let words = literal.split_whitespace().filter(|word| *word != "\\");
             literals.push(words.collect::<Vec<_>>().join(" "));
         }

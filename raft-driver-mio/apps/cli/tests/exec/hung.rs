@@ -171,6 +171,8 @@ fn a_reload_that_waits_for_a_hung_node_does_not_keep_the_instance_alive() {
     member.wait_for_log("event=lease_lost");
     member.wait_for_log("event=keeper_overdue");
     wait_until("the instance is dead", || !runs(instance));
+    // Until the supervisor knows that, a second signal would only repeat the kill.
+    member.wait_for_log("event=program_killed");
     end(member);
 }
 
