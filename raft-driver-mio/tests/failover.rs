@@ -89,18 +89,18 @@ mod linux {
             thread::spawn(|| panic!("in a thread"))
                 .join()
                 .expect_err("a panic");
-            wait_for_heartbeats(&nodes);
+            nodes.iter().for_each(wait_for_heartbeats);
             println!("still leading");
         }
         panic!("in main");
     }
 
-    fn wait_for_heartbeats(leaders: &[Handle]) {
-        for leader in leaders {
-            wait_until("a lease", || leader.active().is_some());
-            let first = leader.latest().round.0;
-            wait_until("more heartbeats", || leader.latest().round.0 > first + 4);
-        }
+    fn wait_for_heartbeats(leader: &Handle) {
+        let first = leader.latest().round.0;
+        wait_until("more heartbeats", || {
+            assert!(leader.leadership().is_some(), "it was replaced");
+            leader.latest().round.0 > first + 4
+        });
     }
 
     /// Two clusters that one child process leads. The followers run in this process.
