@@ -16,6 +16,7 @@ use rustix::process::{Pid, PidfdFlags, pidfd_open};
 
 use super::file::{self, Datagram};
 use super::{FailoverError, failed};
+use crate::clock::Instant;
 
 /// Nothing acknowledges a transfer, so it is repeated. The pause outlasts a short burst of losses.
 const COPIES: u32 = 4;
@@ -31,6 +32,7 @@ pub struct TransferSender {
     file: File,
     /// The pidfd, or `None` if the process had already exited.
     process: Option<OwnedFd>,
+    exited_by: Option<Instant>,
 }
 
 impl TransferSender {
@@ -62,7 +64,17 @@ impl TransferSender {
             Err(Errno::SRCH) => None,
             Err(error) => return Err(failed("pidfd_open")(error)),
         };
-        Ok(TransferSender { file, process })
+        Ok(TransferSender {
+            file,
+            process,
+            exited_by: None,
+        })
+    }
+
+    /// Declares that the process had exited by this time, so that the time for its work to stop
+    /// counts from then. This is ignored if the process still existed when the sender was created.
+    pub fn set_exited_by(&mut self, time: Instant) {
+        self.exited_by = self.process.is_none().then_some(time);
     }
 
     /// Whether the file holds a transfer right now.
@@ -87,7 +99,7 @@ impl TransferSender {
         let Some(wait) = datagrams.iter().map(|datagram| datagram.wait).max() else {
             return Ok(true);
         };
-        sleep(wait);
+        sleep(wait.saturating_sub(self.time_since_exit()));
         for copy in 0..COPIES {
             if copy > 0 {
                 sleep(COPY_INTERVAL);
@@ -95,6 +107,12 @@ impl TransferSender {
             datagrams.iter().for_each(send);
         }
         Ok(true)
+    }
+
+    /// The time that has surely passed since the exit.
+    fn time_since_exit(&self) -> Duration {
+        let since = |exit| Instant::now().saturating_duration_since(exit);
+        self.exited_by.map_or(Duration::ZERO, since)
     }
 }
 
@@ -113,5 +131,30 @@ fn send(datagram: &Datagram) {
     from.set_port(0);
     if let Ok(socket) = UdpSocket::bind(from) {
         let _ = socket.send_to(&datagram.bytes, datagram.to);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// No process has this id, because the kernel's limit is lower.
+    const DEAD: u32 = i32::MAX as u32;
+
+    #[test]
+    fn a_declared_exit_shortens_the_wait_only_if_the_process_is_gone() {
+        for (pid, is_shortened) in [(DEAD, true), (std::process::id(), false)] {
+            let file = file::in_memory().expect("a file");
+            let mut sender = TransferSender::of_process(file, pid).expect("a sender");
+            assert!(sender.time_since_exit().is_zero());
+            sender.set_exited_by(Instant::at(Duration::ZERO));
+            assert_eq!(!sender.time_since_exit().is_zero(), is_shortened);
+        }
+    }
+
+    #[test]
+    fn a_parent_that_cannot_be_found_does_not_count_as_dead() {
+        let file = file::in_memory().expect("a file");
+        assert!(TransferSender::of_parent(file, DEAD).is_err());
     }
 }

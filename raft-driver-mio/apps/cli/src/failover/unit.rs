@@ -9,10 +9,10 @@ use std::fs::{self, File};
 use std::os::unix::fs::OpenOptionsExt;
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 use std::{env, io, process, thread};
 
-use raft_driver_mio::driver::TransferSender;
+use raft_driver_mio::driver::{Instant, TransferSender};
 
 use super::Result;
 use crate::input::file::read_proc;
@@ -22,6 +22,10 @@ use crate::member::cgroup;
 const EXIT_TIMEOUT: Duration = Duration::from_secs(1);
 /// The kernel does not announce that a single process is left in a control group.
 const POLL_INTERVAL: Duration = Duration::from_millis(2);
+
+/// The position of the start time in /proc/PID/stat, among the fields after the name, and its unit.
+const START_TIME_FIELD: usize = 19;
+const TICK_MILLIS: u64 = 10;
 
 /// Send the leadership transfer that the node of this systemd unit has prepared before it died
 ///
@@ -83,7 +87,12 @@ fn send_all() -> Result<()> {
 }
 
 fn send(path: &Path, pid: u32) -> Result<()> {
-    let sender = TransferSender::of_process(File::open(path)?, pid)?;
+    let mut sender = TransferSender::of_process(File::open(path)?, pid)?;
+    // systemd sets this if it saw the exit before it forked this process. Setting up the sandbox
+    // then takes about as long as the leader's work has for stopping, so the two must overlap.
+    if let Some(forked_at) = env::var_os("EXIT_CODE").and_then(|_| start_time()) {
+        sender.set_exited_by(forked_at);
+    }
     // With `RuntimeDirectoryPreserve=`, nothing else would remove it.
     fs::remove_file(path)?;
     // A follower has none, and nor has a leader after an orderly stop.
@@ -94,6 +103,17 @@ fn send(path: &Path, pid: u32) -> Result<()> {
         }
     }
     Ok(())
+}
+
+/// When this process was forked, rounded up.
+fn start_time() -> Option<Instant> {
+    let stat = read_proc("/proc/self/stat").ok()?;
+    let (_, after_name) = stat.rsplit_once(')')?;
+    let ticks = after_name.split_whitespace().nth(START_TIME_FIELD)?;
+    let ticks: u64 = ticks.parse().ok()?;
+    Some(Instant::at(Duration::from_millis(
+        (ticks + 1) * TICK_MILLIS,
+    )))
 }
 
 /// Waits until this is the only process of the unit, so that the child of `raft exec` is dead.
@@ -129,4 +149,18 @@ fn has_other_process(group: &Path) -> io::Result<bool> {
         }
     }
     Ok(false)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_start_time_is_on_the_clock_of_the_leases() {
+        let start = start_time().expect("/proc");
+        let now = Instant::now();
+        assert!(start <= now + Duration::from_millis(TICK_MILLIS));
+        // The other fields of that line are far smaller, or far larger.
+        assert!(now.saturating_duration_since(start) < Duration::from_mins(10));
+    }
 }
