@@ -1,7 +1,8 @@
 //! Chooses who sends a node's prepared transfer, with which another node takes over at once when
 //! this process dies.
 //!
-//! systemd kills all processes of a unit with the main one, so there it is a step of the [`unit`].
+//! systemd kills all processes of a unit with the main one, so there it is a step of the
+//! [`unit`](mod@unit).
 //! Elsewhere, it is a child process of `raft node`, or the keeper of `raft exec`.
 
 pub(crate) mod unit;
