@@ -232,8 +232,10 @@ pub(crate) fn choose<R: Ord>(cx: &Context, rank: impl Fn(Peer<'_>) -> Option<R>)
     Some(chosen)
 }
 
-/// The rank of a voter that the operator does not prefer.
-const UNLISTED: u64 = u64::MAX;
+/// The ranks after those of the voters that the operator prefers.
+const UNLISTED: u64 = u64::MAX - 2;
+const SLOWER_DISK: u64 = u64::MAX - 1;
+const UNRESPONSIVE: u64 = u64::MAX;
 
 /// Orders the voters as the operator prefers them, so that `--take-back` causes no second transfer.
 fn listed_place(cx: &Context, id: NodeId) -> u64 {
@@ -258,7 +260,11 @@ pub(crate) fn preference(cx: &Context, peer: Peer<'_>) -> u64 {
         progress.matched >= cx.state().commit()
             || cx.unacknowledged_for(peer.id) <= limit + peer.heartbeat_round_trip()
     });
-    if responds && is_caught_up && !slow::has_slower_disk(cx, peer.id) {
+    if !responds {
+        UNRESPONSIVE
+    } else if slow::has_slower_disk(cx, peer.id) {
+        SLOWER_DISK
+    } else if is_caught_up {
         listed_place(cx, peer.id)
     } else {
         UNLISTED
