@@ -49,7 +49,7 @@ impl Expected {
     ) -> Result<Self, RestoreError> {
         let t = config.election_timeout();
         let promised = disk.state.election_timeout;
-        let standard = config.protocol() == Protocol::Standard;
+        let has_promised = config.protocol() == Protocol::Standard && disk.state.current_term.0 > 0;
         let (raft, actions) = match &disk.log {
             None => Raft::restore(config, members, disk.state, disk.last_log, random),
             Some(log) => Raft::restore_with_log(config, disk.state, log.durable.found(), random),
@@ -57,7 +57,7 @@ impl Expected {
         for action in &actions {
             match *action {
                 Action::Persist(state) => assert!(state.election_timeout >= promised),
-                Action::Timer(TimerAction::Set { after, .. }) if standard => {
+                Action::Timer(TimerAction::Set { after, .. }) if has_promised => {
                     assert_eq!(after, t.max(promised), "the promise of the last run");
                 }
                 _ => {}

@@ -84,10 +84,12 @@ fn a_false_hint_of_one_follower_costs_no_election() {
 fn hints_that_keep_being_false_stop_deposing_leaders_until_they_have_ceased() {
     let mut cluster = without_leases();
     let before = term(&cluster);
-    // A heartbeat before the first turn would end the suspicion.
-    cluster.run(TICK);
     for _ in 0..50 {
-        suspect_leader(&mut cluster);
+        // Its connections are reset, and work again a moment later.
+        let healthy = suspect_leader(&mut cluster);
+        cluster.cut.insert(healthy);
+        cluster.run(TICK);
+        cluster.cut.clear();
         cluster.run(20 * T);
     }
     let elections = term(&cluster) - before;

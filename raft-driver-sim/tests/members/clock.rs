@@ -217,7 +217,10 @@ fn a_leader_without_a_commit_does_not_spread_its_time() {
     let stored = state(cluster, forgetful).last_log().index.0 - shared.index.0;
     assert!(stored > 1, "its request for a session is not in its log");
 
-    // Only a heartbeat of the second leader reaches the voter.
+    // Only a heartbeat of the second leader reaches the voter, which must not stand in for it.
+    clocked.restart(voter);
+    let cluster = &mut clocked.cluster;
+    cluster.admin(voter, Admin::SetPaused(true));
     cluster.partition(&[forgetful]);
     until(cluster, |it| leads(it, informed));
     cluster.disconnect(voter, informed);

@@ -60,6 +60,7 @@ fn install(length: usize, is_decodable: bool) -> Option<u32> {
         cluster.admin(node, Admin::Compact);
         cluster.run_for(4 * T).unwrap();
     }
+    cluster.run_for(10 * T).unwrap();
     DROPPED.set(0);
     DROPPED_BEFORE_DECODING.set(None);
     IS_DECODABLE.set(is_decodable);

@@ -60,8 +60,6 @@ pub enum Best {
     ReplacedOnce,
     /// No node can become leader, and the term does not increase.
     NoLeader,
-    /// No node can become leader, and candidates keep increasing the term.
-    NoLeaderAndNewTerms,
 }
 
 /// How a protocol behaves under one failure, averaged over the seeds. Each run is observed for 60 seconds.
@@ -280,7 +278,6 @@ impl Outcome {
             Best::LeaderStays => (100.0, 0.0, 0.0),
             Best::ReplacedOnce => (100.0, 1.0, 1.5),
             Best::NoLeader => (0.0, 0.0, 0.0),
-            Best::NoLeaderAndNewTerms => (0.0, 0.0, f64::INFINITY),
         };
         self.available >= available
             && self.changes <= changes
@@ -315,7 +312,7 @@ impl fmt::Display for Best {
         f.write_str(match self {
             Best::LeaderStays => "the leader stays",
             Best::ReplacedOnce => "replaced once",
-            Best::NoLeader | Best::NoLeaderAndNewTerms => "no leader",
+            Best::NoLeader => "no leader",
         })
     }
 }

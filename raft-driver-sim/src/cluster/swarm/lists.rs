@@ -175,6 +175,8 @@ impl Run<'_> {
         for node in &listed {
             self.cluster.settings_mut(*node).learners.remove(node);
         }
+        // A leader that has lost its majority steps down meanwhile. The new cluster may reuse its term.
+        self.cluster.run_for(3 * self.plan.timeout())?;
         self.cluster.safety = Default::default();
         if listens {
             self.damage_survivors(&survivors, first);

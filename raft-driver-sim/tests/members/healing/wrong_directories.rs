@@ -168,6 +168,8 @@ fn a_member_without_entries_exits_beside_a_directory_of_another_cluster_and_star
     wipe_to_provisional(&mut hosts, A);
     stops(&mut hosts, A, "the cluster knows another disk");
     [A, B, C].into_iter().for_each(|node| _ = hosts.wipe(node));
+    // An empty node that receives one of their last packets would wait for its cluster.
+    pass(&mut hosts, 1);
     for node in [A, B, C] {
         restart(&mut hosts, node, Start::Found);
     }

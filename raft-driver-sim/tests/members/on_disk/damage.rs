@@ -153,9 +153,10 @@ fn the_leadership_stays_if_all_databases_are_damaged_in_ci() {
 fn a_damaged_member_leads_until_an_intact_one_has_caught_up() {
     let mut test = Test::led_by_a();
     test.hosts.crash(C, Crash::Kill);
-    test.damage(A);
-    test.damage(B);
-    test.hosts.run_for(SETTLE).unwrap();
+    for node in [B, A] {
+        test.damage(node);
+        test.hosts.run_for(SETTLE).unwrap();
+    }
     test.insert(A, 1);
     test.hosts.crash(A, Crash::Kill);
     test.hosts.start(C);
