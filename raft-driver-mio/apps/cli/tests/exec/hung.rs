@@ -44,7 +44,7 @@ fn waited(process: Pid, thread: NixPid) -> bool {
     number.is_some_and(|number| WAITS.contains(&number)) && call.split(' ').nth(2) != Some("0x81")
 }
 
-fn find_thread(process: Pid, name: &str) -> Option<fs::DirEntry> {
+pub(super) fn find_thread(process: Pid, name: &str) -> Option<fs::DirEntry> {
     let tasks = fs::read_dir(format!("/proc/{process}/task")).expect("/proc");
     tasks.flatten().find(|task| {
         fs::read_to_string(task.path().join("comm")).is_ok_and(|comm| comm.trim() == name)
@@ -171,6 +171,8 @@ fn a_reload_that_waits_for_a_hung_node_does_not_keep_the_instance_alive() {
     member.wait_for_log("event=lease_lost");
     member.wait_for_log("event=keeper_overdue");
     wait_until("the instance is dead", || !runs(instance));
+    // Until the supervisor knows that, a second signal would only repeat the kill.
+    member.wait_for_log("event=program_killed");
     end(member);
 }
 
