@@ -40,6 +40,13 @@ impl SharedCore {
         }
     }
 
+    /// Lets the election timer fire at `now`, unless it keeps a promise not to vote.
+    pub(crate) fn end_random_wait(&mut self, now: Duration) {
+        if !self.0.raft().state().in_part_one() {
+            self.0.deadlines_mut().reschedule(Timer::Election, now);
+        }
+    }
+
     pub(crate) fn repeats_to_removed(&mut self, to: NodeId, message: &AppendEntries) -> bool {
         self.0.repeats_to_removed(to, message)
     }

@@ -23,15 +23,29 @@ pub(crate) struct Candidacy {
     votes_due: Duration,
     /// How long the vote of the previous attempt took to write.
     previous_write: Duration,
+    skips_next_wait: bool,
 }
 
 impl Candidacy {
+    /// Makes the member campaign as soon as the core has set its next election timer. Call it when a
+    /// pre-candidate has raised its term, because the others have just shown that they would vote.
+    pub(crate) fn skip_next_wait(&mut self) {
+        self.skips_next_wait = true;
+    }
+
     /// Sees each action of the core. `vote_time` is how long the latest write of the state file took.
     pub(crate) fn observe(&mut self, cx: &mut Context, action: &Action, vote_time: Duration) {
         match action {
             Action::Report(Report::Transition {
                 leader: Some(_), ..
             }) => self.requested_at = None,
+            Action::Timer(TimerAction::Set {
+                timer: Timer::Election,
+                ..
+            }) if self.skips_next_wait => {
+                self.skips_next_wait = false;
+                cx.node.end_random_wait(cx.now);
+            }
             Action::Timer(TimerAction::Set {
                 timer: Timer::Election,
                 after,

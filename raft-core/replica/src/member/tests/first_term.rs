@@ -58,6 +58,19 @@ fn each_new_cluster_leads_only_above_the_terms_of_the_previous_one() {
 }
 
 #[test]
+fn a_member_that_has_raised_its_term_campaigns_without_a_second_wait() {
+    let mut hosts = Hosts::default();
+    for id in [1, 2, 3] {
+        hosts.start(Memory::default(), settings(id, &[1, 2, 3], Start::Found));
+        set_clock(&mut hosts, id);
+    }
+    hosts.until(|hosts| (1..=3).any(|id| hosts.member(id).view().term > Term(0)));
+    // Each of the two round trips takes at most two steps.
+    hosts.pass(4 * STEP);
+    assert!(!led_terms(&hosts).is_empty());
+}
+
+#[test]
 fn only_the_first_election_raises_the_term() {
     let mut hosts = new_cluster(&[1, 2, 3], Protocol::Standard, Duration::ZERO);
     let view = *hosts.member(1).view();

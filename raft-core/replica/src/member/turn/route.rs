@@ -1,7 +1,7 @@
 //! Delivers each input to the component that owns it. This is the only place that routes packets.
 
 use bytes::Bytes;
-use raft_core::{Action, Event, Message, NodeId, Report, Term, Timer};
+use raft_core::{Action, Event, Message, NodeId, Report, Term};
 use tracing::info;
 
 use super::components::Components;
@@ -194,9 +194,7 @@ impl Member {
         if let Some(at_least) = first_term::before_message(cx, from, &message) {
             cx.mark(Marker::FirstTermRaised);
             cx.step(Event::RaiseTerm { at_least });
-            // The others have just shown that they would vote, so the next pre-vote need not wait.
-            let now = cx.now;
-            return cx.core().deadlines_mut().reschedule(Timer::Election, now);
+            return self.leadership.candidacy.skip_next_wait();
         }
         let is_drop = |action: &Action| matches!(action, Action::Report(Report::Dropped { .. }));
         let is_dropped = cx
