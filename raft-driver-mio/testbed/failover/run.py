@@ -10,6 +10,7 @@ program. `large` needs 8 GB of memory and 15 GB of disk. All rows take about ten
 """
 
 import argparse
+import json
 import os
 import random
 import shutil
@@ -55,6 +56,12 @@ WRITES = 10
 LARGE_KEYS = 1_074
 LARGE_VALUE = 1_000_000
 
+# The cells of `raft-sim scorecard`, which uses the timers of Lab 3A.
+SIMULATED = {
+    "simulated without loss: host vanishes, 99th percentile": ("3 nodes, 0 % loss", "crash to leader, p99 (ms)"),
+    "simulated with 30 % loss: needless elections in ten minutes": ("3 nodes, 30 % loss", "leader changes, mean"),
+}
+
 # The samples of each figure, by the ending of its line in the table.
 Samples = dict[str, list[float]]
 
@@ -76,6 +83,15 @@ def build(source: Path, binaries: Path | None) -> Release:
     for package in ["-p", "raft-cli", "--bin=raft"], ["-p", "kv-example"]:
         subprocess.run(["cargo", "build", "--locked", "--profile=dist", f"--target-dir={target}", *package], cwd=source, check=True)
     return Release(source, target / "dist")
+
+
+def scorecard(source: Path) -> dict[tuple[str, str], float]:
+    """The result is deterministic, so the quickest build will do."""
+    target = TARGET if source == ROOT else source / "target"
+    cargo = ["cargo", "run", "--quiet", "--locked", "--profile=test", f"--target-dir={target}", "--bin=raft-sim"]
+    output = subprocess.check_output([*cargo, "--", "scorecard", "--json"], cwd=source)
+    rows = json.loads(output)["card"]["rows"]
+    return {(row["title"], cell["name"]): cell["value"] for row in rows for cell in row["cells"]}
 
 
 def print_line(name: str, new: list[float], old: list[float] | None = None) -> None:
@@ -254,6 +270,11 @@ class Rows:
         with running(new, old):
             compare("`raft node`: writes per second", self.times, partial(write_rates, new), partial(write_rates, old))
 
+    def simulated(self) -> None:
+        new, old = (scorecard(release.source) for release in (self.new, self.old))
+        for name, cell in SIMULATED.items():
+            print_line(name, [new[cell]], [old[cell]])
+
     def etcd(self) -> None:
         if not shutil.which(self.etcd_program):
             return print("| etcd is missing |")
@@ -265,7 +286,7 @@ class Rows:
                 print_line(f"etcd {default.version()}, our timeouts: {fault}", second[""])
 
 
-ROWS = ["library", "node", "exec", "unit", "example", "cold", "mixed", "large", "idle", "rate", "etcd"]
+ROWS = ["library", "node", "exec", "unit", "example", "cold", "mixed", "large", "idle", "rate", "etcd", "simulated"]
 
 
 def main() -> None:
