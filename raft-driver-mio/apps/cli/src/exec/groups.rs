@@ -12,7 +12,9 @@ use std::thread;
 use std::time::Duration;
 
 use rustix::io::Errno;
-use rustix::process::{Pid, Resource, getpid, getrlimit, test_kill_process_group};
+use rustix::process::{
+    Pid, Resource, WaitId, WaitIdOptions, getpid, getrlimit, test_kill_process_group, waitid,
+};
 
 use super::descendants;
 use crate::sys::process_group;
@@ -22,7 +24,7 @@ use crate::tripwire::Tripwire;
 /// Most groups begin with the child, so the time between two searches grows from this after a start.
 const MIN_INTERVAL: Duration = Duration::from_millis(5);
 /// A group is armed within a second, even if one search misses it.
-const MAX_INTERVAL: Duration = Duration::from_millis(400);
+const MAX_INTERVAL: Duration = Duration::from_millis(450);
 
 const MAX_GROUPS: u64 = 1_024;
 const FILES_PER_GROUP: u64 = 2;
@@ -77,6 +79,9 @@ impl Groups {
         for (_, tripwire) in self.armed.extract_if(is_empty) {
             tripwire.disarm();
         }
+        if has_no_child() {
+            return Ok(());
+        }
         let present = members_by_group()?;
         self.foreign.retain(|group| present.contains_key(group));
         let limit = max_groups();
@@ -93,6 +98,13 @@ impl Groups {
         }
         Ok(())
     }
+}
+
+/// The keeper adopts all orphans, so without a child it has no descendants. That is the case on all
+/// followers. This reaps nothing.
+fn has_no_child() -> bool {
+    let options = WaitIdOptions::EXITED | WaitIdOptions::NOHANG | WaitIdOptions::NOWAIT;
+    matches!(waitid(WaitId::All, options), Err(Errno::CHILD))
 }
 
 fn members_by_group() -> io::Result<HashMap<Pid, Vec<Pid>>> {
