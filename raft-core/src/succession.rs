@@ -67,9 +67,10 @@ fn wait_for_turn(raft: &mut Raft<impl Rng>, lost: NodeId, failed: Option<NodeId>
 /// to win.
 pub(crate) fn yield_turn(raft: &mut Raft<impl Rng>, actions: &mut Actions) {
     raft.awaits_turn = false;
-    let timer = match raft.state.role.kind() {
-        RoleKind::PreCandidate => Timer::Repeat,
-        _ => Timer::Election,
+    let timer = if raft.state.role.kind() == RoleKind::PreCandidate {
+        Timer::Repeat
+    } else {
+        Timer::Election
     };
     let wait = (raft.config.election_timeout + raft.draw()) / 2;
     raft.timers.set(timer, wait, actions);

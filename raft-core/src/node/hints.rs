@@ -87,7 +87,9 @@ impl<T, I: Time> Node<T, I> {
         hints.trust = match hints.trust {
             Trust::Refuted { until } if now < until => lost,
             Trust::OnTrial { until, .. } | Trust::Lost { until } if now < until => hints.trust,
-            _ => Trust::Full,
+            Trust::Full | Trust::OnTrial { .. } | Trust::Refuted { .. } | Trust::Lost { .. } => {
+                Trust::Full
+            }
         };
         let Some(peer) = hints.new.take() else {
             return false;

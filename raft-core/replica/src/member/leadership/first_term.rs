@@ -24,7 +24,8 @@ pub(crate) fn before_timeout(cx: &Context) -> Option<Term> {
     let is_alone = cx.state().membership().majority() == 1;
     let needs_none = is_alone || cx.settings.config.protocol() == Protocol::Plain;
     let is_due = cx.node.deadlines().get(Timer::Election)? <= cx.now;
-    (is_due && needs_none && cx.votes(cx.id) == Some(true)).then_some(term)
+    let is_held = cx.state().paused() && !cx.state().stands_in();
+    (is_due && needs_none && !is_held && cx.votes(cx.id) == Some(true)).then_some(term)
 }
 
 /// The term, if this message would win the pre-vote.

@@ -71,6 +71,19 @@ fn a_member_that_has_raised_its_term_campaigns_without_a_second_wait() {
 }
 
 #[test]
+fn a_paused_member_raises_its_term_only_when_it_would_campaign() {
+    let mut hosts = Hosts::default();
+    hosts.start(Memory::default(), settings(1, &[1], Start::Found));
+    set_clock(&mut hosts, 1);
+    hosts.ask(1, Admin::SetPaused(true));
+    hosts.pass(T);
+    assert_eq!(hosts.member(1).view().term, Term(0));
+    hosts.ask(1, Admin::SetPaused(false));
+    hosts.write(1, "first");
+    assert!(led_terms(&hosts).first() > Some(&Term(UNIX_MILLIS)));
+}
+
+#[test]
 fn only_the_first_election_raises_the_term() {
     let mut hosts = new_cluster(&[1, 2, 3], Protocol::Standard, Duration::ZERO);
     let view = *hosts.member(1).view();

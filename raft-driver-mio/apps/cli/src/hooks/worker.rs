@@ -100,7 +100,8 @@ pub(crate) fn start(handle: &Handle, notifier: Notifier, programs: HookOptions) 
     });
     let unclean = programs.on_follower.is_some();
     if unclean {
-        // This is early enough, because a node does not campaign before its first election timeout.
+        // A node that has run before campaigns only after an election timeout. A new one may be
+        // elected sooner, but its `--on-leader` still waits for the first `--on-follower`.
         let _ = handle.set_fit(false);
     }
     let worker = Worker {

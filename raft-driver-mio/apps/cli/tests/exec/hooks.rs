@@ -297,11 +297,8 @@ fn a_node_whose_on_follower_fails_does_not_campaign_and_exits_with_an_error() {
     assert_eq!(status["fit"], false);
     assert_eq!(status["role"], "follower");
     fs::write(&gate, "").expect("a file");
-    // The node may have raised its first term while it waited.
     wait_until("it leads", || {
-        lines(&hosts)
-            .iter()
-            .any(|line| line.starts_with("leader 1 leader"))
+        lines(&hosts).iter().any(|line| line == "leader 1 leader 1")
     });
     fs::remove_file(&gate).expect("a file");
     node.signal(Signal::TERM);
