@@ -86,9 +86,8 @@ def build(source: Path, binaries: Path | None) -> Release:
 
 
 def scorecard(source: Path) -> dict[tuple[str, str], float]:
-    """The result is deterministic, so the quickest build will do."""
     target = TARGET if source == ROOT else source / "target"
-    cargo = ["cargo", "run", "--quiet", "--locked", "--profile=test", f"--target-dir={target}", "--bin=raft-sim"]
+    cargo = ["cargo", "run", "--quiet", "--locked", "--release", f"--target-dir={target}", "--bin=raft-sim"]
     output = subprocess.check_output([*cargo, "--", "scorecard", "--json"], cwd=source)
     rows = json.loads(output)["card"]["rows"]
     return {(row["title"], cell["name"]): cell["value"] for row in rows for cell in row["cells"]}
