@@ -10,7 +10,7 @@ use serde::{Deserialize, Serialize};
 use super::helpers::{T, TIMEOUT, others};
 
 thread_local! {
-    /// How many states have been dropped, and what that number was when one was last decoded.
+    /// How many states have been dropped, and what that number was when one was first decoded.
     static DROPPED: Cell<u32> = const { Cell::new(0) };
     static DROPPED_BEFORE_DECODING: Cell<Option<u32>> = const { Cell::new(None) };
     static IS_DECODABLE: Cell<bool> = const { Cell::new(true) };
@@ -24,7 +24,8 @@ impl TryFrom<String> for Text {
     type Error = &'static str;
 
     fn try_from(text: String) -> Result<Text, Self::Error> {
-        DROPPED_BEFORE_DECODING.set(Some(DROPPED.get()));
+        // A later write of `last-state` decodes a state too.
+        DROPPED_BEFORE_DECODING.update(|first| first.or(Some(DROPPED.get())));
         IS_DECODABLE.get().then(|| Text(text)).ok_or("another type")
     }
 }
@@ -60,7 +61,6 @@ fn install(length: usize, is_decodable: bool) -> Option<u32> {
         cluster.admin(node, Admin::Compact);
         cluster.run_for(4 * T).unwrap();
     }
-    cluster.run_for(10 * T).unwrap();
     DROPPED.set(0);
     DROPPED_BEFORE_DECODING.set(None);
     IS_DECODABLE.set(is_decodable);
