@@ -55,7 +55,7 @@ pub(crate) fn on_request_vote(
 /// Enters the higher term of a candidate that gets no vote.
 ///
 /// The flag of a transfer proves that the leader of the previous term has given up its lease. Its
-/// successor lacks entries and may lose, so a voter must not keep waiting for that leader. A request
+/// successor lags and may lose, so a voter must not keep waiting for that leader. A request
 /// of the current term proves nothing: it may be a duplicate that arrives after the election.
 fn learn_term_of_refused(
     raft: &mut Raft<impl Rng>,

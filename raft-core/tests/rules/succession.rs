@@ -114,7 +114,7 @@ fn only_a_leader_prepares_a_transfer_and_only_for_its_own_term() {
     }
 }
 
-/// Without it, a successor that lacks the last entry costs a whole election timeout.
+/// Without it, a successor that lags by one entry costs a whole election timeout.
 #[test]
 fn a_voter_that_refuses_a_transfer_takes_the_first_turn() {
     let mut node = Node::new(3, 3).with_log(log(1, 1)).following(1);

@@ -39,7 +39,7 @@ impl RestartWait {
             *self = RestartWait::Over;
             return false;
         }
-        // The successor of a dead leader may lack the very entries that this disk has lost.
+        // The successor of a dead leader may be missing the very entries that this disk has lost.
         let leader = cx.state().leader();
         let has_met_leader = leader.is_some_and(|id| cx.handshakes.contains_key(&id));
         match message {
