@@ -167,8 +167,10 @@ fn each_role_sets_its_timers() {
         let asks = matches!(after.role(), Candidate | PreCandidate);
         let leads = after.role() == Leader;
         assert_eq!(armed(Heartbeat), leads && !transferring);
-        let may_probe = after.in_part_one() && after.known_leader().is_some();
-        assert!(may_probe || armed(Repeat) == (asks || transferring));
+        let own = after.raft.config().id().0;
+        let follows = after.known_leader().is_some_and(|leader| leader != own);
+        let probes = after.in_part_one() && follows;
+        assert_eq!(armed(Repeat), asks || transferring || probes);
         if after.in_part_one() || asks || (leads && !is_plain(after)) {
             assert!(armed(Election));
         }

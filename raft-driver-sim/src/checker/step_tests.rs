@@ -20,6 +20,10 @@ use crate::time::LocalTime;
 pub(super) type Node = Raft<Random>;
 
 pub(super) fn node(protocol: Protocol) -> (Node, Vec<Action>) {
+    restored(protocol, HardState::first_boot())
+}
+
+fn restored(protocol: Protocol, hard_state: HardState) -> (Node, Vec<Action>) {
     let options = Options {
         protocol,
         ..Options::default()
@@ -27,19 +31,25 @@ pub(super) fn node(protocol: Protocol) -> (Node, Vec<Action>) {
     let members = Membership::new(&[0, 1, 2].map(NodeId)).expect("three voters");
     let config = Config::new(NodeId(0), options).expect("a valid configuration");
     let random = Random::new(1, Stream::Script);
-    let (raft, actions) = Raft::restore(
-        config,
-        members,
-        HardState::first_boot(),
-        LogPosition::default(),
-        random,
-    )
-    .expect("a fresh node");
+    let (raft, actions) =
+        Raft::restore(config, members, hard_state, LogPosition::default(), random)
+            .expect("a fresh node");
     (raft, actions.into_iter().collect())
 }
 
 pub(super) fn follower() -> Node {
     node(Protocol::Standard).0
+}
+
+/// A follower that was restarted in term 1, and has waited out part one of its timeout.
+fn follower_in_part_two() -> Node {
+    let hard_state = HardState {
+        current_term: Term(1),
+        ..HardState::first_boot()
+    };
+    let (mut raft, _) = restored(Protocol::Standard, hard_state);
+    let _ = fire(&mut raft, Timer::Election);
+    raft
 }
 
 pub(super) fn fire(raft: &mut Node, timer: Timer) -> (Event, Vec<Action>) {
@@ -167,10 +177,9 @@ fn set_election_timer(after: Duration) -> Action {
 
 #[test]
 fn finds_a_vote_before_the_end_of_part_one() {
-    let mut raft = follower();
-    let _ = fire(&mut raft, Timer::Election);
+    let mut raft = follower_in_part_two();
     let before = watching(&raft, at(0));
-    let seen = take(&mut raft, candidate(1, 0));
+    let seen = take(&mut raft, candidate(2, 0));
     let state = raft.state();
     let verdict = |now| show(before.clone(), &raft, state, seen.clone(), now);
     assert_eq!(verdict(at(500)), None);
@@ -235,13 +244,12 @@ fn finds_a_pre_vote_with_an_effect() {
 
 #[test]
 fn finds_a_pre_vote_while_the_leader_may_be_alive() {
-    let mut raft = follower();
-    let _ = fire(&mut raft, Timer::Election);
+    let mut raft = follower_in_part_two();
     let before = watching(&raft, at(0));
     let event = Event::Receive {
         from: NodeId(1),
         message: Message::RequestPreVote(RequestPreVote {
-            prospective_term: Term(1),
+            prospective_term: Term(2),
             last_log: LogPosition::default(),
             nonce: 7,
         }),
@@ -333,8 +341,7 @@ fn finds_other_events_that_postpone_an_election() {
 
 #[test]
 fn finds_a_change_of_role_without_a_cause() {
-    let mut raft = follower();
-    let _ = fire(&mut raft, Timer::Election);
+    let mut raft = follower_in_part_two();
     let before = watching(&raft, at(0));
     let (event, actions) = fire(&mut raft, Timer::Election);
     let state = raft.state();
