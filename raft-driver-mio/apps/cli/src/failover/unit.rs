@@ -1,12 +1,12 @@
 //! `raft send-transfer`, the `ExecStopPost=` step that sends the prepared transfer of a systemd unit.
 //!
 //! That step also runs after a failed start, perhaps beside a live node with the same data directory.
-//! So the file's name has the id of the unit's invocation, and the pid of its main process. The step
+//! So the file's name has the id of the unit's invocation, and the namespace and pid of its main process. The step
 //! sends only the file of its own invocation, and only when the kernel shows that this process has
 //! exited and that no other is left in the unit. What `KillMode=` promises is no proof.
 
 use std::fs::{self, File};
-use std::os::unix::fs::OpenOptionsExt;
+use std::os::unix::fs::{MetadataExt, OpenOptionsExt};
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 use std::time::Duration;
@@ -38,7 +38,9 @@ fn place() -> Option<(PathBuf, String)> {
     let directories = env::var_os("RUNTIME_DIRECTORY")?;
     let directory = env::split_paths(&directories).next()?;
     let invocation = env::var("INVOCATION_ID").ok()?;
-    Some((directory, format!("transfer-{invocation}-")))
+    // In another PID namespace, a live node would look dead, and its unit would look empty.
+    let namespace = fs::metadata("/proc/self/ns/pid").ok()?.ino();
+    Some((directory, format!("transfer-{invocation}-{namespace}-")))
 }
 
 /// Creates the file for the step, if this is the main process of a unit with a runtime directory.
@@ -71,7 +73,7 @@ pub(crate) fn run() -> ExitCode {
 
 fn send_all() -> Result<()> {
     let (directory, prefix) = place().ok_or(
-        "RUNTIME_DIRECTORY or INVOCATION_ID is not set: run this as ExecStopPost= of a unit that has a RuntimeDirectory=",
+        "RUNTIME_DIRECTORY, INVOCATION_ID or /proc is missing: run this as ExecStopPost= of a unit that has a RuntimeDirectory=",
     )?;
     let entries = fs::read_dir(&directory);
     let entries = entries.map_err(|error| format!("{}: {error}", directory.display()))?;
@@ -93,8 +95,6 @@ fn send(path: &Path, pid: u32) -> Result<()> {
     if let Some(forked_at) = env::var_os("EXIT_CODE").and_then(|_| start_time()) {
         sender.set_exited_by(forked_at);
     }
-    // With `RuntimeDirectoryPreserve=`, nothing else would remove it.
-    fs::remove_file(path)?;
     // A follower has none, and nor has a leader after an orderly stop.
     if sender.has_transfer() {
         wait_until_alone()?;
@@ -102,7 +102,8 @@ fn send(path: &Path, pid: u32) -> Result<()> {
             return Err(format!("the node still runs, as process {pid}").into());
         }
     }
-    Ok(())
+    // With `RuntimeDirectoryPreserve=`, nothing else would remove it.
+    Ok(fs::remove_file(path)?)
 }
 
 /// When this process was forked, rounded up.

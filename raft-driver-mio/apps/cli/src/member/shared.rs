@@ -59,8 +59,8 @@ const OPTIONS: [(Setting, Form, &str); 20] = [
     (Setting::ElectionTimeout, Form::OneOr("DURATION", "500ms"),
         "Minimum time without a heartbeat before nodes elect a new leader. Must be at least 3 heartbeats, and the same on all nodes"),
     (Setting::KillDelay, Form::OneOr("DURATION", "0s"),
-        "How long a leader's work may take to stop after its lease expires. Must be the same on all nodes. Up to 18 % of \
-         --election-timeout delays nothing. Beyond that, each new leader waits for the difference, except after a leadership transfer"),
+        "How long a leader's work may take to stop after its lease expires. Must be the same on all nodes. Any delay turns off the fast \
+         failover. Beyond 18 % of --election-timeout, each new leader waits for the difference, except after a leadership transfer"),
     (Setting::Prefer, Form::List("ID,ID"),
         "Preferred leaders, most preferred first. Must be the same on all nodes. An elected leader remains leader when a preferred node \
          returns (see --take-back)"),

@@ -46,8 +46,17 @@ impl Group {
 
     /// Runs the step for the leader's host. Returns its exit status and its error message.
     fn run_step(&self, cluster: &Cluster, invocation: &str) -> (Option<i32>, String) {
+        self.run_as_step(&raft(["send-transfer"]), cluster, invocation)
+    }
+
+    fn run_as_step(
+        &self,
+        step: &Command,
+        cluster: &Cluster,
+        invocation: &str,
+    ) -> (Option<i32>, String) {
         let script = format!("echo $$ > {}", self.processes().display());
-        let mut command = after(&script, &raft(["send-transfer"]));
+        let mut command = after(&script, step);
         let directory = runtime_directory(&cluster.hosts, cluster.leader.id);
         command.env("RUNTIME_DIRECTORY", directory);
         let (status, _, error) = said(command.env("INVOCATION_ID", invocation));
@@ -99,7 +108,9 @@ fn the_step_sends_the_transfer_of_a_killed_node() {
         return;
     };
     let directory = runtime_directory(&cluster.hosts, cluster.leader.id);
-    let name = format!("transfer-{INVOCATION}-{}", cluster.leader.pid());
+    let namespace = std::fs::metadata("/proc/self/ns/pid").unwrap();
+    let namespace = std::os::unix::fs::MetadataExt::ino(&namespace);
+    let name = format!("transfer-{INVOCATION}-{namespace}-{}", cluster.leader.pid());
     let file = Path::new(&directory).join(name);
     assert_eq!(mode(&file), Some(0o600));
     cluster.leader.kill();
@@ -113,7 +124,7 @@ fn the_step_sends_the_transfer_of_a_killed_node() {
 
 #[test]
 fn the_step_sends_nothing_beside_a_live_node() {
-    let Some((group, cluster)) = units("node", &[]) else {
+    let Some((group, mut cluster)) = units("node", &[]) else {
         return;
     };
     // This start has failed, because the node has the lock.
@@ -122,6 +133,38 @@ fn the_step_sends_nothing_beside_a_live_node() {
     assert_eq!(status, Some(1));
     assert!(error.contains("the node still runs"), "{error}");
     cluster.assert_keeps_leader();
+
+    // The refusal has left the file in place.
+    cluster.leader.kill();
+    assert_eq!(group.run_step(&cluster, INVOCATION).0, Some(0));
+    cluster.assert_transfer(false);
+}
+
+/// There, the node's pid does not exist, and the control group seems to be empty.
+#[test]
+fn the_step_sends_nothing_from_another_pid_namespace() {
+    let unshare = |program: &str| {
+        let mut command = Command::new("unshare");
+        command.args(["--user", "--map-root-user", "--pid", "--fork", program]);
+        command
+    };
+    if !unshare("true")
+        .status()
+        .is_ok_and(|status| status.success())
+    {
+        return skip("namespaces");
+    }
+    let Some((group, cluster)) = units("node", &[]) else {
+        return;
+    };
+    let mut step = unshare(env!("CARGO_BIN_EXE_raft"));
+    step.arg("send-transfer");
+    let result = group.run_as_step(&step, &cluster, INVOCATION);
+    assert_eq!(result, (Some(0), String::new()));
+    cluster.assert_keeps_leader();
+    let directory = runtime_directory(&cluster.hosts, cluster.leader.id);
+    let mut files = std::fs::read_dir(directory).unwrap().flatten();
+    assert!(files.any(|file| file.file_name().to_string_lossy().starts_with("transfer-")));
 }
 
 #[test]
