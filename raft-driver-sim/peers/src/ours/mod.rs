@@ -67,8 +67,7 @@ pub(crate) fn run(unit: &str, count: u64) -> bool {
             }
         }
         "round" => rounds(nodes, count),
-        "restore" => repeat(Group::restored),
-        "build" => repeat(Group::leaderless),
+        "restore" | "build" => repeat(Group::restored),
         "election" => repeat(Group::led),
         // `Node` batches consecutive proposals itself.
         "replicate" | "propose" => replicate::replicate(nodes, count),
@@ -111,7 +110,7 @@ pub(crate) struct Group {
 }
 
 impl Group {
-    /// Nodes restored from empty disks. Each is in part one of its election timeout.
+    /// Nodes restored from empty disks. They are in term 0, so each grants votes at once.
     #[inline(never)]
     pub(crate) fn restored(nodes: u64) -> Self {
         let voters: Vec<NodeId> = (1..=nodes).map(NodeId).collect();
@@ -143,18 +142,9 @@ impl Group {
         }
     }
 
-    /// Nodes in part two of their election timeouts. Each grants votes.
-    pub(crate) fn leaderless(nodes: u64) -> Self {
-        let mut group = Self::restored(nodes);
-        for index in 0..group.nodes.len() {
-            group.fire(index, Timer::Election);
-        }
-        group
-    }
-
     /// Nodes that follow node 1, and have acknowledged its first round.
     pub(crate) fn led(nodes: u64) -> Self {
-        let mut group = Self::leaderless(nodes);
+        let mut group = Self::restored(nodes);
         group.fire(0, Timer::Election);
         group.deliver_all();
         assert!(matches!(group.state(0).role(), Role::Leader(_)));
