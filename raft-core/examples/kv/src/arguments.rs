@@ -20,7 +20,8 @@ pub(crate) struct Arguments {
 
 impl Arguments {
     pub(crate) fn parse(mut words: impl Iterator<Item = String>) -> Result<Self> {
-        let id = node_id(&words.next().ok_or(USAGE)?)?;
+        let id = words.next().filter(|word| !word.starts_with('-'));
+        let id = node_id(&id.ok_or(USAGE)?)?;
         let address = loopback(&words.next().ok_or(USAGE)?)?;
         let directory = words.next().ok_or(USAGE)?.into();
         let (mut first, mut limits) = (None, Limits::default());
