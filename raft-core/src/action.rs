@@ -15,6 +15,7 @@ use crate::membership::Change;
 use crate::message::{AppendEntries, Message, MessageKind};
 use crate::notices::Notices;
 use crate::report::{DropReason, LostReason, Report};
+use crate::shrink::Shrink;
 use crate::types::{HardState, LogIndex, LogPosition, NodeId, Round, Term};
 
 /// An instruction for the driver. The enum is deliberately exhaustive, so that a driver that overlooks a group of actions fails to compile.
@@ -223,6 +224,10 @@ impl Actions {
     #[inline]
     pub(crate) fn tail_mut(&mut self, first: usize) -> &mut [Action] {
         self.list.get_mut(first..).unwrap_or_default()
+    }
+
+    pub(crate) fn shrink(&mut self) {
+        self.list.shrink();
     }
 
     /// Removes the first `count` actions.

@@ -57,7 +57,7 @@ pub(crate) fn check_change(
         return Err(ChangeRefusal::Outdated);
     }
     members.check(change)?;
-    if change == Change::Remove(raft.config.id) {
+    if change.id() == raft.config.id {
         return Err(ChangeRefusal::Leader);
     }
     let mut changed = members.clone();

@@ -8,7 +8,7 @@ use alloc::vec::Vec;
 use smallvec::SmallVec;
 
 use crate::membership::Membership;
-use crate::types::{LogIndex, LogPosition, Term};
+use crate::types::{LogIndex, LogPosition, NodeId, Term};
 
 pub use crate::action::{Append, LogAction};
 pub use crate::log_error::LogError;
@@ -297,6 +297,18 @@ impl Log {
         }
         let mut from_latest = self.earlier.iter().chain([members]).rev();
         from_latest.find(|members| members.since() <= index)
+    }
+
+    /// Whether a node that is not in `members`, the current membership, was a member at this entry or at a later one.
+    pub(crate) fn had_member_since(
+        &self,
+        index: LogIndex,
+        id: NodeId,
+        members: &Membership,
+    ) -> bool {
+        let after = self.earlier.iter().skip(1).chain([members]);
+        let mut steps = self.earlier.iter().zip(after);
+        steps.any(|(before, after)| after.since() > index && before.slot_of(id).is_some())
     }
 
     /// Whether the indexes, terms and membership changes are consistent. `members` is the current membership.

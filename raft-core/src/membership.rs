@@ -241,14 +241,21 @@ impl Membership {
                 Err(ChangeRefusal::TooManyMembers)
             }
             (Change::AddLearner(_), None) => Ok(()),
-            (Change::Promote(_) | Change::Remove(_), None) => Err(ChangeRefusal::UnknownMember),
+            (Change::Promote(_) | Change::Remove(_) | Change::Demote(_), None) => {
+                Err(ChangeRefusal::UnknownMember)
+            }
+            (Change::Demote(_), Some(slot)) if !self.is_voter(slot) => {
+                Err(ChangeRefusal::NotAVoter)
+            }
             (Change::Promote(_), Some(slot)) if self.is_voter(slot) => {
                 Err(ChangeRefusal::KnownMember)
             }
-            (Change::Remove(_), Some(slot)) if self.is_voter(slot) && self.voters.len() == 1 => {
+            (Change::Remove(_) | Change::Demote(_), Some(slot))
+                if self.is_voter(slot) && self.voters.len() == 1 =>
+            {
                 Err(ChangeRefusal::LastVoter)
             }
-            (Change::Promote(_) | Change::Remove(_), Some(_)) => Ok(()),
+            (Change::Promote(_) | Change::Remove(_) | Change::Demote(_), Some(_)) => Ok(()),
         }
     }
 
@@ -261,7 +268,8 @@ impl Membership {
         Some(match (kind(self, id), kind(next, id)) {
             (None, _) => Change::AddLearner(id),
             (Some(_), None) => Change::Remove(id),
-            (Some(_), Some(_)) => Change::Promote(id),
+            (Some(false), Some(_)) => Change::Promote(id),
+            (Some(true), Some(_)) => Change::Demote(id),
         })
     }
 
@@ -284,6 +292,8 @@ impl Membership {
         self.learners = self.learners.without(slot);
         if let Change::Promote(_) = change {
             self.voters = self.voters.with(slot);
+        } else if let Change::Demote(_) = change {
+            self.learners = self.learners.with(slot);
         } else if let Some(free) = self.members.get_mut(slot) {
             // Clear the free slot, so that equal memberships compare and hash equal.
             *free = NodeId(0);
@@ -304,13 +314,18 @@ pub enum Change {
     Promote(NodeId),
     /// Remove a learner or a voter.
     Remove(NodeId),
+    /// Make a voter a learner. Release 0.2.0 cannot decode this change.
+    Demote(NodeId),
 }
 
 impl Change {
     /// The member that the change concerns.
     pub const fn id(self) -> NodeId {
         match self {
-            Change::AddLearner(id) | Change::Promote(id) | Change::Remove(id) => id,
+            Change::AddLearner(id)
+            | Change::Promote(id)
+            | Change::Remove(id)
+            | Change::Demote(id) => id,
         }
     }
 }
@@ -332,6 +347,9 @@ in_words! {
         NoMajority => "too few of the voters that would remain have responded recently and are up to date",
         Behind => "the learner has not caught up with the log yet: try again",
         LogFull => "the log has run out of indexes",
+        NotAVoter => "the node is already a learner",
+        OldMember => "a member runs 0.2.0, which cannot store this change: upgrade or remove it",
+        NoResponse => "a member that must confirm this change does not respond: start it at its address, or remove it",
     }
 }
 

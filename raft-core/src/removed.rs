@@ -6,7 +6,7 @@
 use rand_core::Rng;
 
 use crate::action::Actions;
-use crate::membership::{Change, Membership};
+use crate::membership::Change;
 use crate::message::{AppendResult, Message};
 use crate::raft::Raft;
 use crate::report::DropReason;
@@ -64,8 +64,8 @@ fn notify_removed(raft: &Raft<impl Rng>, to: NodeId, known: LogIndex, actions: &
         message.prev_log = log.base();
         message.compacted = true;
     } else {
-        let was_member = |members: &Membership| members.slot_of(to).is_some();
-        let unaware = log.members_at(known, members).is_some_and(was_member);
+        // After a restart, its commit index may even precede the entry that added it.
+        let unaware = log.had_member_since(known, to, members);
         let Some(prev_log) = log.position(known).filter(|_| unaware) else {
             return;
         };

@@ -214,15 +214,18 @@ fn send_new(
     others
 }
 
-/// Whether a learner must wait for entries, because this leader has not committed one of its own term yet. Otherwise the learner could
-/// end up with the newest surviving log. It would then refuse its vote to a voter that holds an uncommitted promotion of it, and as a
-/// learner it would not campaign itself.
+/// Whether a learner must wait for entries, because this leader has not committed one of its own term yet, or because its demotion is not
+/// committed. Otherwise the learner could end up with the newest surviving log. It would then refuse its vote to a voter that still counts
+/// it as a voter, and as a learner it would not campaign itself.
 fn is_held_back(raft: &Raft<impl Rng>, slot: usize) -> bool {
-    let Role::Leader(leader) = &raft.state.role else {
+    let state = &raft.state;
+    let (Role::Leader(leader), false) = (&state.role, state.membership.is_voter(slot)) else {
         return false;
     };
-    let is_early = |it: &Replication| raft.state.commit() < it.first;
-    !raft.state.membership.is_voter(slot) && leader.replication.as_deref().is_some_and(is_early)
+    let is_early = |replication: &Replication| state.commit() < replication.first;
+    let committed = state.members_at(state.commit());
+    leader.replication.as_deref().is_some_and(is_early)
+        || committed.is_some_and(|members| members.is_voter(slot))
 }
 
 /// Sends the learners what was [held back](is_held_back) until the first commit of this term.
@@ -397,17 +400,25 @@ pub(crate) fn on_append_entries_response(
     Ok(())
 }
 
-/// Initializes the leader's state for a newly added learner.
+/// Initializes the leader's state for a newly added learner, and stops streaming to a demoted voter, which is [held back](is_held_back).
 #[cold]
 fn change_followers(raft: &mut Raft<impl Rng>, change: Change, actions: &mut Actions) {
     let (members, log) = (&raft.state.membership, &raft.state.log);
     let (Role::Leader(leader), Some(log)) = (&mut raft.state.role, log) else {
         return;
     };
-    let (Change::AddLearner(id), Some(slot)) = (change, members.slot_of(change.id())) else {
+    let Some(slot) = members.slot_of(change.id()) else {
         return;
     };
-    debug_assert_eq!(change.id(), id);
+    if let (Change::Demote(_), Some(replication)) = (change, &mut leader.replication)
+        && let Some(progress) = replication.progress.get_mut(slot)
+        && progress.mode == SendMode::Stream
+    {
+        progress.mode = SendMode::Probe;
+    }
+    let Change::AddLearner(_) = change else {
+        return;
+    };
     // The slot may have belonged to a removed member, whose acknowledgements must not count for the new one.
     if let Some(notices) = &mut actions.notices {
         notices.reset(slot);

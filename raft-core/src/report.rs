@@ -87,7 +87,8 @@ pub enum Report {
         reason: ChangeRefusal,
     },
     /// A follower has lost entries that it had acknowledged. Its disk is damaged, or it was restored from an old copy. It may
-    /// have forgotten votes, too. Remove it, and add it again with an empty disk and a new id.
+    /// have forgotten votes, too. Remove it, and add it again with an empty disk and a new id. A [`Node`](crate::Node) sends it the entries
+    /// again meanwhile.
     EntriesLost {
         /// The follower.
         follower: NodeId,

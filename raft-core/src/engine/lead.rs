@@ -113,6 +113,16 @@ impl<R: Rng, I: Copy + Ord + Add<Duration, Output = I>, E: Payload> Engine<R, I,
         repeats
     }
 
+    /// Forgets what a follower has acknowledged, so that the leader probes its log as it does at the start of a term.
+    #[cold]
+    pub(crate) fn forget_progress(&mut self, follower: NodeId) {
+        let state = &mut self.raft.state;
+        let (slot, last) = (state.membership.slot_of(follower), state.last_log());
+        if let (Some(slot), Some(replication)) = (slot, state.role.replication_mut()) {
+            replication.add_follower(slot, last.index.next());
+        }
+    }
+
     /// Omits the message that notifies each follower when the whole log is committed. A follower then learns of a commit with the next
     /// entries or the next round of heartbeats, unless you call [`tell_commit`](Engine::tell_commit) for it. The first commit of a term and
     /// the commit of a membership change are still announced immediately.

@@ -405,6 +405,14 @@ impl<R: Rng, I: Copy + Ord + Add<Duration, Output = I>, E: Payload> Engine<R, I,
         }
     }
 
+    /// Frees the capacity that a burst has left in the queues.
+    pub(crate) fn shrink_queues(&mut self) {
+        self.actions.shrink();
+        if let Some(writes) = &mut self.writes {
+            writes.shrink();
+        }
+    }
+
     /// The actions of the latest step, until the next action is taken.
     pub fn latest_step(&self) -> &[Action] {
         self.actions.latest_step()

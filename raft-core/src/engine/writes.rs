@@ -11,6 +11,7 @@ use core::time::Duration;
 use crate::action::{Action, Append, LogAction};
 use crate::engine::{Next, Payload, merge};
 use crate::message::{AppendResult, Message};
+use crate::shrink::Shrink;
 use crate::types::{HardState, LogIndex, NodeId, Round, Term};
 
 /// The value of `stable` when all writes are durable.
@@ -81,6 +82,11 @@ impl<I: Copy + Ord + Add<Duration, Output = I>, E: Payload> Writes<I, E> {
             led: None,
             sent_to_removed: None,
         }
+    }
+
+    pub(super) fn shrink(&mut self) {
+        self.entries.shrink();
+        self.waiting.shrink();
     }
 
     /// Whether all requested writes are durable, and no action is queued.

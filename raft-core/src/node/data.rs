@@ -10,9 +10,14 @@ use core::fmt;
 use core::ops::Deref;
 
 use crate::engine::Payload;
+use crate::types::NodeId;
 
 /// Each entry starts with a little-endian `u32`: zero if the entry has no content, and otherwise one more than the length of its content.
 pub(super) const PREFIX: usize = size_of::<u32>();
+
+/// Set in the prefix of an entry that gives a member a new address. Its content is the member's id, as a little-endian `u64`, and then the
+/// address. Such an entry is alone in its batch, so that a node finds it without reading the others.
+const NEW_ADDRESS: u32 = 1 << 31;
 
 /// A command or a state. It dereferences to `[u8]`, and is cheap to clone. A command keeps the whole batch that it arrived in alive, so
 /// copy it if you keep it for long.
@@ -79,7 +84,7 @@ impl fmt::Debug for Data {
     }
 }
 
-/// The content of consecutive entries. An entry holds a command, or the address of the member that it adds, or nothing.
+/// The content of consecutive entries. An entry holds a command, a member's address, the cluster's identity, or nothing.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(super) struct Batch {
     pub(super) count: u32,
@@ -100,7 +105,7 @@ fn first_entry(bytes: &[u8]) -> Option<(u32, usize)> {
     let prefix = u32::from_le_bytes(*bytes.first_chunk()?);
     Some((
         prefix,
-        PREFIX.checked_add(prefix.saturating_sub(1) as usize)?,
+        PREFIX.checked_add((prefix & !NEW_ADDRESS).saturating_sub(1) as usize)?,
     ))
 }
 
@@ -127,6 +132,27 @@ impl Batch {
         }
     }
 
+    /// An entry that gives a member a new address.
+    pub(super) fn of_new_address(id: NodeId, address: &[u8]) -> Self {
+        let id = id.0.to_le_bytes();
+        let prefix = (id.len() + address.len() + 1) as u32 | NEW_ADDRESS;
+        Batch {
+            count: 1,
+            bytes: Data::new([&prefix.to_le_bytes()[..], &id, address].concat()),
+        }
+    }
+
+    /// The member and the address, if this batch is [such an entry](Batch::of_new_address).
+    #[inline]
+    pub(super) fn new_address(&self) -> Option<(NodeId, &[u8])> {
+        let (prefix, content) = self.bytes.split_first_chunk()?;
+        if u32::from_le_bytes(*prefix) & NEW_ADDRESS == 0 || self.count != 1 {
+            return None;
+        }
+        let (id, address) = content.split_first_chunk()?;
+        Some((NodeId(u64::from_le_bytes(*id)), address))
+    }
+
     /// Returns `None` unless the bytes consist of whole entries.
     #[cfg(feature = "wire")]
     pub(super) fn parse(bytes: Data) -> Option<Self> {
@@ -147,6 +173,12 @@ impl Batch {
     #[inline]
     pub(super) fn first_length(&self) -> usize {
         first_entry(&self.bytes).map_or(0, |(_, length)| length)
+    }
+
+    /// The number of bytes that the first `count` entries take.
+    #[inline]
+    pub(super) fn length_of(&self, count: u32) -> usize {
+        measure(&self.bytes, count, usize::MAX).1
     }
 
     /// Removes the first entry, and returns its content.

@@ -8,43 +8,54 @@
 //! - **One record holds the snapshot, the vote and the remaining log**, so no crash can separate them.
 //! - **Nothing that follows a vote or a received snapshot is executed until its record is durable.** The core learns of a snapshot before
 //!   that, just as it learns of an entry before it is synced.
-//! - **Each packet carries a hash of how its cluster began**, so that the logs of two clusters never mix. It cannot tell apart two clusters
-//!   with the same addresses and initial state, or two that were converted from 0.1.8.
+//! - **Each packet identifies its cluster**, so that the logs of two clusters do not mix. `identity.rs` explains how. Clusters from before
+//!   0.3.0 differ only by their initial addresses and state, and those that were converted from 0.1.8 not at all.
 //! - **Commands are not forwarded to the leader.** A repeated packet would run one twice, which only the member's sessions prevent.
 //!
 //! `requests.rs` explains when a proposal has failed, `reads.rs` why reads are linearizable, and `packet.rs` how addresses travel.
 
+mod apply;
+mod changes;
 mod data;
+mod download;
 #[cfg(feature = "wire")]
 mod encoding;
 mod hints;
+mod identity;
+mod inputs;
 mod log;
+mod memory;
 mod network;
 mod next;
+mod offers;
+mod outbox;
 mod packet;
 mod random;
 mod reads;
 mod record;
+mod rejections;
 mod requests;
+mod slow_syncs;
 mod snapshots;
 mod syncs;
-mod transfers;
 #[cfg(feature = "serde")]
 mod upgrade;
+mod window;
 
+use alloc::boxed::Box;
 use alloc::collections::{BTreeMap, VecDeque};
 use core::fmt;
 use core::ops::{Add, Sub};
 use core::time::Duration;
 
-use crate::action::{Action, LogAction};
+use crate::action::{Action, Leadership, LogAction, TimerAction};
 use crate::config::Config;
 use crate::driver::Lease;
 use crate::engine::{self, Engine};
-use crate::event::Event;
-use crate::message::{AppendEntries, Message};
-use crate::report::TransferRefusal;
-use crate::state::{RestoreError, RoleKind, State};
+use crate::event::{Event, Timer};
+use crate::membership::Membership;
+use crate::report::{Report, TransferRefusal, TransitionReason};
+use crate::state::{Progress, RestoreError, Role, RoleKind, State};
 use crate::types::{HardState, LogIndex, LogPosition, NodeId};
 
 pub use data::Data;
@@ -57,25 +68,30 @@ pub use snapshots::SnapshotPoint;
 #[cfg(feature = "serde")]
 pub use upgrade::{OldLog, OldStorage};
 
+use changes::PendingChange;
 use data::Batch;
+use download::Downloads;
 use hints::Hints;
-use log::{ClusterId, Log, Run, distance};
+use identity::Identity;
+use inputs::Inputs;
+use log::{ClusterId, Log, Run};
+use memory::Memory;
+use offers::Offers;
+use outbox::Outbox;
 use random::SplitMix64;
 use reads::Reads;
 use record::{Content, Replayed};
+use rejections::Rejections;
 use requests::Requests;
+use slow_syncs::{Candidacy, SlowSyncs};
 use snapshots::Snapshots;
 use syncs::Syncs;
-use transfers::Transfers;
 
 /// The length of the longest address, in bytes.
 pub const MAX_ADDRESS: usize = 255;
 
 /// While a node waits for its vote or a snapshot to become durable, it drops packets once this many actions are pending.
 const MAX_PENDING_ACTIONS: usize = 4_096;
-
-/// The memory that the log needs for a batch of entries, apart from their bytes.
-const BATCH_OVERHEAD: usize = 128;
 
 /// A point in time, such as an `Instant`, or a [`Duration`] since the start.
 pub trait Time: Copy + Ord + Add<Duration, Output = Self> + Sub<Output = Duration> {}
@@ -99,7 +115,8 @@ type Core<I> = Engine<SplitMix64, I, Batch>;
 /// sync once, and then call `synced` on those that had asked for it. When a heartbeat postpones a deadline, you can leave the old timer in
 /// the wheel: when it fires, `next` returns the remaining time.
 ///
-/// The entries since the last two snapshots stay in memory. The member of `raft-replica` can read older ones from disk.
+/// The entries since the last two snapshots stay in memory, which by default is up to 32 MiB for each node. Many nodes should share a budget
+/// with [`trim_log`](Node::trim_log) instead. The member of `raft-replica` can read older entries from disk.
 ///
 /// # Acting as the leader
 ///
@@ -111,6 +128,8 @@ pub struct Node<T, I = Duration> {
     limits: Limits,
     /// `None` until the node has joined its cluster.
     cluster: Option<ClusterId>,
+    identity: Identity,
+    seed: u64,
     /// What `next` returns before anything else.
     out: VecDeque<Next<T>>,
     /// The hard state and the log, as of the latest record.
@@ -124,28 +143,41 @@ pub struct Node<T, I = Duration> {
     applied: LogPosition,
     /// The committed entries of one run that directly follow `applied`.
     applying: Batch,
-    /// The remainder of a message that did not fit into one packet.
-    rest: Option<(NodeId, AppendEntries)>,
+    /// The members as of `applied`.
+    members: Membership,
+    /// The last entry that the driver's state includes already.
+    in_state: LogIndex,
     /// The addresses that senders have given, if they differ from those in the log.
     heard: BTreeMap<NodeId, Data>,
+    inputs: Inputs<T>,
+    outbox: Outbox,
     requests: Requests<T, I>,
+    /// The membership change that is not in the log yet.
+    change: Option<Box<PendingChange<T, I>>>,
     reads: Reads<T, I>,
     hints: Hints<I>,
+    candidacy: Candidacy<I>,
+    rejections: Rejections,
+    slow_syncs: SlowSyncs<I>,
     snapshots: Snapshots,
-    transfers: Transfers<I>,
+    memory: Memory,
+    offers: Offers<I>,
+    downloads: Downloads<I>,
 }
 
 impl<T, I: Time> Node<T, I> {
     /// Starts a node from all of its stored records, in order. For a first start, pass only [`Record::bootstrap`] or [`Record::joining`].
     /// Never do that because the records are missing: the node would forget its vote and the entries that it has acknowledged.
     ///
-    /// The seed spreads the election timeouts, and may be any number. The node begins with a [`Rewrite`](Next::Rewrite) and a
-    /// [`Sync`](Next::Sync), which remove a torn record and make durable what only the page cache held.
+    /// The seed should be random. It spreads the election timeouts, and tells a new cluster from an earlier one with the same addresses.
+    ///
+    /// The node begins with a [`Rewrite`](Next::Rewrite) and a [`Sync`](Next::Sync), which remove a torn record and make durable what only
+    /// the page cache held. For a database, see [`keep_records`](Node::keep_records) and [`already_applied`](Node::already_applied).
     ///
     /// # Errors
     ///
     /// [`RecordError`] if there are no records, if one is missing between others, or if they belong to another node. A node cannot notice
-    /// that its last records are missing.
+    /// that its last records are missing. Its leader can, and then [reports](Report::EntriesLost) that and sends the entries again.
     pub fn restore(
         config: Config,
         limits: Limits,
@@ -155,6 +187,7 @@ impl<T, I: Time> Node<T, I> {
         let id = config.id();
         let Replayed {
             number,
+            identity,
             hard,
             snapshot,
             log,
@@ -163,12 +196,15 @@ impl<T, I: Time> Node<T, I> {
             .stored(snapshot.as_ref().map(|it| &it.header))
             .map_err(RestoreError::Log);
         // Nodes and starts get different timeouts even if they all have the same seed.
-        let rng = SplitMix64(seed ^ id.0.rotate_left(32) ^ number);
+        let seed = seed ^ id.0.rotate_left(32) ^ number;
+        let rng = SplitMix64(seed);
         let engine = stored.and_then(|stored| Engine::restore_with_log(config, hard, stored, rng));
         let mut node = Node {
             engine: engine.map_err(RecordError::Invalid)?,
             limits: limits.clamped(),
             cluster: None,
+            identity,
+            seed,
             out: VecDeque::new(),
             hard,
             log: Log::default(),
@@ -177,13 +213,22 @@ impl<T, I: Time> Node<T, I> {
             commit: LogIndex(0),
             applied: LogPosition::default(),
             applying: Batch::default(),
-            rest: None,
+            members: Membership::unknown(),
+            in_state: LogIndex(0),
             heard: BTreeMap::new(),
+            inputs: Inputs::new(),
+            outbox: Outbox::default(),
             requests: Requests::new(),
+            change: None,
             reads: Reads::new(),
             hints: Hints::new(),
+            candidacy: Candidacy::new(),
+            rejections: Rejections::default(),
+            slow_syncs: SlowSyncs::new(),
             snapshots: Snapshots::default(),
-            transfers: Transfers::new(),
+            memory: Memory::default(),
+            offers: Offers::new(),
+            downloads: Downloads::new(),
         };
         node.load(snapshot, log);
         Ok(node)
@@ -194,7 +239,9 @@ impl<T, I: Time> Node<T, I> {
     /// `now` must read a monotonic clock, and not return a cached time. For leases, that clock must keep counting while the machine is
     /// suspended.
     pub fn next(&mut self, now: impl Fn() -> I) -> Next<T> {
-        self.append_proposals();
+        if !core::mem::replace(&mut self.inputs.is_busy, true) && self.inputs.is_waiting {
+            self.admit_inputs();
+        }
         loop {
             let next = if !self.out.is_empty() {
                 self.out.pop_front()
@@ -216,24 +263,12 @@ impl<T, I: Time> Node<T, I> {
 
     #[inline]
     fn poll_engine(&mut self, now: impl Fn() -> I) -> Option<Next<T>> {
-        if let Some((to, rest)) = self.rest.take() {
-            return self.carry_out(
-                Action::Send {
-                    to,
-                    message: Message::AppendEntries(rest),
-                },
-                now,
-            );
+        if self.outbox.is_due {
+            return self.release_held();
         }
         match self.engine.next(&now) {
             engine::Next::CarryOut(action) => self.carry_out(action, now),
-            engine::Next::Write(append, batch) => {
-                // The log matches the leader's, so no snapshot is needed any more.
-                self.transfers.cancel_download();
-                let run = Run { append, batch };
-                self.log.write(run.clone());
-                Some(Next::Write(self.syncs.record(Content::Entries(run))))
-            }
+            engine::Next::Write(append, batch) => Some(self.write(Run { append, batch }, now)),
             engine::Next::Sync => {
                 if self.syncs.request_for_engine() {
                     self.engine.synced();
@@ -241,10 +276,32 @@ impl<T, I: Time> Node<T, I> {
                 None
             }
             engine::Next::Wait(time) => {
-                self.is_stalled = self.syncs.is_running() && self.engine.is_stalled(now());
+                self.is_stalled = false;
+                if self.syncs.is_running() {
+                    self.watch_sync(now());
+                }
                 self.wait(time, now)
             }
         }
+    }
+
+    #[inline]
+    fn write(&mut self, mut run: Run, now: impl Fn() -> I) -> Next<T> {
+        // The log matches the leader's, so no snapshot is needed any more.
+        self.downloads.cancel();
+        self.requests.written(&run.batch);
+        if run.append.after == LogIndex(0) {
+            self.propose_identity(&mut run.batch, now());
+        }
+        if let Some(addressed) = self.log.write(run.clone()) {
+            self.heard.remove(&addressed);
+        }
+        Next::Write(self.record(Content::Entries(run)))
+    }
+
+    #[inline]
+    fn record(&mut self, content: Content) -> Record {
+        Record(self.syncs.number(content), self.identity)
     }
 
     #[inline]
@@ -252,89 +309,101 @@ impl<T, I: Time> Node<T, I> {
         match action {
             Action::Persist(hard) => {
                 self.hard = hard;
-                let record = self.syncs.record(Content::HardState(hard));
+                self.candidacy.voted_at = Some(now());
+                let record = self.record(Content::HardState(hard));
                 self.syncs.request_barrier();
                 return Some(Next::Write(record));
             }
             Action::Send { to, message } => {
-                return Some(Next::Send {
-                    to,
-                    packet: Packet {
-                        cluster: self.cluster,
-                        body: self.pack(to, message)?,
-                    },
-                });
+                let body = self.pack(to, message)?;
+                return Some(self.packet_to(to, body));
             }
             Action::Leadership(change) => {
+                if let Leadership::RoundStarted { .. } = change {
+                    self.announce_acknowledged();
+                }
                 return Some(Next::Report(NodeReport::Leadership(change)));
             }
-            Action::Report(report) => return Some(Next::Report(NodeReport::Raft(report))),
+            Action::Report(report) => {
+                self.on_report(report);
+                return Some(Next::Report(NodeReport::Raft(report)));
+            }
+            Action::Timer(TimerAction::Set { timer, number, .. }) => {
+                self.on_timer_set(timer, number, now)
+            }
             Action::Log(LogAction::Commit { through }) => self.commit = through.index,
             Action::Log(LogAction::FetchSnapshot { from, at_least }) => {
                 self.fetch(from, at_least.index, now())
             }
             Action::Log(LogAction::InstallSnapshot { .. }) => self.install(),
-            // The engine sets the timers itself, and returns an append as a write.
-            Action::Log(LogAction::Append(_)) | Action::Timer(_) => {}
+            // The engine returns an append as a write.
+            Action::Log(LogAction::Append(_)) | Action::Timer(TimerAction::Cancel(_)) => {}
         }
         None
     }
 
-    /// Applies the next committed entry.
-    #[inline]
-    fn apply(&mut self) -> Option<Next<T>> {
-        let mut is_change = false;
-        if self.applying.count == 0 {
-            let Some(Run { append, mut batch }) = self.log.after(self.applied.index).next() else {
-                debug_assert!(false, "the engine commits only entries that it has written");
-                self.commit = self.applied.index;
-                return None;
-            };
-            batch.truncate(distance(self.applied.index, self.commit), usize::MAX);
-            self.snapshots.grown = self
-                .snapshots
-                .grown
-                .saturating_add(batch.bytes.len() + BATCH_OVERHEAD);
-            (self.applying, self.applied.term, is_change) =
-                (batch, append.entries.term, append.change.is_some());
-        }
-        self.applied.index = self.applied.index.next();
-        let ticket = self.requests.settle(self.applied, &mut self.out);
-        match self.applying.pop().filter(|_| !is_change) {
-            Some(command) => Some(Next::Apply {
-                index: self.applied.index,
-                command,
-                ticket,
-            }),
-            None => ticket.map(Next::Ready),
+    #[inline(never)]
+    fn on_report(&mut self, report: Report) {
+        if let Report::EntriesLost { follower } = report {
+            // Otherwise the follower would stay behind, and its vote could elect a leader without those entries.
+            self.engine.forget_progress(follower);
+        } else if let Report::Transition { role, reason, .. } = report {
+            self.rejections.on_transition(role);
+            if reason == TransitionReason::LogStalled {
+                self.allow_for_slow_syncs();
+            }
         }
     }
 
-    /// Attends to snapshots, reads and deadlines, and returns how long to wait unless that has caused more work.
+    /// The engine has set the timer itself. Every role does that regularly, so this is also the time for chores.
+    #[inline(never)]
+    fn on_timer_set(&mut self, timer: Timer, number: u64, now: impl Fn() -> I) {
+        if timer == Timer::Election {
+            self.extend_candidacy(number, &now);
+        }
+        self.expire_allowance(now);
+        self.shrink_queues();
+    }
+
+    /// Attends to snapshots, requests and waiting input, and returns how long to wait unless that has caused more work.
     #[inline]
     fn wait(&mut self, time: Duration, now: impl Fn() -> I) -> Option<Next<T>> {
         self.capture_if_due();
         let mut longest = self.config().election_timeout();
-        if self.requests.is_waiting() && self.advance_requests(now()) {
-            return None;
+        if self.requests.is_waiting() {
+            self.expire_requests(now());
         }
-        if !self.hints.is_idle() && self.advance_hints(now()) {
-            return None;
-        }
-        if self.transfers.has_offer() {
+        if self.offers.oldest().is_some() {
             self.expire_offer(now());
         }
         if self.reads.is_waiting() {
             self.advance_reads(now());
             longest = self.config().heartbeat_interval();
         }
-        self.out.is_empty().then(|| Next::Wait(time.min(longest)))
+        let mut has_work = self.inputs.is_waiting;
+        if has_work {
+            self.admit_inputs();
+        }
+        if self.change.is_some() {
+            has_work |= self.advance_change(now());
+        }
+        if !self.hints.is_idle() {
+            has_work |= self.advance_hints(now());
+        }
+        if has_work || !self.out.is_empty() {
+            return None;
+        }
+        self.inputs.is_busy = false;
+        Some(Next::Wait(time.min(longest)))
     }
 
     /// Reports that the records before the latest [`Next::Sync`] are durable.
     #[inline]
     pub fn synced(&mut self) {
         self.is_stalled = false;
+        if core::mem::take(&mut self.slow_syncs.is_overdue) {
+            self.allow_for_slow_syncs();
+        }
         if self.syncs.end() {
             self.engine.synced();
         }
@@ -352,7 +421,7 @@ impl<T, I: Time> Node<T, I> {
         to: Option<NodeId>,
         stopped: bool,
     ) -> Result<NodeId, TransferRefusal> {
-        self.append_proposals();
+        while self.append_some_proposals() {}
         let to = self.engine.raft().transfer_target(to)?;
         self.engine.step(Event::TransferLeadership {
             to: Some(to),
@@ -375,6 +444,17 @@ impl<T, I: Time> Node<T, I> {
     #[inline]
     pub fn state(&self) -> &State {
         self.engine.raft().state()
+    }
+
+    /// On the leader, how far a member's log is known to match, and how the leader sends it entries. Compare [`Progress::matched`] with the
+    /// commit index of [`state`](Node::state).
+    #[inline]
+    pub fn progress(&self, id: NodeId) -> Option<&Progress> {
+        let Role::Leader(leader) = self.state().role() else {
+            return None;
+        };
+        let slot = self.state().membership().slot_of(id)?;
+        leader.replication.as_ref()?.progress.get(slot)
     }
 
     /// The lease. Check it with a fresh clock reading immediately before you act as the leader outside the log.

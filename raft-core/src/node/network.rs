@@ -1,18 +1,15 @@
 //! Turns the engine's messages into packets, dispatches the packets that arrive, and tracks where the other nodes are.
 
-use super::data::{Batch, Data, PREFIX};
+use super::data::{Batch, Data};
 use super::packet::Body;
 use super::{MAX_ADDRESS, Next, Node, NodeReport, Packet, PacketRefusal, Time};
-use crate::log::Entries;
 use crate::membership::Membership;
-use crate::message::{AppendEntries, Message};
-use crate::role::{Role, SendMode};
-use crate::types::{LogPosition, NodeId};
+use crate::message::Message;
+use crate::types::NodeId;
 
 impl<T, I: Time> Node<T, I> {
-    /// Handles a packet. The driver must have authenticated `from`. A packet that the node cannot use is dropped and reported.
     #[inline]
-    pub fn receive(&mut self, from: NodeId, packet: Packet) {
+    pub(super) fn handle_packet(&mut self, from: NodeId, packet: Packet) {
         if let Err(reason) = self.dispatch(from, packet) {
             self.out
                 .push_back(Next::Report(NodeReport::Dropped { from, reason }));
@@ -20,29 +17,20 @@ impl<T, I: Time> Node<T, I> {
     }
 
     #[inline]
-    fn dispatch(
-        &mut self,
-        from: NodeId,
-        Packet { cluster, body }: Packet,
-    ) -> Result<(), PacketRefusal> {
-        if cluster
-            .zip(self.cluster)
-            .is_some_and(|(theirs, own)| theirs != own)
-        {
-            return Err(PacketRefusal::OtherCluster);
-        }
+    fn dispatch(&mut self, from: NodeId, packet: Packet) -> Result<(), PacketRefusal> {
+        self.check_origin(&packet)?;
         if self.is_stalled {
             return Err(PacketRefusal::Busy);
         }
         self.hints.packet_received(from);
-        match body {
+        match packet.body {
             Body::Raft(message, batch) => self.on_message(from, message, batch),
             Body::Introduced(message, address) => {
-                self.on_address(from, address)?;
+                self.on_address(from, &message, address)?;
                 self.on_message(from, message, Batch::default())
             }
             Body::RequestChunk(resume) => self.on_request_chunk(from, resume),
-            Body::Chunk(chunk) => self.on_chunk(from, *chunk),
+            Body::Chunk(chunk) => self.on_chunk(from, packet.identity, *chunk),
             Body::RequestTerm(nonce) => {
                 self.send(from, Body::Term(nonce, self.state().current_term()));
                 Ok(())
@@ -50,6 +38,24 @@ impl<T, I: Time> Node<T, I> {
             Body::Term(nonce, term) => self.on_term(from, nonce, term),
             Body::RequestReadIndex(nonce) => self.on_request_read_index(from, nonce),
             Body::ReadIndex(nonce, index) => self.on_read_index(nonce, index),
+            Body::RequestSupport(request) => {
+                self.send(
+                    from,
+                    Body::Support {
+                        request,
+                        is_current: true,
+                    },
+                );
+                Ok(())
+            }
+            Body::Support {
+                request,
+                is_current,
+            } => self.on_support(from, request, is_current),
+            Body::Acknowledged(index) => {
+                self.on_acknowledged(index);
+                Ok(())
+            }
         }
     }
 
@@ -60,11 +66,14 @@ impl<T, I: Time> Node<T, I> {
         message: Message,
         batch: Batch,
     ) -> Result<(), PacketRefusal> {
-        let announced = if let Message::AppendEntries(request) = &message {
-            request.entries.count
+        let mut announced = 0;
+        if let Message::AppendEntries(request) = &message {
+            announced = request.entries.count;
+        } else if let Message::AppendEntriesResponse(_) = &message {
+            self.outbox.response_received();
         } else {
-            0
-        };
+            self.on_vote_message(&message);
+        }
         if announced != batch.count {
             return Err(PacketRefusal::Impossible);
         }
@@ -72,13 +81,29 @@ impl<T, I: Time> Node<T, I> {
         Ok(())
     }
 
-    fn on_address(&mut self, from: NodeId, address: Data) -> Result<(), PacketRefusal> {
+    /// Notes the address that a sender has given. It comes from the sender's log, so it overrides this log's only if that log is newer.
+    /// Otherwise a voter that has moved and lags would keep diverting its own packets.
+    fn on_address(
+        &mut self,
+        from: NodeId,
+        message: &Message,
+        address: Data,
+    ) -> Result<(), PacketRefusal> {
         if address.len() > MAX_ADDRESS {
             return Err(PacketRefusal::Impossible);
         }
-        if self.log.address(from, self.log.last()) == Some(&address) {
-            self.heard.remove(&from);
+        let state = self.state();
+        let is_newer = if let Message::RequestVote(request) = message {
+            request.last_log > state.last_log()
+        } else if let Message::RequestPreVote(request) = message {
+            request.last_log > state.last_log()
         } else {
+            message.term() >= state.current_term()
+        };
+        let logged = self.log.address(from, self.log.last());
+        if logged == Some(&address) {
+            self.heard.remove(&from);
+        } else if is_newer || logged.is_none() {
             if self.heard.len() >= Membership::MAX_MEMBERS {
                 self.heard.clear();
             }
@@ -93,7 +118,7 @@ impl<T, I: Time> Node<T, I> {
         let (logged, heard) = (self.log.address(id, self.log.last()), self.heard.get(&id));
         // Only a leader's log is certain to be up to date.
         let address = if self.is_leader() {
-            logged.or(heard)
+            self.address_on_trial(id).or(logged).or(heard)
         } else {
             heard.or(logged)
         };
@@ -101,23 +126,29 @@ impl<T, I: Time> Node<T, I> {
     }
 
     pub(super) fn send(&mut self, to: NodeId, body: Body) {
-        self.out.push_back(Next::Send {
-            to,
-            packet: Packet {
-                cluster: self.cluster,
-                body,
-            },
-        });
+        self.out.push_back(self.packet_to(to, body));
     }
 
-    /// Returns `None` if the message is redundant, or if its entries are no longer in the log.
+    #[inline]
+    pub(super) fn packet_to(&self, to: NodeId, body: Body) -> Next<T> {
+        let packet = Packet {
+            cluster: self.cluster,
+            identity: self.identity,
+            body,
+        };
+        Next::Send { to, packet }
+    }
+
+    /// Returns `None` if the message is redundant, must wait, or has entries that are no longer in the log.
     #[inline]
     pub(super) fn pack(&mut self, to: NodeId, message: Message) -> Option<Body> {
         if let Message::AppendEntries(request) = message {
-            if request.entries.count > 0 {
-                return self.pack_entries(to, request);
-            }
-        } else if matches!(
+            return self.pack_or_hold(to, request);
+        }
+        if matches!(message, Message::RequestPreVote(_)) && self.rejections.silence_pre_votes() {
+            return None;
+        }
+        if matches!(
             message,
             Message::Heartbeat(_) | Message::RequestVote(_) | Message::RequestPreVote(_)
         ) && let Some(address) = self.log.address(self.config().id(), self.log.last())
@@ -127,54 +158,14 @@ impl<T, I: Time> Node<T, I> {
         Some(Body::Raft(message, Batch::default()))
     }
 
-    #[inline]
-    fn pack_entries(&mut self, to: NodeId, mut request: AppendEntries) -> Option<Body> {
-        if self.engine.repeats_to_removed(to, &request) {
-            return None;
+    /// Shows a message to the rules that follow this node's own elections.
+    fn on_vote_message(&mut self, message: &Message) {
+        if let Message::RequestVoteResponse(response) = message {
+            self.on_vote_response(response);
+        } else if let Message::RequestPreVoteResponse(response) = message {
+            self.rejections.on_response(response);
+        } else if let Message::RequestPreVote(request) = message {
+            self.rejections.on_rival(request, self.state().last_log());
         }
-        let Entries { term, count } = request.entries;
-        let batch = self.log.read(
-            request.prev_log.index,
-            request.entries,
-            self.limits.packet_bytes + PREFIX,
-        )?;
-        request.entries.count = batch.count;
-        // Unless the leader streams, the response to this packet makes it send the rest.
-        if batch.count < count && self.streams_to(to) {
-            let (prev_log, entries) = (
-                LogPosition {
-                    term,
-                    index: request.end(),
-                },
-                Entries {
-                    term,
-                    count: count - batch.count,
-                },
-            );
-            self.rest = Some((
-                to,
-                AppendEntries {
-                    prev_log,
-                    entries,
-                    compacted: false,
-                    ..request
-                },
-            ));
-        }
-        Some(Body::Raft(Message::AppendEntries(request), batch))
-    }
-
-    /// Whether this node leads, and sends entries to this member without waiting for responses.
-    fn streams_to(&self, id: NodeId) -> bool {
-        let (Role::Leader(leader), Some(slot)) =
-            (self.state().role(), self.state().membership().slot_of(id))
-        else {
-            return false;
-        };
-        let progress = leader
-            .replication
-            .as_ref()
-            .and_then(|it| it.progress.get(slot));
-        progress.is_some_and(|it| it.mode == SendMode::Stream)
     }
 }

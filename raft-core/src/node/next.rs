@@ -27,7 +27,8 @@ pub enum Next<T> {
         /// The packet.
         packet: Packet,
     },
-    /// Apply a committed command to the state. After a restart, the commands since the last snapshot are applied again.
+    /// Apply a committed command to the state. After a restart, the commands since the last snapshot are applied again, unless they are
+    /// [already applied](crate::Node::already_applied).
     Apply {
         /// The index of its entry, which is the same on all nodes.
         index: LogIndex,
@@ -55,7 +56,8 @@ pub enum Next<T> {
 pub enum Failure {
     /// This node is not the leader. Retry on the leader, if one is known, or else later.
     NotLeader(Option<NodeId>),
-    /// The node has too many requests, is transferring leadership, or could not confirm a read in time. Retry later.
+    /// The node has too many requests, is waiting for its disk, is transferring leadership, or could not confirm a read in time. Retry
+    /// later.
     Unavailable,
     /// The command is longer than [`Limits::packet_bytes`], or the address is longer than [`MAX_ADDRESS`].
     TooLarge,
@@ -112,28 +114,39 @@ pub enum NodeReport {
     /// A state that was passed to [`snapshot`](crate::Node::snapshot) is obsolete. The node has received a newer one since it asked, or has
     /// been restarted.
     SnapshotDiscarded,
+    /// [`Node::members`](crate::Node::members) or an address has changed. This comes in the order of the log, among the commands: for each
+    /// committed change, and for the snapshot with which the node starts or catches up. So a restart repeats the changes since that snapshot.
+    Membership {
+        /// The entry of the change, or the last entry of the snapshot.
+        index: LogIndex,
+    },
 }
 
 in_words! {
     /// Why a node dropped a packet.
     #[non_exhaustive]
     PacketRefusal {
-        OtherCluster => "its sender began with other initial voters or another initial state, so it belongs to another cluster",
+        OtherCluster => "its sender belongs to another cluster, which was bootstrapped at another time, by another release, or with other voters or another state",
         Stale => "it is late or repeated",
         Impossible => "no correct node would have sent it",
         NotLeader => "it asks for a read index, and this node does not lead",
-        Busy => "this node is waiting for its disk, or has too many reads",
+        Busy => "this node is waiting for its disk, or has too many packets or reads",
     }
 }
 
 /// The limits of a [`Node`](crate::Node). The members need not agree on them, but a command that one has accepted travels whole.
+///
+/// Two further limits follow from these. A follower has at most three packets' worth of entries or chunks in flight, or an eighth of
+/// `snapshot_bytes` if that is more. A leader refuses commands while those that it has not applied take `snapshot_bytes`, or three packets
+/// if that is more.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Limits {
     /// The most bytes of commands or of a state in one packet, and so the length of the longest command. The encoding adds at most 400
     /// bytes, and another 300 per member to the first packet of a snapshot. At most 1 GiB. Default: 1 MiB.
     pub packet_bytes: usize,
     /// A snapshot replaces the stored entries once they take this much memory, or as much as the previous state if that was larger. About
-    /// twice that amount stays in memory for followers that lag, and up to ten times while one receives a snapshot. Default: 16 MiB.
+    /// twice that amount stays in memory for followers that lag, and up to ten times while one receives a snapshot, unless you call
+    /// [`trim_log`](crate::Node::trim_log). Default: 16 MiB.
     pub snapshot_bytes: usize,
     /// How long a request may wait for a leader, a majority or a new member before it fails. Default: 10 s.
     pub request_timeout: Duration,
@@ -158,6 +171,23 @@ impl Limits {
     pub(super) const MAX_PACKET_BYTES: usize = 1 << 30;
     /// A longer timeout could overflow the clock.
     const MAX_TIMEOUT: Duration = Duration::from_secs(365 * 24 * 3_600);
+
+    /// With fewer packets in flight, a link would idle while each one is synced. More would overflow a short send queue.
+    const PACKETS_IN_FLIGHT: usize = 3;
+    /// Small packets need a longer window to fill a link with a long round trip.
+    const SNAPSHOT_BYTES_PER_WINDOW: usize = 8;
+
+    /// The most bytes of entries or chunks that are on their way to one follower.
+    pub(super) fn in_flight_bytes(&self) -> usize {
+        let packets = self.packet_bytes.saturating_mul(Self::PACKETS_IN_FLIGHT);
+        packets.max(self.snapshot_bytes / Self::SNAPSHOT_BYTES_PER_WINDOW)
+    }
+
+    /// The bytes of commands that a leader holds before it has applied them.
+    #[inline]
+    pub(super) fn backlog_bytes(&self) -> usize {
+        self.in_flight_bytes().max(self.snapshot_bytes)
+    }
 
     pub(super) fn clamped(self) -> Self {
         Limits {

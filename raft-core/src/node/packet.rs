@@ -3,6 +3,7 @@
 use alloc::boxed::Box;
 
 use super::data::{Batch, Data};
+use super::identity::Identity;
 use super::log::{ClusterId, Header};
 use crate::message::Message;
 use crate::types::{LogIndex, NodeId, Term};
@@ -12,6 +13,7 @@ use crate::types::{LogIndex, NodeId, Term};
 pub struct Packet {
     /// `None` if the sender has not joined a cluster yet.
     pub(super) cluster: Option<ClusterId>,
+    pub(super) identity: Identity,
     pub(super) body: Body,
 }
 
@@ -54,6 +56,18 @@ pub(super) enum Body {
     /// A follower asks the leader which entry its reads must wait for.
     RequestReadIndex(Nonce),
     ReadIndex(Nonce, LogIndex),
+    /// A leader asks whether a member can store the changes that 0.2.0 lacks. This variant and the following ones travel as earlier
+    /// variants, which `encoding.rs` describes.
+    #[cfg_attr(feature = "wire", serde(skip))]
+    RequestSupport(u64),
+    #[cfg_attr(feature = "wire", serde(skip))]
+    Support {
+        request: u64,
+        is_current: bool,
+    },
+    /// A leader tells a follower that no member needs the entries up to this one any more.
+    #[cfg_attr(feature = "wire", serde(skip))]
+    Acknowledged(LogIndex),
 }
 
 impl Packet {
@@ -74,8 +88,8 @@ impl Packet {
         Some(message)
     }
 
-    /// The state, if the packet holds a whole snapshot. If that state only names a file, make a durable copy of the sender's file before
-    /// you pass the packet to [`receive`](crate::Node::receive).
+    /// The state, if the packet holds a whole snapshot. If that state only stands for a file or a database, fetch a copy from the sender
+    /// before you pass the packet to [`receive`](crate::Node::receive).
     pub fn state(&self) -> Option<&[u8]> {
         let Body::Chunk(chunk) = &self.body else {
             return None;

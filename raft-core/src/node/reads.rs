@@ -11,6 +11,7 @@ use alloc::collections::{BTreeMap, VecDeque};
 
 use super::packet::{Body, Nonce};
 use super::{Failure, Next, Node, Packet, PacketRefusal, Time};
+use crate::shrink::Shrink;
 use crate::types::{LogIndex, NodeId, Term};
 
 /// A node refuses further reads while this many are waiting.
@@ -65,6 +66,11 @@ impl<T, I> Reads<T, I> {
         !self.unconfirmed.is_empty() || !self.confirmed.is_empty()
     }
 
+    pub(super) fn shrink(&mut self) {
+        self.unconfirmed.shrink();
+        self.confirmed.shrink();
+    }
+
     fn is_full(&self) -> bool {
         self.unconfirmed.len() + self.confirmed.len() >= MAX_READS
     }
@@ -86,7 +92,7 @@ impl<T, I: Time> Node<T, I> {
     #[doc(alias = "ReadIndex")]
     pub fn read(&mut self, ticket: T) {
         if self.reads.is_full() {
-            self.fail(ticket, Failure::Unavailable);
+            self.refuse(ticket, Failure::Unavailable);
         } else {
             self.reads.push(Reader::Local(ticket));
         }
@@ -166,6 +172,7 @@ impl<T, I: Time> Node<T, I> {
                     to,
                     packet: Packet {
                         cluster: self.cluster,
+                        identity: self.identity,
                         body: Body::ReadIndex(nonce, index),
                     },
                 }),
@@ -256,6 +263,7 @@ impl<T, I: Time> Node<T, I> {
                 to,
                 packet: Packet {
                     cluster: self.cluster,
+                    identity: self.identity,
                     body: Body::RequestTerm(nonce),
                 },
             };

@@ -7,6 +7,7 @@ use core::fmt;
 
 use super::MAX_ADDRESS;
 use super::data::Data;
+use super::identity::Identity;
 use super::log::{ClusterId, Header, Log, Run, Snapshot};
 use crate::config::ConfigError;
 use crate::membership::Membership;
@@ -18,7 +19,7 @@ const MAX_NUMBER: u64 = u64::MAX / 2;
 
 /// A unit of a [`Node`](crate::Node)'s storage: a vote, some entries, or a snapshot together with the vote and the remaining entries.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Record(pub(super) Numbered);
+pub struct Record(pub(super) Numbered, pub(super) Identity);
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[cfg_attr(feature = "wire", derive(serde::Serialize, serde::Deserialize))]
@@ -51,7 +52,7 @@ pub(super) struct Checkpoint {
 impl Record {
     /// The record with which an initial member starts for the first time. All initial members must be given the same voters, each with its
     /// address, and the same bytes as the initial state. Nodes that differ in these belong to different clusters, and drop each other's
-    /// packets.
+    /// packets. So do the nodes of a cluster and those of an earlier one with equal arguments, once each has committed its first entry.
     ///
     /// # Errors
     ///
@@ -79,6 +80,7 @@ impl Record {
         });
         Ok(Record::first(
             id,
+            Identity::Unknown,
             Checkpoint {
                 hard: HardState::first_boot(),
                 snapshot,
@@ -92,6 +94,7 @@ impl Record {
     pub fn joining(id: NodeId) -> Record {
         Record::first(
             id,
+            Identity::Absent,
             Checkpoint {
                 hard: HardState::first_boot(),
                 snapshot: None,
@@ -100,13 +103,14 @@ impl Record {
         )
     }
 
-    pub(super) fn first(node: NodeId, checkpoint: Checkpoint) -> Record {
-        Record(Numbered {
+    pub(super) fn first(node: NodeId, identity: Identity, checkpoint: Checkpoint) -> Record {
+        let numbered = Numbered {
             node,
             number: 0,
             last_durable: 0,
             content: Content::Checkpoint(Box::new(checkpoint)),
-        })
+        };
+        Record(numbered, identity)
     }
 
     /// The records of a node have consecutive numbers, which can serve as keys in a database.
@@ -154,7 +158,7 @@ pub(super) fn addresses_of(
         .collect()
 }
 
-/// FNV-1a. It must never change, because the initial members of one cluster may run different releases.
+/// FNV-1a. It must not change, because the initial members of one cluster may run different releases from 0.3.0 on.
 fn cluster_id(addresses: &[(NodeId, Data)], state: &[u8]) -> ClusterId {
     const OFFSET_BASIS: u32 = 0x811C_9DC5;
     const PRIME: u32 = 0x0100_0193;
@@ -174,6 +178,7 @@ fn cluster_id(addresses: &[(NodeId, Data)], state: &[u8]) -> ClusterId {
 pub(super) struct Replayed {
     /// The number of the last record.
     pub(super) number: u64,
+    pub(super) identity: Identity,
     pub(super) hard: HardState,
     pub(super) snapshot: Option<Snapshot>,
     pub(super) log: Log,
@@ -185,13 +190,15 @@ pub(super) fn replay(
     records: impl IntoIterator<Item = Record>,
 ) -> Result<Replayed, RecordError> {
     let (mut last, mut merged) = (None, Err(RecordError::NoRewrite));
-    for Record(Numbered {
-        node,
-        number,
-        content,
-        ..
-    }) in records
-    {
+    let mut identity = Identity::Absent;
+    for record in records {
+        identity = record.1;
+        let Numbered {
+            node,
+            number,
+            content,
+            ..
+        } = record.0;
         if node != id {
             return Err(RecordError::OtherNode { id: node });
         }
@@ -233,6 +240,7 @@ pub(super) fn replay(
     }
     Ok(Replayed {
         number,
+        identity,
         hard,
         snapshot,
         log,

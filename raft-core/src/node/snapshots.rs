@@ -5,9 +5,8 @@ use alloc::vec::Vec;
 
 use super::data::Data;
 use super::log::{Header, Log, Snapshot};
-use super::record::{Checkpoint, Content};
-use super::{Next, Node, NodeReport, Time};
-use crate::event::Event;
+use super::record::{Checkpoint, Content, Numbered};
+use super::{Next, Node, NodeReport, Record, Time};
 use crate::types::LogIndex;
 
 /// The place of a snapshot in the log. Pass it to [`Node::snapshot`]: the node asks for no further snapshot until then.
@@ -19,6 +18,7 @@ pub struct SnapshotPoint {
     header: Box<Header>,
     /// How many bytes of entries the snapshot replaces, if it is taken to compact the log.
     compacts: Option<usize>,
+    file_bytes: usize,
 }
 
 impl SnapshotPoint {
@@ -26,6 +26,15 @@ impl SnapshotPoint {
     /// [state](crate::Record::state) is durable, the node needs no file with a lower index.
     pub fn index(&self) -> LogIndex {
         self.header.position.index
+    }
+
+    /// States the size of the file, if the state only names one that you write for each snapshot. The node then takes snapshots as rarely,
+    /// and keeps as many entries during a transfer, as for a state of that size.
+    pub fn with_file_bytes(self, bytes: u64) -> Self {
+        SnapshotPoint {
+            file_bytes: usize::try_from(bytes).unwrap_or(usize::MAX),
+            ..self
+        }
     }
 }
 
@@ -35,18 +44,18 @@ pub(super) struct Snapshots {
     stored: Option<Header>,
     /// The memory of the entries that were applied since that snapshot, and the amount at which another one is due.
     pub(super) grown: usize,
-    threshold: usize,
+    pub(super) threshold: usize,
     /// Whether the driver has called `compact` since the last capture.
     is_requested: bool,
-    /// Whether the driver has a `SnapshotPoint`.
-    is_capturing: bool,
+    /// The index of the `SnapshotPoint` that the driver has.
+    pub(super) capturing: Option<LogIndex>,
 }
 
 impl<T, I: Time> Node<T, I> {
     /// Takes the state that was captured at a [`Next::Snapshot`]. Any bytes will do that [`Next::Load`] can turn back into the state.
     pub fn snapshot(&mut self, point: SnapshotPoint, state: Vec<u8>) {
         let is_own = point.start == self.syncs.start;
-        self.snapshots.is_capturing &= !is_own;
+        self.snapshots.capturing.take_if(|_| is_own);
         // A received snapshot may have overtaken this one.
         let stored = self
             .snapshots
@@ -66,14 +75,9 @@ impl<T, I: Time> Node<T, I> {
         // A snapshot for a follower must not compact the log. Otherwise that follower's own requests could keep it behind.
         if let Some(replaced) = point.compacts {
             self.snapshots.grown = self.snapshots.grown.saturating_sub(replaced);
-            // The entries since the previous snapshot stay in memory, for followers that lag.
-            if !self.transfers.postpones_compaction(previous.position.index) {
-                self.engine.step(Event::Compacted {
-                    through: previous.position.index,
-                });
-                self.log.compact(&previous);
-            }
-            self.rewrite(Some(snapshot));
+            self.rewrite(Some(snapshot), point.file_bytes);
+            self.log.take_addresses(&previous);
+            self.free_log_after_snapshot(previous.position.index);
             self.syncs.request();
         }
     }
@@ -88,7 +92,7 @@ impl<T, I: Time> Node<T, I> {
     pub(super) fn capture_if_due(&mut self) {
         let compacts =
             self.snapshots.grown >= self.snapshots.threshold || self.snapshots.is_requested;
-        if (compacts || self.transfers.is_wanted()) && !self.snapshots.is_capturing {
+        if (compacts || self.offers.is_wanted()) && self.snapshots.capturing.is_none() {
             self.capture(compacts);
         }
     }
@@ -107,7 +111,8 @@ impl<T, I: Time> Node<T, I> {
             .iter()
             .filter_map(|id| Some((id, self.log.address(id, position.index)?.clone())))
             .collect();
-        (self.snapshots.is_capturing, self.snapshots.is_requested) = (true, false);
+        self.snapshots.capturing = Some(position.index);
+        self.snapshots.is_requested = false;
         self.out.push_back(Next::Snapshot(SnapshotPoint {
             start: self.syncs.start,
             header: Box::new(Header {
@@ -117,25 +122,61 @@ impl<T, I: Time> Node<T, I> {
                 addresses,
             }),
             compacts: compacts.then_some(self.snapshots.grown),
+            file_bytes: 0,
         }));
     }
 
     /// Replaces the state, the log and the records. The state comes first, so that a driver that cannot load it keeps its records.
     #[cold]
     pub(super) fn load(&mut self, snapshot: Option<Snapshot>, log: Log) {
-        self.log = log;
+        let replaced = core::mem::replace(&mut self.log, log);
+        let keeps_address =
+            |id| replaced.address(id, replaced.last()) == self.log.address(id, self.log.last());
+        self.heard.retain(|id, _| keeps_address(*id));
+        let mut report = None;
         if let Some(Snapshot { header, state }) = &snapshot {
-            (self.applied, self.commit) = (header.position, header.position.index);
+            let index = header.position.index;
+            self.applied = header.position;
+            self.commit = index;
             self.cluster = Some(header.cluster);
+            self.members = header.members.clone();
             self.snapshots.grown = 0;
-            self.out.push_back(Next::Load(state.clone()));
-            self.requests.skip(header.position.index, &mut self.out);
+            if !self.is_in_state(index) {
+                self.out.push_back(Next::Load(state.clone()));
+            }
+            self.requests.skip(index, &mut self.out);
+            report = Some(Next::Report(NodeReport::Membership { index }));
         }
-        self.rewrite(snapshot);
+        self.rewrite(snapshot, 0);
         self.syncs.request_barrier();
+        self.out.extend(report);
     }
 
-    fn rewrite(&mut self, snapshot: Option<Snapshot>) {
+    /// Says that the storage cannot tear a record, as a transactional database cannot. The node then begins with a small
+    /// [`Write`](Next::Write) instead of a [`Rewrite`](Next::Rewrite), unless this is its first start. Call it right after
+    /// [`restore`](Node::restore).
+    ///
+    /// The [`Sync`](Next::Sync) that follows must also cover the records from before the restart.
+    pub fn keep_records(&mut self) {
+        // The number of the new record identifies this start in the nonces of reads, so it must still be stored.
+        for next in &mut self.out {
+            if let Next::Rewrite(Record(numbered, identity)) = next
+                && numbered.number == self.syncs.start
+                && !self.syncs.is_first_start()
+            {
+                let content = Content::HardState(self.hard);
+                *next = Next::Write(Record(
+                    Numbered {
+                        content,
+                        ..*numbered
+                    },
+                    *identity,
+                ));
+            }
+        }
+    }
+
+    fn rewrite(&mut self, snapshot: Option<Snapshot>, file_bytes: usize) {
         let (header, length) = snapshot
             .as_ref()
             .map(|it| (it.header.clone(), it.state.len()))
@@ -149,8 +190,12 @@ impl<T, I: Time> Node<T, I> {
         }
         self.snapshots.stored = header;
         // A large state is written less often, so that snapshots at most double the writes to the disk.
-        self.snapshots.threshold = self.limits.snapshot_bytes.max(length.unwrap_or(0));
-        let record = self.syncs.record(Content::Checkpoint(Box::new(Checkpoint {
+        self.snapshots.threshold = self
+            .limits
+            .snapshot_bytes
+            .max(length.unwrap_or(0))
+            .max(file_bytes);
+        let record = self.record(Content::Checkpoint(Box::new(Checkpoint {
             hard: self.hard,
             snapshot,
             tail,

@@ -2,7 +2,7 @@
 //! had received when it began.
 
 use super::packet::Nonce;
-use super::record::{Content, Numbered, Record};
+use super::record::{Content, Numbered};
 use crate::types::NodeId;
 
 /// All fields except `node` are record numbers.
@@ -39,14 +39,19 @@ impl Syncs {
     }
 
     #[inline]
-    pub(super) fn record(&mut self, content: Content) -> Record {
+    pub(super) fn number(&mut self, content: Content) -> Numbered {
         self.written += 1;
-        Record(Numbered {
+        Numbered {
             node: self.node,
             number: self.written,
             last_durable: self.durable,
             content,
-        })
+        }
+    }
+
+    /// The number of the latest record.
+    pub(super) fn written(&self) -> u64 {
+        self.written
     }
 
     /// Requests a sync of all records so far.
@@ -102,6 +107,11 @@ impl Syncs {
             start: self.start,
             count,
         }
+    }
+
+    /// Whether the node was restored from its first record alone, which the driver need not have stored.
+    pub(super) fn is_first_start(&self) -> bool {
+        self.start == 1
     }
 
     pub(super) fn is_start_durable(&self) -> bool {

@@ -3,6 +3,7 @@
 use alloc::vec::Vec;
 
 use super::data::{Batch, Data};
+use super::identity::Identity;
 use super::log::{ClusterId, Header, Run, Snapshot};
 use super::record::{Checkpoint, address_of, addresses_of};
 use super::{Limits, Record, RecordError};
@@ -86,7 +87,7 @@ impl<C> OldStorage<C> {
         {
             let content = match change {
                 Some(Change::AddLearner(id)) => Some(address_of(id, addresses)?.to_vec()),
-                Some(Change::Promote(_) | Change::Remove(_)) => None,
+                Some(Change::Promote(_) | Change::Remove(_) | Change::Demote(_)) => None,
                 None => command.map(&mut encode),
             };
             if content
@@ -122,6 +123,7 @@ impl<C> OldStorage<C> {
         };
         Ok(Record::first(
             id,
+            Identity::Absent,
             Checkpoint {
                 hard,
                 snapshot,

@@ -21,6 +21,10 @@ pub(super) struct Host {
     pub(super) reports: Vec<NodeReport>,
     pub(super) holds_syncs: bool,
     pub(super) is_syncing: bool,
+    pub(super) sync_time: Duration,
+    /// When the running sync ends, and how many records it covers.
+    sync_end: (Duration, usize),
+    pub(super) loads: usize,
     pub(super) holds_captures: bool,
     pub(super) capture: Option<(SnapshotPoint, String)>,
 }
@@ -43,6 +47,9 @@ pub(super) struct Cluster {
     /// The nodes whose packets are lost, in both directions.
     pub(super) cut: BTreeSet<u64>,
     pub(super) outcomes: BTreeMap<u32, Outcome>,
+    /// The nodes that are not at their first address. Packets for a wrong address are lost.
+    pub(super) moved: BTreeMap<u64, String>,
+    pub(super) seed: u64,
     tickets: u32,
 }
 
@@ -59,6 +66,14 @@ pub(super) fn bootstrap(id: u64, voters: u64) -> Record {
     Record::bootstrap(NodeId(id), &voters, Vec::new()).unwrap()
 }
 
+/// The same record as 0.2.0 wrote it: in version 1, and without the identity in its last byte.
+pub(super) fn bootstrap_of_0_2_0(id: u64, voters: u64) -> Record {
+    let mut bytes = bootstrap(id, voters).encode();
+    bytes[1] = 1;
+    bytes.pop();
+    Record::decode(&bytes).unwrap()
+}
+
 impl Cluster {
     pub(super) fn empty(limits: Limits) -> Self {
         Cluster {
@@ -70,14 +85,25 @@ impl Cluster {
             sent: Vec::new(),
             cut: BTreeSet::new(),
             outcomes: BTreeMap::new(),
+            moved: BTreeMap::new(),
+            seed: 0,
             tickets: 0,
         }
     }
 
     /// Node 1 leads, and has committed its first entry.
     pub(super) fn new(voters: u64, limits: Limits) -> Self {
+        Cluster::from_first_records(voters, limits, bootstrap)
+    }
+
+    /// The same, for a cluster that began with 0.2.0.
+    pub(super) fn upgraded(voters: u64, limits: Limits) -> Self {
+        Cluster::from_first_records(voters, limits, bootstrap_of_0_2_0)
+    }
+
+    fn from_first_records(voters: u64, limits: Limits, first: fn(u64, u64) -> Record) -> Self {
         let mut cluster = Cluster::empty(limits);
-        (1..=voters).for_each(|id| cluster.start(id, vec![bootstrap(id, voters)]));
+        (1..=voters).for_each(|id| cluster.start(id, vec![first(id, voters)]));
         cluster.elect(1);
         cluster
     }
@@ -85,13 +111,16 @@ impl Cluster {
     pub(super) fn start(&mut self, id: u64, records: Vec<Record>) {
         let config = Config::new(NodeId(id), self.options).unwrap();
         let host = Host {
-            node: Node::restore(config, self.limits, 0, records.clone()).unwrap(),
+            node: Node::restore(config, self.limits, self.seed, records.clone()).unwrap(),
             state: String::new(),
             durable: records.len(),
             records,
             reports: Vec::new(),
             holds_syncs: false,
             is_syncing: false,
+            sync_time: Duration::ZERO,
+            sync_end: (Duration::ZERO, 0),
+            loads: 0,
             holds_captures: false,
             capture: None,
         };
@@ -140,6 +169,18 @@ impl Cluster {
 
     pub(super) fn propose(&mut self, id: u64, command: &str) -> u32 {
         self.request(id, |node, ticket| node.propose(command.as_bytes(), ticket))
+    }
+
+    /// Makes a request, and waits for its outcome.
+    pub(super) fn ask(&mut self, id: u64, request: impl FnOnce(&mut Node<u32>, u32)) -> Outcome {
+        let ticket = self.request(id, request);
+        self.outcome(ticket)
+    }
+
+    /// The node that leads the highest term.
+    pub(super) fn leader(&self) -> Option<u64> {
+        let leaders = self.hosts.keys().copied().filter(|id| self.leads(*id));
+        leaders.max_by_key(|id| self.hosts[id].node.state().current_term())
     }
 
     pub(super) fn read(&mut self, id: u64) -> u32 {
@@ -231,14 +272,23 @@ impl Cluster {
             )
         };
         loop {
-            host.release();
+            host.release(now);
             match host.node.next(|| now) {
                 Next::Write(record) => host.records.push(record),
                 Next::Rewrite(record) => (host.records, host.durable) = (vec![record], 1),
-                Next::Sync => host.is_syncing = true,
+                Next::Sync => {
+                    host.is_syncing = true;
+                    host.sync_end = (now + host.sync_time, host.records.len());
+                }
                 Next::Send { to, packet } => {
-                    if let Some(found) = host.node.address(to) {
-                        assert_eq!(found, address(to.0));
+                    let actual = self
+                        .moved
+                        .get(&to.0)
+                        .cloned()
+                        .unwrap_or_else(|| address(to.0));
+                    let found = host.node.address(to);
+                    assert!(found.is_none_or(|found| found == actual) || !self.moved.is_empty());
+                    if found == Some(&actual) {
                         let sent = Sent {
                             from: id,
                             to: to.0,
@@ -256,7 +306,10 @@ impl Cluster {
                         .into_iter()
                         .for_each(|it| finish(it, Ok(host.state.clone())));
                 }
-                Next::Load(state) => host.state = String::from_utf8(state.to_vec()).unwrap(),
+                Next::Load(state) => {
+                    host.state = String::from_utf8(state.to_vec()).unwrap();
+                    host.loads += 1;
+                }
                 Next::Snapshot(point) => host.capture = Some((point, host.state.clone())),
                 Next::Ready(ticket) => finish(ticket, Ok(host.state.clone())),
                 Next::Failed(ticket, failure) => finish(ticket, Err(failure)),
@@ -269,9 +322,11 @@ impl Cluster {
 
 impl Host {
     /// Completes the sync and the capture, unless the test holds them back.
-    fn release(&mut self) {
-        if self.is_syncing && !self.holds_syncs {
-            (self.is_syncing, self.durable) = (false, self.records.len());
+    fn release(&mut self, now: Duration) {
+        let (end, covered) = self.sync_end;
+        if self.is_syncing && !self.holds_syncs && now >= end {
+            self.is_syncing = false;
+            self.durable = covered.min(self.records.len());
             self.node.synced();
         }
         if let Some((point, state)) = self.capture.take_if(|_| !self.holds_captures) {

@@ -1,11 +1,12 @@
-//! Version 1 of the encoding. The `.hex` files are frozen: every later release must read them.
+//! Versions 1 and 2 of the encoding. The `.hex` files are frozen: every later release must read them.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
 
 use raft_core::node::DecodeError;
-use raft_core::{Limits, Packet, Record};
+use raft_core::{Limits, NodeId, Packet, Record};
 
-use super::cluster::Cluster;
+use super::cluster::{Cluster, address, bootstrap};
 
 pub(super) fn unhex(text: &str) -> Vec<Vec<u8>> {
     let byte = |pair: &[u8]| u8::from_str_radix(std::str::from_utf8(pair).unwrap(), 16).unwrap();
@@ -16,7 +17,7 @@ pub(super) fn unhex(text: &str) -> Vec<Vec<u8>> {
 
 /// A run with every kind of record and packet.
 fn run() -> Cluster {
-    let mut cluster = Cluster::new(
+    let mut cluster = Cluster::upgraded(
         3,
         Limits {
             packet_bytes: 5,
@@ -107,6 +108,55 @@ fn the_frozen_packets_keep_their_bytes_and_cover_every_kind() {
 }
 
 #[test]
+fn an_upgraded_cluster_writes_version_1_until_it_uses_a_new_change() {
+    let versions = |cluster: &Cluster| {
+        let records = cluster
+            .hosts
+            .values()
+            .flat_map(|host| &host.records)
+            .map(Record::encode);
+        let packets = cluster.sent.iter().map(|sent| sent.packet.encode());
+        BTreeSet::from_iter(records.chain(packets).map(|bytes| bytes[1]))
+    };
+    for demotes in [false, true] {
+        let mut cluster = run();
+        cluster.run_until(|cluster| cluster.leader().is_some());
+        let leader = cluster.leader().unwrap();
+        let other = leader % 4 + 1;
+        cluster.node(leader).trim_log(0);
+        cluster.cut_power(other);
+        cluster.node(other).keep_records();
+        cluster.run(Duration::from_secs(1));
+        assert_eq!(versions(&cluster), [1].into());
+        let changed = cluster.ask(leader, |node, ticket| {
+            if demotes {
+                node.demote(NodeId(other), ticket);
+            } else {
+                node.set_address(NodeId(other), &address(other), ticket);
+            }
+        });
+        changed.unwrap();
+        assert_eq!(versions(&cluster), [1, 2].into());
+    }
+}
+
+/// `0.3.0.hex` has the records of the leader of a cluster with an identity, which has demoted node 3 and moved node 2.
+#[test]
+fn the_frozen_records_of_version_2_restore_their_state_and_members() {
+    let frozen = unhex(include_str!("0.3.0.hex"));
+    let records = Vec::from_iter(frozen.iter().map(|bytes| Record::decode(bytes).unwrap()));
+    assert_eq!(Vec::from_iter(records.iter().map(Record::encode)), frozen);
+    let mut cluster = Cluster::empty(Limits::default());
+    cluster.moved.insert(2, "moved".into());
+    cluster.start(1, records);
+    cluster.start(2, vec![bootstrap(2, 3)]);
+    cluster.elect(1);
+    cluster.write(1, "three");
+    assert_eq!(cluster.host(2).state, "one\ntwo\nthree\n");
+    assert!(cluster.node(2).members().learners().eq([NodeId(3)]));
+}
+
+#[test]
 fn other_bytes_are_refused_with_their_cause() {
     let (record, packet) = (
         &unhex(include_str!("records.hex"))[0],
@@ -123,8 +173,8 @@ fn other_bytes_are_refused_with_their_cause() {
     assert_eq!(Record::decode(packet), Err(DecodeError::Malformed));
     assert_eq!(Packet::decode(record), Err(DecodeError::Malformed));
     assert_eq!(
-        Record::decode(b"R\x02 anything"),
-        Err(DecodeError::Newer { version: 2 })
+        Record::decode(b"R\x03 anything"),
+        Err(DecodeError::Newer { version: 3 })
     );
     assert_eq!(
         Packet::decode(b"P\x07"),

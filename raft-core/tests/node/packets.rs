@@ -166,7 +166,7 @@ fn a_message_whose_entries_were_overwritten_while_it_waited_is_not_sent() {
 
 #[test]
 fn entries_that_do_not_match_their_message_are_dropped_and_reported() {
-    let mut cluster = Cluster::new(3, Limits::default());
+    let mut cluster = Cluster::upgraded(3, Limits::default());
     cluster.propose(1, "a");
     cluster.poll(1);
     let sent = cluster.in_flight.remove(0);

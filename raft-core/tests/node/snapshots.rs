@@ -26,8 +26,10 @@ fn lagging(packet_bytes: usize) -> Cluster {
     cluster
 }
 
+/// The empty chunks beyond the end of the state do not count.
 fn is_chunk(sent: &Sent) -> bool {
-    sent.packet.is_bulk() && sent.packet.message().is_none()
+    let has_content = String::from_utf8_lossy(&sent.packet.encode()).contains("command");
+    sent.packet.is_bulk() && sent.packet.message().is_none() && has_content
 }
 
 fn has_caught_up(cluster: &Cluster) -> bool {
@@ -62,9 +64,10 @@ fn a_slow_link_carries_few_chunks_twice() {
         cluster.now += TICK;
         cluster.poll_all();
         for sent in std::mem::take(&mut cluster.in_flight) {
-            if is_chunk(&sent) {
+            if sent.packet.is_bulk() && sent.packet.message().is_none() {
                 let free = link.last().map_or(cluster.now, |it| it.0);
-                link.push((free + Duration::from_secs(2), sent));
+                let seconds = if is_chunk(&sent) { 2 } else { 0 };
+                link.push((free + Duration::from_secs(seconds), sent));
             } else {
                 cluster.deliver(&sent);
             }
@@ -113,8 +116,7 @@ fn a_transfer_starts_over_when_the_leader_compacts_past_its_snapshot() {
     run_until_chunks(&mut cluster, 3);
     cluster.cut.insert(3);
     cluster.write(1, "more");
-    // The first eight compactions keep the entries for the transfer.
-    (0..5).for_each(|_| cluster.compact(1));
+    cluster.node(1).trim_log(0);
     cluster.cut.clear();
     // The first chunk of the new snapshot is lost, so the follower asks for the old one again.
     run_until_chunks(&mut cluster, 4);
@@ -253,4 +255,52 @@ fn a_request_for_a_compaction_during_a_capture_causes_another_one() {
     cluster.host(1).holds_captures = false;
     cluster.poll(1);
     assert_eq!(cluster.host(1).records[0].state(), Some(&b"a\n"[..]));
+}
+
+/// The leader takes a snapshot after every few commands, and so withdraws the offer long before the copy is complete.
+#[test]
+fn a_file_that_is_copied_during_several_compactions_is_enough() {
+    let limits = Limits {
+        snapshot_bytes: 1_000,
+        ..Limits::default()
+    };
+    let mut cluster = Cluster::new(3, limits);
+    cluster.join(1, 4);
+    let has_state = |sent: &Sent| sent.packet.state().is_some();
+    let mut copied = None;
+    for _ in 0..50 {
+        cluster.now += 5 * TICK;
+        cluster.propose(1, "a");
+        while cluster.hop() {
+            cluster.poll_all();
+            let states: Vec<_> = cluster
+                .in_flight
+                .extract_if(.., |sent| has_state(sent))
+                .collect();
+            copied = copied.or(states.into_iter().next());
+        }
+    }
+    assert!(cluster.host(1).records[0].state().unwrap().len() > 80);
+    cluster.deliver(&copied.unwrap());
+    cluster.run_until(|cluster| cluster.hosts[&4].state == cluster.hosts[&1].state);
+    assert_eq!(cluster.host(4).loads, 1);
+}
+
+#[test]
+fn a_large_file_is_written_less_often() {
+    let limits = Limits {
+        snapshot_bytes: 1,
+        ..Limits::default()
+    };
+    let mut cluster = Cluster::new(1, limits);
+    cluster.host(1).holds_captures = true;
+    cluster.write(1, "a");
+    let (point, _) = cluster.host(1).capture.take().unwrap();
+    cluster
+        .node(1)
+        .snapshot(point.with_file_bytes(10_000), b"name".into());
+    (0..20).for_each(|_| cluster.write(1, "a"));
+    assert!(cluster.host(1).capture.is_none());
+    cluster.write(1, &"x".repeat(10_000));
+    assert!(cluster.host(1).capture.is_some());
 }

@@ -174,7 +174,7 @@ def append_commands() -> Action:
 
 
 def change_members() -> Action:
-    """A leader appends the membership change `entry`, which adds a learner, promotes one, or removes a member. It takes effect at once."""
+    """A leader appends the membership change `entry`, which adds, promotes, demotes or removes a member. It takes effect at once."""
     return Action(
         {
             "is_leader": s.is_leader(node),

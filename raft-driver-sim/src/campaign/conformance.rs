@@ -180,6 +180,7 @@ fn change(world: &World, random: &mut Random, leader: NodeId, node: NodeId) -> C
     match outsider.filter(|_| random.below(4) > 0) {
         Some(id) if is_voter(id).is_some() => Change::Promote(id),
         Some(id) => Change::AddLearner(id),
+        None if node.0.wrapping_add(leader.0) % 2 == 1 => Change::Demote(node),
         None => Change::Remove(node),
     }
 }

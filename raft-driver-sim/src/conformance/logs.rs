@@ -66,6 +66,7 @@ impl Members {
             Change::AddLearner(_) => (voters, learners | node),
             Change::Promote(_) => (voters | node, learners & !node),
             Change::Remove(_) => (voters & !node, learners & !node),
+            Change::Demote(_) => (voters & !node, learners | node),
         };
         Members {
             voters: NodeSet(voters),

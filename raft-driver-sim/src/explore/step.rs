@@ -138,6 +138,7 @@ pub(super) fn change_renamed(change: Change, image: &[u8]) -> Change {
         Change::AddLearner(id) => Change::AddLearner(name(id)),
         Change::Promote(id) => Change::Promote(name(id)),
         Change::Remove(id) => Change::Remove(name(id)),
+        Change::Demote(id) => Change::Demote(name(id)),
     }
 }
 

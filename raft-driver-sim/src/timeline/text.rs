@@ -177,6 +177,7 @@ pub(super) fn change(change: Change) -> String {
         Change::AddLearner(node) => format!("adds {node} as a learner"),
         Change::Promote(node) => format!("makes {node} a voter"),
         Change::Remove(node) => format!("removes {node}"),
+        Change::Demote(node) => format!("makes {node} a learner"),
     }
 }
 

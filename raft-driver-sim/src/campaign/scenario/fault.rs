@@ -153,7 +153,10 @@ impl Fault {
                     NodeFault::Transfer { to: Some(id), .. }
                     | NodeFault::KillWithTransfer { to: Some(id), .. }
                     | NodeFault::Change(
-                        Change::AddLearner(id) | Change::Promote(id) | Change::Remove(id),
+                        Change::AddLearner(id)
+                        | Change::Promote(id)
+                        | Change::Remove(id)
+                        | Change::Demote(id),
                     ) => *id = rename(*id)?,
                     _ => {}
                 }

@@ -76,7 +76,7 @@
 //! |---|---|
 //! | `propose WHO 5` | clients send the node five commands, which only a leader accepts |
 //! | `compact WHO 10` | the node takes a snapshot and keeps the ten entries before it |
-//! | `members WHO add 3` | the node is asked to add node 3, and may refuse; likewise `promote` and `remove` |
+//! | `members WHO add 3` | the node is asked to add node 3, and may refuse; likewise `promote`, `demote` and `remove` |
 //! | `log-disk WHO 1ms..5ms` | writes to the log take this long |
 
 pub mod bad_networks;

@@ -16,7 +16,7 @@ const MAX_TIME_WORDS: usize = 8;
 const FAULT_SYNTAX: &str = "crash WHO [after N], kill WHO, restart WHO, pause WHO [after N], resume WHO, isolate WHO, \
      transfer WHO [to B] [stopped], kill WHO transfer [to B] [stopped], resend-transfer WHO, suspect WHO, \
      campaign WHO, forbid-campaigns WHO, allow-campaigns WHO, clock WHO 101%, log WHO INDEX, \
-     propose WHO N, compact WHO KEEP, members WHO add|promote|remove B, disk WHO 1ms..5ms, log-disk WHO 1ms..5ms, cut A -> B, cut A - B, heal A -> B, heal A - B, heal, partition 0 1 | 2, links 0-1 1-2, \
+     propose WHO N, compact WHO KEEP, members WHO add|promote|demote|remove B, disk WHO 1ms..5ms, log-disk WHO 1ms..5ms, cut A -> B, cut A - B, heal A -> B, heal A - B, heal, partition 0 1 | 2, links 0-1 1-2, \
      delay 1ms..5ms, loss 10%, duplication 5%; WHO is leader, followers, all, or nodes such as 0 or 0,2";
 
 impl FromStr for Step {
@@ -149,6 +149,7 @@ fn parse_node_fault(verb: &str, rest: &[&str]) -> Option<NodeFault> {
         },
         ("members", ["add", node]) => NodeFault::Change(Change::AddLearner(parse_node(node)?)),
         ("members", ["promote", node]) => NodeFault::Change(Change::Promote(parse_node(node)?)),
+        ("members", ["demote", node]) => NodeFault::Change(Change::Demote(parse_node(node)?)),
         ("members", ["remove", node]) => NodeFault::Change(Change::Remove(parse_node(node)?)),
         _ => return None,
     })
@@ -277,6 +278,7 @@ fn write_node_fault(f: &mut fmt::Formatter<'_>, who: &Nodes, fault: &NodeFault) 
         NodeFault::Compact { keep } => write!(f, "compact {who} {keep}"),
         NodeFault::Change(Change::AddLearner(node)) => write!(f, "members {who} add {node}"),
         NodeFault::Change(Change::Promote(node)) => write!(f, "members {who} promote {node}"),
+        NodeFault::Change(Change::Demote(node)) => write!(f, "members {who} demote {node}"),
         NodeFault::Change(Change::Remove(node)) => write!(f, "members {who} remove {node}"),
     }
 }

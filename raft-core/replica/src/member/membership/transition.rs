@@ -112,7 +112,7 @@ impl Transition {
             Change::Promote(id) => voters.push(cx.peer(id)),
             // A silent disk makes way for a better one, so its removal must not wait for the others.
             Change::Remove(id) if self.is_final() => voters.retain(|it| it.id != id),
-            Change::Remove(_) | Change::AddLearner(_) => {}
+            Change::Remove(_) | Change::AddLearner(_) | Change::Demote(_) => {}
         }
         needed(&voters)
     }

@@ -123,7 +123,9 @@ impl Components {
         message: AppendEntries,
         contents: Contents,
     ) {
-        if !accepts_term(cx, from, message.term) {
+        // Only a `Node` demotes voters, and a member's log cannot store that change.
+        let is_demotion = matches!(message.change, Some(raft_core::log::Change::Demote(_)));
+        if is_demotion || !accepts_term(cx, from, message.term) {
             return;
         }
         let bytes = contents.iter().flatten().map(|it| it.len() as u64).sum();
