@@ -8,7 +8,12 @@
 //! - the reads and writes are linearizable;
 //! - each request gets exactly one reply, unless its node crashes, and a write that had [no effect](Reply::NoEffect) is never applied;
 //! - a node restarts without an error, and remembers each term and vote that it has sent;
+//! - a [database](Driver::applied) that stores its applied index never restarts behind its snapshot;
 //! - after the faults, all five nodes become voters, the cluster accepts a write, and every node can read it.
+//!
+//! Each run then ends with one of four drills, after which the cluster must recover again: a follower returns with an older copy of its
+//! disk, all jobs take longer than two election timeouts, a removed node must fall quiet and then rejoins with an empty disk, or a node of an
+//! earlier cluster with the same addresses appears.
 //!
 //! # Example
 //!
@@ -121,6 +126,7 @@
 //! - A crash during the first start, and a program that bootstraps again after it has lost its files.
 
 mod clients;
+mod drills;
 mod faults;
 mod history;
 mod packets;
@@ -132,7 +138,7 @@ use core::ops::Range;
 use core::time::Duration;
 
 use raft_core::state::State;
-use raft_core::{Config, Limits, NodeId, Packet, Record};
+use raft_core::{Config, Limits, LogIndex, NodeId, Packet, Record};
 
 #[doc(no_inline)]
 pub use crate::cluster::SimDir;
@@ -168,6 +174,29 @@ pub trait Driver: Sized + 'static {
 
     /// Returns [`Node::state`](raft_core::Node::state).
     fn state(&self) -> &State;
+
+    /// For a database that stores its [applied index](raft_core::Node::already_applied), returns that index. Such a driver also implements
+    /// the next two methods, through which each packet with a [state](Packet::state) travels.
+    fn applied(&self) -> Option<LogIndex> {
+        None
+    }
+
+    /// Exports the database for another node. The checker calls this when that node gets the packet, which may be much later than the
+    /// `Snapshot`, and even after a restart.
+    fn export(&mut self) -> Result<Vec<u8>, Error> {
+        Err("a driver that implements `applied` must also implement `export`".into())
+    }
+
+    /// Handles a packet with a state, once the sender's export has been downloaded.
+    fn receive_export(
+        &mut self,
+        from: NodeId,
+        packet: Packet,
+        export: Vec<u8>,
+    ) -> Result<(), Error> {
+        let _ = (from, packet, export);
+        Err("a driver that implements `applied` must also implement `receive_export`".into())
+    }
 }
 
 /// What a process starts with. Pass `config`, `limits` and `seed` to [`Node::restore`](raft_core::Node::restore).
@@ -178,7 +207,7 @@ pub struct Start {
     pub config: Config,
     /// The limits of this run. They are mostly tiny, so that messages are split, snapshots travel in chunks, and logs are compacted.
     pub limits: Limits,
-    /// The seed for the election timeouts.
+    /// A random seed.
     pub seed: u64,
     /// At the first start, the record that bootstraps or joins. At a restart it is `None`, and the records come from the disk.
     pub first: Option<Record>,

@@ -26,3 +26,13 @@ macro_rules! properties {
     )*};
 }
 pub use crate::properties;
+
+/// The seeds in the variable `SEEDS`, such as `17..18`, or else these.
+pub fn seeds_or(usual: std::ops::Range<u64>) -> std::ops::Range<u64> {
+    let Ok(text) = std::env::var("SEEDS") else {
+        return usual;
+    };
+    let parse = |(first, end): (&str, &str)| Some(first.parse().ok()?..end.parse().ok()?);
+    let seeds = text.split_once("..").and_then(parse);
+    seeds.expect("SEEDS is a range, such as 0..2000")
+}

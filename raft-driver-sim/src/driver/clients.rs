@@ -4,7 +4,7 @@ use core::time::Duration;
 
 use raft_core::state::{RoleKind, State};
 
-use super::faults::{Plan, up_to};
+use super::faults::up_to;
 use super::run::{Event, Input, NODES, Run, id};
 use super::{Driver, Request};
 use crate::random::Chance;
@@ -23,6 +23,7 @@ impl<D: Driver> Run<D> {
     /// The node that considers itself the leader of the highest term.
     fn leader(&self) -> Option<(usize, &State)> {
         let states = (0..NODES)
+            .filter(|node| self.drill.stranger() != Some(*node))
             .filter_map(|node| Some((node, self.machines[node].process.as_ref()?.driver.state())));
         let leaders = states.filter(|(_, state)| state.role().kind() == RoleKind::Leader);
         leaders.max_by_key(|(_, state)| state.current_term())
@@ -37,7 +38,7 @@ impl<D: Driver> Run<D> {
             .map_or(any, |(node, _)| node)
     }
 
-    fn submit(&mut self, node: usize, request: Request) {
+    pub(super) fn submit(&mut self, node: usize, request: Request) {
         if self.machines[node].process.is_some() {
             let id = self.history.submit(node, request.clone(), self.now);
             self.deliver(node, Input::Request(id, request));
@@ -72,16 +73,20 @@ impl<D: Driver> Run<D> {
         );
     }
 
-    /// Sends the next request of the recovery phase, one at a time. Returns whether the cluster has recovered.
+    /// Sends the next request of the recovery phase, one at a time. Returns whether the run is over.
     pub(super) fn advance_recovery(&mut self) -> Result<bool, String> {
-        match (self.history.oldest_open(), self.next_recovery_step()) {
-            (None, None) => return Ok(true),
+        let step = self.next_recovery_step();
+        if self.history.oldest_open().is_none() && step.is_none() && self.advance_drill()? {
+            return Ok(true);
+        }
+        match (self.history.oldest_open(), step) {
             (Some(open), _) if self.now > open.called + REPLY_TIMEOUT => {
                 return Err(format!("{open} has no reply"));
             }
-            (None, Some((problem, _))) if self.now > Plan::FAULTS.end + RECOVERY_TIMEOUT => {
+            (None, Some((problem, _))) if self.now > self.drill.since + RECOVERY_TIMEOUT => {
                 return Err(format!(
-                    "{problem}, although the faults ended over {RECOVERY_TIMEOUT:?} ago"
+                    "{problem}, although {} over {RECOVERY_TIMEOUT:?} ago",
+                    self.drill.cause()
                 ));
             }
             (None, Some((_, Some((node, request))))) => self.submit(node, request),
@@ -101,7 +106,13 @@ impl<D: Driver> Run<D> {
             ));
         };
         let is_voter = |node: &usize| state.membership().voters().any(|voter| voter == id(*node));
-        if let Some(node) = (0..NODES).find(|node| !is_voter(node)) {
+        let outsider = self.drill.removed().or(self.drill.stranger());
+        let members = || (0..NODES).filter(move |node| outsider != Some(*node));
+        if let Some(node) = self.drill.removed().filter(is_voter) {
+            let problem = format!("node {node} cannot be removed");
+            return Some((problem, Some((leader, Request::Remove(id(node))))));
+        }
+        if let Some(node) = members().find(|node| !is_voter(node)) {
             let problem = format!(
                 "node {node} cannot be added as a voter, for which it needs a snapshot and the log"
             );
@@ -117,7 +128,7 @@ impl<D: Driver> Run<D> {
                 Some((leader, write)),
             ));
         };
-        let node = (0..NODES).find(|node| !readers.contains(node))?;
+        let node = members().find(|node| !readers.contains(node))?;
         Some((
             format!("node {node} serves no read"),
             Some((node, Request::Read)),

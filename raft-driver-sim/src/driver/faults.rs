@@ -6,6 +6,7 @@ use core::time::Duration;
 
 use raft_core::Limits;
 
+use super::drills::{SLOW_JOB, Stage};
 use super::run::{Event, NODES, Run, id};
 use super::{Dir, Driver};
 use crate::cluster::address;
@@ -93,15 +94,19 @@ impl Plan {
     pub(super) fn step(&self, random: &mut Random) -> Duration {
         up_to(self.step, random)
     }
-
-    /// When the next half of a job happens.
-    pub(super) fn job_time(&self, now: Time, random: &mut Random) -> Time {
-        let is_slow = Plan::FAULTS.contains(&now) && random.chance(SLOW_JOBS);
-        now + up_to(if is_slow { LONGEST_JOB } else { self.job }, random)
-    }
 }
 
 impl<D: Driver> Run<D> {
+    /// When the next half of a job happens.
+    pub(super) fn job_time(&mut self) -> Time {
+        if self.drill.stage == Some(Stage::SlowJobs) {
+            return self.now + SLOW_JOB;
+        }
+        let is_slow = Plan::FAULTS.contains(&self.now) && self.random.chance(SLOW_JOBS);
+        let longest = if is_slow { LONGEST_JOB } else { self.plan.job };
+        self.now + up_to(longest, &mut self.random)
+    }
+
     /// Injects one fault and schedules the next, or ends all faults.
     pub(super) fn inject_fault(&mut self) {
         if self.now >= Plan::FAULTS.end {
@@ -225,6 +230,17 @@ impl<D: Driver> Run<D> {
     }
 
     fn stop(&mut self, node: usize, fault: ObservedFault) {
+        if self.halt(node, fault) {
+            let restart = self.now + up_to(self.plan.downtime, &mut self.random);
+            self.agenda.push(restart, Event::Start(node));
+            if self.random.chance(REPEATED_CRASHES) {
+                self.crash_in_disk_call(node);
+            }
+        }
+    }
+
+    /// Stops a process without scheduling its restart. Returns whether it was running.
+    pub(super) fn halt(&mut self, node: usize, fault: ObservedFault) -> bool {
         let disk = self.machines[node].disk.clone();
         // A process that dies while it starts has left only its dead disk. Any other machine without a process already awaits its start.
         let was_running = self.machines[node].process.is_some() || disk.is_dead();
@@ -245,13 +261,7 @@ impl<D: Driver> Run<D> {
             self.totals.crashes += 1;
             self.history.crashed(node);
             self.record(node, What::Fault(fault));
-            self.agenda.push(
-                self.now + up_to(self.plan.downtime, &mut self.random),
-                Event::Start(node),
-            );
-            if self.random.chance(REPEATED_CRASHES) {
-                self.crash_in_disk_call(node);
-            }
         }
+        was_running
     }
 }

@@ -23,6 +23,7 @@ impl<D: Driver> Run<D> {
                 "node {from} sends a packet to {destination:?}, which is the address of no node"
             )
         })?;
+        self.drill.check_sender(from, self.now)?;
         self.totals.packets += 1;
         let copies = self.network.copies_of(from, to, true);
         if let Some(&message) = packet.message() {
@@ -53,7 +54,13 @@ impl<D: Driver> Run<D> {
         Ok(())
     }
 
-    pub(super) fn arrive(&mut self, from: usize, to: usize, packet: Packet) {
+    pub(super) fn arrive(&mut self, from: usize, to: usize, packet: Packet) -> Result<(), String> {
+        let receiver = self.machines[to].process.as_ref();
+        if packet.state().is_some()
+            && receiver.is_some_and(|process| process.driver.applied().is_some())
+        {
+            return self.download_export(from, to, packet);
+        }
         if let (None, Some(&message)) = (&self.machines[to].process, packet.message()) {
             self.record(
                 from,
@@ -64,5 +71,19 @@ impl<D: Driver> Run<D> {
             );
         }
         self.deliver(to, Input::Packet(from, packet));
+        Ok(())
+    }
+
+    /// The packet is lost if its sender is down.
+    fn download_export(&mut self, from: usize, to: usize, packet: Packet) -> Result<(), String> {
+        let export = self.call(from, "in `export`", |machine| {
+            let process = machine.process.as_mut();
+            process.map(|process| process.driver.export()).transpose()
+        })?;
+        if let Some(export) = export.flatten() {
+            let input = Input::Export(from, packet, export);
+            self.finish_job(to, input);
+        }
+        Ok(())
     }
 }

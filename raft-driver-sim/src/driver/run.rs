@@ -5,12 +5,13 @@
 use core::time::Duration;
 use std::collections::VecDeque;
 
-use raft_core::{Config, NodeId, Options, Packet, Record};
+use raft_core::{Config, Limits, NodeId, Options, Packet, Record};
 
+use super::drills::Drill;
 use super::faults::Plan;
 use super::history::History;
 use super::votes::Votes;
-use super::{Completion, Driver, Error, Job, Output, Request, SimDir, Start, Totals};
+use super::{Completion, Driver, Error, Job, Output, Reply, Request, SimDir, Start, Totals};
 use crate::cluster::{Agenda, address};
 use crate::random::{Random, Stream};
 use crate::replicated::attempt;
@@ -51,7 +52,7 @@ pub(super) enum Event<D> {
     Finished {
         node: usize,
         starts: u32,
-        completion: Completion<D>,
+        input: Input<D>,
     },
     Resume(usize),
     Fault,
@@ -60,6 +61,7 @@ pub(super) enum Event<D> {
 
 pub(super) enum Input<D> {
     Packet(usize, Packet),
+    Export(usize, Packet, Vec<u8>),
     Request(u64, Request),
     Finished(Completion<D>),
 }
@@ -68,6 +70,8 @@ pub(super) struct Machine<D> {
     pub(super) disk: SimDir,
     pub(super) process: Option<Process<D>>,
     starts: u32,
+    /// The record for the next start, if the disk is empty.
+    pub(super) first: Option<Record>,
 }
 
 pub(super) struct Process<D> {
@@ -84,13 +88,14 @@ pub(super) struct Process<D> {
 pub(super) struct Run<D> {
     seed: u64,
     pub(super) plan: Plan,
+    pub(super) drill: Drill,
     pub(super) random: Random,
     pub(super) now: Time,
     pub(super) agenda: Agenda<Event<D>>,
     pub(super) network: Network,
     pub(super) machines: Vec<Machine<D>>,
     pub(super) history: History,
-    /// The id after those of the random requests.
+    /// The id of the first request since the faults, or since the latest stage of the drill.
     pub(super) first_recovery_request: u64,
     pub(super) votes: Votes,
     pub(super) totals: Totals,
@@ -105,11 +110,18 @@ impl<D: Driver> Run<D> {
             disk: SimDir::new(Random::new(seed, Stream::Disk { index })),
             process: None,
             starts: 0,
+            first: None,
         };
         let healthy = Conditions::default();
+        let drill = Drill::new(seed, Plan::FAULTS.end);
+        let mut plan = Plan::draw(&mut random);
+        if drill.will_slow_jobs() {
+            plan.limits.request_timeout = Limits::default().request_timeout;
+        }
         Run {
             seed,
-            plan: Plan::draw(&mut random),
+            plan,
+            drill,
             random,
             now: Time::default(),
             agenda: Agenda::new(),
@@ -132,7 +144,10 @@ impl<D: Driver> Run<D> {
     }
 
     fn run_events(&mut self) -> Result<(), String> {
-        (0..NODES).for_each(|node| self.agenda.push(self.now, Event::Start(node)));
+        for node in 0..NODES {
+            self.machines[node].first = Some(Self::first_record(node)?);
+            self.agenda.push(self.now, Event::Start(node));
+        }
         self.agenda.push(self.now, Event::Client);
         self.agenda.push(Plan::FAULTS.start, Event::Fault);
         for _ in 0..MAX_EVENTS {
@@ -143,15 +158,15 @@ impl<D: Driver> Run<D> {
             match event {
                 Event::Start(node) => self.start(node)?,
                 Event::Turn(node) => self.turn(node)?,
-                Event::Arrival { from, to, packet } => self.arrive(from, to, packet),
+                Event::Arrival { from, to, packet } => self.arrive(from, to, packet)?,
                 Event::Work { node, starts, job } if self.runs(node, starts) => {
                     self.work(node, job)?
                 }
                 Event::Finished {
                     node,
                     starts,
-                    completion,
-                } if self.runs(node, starts) => self.deliver(node, Input::Finished(completion)),
+                    input,
+                } if self.runs(node, starts) => self.deliver(node, input),
                 Event::Work { .. } | Event::Finished { .. } => {}
                 Event::Resume(node) => self.resume(node),
                 Event::Fault => self.inject_fault(),
@@ -170,7 +185,7 @@ impl<D: Driver> Run<D> {
     }
 
     /// Runs code of the user. Returns `None` if the node has crashed in it, because a dead process has neither outputs nor errors.
-    fn call<T>(
+    pub(super) fn call<T>(
         &mut self,
         node: usize,
         what: &str,
@@ -189,10 +204,7 @@ impl<D: Driver> Run<D> {
     }
 
     fn start(&mut self, node: usize) -> Result<(), String> {
-        let first = match self.machines[node].starts {
-            0 => Some(first_record(node, D::initial_state())?),
-            _ => None,
-        };
+        let first = self.machines[node].first.take();
         self.machines[node].starts += 1;
         let start = Start {
             config: config(node),
@@ -213,7 +225,8 @@ impl<D: Driver> Run<D> {
         };
         let remembered = self
             .votes
-            .check_restart(id(node), driver.state().hard_state());
+            .check_restart(id(node), driver.state().hard_state())
+            .and(check_database(node, &driver));
         self.machines[node].process = Some(Process {
             driver,
             started: self.now,
@@ -267,16 +280,19 @@ impl<D: Driver> Run<D> {
             Some(Output::Wait(time)) if taken == waiting => wait = time,
             Some(Output::Wait(_)) | None => {}
             Some(Output::Send(address, packet)) => self.send(node, &address, &packet)?,
+            Some(Output::Reply(_, Reply::List(_))) if self.drill.stranger() == Some(node) => {
+                return Err(format!(
+                    "node {node} belongs to an earlier cluster, but serves a read"
+                ));
+            }
             Some(Output::Reply(request, reply)) => {
                 self.history
                     .reply(node, request, reply, now, &mut self.totals)?
             }
             Some(Output::Spawn(job)) => {
                 self.totals.jobs += 1;
-                let (starts, time) = (
-                    self.machines[node].starts,
-                    self.plan.job_time(now, &mut self.random),
-                );
+                let starts = self.machines[node].starts;
+                let time = self.job_time();
                 self.agenda.push(time, Event::Work { node, starts, job });
             }
         }
@@ -297,12 +313,15 @@ impl<D: Driver> Run<D> {
                     message,
                 })
             }
-            Input::Request(..) | Input::Finished(_) => None,
+            Input::Export(..) | Input::Request(..) | Input::Finished(_) => None,
         };
         self.call(node, "on an input", |machine| {
             if let Some(Process { driver, .. }) = &mut machine.process {
                 match input {
                     Input::Packet(from, packet) => driver.receive(id(from), packet),
+                    Input::Export(from, packet, export) => {
+                        driver.receive_export(id(from), packet, export)?
+                    }
                     Input::Request(id, request) => driver.request(id, request),
                     Input::Finished(completion) => completion(driver),
                 }
@@ -317,20 +336,23 @@ impl<D: Driver> Run<D> {
 
     fn work(&mut self, node: usize, job: Job<D>) -> Result<(), String> {
         if let Some(completion) = self.call(node, "in a job", |_| job.0())? {
-            let (starts, time) = (
-                self.machines[node].starts,
-                self.plan.job_time(self.now, &mut self.random),
-            );
-            self.agenda.push(
-                time,
-                Event::Finished {
-                    node,
-                    starts,
-                    completion,
-                },
-            );
+            self.finish_job(node, Input::Finished(completion));
         }
         Ok(())
+    }
+
+    /// Gives a process the result of a job after a delay, unless it crashes before.
+    pub(super) fn finish_job(&mut self, node: usize, input: Input<D>) {
+        let starts = self.machines[node].starts;
+        let time = self.job_time();
+        self.agenda.push(
+            time,
+            Event::Finished {
+                node,
+                starts,
+                input,
+            },
+        );
     }
 
     pub(super) fn record(&mut self, node: usize, what: What) {
@@ -356,16 +378,26 @@ impl<D: Driver> Run<D> {
         let records = self.records.unwrap_or_default();
         Recording { header, records }
     }
+
+    pub(super) fn first_record(node: usize) -> Result<Record, String> {
+        if node >= INITIAL_VOTERS {
+            return Ok(Record::joining(id(node)));
+        }
+        let voters: Vec<_> = (0..INITIAL_VOTERS)
+            .map(|voter| (id(voter), address(id(voter))))
+            .collect();
+        Record::bootstrap(id(node), &voters, D::initial_state()).map_err(|error| error.to_string())
+    }
 }
 
-fn first_record(node: usize, state: Vec<u8>) -> Result<Record, String> {
-    if node >= INITIAL_VOTERS {
-        return Ok(Record::joining(id(node)));
+/// The records of a node that has just started must continue its database.
+fn check_database(node: usize, driver: &impl Driver) -> Result<(), String> {
+    let snapshot = driver.state().log().map(|log| log.base().index);
+    match driver.applied().zip(snapshot) {
+        Some((applied, snapshot)) if applied < snapshot => Err(format!(
+            "node {node} restarts with a database at index {applied}, behind its snapshot at index {snapshot}: \
+             store the index of each `Snapshot` in the database, and make that durable before a `Rewrite` is"
+        )),
+        _ => Ok(()),
     }
-    let addresses: Vec<String> = (0..INITIAL_VOTERS).map(id).map(address).collect();
-    let voters: Vec<(NodeId, &str)> = (0..)
-        .map(id)
-        .zip(addresses.iter().map(String::as_str))
-        .collect();
-    Record::bootstrap(id(node), &voters, state).map_err(|error| error.to_string())
 }

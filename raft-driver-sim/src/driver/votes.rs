@@ -36,6 +36,11 @@ impl Votes {
         Ok(())
     }
 
+    /// The node has lost its disk, through no fault of its driver.
+    pub(super) fn forget(&mut self, node: NodeId) {
+        self.0.remove(&node);
+    }
+
     pub(super) fn check_restart(&self, node: NodeId, restored: HardState) -> Result<(), String> {
         match self.0.get(&node) {
             Some(&(term, _)) if restored.current_term < term => Err(format!(

@@ -1,6 +1,7 @@
 //! `check_driver` passes a correct driver, and finds each mistake that a driver of a `Node` can still make.
 
 mod faulty;
+mod in_place;
 
 use std::ops::Range;
 
@@ -9,6 +10,7 @@ use raft_driver_sim::timeline::Timeline;
 use raft_driver_sim::{CheckFailure, check_driver};
 
 use faulty::{CHUNKS, Faulty, Mistake, PLANTED};
+use in_place::InPlace;
 
 fn check(mistake: Option<Mistake>, seeds: Range<u64>) -> Result<Totals, CheckFailure> {
     PLANTED.set(mistake);
@@ -123,4 +125,34 @@ fn each_mistake_is_found_by_several_seeds() {
     };
     let counts = MISTAKES.map(count);
     assert!(counts.iter().all(|count| *count >= SEVERAL), "{counts:?}");
+}
+
+/// `SEEDS=17..18` selects other seeds.
+#[test]
+#[ignore = "slow: .ci/run runs it"]
+fn a_database_beside_its_records_passes_the_default_seeds_in_ci() {
+    let seeds = testkit::seeded::seeds_or(DEFAULT_SEEDS);
+    let totals = check_driver::<InPlace>(seeds).unwrap_or_else(|failure| panic!("{failure}"));
+    assert!(totals.writes > 0 && totals.changes > 0, "{totals:?}");
+}
+
+#[test]
+#[ignore = "slow: .ci/run runs it"]
+fn each_mistake_with_a_database_is_found_in_ci() {
+    use in_place::Mistake::*;
+
+    for (mistake, expected) in [
+        (RecordsSyncedFirst, "behind its snapshot"),
+        (SnapshotIndexNotStored, "behind its snapshot"),
+        (AppliedIndexIgnored, "reads"),
+        (ImportedIndexIgnored, "reads"),
+    ] {
+        in_place::PLANTED.set(Some(mistake));
+        let mut failures =
+            DEFAULT_SEEDS.filter_map(|seed| check_driver::<InPlace>(seed..seed + 1).err());
+        assert!(
+            failures.any(|failure| failure.explanation.contains(expected)),
+            "{mistake:?}"
+        );
+    }
 }

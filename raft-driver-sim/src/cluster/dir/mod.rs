@@ -232,7 +232,7 @@ impl SimDir {
     }
 
     /// Copies what a power cut would leave of this disk to a new one of the same size. The copy inherits flipped bits, but no other faults.
-    pub(super) fn copy(&self) -> SimDir {
+    pub(crate) fn copy(&self) -> SimDir {
         let mut volume = self.volume().clone();
         for (number, content) in &mut volume.contents {
             content.users = volume.names.values().filter(|it| *it == number).count();
