@@ -76,6 +76,11 @@ async fn run() -> Result<std::convert::Infallible> {
             Some(Output::Report(NodeReport::Raft(Report::Transition { role, term, .. }))) => {
                 eprintln!("node {} is {role} in term {term}", arguments.id);
             }
+            Some(Output::Report(NodeReport::Raft(Report::EntriesLost { follower }))) => {
+                eprintln!(
+                    "node {follower} has lost records: it gets them again, but check its disk"
+                );
+            }
             Some(Output::Report(NodeReport::Dropped {
                 from,
                 reason: reason @ PacketRefusal::OtherCluster,

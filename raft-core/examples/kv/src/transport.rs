@@ -20,6 +20,9 @@ use crate::{Inbox, clients};
 const QUEUED_PACKETS: usize = 256;
 /// Twice the default `Limits::packet_bytes`, which leaves space for the encoding.
 const MAX_PACKET_BYTES: u32 = 2 << 20;
+/// A connection is given up when it cannot be opened for this long, or when its data is not acknowledged for twice as long. TCP doubles its
+/// wait after each loss, so after a partition of a minute, an old connection could stay silent for another minute.
+const CONNECT_TIMEOUT: Duration = Duration::from_millis(500);
 /// `accept` fails while the process is out of file descriptors.
 const ACCEPT_RETRY: Duration = Duration::from_millis(100);
 
@@ -49,8 +52,11 @@ impl Peers {
 
 /// Sends packets until the connection fails. That closes the queue, so the next packet opens a new connection.
 async fn connect(id: NodeId, address: String, mut packets: mpsc::Receiver<Packet>) -> Result<()> {
-    let mut stream = TcpStream::connect(loopback(&address)?).await?;
+    let connecting = TcpStream::connect(loopback(&address)?);
+    let mut stream = tokio::time::timeout(CONNECT_TIMEOUT, connecting).await??;
     stream.set_nodelay(true)?;
+    #[cfg(target_os = "linux")]
+    socket2::SockRef::from(&stream).set_tcp_user_timeout(Some(2 * CONNECT_TIMEOUT))?;
     stream.write_all(format!("peer {id}\n").as_bytes()).await?;
     loop {
         // The peer never writes, so a read ends only with the connection. Without this check, the
@@ -94,8 +100,9 @@ async fn receive(from: NodeId, mut stream: BufReader<TcpStream>, inbox: &Inbox) 
         }
         let mut body = vec![0; length as usize];
         stream.read_exact(&mut body).await?;
-        inbox
-            .send(Ok(Input::Packet(from, Packet::decode(&body)?)))
-            .await?;
+        // A later release may send packets that this one does not know.
+        if let Ok(packet) = Packet::decode(&body) {
+            inbox.send(Ok(Input::Packet(from, packet))).await?;
+        }
     }
 }

@@ -143,11 +143,5 @@ fn the_example_survives_a_few_seeds() {
 #[test]
 #[ignore = "slow: .ci/run runs it"]
 fn the_example_survives_many_seeds_in_ci() {
-    let parse = |text: String| {
-        let (first, end) = text.split_once("..")?;
-        Some(first.parse().ok()?..end.parse().ok()?)
-    };
-    check(std::env::var("SEEDS").map_or(DEFAULT_SEEDS, |text| {
-        parse(text).expect("SEEDS is a range, such as 0..2000")
-    }));
+    check(testkit::seeded::seeds_or(DEFAULT_SEEDS));
 }
