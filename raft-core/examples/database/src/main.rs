@@ -16,6 +16,7 @@ use raft_core::{Config, Limits, NodeId, Options, Packet, Record};
 /// A snapshot costs almost nothing, and a restart reads the records since the last one.
 const SNAPSHOT_BYTES: usize = 64 << 10;
 const LOG_BUDGET: usize = 32 << 20;
+const CACHE_BYTES: usize = 16 << 20;
 
 const TICK: Duration = Duration::from_millis(10);
 const PATIENCE: Duration = Duration::from_secs(60);
@@ -36,9 +37,12 @@ impl Cluster {
             snapshot_bytes: SNAPSHOT_BYTES,
             ..Limits::default()
         };
-        let store = Store::open(redb::Database::create(
-            self.directory.join(format!("{id}.redb")),
-        )?)?;
+        let path = self.directory.join(format!("{id}.redb"));
+        let store = Store::open(
+            redb::Builder::new()
+                .set_cache_size(CACHE_BYTES)
+                .create(path)?,
+        )?;
         let service = Service::start(config, limits, getrandom::u64()?, first, store, LOG_BUDGET)?;
         self.services.push(service);
         Ok(())
