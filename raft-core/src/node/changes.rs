@@ -28,9 +28,10 @@ pub(super) struct PendingChange<T, I> {
     /// `None` until the node next reads the clock.
     deadline: Option<I>,
     ticket: T,
-    /// The number of the request for support, and when to repeat it.
-    request: u64,
+    /// When to repeat the request for support.
     repeat: Option<I>,
+    /// Whether that request is being sent. Only it goes to a new address, so that a wrong one does not cut the member off.
+    is_asking: bool,
     /// Whether each member that has responded runs a current release.
     responses: BTreeMap<NodeId, bool>,
 }
@@ -102,13 +103,14 @@ impl<T, I: Time> Node<T, I> {
         } else if self.change.is_some() {
             self.refuse(ticket, Failure::Refused(ChangeRefusal::Pending));
         } else {
+            self.change_number = self.change_number.wrapping_add(1);
             self.change = Some(Box::new(PendingChange {
                 goal,
                 address: Data::new(address.into()),
                 deadline: None,
                 ticket,
-                request: self.syncs.written(),
                 repeat: None,
+                is_asking: false,
                 responses: BTreeMap::new(),
             }));
         }
@@ -117,7 +119,15 @@ impl<T, I: Time> Node<T, I> {
     /// The new address of a member, while the leader tries it.
     pub(super) fn address_on_trial(&self, id: NodeId) -> Option<&Data> {
         let pending = self.change.as_ref()?;
-        (pending.goal == Goal::Address(id)).then_some(&pending.address)
+        (pending.is_asking && pending.goal == Goal::Address(id)).then_some(&pending.address)
+    }
+
+    /// Called before each message of the core.
+    #[inline]
+    pub(super) fn pause_trial(&mut self) {
+        if let Some(pending) = &mut self.change {
+            pending.is_asking = false;
+        }
     }
 
     pub(super) fn on_support(
@@ -127,10 +137,8 @@ impl<T, I: Time> Node<T, I> {
         is_current: bool,
     ) -> Result<(), PacketRefusal> {
         let is_member = self.state().membership().slot_of(from).is_some();
-        let pending = self
-            .change
-            .as_mut()
-            .filter(|pending| is_member && pending.request == request);
+        let is_awaited = is_member && request == self.change_number;
+        let pending = self.change.as_mut().filter(|_| is_awaited);
         pending
             .ok_or(PacketRefusal::Stale)?
             .responses
@@ -235,8 +243,9 @@ impl<T, I: Time> Node<T, I> {
         }
         if pending.repeat <= Some(now) {
             pending.repeat = Some(now + self.config().heartbeat_interval());
+            pending.is_asking = true;
             for id in silent {
-                self.send(id, Body::RequestSupport(pending.request));
+                self.send(id, Body::RequestSupport(self.change_number));
             }
         }
         Err(ChangeRefusal::NoResponse)

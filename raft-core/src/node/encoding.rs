@@ -4,7 +4,7 @@
 //! Version 1 is that of 0.2.0. Version 2 appends the cluster's [`Identity`], and its entries may demote a voter or change an address. A value
 //! that needs neither has version 1, so that an upgraded cluster can go back.
 //!
-//! Three kinds of packet must be harmless to 0.2.0, whose transport may close a connection on a packet that does not decode. So they travel
+//! Four kinds of packet must be harmless to 0.2.0, whose transport may close a connection on a packet that does not decode. So they travel
 //! as packets of reads, with a nonce whose `start` no node can have. Such a node echoes the nonce of a `RequestTerm`, which shows its
 //! release, and drops the others as stale.
 
@@ -23,14 +23,14 @@ use super::record::Content;
 use super::{Packet, Record};
 use crate::membership::Change;
 use crate::message::Message;
-use crate::types::{NodeId, Term};
+use crate::types::{LogPosition, NodeId, Term};
 
 const RECORD: u8 = b'R';
 const PACKET: u8 = b'P';
 const FIRST_VERSION: u8 = 1;
 const VERSION: u8 = 2;
 
-/// The `start` of the nonces that belong to no read. Only a current release turns the first into the second.
+/// The `start` of the nonces that belong to no read. A request has the first, so only a current release sends the second.
 const RESERVED_START: u64 = 0;
 const CURRENT_START: u64 = u64::MAX;
 
@@ -109,6 +109,8 @@ fn as_read(body: &Body) -> Cow<'_, Body> {
         Cow::Owned(Body::Term(nonce(start, request), Term(0)))
     } else if let Body::Acknowledged(index) = *body {
         Cow::Owned(Body::ReadIndex(nonce(RESERVED_START, 0), index))
+    } else if let Body::Committed(LogPosition { term, index }) = *body {
+        Cow::Owned(Body::ReadIndex(nonce(CURRENT_START, term.0), index))
     } else {
         Cow::Borrowed(body)
     }
@@ -131,6 +133,13 @@ fn from_read(body: Body) -> Body {
         && nonce.start == RESERVED_START
     {
         Body::Acknowledged(index)
+    } else if let Body::ReadIndex(nonce, index) = body
+        && nonce.start == CURRENT_START
+    {
+        Body::Committed(LogPosition {
+            term: Term(nonce.count),
+            index,
+        })
     } else {
         body
     }

@@ -29,11 +29,11 @@ mod network;
 mod next;
 mod offers;
 mod outbox;
+mod outdated;
 mod packet;
 mod random;
 mod reads;
 mod record;
-mod rejections;
 mod requests;
 mod slow_syncs;
 mod snapshots;
@@ -78,10 +78,10 @@ use log::{ClusterId, Log, Run};
 use memory::Memory;
 use offers::Offers;
 use outbox::Outbox;
+use outdated::Outdated;
 use random::SplitMix64;
 use reads::Reads;
 use record::{Content, Replayed};
-use rejections::Rejections;
 use requests::Requests;
 use slow_syncs::{Candidacy, SlowSyncs};
 use snapshots::Snapshots;
@@ -154,10 +154,12 @@ pub struct Node<T, I = Duration> {
     requests: Requests<T, I>,
     /// The membership change that is not in the log yet.
     change: Option<Box<PendingChange<T, I>>>,
+    /// The number of the latest change. It begins at the seed, so that a response from before a restart does not count.
+    change_number: u64,
     reads: Reads<T, I>,
     hints: Hints<I>,
     candidacy: Candidacy<I>,
-    rejections: Rejections,
+    outdated: Outdated,
     slow_syncs: SlowSyncs<I>,
     snapshots: Snapshots,
     memory: Memory,
@@ -220,10 +222,11 @@ impl<T, I: Time> Node<T, I> {
             outbox: Outbox::default(),
             requests: Requests::new(),
             change: None,
+            change_number: seed,
             reads: Reads::new(),
             hints: Hints::new(),
             candidacy: Candidacy::new(),
-            rejections: Rejections::default(),
+            outdated: Outdated::default(),
             slow_syncs: SlowSyncs::new(),
             snapshots: Snapshots::default(),
             memory: Memory::default(),
@@ -348,7 +351,7 @@ impl<T, I: Time> Node<T, I> {
             // Otherwise the follower would stay behind, and its vote could elect a leader without those entries.
             self.engine.forget_progress(follower);
         } else if let Report::Transition { role, reason, .. } = report {
-            self.rejections.on_transition(role);
+            self.outdated.on_transition(role);
             if reason == TransitionReason::LogStalled {
                 self.allow_for_slow_syncs();
             }

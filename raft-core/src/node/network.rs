@@ -52,6 +52,10 @@ impl<T, I: Time> Node<T, I> {
                 request,
                 is_current,
             } => self.on_support(from, request, is_current),
+            Body::Committed(position) => {
+                self.outdated.on_committed(position);
+                Ok(())
+            }
             Body::Acknowledged(index) => {
                 self.on_acknowledged(index);
                 Ok(())
@@ -71,8 +75,10 @@ impl<T, I: Time> Node<T, I> {
             announced = request.entries.count;
         } else if let Message::AppendEntriesResponse(_) = &message {
             self.outbox.response_received();
-        } else {
-            self.on_vote_message(&message);
+        } else if let Message::RequestVoteResponse(response) = &message {
+            self.on_vote_response(response);
+        } else if let Message::RequestPreVote(request) = &message {
+            self.tell_if_outdated(from, request);
         }
         if announced != batch.count {
             return Err(PacketRefusal::Impossible);
@@ -142,10 +148,11 @@ impl<T, I: Time> Node<T, I> {
     /// Returns `None` if the message is redundant, must wait, or has entries that are no longer in the log.
     #[inline]
     pub(super) fn pack(&mut self, to: NodeId, message: Message) -> Option<Body> {
+        self.pause_trial();
         if let Message::AppendEntries(request) = message {
             return self.pack_or_hold(to, request);
         }
-        if matches!(message, Message::RequestPreVote(_)) && self.rejections.silence_pre_votes() {
+        if matches!(&message, Message::RequestPreVote(request) if self.outdated.silences(request)) {
             return None;
         }
         if matches!(
@@ -156,16 +163,5 @@ impl<T, I: Time> Node<T, I> {
             return Some(Body::Introduced(message, address.clone()));
         }
         Some(Body::Raft(message, Batch::default()))
-    }
-
-    /// Shows a message to the rules that follow this node's own elections.
-    fn on_vote_message(&mut self, message: &Message) {
-        if let Message::RequestVoteResponse(response) = message {
-            self.on_vote_response(response);
-        } else if let Message::RequestPreVoteResponse(response) = message {
-            self.rejections.on_response(response);
-        } else if let Message::RequestPreVote(request) = message {
-            self.rejections.on_rival(request, self.state().last_log());
-        }
     }
 }

@@ -92,6 +92,7 @@ impl<T, I: Time> Node<T, I> {
             self.outbox.is_due = false;
             return None;
         };
+        self.pause_trial();
         let mut queue = self.outbox.held.remove(&to)?;
         let request = queue.pop_front()?;
         // Otherwise the whole queue is obsolete.

@@ -6,7 +6,7 @@ use super::data::{Batch, Data};
 use super::identity::Identity;
 use super::log::{ClusterId, Header};
 use crate::message::Message;
-use crate::types::{LogIndex, NodeId, Term};
+use crate::types::{LogIndex, LogPosition, NodeId, Term};
 
 /// Everything that one [`Node`](crate::Node) sends to another: votes, heartbeats, commands, parts of snapshots, and the messages of reads.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -68,6 +68,9 @@ pub(super) enum Body {
     /// A leader tells a follower that no member needs the entries up to this one any more.
     #[cfg_attr(feature = "wire", serde(skip))]
     Acknowledged(LogIndex),
+    /// A member tells a node that asks for a pre-vote, but is not a member, that it lacks this committed entry.
+    #[cfg_attr(feature = "wire", serde(skip))]
+    Committed(LogPosition),
 }
 
 impl Packet {

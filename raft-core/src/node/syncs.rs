@@ -49,11 +49,6 @@ impl Syncs {
         }
     }
 
-    /// The number of the latest record.
-    pub(super) fn written(&self) -> u64 {
-        self.written
-    }
-
     /// Requests a sync of all records so far.
     pub(super) fn request(&mut self) {
         self.wanted = self.written;

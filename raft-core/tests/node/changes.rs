@@ -90,6 +90,8 @@ fn a_new_address_survives_a_leader_change_a_compaction_and_a_restart() {
 fn an_address_at_which_the_member_does_not_respond_is_refused() {
     let mut cluster = Cluster::new(3, Limits::default());
     cluster.moved.insert(3, "host-3".into());
+    // The leader needs node 3 for its majority, and keeps it.
+    cluster.cut.insert(2);
     assert_eq!(
         set_address(&mut cluster, 1, 3, "typo"),
         refused(ChangeRefusal::NoResponse)

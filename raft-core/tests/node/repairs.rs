@@ -5,7 +5,7 @@ use std::time::Duration;
 use raft_core::node::NodeReport;
 use raft_core::{Limits, Message, NodeId, Record, Report};
 
-use super::cluster::{Cluster, TICK};
+use super::cluster::Cluster;
 
 fn losses(cluster: &Cluster, leader: u64) -> usize {
     let is_loss =
@@ -121,32 +121,32 @@ fn a_removed_node_that_does_not_know_the_leader_falls_quiet() {
     cluster.run_until(|cluster| cluster.leads(4));
     cluster.cut.clear();
     assert_eq!(later_packets(&mut cluster, 3), 0);
+
+    // It takes part again once it is added again.
+    cluster
+        .ask(4, |node, ticket| {
+            node.add_voter(NodeId(3), "host-3", ticket)
+        })
+        .unwrap();
+    cluster.hosts.remove(&4);
+    cluster.elect(3);
 }
 
+/// Node 3 has missed the addition of node 4, so it never asks that node. After its restart it also refuses votes at first.
 #[test]
-fn a_member_that_was_partitioned_for_long_campaigns_at_once() {
+fn a_node_that_was_refused_keeps_campaigning() {
     let mut cluster = Cluster::new(3, Limits::default());
-    cluster.cut.extend([1, 2, 3]);
-    cluster.run(Duration::from_secs(20));
+    cluster.cut.insert(3);
+    let joined = cluster.join(1, 4);
+    cluster.outcome(joined).unwrap();
+    cluster
+        .ask(1, |node, ticket| node.remove(NodeId(2), ticket))
+        .unwrap();
+    cluster.hosts.retain(|id, _| *id > 2);
+    cluster.run(Duration::from_secs(10));
+    cluster.cut_power(3);
     cluster.cut.clear();
-    let healed = cluster.now;
-    cluster.run_until(|cluster| cluster.leader().is_some());
-    assert!(cluster.now - healed < 10 * TICK);
-}
-
-/// Two of five voters are up, and node 1 keeps rejecting node 2 for its older log. Then node 1 fails, and two others return.
-#[test]
-fn a_rejected_member_campaigns_again_when_it_is_needed() {
-    let mut cluster = Cluster::new(5, Limits::default());
-    cluster.cut.extend([4, 5]);
-    cluster.write(1, "a");
-    cluster.cut.extend([2, 3]);
-    cluster.propose(1, "b");
-    cluster.run(Duration::from_secs(2));
-    cluster.cut.remove(&2);
-    cluster.run(Duration::from_secs(15));
-    cluster.cut = [1, 3].into();
-    let changed = cluster.now;
-    cluster.run_until(|cluster| cluster.leads(2));
-    assert!(cluster.now - changed < Duration::from_secs(2));
+    let restarted = cluster.now;
+    cluster.run_until(|cluster| cluster.leads(4));
+    assert!(cluster.now - restarted < Duration::from_secs(2));
 }
