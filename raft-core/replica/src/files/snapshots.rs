@@ -239,6 +239,12 @@ impl Snapshots {
         Ok(BufReader::new(self.open(&name(position, ""))?.1))
     }
 
+    /// Whether the file of this position is a placeholder.
+    pub(crate) fn is_discarded(&self, position: LogPosition) -> bool {
+        let opened = self.open(&name(position, ""));
+        opened.is_ok_and(|(snapshot, _)| snapshot.is_placeholder())
+    }
+
     /// Checks all checksums of a snapshot.
     pub(crate) fn check(&self, position: LogPosition) -> Result<Snapshot, StoreError> {
         self.check_file(&name(position, ""))
