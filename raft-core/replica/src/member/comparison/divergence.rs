@@ -54,6 +54,12 @@ impl Divergence {
         self.is_outvoted(cx, id) || cx.peer(id).is_damaged() && cx.voters().any(is_intact)
     }
 
+    /// How many voters are not of the minority.
+    pub(crate) fn trusted_voters(&self, cx: &Context) -> usize {
+        let is_trusted = |voter: &Peer<'_>| self.of(cx, voter.id) != DivergenceStatus::Minority;
+        cx.voters().filter(is_trusted).count()
+    }
+
     pub(crate) fn refuses_clients(&self, cx: &Context) -> bool {
         let is_minority = |id| self.of(cx, id) == DivergenceStatus::Minority;
         if is_minority(cx.id) {

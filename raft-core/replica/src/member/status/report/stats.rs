@@ -121,7 +121,8 @@ pub struct LogStatus {
     /// The members that keep a higher version from becoming active, because of their binary or their limit, or because they have never
     /// started. It includes those that wait for a replacement disk. It is empty if this node knows of no higher version.
     pub version_held_by: Vec<NodeId>,
-    /// The number of healthy voters minus the quorum size. `None` without a heartbeat of a leader.
+    /// The number of healthy voters minus the quorum size, but less than the number of those that are not outvoted. `None` without a
+    /// heartbeat of a leader.
     pub spare_voters: Option<usize>,
 }
 

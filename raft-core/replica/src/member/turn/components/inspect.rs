@@ -199,6 +199,11 @@ impl Components {
         for member in &mut status.members {
             member.trouble = member.trouble.or(self.snapshots.starved.cause(member.id));
         }
+        // Outvoted voters help to commit, but one of the others must remain to serve the clients.
+        let serving = self.comparisons.divergence().trusted_voters(cx);
+        status.spare_voters = status
+            .spare_voters
+            .map(|spare| spare.min(serving.saturating_sub(1)));
         status
     }
 }
