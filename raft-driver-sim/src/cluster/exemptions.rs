@@ -111,7 +111,7 @@ exemptions! {
     NoSpaceForSnapshot,
     /// `FreesSpace`: without a `size_hint`, a member cannot tell that its database has shrunk.
     NoSizeHint,
-    /// `LearnsRemoval`: the removed node has the address of no healthy member.
+    /// `LearnsRemoval`: the removed node has the address of no healthy member, or knows each of them only as a former one.
     NoKnownPeer,
 
     // Steps that are skipped, because they would fail.

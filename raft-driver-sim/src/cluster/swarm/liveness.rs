@@ -355,7 +355,10 @@ impl Run<'_> {
         self.start(node);
         self.wait(Promise::LearnsRemoval, LEARN_REMOVAL_TIMEOUTS, &mut |it| {
             let peers = &it.cluster.host(node).peers;
-            let can_ask = it.healthy().iter().any(|id| peers.contains(id));
+            // A node does not connect to former members, and cannot know that one of them has been added again.
+            let removed = it.cluster.member(node)?.member();
+            let is_known = |id: &NodeId| peers.contains(id) && !removed.is_former_member(*id);
+            let can_ask = it.healthy().iter().any(is_known);
             // A node with an empty log has never been a member.
             let has_log = it.cluster.member(node)?.member().state().log()?.has_base();
             let is_unaware = has_log && !it.cluster.view(node)?.removed;

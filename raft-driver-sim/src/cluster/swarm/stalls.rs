@@ -4,7 +4,7 @@
 //! worth, provided that the status names the full disk and that more space ends the stall. So such a stall is only counted.
 //!
 //! If a deadline passes while a healthy member reports a full disk, and the simulated disk agrees, the swarm enlarges all disks, and waits
-//! once more. A disk also counts as full if it has no space for an export that the majority needs. If the cluster then continues, the run
+//! once more. A disk also counts as full if it has no space for an export that the majority needs, or for its own admission. If the cluster then continues, the run
 //! counts a *stall* and goes on, because the status has named a remedy that works. Any other missed deadline is a failure. A campaign fails
 //! if it counts more than two stalls per 1,000 runs, rounded up, and the report names their seeds. The scripts in the default tests may
 //! count none.
@@ -65,6 +65,7 @@ impl Run<'_> {
         let awaits_export = self.majority_awaits_export() == Some(true);
         let reports_full_disk = |id: &NodeId| {
             self.is_full_for_now(*id)
+                || self.is_too_small_to_rejoin(*id)
                 || awaits_export && self.log_status(*id).cannot_export.is_some()
                 || is_any_full && self.log_status(*id).cannot_commit == Some(Cause::DiskFull)
         };
@@ -84,5 +85,15 @@ impl Run<'_> {
             self.minority.faulty.retain(|id| *id != leader);
         }
         Ok(())
+    }
+
+    /// Whether a node says that it needs space to be admitted, and its old files leave too little for an export and the database.
+    fn is_too_small_to_rejoin(&self, node: NodeId) -> bool {
+        let reason = self.log_status(node).waits_for;
+        let members = self.operator.members().into_iter();
+        let state = members.map(|id| self.state_size(id)).max().unwrap_or(0);
+        reason.is_some_and(|reason| reason.contains("space for the state"))
+            && self.plan.has_database(node)
+            && self.cluster.disk(node).available() < 2 * state
     }
 }
