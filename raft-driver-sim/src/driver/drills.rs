@@ -10,7 +10,7 @@ use super::history::History;
 use super::run::{Event, NODES, Run, id};
 use super::votes::Votes;
 use super::{Driver, Request, SimDir};
-use crate::random::{Random, Stream};
+use crate::random::{Chance, Random, Stream};
 use crate::time::Time;
 use crate::world::ObservedFault;
 
@@ -29,6 +29,7 @@ pub(super) enum Stage {
     CopyDisk,
     /// The node loses the records since the copy, among them an entry that it has acknowledged.
     RestoreDisk,
+    /// The leader also restarts, so that an election must succeed.
     SlowJobs,
     /// The node is down meanwhile, and so misses its removal.
     Remove,
@@ -163,7 +164,11 @@ impl<D: Driver> Run<D> {
                     .expect("an earlier stage has copied the disk");
                 self.replace_disk(node, copy);
             }
-            Stage::SlowJobs => {}
+            Stage::SlowJobs => {
+                let leader = self.pick_node(Chance::percent(100));
+                self.halt(leader, ObservedFault::Kill);
+                self.agenda.push(self.now + DOWNTIME, Event::Start(leader));
+            }
             Stage::Remove => _ = self.halt(node, ObservedFault::Crash),
             Stage::RestartRemoved => self.agenda.push(self.now, Event::Start(node)),
             Stage::RejoinEmpty => self.wipe(node, Record::joining(id(node))),

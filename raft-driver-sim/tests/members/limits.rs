@@ -491,6 +491,8 @@ fn a_follower_that_has_deleted_its_state_restarts_votes_and_gets_one_from_the_ne
         );
         cluster.heal(next);
         assert_eq!(cluster.read(small, WITHIN)?.bytes(), LEFT);
+        // Its last report of a full disk counts for two more seconds.
+        cluster.run_for(3 * SECOND)?;
         cluster.call(small, &Write::put(2, VALUE), WITHIN)??;
     }
     Ok(())

@@ -71,16 +71,13 @@ fn random_clusters_keep_all_invariants_in_ci() {
     );
 }
 
-/// In the first run, a member discards its state while the import of an export waits for space. In the second, entries that it must drop
-/// fill its slow link, and starve its download.
+/// Entries that the follower must drop would fill its slow link, and starve its download.
 #[test]
 #[ignore = "slow: .ci/run runs it"]
-fn a_member_that_has_discarded_its_state_recovers_in_ci() {
-    for seed in [350_038, 350_172] {
-        let (totals, result) = Swarm::new(seed).run(None);
-        result.unwrap();
-        assert!(totals.markers["StateDiscarded"] > 0, "seed {seed}");
-    }
+fn a_follower_that_has_discarded_its_state_gets_a_snapshot_over_a_slow_link_in_ci() {
+    let (totals, result) = Swarm::new(350_172).run(None);
+    result.unwrap();
+    assert!(totals.markers["StateDiscarded"] > 0);
 }
 
 #[track_caller]

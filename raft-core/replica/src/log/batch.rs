@@ -58,9 +58,7 @@ impl Batch {
                         Change::AddLearner(_) => kind::ADD_LEARNER,
                         Change::Promote(_) => kind::PROMOTE,
                         Change::Remove(_) => kind::REMOVE,
-                        Change::Demote(_) => {
-                            unreachable!("a member neither makes nor accepts a demotion")
-                        }
+                        Change::Demote(_) => kind::DEMOTE,
                     };
                     self.frame.bytes(&[kind]);
                     self.frame.number(change.id().0);

@@ -44,6 +44,7 @@ impl Fields<'_> {
             kind::ADD_LEARNER => change = Some(Change::AddLearner(NodeId(self.number()?))),
             kind::PROMOTE => change = Some(Change::Promote(NodeId(self.number()?))),
             kind::REMOVE => change = Some(Change::Remove(NodeId(self.number()?))),
+            kind::DEMOTE => change = Some(Change::Demote(NodeId(self.number()?))),
             _ => return None,
         }
         Some(Entry {

@@ -21,6 +21,8 @@ pub(super) mod kind {
     pub(in super::super) const ADD_LEARNER: u8 = 2;
     pub(in super::super) const PROMOTE: u8 = 3;
     pub(in super::super) const REMOVE: u8 = 4;
+    /// Only the simulator of the core stores this kind. A member neither makes nor accepts a demotion.
+    pub(in super::super) const DEMOTE: u8 = 5;
 }
 
 use crate::encoding::encode;

@@ -54,7 +54,7 @@ pub(crate) fn at(term: u64, index: u64) -> LogPosition {
     }
 }
 
-fn with_folder(folder: &str) -> Memory {
+pub(crate) fn with_folder(folder: &str) -> Memory {
     let memory = Memory::default();
     memory.dir().create_folder(folder).unwrap();
     memory.dir().sync("").unwrap();

@@ -35,7 +35,7 @@ fn only_small_jobs_with_entries_are_merged() {
     assert_eq!(merged.through, at(1, 2));
 }
 
-struct Empty;
+pub(in crate::member) struct Empty;
 
 impl Database for Empty {
     type Command = ();

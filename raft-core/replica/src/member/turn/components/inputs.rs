@@ -123,7 +123,7 @@ impl Components {
         message: AppendEntries,
         contents: Contents,
     ) {
-        // Only a `Node` demotes voters, and a member's log cannot store that change.
+        // Only a `Node` demotes voters, and the member's rules do not allow for that change.
         let is_demotion = matches!(message.change, Some(raft_core::log::Change::Demote(_)));
         if is_demotion || !accepts_term(cx, from, message.term) {
             return;
