@@ -142,17 +142,17 @@ fn each_cluster_from_one_backup_begins_above_the_terms_of_the_one_before() {
     member.backup(&path).expect("a backup");
     let mut last = member.latest().term;
     for _ in 0..2 {
+        crate::common::wait_until("the clock has passed the term", || {
+            std::time::UNIX_EPOCH
+                .elapsed()
+                .is_ok_and(|it| it.as_millis() > last.0.into())
+        });
         let new = hosts(1);
         let member =
             restore(new.members[0].settings(false), Visits::default(), &path).expect("a member");
         assert_eq!(member.propose("home".to_owned()), Ok(1));
         assert!(member.latest().term > last, "{last}");
         last = member.latest().term;
-        crate::common::wait_until("the clock has passed the term", || {
-            std::time::UNIX_EPOCH
-                .elapsed()
-                .is_ok_and(|it| it.as_millis() > last.0.into())
-        });
     }
 }
 

@@ -1,14 +1,16 @@
-//! A busy database gets few and large batches, because each one costs a commit.
+//! The jobs of a database. A busy one gets few and large batches, because each one costs a commit.
 
 use std::collections::BTreeMap;
 use std::io::{self, Read};
 use std::time::Duration;
 
-use raft_core::NodeId;
+use raft_core::{Membership, NodeId};
 
-use crate::files::tests::{Text, at};
-use crate::member::jobs::{ApplyTask, Committed, Job, Task};
-use crate::{At, Caller, Database, OnDisk, Prepared, Replica, Stamp, Storage, WriteImage};
+use crate::files::snapshots::{FOLDER, Snapshot, Snapshots};
+use crate::files::tests::{Text, at, with_folder};
+use crate::member::jobs::machine::Machine;
+use crate::member::jobs::{ApplyTask, Committed, Finished, Job, Task};
+use crate::{At, Caller, Database, OnDisk, Prepared, Replica, Stamp, Storage, WriteImage, medium};
 
 fn job(index: u64, bytes: usize) -> Job {
     Job(Task::Apply(ApplyTask::Entries(Committed {
@@ -35,7 +37,7 @@ fn only_small_jobs_with_entries_are_merged() {
     assert_eq!(merged.through, at(1, 2));
 }
 
-pub(in crate::member) struct Empty;
+struct Empty;
 
 impl Database for Empty {
     type Command = ();
@@ -99,4 +101,27 @@ fn a_burst_in_any_order_does_not_fill_the_window_of_a_database_with_single_comma
     assert_eq!(in_memory, [true, true, true, true, false]);
     let database = requests_of_a_burst(OnDisk::new(Empty));
     assert_eq!(database, [true, true, false, true, false]);
+}
+
+#[test]
+fn a_database_waits_for_the_next_export_if_a_placeholder_has_replaced_the_one_to_import() {
+    let snapshots = Snapshots(with_folder(FOLDER).dir());
+    let export = Snapshot {
+        position: at(1, 5),
+        members: Membership::new(&[NodeId(1)]).unwrap(),
+        addresses: Vec::new(),
+        length: 0,
+        awaits: None,
+        kind: Default::default(),
+    };
+    let placeholder = Snapshot {
+        awaits: Some(at(1, 9)),
+        ..export.clone()
+    };
+    snapshots.write(placeholder, medium::empty(), 0).unwrap();
+    let replica = Replica::open(OnDisk::new(Empty)).unwrap();
+    let mut machine = Machine::new(NodeId(1), replica, snapshots);
+    let load = Job(Task::Apply(ApplyTask::Load(export, None)));
+    assert!(!matches!(machine.run(load).0.0, Finished::Failed(_)));
+    assert!(!machine.contains(at(1, 5)));
 }

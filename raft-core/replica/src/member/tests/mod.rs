@@ -1,6 +1,6 @@
 //! Members on a perfect network, whose jobs a test can hold back one lane at a time. Random faults are the simulator's part.
 
-pub(super) mod batches;
+mod batches;
 mod batching;
 mod changes;
 mod clocks;

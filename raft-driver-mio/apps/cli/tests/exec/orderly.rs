@@ -255,6 +255,7 @@ fn the_end_of_the_lease_does_not_repeat_the_stop_signal() {
 /// After SIGTERM, it logs a line, lets its worker finish the job, and logs another.
 const SERVER: &str = r#"
     trap 'echo asked' TERM
+    echo started
     sh -c 'echo $$ > $TEST_LEDGER.worker
            until [ -e $TEST_LEDGER.go ]; do sleep 0.01; done
            echo saved' &
@@ -267,8 +268,11 @@ fn log_of_a_stop(start_script: &str) -> String {
     let program = ["bash", "-c", start_script, SERVER];
     let mut member = hosts.start_program(1, &["--stop-timeout=1h"], &program);
     hosts.pids("ledger.worker", 1);
+    wait_until("the loggers run", || hosts.written() == "started\n");
     member.signal(Signal::TERM);
-    wait_until("the server is asked", || hosts.written() == "asked\n");
+    wait_until("the server is asked", || {
+        hosts.written() == "started\nasked\n"
+    });
     std::fs::write(hosts.path("ledger.go"), "").expect("a file");
     assert_eq!(member.wait(), Some(0));
     hosts.written()
@@ -284,7 +288,7 @@ fn by_default_a_worker_finishes_its_job_and_a_logger_gets_every_line() {
         r#"exec > >(tee $TEST_LEDGER); exec sh -c "$0""#,
     ] {
         let log = log_of_a_stop(start_script);
-        assert_eq!(log, "asked\nsaved\nstopped\n", "{start_script}");
+        assert_eq!(log, "started\nasked\nsaved\nstopped\n", "{start_script}");
     }
 }
 
