@@ -21,7 +21,7 @@ use crate::types::{LogPosition, NodeId, Round, Term};
 /// for the driver to execute. [`Node`](crate::Node) is built on it, and adds the log, snapshots, reads and timers.
 ///
 /// Clone a node only for testing or model checking. Two running nodes with the same id could vote twice in a term.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct Raft<R> {
     pub(crate) config: Config,
     pub(crate) state: State,

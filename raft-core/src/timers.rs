@@ -7,7 +7,7 @@ use crate::event::Timer;
 
 /// One counter per timer, which is odd while the timer is set and even otherwise. An event whose number differs from the counter belongs to
 /// a deadline that was replaced or cancelled, or that has already fired.
-#[derive(Clone, Copy, Debug, Default)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
 pub(crate) struct Timers([u64; 3]);
 
 impl Timers {

@@ -36,7 +36,7 @@ const MAX_UNCONFIRMED_ROUNDS: usize = 256;
 /// assert_eq!(lease.valid_at(ms(419)), Some(term));
 /// assert_eq!(lease.valid_at(ms(420)), None);
 /// ```
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct Lease<I> {
     length: Option<Duration>,
     begun: VecDeque<(Round, I)>,

@@ -53,7 +53,7 @@ const ROUNDING_MARGIN: Duration = Duration::from_millis(1);
 /// this batching, pass in all input that has arrived before you execute the actions.
 ///
 /// Clone a node only for testing or model checking. Two running nodes with the same id could vote twice in a term.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct Engine<R, I, E = ()> {
     raft: Raft<R>,
     deadlines: Deadlines<I>,

@@ -26,7 +26,7 @@ const WHOLE_LOG: LogIndex = LogIndex(u64::MAX);
 /// - a commit may overtake unsynced writes of later entries, unless they change the membership, and the [acknowledgements](passes) of
 ///   later entries;
 /// - everything else waits until the writes before it are durable.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub(super) struct Writes<I, E> {
     /// The content of each `Append` that has not been returned to the driver yet.
     pub(super) entries: VecDeque<E>,

@@ -14,13 +14,14 @@ use super::{Failure, MAX_ADDRESS, Next, Node, PacketRefusal, Time};
 use crate::membership::{Change, ChangeRefusal};
 use crate::types::{LogPosition, NodeId};
 
-#[derive(Clone, Copy, PartialEq, Eq)]
+#[derive(Clone, Copy, PartialEq, Eq, Hash)]
 enum Goal {
     /// A promotion first adds the learner, if necessary.
     Members(Change),
     Address(NodeId),
 }
 
+#[derive(Clone, PartialEq, Eq, Hash)]
 pub(super) struct PendingChange<T, I> {
     goal: Goal,
     /// Empty if the goal needs none.

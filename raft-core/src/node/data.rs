@@ -7,6 +7,7 @@ use alloc::rc::Rc as Arc;
 use alloc::sync::Arc;
 use alloc::vec::Vec;
 use core::fmt;
+use core::hash::{Hash, Hasher};
 use core::ops::Deref;
 
 use crate::engine::Payload;
@@ -77,6 +78,12 @@ impl PartialEq for Data {
 
 impl Eq for Data {}
 
+impl Hash for Data {
+    fn hash<H: Hasher>(&self, hasher: &mut H) {
+        (**self).hash(hasher);
+    }
+}
+
 /// Shows only the length, because the content may be large or secret.
 impl fmt::Debug for Data {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
@@ -85,7 +92,7 @@ impl fmt::Debug for Data {
 }
 
 /// The content of consecutive entries. An entry holds a command, a member's address, the cluster's identity, or nothing.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
 pub(super) struct Batch {
     pub(super) count: u32,
     pub(super) bytes: Data,

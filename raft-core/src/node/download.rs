@@ -15,6 +15,7 @@ use crate::types::{LogIndex, NodeId};
 /// A follower repeats its request after one election timeout. On a slow link, that wait doubles at most this often.
 pub(super) const MAX_DOUBLINGS: u32 = 4;
 
+#[derive(Clone, PartialEq, Eq, Hash)]
 struct Download<I> {
     from: NodeId,
     /// `None` until the first chunk has arrived.
@@ -26,6 +27,7 @@ struct Download<I> {
     was_repeated: bool,
 }
 
+#[derive(Clone, PartialEq, Eq, Hash)]
 pub(super) struct Downloads<I> {
     current: Option<Box<Download<I>>>,
     /// The snapshots whose `InstallSnapshot` is pending in the engine, each with the identity of its sender.

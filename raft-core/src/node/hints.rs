@@ -12,13 +12,14 @@ use crate::types::NodeId;
 /// After a false hint, a node ignores hints until it has had none for this many election timeouts.
 const QUIET_TIMEOUTS: u32 = 600;
 
+#[derive(Clone, PartialEq, Eq, Hash)]
 pub(super) struct Hints<I> {
     /// A hint about the leader, which waits until the node next reads the clock.
     new: Option<NodeId>,
     trust: Trust<I>,
 }
 
-#[derive(Clone, Copy)]
+#[derive(Clone, Copy, PartialEq, Eq, Hash)]
 enum Trust<I> {
     Full,
     /// The node has acted on a hint. A later packet of the suspect may come from a restarted process.

@@ -16,7 +16,7 @@ use crate::message::Message;
 use crate::types::LogIndex;
 
 /// What a node knows of its cluster's identity. The order of the variants is part of the encoding.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 #[cfg_attr(feature = "wire", derive(serde::Serialize, serde::Deserialize))]
 pub(super) enum Identity {
     /// The cluster was bootstrapped before 0.3.0, or the node has not joined one yet.

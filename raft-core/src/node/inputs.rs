@@ -16,6 +16,7 @@ const MAX_PACKETS: usize = 4_096;
 /// The syncs and the timers get their turn after this many refusals.
 const REFUSALS_PER_TURN: usize = 256;
 
+#[derive(Clone, PartialEq, Eq, Hash)]
 pub(super) struct Inputs<T> {
     /// Whether `next` has returned anything since its last `Wait`.
     pub(super) is_busy: bool,

@@ -15,12 +15,12 @@ pub(super) const RUN_OVERHEAD: usize = 128;
 
 /// A hash of the initial members, their addresses and the initial state. Nodes that began differently can have entries with equal terms
 /// and indexes, and would take each other's logs for their own.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 #[cfg_attr(feature = "wire", derive(serde::Serialize, serde::Deserialize))]
 pub(super) struct ClusterId(pub(super) u32);
 
 /// Everything about a snapshot except its state.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
 #[cfg_attr(feature = "wire", derive(serde::Serialize, serde::Deserialize))]
 pub(super) struct Header {
     pub(super) cluster: ClusterId,
@@ -30,7 +30,7 @@ pub(super) struct Header {
     pub(super) addresses: Vec<(NodeId, Data)>,
 }
 
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
 #[cfg_attr(feature = "wire", derive(serde::Serialize, serde::Deserialize))]
 pub(super) struct Snapshot {
     pub(super) header: Header,
@@ -38,7 +38,7 @@ pub(super) struct Snapshot {
 }
 
 /// Consecutive entries of one term, or a single membership change.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
 #[cfg_attr(feature = "wire", derive(serde::Serialize, serde::Deserialize))]
 pub(super) struct Run {
     pub(super) append: Append,
@@ -68,7 +68,7 @@ pub(super) fn distance(after: LogIndex, through: LogIndex) -> u32 {
     u32::try_from(through.0.saturating_sub(after.0)).unwrap_or(u32::MAX)
 }
 
-#[derive(Debug)]
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
 struct Address {
     /// The entry that gave the address, or the last entry of a snapshot that lists it.
     since: LogIndex,
@@ -76,7 +76,7 @@ struct Address {
     text: Data,
 }
 
-#[derive(Debug)]
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
 struct Placed {
     /// How many bytes of entries precede the run, from an arbitrary origin.
     offset: u64,
@@ -90,7 +90,7 @@ impl Placed {
     }
 }
 
-#[derive(Debug, Default)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
 pub(super) struct Log {
     /// The last compacted entry.
     base: LogIndex,

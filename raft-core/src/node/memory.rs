@@ -16,7 +16,7 @@ use crate::types::{LogIndex, NodeId};
 /// transfer would start over forever.
 const TRANSFER_INTERVALS: usize = 9;
 
-#[derive(Debug, Default)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
 pub(super) struct Memory {
     /// The argument of the latest `trim_log`.
     budget: Option<usize>,

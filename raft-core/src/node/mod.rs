@@ -123,6 +123,15 @@ type Core<I> = Engine<SplitMix64, I, Batch>;
 /// Stop long-running work when the [lease](crate#leadership-and-leases) expires. No action announces this, so after each
 /// `NodeReport::Leadership`, pass `node.lease().term_and_end()` to the thread that does the work. To shut down without an outage, stop the
 /// work, and then call [`transfer`](Node::transfer).
+///
+/// # Model checking
+///
+/// Clone a node only for testing or model checking. Two running clones could vote twice in a term.
+///
+/// Equal nodes return equal outputs for equal inputs and clock readings. The comparison includes
+/// deadlines and counters, such as the number of the latest record. So two nodes that have reached
+/// the same term and log in different ways are usually not equal.
+#[derive(Clone, PartialEq, Eq, Hash)]
 pub struct Node<T, I = Duration> {
     engine: Core<I>,
     limits: Limits,

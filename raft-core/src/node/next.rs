@@ -11,7 +11,7 @@ use crate::types::{LogIndex, NodeId};
 use crate::words::in_words;
 
 /// What the driver of a [`Node`](crate::Node) must do next. `T` is a ticket. Only a [`Report`](Next::Report) may be ignored.
-#[derive(Debug)]
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
 #[must_use = "execute everything that `next` returns, in order"]
 pub enum Next<T> {
     /// Store this record after the earlier ones. It need not be durable yet.
@@ -52,7 +52,7 @@ pub enum Next<T> {
 }
 
 /// Why a request failed. A proposal can have an effect only after [`Unknown`](Failure::Unknown).
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum Failure {
     /// This node is not the leader. Retry on the leader, if one is known, or else later.
     NotLeader(Option<NodeId>),
@@ -97,7 +97,7 @@ impl fmt::Display for Failure {
 impl core::error::Error for Failure {}
 
 /// An event of a [`Node`](crate::Node), for logs and metrics.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 #[non_exhaustive]
 pub enum NodeReport {
     /// The leadership or the [lease](crate::Node::lease) has changed. A leader reports this with every round of heartbeats.
@@ -112,7 +112,7 @@ pub enum NodeReport {
         reason: PacketRefusal,
     },
     /// A state that was passed to [`snapshot`](crate::Node::snapshot) is obsolete. The node has received a newer one since it asked, or has
-    /// been restarted.
+    /// been restarted, or the [`SnapshotPoint`] was used before.
     SnapshotDiscarded,
     /// [`Node::members`](crate::Node::members) or an address has changed. This comes in the order of the log, among the commands: for each
     /// committed change, and for the snapshot with which the node starts or catches up. So a restart repeats the changes since that snapshot.
@@ -139,7 +139,7 @@ in_words! {
 /// Two further limits follow from these. A follower has at most three packets' worth of entries or chunks in flight, or an eighth of
 /// `snapshot_bytes` if that is more. A leader refuses commands while those that it has not applied take `snapshot_bytes`, or three packets
 /// if that is more.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub struct Limits {
     /// The most bytes of commands or of a state in one packet, and so the length of the longest command. The encoding adds at most 400
     /// bytes, and another 300 per member to the first packet of a snapshot. At most 1 GiB. Default: 1 MiB.

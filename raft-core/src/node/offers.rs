@@ -12,6 +12,7 @@ use crate::types::{LogIndex, NodeId};
 /// A leader frees its snapshot when nobody has asked for it for this many election timeouts, which is four times a follower's longest wait.
 const OFFER_TIMEOUTS: u32 = 4 << super::download::MAX_DOUBLINGS;
 
+#[derive(Clone, PartialEq, Eq, Hash)]
 struct Offer {
     /// Two snapshots of the same state may have different bytes, so the position does not identify them.
     nonce: Nonce,
@@ -19,6 +20,7 @@ struct Offer {
 }
 
 /// It outlasts a withdrawn offer, because a follower may still be copying that offer's file.
+#[derive(Clone, PartialEq, Eq, Hash)]
 struct Interest<I> {
     /// The last entry of the oldest snapshot that was sent.
     index: LogIndex,
@@ -26,6 +28,7 @@ struct Interest<I> {
     deadline: Option<I>,
 }
 
+#[derive(Clone, PartialEq, Eq, Hash)]
 pub(super) struct Offers<I> {
     /// The followers that wait until the driver has captured its state.
     waiting: BTreeSet<NodeId>,

@@ -14,7 +14,7 @@ use crate::message::{AppendEntries, Message};
 use crate::role::SendMode;
 use crate::types::{LogIndex, LogPosition, NodeId};
 
-#[derive(Default)]
+#[derive(Clone, Default, PartialEq, Eq, Hash)]
 pub(super) struct Outbox {
     /// The consecutive messages that wait for each follower. No queue is empty, and the core's window limits their entries.
     held: BTreeMap<NodeId, VecDeque<AppendEntries>>,

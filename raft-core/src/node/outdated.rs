@@ -13,7 +13,7 @@ use crate::types::{LogPosition, NodeId};
 /// The node keeps asking for this many election timeouts, so that a leader that it can reach still tells it of its removal.
 const PATIENT_ATTEMPTS: u32 = 4;
 
-#[derive(Default)]
+#[derive(Clone, Default, PartialEq, Eq, Hash)]
 pub(super) struct Outdated {
     /// How often the node has become a pre-candidate since it last had another role.
     attempts: u32,

@@ -9,7 +9,7 @@ use crate::message::Message;
 use crate::types::{LogIndex, LogPosition, NodeId, Term};
 
 /// Everything that one [`Node`](crate::Node) sends to another: votes, heartbeats, commands, parts of snapshots, and the messages of reads.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct Packet {
     /// `None` if the sender has not joined a cluster yet.
     pub(super) cluster: Option<ClusterId>,
@@ -19,7 +19,7 @@ pub struct Packet {
 
 /// Identifies a round of reads or a snapshot, also across restarts and after a new node has taken over an address.
 /// Otherwise a delayed response could confirm a new read.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 #[cfg_attr(feature = "wire", derive(serde::Serialize, serde::Deserialize))]
 pub(super) struct Nonce {
     pub(super) node: NodeId,
@@ -29,7 +29,7 @@ pub(super) struct Nonce {
 }
 
 /// A part of a snapshot.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
 #[cfg_attr(feature = "wire", derive(serde::Serialize, serde::Deserialize))]
 pub(super) struct Chunk {
     pub(super) snapshot: Nonce,
@@ -40,7 +40,7 @@ pub(super) struct Chunk {
     pub(super) bytes: Data,
 }
 
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
 #[cfg_attr(feature = "wire", derive(serde::Serialize, serde::Deserialize))]
 pub(super) enum Body {
     /// A message with the content of its entries.

@@ -3,7 +3,7 @@
 use core::convert::Infallible;
 
 /// Steele, Lea and Flood's SplitMix64.
-#[derive(Debug)]
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub(super) struct SplitMix64(pub(super) u64);
 
 impl rand_core::TryRng for SplitMix64 {

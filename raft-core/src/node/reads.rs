@@ -17,11 +17,13 @@ use crate::types::{LogIndex, NodeId, Term};
 /// A node refuses further reads while this many are waiting.
 const MAX_READS: usize = 65_536;
 
+#[derive(Clone, PartialEq, Eq, Hash)]
 enum Reader<T> {
     Local(T),
     Follower(NodeId, Nonce),
 }
 
+#[derive(Clone, PartialEq, Eq, Hash)]
 struct Unconfirmed<T, I> {
     reader: Reader<T>,
     /// The count of the first request after the read arrived.
@@ -30,6 +32,7 @@ struct Unconfirmed<T, I> {
     deadline: Option<I>,
 }
 
+#[derive(Clone, PartialEq, Eq, Hash)]
 struct Confirmed<T, I> {
     ticket: T,
     /// The entry that must be applied first.
@@ -37,6 +40,7 @@ struct Confirmed<T, I> {
     deadline: Option<I>,
 }
 
+#[derive(Clone, PartialEq, Eq, Hash)]
 pub(super) struct Reads<T, I> {
     unconfirmed: VecDeque<Unconfirmed<T, I>>,
     confirmed: VecDeque<Confirmed<T, I>>,

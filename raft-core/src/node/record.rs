@@ -18,10 +18,10 @@ use crate::types::{HardState, LogIndex, LogPosition, NodeId};
 const MAX_NUMBER: u64 = u64::MAX / 2;
 
 /// A unit of a [`Node`](crate::Node)'s storage: a vote, some entries, or a snapshot together with the vote and the remaining entries.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct Record(pub(super) Numbered, pub(super) Identity);
 
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
 #[cfg_attr(feature = "wire", derive(serde::Serialize, serde::Deserialize))]
 pub(super) struct Numbered {
     pub(super) node: NodeId,
@@ -30,7 +30,7 @@ pub(super) struct Numbered {
     pub(super) content: Content,
 }
 
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
 #[cfg_attr(feature = "wire", derive(serde::Serialize, serde::Deserialize))]
 pub(super) enum Content {
     Checkpoint(Box<Checkpoint>),
@@ -39,7 +39,7 @@ pub(super) enum Content {
 }
 
 /// All durable state in one record, so that no crash can separate a snapshot from its log.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
 #[cfg_attr(feature = "wire", derive(serde::Serialize, serde::Deserialize))]
 pub(super) struct Checkpoint {
     pub(super) hard: HardState,

@@ -14,6 +14,7 @@ use crate::types::{LogIndex, LogPosition};
 const BATCHES_PER_TURN: usize = 64;
 
 /// A request that is in the log.
+#[derive(Clone, PartialEq, Eq, Hash)]
 struct Appended<T, I> {
     position: LogPosition,
     /// `None` until the node next reads the clock.
@@ -21,6 +22,7 @@ struct Appended<T, I> {
     ticket: T,
 }
 
+#[derive(Clone, PartialEq, Eq, Hash)]
 pub(super) struct Requests<T, I> {
     /// The commands that will form the next batch, and their tickets.
     commands: Vec<u8>,

@@ -21,12 +21,14 @@ const STALL_TIMEOUTS: u32 = 2;
 /// The allowance ends this many election timeouts after the last sign of a slow disk.
 const ALLOWANCE_TIMEOUTS: u32 = 600;
 
+#[derive(Clone, PartialEq, Eq, Hash)]
 pub(super) struct SlowSyncs<I> {
     /// Whether the running sync has exceeded the usual limit.
     pub(super) is_overdue: bool,
     allowance: Allowance<I>,
 }
 
+#[derive(Clone, PartialEq, Eq, Hash)]
 enum Allowance<I> {
     None,
     /// It has been renewed since the node last read the clock.
@@ -45,6 +47,7 @@ impl<I> SlowSyncs<I> {
 
 /// A voter syncs its vote before it responds. So a candidate that nobody has refused keeps waiting, instead of discarding those votes with
 /// a new election. That delays no other node, because a candidate grants pre-votes.
+#[derive(Clone, PartialEq, Eq, Hash)]
 pub(super) struct Candidacy<I> {
     /// When this node last began to store its term and vote.
     pub(super) voted_at: Option<I>,

@@ -10,7 +10,7 @@ use super::{Next, Node, NodeReport, Record, Time};
 use crate::types::LogIndex;
 
 /// The place of a snapshot in the log. Pass it to [`Node::snapshot`]: the node asks for no further snapshot until then.
-#[derive(Debug)]
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
 #[must_use = "pass it to `Node::snapshot`"]
 pub struct SnapshotPoint {
     /// Identifies the start of the node that asked.
@@ -38,7 +38,7 @@ impl SnapshotPoint {
     }
 }
 
-#[derive(Debug, Default)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
 pub(super) struct Snapshots {
     /// The stored snapshot. `None` until the node has joined its cluster.
     stored: Option<Header>,
@@ -54,7 +54,9 @@ pub(super) struct Snapshots {
 impl<T, I: Time> Node<T, I> {
     /// Takes the state that was captured at a [`Next::Snapshot`]. Any bytes will do that [`Next::Load`] can turn back into the state.
     pub fn snapshot(&mut self, point: SnapshotPoint, state: Vec<u8>) {
-        let is_own = point.start == self.syncs.start;
+        // A point can be cloned, and the entries after it are kept only until its first use.
+        let is_own =
+            point.start == self.syncs.start && self.snapshots.capturing == Some(point.index());
         self.snapshots.capturing.take_if(|_| is_own);
         // A received snapshot may have overtaken this one.
         let stored = self

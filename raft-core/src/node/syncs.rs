@@ -6,7 +6,7 @@ use super::record::{Content, Numbered};
 use crate::types::NodeId;
 
 /// All fields except `node` are record numbers.
-#[derive(Debug)]
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub(super) struct Syncs {
     node: NodeId,
     /// The first record since the node started. Once it is durable, no other start can have the same number.

@@ -15,6 +15,7 @@ const MAX_CHUNKS: usize = 2_048;
 /// A lost chunk undoes the growth of this many. So the window stays near what a queue can hold, and rare losses cost little speed.
 const LOSS_PENALTY: usize = 16;
 
+#[derive(Clone, PartialEq, Eq, Hash)]
 pub(super) struct Window {
     /// The start of the state, up to the first chunk that is missing.
     bytes: Vec<u8>,

@@ -1,6 +1,7 @@
 //! Directed schedules for `Node`. Random ones are in `raft-driver-sim`, whose checker runs a whole driver.
 
 mod changes;
+mod clones;
 mod cluster;
 mod encoding;
 mod hints;
