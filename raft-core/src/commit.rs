@@ -83,32 +83,19 @@ pub(crate) fn restore(raft: &mut Raft<impl Rng>, position: LogPosition, actions:
     }
 }
 
-/// Records that a follower is waiting for the commit of `through`, and sends it the commit index if it has not been sent that index yet.
-pub(crate) fn tell_commit(
-    raft: &mut Raft<impl Rng>,
-    to: NodeId,
-    through: LogIndex,
-    actions: &mut Actions,
-) {
+/// Sends a follower the commit index, if it has been sent the whole log.
+pub(crate) fn notify(raft: &mut Raft<impl Rng>, to: NodeId, actions: &mut Actions) {
     let notice = AppendEntries {
         prev_log: raft.state.last_log(),
         ..raft.append_entries()
     };
-    let slot = raft
-        .state
-        .membership
-        .slot_of(to)
-        .filter(|_| to != raft.config.id);
-    let replication = raft.state.role.replication_mut();
-    let (Some(slot), Some(replication), Some(notices)) = (slot, replication, &mut actions.notices)
+    let (Some(slot), Some(replication)) =
+        (raft.slot_of_peer(to), raft.state.role.replication_mut())
     else {
         return;
     };
-    notices.note_awaited(slot, through);
     let progress = replication.progress.get(slot);
-    if notices.is_awaited(slot, notice.leader_commit)
-        && progress.is_some_and(|it| it.was_sent(notice.end()))
-    {
+    if progress.is_some_and(|progress| progress.was_sent(notice.end())) {
         actions.send_entries(slot, to, notice);
     }
 }

@@ -1,6 +1,7 @@
 //! The input of the state machine: messages, expired timers and requests from the driver.
 
 use alloc::boxed::Box;
+use core::time::Duration;
 
 use crate::membership::{Change, Membership};
 use crate::message::Message;
@@ -108,6 +109,26 @@ pub enum Event {
     Suspect {
         /// The peer.
         peer: NodeId,
+    },
+    /// Send a follower the commit index now, instead of with the next entries or heartbeats. Only a
+    /// leader does so, and only if it has sent that follower its whole log.
+    NotifyCommit {
+        /// The follower.
+        follower: NodeId,
+    },
+    /// Forget what a follower has acknowledged, so that the leader probes its log as it does at the
+    /// start of a term. Use it after [`Report::EntriesLost`](crate::Report::EntriesLost), to send
+    /// those entries again. A node that is not the leader ignores this.
+    ForgetProgress {
+        /// The follower.
+        follower: NodeId,
+    },
+    /// Extend the leader's waits for a follower's disk, until the next such event or a restart. The
+    /// leader then steps down later when its entries are not acknowledged, and gives a learner more
+    /// time to catch up. Safety does not depend on this.
+    ExpectSyncTime {
+        /// The extension, which is rounded down to heartbeat intervals. It is zero at first.
+        time: Duration,
     },
 }
 

@@ -205,6 +205,17 @@ impl<R: Rng> Raft<R> {
         u64::from(self.config.rounds_in_timeout) + u64::from(self.sync_rounds)
     }
 
+    pub(crate) fn expect_sync_time(&mut self, time: Duration) {
+        let rounds = time.as_nanos() / self.config.heartbeat_interval.as_nanos().max(1);
+        self.sync_rounds = u32::try_from(rounds).unwrap_or(u32::MAX);
+    }
+
+    /// The slot of a member other than this node.
+    pub(crate) fn slot_of_peer(&self, id: NodeId) -> Option<usize> {
+        let slot = self.state.membership.slot_of(id);
+        slot.filter(|_| id != self.config.id)
+    }
+
     /// The heartbeat of the newest round.
     #[inline]
     pub(crate) fn heartbeat(&self) -> Heartbeat {

@@ -400,6 +400,17 @@ pub(crate) fn on_append_entries_response(
     Ok(())
 }
 
+/// Resets a follower's progress to what it is at the start of a term.
+#[cold]
+pub(crate) fn forget_progress(raft: &mut Raft<impl Rng>, follower: NodeId) {
+    let next = raft.state.last_log().index.next();
+    if let Some(slot) = raft.slot_of_peer(follower)
+        && let Some(replication) = raft.state.role.replication_mut()
+    {
+        replication.add_follower(slot, next);
+    }
+}
+
 /// Initializes the leader's state for a newly added learner, and stops streaming to a demoted voter, which is [held back](is_held_back).
 #[cold]
 fn change_followers(raft: &mut Raft<impl Rng>, change: Change, actions: &mut Actions) {

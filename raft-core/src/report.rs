@@ -88,7 +88,7 @@ pub enum Report {
     },
     /// A follower has lost entries that it had acknowledged. Its disk is damaged, or it was restored from an old copy. It may
     /// have forgotten votes, too. Remove it, and add it again with an empty disk and a new id. A [`Node`](crate::Node) sends it the entries
-    /// again meanwhile.
+    /// again meanwhile, with [`Event::ForgetProgress`](crate::Event::ForgetProgress).
     EntriesLost {
         /// The follower.
         follower: NodeId,

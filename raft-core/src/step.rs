@@ -22,7 +22,7 @@ use crate::stored_log::{RestoreError, StoredLog, check_hard_state};
 use crate::timers::Timers;
 use crate::types::{HardState, LogIndex, LogPosition, NodeId, Round, Term};
 use crate::{
-    append_entries, changes, election, removed, replication, rounds, snapshots, succession,
+    append_entries, changes, commit, election, removed, replication, rounds, snapshots, succession,
     transfer, votes,
 };
 
@@ -86,7 +86,7 @@ impl<R: Rng> Raft<R> {
         if let Some((position, members)) = snapshot {
             snapshots::snapshot_received(&mut raft, position, members, &mut actions);
         }
-        crate::commit::restore(&mut raft, commit, &mut actions);
+        commit::restore(&mut raft, commit, &mut actions);
         Ok((raft, actions))
     }
 
@@ -204,6 +204,9 @@ impl<R: Rng> Raft<R> {
     }
 
     /// Handles a message, and appends the resulting actions to the list.
+    ///
+    /// This calls the same handlers as [`Event::Receive`], which would cost a `Node` over 2 % more
+    /// instructions.
     pub(crate) fn receive_onto(&mut self, from: NodeId, message: &Message, actions: &mut Actions) {
         if let Some(request) = self.expected_heartbeat(from, message) {
             rounds::on_heartbeat(self, from, request, actions);
@@ -270,6 +273,9 @@ impl<R: Rng> Raft<R> {
                 facts::learn_commit(self, position, term, actions)
             }
             Event::Suspect { peer } => succession::suspect(self, peer, actions),
+            Event::NotifyCommit { follower } => commit::notify(self, follower, actions),
+            Event::ForgetProgress { follower } => replication::forget_progress(self, follower),
+            Event::ExpectSyncTime { time } => self.expect_sync_time(time),
         }
     }
 

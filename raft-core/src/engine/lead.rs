@@ -8,11 +8,13 @@ use rand_core::Rng;
 use crate::action::{Action, LogAction};
 use crate::engine::merge::sent_entries;
 use crate::engine::{Engine, Payload};
+use crate::event::Event;
 use crate::membership::{Change, ChangeRefusal};
 use crate::message::{AppendEntries, Message};
+use crate::replication;
 use crate::report::ProposalRefusal;
+use crate::role::RoleKind;
 use crate::types::{LogIndex, LogPosition, NodeId};
-use crate::{commit, replication};
 
 impl<R: Rng, I: Copy + Ord + Add<Duration, Output = I>, E: Payload> Engine<R, I, E> {
     /// Appends new entries to the leader's log, and returns the position of the last one.
@@ -31,13 +33,16 @@ impl<R: Rng, I: Copy + Ord + Add<Duration, Output = I>, E: Payload> Engine<R, I,
         if self.extends_proposal(&mut entries) {
             return Ok(self.raft.state().last_log());
         }
-        self.begin_step();
-        if let Err(reason) = replication::propose(&mut self.raft, entries.len(), &mut self.actions)
-        {
+        if let Some(reason) = self.raft.proposal_refusal() {
+            self.begin_step();
             return Err((reason, entries));
         }
-        if !entries.is_empty() {
+        let count = entries.len();
+        self.handle(Event::Propose { count });
+        if self.actions.writes_after().is_some() {
             self.queue_entries(entries);
+        } else if count > 0 {
+            return Err((ProposalRefusal::LogFull, entries));
         }
         Ok(self.raft.state().last_log())
     }
@@ -49,15 +54,22 @@ impl<R: Rng, I: Copy + Ord + Add<Duration, Output = I>, E: Payload> Engine<R, I,
         content: impl FnOnce() -> E,
     ) -> Result<LogPosition, ChangeRefusal> {
         self.raft.check_change(change, None)?;
-        self.begin_step();
-        replication::lead_entries(&mut self.raft, 1, Some(change), &mut self.actions)
-            .map_err(|_| ChangeRefusal::LogFull)?;
+        self.handle(Event::ChangeMembers {
+            change,
+            since: None,
+        });
+        if self.actions.writes_after().is_none() {
+            return Err(ChangeRefusal::LogFull);
+        }
         self.queue_entries(content());
         Ok(self.raft.state().last_log())
     }
 
     /// Adds the entries to the latest step, if that was a proposal and the driver has not taken any of its actions yet. Returns whether it
     /// did.
+    ///
+    /// This changes the core without an event. With a step for each proposal, batches of 64 would
+    /// take almost three times as many instructions.
     #[inline]
     fn extends_proposal(&mut self, entries: &mut E) -> bool {
         let step = self.actions.before_step();
@@ -113,16 +125,6 @@ impl<R: Rng, I: Copy + Ord + Add<Duration, Output = I>, E: Payload> Engine<R, I,
         repeats
     }
 
-    /// Forgets what a follower has acknowledged, so that the leader probes its log as it does at the start of a term.
-    #[cold]
-    pub(crate) fn forget_progress(&mut self, follower: NodeId) {
-        let state = &mut self.raft.state;
-        let (slot, last) = (state.membership.slot_of(follower), state.last_log());
-        if let (Some(slot), Some(replication)) = (slot, state.role.replication_mut()) {
-            replication.add_follower(slot, last.index.next());
-        }
-    }
-
     /// Omits the message that notifies each follower when the whole log is committed. A follower then learns of a commit with the next
     /// entries or the next round of heartbeats, unless you call [`tell_commit`](Engine::tell_commit) for it. The first commit of a term and
     /// the commit of a membership change are still announced immediately.
@@ -137,7 +139,23 @@ impl<R: Rng, I: Copy + Ord + Add<Duration, Output = I>, E: Payload> Engine<R, I,
     ///
     /// This call is a step, so execute the resulting actions afterwards.
     pub fn tell_commit(&mut self, follower: NodeId, through: LogIndex) {
-        self.begin_step();
-        commit::tell_commit(&mut self.raft, follower, through, &mut self.actions);
+        if self.awaits_commit(follower, through) {
+            self.handle(Event::NotifyCommit { follower });
+        } else {
+            self.begin_step();
+        }
+    }
+
+    /// Records the wait. Returns whether the follower should be sent the commit index now.
+    fn awaits_commit(&mut self, follower: NodeId, through: LogIndex) -> bool {
+        let state = self.raft.state();
+        if state.role().kind() == RoleKind::Leader
+            && let Some(slot) = self.raft.slot_of_peer(follower)
+            && let Some(notices) = &mut self.actions.notices
+        {
+            notices.note_awaited(slot, through);
+            return notices.is_awaited(slot, state.commit());
+        }
+        false
     }
 }

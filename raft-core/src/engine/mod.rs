@@ -398,8 +398,9 @@ impl<R: Rng, I: Copy + Ord + Add<Duration, Output = I>, E: Payload> Engine<R, I,
     /// For `raft-replica`, which measures the disks: extends the leader's waits that include a sync by `sync_time`, and replaces the two
     /// election timeouts of [`is_stalled`](Engine::is_stalled). Safety depends on neither.
     pub fn allow_for_slow_disks(&mut self, sync_time: Duration, stall_timeout: Duration) {
-        let rounds = sync_time.as_nanos() / self.raft.config.heartbeat_interval.as_nanos().max(1);
-        self.raft.sync_rounds = u32::try_from(rounds).unwrap_or(u32::MAX);
+        // This step has no actions, so it need not end the latest one, which a proposal may extend.
+        let actions = self.raft.step(Event::ExpectSyncTime { time: sync_time });
+        debug_assert!(actions.is_empty());
         if let Some(writes) = &mut self.writes {
             writes.stall_timeout = stall_timeout;
         }

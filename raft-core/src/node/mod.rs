@@ -358,7 +358,7 @@ impl<T, I: Time> Node<T, I> {
     fn on_report(&mut self, report: Report) {
         if let Report::EntriesLost { follower } = report {
             // Otherwise the follower would stay behind, and its vote could elect a leader without those entries.
-            self.engine.forget_progress(follower);
+            self.engine.step(Event::ForgetProgress { follower });
         } else if let Report::Transition { role, reason, .. } = report {
             self.outdated.on_transition(role);
             if reason == TransitionReason::LogStalled {

@@ -1,5 +1,7 @@
 //! A step accepts any event with any field values. The fuzz target `node` tests this more thoroughly.
 
+use std::time::Duration;
+
 use raft_core::log::{Change, LogError, StoredLog};
 use raft_core::message::{AppendEntriesResponse, AppendResult, Round};
 use raft_core::state::RestoreError;
@@ -42,6 +44,13 @@ fn the_largest_numbers_are_harmless() {
             members: Box::new(Membership::new(&many).unwrap()),
         },
     ];
+    events.push(Event::ExpectSyncTime {
+        time: Duration::MAX,
+    });
+    for follower in [1, 2, u64::MAX].map(NodeId) {
+        events.push(Event::NotifyCommit { follower });
+        events.push(Event::ForgetProgress { follower });
+    }
     let through = LogIndex(u64::MAX);
     let messages = [
         response(AppendResult::Matched { through }),

@@ -228,6 +228,13 @@ pub(super) fn event(event: &Event) -> String {
         }
         Event::LogTailMoved(last) => format!("its last log entry is {}", log(*last)),
         Event::Suspect { peer } => format!("gets a hint that node {peer} has failed"),
+        Event::NotifyCommit { follower } => {
+            format!("is asked to send node {follower} the commit index")
+        }
+        Event::ForgetProgress { follower } => {
+            format!("forgets what node {follower} has acknowledged")
+        }
+        Event::ExpectSyncTime { time } => format!("expects a sync to take {time:?}"),
         Event::Pause => "is asked not to campaign".to_owned(),
         Event::Resume => "may campaign again".to_owned(),
         Event::RaiseTerm { at_least } => format!("is asked to raise its term to {at_least}"),
