@@ -385,7 +385,7 @@ def answer_read() -> Action:
 
 
 def confirm_read() -> Action:
-    """A leader confirms a read. Any node may serve it once it has applied what the leader has applied now."""
+    """A leader confirms a read, of its own or of another node, with the entries it has applied."""
     return Action(
         {
             "read_has_begun": s.begun(read),
@@ -394,7 +394,23 @@ def confirm_read() -> Action:
             "quorum_has_answered": forall([m], member(m, quorum), Or(m == node, s.answered(read, m, current_term))),
             "quorum_is_majority": majority(quorum, config(log)),
         },
-        replace(s, served=put(s.served, [read, s.last_applied(node)], TRUE)),
+        replace(s, confirmed=put(s.confirmed, [read, s.last_applied(node)], TRUE)),
+    )
+
+
+def serve_read() -> Action:
+    """Any node serves a read from its entries up to `entry`. A leader has confirmed it with `base`.
+
+    The node knows only the index of `base`, and that leader may have been replaced since. `entry`
+    may end a snapshot that the node has loaded, but has not made durable yet.
+    """
+    return Action(
+        {
+            "read_is_confirmed": s.confirmed(read, base),
+            "reaches_read_index": index(base) <= index(entry),
+            "entry_is_applied": And(s.is_applied(entry), prefix(entry, commit)),
+        },
+        replace(s, served=put(s.served, [read, entry], TRUE)),
     )
 
 
@@ -423,5 +439,6 @@ ACTIONS: dict[str, Action] = {
         begin_read,
         answer_read,
         confirm_read,
+        serve_read,
     ]
 }

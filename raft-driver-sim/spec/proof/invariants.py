@@ -85,7 +85,7 @@ def durability(s: State) -> Formula:
 @safety_property
 @invariant
 def linearizable_reads(s: State) -> Formula:
-    """A read sees only applied entries, and every entry that any node had applied when it began."""
+    """On any node, a read sees only applied entries, and every entry that any node had applied when it began."""
     return forall([r, y], s.served(r, y), And(s.begun(r), s.applied(y), forall([x], s.applied_before(r, x), prefix(x, y))))
 
 
@@ -402,6 +402,13 @@ def reads_follow_commits(s: State) -> Formula:
     """The entries that a read must see were committed by leaders that were elected before it began."""
     is_earlier = s.rank(term_of(y)) < s.elections_before(r)
     return forall([r, x], s.applied_before(r, x), Exists([y], And(has_source(s, x, y), is_earlier)))
+
+
+@invariant
+def confirmations_are_current(s: State) -> Formula:
+    """A leader confirms a read with applied entries, which include all that the read must see."""
+    is_current = forall([x], s.applied_before(r, x), prefix(x, y))
+    return forall([r, y], s.confirmed(r, y), And(s.begun(r), s.applied(y), is_current))
 
 
 @invariant

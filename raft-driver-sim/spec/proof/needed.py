@@ -58,9 +58,12 @@ NEEDED: dict[tuple[str, str], str] = {
     ("restart", "snapshot_is_applied"): "keeps commit_indexes_are_justified",
     ("begin_read", "read_is_new"): "keeps linearizable_reads",
     ("answer_read", "read_has_begun"): "keeps answers_follow_elections",
-    ("confirm_read", "read_has_begun"): "keeps linearizable_reads",
+    ("confirm_read", "read_has_begun"): "keeps confirmations_are_current",
     ("confirm_read", "is_leader"): "has leader_has_applied_earlier_entries",
     ("confirm_read", "has_applied_in_term"): "has leader_has_applied_earlier_terms",
     ("confirm_read", "quorum_has_answered"): "has no_later_leader_before_read",
     ("confirm_read", "quorum_is_majority"): "has no_later_leader_before_read",
+    ("serve_read", "read_is_confirmed"): "keeps linearizable_reads",
+    ("serve_read", "reaches_read_index"): "keeps linearizable_reads",
+    ("serve_read", "entry_is_applied"): "keeps linearizable_reads",
 }

@@ -98,10 +98,13 @@ class State:
     lost: Function = variable(Log, Bool, initially=FALSE)
     # The entries that any node has applied. Snapshots and reports of commits refer to these.
     applied: Function = variable(Log, Bool, initially=FALSE)
-    # For each read: the number of elections and the applied entries when it began, and the logs from which it may be served.
+    # For each read: the number of elections and the applied entries when it began.
     begun: Function = variable(Read, Bool, initially=FALSE)
     elections_before: Function = variable(Read, Int)
     applied_before: Function = variable(Read, Log, Bool, initially=FALSE)
+    # The logs with which a leader has confirmed it. A follower gets only the index of such a log.
+    confirmed: Function = variable(Read, Log, Bool, initially=FALSE)
+    # The logs from which it was served.
     served: Function = variable(Read, Log, Bool, initially=FALSE)
 
     def author(self, entry: Value) -> Value:

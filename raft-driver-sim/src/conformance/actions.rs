@@ -32,6 +32,7 @@ pub(super) enum Action {
     BeginRead { read: u64 },
     AnswerRead { read: u64 },
     ConfirmRead { read: u64, quorum: NodeSet },
+    ServeRead { read: u64, entry: Log, base: Log },
 }
 
 /// The error is the name of the first guard that does not hold.
@@ -81,6 +82,7 @@ pub(super) fn check(spec: &Spec, id: NodeId, action: &Action) -> Verdict {
         Action::BeginRead { read } => guard("read_is_new", !spec.reads.contains_key(&read)),
         Action::AnswerRead { read } => guard("read_has_begun", spec.reads.contains_key(&read)),
         Action::ConfirmRead { read, quorum } => it.confirm_read(read, quorum),
+        Action::ServeRead { read, entry, base } => it.serve_read(read, entry, base),
     }
 }
 
@@ -225,13 +227,22 @@ impl Guards<'_> {
 
     fn confirm_read(&self, read: u64, quorum: NodeSet) -> Verdict {
         let node = self.node;
-        let answers = self.spec.reads.get(&read).ok_or("read_has_begun")?;
+        let answers = &self.spec.reads.get(&read).ok_or("read_has_begun")?.answers;
         self.is_leader()?;
         guard("has_applied_in_term", node.last_applied.term == node.term)?;
         let has_answered =
             |it| it == self.id || answers.get(&it).is_some_and(|term| *term <= node.term);
         guard("quorum_has_answered", quorum.iter().all(has_answered))?;
         self.is_majority(quorum)
+    }
+
+    fn serve_read(&self, read: u64, entry: Log, base: Log) -> Verdict {
+        let read = self.spec.reads.get(&read);
+        let is_confirmed = read.is_some_and(|read| read.confirmed.contains(&base));
+        guard("read_is_confirmed", is_confirmed)?;
+        guard("reaches_read_index", base.index <= entry.index)?;
+        let is_applied = self.is_applied(entry) && self.prefix(entry, self.node.commit);
+        guard("entry_is_applied", is_applied)
     }
 
     fn is_leader(&self) -> Verdict {

@@ -118,7 +118,7 @@ impl Conformance {
         }
     }
 
-    fn wrote(&mut self, id: NodeId, log: Log) -> Checked {
+    pub(super) fn wrote(&mut self, id: NodeId, log: Log) -> Checked {
         let driver = self.driver(id);
         let next = driver.writes.get(driver.written).map(|it| it.1);
         equal("the log after the next write", Some(log), next)?;
@@ -244,7 +244,7 @@ impl Conformance {
             .filter(|(read, term, round)| {
                 let is_later =
                     response.success && response.term == *term && response.round >= *round;
-                is_later && !self.spec.reads[read].contains_key(&id)
+                is_later && !self.spec.reads[read].answers.contains_key(&id)
             });
         let reads: Vec<u64> = reads.map(|it| it.0).collect();
         let mut reads = reads.into_iter();
@@ -253,10 +253,26 @@ impl Conformance {
 
     /// The leader serves a read from the entries up to `applied`.
     pub(crate) fn read_served(&mut self, id: NodeId, read: u64, applied: LogIndex) -> Checked {
-        let quorum = self.spec.reads[&read].keys().copied().chain([id]).collect();
+        self.read_confirmed(id, read, applied)?;
+        self.read_served_from(id, read, self.spec.node(id).last_applied)
+    }
+
+    /// The leader confirms a read with this read index.
+    pub(super) fn read_confirmed(&mut self, id: NodeId, read: u64, index: LogIndex) -> Checked {
+        let node = self.spec.node(id);
+        let specified = node.last_applied.index;
+        let answers = self.spec.reads[&read].answers.iter();
+        let supporters = answers.filter_map(|(voter, term)| (*term <= node.term).then_some(*voter));
+        let quorum = supporters.chain([id]).collect();
         self.take(id, Action::ConfirmRead { read, quorum })?;
-        let specified = self.spec.node(id).last_applied.index;
-        equal("the applied index of a read", applied, specified)
+        equal("the read index", index, specified)
+    }
+
+    /// Any node serves a read from its entries up to `entry`.
+    pub(super) fn read_served_from(&mut self, id: NodeId, read: u64, entry: Log) -> Checked {
+        let shortest = self.spec.reads[&read].confirmed.first();
+        let base = shortest.copied().unwrap_or(EMPTY);
+        self.take(id, Action::ServeRead { read, entry, base })
     }
 
     /// The leader has served a read or refused it.

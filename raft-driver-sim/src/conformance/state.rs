@@ -2,7 +2,7 @@
 //!
 //! A set of entries that contains all prefixes of its elements is stored as its longest log. The history that no guard reads is omitted.
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 use raft_core::{LogIndex, NodeId, Term};
 use serde::Serialize;
@@ -80,8 +80,16 @@ pub(super) struct Spec {
     pub(super) applied: Log,
     /// Each counted entry that its leader has lost.
     pub(super) lost: Vec<Log>,
-    /// For each read in progress, the lowest term with which each node has answered.
-    pub(super) reads: BTreeMap<u64, BTreeMap<NodeId, Term>>,
+    /// The reads in progress.
+    pub(super) reads: BTreeMap<u64, Read>,
+}
+
+#[derive(Clone, Debug, Default)]
+pub(super) struct Read {
+    /// The lowest term with which each node has answered.
+    pub(super) answers: BTreeMap<NodeId, Term>,
+    /// The logs with which a leader has confirmed the read. Each is a prefix of the later ones.
+    pub(super) confirmed: BTreeSet<Log>,
 }
 
 pub(super) fn longer(one: Log, other: Log) -> Log {
@@ -159,12 +167,16 @@ impl Spec {
                 self.applied = longer(self.applied, entry);
             }
             Action::Restart { entry, base } => self.restart(id, entry, base),
-            Action::BeginRead { read } => _ = self.reads.insert(read, BTreeMap::new()),
+            Action::BeginRead { read } => _ = self.reads.insert(read, Read::default()),
             Action::AnswerRead { read } => {
-                let answers = self.reads.entry(read).or_default();
+                let answers = &mut self.reads.entry(read).or_default().answers;
                 answers.entry(id).or_insert(node.term);
             }
-            Action::ConfirmRead { .. } => {}
+            Action::ConfirmRead { read, .. } => {
+                let confirmed = &mut self.reads.entry(read).or_default().confirmed;
+                confirmed.insert(node.last_applied);
+            }
+            Action::ServeRead { .. } => {}
         }
     }
 
