@@ -1,6 +1,7 @@
 //! The ordering of writes and actions that [`Node`](crate::Node), the member of `raft-replica` and the simulator share. It is not a stable
 //! interface.
 
+pub mod journal;
 mod lead;
 mod memory_log;
 mod merge;
@@ -25,6 +26,7 @@ use crate::raft::Raft;
 use crate::stored_log::{RestoreError, StoredLog};
 use crate::types::{HardState, LogPosition, NodeId};
 
+use journal::Journal;
 pub use memory_log::{Entry, MemoryLog};
 pub use next::Next;
 pub use payload::Payload;
@@ -65,6 +67,7 @@ pub struct Engine<R, I, E = ()> {
     writing: bool,
     /// None without a log.
     writes: Option<Box<Writes<I, E>>>,
+    pub(crate) journal: Journal,
 }
 
 impl<R: Rng, I: Copy + Ord + Add<Duration, Output = I>> Engine<R, I> {
@@ -122,6 +125,7 @@ impl<R: Rng, I: Copy + Ord + Add<Duration, Output = I>, E: Payload> Engine<R, I,
             carried_out,
             writing: false,
             writes: None,
+            journal: Journal::default(),
         }
     }
 
@@ -135,6 +139,7 @@ impl<R: Rng, I: Copy + Ord + Add<Duration, Output = I>, E: Payload> Engine<R, I,
             carried_out: 0,
             writing: false,
             writes,
+            journal: Journal::default(),
         }
     }
 
@@ -206,6 +211,9 @@ impl<R: Rng, I: Copy + Ord + Add<Duration, Output = I>, E: Payload> Engine<R, I,
             prev = Some(request.prev_log.index);
         }
         self.raft.receive_onto(from, &message, &mut self.actions);
+        if self.journal.is_recording() {
+            self.note_step(Event::Receive { from, message });
+        }
         if let Some(after) = self.actions.writes_after() {
             let known = prev.map_or(0, |prev| after.0.saturating_sub(prev.0));
             if known > 0 {
@@ -219,7 +227,19 @@ impl<R: Rng, I: Copy + Ord + Add<Duration, Output = I>, E: Payload> Engine<R, I,
     #[inline]
     fn handle(&mut self, event: Event) {
         self.begin_step();
-        self.raft.handle(event, &mut self.actions);
+        if self.journal.is_recording() {
+            self.raft.handle(event.clone(), &mut self.actions);
+            self.note_step(event);
+        } else {
+            self.raft.handle(event, &mut self.actions);
+        }
+    }
+
+    #[cold]
+    fn note_step(&mut self, event: Event) {
+        let actions = self.actions.latest_step();
+        self.journal
+            .note_step(Some(event), actions, self.raft.state());
     }
 
     #[inline]
@@ -399,8 +419,11 @@ impl<R: Rng, I: Copy + Ord + Add<Duration, Output = I>, E: Payload> Engine<R, I,
     /// election timeouts of [`is_stalled`](Engine::is_stalled). Safety depends on neither.
     pub fn allow_for_slow_disks(&mut self, sync_time: Duration, stall_timeout: Duration) {
         // This step has no actions, so it need not end the latest one, which a proposal may extend.
-        let actions = self.raft.step(Event::ExpectSyncTime { time: sync_time });
+        let event = Event::ExpectSyncTime { time: sync_time };
+        let actions = self.raft.step(event.clone());
         debug_assert!(actions.is_empty());
+        self.journal
+            .note_step(Some(event), &actions, self.raft.state());
         if let Some(writes) = &mut self.writes {
             writes.stall_timeout = stall_timeout;
         }

@@ -23,6 +23,7 @@ mod encoding;
 mod hints;
 mod identity;
 mod inputs;
+mod journal;
 mod log;
 mod memory;
 mod network;
@@ -51,6 +52,7 @@ use core::time::Duration;
 use crate::action::{Action, Leadership, LogAction, TimerAction};
 use crate::config::Config;
 use crate::driver::Lease;
+use crate::engine::journal::Entry;
 use crate::engine::{self, Engine};
 use crate::event::{Event, Timer};
 use crate::membership::Membership;
@@ -268,6 +270,9 @@ impl<T, I: Time> Node<T, I> {
                 self.poll_engine(&now)
             };
             if let Some(next) = next {
+                if self.engine.journal.is_recording() {
+                    self.note_output(&next);
+                }
                 return next;
             }
         }
@@ -278,7 +283,11 @@ impl<T, I: Time> Node<T, I> {
         if self.outbox.is_due {
             return self.release_held();
         }
-        match self.engine.next(&now) {
+        let next = self.engine.next(&now);
+        if self.engine.journal.is_recording() {
+            self.note_action(&next);
+        }
+        match next {
             engine::Next::CarryOut(action) => self.carry_out(action, now),
             engine::Next::Write(append, batch) => Some(self.write(Run { append, batch }, now)),
             engine::Next::Sync => {
@@ -412,6 +421,7 @@ impl<T, I: Time> Node<T, I> {
     /// Reports that the records before the latest [`Next::Sync`] are durable.
     #[inline]
     pub fn synced(&mut self) {
+        self.engine.journal.note(|| Entry::Synced);
         self.is_stalled = false;
         if core::mem::take(&mut self.slow_syncs.is_overdue) {
             self.allow_for_slow_syncs();

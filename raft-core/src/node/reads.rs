@@ -11,6 +11,7 @@ use alloc::collections::{BTreeMap, VecDeque};
 
 use super::packet::{Body, Nonce};
 use super::{Failure, Next, Node, Packet, PacketRefusal, Time};
+use crate::engine::journal::{self, ReadStep};
 use crate::shrink::Shrink;
 use crate::types::{LogIndex, NodeId, Term};
 
@@ -19,7 +20,8 @@ const MAX_READS: usize = 65_536;
 
 #[derive(Clone, PartialEq, Eq, Hash)]
 enum Reader<T> {
-    Local(T),
+    /// A ticket, and the number of the read.
+    Local(T, u64),
     Follower(NodeId, Nonce),
 }
 
@@ -35,6 +37,7 @@ struct Unconfirmed<T, I> {
 #[derive(Clone, PartialEq, Eq, Hash)]
 struct Confirmed<T, I> {
     ticket: T,
+    number: u64,
     /// The entry that must be applied first.
     index: LogIndex,
     deadline: Option<I>,
@@ -44,6 +47,8 @@ struct Confirmed<T, I> {
 pub(super) struct Reads<T, I> {
     unconfirmed: VecDeque<Unconfirmed<T, I>>,
     confirmed: VecDeque<Confirmed<T, I>>,
+    /// The number of the latest local read. It identifies the read in the journal.
+    number: u64,
     /// The count of the latest request, and when to repeat it.
     count: u64,
     repeat: Option<I>,
@@ -58,6 +63,7 @@ impl<T, I> Reads<T, I> {
         Reads {
             unconfirmed: VecDeque::new(),
             confirmed: VecDeque::new(),
+            number: 0,
             count: 0,
             repeat: None,
             asked: None,
@@ -98,7 +104,10 @@ impl<T, I: Time> Node<T, I> {
         if self.reads.is_full() {
             self.refuse(ticket, Failure::Unavailable);
         } else {
-            self.reads.push(Reader::Local(ticket));
+            self.reads.number += 1;
+            let number = self.reads.number;
+            self.engine.journal.note_read(ReadStep::Began(number));
+            self.reads.push(Reader::Local(ticket, number));
         }
     }
 
@@ -113,6 +122,9 @@ impl<T, I: Time> Node<T, I> {
         if self.reads.is_full() {
             return Err(PacketRefusal::Busy);
         }
+        self.engine
+            .journal
+            .note_read(ReadStep::Accepted(nonce.id()));
         self.reads.push(Reader::Follower(from, nonce));
         Ok(())
     }
@@ -167,8 +179,9 @@ impl<T, I: Time> Node<T, I> {
         } in self.reads.unconfirmed.drain(..confirmed)
         {
             match reader {
-                Reader::Local(ticket) => self.reads.confirmed.push_back(Confirmed {
+                Reader::Local(ticket, number) => self.reads.confirmed.push_back(Confirmed {
                     ticket,
+                    number,
                     index,
                     deadline,
                 }),
@@ -196,34 +209,56 @@ impl<T, I: Time> Node<T, I> {
             read.deadline = Some(now + self.limits.request_timeout);
         }
         if let Some(count) = self.confirmed_count(now) {
+            if self.engine.journal.is_recording() {
+                self.note_confirmed(count, now);
+            }
             self.confirm_reads(count, self.applied.index);
         }
-        let (
-            Reads {
-                confirmed,
-                unconfirmed,
-                ..
-            },
-            applied,
-        ) = (&mut self.reads, self.applied.index);
-        while confirmed
-            .front()
-            .is_some_and(|it| it.index <= applied || it.deadline <= Some(now))
-        {
-            self.out
-                .extend(confirmed.pop_front().map(|it| match it.index <= applied {
-                    true => Next::Ready(it.ticket),
-                    false => Next::Failed(it.ticket, Failure::Unavailable),
-                }));
+        let journal = &mut self.engine.journal;
+        let applied = self.applied;
+        let is_over =
+            |read: &mut Confirmed<T, I>| read.index <= applied.index || read.deadline <= Some(now);
+        while let Some(read) = self.reads.confirmed.pop_front_if(is_over) {
+            if read.index <= applied.index {
+                journal.note_read(ReadStep::Served(read.number, applied));
+                self.out.push_back(Next::Ready(read.ticket));
+            } else {
+                journal.note_read(ReadStep::Failed(read.number));
+                self.out
+                    .push_back(Next::Failed(read.ticket, Failure::Unavailable));
+            }
         }
-        let expired = unconfirmed.partition_point(|it| it.deadline <= Some(now));
+        let unconfirmed = &mut self.reads.unconfirmed;
+        let expired = unconfirmed.partition_point(|read| read.deadline <= Some(now));
         for read in unconfirmed.drain(..expired) {
-            if let Reader::Local(ticket) = read.reader {
+            if let Reader::Local(ticket, number) = read.reader {
+                journal.note_read(ReadStep::Failed(number));
                 self.out
                     .push_back(Next::Failed(ticket, Failure::Unavailable));
             }
         }
         self.request_confirmation(now);
+    }
+
+    #[cold]
+    fn note_confirmed(&mut self, count: u64, now: I) {
+        let is_leased = self.reads_by_lease(now);
+        let unconfirmed = self.reads.unconfirmed.iter();
+        for read in unconfirmed.take_while(|read| read.count <= count) {
+            let reader = match read.reader {
+                Reader::Local(_, number) => journal::Reader::Local(number),
+                Reader::Follower(_, nonce) => journal::Reader::Follower(nonce.id()),
+            };
+            self.engine.journal.note_read(if is_leased {
+                ReadStep::Leased(reader)
+            } else {
+                ReadStep::Confirmed(reader, self.applied.index)
+            });
+        }
+    }
+
+    fn reads_by_lease(&self, now: I) -> bool {
+        self.limits.lease_reads && self.lease().valid_at(now) == Some(self.state().current_term())
     }
 
     /// The count up to which this node can confirm reads as the leader.
@@ -233,7 +268,7 @@ impl<T, I: Time> Node<T, I> {
         if !self.is_leader() || self.applied.term != term {
             return None;
         }
-        if self.limits.lease_reads && self.lease().valid_at(now) == Some(term) {
+        if self.reads_by_lease(now) {
             return Some(u64::MAX);
         }
         Some(members.reached(|slot| {

@@ -6,11 +6,14 @@
 //!
 //! - The specification: `logs`, `state` and `actions`.
 //! - The mapping: `steps` (the core) and `driver` (its disk, messages and reads).
+//! - `node` and `node_reads` feed the journals of whole `Node`s into that mapping.
 //! - `sample` records actions, so that the prover's own formulas can check this copy of the specification.
 
 mod actions;
 mod driver;
 mod logs;
+mod node;
+mod node_reads;
 mod sample;
 mod state;
 mod steps;
@@ -24,6 +27,8 @@ use self::driver::Driver;
 use self::logs::Members;
 use self::sample::Sample;
 use self::state::Spec;
+
+pub(crate) use self::node::NodeConformance;
 
 /// The checker of one cluster whose nodes replicate a log. Their ids count from 0.
 #[derive(Clone, Debug)]
