@@ -3,7 +3,7 @@
 use raft_core::log::Change;
 use raft_core::message::{AppendResult, Round};
 use raft_core::state::{Progress, Role};
-use raft_core::{LogIndex, Message, NodeId, Options, Report, Timer};
+use raft_core::{Event, LogIndex, Message, NodeId, Options, Report, Timer};
 
 use super::replicas::{Parcel, Replicas};
 use super::steps::*;
@@ -151,6 +151,31 @@ fn a_follower_that_lost_entries_is_reported_once() {
         replicas.round(1);
         assert_eq!(reports(&replicas.respond(2, lost)), []);
     }
+}
+
+#[test]
+fn a_leader_that_forgets_a_followers_progress_probes_its_log_again() {
+    let mut replicas = replicated();
+    for follower in [1, 2].map(NodeId) {
+        assert_eq!(replicas.step(1, Event::ForgetProgress { follower }), []);
+    }
+    assert_eq!(progress(&replicas, 1).matched, LogIndex(4));
+    assert_eq!(progress(&replicas, 2).matched, LogIndex(0));
+    replicas.round(1);
+    assert_eq!(progress(&replicas, 2).matched, LogIndex(4));
+}
+
+#[test]
+fn only_a_leader_sends_the_commit_index_on_request() {
+    let mut replicas = replicated();
+    let follower = NodeId(2);
+    let actions = replicas.step(1, Event::NotifyCommit { follower });
+    let [notice] = sent_to(2, &actions)[..] else {
+        panic!("{actions:?}");
+    };
+    assert_eq!(notice.leader_commit, LogIndex(4));
+    assert_eq!(notice.entries.count, 0);
+    assert_eq!(replicas.step(3, Event::NotifyCommit { follower }), []);
 }
 
 // Node 1 leads twice, and entries of its first term arrive in its second. Without it: a healthy follower is reported.
