@@ -5,6 +5,7 @@
 //! With it, nothing is recorded until the first `Node::take_journal`. So a program behaves the same
 //! if another crate in its build enables the feature.
 
+use alloc::boxed::Box;
 use alloc::vec::Vec;
 
 use crate::action::Action;
@@ -18,14 +19,7 @@ pub enum Entry {
     /// The node was restored from records with this hard state. Its first step follows.
     Restored(HardState),
     /// The core has taken a step.
-    Stepped {
-        /// `None` for the step that restores the core.
-        event: Option<Event>,
-        /// The actions of the step, which the node executes later.
-        actions: Vec<Action>,
-        /// The state after the step.
-        state: State,
-    },
+    Stepped(Box<Step>),
     /// The node has executed an action. A message is recorded as it leaves, after any splitting.
     Executed(Action),
     /// The node has asked for a sync of all its records.
@@ -34,6 +28,27 @@ pub enum Entry {
     Synced,
     /// A read has made progress.
     Read(ReadStep),
+}
+
+/// A step of the core.
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
+pub struct Step {
+    /// `None` for the step that restores the core.
+    pub event: Option<Event>,
+    /// The actions of the step, which the node executes later.
+    pub actions: Vec<Action>,
+    /// The state after the step.
+    pub state: State,
+}
+
+impl Entry {
+    pub(crate) fn stepped(event: Option<Event>, actions: &[Action], state: &State) -> Entry {
+        Entry::Stepped(Box::new(Step {
+            event,
+            actions: actions.to_vec(),
+            state: state.clone(),
+        }))
+    }
 }
 
 /// Identifies a request for terms or for a read index: its sender, the start of that node, and a
@@ -100,14 +115,5 @@ impl Journal {
     #[inline(always)]
     pub(crate) fn note_read(&mut self, step: ReadStep) {
         self.note(|| Entry::Read(step));
-    }
-
-    #[inline(always)]
-    pub(crate) fn note_step(&mut self, event: Option<Event>, actions: &[Action], state: &State) {
-        self.note(|| Entry::Stepped {
-            event,
-            actions: actions.to_vec(),
-            state: state.clone(),
-        });
     }
 }

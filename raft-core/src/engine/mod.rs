@@ -26,7 +26,7 @@ use crate::raft::Raft;
 use crate::stored_log::{RestoreError, StoredLog};
 use crate::types::{HardState, LogPosition, NodeId};
 
-use journal::Journal;
+use journal::{Entry as JournalEntry, Journal};
 pub use memory_log::{Entry, MemoryLog};
 pub use next::Next;
 pub use payload::Payload;
@@ -239,7 +239,7 @@ impl<R: Rng, I: Copy + Ord + Add<Duration, Output = I>, E: Payload> Engine<R, I,
     fn note_step(&mut self, event: Event) {
         let actions = self.actions.latest_step();
         self.journal
-            .note_step(Some(event), actions, self.raft.state());
+            .note(|| JournalEntry::stepped(Some(event), actions, self.raft.state()));
     }
 
     #[inline]
@@ -423,7 +423,7 @@ impl<R: Rng, I: Copy + Ord + Add<Duration, Output = I>, E: Payload> Engine<R, I,
         let actions = self.raft.step(event.clone());
         debug_assert!(actions.is_empty());
         self.journal
-            .note_step(Some(event), &actions, self.raft.state());
+            .note(|| JournalEntry::stepped(Some(event), &actions, self.raft.state()));
         if let Some(writes) = &mut self.writes {
             writes.stall_timeout = stall_timeout;
         }

@@ -22,11 +22,7 @@ impl<T, I: Time> Node<T, I> {
     pub fn take_journal(&mut self) -> alloc::vec::Vec<Entry> {
         let taken = self.engine.journal.entries.replace(alloc::vec![]);
         taken.unwrap_or_else(|| {
-            let first_step = Entry::Stepped {
-                event: None,
-                actions: self.engine.pending().to_vec(),
-                state: self.state().clone(),
-            };
+            let first_step = Entry::stepped(None, self.engine.pending(), self.state());
             alloc::vec![Entry::Restored(self.hard), first_step]
         })
     }

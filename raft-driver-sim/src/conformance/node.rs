@@ -9,10 +9,9 @@
 
 use core::mem::take;
 
-use raft_core::engine::journal::Entry;
+use raft_core::engine::journal::{Entry, Step};
 use raft_core::log::LogAction;
-use raft_core::state::State;
-use raft_core::{Action as Output, Event, HardState, Membership, NodeId};
+use raft_core::{Action as Output, HardState, Membership, NodeId};
 
 use super::actions::Action;
 use super::logs::{EMPTY, Log};
@@ -47,13 +46,6 @@ enum Barrier {
     Snapshot(Log),
 }
 
-#[derive(Debug)]
-struct Step {
-    event: Option<Event>,
-    actions: Vec<Output>,
-    state: State,
-}
-
 impl NodeConformance {
     /// The first `voters` nodes bootstrap the cluster, and the others join it.
     pub(crate) fn new(nodes: usize, voters: usize) -> Self {
@@ -69,9 +61,14 @@ impl NodeConformance {
     /// Checks what a node has done in one call of its driver. A call in which the process crashes
     /// counts too, because its writes may survive.
     pub(crate) fn check(&mut self, id: NodeId, journal: Vec<Entry>) -> Result<(), String> {
-        let mut entries = journal.into_iter();
-        let checked = entries.try_for_each(|entry| self.map_entry(id, entry));
-        checked.map_err(|mismatch| format!("node {id} departs from the specification: {mismatch}"))
+        for entry in journal {
+            if let Err(mismatch) = self.map_entry(id, entry) {
+                return Err(format!(
+                    "node {id} departs from the specification: {mismatch}"
+                ));
+            }
+        }
+        Ok(())
     }
 
     fn map_entry(&mut self, id: NodeId, entry: Entry) -> Checked {
@@ -81,18 +78,10 @@ impl NodeConformance {
                 *progress = Progress::Written(Barrier::Start(stored, Vec::new()));
                 self.reads.crashed(&mut self.checker, id);
             }
-            Entry::Stepped {
-                event,
-                actions,
-                state,
-            } => match progress {
+            Entry::Stepped(step) => match progress {
                 Progress::Written(Barrier::Start(_, steps))
-                | Progress::Syncing(Barrier::Start(_, steps)) => steps.push(Step {
-                    event,
-                    actions,
-                    state,
-                }),
-                _ => self.checker.stepped(id, event.as_ref(), &actions, &state)?,
+                | Progress::Syncing(Barrier::Start(_, steps)) => steps.push(*step),
+                _ => self.stepped(id, &step)?,
             },
             Entry::Executed(output) => self.executed(id, &output)?,
             Entry::SyncBegan => {
@@ -149,18 +138,19 @@ impl NodeConformance {
     }
 
     fn restarted(&mut self, id: NodeId, stored: &HardState, steps: &[Step]) -> Checked {
-        for Step {
-            event,
-            actions,
-            state,
-        } in steps
-        {
-            if event.is_none() {
-                let base = state.log().map_or(EMPTY, |log| log.base());
-                self.checker.restarted(id, stored, base, state.last_log())?;
+        for step in steps {
+            if step.event.is_none() {
+                let base = step.state.log().map_or(EMPTY, |log| log.base());
+                self.checker
+                    .restarted(id, stored, base, step.state.last_log())?;
             }
-            self.checker.stepped(id, event.as_ref(), actions, state)?;
+            self.stepped(id, step)?;
         }
         Ok(())
+    }
+
+    fn stepped(&mut self, id: NodeId, step: &Step) -> Checked {
+        self.checker
+            .stepped(id, step.event.as_ref(), &step.actions, &step.state)
     }
 }
