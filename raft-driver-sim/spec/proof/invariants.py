@@ -85,7 +85,7 @@ def durability(s: State) -> Formula:
 @safety_property
 @invariant
 def linearizable_reads(s: State) -> Formula:
-    """On any node, a read sees only applied entries, and every entry that any node had applied when it began."""
+    """A read sees only applied entries, and every entry that any node had applied when it began."""
     return forall([r, y], s.served(r, y), And(s.begun(r), s.applied(y), forall([x], s.applied_before(r, x), prefix(x, y))))
 
 
