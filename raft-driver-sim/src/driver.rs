@@ -125,13 +125,27 @@
 //! - A `Rewrite` that leaves the old records behind, which only wastes space.
 //! - A crash during the first start, and a program that bootstraps again after it has lost its files.
 
-mod clients;
+mod bytes;
+mod checks;
 mod drills;
+mod durability;
+mod failure;
 mod faults;
 mod history;
+mod links;
+mod load;
+mod operations;
 mod packets;
+mod panics;
+mod process;
+mod recovery;
 mod run;
-mod votes;
+mod script;
+mod search;
+mod seeded;
+mod shrink;
+mod steps;
+mod totals;
 
 use core::fmt;
 use core::ops::Range;
@@ -142,14 +156,16 @@ use raft_core::{Config, Limits, LogIndex, NodeId, Packet, Record};
 
 #[doc(no_inline)]
 pub use crate::cluster::SimDir;
-use crate::replicated::CheckFailure;
+pub use checks::{check_driver, fuzz_driver, replay_driver};
+pub use operations::Operation;
 pub use raft_replica::files::{Dir, File};
-use run::Run;
+pub use search::{Bounds, Searched, search_driver};
+pub use totals::Totals;
 
 /// The seeds for an ordinary test. They find each of the common mistakes many times over.
 pub const DEFAULT_SEEDS: Range<u64> = 0..100;
 
-/// Any error of a driver. It fails the check, unless a simulated crash has caused it.
+/// Any error of a driver. It fails the check, unless a simulated crash or a failed write or sync has caused it.
 pub type Error = Box<dyn std::error::Error>;
 
 /// Your loop and storage, as the checker runs them. One value is one process, and a crash drops it.
@@ -175,16 +191,31 @@ pub trait Driver: Sized + 'static {
     /// Returns [`Node::state`](raft_core::Node::state).
     fn state(&self) -> &State;
 
-    /// For a database that stores its [applied index](raft_core::Node::already_applied), returns that index. Such a driver also implements
-    /// the next two methods, through which each packet with a [state](Packet::state) travels.
+    /// Handles an operation, and returns whether this driver offers it. [`Operation::apply_to`] does
+    /// most of the work. The [report](Totals::not_offered) names the operations that were declined.
+    fn operate(&mut self, id: u64, operation: Operation) -> bool {
+        let _ = (id, operation);
+        false
+    }
+
+    /// For a database that stores its [applied index](raft_core::Node::already_applied), returns
+    /// that index.
     fn applied(&self) -> Option<LogIndex> {
         None
     }
 
-    /// Exports the database for another node. The checker calls this when that node gets the packet, which may be much later than the
-    /// `Snapshot`, and even after a restart.
-    fn export(&mut self) -> Result<Vec<u8>, Error> {
-        Err("a driver that implements `applied` must also implement `export`".into())
+    /// Whether a [state](Packet::state) only stands for a file or a database. Each packet with a
+    /// state then travels through the next two methods.
+    fn exports(&self) -> bool {
+        self.applied().is_some()
+    }
+
+    /// Returns the file that this state names, or an export of the database. The checker calls this
+    /// when another node gets the packet, which may be much later than the `Snapshot`, and even after
+    /// a restart. If the file is gone by then, return `None`, and the packet is lost.
+    fn export(&mut self, state: &[u8]) -> Result<Option<Vec<u8>>, Error> {
+        let _ = state;
+        Err("a driver that `exports` must implement `export`".into())
     }
 
     /// Handles a packet with a state, once the sender's export has been downloaded.
@@ -195,7 +226,14 @@ pub trait Driver: Sized + 'static {
         export: Vec<u8>,
     ) -> Result<(), Error> {
         let _ = (from, packet, export);
-        Err("a driver that implements `applied` must also implement `receive_export`".into())
+        Err("a driver that `exports` must implement `receive_export`".into())
+    }
+
+    /// For this project's own tests: returns `Node::take_journal`, so that the node is checked
+    /// against the proved specification.
+    #[doc(hidden)]
+    fn take_journal(&mut self) -> Vec<raft_core::engine::journal::Entry> {
+        Vec::new()
     }
 }
 
@@ -203,7 +241,7 @@ pub trait Driver: Sized + 'static {
 #[derive(Debug)]
 #[non_exhaustive]
 pub struct Start {
-    /// The id of the node, with the default options.
+    /// The id of the node, with the default options. In some runs its lease is zero.
     pub config: Config,
     /// The limits of this run. They are mostly tiny, so that messages are split, snapshots travel in chunks, and logs are compacted.
     pub limits: Limits,
@@ -275,68 +313,5 @@ impl<D> Job<D> {
 impl<D> fmt::Debug for Job<D> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("Job").finish_non_exhaustive()
-    }
-}
-
-/// What happened in the runs of a check.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-#[non_exhaustive]
-pub struct Totals {
-    /// The power cuts and kills.
-    pub crashes: u64,
-    /// The acknowledged writes.
-    pub writes: u64,
-    /// The successful reads.
-    pub reads: u64,
-    /// The acknowledged membership changes.
-    pub changes: u64,
-    /// The requests whose reply was [`Reply::Unknown`].
-    pub unknown: u64,
-    /// The packets that were sent.
-    pub packets: u64,
-    /// The [jobs](Job) that were spawned.
-    pub jobs: u64,
-}
-
-/// Runs your own loop and storage as a simulated cluster under faults, once for each seed. Pass [`DEFAULT_SEEDS`] in an ordinary test.
-///
-/// The module [`driver`](self) has an example, and lists what is checked and what cannot be seen.
-///
-/// # Errors
-///
-/// The first [`CheckFailure`], which says how to replay its seed. `Timeline::new(&failure.recording).page()` draws the run as a
-/// [timeline](crate::timeline) of the roles, logs, Raft messages and faults. It omits the packets of reads and snapshots.
-pub fn check_driver<D: Driver>(seeds: Range<u64>) -> Result<Totals, CheckFailure> {
-    let mut totals = Totals::default();
-    for seed in seeds {
-        let mut run = Run::<D>::new(seed, totals);
-        if let Err(explanation) = run.complete() {
-            return Err(replay::<D>(seed, explanation));
-        }
-        totals = run.totals;
-    }
-    Ok(totals)
-}
-
-/// Runs a failed seed again to record it, because recording every run would slow down those that pass.
-fn replay<D: Driver>(seed: u64, mut explanation: String) -> CheckFailure {
-    let mut run = Run::<D>::new(seed, Totals::default());
-    run.records = Some(Vec::new());
-    if run.complete().as_ref() != Err(&explanation) {
-        explanation += "\nThe driver is not deterministic: a second run of this seed, which the recording shows, ended differently.";
-    }
-    let command = format!(
-        "check_driver::<{}>({seed}..{})",
-        core::any::type_name::<D>(),
-        seed + 1
-    );
-    let mut recording = run.into_recording();
-    recording.header.failure = Some(explanation.clone());
-    explanation += &format!("\nTo replay it, call {command}.");
-    recording.header.command = Some(command);
-    CheckFailure {
-        seed,
-        explanation,
-        recording: Box::new(recording),
     }
 }

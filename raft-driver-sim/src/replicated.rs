@@ -129,7 +129,7 @@ pub struct CheckFailure {
 
 impl CheckFailure {
     /// For a check that runs no cluster.
-    fn without_recording(seed: u64, explanation: String) -> CheckFailure {
+    pub(crate) fn without_recording(seed: u64, explanation: String) -> CheckFailure {
         let recording = Recorder::default().finish(setup(seed).header(seed), Time::default());
         CheckFailure {
             seed,

@@ -40,6 +40,10 @@ impl Content {
         &self.stable
     }
 
+    pub(super) fn is_unsynced(&self) -> bool {
+        self.cut.is_some() || !self.dirty.is_empty()
+    }
+
     pub(super) fn write(&mut self, offset: usize, bytes: &[u8]) {
         let end = offset + bytes.len();
         extend(&mut self.cached, end);

@@ -1,28 +1,53 @@
-//! The rare events with which a run ends. They would break the checks if they met other faults, so each stage of a drill begins when the
-//! cluster has recovered from the previous one.
+//! The rare events with which a seed's run ends. They would break the checks if they met other
+//! faults, so each stage of a drill begins when the cluster has recovered from the previous one.
 
 use core::time::Duration;
 
-use raft_core::Record;
-use raft_core::state::RoleKind;
+use raft_core::state::State;
+use raft_core::{Packet, Record};
+use serde::{Deserialize, Serialize};
 
+use super::durability::Durability;
 use super::history::History;
-use super::run::{Event, NODES, Run, id};
-use super::votes::Votes;
-use super::{Driver, Request, SimDir};
-use crate::random::{Chance, Random, Stream};
+use super::load::{self, Traffic};
+use super::recovery::{Missing, is_voter};
+use super::run::{Event, Run, id};
+use super::script::{Loss, Setup, Who, ms};
+use super::{Driver, Operation, Request, SimDir};
+use crate::random::{Random, Stream};
 use crate::time::Time;
-use crate::world::ObservedFault;
 
-/// A removed node has this long to learn of its removal, or to give up. It must then send nothing for the second duration.
+/// A removed node has this long to learn of its removal, or to give up. It must then send nothing
+/// for the second duration.
 const TIME_TO_FALL_QUIET: Duration = Duration::from_secs(10);
 const SILENCE: Duration = Duration::from_secs(2);
 
-/// Longer than a packet takes, so that none of an earlier cluster reaches a node that has no identity yet.
-const DOWNTIME: Duration = Duration::from_millis(100);
+/// Longer than a packet takes, so that none of an earlier cluster reaches a node without identity.
+const DOWNTIME: Duration = ms(100);
 
-/// Each half of a slow job, so that a sync takes more than two election timeouts.
-pub(super) const SLOW_JOB: Duration = Duration::from_millis(600);
+/// Each half of a slow job, so that a sync takes almost four election timeouts.
+const SLOW_JOB: Duration = ms(950);
+
+/// The default of `Limits::request_timeout`.
+const USUAL_TIMEOUT_MS: u16 = 10_000;
+
+/// The node that rejoins then needs many chunks.
+const SMALL_CHUNK_BYTES: usize = 64;
+
+const NEW_ADDRESS: &str = "198.51.100.1:7000";
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(super) enum Drill {
+    OlderDisk,
+    SlowJobs,
+    Removal,
+    EarlierCluster,
+    Flood,
+    SteadyInput,
+    HungDisk,
+    Move,
+    Demotion,
+}
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Stage {
@@ -38,50 +63,110 @@ pub(super) enum Stage {
     BootstrapAgain,
     RestoreEarlierCluster,
     ReadEarlierCluster,
-}
-
-const DRILLS: [&[Stage]; 4] = [
-    &[Stage::CopyDisk, Stage::RestoreDisk],
-    &[Stage::SlowJobs],
-    &[Stage::Remove, Stage::RestartRemoved, Stage::RejoinEmpty],
-    &[
-        Stage::CopyDisk,
-        Stage::BootstrapAgain,
-        Stage::RestoreEarlierCluster,
-        Stage::ReadEarlierCluster,
-    ],
-];
-
-pub(super) struct Drill {
-    remaining: &'static [Stage],
-    /// `None` until the drill has begun.
-    pub(super) stage: Option<Stage>,
-    /// When the current stage began, or else when the faults end.
-    pub(super) since: Time,
-    /// The follower that the drill concerns.
-    node: usize,
-    copy: Option<SimDir>,
+    /// These last for a fixed time, and concern the leader.
+    Load(load::Stage),
+    EndLoad,
+    /// These nodes miss the move.
+    StopMinority,
+    Move,
+    /// Only the node that has moved can win, and it needs the votes of those that have missed it.
+    SwapMinority,
+    Demote,
+    Promote,
 }
 
 impl Drill {
-    pub(super) fn new(seed: u64, faults_end: Time) -> Self {
-        Drill {
-            remaining: DRILLS[(seed % DRILLS.len() as u64) as usize],
-            stage: None,
-            since: faults_end,
-            node: 0,
-            copy: None,
+    pub(super) const ALL: [Drill; 9] = [
+        Drill::OlderDisk,
+        Drill::SlowJobs,
+        Drill::Removal,
+        Drill::EarlierCluster,
+        Drill::Flood,
+        Drill::SteadyInput,
+        Drill::HungDisk,
+        Drill::Move,
+        Drill::Demotion,
+    ];
+
+    fn stages(self) -> &'static [Stage] {
+        use Stage::*;
+
+        match self {
+            Drill::OlderDisk => &[CopyDisk, RestoreDisk],
+            Drill::SlowJobs => &[SlowJobs],
+            Drill::Removal => &[Remove, RestartRemoved, RejoinEmpty],
+            Drill::EarlierCluster => &[
+                CopyDisk,
+                BootstrapAgain,
+                RestoreEarlierCluster,
+                ReadEarlierCluster,
+            ],
+            Drill::Flood => &[Load(load::Stage::Flood), EndLoad],
+            Drill::SteadyInput => &[Load(load::Stage::SteadyInput), EndLoad],
+            Drill::HungDisk => &[
+                Load(load::Stage::HangJobs),
+                Load(load::Stage::WriteToHung),
+                EndLoad,
+            ],
+            Drill::Move => &[StopMinority, Move, SwapMinority],
+            Drill::Demotion => &[Demote, Promote],
         }
     }
 
-    pub(super) fn will_slow_jobs(&self) -> bool {
-        self.remaining.contains(&Stage::SlowJobs)
+    /// Sets the limits that the drill needs.
+    pub(super) fn adapt(self, setup: &mut Setup) {
+        match self {
+            Drill::SlowJobs => setup.timeout_ms = USUAL_TIMEOUT_MS,
+            Drill::Removal => setup.packet_bytes = SMALL_CHUNK_BYTES,
+            Drill::Flood => {
+                setup.packet_bytes = load::FLOOD_PACKET_BYTES;
+                setup.snapshot_bytes = load::FLOOD_SNAPSHOT_BYTES;
+            }
+            _ => {}
+        }
+    }
+}
+
+/// How far the drill of a run has come.
+#[derive(Default)]
+pub(super) struct Drilling {
+    remaining: &'static [Stage],
+    /// `None` until the drill has begun.
+    pub(super) stage: Option<Stage>,
+    /// When the current stage began, or else when the faults ended.
+    pub(super) since: Time,
+    /// The leader when the drill began, and the follower that it concerns.
+    pub(super) leader: usize,
+    node: usize,
+    /// The voters that are kept down.
+    stopped: Vec<usize>,
+    copy: Option<SimDir>,
+    /// What has been sent in the current stage.
+    pub(super) traffic: Traffic,
+}
+
+impl Drilling {
+    pub(super) fn new(drill: Option<Drill>) -> Self {
+        Drilling {
+            remaining: drill.map_or(&[], Drill::stages),
+            ..Drilling::default()
+        }
+    }
+
+    /// Whether the stage ends after its time, even if the cluster has not recovered.
+    pub(super) fn is_timed(&self) -> bool {
+        matches!(self.stage, Some(Stage::Load(_)))
     }
 
     /// The node that must not be a member.
-    pub(super) fn removed(&self) -> Option<usize> {
+    fn removed(&self) -> Option<usize> {
         let is_removed = matches!(self.stage, Some(Stage::Remove | Stage::RestartRemoved));
         is_removed.then_some(self.node)
+    }
+
+    /// The node that need not be a voter.
+    pub(super) fn demoted(&self) -> Option<usize> {
+        (self.stage == Some(Stage::Demote)).then_some(self.node)
     }
 
     /// The node that belongs to an earlier cluster.
@@ -91,6 +176,23 @@ impl Drill {
             Some(Stage::RestoreEarlierCluster | Stage::ReadEarlierCluster)
         );
         is_stranger.then_some(self.node)
+    }
+
+    pub(super) fn takes_part(&self, node: usize) -> bool {
+        self.removed().or(self.stranger()) != Some(node) && !self.stopped.contains(&node)
+    }
+
+    pub(super) fn poll_time(&self) -> Option<Duration> {
+        let is_steady = self.stage == Some(Stage::Load(load::Stage::SteadyInput));
+        is_steady.then_some(load::STEADY_POLL_TIME)
+    }
+
+    pub(super) fn job_time(&self, node: usize) -> Option<Duration> {
+        match self.stage? {
+            Stage::SlowJobs => Some(SLOW_JOB),
+            Stage::Load(load::Stage::HangJobs) if node == self.leader => Some(load::HUNG_JOB),
+            _ => None,
+        }
     }
 
     /// The event from which the cluster is recovering.
@@ -112,10 +214,28 @@ impl Drill {
             Some(Stage::RestoreEarlierCluster | Stage::ReadEarlierCluster) => {
                 format!("node {node} returned with the disk of an earlier cluster")
             }
+            Some(Stage::Load(_) | Stage::EndLoad) => "the leader's overload ended".to_owned(),
+            Some(Stage::StopMinority) => "only a minority was stopped".to_owned(),
+            Some(Stage::Move) => format!("node {node} got a second address"),
+            Some(Stage::SwapMinority) => {
+                format!("the nodes that have missed the move of node {node} returned")
+            }
+            Some(Stage::Demote | Stage::Promote) => format!("the demotion of node {node} began"),
         }
     }
 
-    pub(super) fn check_sender(&self, from: usize, now: Time) -> Result<(), String> {
+    /// Called for each packet, with the arrival of its first copy.
+    pub(super) fn observe(
+        &mut self,
+        from: usize,
+        to: usize,
+        packet: &Packet,
+        now: Time,
+        arrival: Option<Time>,
+    ) -> Result<(), String> {
+        if self.stage.is_some() {
+            self.traffic.add(to, packet, now, arrival);
+        }
         if self.removed() == Some(from) && now > self.since + TIME_TO_FALL_QUIET {
             return Err(format!(
                 "node {from} was removed, but still sends packets {TIME_TO_FALL_QUIET:?} after its restart"
@@ -128,73 +248,126 @@ impl Drill {
 impl<D: Driver> Run<D> {
     /// Called when the cluster has recovered. Returns whether the drill is over.
     pub(super) fn advance_drill(&mut self) -> Result<bool, String> {
-        let silence_end = self.drill.since + TIME_TO_FALL_QUIET + SILENCE;
-        if self.drill.stage == Some(Stage::RestartRemoved) && self.now < silence_end {
-            return Ok(false);
+        let elapsed = self.now - self.drilling.since;
+        match self.drilling.stage {
+            None => self.pick_nodes(),
+            Some(Stage::RestartRemoved) if elapsed < TIME_TO_FALL_QUIET + SILENCE => {
+                return Ok(false);
+            }
+            Some(Stage::Load(stage)) if elapsed < stage.length() => return Ok(false),
+            Some(Stage::Load(stage)) => self.check_load(stage)?,
+            Some(Stage::RejoinEmpty) => self.drilling.traffic.check_window()?,
+            Some(_) => {}
         }
-        let Some(&stage) = self.drill.remaining.split_off_first() else {
+        let Some(&stage) = self.drilling.remaining.split_off_first() else {
             return Ok(true);
         };
-        if self.drill.stage.is_none() {
-            self.drill.node = self.pick_follower();
+        let has_moved = self.history.has_set_address(self.first_recovery_request);
+        if let Some((_, listener)) = self.links.former_address.as_mut().filter(|_| has_moved) {
+            *listener = None;
         }
-        self.drill.stage = Some(stage);
-        self.drill.since = self.now;
-        self.begin_stage(stage, self.drill.node)?;
-        self.first_recovery_request = self.history.next_id();
+        self.drilling.stage = Some(stage);
+        self.drilling.traffic = Traffic::default();
+        self.begin_stage(stage, self.drilling.node)?;
+        self.begin_recovery();
         Ok(false)
     }
 
-    fn pick_follower(&mut self) -> usize {
-        let any = self.random.below(NODES as u64) as usize;
-        let process = self.machines[any].process.as_ref();
-        let leads =
-            process.is_some_and(|process| process.driver.state().role().kind() == RoleKind::Leader);
-        (any + usize::from(leads)) % NODES
+    fn pick_nodes(&mut self) {
+        let followers = self.resolve(Who::Followers);
+        self.drilling.leader = self.last_leader;
+        self.drilling.node = followers[(self.setup.seed % followers.len() as u64) as usize];
+    }
+
+    /// The change of the members that the current stage still needs.
+    pub(super) fn missing_for_drill(&self, leader: usize, state: &State) -> Option<Missing> {
+        let node = self.drilling.node;
+        let (change, operation) = match self.drilling.stage? {
+            Stage::Remove | Stage::RestartRemoved if is_voter(state, node) => {
+                let problem = format!("node {node} cannot be removed");
+                return Some(Missing::new(problem, leader, Request::Remove(id(node))));
+            }
+            Stage::Demote if is_voter(state, node) => ("demoted", Operation::Demote(id(node))),
+            Stage::Move if !self.history.has_set_address(self.first_recovery_request) => {
+                ("moved", self.set_address(node))
+            }
+            _ => return None,
+        };
+        let is_offered = !self.totals.not_offered.contains(operation.kind());
+        is_offered
+            .then(|| Missing::new(format!("node {node} cannot be {change}"), leader, operation))
     }
 
     fn begin_stage(&mut self, stage: Stage, node: usize) -> Result<(), String> {
         match stage {
-            Stage::CopyDisk => self.drill.copy = Some(self.machines[node].disk.copy()),
+            Stage::CopyDisk => self.drilling.copy = Some(self.machines[node].disk.copy()),
             Stage::RestoreDisk | Stage::RestoreEarlierCluster => {
-                let copy = self
-                    .drill
-                    .copy
-                    .take()
-                    .expect("an earlier stage has copied the disk");
-                self.replace_disk(node, copy);
+                let copy = self.drilling.copy.take();
+                self.replace_disk(node, copy.expect("an earlier stage has copied the disk"));
             }
             Stage::SlowJobs => {
-                let leader = self.pick_node(Chance::percent(100));
-                self.halt(leader, ObservedFault::Kill);
+                let leader = self.drilling.leader;
+                self.halt(leader, Loss::Nothing);
                 self.agenda.push(self.now + DOWNTIME, Event::Start(leader));
             }
-            Stage::Remove => _ = self.halt(node, ObservedFault::Crash),
-            Stage::RestartRemoved => self.agenda.push(self.now, Event::Start(node)),
+            Stage::Remove => self.halt(node, Loss::AllUnsynced),
+            Stage::RestartRemoved => {
+                // In every other run, only the followers can tell the node to fall quiet.
+                if self.setup.seed.is_multiple_of(2) {
+                    let link = self.links.link(node, self.drilling.leader);
+                    link.cut_until = self.now + TIME_TO_FALL_QUIET + SILENCE;
+                }
+                self.agenda.push(self.now, Event::Start(node));
+            }
             Stage::RejoinEmpty => self.wipe(node, Record::joining(id(node))),
             Stage::BootstrapAgain => {
                 self.history.check_order()?;
                 self.history = History::default();
-                self.votes = Votes::default();
-                for node in 0..NODES {
-                    self.wipe(node, Self::first_record(node)?);
+                self.durability = Durability::default();
+                for node in self.nodes() {
+                    self.wipe(node, self.first_record(node)?);
                 }
             }
             Stage::ReadEarlierCluster => self.submit(node, Request::Read),
+            Stage::Load(stage) => self.begin_load(stage),
+            Stage::StopMinority | Stage::SwapMinority => self.stop_minority(),
+            Stage::Move => {
+                let former =
+                    core::mem::replace(&mut self.links.addresses[node], NEW_ADDRESS.into());
+                self.links.former_address = Some((former, Some(node)));
+            }
+            Stage::EndLoad | Stage::Demote | Stage::Promote => {}
         }
         Ok(())
     }
 
+    /// Stops the largest minority without the drill's node, and starts those that were stopped.
+    /// The leader is among the second minority.
+    fn stop_minority(&mut self) {
+        let returning = core::mem::take(&mut self.drilling.stopped);
+        let mut others = self.resolve(Who::Followers);
+        others.push(self.last_leader);
+        others.retain(|node| *node != self.drilling.node && !returning.contains(node));
+        others.truncate((self.setup.nodes - 1) / 2);
+        for &node in &others {
+            self.halt(node, Loss::AllUnsynced);
+        }
+        for node in returning {
+            self.agenda.push(self.now + DOWNTIME, Event::Start(node));
+        }
+        self.drilling.stopped = others;
+    }
+
     fn wipe(&mut self, node: usize, first: Record) {
-        let random = Random::new(self.random.below(u64::MAX), Stream::Disk { index: node });
+        let random = Random::new(self.setup.seed, Stream::Disk { index: node });
         self.replace_disk(node, SimDir::new(random));
         self.machines[node].first = Some(first);
     }
 
     fn replace_disk(&mut self, node: usize, disk: SimDir) {
-        self.halt(node, ObservedFault::Crash);
+        self.halt(node, Loss::AllUnsynced);
         self.machines[node].disk = disk;
-        self.votes.forget(id(node));
+        self.durability.forget(id(node));
         self.agenda.push(self.now + DOWNTIME, Event::Start(node));
     }
 }

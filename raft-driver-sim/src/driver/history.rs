@@ -6,9 +6,54 @@
 use core::fmt;
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::{Reply, Request, Totals};
-use crate::linearizable::{Operation, linearizable};
+use super::{Operation, Reply, Request, Totals};
+use crate::linearizable::{self, linearizable};
 use crate::time::Time;
+
+#[derive(Clone, PartialEq, Eq)]
+pub(super) enum Asked {
+    Request(Request),
+    Operation(Operation),
+}
+
+impl Asked {
+    /// The number that a write appends.
+    fn number(&self) -> Option<u64> {
+        match self {
+            Asked::Request(Request::Append(number))
+            | Asked::Operation(Operation::AppendLarge { number, .. }) => Some(*number),
+            _ => None,
+        }
+    }
+
+    fn needs_reply(&self) -> bool {
+        match self {
+            Asked::Request(_) => true,
+            Asked::Operation(operation) => operation.needs_reply(),
+        }
+    }
+}
+
+impl From<Request> for Asked {
+    fn from(request: Request) -> Self {
+        Asked::Request(request)
+    }
+}
+
+impl From<Operation> for Asked {
+    fn from(operation: Operation) -> Self {
+        Asked::Operation(operation)
+    }
+}
+
+impl fmt::Display for Asked {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Asked::Request(request) => write!(f, "the request {request:?}"),
+            Asked::Operation(operation) => write!(f, "the operation {operation:?}"),
+        }
+    }
+}
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Outcome {
@@ -23,7 +68,7 @@ enum Outcome {
 
 pub(super) struct Call {
     node: usize,
-    request: Request,
+    asked: Asked,
     pub(super) called: Time,
     outcome: Outcome,
 }
@@ -32,8 +77,8 @@ impl fmt::Display for Call {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(
             f,
-            "the request {:?} to node {} at {} s",
-            self.request, self.node, self.called
+            "{} to node {} at {} s",
+            self.asked, self.node, self.called
         )
     }
 }
@@ -54,16 +99,41 @@ impl History {
         self.calls.len() as u64
     }
 
-    pub(super) fn submit(&mut self, node: usize, request: Request, called: Time) -> u64 {
+    pub(super) fn submit(&mut self, node: usize, asked: Asked, called: Time) -> u64 {
         let id = self.next_id();
-        self.open.insert(self.calls.len());
+        if asked.needs_reply() {
+            self.open.insert(self.calls.len());
+        }
         self.calls.push(Call {
             node,
-            request,
+            asked,
             called,
             outcome: Outcome::Pending,
         });
         id
+    }
+
+    /// The driver does not offer this operation.
+    pub(super) fn withdraw(&mut self, id: u64) {
+        self.open.remove(&(id as usize));
+        self.calls[id as usize].outcome = Outcome::NoEffect;
+    }
+
+    /// The nodes that were ever asked to pause their candidacy.
+    pub(super) fn paused(&self) -> BTreeSet<usize> {
+        let pauses = self
+            .calls
+            .iter()
+            .filter(|call| call.asked == Operation::Pause.into());
+        pauses.map(|call| call.node).collect()
+    }
+
+    /// Whether a change of address from the id `first` on was acknowledged.
+    pub(super) fn has_set_address(&self, first: u64) -> bool {
+        self.calls[first as usize..].iter().any(|call| {
+            matches!(call.asked, Asked::Operation(Operation::SetAddress(..)))
+                && matches!(call.outcome, Outcome::Done(_))
+        })
     }
 
     pub(super) fn crashed(&mut self, node: usize) {
@@ -77,12 +147,9 @@ impl History {
     /// The nodes that have served a read since the last acknowledged write. `None` if no write from the id `first` on was acknowledged.
     pub(super) fn readers_of_last_write(&self, first: u64) -> Option<Vec<usize>> {
         let calls = &self.calls[first as usize..];
-        let write = calls.iter().rposition(|call| {
-            matches!(
-                (&call.request, call.outcome),
-                (Request::Append(_), Outcome::Done(_))
-            )
-        })?;
+        let is_write =
+            |call: &Call| call.asked.number().is_some() && matches!(call.outcome, Outcome::Done(_));
+        let write = calls.iter().rposition(is_write)?;
         let reads = calls[write..]
             .iter()
             .filter(|call| matches!(call.outcome, Outcome::Read(..)));
@@ -102,22 +169,25 @@ impl History {
         let call = call.ok_or_else(|| {
             format!("node {node} replies to the id {id}, which none of its requests had")
         })?;
+        if !call.asked.needs_reply() {
+            return Err(format!("{call} gets a reply, although it needs none"));
+        }
         if !self.open.remove(&index) {
             return Err(format!("{call} gets a second reply"));
         }
-        self.calls[index].outcome = match (&call.request, reply) {
-            (Request::Read, Reply::List(list)) => {
+        self.calls[index].outcome = match (&call.asked, reply) {
+            (Asked::Request(Request::Read), Reply::List(list)) => {
                 totals.reads += 1;
                 self.merge(&list)
                     .map_err(|error| format!("{} {error}", self.calls[index]))?;
                 Outcome::Read(now, list.len())
             }
-            (Request::Read, Reply::Done) | (_, Reply::List(_)) => {
+            (Asked::Request(Request::Read), Reply::Done) | (_, Reply::List(_)) => {
                 return Err(format!(
                     "{call} gets the wrong kind of reply: a read needs `List`, and any other request `Done`"
                 ));
             }
-            (Request::Append(_), Reply::Done) => {
+            (asked, Reply::Done) if asked.number().is_some() => {
                 totals.writes += 1;
                 Outcome::Done(now)
             }
@@ -150,7 +220,7 @@ impl History {
             if self
                 .calls
                 .get(number as usize)
-                .is_none_or(|call| call.request != Request::Append(number))
+                .is_none_or(|call| call.asked.number() != Some(number))
             {
                 return Err(format!("reads {number}, which nobody has written"));
             }
@@ -177,7 +247,7 @@ impl History {
                 }
                 (Outcome::Read(time, length), _) => ((length, false), Some(time)),
                 (Outcome::Done(time), Some(place)) => ((*place, true), Some(time)),
-                (Outcome::Done(time), None) if call.request == Request::Append(id) => {
+                (Outcome::Done(time), None) if call.asked.number().is_some() => {
                     ((usize::MAX, true), Some(time))
                 }
                 (_, Some(place)) => ((*place, true), None),
@@ -187,12 +257,13 @@ impl History {
         }
         // The sort is stable, so calls with the same place stay in the order in which they began.
         order.sort_by_key(|(place, ..)| *place);
-        let operation =
-            |(rank, (_, call, replied)): (usize, &(_, &Call, Option<Time>))| Operation {
+        let operation = |(rank, (_, call, replied)): (usize, &(_, &Call, Option<Time>))| {
+            linearizable::Operation {
                 input: rank,
                 called: call.called,
                 answer: replied.map(|time| ((), time)),
-            };
+            }
+        };
         let operations: Vec<_> = order.iter().enumerate().map(operation).collect();
         linearizable(0, &operations, |next, rank, _| (next == rank).then_some(next + 1)).map_err(|error| {
             let (_, earlier, replied) = order[error.operation];
@@ -212,7 +283,7 @@ mod tests {
         let mut history = History::default();
         for (request, reply) in calls {
             let time = Time::from_nanos(history.next_id() * 2);
-            let id = history.submit(0, request.clone(), time);
+            let id = history.submit(0, request.clone().into(), time);
             history.reply(
                 0,
                 id,

@@ -7,13 +7,15 @@ use std::time::Duration;
 use raft_core::state::State;
 use raft_core::{Failure, Next, Node, NodeId, Packet, Record};
 use raft_driver_sim::driver::{
-    Dir, Driver, Error, File, Job, Output, Reply, Request, SimDir, Start,
+    Dir, Driver, Error, File, Job, Operation, Output, Reply, Request, SimDir, Start,
 };
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Mistake {
     SyncedWithoutSync,
     SyncedBeforeSync,
+    OnlyVotesSynced,
+    SyncErrorIgnored,
     LoadIgnoredAtRestart,
     RewriteIgnoredAtInstallation,
     VoteNotStored,
@@ -40,9 +42,6 @@ fn makes(mistake: Mistake) -> bool {
     PLANTED.get() == Some(mistake)
 }
 
-/// One request in this many also transfers leadership, and another one compacts the log.
-const RARELY: u64 = 97;
-
 pub(super) struct Faulty {
     /// A ticket is the id of the request, and whether it is a read.
     node: Node<(u64, bool)>,
@@ -53,6 +52,8 @@ pub(super) struct Faulty {
     ignores_load: bool,
     /// Whether the driver has passed a snapshot to the node since the last `Rewrite`.
     has_captured: bool,
+    /// Whether the next sync is omitted, because the latest record holds only entries.
+    skips_sync: bool,
     extra_replies: Vec<(u64, Reply)>,
 }
 
@@ -106,11 +107,13 @@ impl Faulty {
             .ok_or("the node did not begin with a rewrite")?)
     }
 
-    fn write(&self, record: &Record) -> Result<(), Error> {
+    fn write(&mut self, record: &Record) -> Result<(), Error> {
         // A record is opaque, so only its debug output shows that it holds a vote.
         if makes(Mistake::VoteNotStored) && format!("{record:?}").contains("voted_for: Some") {
             return Ok(());
         }
+        self.skips_sync =
+            makes(Mistake::OnlyVotesSynced) && format!("{record:?}").contains("Entries");
         let log = self.log()?;
         Ok(log.write_at(log.length()?, &frame(record))?)
     }
@@ -140,9 +143,15 @@ impl Faulty {
 
     fn sync(&mut self) -> Result<Job<Self>, Error> {
         let log = self.log()?;
-        let sync = move || match makes(Mistake::SyncedWithoutSync) {
-            true => Ok(()),
-            false => Ok(log.sync()?),
+        let skips = makes(Mistake::SyncedWithoutSync) || self.skips_sync;
+        let sync = move || {
+            if !skips {
+                let result = log.sync();
+                if !makes(Mistake::SyncErrorIgnored) {
+                    result?;
+                }
+            }
+            Ok(())
         };
         if makes(Mistake::SyncedBeforeSync) {
             self.node.synced();
@@ -176,6 +185,7 @@ impl Driver for Faulty {
             log: None,
             ignores_load,
             has_captured: false,
+            skips_sync: false,
             extra_replies: Vec::new(),
         })
     }
@@ -197,11 +207,16 @@ impl Driver for Faulty {
             Request::AddVoter(node, address) => self.node.add_voter(node, &address, (id, false)),
             Request::Remove(node) => self.node.remove(node, (id, false)),
         }
-        match id % RARELY {
-            0 => _ = self.node.transfer(None, true),
-            1 => self.node.compact(),
-            _ => {}
-        }
+    }
+
+    fn operate(&mut self, id: u64, operation: Operation) -> bool {
+        let Operation::AppendLarge { number, bytes } = operation else {
+            return operation.apply_to(&mut self.node, (id, false));
+        };
+        let mut command = encode(&[number]);
+        command.resize(bytes.max(command.len()), 0);
+        self.node.propose(&command, (id, false));
+        true
     }
 
     fn poll(&mut self, now: Duration) -> Result<Option<Output<Self>>, Error> {
@@ -221,7 +236,7 @@ impl Driver for Faulty {
             Next::Apply {
                 command, ticket, ..
             } => {
-                self.list.extend(decode(&command));
+                self.list.extend(decode(&command).next());
                 return Ok(ticket.and_then(|(id, _)| self.reply(id, Reply::Done)));
             }
             Next::Load(_) if std::mem::take(&mut self.ignores_load) => {}
@@ -258,5 +273,13 @@ impl Driver for Faulty {
 
     fn state(&self) -> &State {
         self.node.state()
+    }
+
+    /// A mistake must be found without the specification, as in a user's driver.
+    fn take_journal(&mut self) -> Vec<raft_core::engine::journal::Entry> {
+        if PLANTED.get().is_some() {
+            return Vec::new();
+        }
+        self.node.take_journal()
     }
 }

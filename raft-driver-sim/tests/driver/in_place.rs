@@ -6,7 +6,9 @@ use std::time::Duration;
 
 use raft_core::state::State;
 use raft_core::{Failure, LogIndex, Next, Node, NodeId, Packet, Record};
-use raft_driver_sim::driver::{Dir, Driver, Error, Job, Output, Reply, Request, SimDir, Start};
+use raft_driver_sim::driver::{
+    Dir, Driver, Error, Job, Operation, Output, Reply, Request, SimDir, Start,
+};
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Mistake {
@@ -24,15 +26,12 @@ fn makes(mistake: Mistake) -> bool {
     PLANTED.get() == Some(mistake)
 }
 
-/// One request in this many also demotes a voter, and another one gives a member its present address again.
-const RARELY: u64 = 61;
-
 /// The applied index, and the list.
 type Database = (u64, Vec<u64>);
 
 pub(super) struct InPlace {
-    /// A ticket is the id of the request, and whether it is a read. The driver's own changes have none.
-    node: Node<Option<(u64, bool)>>,
+    /// A ticket is the id of the request, and whether it is a read.
+    node: Node<(u64, bool)>,
     database: Database,
     records: Vec<Vec<u8>>,
     /// Whether the next sync stores a `Rewrite`. Only that needs a durable database.
@@ -43,14 +42,14 @@ pub(super) struct InPlace {
     disk: SimDir,
 }
 
-fn read(disk: &SimDir, name: &str) -> Result<Vec<u8>, Error> {
+pub(super) fn read(disk: &SimDir, name: &str) -> Result<Vec<u8>, Error> {
     let file = disk.open(name)?;
     let mut bytes = vec![0; file.length()? as usize];
     file.read_at(0, &mut bytes)?;
     Ok(bytes)
 }
 
-fn replace(disk: &SimDir, name: &str, bytes: &[u8]) -> Result<(), Error> {
+pub(super) fn replace(disk: &SimDir, name: &str, bytes: &[u8]) -> Result<(), Error> {
     let file = disk.create("new")?;
     file.write_at(0, bytes)?;
     file.sync()?;
@@ -131,24 +130,19 @@ impl Driver for InPlace {
 
     fn request(&mut self, id: u64, request: Request) {
         match request {
-            Request::Append(number) => self.node.propose(&number.to_le_bytes(), Some((id, false))),
-            Request::Read => self.node.read(Some((id, true))),
-            Request::AddVoter(node, address) => {
-                self.node.add_voter(node, &address, Some((id, false)))
-            }
-            Request::Remove(node) => self.node.remove(node, Some((id, false))),
-        }
-        let member = NodeId(id % 5);
-        match (id % RARELY, self.node.address(member).map(str::to_owned)) {
-            (0, _) => self.node.demote(member, None),
-            (1, Some(address)) => self.node.set_address(member, &address, None),
-            _ => {}
+            Request::Append(number) => self.node.propose(&number.to_le_bytes(), (id, false)),
+            Request::Read => self.node.read((id, true)),
+            Request::AddVoter(node, address) => self.node.add_voter(node, &address, (id, false)),
+            Request::Remove(node) => self.node.remove(node, (id, false)),
         }
     }
 
+    fn operate(&mut self, id: u64, operation: Operation) -> bool {
+        operation.apply_to(&mut self.node, (id, false))
+    }
+
     fn poll(&mut self, now: Duration) -> Result<Option<Output<Self>>, Error> {
-        let reply =
-            |ticket: Option<(u64, bool)>, reply| Ok(ticket.map(|(id, _)| Output::Reply(id, reply)));
+        let reply = |id, reply| Ok(Some(Output::Reply(id, reply)));
         match self.node.next(|| now) {
             Next::Write(record) => self.records.push(record.encode()),
             Next::Rewrite(record) => {
@@ -169,7 +163,7 @@ impl Driver for InPlace {
                 self.database
                     .1
                     .push(u64::from_le_bytes(command[..].try_into()?));
-                return reply(ticket.flatten(), Reply::Done);
+                return Ok(ticket.map(|(id, _)| Output::Reply(id, Reply::Done)));
             }
             Next::Load(state) => self.load(&state)?,
             Next::Snapshot(point) => {
@@ -179,12 +173,10 @@ impl Driver for InPlace {
                 }
                 self.node.snapshot(point, index.to_le_bytes().into());
             }
-            Next::Ready(ticket @ Some((_, true))) => {
-                return reply(ticket, Reply::List(self.database.1.clone()));
-            }
-            Next::Ready(ticket) => return reply(ticket, Reply::Done),
-            Next::Failed(ticket, Failure::Unknown) => return reply(ticket, Reply::Unknown),
-            Next::Failed(ticket, _) => return reply(ticket, Reply::NoEffect),
+            Next::Ready((id, true)) => return reply(id, Reply::List(self.database.1.clone())),
+            Next::Ready((id, false)) => return reply(id, Reply::Done),
+            Next::Failed((id, _), Failure::Unknown) => return reply(id, Reply::Unknown),
+            Next::Failed((id, _), _) => return reply(id, Reply::NoEffect),
             Next::Report(_) => {}
             Next::Wait(time) => {
                 self.node.trim_log(self.budget);
@@ -198,12 +190,20 @@ impl Driver for InPlace {
         self.node.state()
     }
 
+    /// A mistake must be found without the specification, as in a user's driver.
+    fn take_journal(&mut self) -> Vec<raft_core::engine::journal::Entry> {
+        if PLANTED.get().is_some() {
+            return Vec::new();
+        }
+        self.node.take_journal()
+    }
+
     fn applied(&self) -> Option<LogIndex> {
         Some(LogIndex(self.database.0))
     }
 
-    fn export(&mut self) -> Result<Vec<u8>, Error> {
-        Ok(rmp_serde::to_vec(&self.database)?)
+    fn export(&mut self, _: &[u8]) -> Result<Option<Vec<u8>>, Error> {
+        Ok(Some(rmp_serde::to_vec(&self.database)?))
     }
 
     fn receive_export(

@@ -10,7 +10,7 @@ use database_example::store::{Import, Store};
 use raft_core::state::State;
 use raft_core::{Failure, LogIndex, NodeId, Packet};
 use raft_driver_sim::check_driver;
-use raft_driver_sim::driver::{Dir, Driver, Error, File, Output, Reply, Request, Start};
+use raft_driver_sim::driver::{Dir, Driver, Error, File, Operation, Output, Reply, Request, Start};
 
 const KEY: &[u8] = b"list";
 
@@ -87,6 +87,18 @@ impl Driver for Checked {
         }
     }
 
+    fn operate(&mut self, id: u64, operation: Operation) -> bool {
+        let Operation::AppendLarge { number, bytes } = operation else {
+            return operation.apply_to(&mut self.0.node, (id, None));
+        };
+        // The decoder ignores the padding.
+        let mut command =
+            postcard::to_vec(&(KEY, &number.to_le_bytes()[..])).expect("a command can be encoded");
+        command.resize(bytes.max(command.len()), 0);
+        self.0.node.propose(&command, (id, None));
+        true
+    }
+
     fn poll(&mut self, now: Duration) -> Result<Option<Output<Self>>, Error> {
         Ok(self.0.poll(|| now)?.map(|output| match output {
             service::Output::Send(address, packet) => Output::Send(address, packet),
@@ -103,10 +115,10 @@ impl Driver for Checked {
         Some(self.0.store.applied())
     }
 
-    fn export(&mut self) -> Result<Vec<u8>, Error> {
+    fn export(&mut self, _: &[u8]) -> Result<Option<Vec<u8>>, Error> {
         let mut bytes = Vec::new();
         self.0.store.export()?.write_to(&mut bytes)?;
-        Ok(bytes)
+        Ok(Some(bytes))
     }
 
     fn receive_export(

@@ -446,12 +446,27 @@ impl SimDir {
         self.volume().is_dead()
     }
 
+    /// Whether the call that was to [fail](Self::fail_after) has done so since this was last asked.
+    pub(crate) fn take_failure(&self) -> bool {
+        let volume = &mut *self.volume();
+        volume
+            .failing_call
+            .take_if(|call| *call < volume.calls)
+            .is_some()
+    }
+
+    /// Whether a power cut could lose anything.
+    pub(crate) fn has_unsynced(&self) -> bool {
+        let volume = self.volume();
+        !volume.unsynced.is_empty() || volume.contents.values().any(Content::is_unsynced)
+    }
+
     pub(super) fn syncs(&self) -> u64 {
         self.volume().syncs
     }
 
     /// How many calls have modified or synced something.
-    pub(super) fn calls(&self) -> u64 {
+    pub(crate) fn calls(&self) -> u64 {
         self.volume().calls
     }
 

@@ -9,7 +9,7 @@ use raft_core::{Config, Limits, Node, NodeId, Options, Record};
 use raft_driver_sim::driver::{Dir, SimDir};
 use raft_driver_sim::{Random, Stream};
 
-use crate::checker::Simulated;
+use crate::checked::Simulated;
 
 /// Enough steps for a single voter to elect itself, and to sync several writes one after another.
 const STEPS: usize = 100;
