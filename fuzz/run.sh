@@ -10,9 +10,13 @@ if [ ! -d "fuzz/seeds/${1:-}" ] || ! command -v cargo-fuzz >/dev/null; then
 fi
 dictionary=fuzz/dictionaries/$1.dict
 [ -f "$dictionary" ] && dictionary=-dict=$dictionary || dictionary=
-# The steps of `member` have no magic values to guess, and these two heuristics would take most of its time.
-[ "$1" = member ] && build=--no-trace-compares schedule=-entropic=0 || build='' schedule=''
+# The steps of these two have no magic values to guess, and tracing comparisons would take most of their time.
+case $1 in
+member) build=--no-trace-compares options='-max_len=1000 -entropic=0' ;;
+driver) build=--no-trace-compares options='-max_len=40 -len_control=0' ;;
+*) build='' options=-max_len=1000 ;;
+esac
 mkdir -p "fuzz/corpus/$1"
 # shellcheck disable=SC2086
 exec cargo fuzz run -s none $build "$1" "fuzz/corpus/$1" "fuzz/seeds/$1" -- \
-    -max_total_time="${2:-60}" -max_len=1000 -print_final_stats=1 $dictionary $schedule
+    -max_total_time="${2:-60}" -print_final_stats=1 $dictionary $options

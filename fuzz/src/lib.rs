@@ -8,6 +8,7 @@
 //! | `member` | a schedule of packets, jobs and faults for whole members, or forged packets, or damaged files | see its module |
 //! | `node` | one node with any configuration, stored state and log, any events from any sender, any raised terms and learned commits, and crashes between any two actions | no panic, bounded state, the node's invariants, and one durable vote per term. The engine under `Node` and the member carries out the actions of the bare state machine in a safe order, and its timers and lease are exact |
 //! | `cluster` | 1 to 5 nodes in the simulator, with or without a log. The input chooses all faults, snapshots and membership changes | the simulator's invariants, including leases, and with a log the proved specification. After the last fault, a leader is elected and all members apply a new command |
+//! | `driver` | three or five copies of the key/value example's loop and storage around `Node`. The input chooses all requests and faults | those of `check_driver`, and the proved specification |
 //! | `figure2` | 1 to 5 nodes of plain Raft with a log. Messages arrive in any order, repeatedly or never | a model of the paper's Figure 2 sends the same messages, and reaches the same terms, votes, logs and committed entries |
 //! | `records` | any bytes as a record or a packet of `Node`, and a cluster whose packets and records are damaged | no panic, no ticket comes back twice, and a node can always restart from the records that it wrote |
 //! | `frame` | datagrams between two nodes that are lost, replayed, changed, truncated or forged | only fresh frames from the other node are accepted |
@@ -24,6 +25,8 @@
 
 pub mod backup;
 pub mod cluster;
+#[path = "../../raft-core/examples/kv/tests/all/checked.rs"]
+pub mod driver;
 pub mod figure2;
 pub mod frame;
 pub mod image;
@@ -40,6 +43,7 @@ pub mod state_file;
 pub mod tcp;
 
 use arbitrary::{Arbitrary, Unstructured};
+use raft_driver_sim::fuzz_driver;
 use raft_driver_sim::timeline::Recording;
 
 pub use picture::Scene;
@@ -58,10 +62,13 @@ pub struct Target {
 }
 
 /// All targets.
-pub const TARGETS: [Target; 16] = [
+pub const TARGETS: [Target; 17] = [
     scene::<node::Run>("node"),
     scene::<cluster::Run>("cluster"),
     scene::<figure2::Run>("figure2"),
+    other("driver", |bytes| {
+        fuzz_driver::<driver::Checked>(bytes).unwrap()
+    }),
     other("records", records::check),
     other("frame", |bytes| check(bytes, frame::Run::check)),
     other("tcp", |bytes| check(bytes, tcp::Run::check)),

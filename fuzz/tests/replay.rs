@@ -89,7 +89,7 @@ fn run_made_inputs(name: &str) {
     let mut random = Random::new(0, Stream::Script);
     let count = match name {
         // Each input of these runs many commands, in code that is not optimized.
-        "protocol" | "commands" | "scripts" | "tcp" => MADE / 10,
+        "protocol" | "commands" | "scripts" | "tcp" | "driver" => MADE / 10,
         // An input is a whole run of a cluster.
         "member" => MADE / 50,
         _ => MADE,
@@ -139,7 +139,7 @@ macro_rules! tests {
     };
 }
 
-tests! { node cluster figure2 records frame tcp state_file log protocol commands scripts decoders backup image loss member }
+tests! { node cluster figure2 driver records frame tcp state_file log protocol commands scripts decoders backup image loss member }
 
 /// When the format of an input changes, the committed ones may do nothing any more.
 #[test]

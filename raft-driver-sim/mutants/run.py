@@ -61,6 +61,7 @@ BUGS = {bug["name"]: bug | {"least": least} for file, least in FILES.items() for
 MAX_BUGS = 150
 
 CORE = "raft-core/tests"
+EXAMPLE = "raft-core/examples/kv"
 REPLICA = "raft-core/replica/tests"
 SIM = "raft-driver-sim/tests"
 DRIVER = "raft-driver-mio"
@@ -80,6 +81,7 @@ LAYERS = {
     "any-event": (CORE, "all", ["contract::"]),
     "log": (CORE, "all", ["log::", "--skip", "any_order"]),
     "any-order": (CORE, "all", ["any_order"]),
+    "example": (EXAMPLE, "all", ["checker::", "steps::"]),
     "explorer": (SIM, "all", ["explore::"]),
     "specification": (SIM, "all", ["conformance::follows::"]),
     "swarm": (SIM, "all", ["swarm::"]),
@@ -112,6 +114,7 @@ LAYERS = {
     "environment": (DRIVER, "raft_driver_mio", ["environment::"]),
     "sqlite": (SQLITE, "library", []),
     "figure2": (FUZZ, "replay", ["figure2"]),
+    "fuzzed-example": (FUZZ, "replay", ["seeds::driver"]),
     "fuzz": (FUZZ, "replay", ["--skip", "figure2"]),
 }
 # The suffix of the slow tests, which `cargo test` ignores.

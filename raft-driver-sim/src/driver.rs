@@ -1,19 +1,39 @@
-//! Tests your own loop and storage around a [`Node`](raft_core::Node), with [`check_driver`].
+//! Tests your own loop and storage around a [`Node`](raft_core::Node).
 //!
-//! An ordinary test cannot see a missing sync, because a killed process loses nothing that it has written. So the checker runs five copies
-//! of your [`Driver`] on simulated disks, which keep, lose or tear each unsynced write when the power fails. It also kills and pauses
-//! processes, partitions the network, loses, duplicates and delays packets, and adds and removes members. Inputs and crashes fall between
-//! any two outputs, and crashes also between any two calls to the disk. The checker verifies that
+//! An ordinary test cannot see a missing sync, because a killed process loses nothing that it has
+//! written. So the checker runs three or five copies of your [`Driver`] on simulated disks, which
+//! keep, lose or tear each unsynced write when the power fails. It also kills and pauses processes,
+//! fails writes and syncs, partitions the network, loses, duplicates and delays packets, and changes
+//! the members. Inputs and crashes fall between any two outputs, and crashes also between any two
+//! calls to the disk. One `Driver` serves all four ways to choose what happens:
+//!
+//! | function | chooses |
+//! |---|---|
+//! | [`check_driver`] | a long random run for each seed |
+//! | [`fuzz_driver`] | a short run from a fuzzer's bytes |
+//! | [`search_driver`] | every run that departs from a calm schedule in a few places |
+//! | [`replay_driver`] | the steps that a failure has printed |
+//!
+//! Each run verifies that
 //!
 //! - the reads and writes are linearizable;
-//! - each request gets exactly one reply, unless its node crashes, and a write that had [no effect](Reply::NoEffect) is never applied;
-//! - a node restarts without an error, and remembers each term and vote that it has sent;
+//! - each request gets exactly one reply, unless its node crashes, and a write that had
+//!   [no effect](Reply::NoEffect) is never applied;
+//! - a node restarts without an error, and remembers each term, vote and entry that it has confirmed;
 //! - a [database](Driver::applied) that stores its applied index never restarts behind its snapshot;
-//! - after the faults, all five nodes become voters, the cluster accepts a write, and every node can read it.
+//! - after the faults, all nodes become voters, a write succeeds, and every node can read it;
+//! - all nodes then restart once more, after a power cut.
 //!
-//! Each run then ends with one of four drills, after which the cluster must recover again: a follower returns with an older copy of its
-//! disk, all jobs take longer than two election timeouts, a removed node must fall quiet and then rejoins with an empty disk, or a node of an
-//! earlier cluster with the same addresses appears.
+//! After a failed write or sync, your driver should return the error or panic, and is then restarted.
+//! If it keeps running, the checker soon cuts its power, which reveals what it has lost.
+//!
+//! The run of a seed ends with one of these drills, after which the cluster must recover again:
+//!
+//! - A follower returns with an older copy of its disk, or with the disk of an earlier cluster.
+//! - All jobs take almost four election timeouts, or those of the leader hang.
+//! - A removed node must fall quiet, and then rejoins with an empty disk.
+//! - The leader gets a flood of large commands, or another command before each poll.
+//! - A voter is demoted, or moves to another address while others are down.
 //!
 //! # Example
 //!
@@ -121,7 +141,8 @@
 //! - Storage that bypasses the simulated disk, such as RocksDB, and the few lines that call the real file system.
 //! - Your real transport and its authentication, your real threads, and a cached or drifting clock.
 //! - Commands of your state machine other than the one that appends a number.
-//! - I/O errors, a full disk, and damage to synced data, which a loader can mistake for a torn write.
+//! - The [operations](Operation) that your driver does not offer.
+//! - Errors of reads, a full disk, and damage to synced data, which a loader can mistake for a torn write.
 //! - A `Rewrite` that leaves the old records behind, which only wastes space.
 //! - A crash during the first start, and a program that bootstraps again after it has lost its files.
 

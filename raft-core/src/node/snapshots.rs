@@ -159,6 +159,8 @@ impl<T, I: Time> Node<T, I> {
     /// [`restore`](Node::restore).
     ///
     /// The [`Sync`](Next::Sync) that follows must also cover the records from before the restart.
+    /// On Linux, drop their page cache before you read them, because it can hold bytes that a failed
+    /// sync has not written.
     pub fn keep_records(&mut self) {
         // The number of the new record identifies this start in the nonces of reads, so it must still be stored.
         for next in &mut self.out {

@@ -1,23 +1,28 @@
 //! Reads a fuzzer's bytes as a script.
 //!
-//! A byte from 192 on begins a step and gives its kind. The lower bytes after it are its arguments,
-//! and those before the first step are the setup. A missing argument counts as zero, and a surplus
-//! one is ignored. So a byte that is changed, inserted or deleted affects at most two choices.
+//! The first byte chooses the setup. Each further byte is one choice: it gives the kind of a step,
+//! and it seeds the step's arguments together with the byte before it. So a byte that is changed,
+//! inserted or deleted affects only its own step and the next one.
+//!
+//! With a byte for each argument, most of libFuzzer's mutations would add no step. It also likes to
+//! insert many equal bytes, so only the first two of those count.
 
 use core::time::Duration;
 
 use raft_core::Limits;
 
 use super::script::{Action, Leases, Loss, Moment, Script, Setup, Step, Who, ms};
+use super::seeded;
+use crate::random::{Chance, Random, Stream};
 use crate::time::Time;
 
-const FIRST_KIND: u8 = 192;
+const KINDS: u8 = 64;
 
 /// The last kinds also make the followers campaign, so that a new leader takes only one choice.
-const FIRST_DEPOSITION: usize = 61;
+const FIRST_DEPOSITION: u8 = 61;
 
 /// Further steps are ignored, so that every run is short.
-const MAX_STEPS: usize = 200;
+const MAX_STEPS: usize = 100;
 
 /// Node 0 campaigns at once, so that no input has to wait for the first election.
 pub(super) const FIRST_ELECTION: Step =
@@ -28,54 +33,69 @@ const ELECTION_TIME: Duration = ms(20);
 
 /// The time before a step. A poll takes 10 µs, and a packet and each half of a job take 1 ms.
 const GAPS_US: [u64; 16] = [
-    10_000, 0, 20, 50, 500, 1_000, 1_000, 2_000, 3_000, 4_000, 5_000, 7_000, 15_000, 30_000,
-    60_000, 600_000,
+    10_000, 0, 20, 50, 500, 1_000, 1_000, 2_000, 2_000, 3_000, 4_000, 5_000, 7_000, 10_000, 15_000,
+    30_000,
 ];
 
-/// The length of a fault, from less than a round trip to several election timeouts.
-const LENGTHS_MS: [u16; 8] = [30, 1, 4, 10, 60, 150, 700, 1_500];
+/// A few steps wait for an election timeout instead. That is rare, because it is slow.
+const LONG_GAP: Duration = ms(600);
+const LONG_GAPS: Chance = Chance::millionths(5_000);
+
+/// The length of a fault, from less than a round trip to more than an election timeout.
+const LENGTHS_MS: [u16; 16] = [30, 1, 2, 3, 4, 6, 8, 10, 12, 15, 20, 40, 60, 100, 150, 700];
 
 /// The numbers of polls and of calls to the disk before a delayed fault.
 const COUNTS: [u8; 8] = [0, 1, 2, 3, 4, 5, 6, 7];
 
-struct Arguments<'a>(&'a [u8]);
+struct Arguments(Random);
 
-impl Arguments<'_> {
-    fn next(&mut self) -> usize {
-        self.0.split_off_first().copied().unwrap_or(0).into()
+impl Arguments {
+    fn new(seed: u16) -> Self {
+        Arguments(Random::new(seed.into(), Stream::Script))
     }
 
     fn one_of<T: Copy, const N: usize>(&mut self, items: [T; N]) -> T {
-        items[self.next() % N]
+        seeded::one_of(items, &mut self.0)
     }
 
-    /// Zero stands for the usual choice of the step.
-    fn who(&mut self, usual: Who, nodes: usize) -> Who {
-        let number = self.next();
-        let node = number / 8 % nodes;
-        match number % 8 {
-            0 => usual,
-            1 => Who::Leader,
-            2 => Who::Followers,
-            3 => Who::Pair(node, number / 8 / nodes % nodes),
-            _ => Who::Node(node),
+    fn gap(&mut self) -> Duration {
+        if self.0.chance(LONG_GAPS) {
+            return LONG_GAP;
         }
+        Duration::from_micros(self.one_of(GAPS_US))
+    }
+
+    fn who(&mut self, usual: Who, nodes: usize) -> Who {
+        use Who::{Followers, Leader, Node, Pair};
+
+        let [one, other] = [(); 2].map(|()| self.0.below(nodes as u64) as usize);
+        let node = Node(one);
+        self.one_of([
+            usual,
+            usual,
+            Leader,
+            Followers,
+            Pair(one, other),
+            node,
+            node,
+            node,
+        ])
     }
 }
 
 pub(super) fn script(bytes: &[u8]) -> Script {
-    let is_argument = |byte: &u8| *byte < FIRST_KIND;
-    let header_length = bytes.iter().take_while(|byte| is_argument(byte)).count();
-    let (header, body) = bytes.split_at(header_length);
-    let mut header = Arguments(header);
-    let setup = read_setup(&mut header);
+    let first = bytes.first().copied().unwrap_or(0);
+    let mut header = Arguments::new(first.into());
+    let setup = read_setup(first.into(), &mut header);
     let Step(mut time, _) = FIRST_ELECTION;
     time += header.one_of([ELECTION_TIME, ELECTION_TIME, Duration::ZERO]);
     let mut steps = vec![FIRST_ELECTION];
-    for chunk in body.chunk_by(|_, next| is_argument(next)).take(MAX_STEPS) {
-        let mut arguments = Arguments(chunk);
-        let kind = arguments.next() - usize::from(FIRST_KIND);
-        time += Duration::from_micros(arguments.one_of(GAPS_US));
+    let mut pairs: Vec<[u8; 2]> = bytes.array_windows().copied().collect();
+    pairs.dedup();
+    for pair @ [_, byte] in pairs.into_iter().take(MAX_STEPS) {
+        let mut arguments = Arguments::new(u16::from_le_bytes(pair));
+        let kind = byte % KINDS;
+        time += arguments.gap();
         steps.push(Step(time, read_action(kind, &mut arguments, setup.nodes)));
         if kind >= FIRST_DEPOSITION {
             steps.push(Step(time, Action::Timeout(Who::Followers)));
@@ -84,7 +104,7 @@ pub(super) fn script(bytes: &[u8]) -> Script {
     Script { setup, steps }
 }
 
-fn read_setup(header: &mut Arguments<'_>) -> Setup {
+fn read_setup(seed: u64, header: &mut Arguments) -> Setup {
     use Leases::{ForReads, Off, On};
 
     let (nodes, voters) = header.one_of([(3, 3), (5, 5), (3, 2), (5, 3)]);
@@ -95,16 +115,15 @@ fn read_setup(header: &mut Arguments<'_>) -> Setup {
         packet_bytes: header.one_of([256, 64, 1_024, Limits::default().packet_bytes]),
         timeout_ms: header.one_of([2_000, 500]),
         leases: header.one_of([Off, Off, Off, Off, Off, Off, On, ForReads]),
-        seed: header.next() as u64,
+        seed,
         drill: None,
     }
 }
 
-fn read_action(kind: usize, arguments: &mut Arguments<'_>, nodes: usize) -> Action {
+fn read_action(kind: u8, arguments: &mut Arguments, nodes: usize) -> Action {
     use Loss::{AllUnsynced, Nothing, SomeUnsynced};
     use Who::{All, Followers, Leader};
 
-    // The first argument matters most, because a step often has few.
     let usual = if let 11..=32 = kind {
         Followers
     } else {
@@ -199,7 +218,6 @@ mod tests {
     use rand_core::Rng;
 
     use super::*;
-    use crate::random::{Random, Stream};
 
     fn actions(bytes: &[u8]) -> Vec<Action> {
         script(bytes)
@@ -213,10 +231,10 @@ mod tests {
     fn one_more_byte_changes_at_most_two_choices_of_two_steps_each() {
         let mut random = Random::new(0, Stream::Script);
         for _ in 0..1_000 {
-            let mut bytes = vec![FIRST_KIND; 100];
+            let mut bytes = vec![0; 80];
             random.fill_bytes(&mut bytes[1..]);
             let before = actions(&bytes);
-            bytes.insert(random.between(1, 100) as usize, random.next_u32() as u8);
+            bytes.insert(random.between(1, 80) as usize, random.next_u32() as u8);
             let after = actions(&bytes);
             let is_equal = |(old, new): &(&Action, &Action)| old == new;
             let start = before.iter().zip(&after).take_while(is_equal).count();
@@ -231,7 +249,7 @@ mod tests {
         for seed in 0..20 {
             let mut bytes = [0; 500];
             random.fill_bytes(&mut bytes);
-            for script in [script(&bytes), super::super::seeded::script(seed)] {
+            for script in [script(&bytes), seeded::script(seed)] {
                 assert_eq!(Script::parse(&script.to_string()), Ok(script));
             }
         }

@@ -41,7 +41,7 @@ pub fn check_driver<D: Driver>(seeds: Range<u64>) -> Result<Totals, CheckFailure
 /// fuzz_target!(|bytes: &[u8]| fuzz_driver::<Service>(bytes).unwrap());
 /// ```
 ///
-/// A run has three or five nodes, and a step for about every fourth byte, up to 200 steps. The same
+/// A run has three or five nodes, and makes one choice for each byte, up to 100. The same
 /// bytes may mean another run in a later release, so keep the steps of a failure instead.
 ///
 /// # Errors

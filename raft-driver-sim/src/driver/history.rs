@@ -50,7 +50,7 @@ impl fmt::Display for Asked {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Asked::Request(request) => write!(f, "the request {request:?}"),
-            Asked::Operation(operation) => write!(f, "the operation {operation:?}"),
+            Asked::Operation(operation) => write!(f, "the request {operation:?}"),
         }
     }
 }

@@ -9,7 +9,7 @@ use super::durability::Durability;
 use super::history::History;
 use super::links::Links;
 use super::process::{Input, Machine};
-use super::script::{Action, Script, Setup, Step};
+use super::script::{Action, Loss, Script, Setup, Step};
 use super::search::Departures;
 use super::steps::Jitter;
 use super::{Driver, Job, Totals, panics};
@@ -156,7 +156,7 @@ impl<D: Driver> Run<D> {
             match event {
                 Event::Step(action) => self.perform(action),
                 Event::EndFaults => self.end_faults(),
-                Event::Recover if self.advance_recovery()? => return Ok(()),
+                Event::Recover if self.advance_recovery()? => return self.restart_all(),
                 Event::Recover => {}
                 Event::Start(node) => self.start(node)?,
                 Event::Turn(node) => self.turn(node)?,
@@ -169,6 +169,19 @@ impl<D: Driver> Run<D> {
         Err(format!(
             "the cluster is still busy after {MAX_EVENTS} events: a driver never waits, or its packets multiply"
         ))
+    }
+
+    /// Shows whether the disks hold what the run has stored last, without a step for that.
+    fn restart_all(&mut self) -> Result<(), String> {
+        for node in self.nodes() {
+            if self.machines[node].process.is_some() {
+                self.halt(node, Loss::AllUnsynced);
+                let started = self.start(node);
+                started
+                    .map_err(|error| format!("after the power cut that ends each run, {error}"))?;
+            }
+        }
+        Ok(())
     }
 
     pub(super) fn nodes(&self) -> core::ops::Range<usize> {

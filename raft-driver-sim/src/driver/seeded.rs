@@ -61,7 +61,7 @@ pub(super) fn script(seed: u64) -> Script {
     }
 }
 
-fn one_of<T: Copy, const N: usize>(items: [T; N], random: &mut Random) -> T {
+pub(super) fn one_of<T: Copy, const N: usize>(items: [T; N], random: &mut Random) -> T {
     items[random.below(N as u64) as usize]
 }
 

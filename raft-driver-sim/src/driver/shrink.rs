@@ -6,14 +6,17 @@
 use core::mem::discriminant;
 use core::time::Duration;
 
-use super::Driver;
+use rand_core::Rng;
+
 use super::run::Run;
 use super::script::{Action, Moment, Script, Step, ms};
+use super::{Driver, bytes};
+use crate::random::{Random, Stream};
 use crate::time::Time;
 
-/// Shrinking stops after this many events in all, which take a few seconds. It counts no real time,
+/// Shrinking stops after this many events in all, which take about ten seconds. It counts no real time,
 /// so that the same failure always gives the same script.
-const MAX_EVENTS: u64 = 10_000_000;
+const MAX_EVENTS: u64 = 20_000_000;
 
 /// A script of this many steps is not worth more seeds.
 const FEW_STEPS: usize = 5;
@@ -28,6 +31,10 @@ const EXCERPT_LENGTHS: [usize; 3] = [16, 64, 256];
 /// A long script is divided into at most this many ranges, because other seeds then gain more than
 /// finer ranges would. Only a script of at most this many steps is simplified step by step.
 const MAX_PARTS: usize = 24;
+
+/// While a script has more steps than this, random inputs of this length are tried in its place.
+const LONG_SCRIPT_STEPS: usize = 100;
+const SHORT_INPUT_BYTES: usize = 24;
 
 /// The gaps between two steps that are tried in place of a longer one.
 const SHORT_GAPS: [Duration; 3] = [ms(10), ms(100), ms(1_000)];
@@ -55,6 +62,8 @@ pub(super) fn shrink<D: Driver>(script: &Script, explanation: String) -> (Script
     };
     shrinker.attempt(|script| script.setup.drill = None);
     shrinker.remove_end();
+    shrinker.keep_excerpt();
+    shrinker.try_short_scripts();
     loop {
         let before = shrinker.script.clone();
         shrinker.keep_excerpt();
@@ -70,12 +79,15 @@ pub(super) fn shrink<D: Driver>(script: &Script, explanation: String) -> (Script
     }
 }
 
-/// Two failures are of one kind if they differ only in their numbers.
+/// Two failures are of one kind if their plain words are equal. Numbers and requests may differ.
 fn is_same_kind(one: &str, other: &str) -> bool {
-    let is_letter = |character: &char| character.is_alphabetic();
-    one.chars()
-        .filter(is_letter)
-        .eq(other.chars().filter(is_letter))
+    let is_plain = |word: &&str| word.bytes().all(|byte| byte.is_ascii_lowercase());
+    let words = |text| {
+        str::split_whitespace(text)
+            .filter(is_plain)
+            .collect::<Vec<_>>()
+    };
+    words(one) == words(other)
 }
 
 /// Moves the steps from this place on, so that the first of them comes at an earlier time.
@@ -147,6 +159,19 @@ impl Shrinker {
                     return;
                 }
             }
+        }
+    }
+
+    /// A bug that a long run has found by chance is often easier to find again than to isolate.
+    fn try_short_scripts(&mut self) {
+        let mut random = Random::new(self.script.setup.seed, Stream::Script);
+        let mut input = [0; SHORT_INPUT_BYTES];
+        while self.script.steps.len() > LONG_SCRIPT_STEPS
+            && self.script.setup.drill.is_none()
+            && self.events < MAX_EVENTS / 2
+        {
+            random.fill_bytes(&mut input);
+            self.attempt(|script| *script = bytes::script(&input));
         }
     }
 

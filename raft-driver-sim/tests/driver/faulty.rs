@@ -36,6 +36,8 @@ thread_local! {
     pub(super) static PLANTED: Cell<Option<Mistake>> = const { Cell::new(None) };
     /// How many received packets held only a part of a snapshot.
     pub(super) static CHUNKS: Cell<u64> = const { Cell::new(0) };
+    /// The highest term in which a node has received a packet.
+    pub(super) static HIGHEST_TERM: Cell<u64> = const { Cell::new(0) };
 }
 
 fn makes(mistake: Mistake) -> bool {
@@ -194,6 +196,7 @@ impl Driver for Faulty {
         assert!(!makes(Mistake::Panics), "the planted panic");
         let is_chunk = packet.is_bulk() && packet.message().is_none() && packet.state().is_none();
         CHUNKS.set(CHUNKS.get() + u64::from(is_chunk));
+        HIGHEST_TERM.set(HIGHEST_TERM.get().max(self.state().current_term().0));
         self.node.receive(from, packet);
     }
 

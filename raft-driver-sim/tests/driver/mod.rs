@@ -1,12 +1,14 @@
 //! `check_driver` passes a correct driver, and finds each mistake that a driver of a `Node` can still make.
 
 mod faulty;
+mod files;
 mod in_place;
+mod scripts;
+mod ways;
 
 use std::ops::Range;
 
 use raft_driver_sim::driver::{DEFAULT_SEEDS, Totals};
-use raft_driver_sim::timeline::Timeline;
 use raft_driver_sim::{CheckFailure, check_driver};
 
 use faulty::{CHUNKS, Faulty, Mistake, PLANTED};
@@ -41,9 +43,10 @@ fn a_correct_driver_passes_and_a_seed_repeats_its_run() {
 #[test]
 #[ignore = "slow: .ci/run runs it"]
 fn a_correct_driver_passes_the_default_seeds_in_ci() {
-    let totals = check(None, DEFAULT_SEEDS).unwrap();
+    let totals = check(None, testkit::seeded::seeds_or(DEFAULT_SEEDS)).unwrap();
     println!("{totals:?}, and {} chunks", CHUNKS.get());
-    assert!(totals.unknown > 0 && CHUNKS.get() > 0);
+    assert!(totals.unknown > 0 && totals.disk_errors > 0 && CHUNKS.get() > 0);
+    assert!(totals.not_offered().is_empty(), "{totals:?}");
 }
 
 #[test]
@@ -56,28 +59,12 @@ fn the_manual_shows_the_driver_that_the_module_tests() {
     assert!(include_str!("../../../raft-driver-mio/docs/manual/core.md").contains(code));
 }
 
-#[test]
-fn a_failure_says_how_to_replay_it_and_can_be_drawn() {
-    let mistake = Some(Mistake::SyncedWithoutSync);
-    let failure = check(mistake, 7..100).unwrap_err();
-    let seeds = failure.seed..failure.seed + 1;
-    let text = failure.to_string();
-    assert!(
-        text.contains(&format!("Faulty>({seeds:?})")) && !text.contains("deterministic"),
-        "{text}"
-    );
-    assert!(check(mistake, seeds).unwrap_err().recording == failure.recording);
-
-    let timeline = Timeline::new(&failure.recording);
-    assert!(timeline.leaderships() > 0 && !timeline.messages.is_empty());
-    assert!(timeline.lanes.len() == 5 && timeline.lanes.iter().all(|lane| lane.traced));
-    assert!(timeline.page().contains("<canvas"));
-}
-
 /// Each mistake, with a part of the explanation that it gets most often.
-const MISTAKES: [(Mistake, &str); 15] = [
+const MISTAKES: [(Mistake, &str); 17] = [
     (Mistake::SyncedWithoutSync, "has forgotten"),
     (Mistake::SyncedBeforeSync, "has forgotten"),
+    (Mistake::OnlyVotesSynced, "has forgotten entry"),
+    (Mistake::SyncErrorIgnored, "has forgotten"),
     (Mistake::LoadIgnoredAtRestart, "where an earlier read had"),
     (Mistake::RewriteIgnoredAtInstallation, "are missing"),
     (Mistake::VoteNotStored, "are missing"),
@@ -134,6 +121,14 @@ fn a_database_beside_its_records_passes_the_default_seeds_in_ci() {
     let seeds = testkit::seeded::seeds_or(DEFAULT_SEEDS);
     let totals = check_driver::<InPlace>(seeds).unwrap_or_else(|failure| panic!("{failure}"));
     assert!(totals.writes > 0 && totals.changes > 0, "{totals:?}");
+}
+
+#[test]
+fn states_travel_as_files_and_the_report_names_what_a_driver_does_not_offer() {
+    let totals = check_driver::<files::Files>(0..2).unwrap();
+    assert!(totals.exports > 0, "{totals:?}");
+    assert_eq!(totals.not_offered()[..2], ["AppendLarge", "AddLearner"]);
+    assert!(format!("{totals:?}").contains(r#"not_offered: ["AppendLarge", "#));
 }
 
 #[test]

@@ -23,6 +23,18 @@ const PATIENCE: Duration = Duration::from_secs(60);
 const KEYS: u32 = 100;
 const VALUE: [u8; 10_000] = [b'x'; 10_000];
 
+/// After a failed sync, Linux keeps bytes in its page cache that the disk lacks. A restarted node
+/// would take them for durable, so they are dropped.
+#[cfg(target_os = "linux")]
+fn drop_cache(file: &File) -> Result {
+    Ok(rustix::fs::fadvise(
+        file,
+        0,
+        None,
+        rustix::fs::Advice::DontNeed,
+    )?)
+}
+
 /// The id of a node is its place.
 struct Cluster {
     directory: PathBuf,
@@ -38,11 +50,14 @@ impl Cluster {
             ..Limits::default()
         };
         let path = self.directory.join(format!("{id}.redb"));
-        let store = Store::open(
-            redb::Builder::new()
-                .set_cache_size(CACHE_BYTES)
-                .create(path)?,
-        )?;
+        #[cfg(target_os = "linux")]
+        if first.is_none() {
+            drop_cache(&File::open(&path)?)?;
+        }
+        let database = redb::Builder::new()
+            .set_cache_size(CACHE_BYTES)
+            .create(path)?;
+        let store = Store::open(database)?;
         let service = Service::start(config, limits, getrandom::u64()?, first, store, LOG_BUDGET)?;
         self.services.push(service);
         Ok(())

@@ -55,8 +55,9 @@ impl Driver for Checked {
             start.disk.create("db")?;
             start.disk.sync("")?;
         }
-        let database =
-            redb::Database::builder().create_with_backend(Backend(start.disk.open("db")?))?;
+        let file = start.disk.open("db")?;
+        file.drop_cache()?;
+        let database = redb::Database::builder().create_with_backend(Backend(file))?;
         // A tiny budget makes followers need exports.
         let budget = start.limits.snapshot_bytes;
         let store = Store::open(database)?;

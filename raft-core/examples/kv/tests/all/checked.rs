@@ -41,8 +41,9 @@ impl Directory for Simulated {
     }
 }
 
-/// A client is the id of its request.
-pub(crate) struct Checked(Service<u64, Simulated>);
+/// One node. A client is the id of its request.
+#[allow(unreachable_pub, reason = "the fuzz package exports it")]
+pub struct Checked(Service<u64, Simulated>);
 
 impl Checked {
     fn handle(&mut self, input: Input<u64>) {

@@ -4,3 +4,4 @@ mod checked;
 mod checker;
 mod damage;
 mod processes;
+mod steps;

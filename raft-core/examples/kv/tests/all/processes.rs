@@ -11,7 +11,7 @@ use raft_driver_sim::driver::{Dir, SimDir};
 use raft_driver_sim::{Random, Stream};
 use testkit::{Lines, PATIENCE, Ports, Process, wait_for, wait_until};
 
-use crate::checker::Simulated;
+use crate::checked::Simulated;
 
 /// Small enough that a few dozen writes are compacted several times.
 const SNAPSHOT_BYTES: &str = "1000";
