@@ -260,7 +260,11 @@ impl<T, I: Time> Node<T, I> {
             let next = if !self.out.is_empty() {
                 self.out.pop_front()
             } else if self.applied.index < self.commit {
-                self.apply()
+                // This output is the most frequent, and the shared result would copy it once more.
+                if let Some(next) = self.apply() {
+                    return next;
+                }
+                None
             } else if self.syncs.begin() {
                 Some(Next::Sync)
             } else if self.syncs.is_at_barrier() {
