@@ -269,7 +269,7 @@ impl<T, I: Time> Node<T, I> {
                 Some(Next::Sync)
             } else if self.syncs.is_at_barrier() {
                 self.is_stalled = self.engine.pending().len() > MAX_PENDING_ACTIONS;
-                self.wait(Duration::MAX, &now)
+                self.wait(Duration::MAX, &now).map(Next::Wait)
             } else {
                 self.poll_engine(&now)
             };
@@ -305,7 +305,7 @@ impl<T, I: Time> Node<T, I> {
                 if self.syncs.is_running() {
                     self.watch_sync(now());
                 }
-                self.wait(time, now)
+                self.wait(time, now).map(Next::Wait)
             }
         }
     }
@@ -392,7 +392,7 @@ impl<T, I: Time> Node<T, I> {
 
     /// Attends to snapshots, requests and waiting input, and returns how long to wait unless that has caused more work.
     #[inline]
-    fn wait(&mut self, time: Duration, now: impl Fn() -> I) -> Option<Next<T>> {
+    fn wait(&mut self, time: Duration, now: impl Fn() -> I) -> Option<Duration> {
         self.capture_if_due();
         let mut longest = self.config().election_timeout();
         if self.requests.is_waiting() {
@@ -419,7 +419,7 @@ impl<T, I: Time> Node<T, I> {
             return None;
         }
         self.inputs.is_busy = false;
-        Some(Next::Wait(time.min(longest)))
+        Some(time.min(longest))
     }
 
     /// Reports that the records before the latest [`Next::Sync`] are durable.
