@@ -30,7 +30,7 @@
 //! The run of a seed ends with one of these drills, after which the cluster must recover again:
 //!
 //! - A follower returns with an older copy of its disk, or with the disk of an earlier cluster.
-//! - All jobs take almost four election timeouts, or those of the leader hang.
+//! - Each job that syncs takes almost four election timeouts, or all jobs of the leader hang.
 //! - A removed node must fall quiet, and then rejoins with an empty disk.
 //! - The leader gets a flood of large commands, or another command before each poll.
 //! - A voter is demoted, or moves to another address while others are down.

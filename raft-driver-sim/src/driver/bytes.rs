@@ -25,8 +25,7 @@ const FIRST_DEPOSITION: u8 = 61;
 const MAX_STEPS: usize = 100;
 
 /// Node 0 campaigns at once, so that no input has to wait for the first election.
-pub(super) const FIRST_ELECTION: Step =
-    Step(Time::from_nanos(10_000_000), Action::Timeout(Who::Node(0)));
+const FIRST_ELECTION: Step = Step(Time::from_nanos(10_000_000), Action::Timeout(Who::Node(0)));
 
 /// The first step comes after that election, unless the setup asks for an early one.
 const ELECTION_TIME: Duration = ms(20);

@@ -3,12 +3,13 @@
 use core::ops::Range;
 
 use super::failure::{explain, record};
+use super::panics::Panics;
 use super::run::Run;
 use super::script::Script;
 use super::{Driver, Totals, bytes, seeded};
 use crate::replicated::CheckFailure;
 
-fn check<D: Driver>(script: &Script) -> Result<Totals, CheckFailure> {
+pub(super) fn check<D: Driver>(script: &Script) -> Result<Totals, CheckFailure> {
     let mut run = Run::<D>::new(script);
     run.complete()
         .map_err(|explanation| explain::<D>(script, explanation))?;
@@ -63,7 +64,7 @@ pub fn replay_driver<D: Driver>(steps: &str) -> Result<Totals, CheckFailure> {
         CheckFailure::without_recording(0, format!("these steps cannot be read: {error}"))
     })?;
     let mut run = Run::<D>::new(&script);
-    run.prints_panics = true;
+    run.panics = Panics::Printed;
     run.complete()
         .map_err(|explanation| record::<D>(&script, explanation))?;
     Ok(run.totals)

@@ -25,11 +25,11 @@ const SILENCE: Duration = Duration::from_secs(2);
 /// Longer than a packet takes, so that none of an earlier cluster reaches a node without identity.
 const DOWNTIME: Duration = ms(100);
 
-/// Each half of a slow job, so that a sync takes almost four election timeouts.
-const SLOW_JOB: Duration = ms(950);
+/// A job that syncs takes almost four election timeouts, which is the documented limit.
+const SLOW_SYNC: Duration = ms(1_900);
 
 /// The default of `Limits::request_timeout`.
-const USUAL_TIMEOUT_MS: u16 = 10_000;
+pub(super) const USUAL_TIMEOUT_MS: u16 = 10_000;
 
 /// The node that rejoins then needs many chunks.
 const SMALL_CHUNK_BYTES: usize = 64;
@@ -188,10 +188,16 @@ impl Drilling {
     }
 
     pub(super) fn job_time(&self, node: usize) -> Option<Duration> {
-        match self.stage? {
-            Stage::SlowJobs => Some(SLOW_JOB),
-            Stage::Load(load::Stage::HangJobs) if node == self.leader => Some(load::HUNG_JOB),
-            _ => None,
+        let hangs = self.stage == Some(Stage::Load(load::Stage::HangJobs)) && node == self.leader;
+        hangs.then_some(load::HUNG_JOB)
+    }
+
+    /// How much longer a job takes if it has synced. A driver may write in one job and sync in another.
+    pub(super) fn sync_time(&self) -> Duration {
+        if self.stage == Some(Stage::SlowJobs) {
+            SLOW_SYNC
+        } else {
+            Duration::ZERO
         }
     }
 
@@ -203,7 +209,7 @@ impl Drilling {
             Some(Stage::RestoreDisk) => {
                 format!("node {node} returned with an older copy of its disk")
             }
-            Some(Stage::SlowJobs) => format!("each job began to take {:?}", 2 * SLOW_JOB),
+            Some(Stage::SlowJobs) => format!("each job with a sync began to take {SLOW_SYNC:?}"),
             Some(Stage::Remove | Stage::RestartRemoved) => {
                 format!("node {node} was stopped for its removal")
             }

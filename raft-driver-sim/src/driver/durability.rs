@@ -20,12 +20,26 @@ pub(super) struct Durability {
 }
 
 impl Durability {
+    /// Returns whether the message confirms something that the sender had not confirmed before.
     pub(super) fn sent(
         &mut self,
         from: NodeId,
         to: NodeId,
         message: &Message,
-    ) -> Result<(), String> {
+    ) -> Result<bool, String> {
+        let before = self.confirmed_by(from);
+        self.note(from, to, message)?;
+        Ok(self.confirmed_by(from) != before)
+    }
+
+    fn confirmed_by(&self, node: NodeId) -> impl PartialEq + use<> {
+        (
+            self.votes.get(&node).copied(),
+            self.acknowledged.get(&node).copied(),
+        )
+    }
+
+    fn note(&mut self, from: NodeId, to: NodeId, message: &Message) -> Result<(), String> {
         if let Message::AppendEntriesResponse(response) = message
             && let AppendResult::Matched { through } = response.result
         {

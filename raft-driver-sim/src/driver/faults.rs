@@ -2,13 +2,15 @@
 
 use core::time::Duration;
 
+use super::panics::{self, Panics};
 use super::run::{Event, Run, Task};
 use super::script::{Loss, Moment};
-use super::{Dir, Driver, panics};
+use super::{Dir, Driver, SimDir};
 use crate::timeline::What;
 use crate::world::ObservedFault;
 
-/// A process that has survived a failed write or sync loses its power this much later.
+/// A process that has survived a failed write or sync loses its power when it next confirms a vote
+/// or an entry, before a `Rewrite` can hide the loss, and at the latest after this time.
 const TIME_AFTER_DISK_ERROR: Duration = Duration::from_millis(100);
 
 /// The consequences of a crash.
@@ -28,6 +30,14 @@ impl Outage {
         loses: Loss::AllUnsynced,
         ..Outage::EXIT
     };
+}
+
+/// Drops a part of a process after its disk has died, so that no destructor can flush anything.
+pub(super) fn drop_dead<T>(disk: &SimDir, part: T) {
+    disk.die_after(Some(0));
+    drop(disk.sync(""));
+    // A destructor may panic because of that, which a real process would not live to do.
+    drop(panics::catch(Panics::Silent, || drop(part)));
 }
 
 impl<D: Driver> Run<D> {
@@ -63,14 +73,12 @@ impl<D: Driver> Run<D> {
         }
     }
 
-    /// Called after the user's code. Stops a process whose disk has died in it, or which has failed
-    /// after an error of its disk. Returns whether it did.
-    pub(super) fn has_ended(&mut self, node: usize, has_failed: bool) -> bool {
+    /// Called after the user's code. A process ends if its disk has died in that code, or if it has
+    /// failed after an error of its disk.
+    pub(super) fn ending(&mut self, node: usize, has_failed: bool) -> Option<Outage> {
         let machine = &mut self.machines[node];
         if machine.disk.is_dead() {
-            let outage = machine.outage;
-            self.stop(node, outage);
-            return true;
+            return Some(machine.outage);
         }
         if machine.disk.take_failure() {
             machine.has_disk_error = true;
@@ -78,11 +86,7 @@ impl<D: Driver> Run<D> {
             let time = self.disturb(TIME_AFTER_DISK_ERROR);
             self.schedule(node, time, Task::CutPower);
         }
-        let exits = has_failed && self.machines[node].has_disk_error;
-        if exits {
-            self.stop(node, Outage::EXIT);
-        }
-        exits
+        (has_failed && self.machines[node].has_disk_error).then_some(Outage::EXIT)
     }
 
     pub(super) fn stop(&mut self, node: usize, outage: Outage) {
@@ -94,12 +98,7 @@ impl<D: Driver> Run<D> {
     /// Stops a process without scheduling its restart.
     pub(super) fn halt(&mut self, node: usize, loses: Loss) {
         let machine = &mut self.machines[node];
-        // The disk dies in this call, so that no destructor can flush anything.
-        machine.disk.die_after(Some(0));
-        drop(machine.disk.sync(""));
-        // A destructor may panic because of that, which a real process would not live to do.
-        let process = machine.process.take();
-        drop(panics::catch(true, || drop(process)));
+        machine.drop_process();
         machine.disk.die_after(None);
         machine.disk.end_faults();
         machine.has_disk_error = false;

@@ -33,7 +33,10 @@ impl<D: Driver> Run<D> {
         if let Some(message) = packet.message() {
             self.note_message(from);
             self.record_message(from, to, *message, arrivals);
-            self.durability.sent(id(from), id(to), message)?;
+            let is_new = self.durability.sent(id(from), id(to), message)?;
+            if is_new && self.machines[from].has_disk_error {
+                self.schedule(from, self.now, Task::CutPower);
+            }
         }
         for time in arrivals.into_iter().flatten() {
             let packet = Packet::decode(&packet.encode())

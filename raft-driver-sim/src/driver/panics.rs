@@ -10,9 +10,16 @@ use std::sync::Once;
 
 use crate::replicated::attempt;
 
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Panics {
+    Silent,
+    Printed,
+}
+
 thread_local! {
-    static IS_SILENT: Cell<bool> = const { Cell::new(false) };
-    /// Where the latest silent panic happened.
+    /// `None` unless a driver is running.
+    static CAUGHT: Cell<Option<Panics>> = const { Cell::new(None) };
+    /// Where the driver has last panicked.
     static LOCATION: Cell<Option<String>> = const { Cell::new(None) };
 }
 
@@ -22,19 +29,20 @@ pub(super) fn install_hook() {
     INSTALLED.call_once(|| {
         let usual = panic::take_hook();
         panic::set_hook(Box::new(move |panic| {
-            if IS_SILENT.get() {
+            if CAUGHT.get().is_some() {
                 LOCATION.set(panic.location().map(ToString::to_string));
-            } else {
+            }
+            if CAUGHT.get() != Some(Panics::Silent) {
                 usual(panic);
             }
         }));
     });
 }
 
-pub(super) fn catch<T>(is_silent: bool, code: impl FnOnce() -> T) -> Result<T, String> {
-    IS_SILENT.set(is_silent);
+pub(super) fn catch<T>(panics: Panics, code: impl FnOnce() -> T) -> Result<T, String> {
+    CAUGHT.set(Some(panics));
     let result = attempt(|| Ok(code()));
-    IS_SILENT.set(false);
+    CAUGHT.set(None);
     result.map_err(|error| match LOCATION.take() {
         Some(location) => format!("{error} ({location})"),
         None => error,

@@ -4,12 +4,12 @@
 //! or fault can fall between two outputs.
 
 use core::time::Duration;
-use std::collections::VecDeque;
+use std::collections::{BTreeMap, VecDeque};
 
 use raft_core::state::RoleKind;
 use raft_core::{Options, Packet, Record};
 
-use super::faults::Outage;
+use super::faults::{Outage, drop_dead};
 use super::history::Asked;
 use super::run::{Event, Run, Task, id};
 use super::{Completion, Driver, Error, Output, Reply, SimDir, Start, panics};
@@ -58,6 +58,20 @@ impl<D> Machine<D> {
             job_delay: Duration::ZERO,
         }
     }
+
+    /// Drops its parts one by one, because a second panic in one destructor would abort the test.
+    pub(super) fn drop_process(&mut self) {
+        let Some(process) = self.process.take() else {
+            return;
+        };
+        for task in process.tasks.into_values() {
+            drop_dead(&self.disk, task);
+        }
+        for input in process.inbox {
+            drop_dead(&self.disk, input);
+        }
+        drop_dead(&self.disk, process.driver);
+    }
 }
 
 pub(super) struct Process<D> {
@@ -67,6 +81,8 @@ pub(super) struct Process<D> {
     skipped: Duration,
     pub(super) may_skip: Duration,
     inbox: VecDeque<Input<D>>,
+    /// They die with the process, because a job may own a file that is flushed when it is dropped.
+    tasks: BTreeMap<u64, Task<D>>,
     /// The time of the next turn. A `Turn` at any other time is obsolete.
     due: Option<Time>,
     pub(super) is_frozen: bool,
@@ -85,7 +101,7 @@ impl<D: Driver> Run<D> {
     ) -> Result<Option<T>, String> {
         let machine = &mut self.machines[node];
         let calls_before = self.departures.is_some().then(|| machine.disk.calls());
-        let result = panics::catch(!self.prints_panics, || code(machine));
+        let result = panics::catch(self.panics, || code(machine));
         let result = result.and_then(|result| result.map_err(|error| error.to_string()));
         if let Some((departures, before)) = self.departures.as_mut().zip(calls_before) {
             let calls = machine.disk.calls() - before;
@@ -95,7 +111,9 @@ impl<D: Driver> Run<D> {
             }
         }
         self.conform(node)?;
-        if self.has_ended(node, result.is_err()) {
+        if let Some(outage) = self.ending(node, result.is_err()) {
+            drop_dead(&self.machines[node].disk, result);
+            self.stop(node, outage);
             return Ok(None);
         }
         match result {
@@ -163,6 +181,7 @@ impl<D: Driver> Run<D> {
             skipped: Duration::ZERO,
             may_skip: Duration::ZERO,
             inbox: VecDeque::new(),
+            tasks: BTreeMap::new(),
             due: None,
             is_frozen: false,
             polls_left: None,
@@ -340,23 +359,27 @@ impl<D: Driver> Run<D> {
 
     /// Schedules a task, which a crash cancels.
     pub(super) fn schedule(&mut self, node: usize, time: Time, task: Task<D>) {
-        let starts = self.machines[node].starts;
-        self.agenda.push(time, Event::Task { node, starts, task });
+        if let Some(process) = &mut self.machines[node].process {
+            self.tasks += 1;
+            let number = self.tasks;
+            process.tasks.insert(number, task);
+            self.agenda.push(time, Event::Task { node, number });
+        }
     }
 
-    pub(super) fn run_task(
-        &mut self,
-        node: usize,
-        starts: u32,
-        task: Task<D>,
-    ) -> Result<(), String> {
-        if self.machines[node].process.is_none() || self.machines[node].starts != starts {
+    pub(super) fn run_task(&mut self, node: usize, number: u64) -> Result<(), String> {
+        let process = self.machines[node].process.as_mut();
+        let Some(task) = process.and_then(|process| process.tasks.remove(&number)) else {
             return Ok(());
-        }
+        };
         match task {
             Task::Work(job) => {
+                let syncs = self.machines[node].disk.syncs();
                 if let Some(completion) = self.call(node, "in a job", |_| job.0())? {
-                    let time = self.job_time(node);
+                    let mut time = self.job_time(node);
+                    if self.machines[node].disk.syncs() > syncs {
+                        time += self.drilling.sync_time();
+                    }
                     self.schedule(node, time, Task::Finish(Input::Finished(completion)));
                 }
             }

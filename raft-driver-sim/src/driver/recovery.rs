@@ -39,7 +39,7 @@ pub(super) fn is_voter(state: &State, node: usize) -> bool {
 impl<D: Driver> Run<D> {
     /// Earlier requests do not count.
     pub(super) fn begin_recovery(&mut self) {
-        self.drilling.since = self.now;
+        self.drilling.since = self.now.max(self.quiet_at);
         self.first_recovery_request = self.history.next_id();
     }
 
@@ -63,7 +63,7 @@ impl<D: Driver> Run<D> {
     /// Waits until all earlier requests have their replies. Returns whether nothing is missing.
     fn send_missing_requests(&mut self) -> Result<bool, String> {
         if let Some(open) = self.history.oldest_open() {
-            if self.now > open.called + REPLY_TIMEOUT {
+            if self.now > open.called.max(self.quiet_at) + REPLY_TIMEOUT {
                 return Err(format!("{open} has no reply"));
             }
             return Ok(false);

@@ -8,11 +8,12 @@ use super::drills::Drilling;
 use super::durability::Durability;
 use super::history::History;
 use super::links::Links;
+use super::panics::{self, Panics};
 use super::process::{Input, Machine};
 use super::script::{Action, Loss, Script, Setup, Step};
 use super::search::Departures;
 use super::steps::Jitter;
-use super::{Driver, Job, Totals, panics};
+use super::{Driver, Job, Totals};
 use crate::cluster::{Agenda, address};
 use crate::conformance::NodeConformance;
 use crate::random::{Random, Stream};
@@ -29,7 +30,7 @@ pub(super) fn id(node: usize) -> NodeId {
     NodeId(node as u64)
 }
 
-pub(super) enum Event<D> {
+pub(super) enum Event {
     Step(Action),
     EndFaults,
     /// Checks how far the cluster has recovered, and sends the next requests.
@@ -42,11 +43,10 @@ pub(super) enum Event<D> {
         to: usize,
         packet: Packet,
     },
-    /// `starts` identifies the process on its machine, so that a task does not outlive a crash.
+    /// The task with this number is due, unless its process has crashed.
     Task {
         node: usize,
-        starts: u32,
-        task: Task<D>,
+        number: u64,
     },
     Resume(usize),
     /// Only for the recording, because a link knows when its cut ends.
@@ -66,8 +66,10 @@ pub(super) enum Task<D> {
 pub(super) struct Run<D> {
     pub(super) setup: Setup,
     pub(super) now: Time,
-    pub(super) agenda: Agenda<Event<D>>,
+    pub(super) agenda: Agenda<Event>,
     pub(super) events: u64,
+    /// How many tasks have been scheduled.
+    pub(super) tasks: u64,
     /// When all faults so far will have ended by themselves.
     pub(super) quiet_at: Time,
     /// When the last packet so far arrives.
@@ -86,8 +88,7 @@ pub(super) struct Run<D> {
     pub(super) durability: Durability,
     pub(super) conformance: NodeConformance,
     pub(super) totals: Totals,
-    /// Whether the driver's panics are also printed as usual.
-    pub(super) prints_panics: bool,
+    pub(super) panics: Panics,
     /// `None` unless the run is searched.
     pub(super) departures: Option<Departures>,
     /// `None` unless the run is recorded.
@@ -114,6 +115,7 @@ impl<D: Driver> Run<D> {
             now: Time::default(),
             agenda,
             events: 0,
+            tasks: 0,
             quiet_at: Time::default(),
             last_arrival: Time::default(),
             random: Random::new(setup.seed, Stream::Walk { stint: 0 }),
@@ -128,7 +130,7 @@ impl<D: Driver> Run<D> {
             durability: Durability::default(),
             conformance: NodeConformance::new(setup.nodes, setup.voters),
             totals: Totals::default(),
-            prints_panics: false,
+            panics: Panics::Silent,
             departures: None,
             records: None,
         }
@@ -138,6 +140,9 @@ impl<D: Driver> Run<D> {
     pub(super) fn complete(&mut self) -> Result<(), String> {
         let result = self.run_events();
         let result = result.map_err(|error| format!("at {} s: {error}", self.now));
+        for machine in &mut self.machines {
+            machine.drop_process();
+        }
         // A wrong reply explains more than the failure to recover that may follow it.
         self.history.check_order().and(result)
     }
@@ -161,7 +166,7 @@ impl<D: Driver> Run<D> {
                 Event::Start(node) => self.start(node)?,
                 Event::Turn(node) => self.turn(node)?,
                 Event::Arrival { from, to, packet } => self.arrive(from, to, packet)?,
-                Event::Task { node, starts, task } => self.run_task(node, starts, task)?,
+                Event::Task { node, number } => self.run_task(node, number)?,
                 Event::Resume(node) => self.resume(node),
                 Event::Heal { from, to } => self.record_healing(from, to),
             }

@@ -12,10 +12,13 @@ use core::time::Duration;
 use raft_core::{Config, Limits, NodeId, Options};
 use serde::{Deserialize, Serialize};
 
-use super::drills::Drill;
+use super::drills::{Drill, USUAL_TIMEOUT_MS};
 use crate::time::Time;
 
 const NODES: RangeInclusive<usize> = 3..=5;
+const SHORTEST_PACKET: usize = 64;
+const TIMEOUTS_MS: RangeInclusive<u16> = 500..=USUAL_TIMEOUT_MS;
+const LATEST_STEP: Duration = Duration::from_secs(600);
 
 /// The steps are printed one per line, below the script and its list.
 const PRINTED_DEPTH: usize = 2;
@@ -202,6 +205,28 @@ pub(super) const fn ms(millis: u16) -> Duration {
 }
 
 impl Setup {
+    /// Refuses a setup in which even a correct driver could fail.
+    fn check(&self) -> Result<(), String> {
+        if !NODES.contains(&self.nodes) || !(1..=self.nodes).contains(&self.voters) {
+            return Err(format!(
+                "`nodes` must be in {NODES:?}, and `voters` from 1 to that number"
+            ));
+        }
+        if self.packet_bytes < SHORTEST_PACKET || !TIMEOUTS_MS.contains(&self.timeout_ms) {
+            return Err(format!(
+                "`packet_bytes` must be at least {SHORTEST_PACKET}, and `timeout_ms` in {TIMEOUTS_MS:?}"
+            ));
+        }
+        let mut needed = *self;
+        if let Some(drill) = self.drill {
+            drill.adapt(&mut needed);
+        }
+        if needed != *self {
+            return Err(format!("this drill needs other limits: {needed:?}"));
+        }
+        Ok(())
+    }
+
     pub(super) fn limits(&self) -> Limits {
         Limits {
             packet_bytes: self.packet_bytes,
@@ -222,12 +247,15 @@ impl Setup {
 
 impl Script {
     pub(super) fn parse(text: &str) -> Result<Script, String> {
+        let text = text.trim_start_matches('\u{feff}');
         let mut script: Script = ron::from_str(text).map_err(|error| error.to_string())?;
-        let Setup { nodes, voters, .. } = script.setup;
-        if !NODES.contains(&nodes) || !(1..=nodes).contains(&voters) {
-            return Err(format!(
-                "`nodes` must be in {NODES:?}, and `voters` from 1 to that number"
-            ));
+        script.setup.check()?;
+        if script
+            .steps
+            .iter()
+            .any(|Step(time, _)| time.since(Time::default()) > LATEST_STEP)
+        {
+            return Err(format!("a step may not be later than {LATEST_STEP:?}"));
         }
         script.steps.sort_by_key(|Step(time, _)| *time);
         Ok(script)

@@ -7,7 +7,9 @@
 use core::fmt;
 use core::time::Duration;
 
-use super::bytes::FIRST_ELECTION;
+use raft_core::Term;
+
+use super::checks::check;
 use super::failure::explain;
 use super::run::Run;
 use super::script::{Action, Leases, Loss, Moment, Script, Setup, Step, Who, ms};
@@ -27,8 +29,9 @@ const SETUP: Setup = Setup {
     drill: None,
 };
 
-/// The steps after the first election, with their times in milliseconds.
-const CALM: [(u16, Action); 12] = [
+/// The steps, with their times in milliseconds.
+const CALM: [(u16, Action); 15] = [
+    (10, Action::Timeout(Who::Node(0))),
     (25, Action::Append(Who::Leader)),
     (
         30,
@@ -50,14 +53,21 @@ const CALM: [(u16, Action); 12] = [
             ms: 12,
         },
     ),
-    (90, Action::Timeout(Who::Followers)),
+    (90, Action::Timeout(Who::Node(1))),
+    (92, Action::Timeout(Who::Node(2))),
     (110, Action::Append(Who::Leader)),
     (115, Action::Append(Who::Leader)),
     (125, Action::Read(Who::All)),
+    // No departure comes after the last step.
+    (130, Action::Timeout(Who::Leader)),
 ];
 
-/// Departures end this long after the last step, when its reads have their replies.
-const LAST_READS_MS: u16 = 5;
+/// The writes and reads of these steps that must succeed.
+const CALM_WRITES: u64 = 4;
+const CALM_READS: u64 = 6;
+
+/// The most by which all their times are multiplied for a slow driver.
+const MAX_STRETCH: u16 = 64;
 
 /// How late a packet or a job is. That is longer than the election and the write that follows it.
 const LATE_MS: u16 = 40;
@@ -128,6 +138,8 @@ impl fmt::Display for Searched {
 /// - The power of a node fails after any packet, reply or write, or during any write or sync.
 /// - Any write or sync returns an error.
 ///
+/// If your driver delays its syncs, all these times are stretched until it keeps up.
+///
 /// The runs with fewer departures come first. Each is replayed from the start, so your types need
 /// neither `Clone` nor `Hash`.
 ///
@@ -141,22 +153,64 @@ pub fn search_driver<D: Driver>(bounds: Bounds) -> Result<Searched, CheckFailure
         exhausted: true,
         totals: Totals::default(),
     };
-    let calm = CALM.map(|(millis, action)| Step(Time::default() + ms(millis), action));
-    let script = Script {
-        setup: SETUP,
-        steps: [FIRST_ELECTION].into_iter().chain(calm).collect(),
-    };
+    let (script, stretch) = calm_script::<D>()?;
     for departures in 0..=bounds.departures {
-        if report.exhausted {
-            visit::<D>(&script, None, departures, &mut report)?;
+        let earlier_runs = report.runs;
+        visit::<D>(&script, stretch, None, departures, &mut report)?;
+        if report.runs == earlier_runs {
+            break;
         }
     }
     Ok(report)
 }
 
+/// Stretches the calm schedule until the driver keeps up with it. A driver that delays its syncs
+/// would otherwise miss most of it, and a search of the rest would say little.
+fn calm_script<D: Driver>() -> Result<(Script, u16), CheckFailure> {
+    let mut stretch = 1;
+    loop {
+        let script = stretched(stretch);
+        if list_departures::<D>(&script, stretch)?.has_kept_up {
+            return Ok((script, stretch));
+        }
+        if stretch == MAX_STRETCH {
+            let explanation = format!(
+                "the driver cannot be searched, because without any fault it does not complete a write and an election within a second:\n{script}"
+            );
+            return Err(CheckFailure::without_recording(0, explanation));
+        }
+        stretch *= 2;
+    }
+}
+
+fn stretched(stretch: u16) -> Script {
+    let step = |(millis, mut action): (u16, Action)| {
+        if let Action::Freeze { ms, .. } = &mut action {
+            *ms *= stretch;
+        }
+        Step(Time::default() + ms(millis * stretch), action)
+    };
+    Script {
+        setup: SETUP,
+        steps: CALM.map(step).into(),
+    }
+}
+
+fn list_departures<D: Driver>(script: &Script, stretch: u16) -> Result<Departures, CheckFailure> {
+    let mut run = Run::<D>::new(script);
+    run.departures = Some(Departures {
+        late_ms: LATE_MS * stretch,
+        ..Departures::default()
+    });
+    run.complete()
+        .map_err(|explanation| explain::<D>(script, explanation))?;
+    Ok(run.departures.unwrap_or_default())
+}
+
 /// Runs each script that adds exactly `remaining` departures after the `latest` one.
 fn visit<D: Driver>(
     script: &Script,
+    stretch: u16,
     latest: Option<Step>,
     remaining: usize,
     report: &mut Searched,
@@ -165,16 +219,13 @@ fn visit<D: Driver>(
         report.exhausted = false;
         return Ok(());
     }
-    let mut run = Run::<D>::new(script);
-    run.departures = (remaining > 0).then(Departures::default);
-    run.complete()
-        .map_err(|explanation| explain::<D>(script, explanation))?;
-    let Some(Departures { mut steps, .. }) = run.departures else {
+    if remaining == 0 {
+        report.totals.add(&check::<D>(script)?);
         report.runs += 1;
-        report.totals.add(&run.totals);
         return Ok(());
-    };
-    let end = Time::default() + ms(CALM[CALM.len() - 1].0 + LAST_READS_MS);
+    }
+    let mut steps = list_departures::<D>(script, stretch)?.steps;
+    let end = Time::default() + ms(CALM[CALM.len() - 1].0 * stretch);
     steps.retain(|step| Some(*step) > latest && step.0 <= end);
     steps.sort_unstable();
     steps.dedup();
@@ -182,7 +233,7 @@ fn visit<D: Driver>(
         let mut departed = script.clone();
         let place = departed.steps.partition_point(|other| other.0 <= step.0);
         departed.steps.insert(place, step);
-        visit::<D>(&departed, Some(step), remaining - 1, report)?;
+        visit::<D>(&departed, stretch, Some(step), remaining - 1, report)?;
     }
     Ok(())
 }
@@ -191,15 +242,23 @@ fn visit<D: Driver>(
 #[derive(Default)]
 pub(super) struct Departures {
     steps: Vec<Step>,
+    late_ms: u16,
+    /// Whether everything in the calm schedule has happened by its end.
+    has_kept_up: bool,
     /// For each node, the latest time at which it has used its disk, and its calls at that time.
     disk_calls: [(Time, u8); SETUP.nodes],
 }
 
 impl Departures {
+    pub(super) fn at_end(&mut self, totals: &Totals, term: Option<Term>) {
+        self.has_kept_up =
+            totals.writes == CALM_WRITES && totals.reads == CALM_READS && term > Some(Term(1));
+    }
+
     pub(super) fn at_packet(&mut self, now: Time, from: usize, to: usize) {
         let from = Who::Node(from);
         let to = Who::Node(to);
-        let ms = LATE_MS;
+        let ms = self.late_ms;
         self.steps.extend([
             Step(now, Action::Lose { from, to }),
             Step(now, Action::Repeat { from, to, ms }),
@@ -213,8 +272,13 @@ impl Departures {
 
     pub(super) fn at_job(&mut self, now: Time, node: usize) {
         let node = Who::Node(node);
-        self.steps
-            .push(Step(now, Action::SlowJob { node, ms: LATE_MS }));
+        self.steps.push(Step(
+            now,
+            Action::SlowJob {
+                node,
+                ms: self.late_ms,
+            },
+        ));
     }
 
     /// A node has just written, synced, sent or replied.

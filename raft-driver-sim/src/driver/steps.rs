@@ -261,6 +261,10 @@ impl<D: Driver> Run<D> {
 
     /// Cancels the faults that have not happened yet. Those that have begun end by themselves.
     pub(super) fn end_faults(&mut self) {
+        let term = self.leader().map(|(_, state)| state.current_term());
+        if let Some(departures) = &mut self.departures {
+            departures.at_end(&self.totals, term);
+        }
         self.jitter = None;
         self.is_noisy = false;
         self.links.end_faults();

@@ -4,6 +4,7 @@ mod faulty;
 mod files;
 mod in_place;
 mod scripts;
+mod styles;
 mod ways;
 
 use std::ops::Range;

@@ -50,7 +50,7 @@ fn the_calm_schedule_adds_a_voter_and_replaces_the_leader() {
 fn a_search_says_when_it_is_not_exhausted() {
     PLANTED.set(None);
     let bounds = Bounds {
-        departures: 2,
+        departures: usize::MAX,
         max_runs: 20,
     };
     let report = search_driver::<Faulty>(bounds).unwrap();
@@ -120,7 +120,13 @@ fn each_way_shrinks_a_failure_to_steps_that_can_be_replayed_and_drawn() {
 #[test]
 fn a_panic_is_reported_with_its_place() {
     PLANTED.set(Some(Mistake::Panics));
-    let text = fuzz_driver::<Faulty>(&[]).unwrap_err().to_string();
+    let failure = fuzz_driver::<Faulty>(&[]).unwrap_err();
+    let replayed = replay_driver::<Faulty>(printed_steps(&failure)).unwrap_err();
+    assert!(
+        failure.explanation.starts_with(&replayed.explanation),
+        "{replayed}"
+    );
+    let text = failure.to_string();
     assert!(
         text.contains("the planted panic") && text.contains("faulty.rs:"),
         "{text}"
@@ -135,6 +141,7 @@ fn invalid_steps_are_refused_with_their_cause() {
         (9, "", "`nodes` must be in 3..=5"),
         (3, "(0.1, Explode)", "`Explode`"),
         (3, "(-1.0, Read(All))", "negative"),
+        (3, "(1e6, Read(All))", "later than 600s"),
     ] {
         let text = format!("(setup: (nodes: {nodes}, {setup}), steps: [{steps}])");
         let failure = replay_driver::<Faulty>(&text).unwrap_err();

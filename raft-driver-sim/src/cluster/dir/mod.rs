@@ -461,7 +461,7 @@ impl SimDir {
         !volume.unsynced.is_empty() || volume.contents.values().any(Content::is_unsynced)
     }
 
-    pub(super) fn syncs(&self) -> u64 {
+    pub(crate) fn syncs(&self) -> u64 {
         self.volume().syncs
     }
 
