@@ -12,7 +12,9 @@ pub(super) fn explain<D: Driver>(script: &Script, explanation: String) -> CheckF
     let (script, explanation) = shrink::<D>(script, explanation);
     let mut failure = record::<D>(&script, explanation);
     failure.seed = seed;
-    let name = core::any::type_name::<D>();
+    // The driver is usually in the test's own crate, whose name is no valid start of a path there.
+    let path = core::any::type_name::<D>();
+    let name = path.split_once("::").map_or(path, |(_, name)| name);
     let command = format!("replay_driver::<{name}>(\"{script}\").unwrap();");
     failure.explanation += &format!(
         "\nThese steps cause it, each at a time in seconds. To replay them, paste this into a test:\nraft_driver_sim::{command}"
@@ -27,6 +29,13 @@ pub(super) fn record<D: Driver>(script: &Script, mut explanation: String) -> Che
     run.records = Some(Vec::new());
     if run.complete().as_ref() != Err(&explanation) {
         explanation += "\nThe driver is not deterministic: a second run, which the recording shows, ended differently.";
+    }
+    for (node, machine) in run.machines.iter().enumerate() {
+        if !machine.unsynced_at_cut.is_empty() {
+            let unsynced = machine.unsynced_at_cut.join(", ");
+            explanation +=
+                &format!("\nAt its last power cut, node {node} had not synced {unsynced}.");
+        }
     }
     let mut recording = run.into_recording();
     recording.header.failure = Some(explanation.clone());

@@ -113,12 +113,15 @@ impl<D: Driver> Run<D> {
         self.record(node, What::Fault(fault));
     }
 
-    fn lose_writes(&self, node: usize, loses: Loss) {
-        if loses != Loss::Nothing {
-            self.machines[node]
-                .disk
-                .cut_power(loses == Loss::AllUnsynced);
+    fn lose_writes(&mut self, node: usize, loses: Loss) {
+        if loses == Loss::Nothing {
+            return;
         }
+        let machine = &mut self.machines[node];
+        if self.records.is_some() {
+            machine.unsynced_at_cut = machine.disk.describe_unsynced();
+        }
+        machine.disk.cut_power(loses == Loss::AllUnsynced);
     }
 
     pub(super) fn freeze(&mut self, node: usize, length: Duration) {

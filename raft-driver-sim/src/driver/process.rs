@@ -41,6 +41,8 @@ pub(super) struct Machine<D> {
     pub(super) outage: Outage,
     /// Whether a call to the disk has failed since the process started.
     pub(super) has_disk_error: bool,
+    /// In a recorded run, what was not synced at the latest power cut.
+    pub(super) unsynced_at_cut: Vec<String>,
     /// Added to the next job.
     pub(super) job_delay: Duration,
 }
@@ -55,6 +57,7 @@ impl<D> Machine<D> {
             established_at: Time::default() + FIRST_START_TIME,
             outage: Outage::EXIT,
             has_disk_error: false,
+            unsynced_at_cut: Vec::new(),
             job_delay: Duration::ZERO,
         }
     }

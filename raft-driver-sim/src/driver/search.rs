@@ -121,7 +121,7 @@ impl fmt::Display for Searched {
         };
         write!(
             f,
-            "no failure in {} runs of {} nodes that depart from the calm schedule in at most {} places; the search is {ending}",
+            "no failure in {} runs of {} nodes (most departures from the calm schedule: {}); the search is {ending}",
             self.runs, SETUP.nodes, self.bounds.departures
         )
     }

@@ -118,6 +118,24 @@ fn each_way_shrinks_a_failure_to_steps_that_can_be_replayed_and_drawn() {
 }
 
 #[test]
+fn a_failure_names_what_was_not_synced() {
+    for (mistake, expected) in [
+        (
+            Mistake::NoDirectorySync,
+            "had not synced the directory entry `log`",
+        ),
+        (
+            Mistake::SyncedWithoutSync,
+            "had not synced the content of `log`",
+        ),
+    ] {
+        PLANTED.set(Some(mistake));
+        let failure = search_driver::<Faulty>(Bounds::departures(1)).unwrap_err();
+        assert!(failure.explanation.contains(expected), "{failure}");
+    }
+}
+
+#[test]
 fn a_panic_is_reported_with_its_place() {
     PLANTED.set(Some(Mistake::Panics));
     let failure = fuzz_driver::<Faulty>(&[]).unwrap_err();

@@ -3,7 +3,7 @@
 
 mod calls;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::io::{self, ErrorKind};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
@@ -459,6 +459,22 @@ impl SimDir {
     pub(crate) fn has_unsynced(&self) -> bool {
         let volume = self.volume();
         !volume.unsynced.is_empty() || volume.contents.values().any(Content::is_unsynced)
+    }
+
+    /// Describes what a power cut could lose.
+    pub(crate) fn describe_unsynced(&self) -> Vec<String> {
+        let volume = self.volume();
+        let names: BTreeSet<&String> = volume.unsynced.iter().flat_map(Renaming::names).collect();
+        let names = names
+            .into_iter()
+            .map(|name| format!("the directory entry `{name}`"));
+        let files = volume
+            .names
+            .iter()
+            .filter(|(_, number)| volume.contents[number].is_unsynced());
+        names
+            .chain(files.map(|(name, _)| format!("the content of `{name}`")))
+            .collect()
     }
 
     pub(crate) fn syncs(&self) -> u64 {
