@@ -256,58 +256,73 @@ impl<T, I: Time> Node<T, I> {
         if !core::mem::replace(&mut self.inputs.is_busy, true) && self.inputs.is_waiting {
             self.admit_inputs();
         }
+        if !self.engine.journal.is_recording() {
+            return self.find_next(now);
+        }
+        let next = self.find_next(now);
+        self.note_output(&next);
+        next
+    }
+
+    /// Each output is returned where it is built. It is large, so a result that several branches
+    /// share would cost a `memcpy`.
+    #[inline]
+    fn find_next(&mut self, now: impl Fn() -> I) -> Next<T> {
         loop {
-            let next = if !self.out.is_empty() {
-                self.out.pop_front()
+            if let Some(next) = self.out.pop_front() {
+                return next;
             } else if self.applied.index < self.commit {
-                // This output is the most frequent, and the shared result would copy it once more.
                 if let Some(next) = self.apply() {
                     return next;
                 }
-                None
             } else if self.syncs.begin() {
-                Some(Next::Sync)
+                return Next::Sync;
             } else if self.syncs.is_at_barrier() {
                 self.is_stalled = self.engine.pending().len() > MAX_PENDING_ACTIONS;
-                self.wait(Duration::MAX, &now).map(Next::Wait)
-            } else {
-                self.poll_engine(&now)
-            };
-            if let Some(next) = next {
-                if self.engine.journal.is_recording() {
-                    self.note_output(&next);
+                if let Some(time) = self.wait(Duration::MAX, &now) {
+                    return Next::Wait(time);
                 }
-                return next;
+            } else if self.outbox.is_due {
+                if let Some(next) = self.release_held() {
+                    return next;
+                }
+            } else {
+                match self.poll_engine(&now) {
+                    engine::Next::CarryOut(Action::Send { to, message }) => {
+                        if let Some(body) = self.pack(to, message) {
+                            return self.packet_to(to, body);
+                        }
+                    }
+                    engine::Next::CarryOut(action) => self.carry_out(action, &now),
+                    engine::Next::Write(append, batch) => {
+                        return self.write(Run { append, batch }, now);
+                    }
+                    engine::Next::Sync => {
+                        if self.syncs.request_for_engine() {
+                            self.engine.synced();
+                        }
+                    }
+                    engine::Next::Wait(time) => {
+                        self.is_stalled = false;
+                        if self.syncs.is_running() {
+                            self.watch_sync(now());
+                        }
+                        if let Some(time) = self.wait(time, &now) {
+                            return Next::Wait(time);
+                        }
+                    }
+                }
             }
         }
     }
 
     #[inline]
-    fn poll_engine(&mut self, now: impl Fn() -> I) -> Option<Next<T>> {
-        if self.outbox.is_due {
-            return self.release_held();
-        }
-        let next = self.engine.next(&now);
+    fn poll_engine(&mut self, now: impl Fn() -> I) -> engine::Next<Batch> {
+        let next = self.engine.next(now);
         if self.engine.journal.is_recording() {
             self.note_action(&next);
         }
-        match next {
-            engine::Next::CarryOut(action) => self.carry_out(action, now),
-            engine::Next::Write(append, batch) => Some(self.write(Run { append, batch }, now)),
-            engine::Next::Sync => {
-                if self.syncs.request_for_engine() {
-                    self.engine.synced();
-                }
-                None
-            }
-            engine::Next::Wait(time) => {
-                self.is_stalled = false;
-                if self.syncs.is_running() {
-                    self.watch_sync(now());
-                }
-                self.wait(time, now).map(Next::Wait)
-            }
-        }
+        next
     }
 
     #[inline]
@@ -330,28 +345,25 @@ impl<T, I: Time> Node<T, I> {
     }
 
     #[inline]
-    fn carry_out(&mut self, action: Action, now: impl Fn() -> I) -> Option<Next<T>> {
+    fn carry_out(&mut self, action: Action, now: impl Fn() -> I) {
         match action {
             Action::Persist(hard) => {
                 self.hard = hard;
                 self.candidacy.voted_at = Some(now());
                 let record = self.record(Content::HardState(hard));
                 self.syncs.request_barrier();
-                return Some(Next::Write(record));
-            }
-            Action::Send { to, message } => {
-                let body = self.pack(to, message)?;
-                return Some(self.packet_to(to, body));
+                self.out.push_back(Next::Write(record));
             }
             Action::Leadership(change) => {
+                self.out
+                    .push_back(Next::Report(NodeReport::Leadership(change)));
                 if let Leadership::RoundStarted { .. } = change {
                     self.announce_acknowledged();
                 }
-                return Some(Next::Report(NodeReport::Leadership(change)));
             }
             Action::Report(report) => {
+                self.out.push_back(Next::Report(NodeReport::Raft(report)));
                 self.on_report(report);
-                return Some(Next::Report(NodeReport::Raft(report)));
             }
             Action::Timer(TimerAction::Set { timer, number, .. }) => {
                 self.on_timer_set(timer, number, now)
@@ -361,10 +373,11 @@ impl<T, I: Time> Node<T, I> {
                 self.fetch(from, at_least.index, now())
             }
             Action::Log(LogAction::InstallSnapshot { .. }) => self.install(),
-            // The engine returns an append as a write.
-            Action::Log(LogAction::Append(_)) | Action::Timer(TimerAction::Cancel(_)) => {}
+            // The caller sends, and the engine returns an append as a write.
+            Action::Send { .. }
+            | Action::Log(LogAction::Append(_))
+            | Action::Timer(TimerAction::Cancel(_)) => {}
         }
-        None
     }
 
     #[inline(never)]
