@@ -128,87 +128,106 @@ fn read_action(kind: u8, arguments: &mut Arguments, nodes: usize) -> Action {
     } else {
         Leader
     };
-    let node = arguments.who(usual, nodes);
-    let ms = arguments.one_of(LENGTHS_MS);
-    let other = arguments.who(All, nodes);
-    let count = arguments.one_of(COUNTS);
-    let loses = arguments.one_of([AllUnsynced, SomeUnsynced, Nothing]);
-    let crash = |node, when| Action::Crash {
-        node,
-        when,
-        loses,
-        down_ms: ms,
+    let choice = Choice {
+        kind,
+        node: arguments.who(usual, nodes),
+        ms: arguments.one_of(LENGTHS_MS),
+        other: arguments.who(All, nodes),
+        count: arguments.one_of(COUNTS),
+        loses: arguments.one_of([AllUnsynced, SomeUnsynced, Nothing]),
     };
-    match kind {
-        0..=9 => Action::Append(node),
-        10 => Action::AppendLarge {
-            on: node,
-            bytes: 32 << count,
-        },
-        11..=16 => Action::Read(node),
-        17..=19 => Action::AddVoter { on: Leader, node },
-        20 | 21 => Action::Remove { on: Leader, node },
-        22 => Action::AddLearner { on: Leader, node },
-        23 => Action::Demote { on: Leader, node },
-        24 => Action::SetAddress { on: Leader, node },
-        25 | 26 => Action::Transfer {
-            on: Leader,
-            to: node,
-        },
-        27 => Action::Suspect {
-            on: node,
-            node: Leader,
-        },
-        28..=31 => Action::Timeout(node),
-        32 => Action::Timeout(Leader),
-        33 => Action::PauseCandidacy(node),
-        34 => Action::ResumeCandidacy(node),
-        35 => Action::Compact(node),
-        36..=39 => crash(node, Moment::Now),
-        40 => crash(All, Moment::Now),
-        41 | 42 => crash(node, Moment::AfterPolls(count)),
-        43 | 44 => crash(node, Moment::InDiskCall(count)),
-        45 => Action::FailDisk {
+    choice
+        .request()
+        .or(choice.fault_of_node())
+        .unwrap_or(choice.fault_of_network())
+}
+
+/// The kind of a step, and all arguments that any kind needs.
+#[derive(Clone, Copy)]
+struct Choice {
+    kind: u8,
+    node: Who,
+    other: Who,
+    ms: u16,
+    count: u8,
+    loses: Loss,
+}
+
+impl Choice {
+    fn request(self) -> Option<Action> {
+        use Who::Leader;
+
+        let node = self.node;
+        Some(match self.kind {
+            0..=9 => Action::Append(node),
+            10 => Action::AppendLarge {
+                on: node,
+                bytes: 32 << self.count,
+            },
+            11..=16 => Action::Read(node),
+            17..=19 => Action::AddVoter { on: Leader, node },
+            20 | 21 => Action::Remove { on: Leader, node },
+            22 => Action::AddLearner { on: Leader, node },
+            23 => Action::Demote { on: Leader, node },
+            24 => Action::SetAddress { on: Leader, node },
+            25 | 26 => Action::Transfer {
+                on: Leader,
+                to: node,
+            },
+            27 => Action::Suspect {
+                on: node,
+                node: Leader,
+            },
+            28..=31 => Action::Timeout(node),
+            32 => Action::Timeout(Leader),
+            33 => Action::PauseCandidacy(node),
+            34 => Action::ResumeCandidacy(node),
+            35 => Action::Compact(node),
+            _ => return None,
+        })
+    }
+
+    fn fault_of_node(self) -> Option<Action> {
+        let Choice {
+            node, ms, count, ..
+        } = self;
+        let crash = |node, when| Action::Crash {
             node,
-            after_calls: count,
-        },
-        46 | 47 => Action::Freeze { node, ms },
-        48 | 49 => Action::SlowJob { node, ms },
-        50 | 51 => Action::Lose {
-            from: node,
-            to: other,
-        },
-        52 => Action::Repeat {
-            from: node,
-            to: other,
-            ms,
-        },
-        53 => Action::Delay {
-            from: node,
-            to: other,
-            ms,
-        },
-        54 | 55 => Action::Hold {
-            from: node,
-            to: other,
-            ms,
-        },
-        56 | 57 => Action::Hold {
-            from: other,
-            to: node,
-            ms,
-        },
-        58 => Action::Cut {
-            from: node,
-            to: other,
-            ms,
-        },
-        59 => Action::Cut {
-            from: other,
-            to: node,
-            ms,
-        },
-        _ => Action::Partition { side: node, ms },
+            when,
+            loses: self.loses,
+            down_ms: ms,
+        };
+        Some(match self.kind {
+            36..=39 => crash(node, Moment::Now),
+            40 => crash(Who::All, Moment::Now),
+            41 | 42 => crash(node, Moment::AfterPolls(count)),
+            43 | 44 => crash(node, Moment::InDiskCall(count)),
+            45 => Action::FailDisk {
+                node,
+                after_calls: count,
+            },
+            46 | 47 => Action::Freeze { node, ms },
+            48 | 49 => Action::SlowJob { node, ms },
+            _ => return None,
+        })
+    }
+
+    fn fault_of_network(self) -> Action {
+        let is_inbound = matches!(self.kind, 56 | 57 | 59);
+        let (from, to) = if is_inbound {
+            (self.other, self.node)
+        } else {
+            (self.node, self.other)
+        };
+        let ms = self.ms;
+        match self.kind {
+            50 | 51 => Action::Lose { from, to },
+            52 => Action::Repeat { from, to, ms },
+            53 => Action::Delay { from, to, ms },
+            54..=57 => Action::Hold { from, to, ms },
+            58 | 59 => Action::Cut { from, to, ms },
+            _ => Action::Partition { side: from, ms },
+        }
     }
 }
 

@@ -96,6 +96,12 @@ impl<D: Driver> Run<D> {
             Action::PauseCandidacy(on) => self.ask(on, on, |_, _| Operation::Pause),
             Action::ResumeCandidacy(on) => self.ask(on, on, |_, _| Operation::Resume),
             Action::Compact(on) => self.ask(on, on, |_, _| Operation::Compact),
+            fault => self.inject(fault),
+        }
+    }
+
+    fn inject(&mut self, fault: Action) {
+        match fault {
             Action::Timeout(nodes) => self.hurry(nodes),
             Action::Crash {
                 node,
@@ -154,6 +160,7 @@ impl<D: Driver> Run<D> {
                 repeated,
                 late,
             } => self.add_noise([lost, repeated, late]),
+            request => unreachable!("`perform` handles {request:?}"),
         }
     }
 
