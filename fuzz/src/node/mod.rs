@@ -260,12 +260,17 @@ impl<O: Observer> World<O> {
                 assert_eq!(position, self.expected.raft.state().last_log());
                 self.observe_state();
             }
-            // Only the attempt shows that the log is full.
+            // Only a step shows that the log is full, and that step reports it.
             Err((reason, entries)) => {
                 assert_eq!(
                     (reason, entries),
                     (refusal.unwrap_or(ProposalRefusal::LogFull), count)
                 );
+                if refusal.is_none() {
+                    self.observe(Observation::Event(&event));
+                    self.expected.step(event);
+                    self.observe_state();
+                }
             }
         }
     }
